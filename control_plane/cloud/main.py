@@ -43,10 +43,9 @@ async def _main(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
         config = KubeConfig.load(args.kubeconfig)
     except (CertsError, OSError, ValueError) as error:
         raise FatalError(str(error)) from error
-    if args.disk_directory:
-        mounts.separate()
+    may_mount = bool(args.disk_directory) and mounts.separate()
     async with Client(config, user_agent=f"balsa-{COMPONENT}") as client:
-        wanted = _wanted(args, client)
+        wanted = _wanted(args, client, may_mount)
         await serve(
             args,
             lifecycle,
@@ -55,8 +54,10 @@ async def _main(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
         )
 
 
-def _wanted(args: argparse.Namespace, client: Client) -> Sequence[Callable[[Context], Controller]]:
-    of = _LocalCloud(args, client)
+def _wanted(
+    args: argparse.Namespace, client: Client, may_mount: bool
+) -> Sequence[Callable[[Context], Controller]]:
+    of = _LocalCloud(args, client, may_mount)
     has_routes = args.configure_cloud_routes and args.cluster_network_namespace
     made = {
         "cloud-node-controller": [of.node],
@@ -71,12 +72,13 @@ def _wanted(args: argparse.Namespace, client: Client) -> Sequence[Callable[[Cont
 class _LocalCloud:
     """The controllers of this machine's cloud."""
 
-    def __init__(self, args: argparse.Namespace, client: Client) -> None:
+    def __init__(self, args: argparse.Namespace, client: Client, may_mount: bool) -> None:
         state = StateFile(args.cloud_config)
         self._args = args
         self._faults = Faults(state, client.clock.monotonic)
         self._instances = LocalInstances(state, args.zones)
-        self._disks = DiskDriver(args.disk_directory or Path(), args.node_directory or Path(), self._faults)
+        places = args.disk_directory or Path(), args.node_directory or Path()
+        self._disks = DiskDriver(*places, self._faults, may_mount)
 
     def node(self, context: Context) -> Controller:
         return CloudNodeController(context, self._instances, self._args.node_status_update_frequency)

@@ -25,6 +25,9 @@ NAME, VERSION, STORAGE_CLASS = "disk.balsa.dev", "1.0.0", "balsa-disk"
 SINGLE_NODE = {1, 2, 6, 7}  # values of AccessMode.Mode
 CREATES, PUBLISHES, EXPANDS, SEVERAL_WRITERS = 1, 2, 9, 13  # ControllerServiceCapability
 DEFAULT_SIZE_BYTES = 1 << 30
+NO_RIGHT = (
+    "this cluster may not mount anything, see `balsa doctor`; volumes of the class standard need no right to"
+)
 Work = Callable[[Fields], Awaitable[Fields]]
 
 
@@ -48,12 +51,14 @@ class DiskDriver:
         },
     )
 
-    def __init__(self, directory: Path, nodes: Path, faults: Faults) -> None:
-        """`directory`: of the disks; `nodes`: the one with those of the nodes."""
+    def __init__(self, directory: Path, nodes: Path, faults: Faults, may_mount: bool) -> None:
+        """`directory`: of the disks; `nodes`: the one with those of the nodes. `may_mount`: whether this process
+        can show disks to nodes."""
         self.disks = Disks(directory)
         self.endpoint = directory / "csi.sock"
         self._nodes = nodes
         self._faults = faults
+        self._may_mount = may_mount
         self._server: Any = None
         self._of_nodes: dict[str, list[Any]] = {}
 
@@ -121,6 +126,8 @@ class DiskDriver:
             raise Refused("INVALID_ARGUMENT", "the volume has no name")
         if why := unsupported(asked.get("volume_capabilities") or ()):
             raise Refused("INVALID_ARGUMENT", why)
+        if not self._may_mount:
+            raise Refused("FAILED_PRECONDITION", NO_RIGHT)
         limits = asked.get("capacity_range") or {}
         wanted = limits.get("required_bytes") or limits.get("limit_bytes") or DEFAULT_SIZE_BYTES
         self._faults.meet(VOLUME, asked["name"])

@@ -1,8 +1,7 @@
 """Showing a disk in the directory of a pod's volume.
 
 This process has a mount namespace of its own, so that nothing appears among the machine's mounts; the node's agent
-fetches the mount from there. Where that is not allowed, a symbolic link does: containers then see the machine's
-files anyway.
+fetches the mount from there.
 """
 
 from __future__ import annotations
@@ -19,37 +18,37 @@ DETACH = 2
 _libc = ctypes.CDLL(None, use_errno=True)
 
 
-def separate() -> None:
-    """This thread and those that it will start. It stays where it is without the right to leave."""
-    if _libc.unshare(CLONE_NEWNS) == 0:
-        _mount(None, "/", SLAVE | RECURSIVE)
+def separate() -> bool:
+    """This thread and those that it will start. False, and nothing has changed, without the right to mount."""
+    if _libc.unshare(CLONE_NEWNS) != 0:
+        return False
+    _mount(None, "/", SLAVE | RECURSIVE)
+    return True
 
 
 def show(data: Path, target: Path, *, read_only: bool) -> None:
     """It may be shown there already. Raises OSError."""
-    if target.is_symlink() or os.path.ismount(target):
+    if _is_mounted(target):
         return
     target.mkdir(mode=0o750, exist_ok=True)
-    try:
-        _mount(data, target, BIND)
-        if read_only:
-            _mount(None, target, BIND | REMOUNT | READ_ONLY)
-    except PermissionError:
-        target.rmdir()
-        target.symlink_to(data)
+    _mount(data, target, BIND)
+    if read_only:
+        _mount(None, target, BIND | REMOUNT | READ_ONLY)
 
 
 def hide(target: Path) -> None:
-    """Raises OSError."""
-    if target.is_symlink():
-        target.unlink()
-        return
+    """It may be hidden already. Raises OSError."""
     while _libc.umount2(os.fsencode(target), DETACH) == 0:
         pass
-    if ctypes.get_errno() not in (errno.EINVAL, errno.ENOENT, errno.EPERM):
-        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()), str(target))
+    if (number := ctypes.get_errno()) not in (errno.EINVAL, errno.ENOENT):
+        raise OSError(number, os.strerror(number), str(target))
     if target.is_dir():
         target.rmdir()
+
+
+def _is_mounted(target: Path) -> bool:
+    points = [line.split()[4] for line in Path("/proc/thread-self/mountinfo").read_text().splitlines()]
+    return str(target).replace(" ", "\\040") in points
 
 
 def _mount(source: Path | None, target: Path | str, flags: int) -> None:

@@ -68,7 +68,7 @@ class Machine:
 async def machine(sky: Any, tmp_path: Path) -> AsyncIterator[Machine]:
     state = tmp_path / "state.json"
     faults = Faults(StateFile(state), sky.clock.monotonic)
-    driver = DiskDriver(tmp_path / "disks", tmp_path / "nodes", faults)
+    driver = DiskDriver(tmp_path / "disks", tmp_path / "nodes", faults, may_mount=True)
     for name in ("node-1", "node-2"):
         (tmp_path / "nodes" / name / "kubelet").mkdir(parents=True)
         registered = {"drivers": [{"name": NAME, "nodeID": name, "topologyKeys": []}]}
@@ -166,13 +166,11 @@ async def test_what_disks_are_not(machine: Machine, spec: dict[str, Any], why: s
 
 
 async def test_the_node_service(machine: Machine, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """As the node's agent calls it, with what a driver must answer to wrong calls. Without the right to mount, so
-    that nothing appears on this machine."""
-
-    def refuse(*_: object) -> None:
-        raise PermissionError
-
-    monkeypatch.setattr(mounts, "_mount", refuse)
+    """As the node's agent calls it, with what a driver must answer to wrong calls. Nothing is mounted on this
+    machine: the tests of whole clusters do that."""
+    shown: dict[Path, Path] = {}
+    monkeypatch.setattr(mounts, "show", lambda data, target, read_only: shown.update({target: data}))
+    monkeypatch.setattr(mounts, "hide", lambda target: shown.pop(target, None))
     await machine.driver.start()
     await machine.driver.serve_node("node-1")
     machine.disks.create("d", GIB)
@@ -193,14 +191,12 @@ async def test_the_node_service(machine: Machine, tmp_path: Path, monkeypatch: p
             await call("NodePublishVolume", **fields)
         assert failed.value.code == code
     machine.disks.attach("d", "node-1")
-    (machine.disks.data("d") / "file").write_text("kept")
     for _ in range(2):
         await call("NodePublishVolume")
-        assert (target / "file").read_text() == "kept"
+        assert shown == {target: machine.disks.data("d")}
     for _ in range(2):
         await call("NodeUnpublishVolume")
-        assert not target.exists()
-    assert (machine.disks.data("d") / "file").read_text() == "kept"
+        assert shown == {}
     await connection.close()
 
 
