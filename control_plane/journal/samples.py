@@ -10,7 +10,7 @@ from collections import OrderedDict
 
 import zstandard
 
-LEVEL = 1
+LEVEL = -1  # against level 1 a third less time, and a quarter more space
 DICTIONARY_BYTES = 96 * 1024
 LIKE = 10  # an object that shrinks to less than a tenth is like the dictionary
 PACKED = 6  # a dictionary of objects is packed to about a sixth when it is written down

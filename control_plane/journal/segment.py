@@ -14,6 +14,7 @@ from control_plane.journal.samples import unpacker
 from control_plane.journal.sealing import NoKey, Seal
 
 END = 2**63
+KEPT, DELETED = int(Kind.KEPT), int(Kind.DELETED)  # compared for each of a hundred thousand rows
 
 
 class Packed(NamedTuple):
@@ -131,24 +132,24 @@ class Segment:
     def state(self, revision: int = END, time_ms: int = END) -> tuple[dict[str, Packed], int, int]:
         """What was there when both were reached, and the revision and time of the last change before. Raises
         BadJournal, OSError."""
-        there: dict[str, Packed] = {}
+        there: dict[str, _Place] = {}
         last, last_ms = self.first, 0
-        for names, changes, opener in self.parts():
+        for part in self.parts():
+            names = part.names
             now = now_ms = start = 0
-            data = changes.data
-            for more, later, name, kind, _, _, _, _, size in changes.rows:
+            for more, later, name, kind, _, _, _, _, size in part.changes.rows:
                 now += more
                 now_ms += later
-                if kind != Kind.KEPT:
+                if kind != KEPT:
                     if now > revision or now_ms > time_ms:
-                        return there, last, last_ms
+                        return _packed(there), last, last_ms
                     last, last_ms = now, now_ms
-                if kind == Kind.DELETED:
+                if kind == DELETED:
                     there.pop(names[name], None)
                 else:
-                    there[names[name]] = Packed(data, start, size >> 2, size & 3, opener, now)
+                    there[names[name]] = (part, start, size, now)
                 start += size >> 2
-        return there, last, last_ms
+        return _packed(there), last, last_ms
 
     def begins_ms(self) -> int:
         """Raises BadJournal, OSError."""
@@ -157,3 +158,13 @@ class Segment:
                 if isinstance(content, Head):
                     return content.time_ms
         raise BadJournal(f"{self.path} does not begin as a journal does")
+
+
+_Place = tuple[Part, int, int, int]  # start, size as in its row, revision
+
+
+def _packed(there: dict[str, _Place]) -> dict[str, Packed]:
+    return {
+        name: Packed(part.changes.data, start, size >> 2, size & 3, part.unpacker, revision)
+        for name, (part, start, size, revision) in there.items()
+    }

@@ -19,7 +19,7 @@ from control_plane.journal.sealing import Seal
 LOCK = "lock"
 DAY_MS = 24 * 3600 * 1000
 SEGMENT_BYTES = 32 * 1024 * 1024
-SEGMENT_CHANGES = 100_000  # who reads a state goes through all changes of its file that are older
+SEGMENT_CHANGES = 50_000  # who reads a state goes through all changes of its file that are older
 SEGMENTS = 8  # the fewest of which the journal is made when it is full
 MAX_NAMES = 200_000
 

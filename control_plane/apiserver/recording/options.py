@@ -54,12 +54,12 @@ def add_flags(flags: Parser) -> None:
         "--journal-max-bytes",
         type=_size,
         default=DEFAULTS.max_bytes,
-        help="largest size of the journal on disk",
+        help="largest size of the journal on disk; 0: no journal",
     )
 
 
 def options(args: argparse.Namespace) -> JournalOptions | None:
-    if args.journal_directory is None:
+    if args.journal_directory is None or args.journal_max_bytes == 0:
         return None
     key_file = args.journal_key_file or args.journal_directory / "key"
     bounds = Bounds(args.journal_max_age / DAY_S, args.journal_max_bytes)
@@ -75,6 +75,6 @@ def build(chosen: JournalOptions, feed: Feed, encrypt: Encrypt | None) -> Record
 
 
 def _size(text: str) -> int:
-    if not (text.isascii() and text.isdigit() and int(text) >= MIN_BYTES):
-        raise argparse.ArgumentTypeError(f"{text!r} is not a number of bytes from {MIN_BYTES}")
+    if not (text.isascii() and text.isdigit() and (int(text) >= MIN_BYTES or int(text) == 0)):
+        raise argparse.ArgumentTypeError(f"{text!r} is neither 0 nor a number of bytes from {MIN_BYTES}")
     return int(text)
