@@ -38,7 +38,7 @@ from control_plane.client.gvr import GVR
 from control_plane.journal import BadJournal
 
 ADDRESS = "127.0.0.1"
-SHUTDOWN_S = 1.0
+SHUTDOWN_S = 0.2  # pages connect again by themselves
 FORMER_MS = 3600 * 1000
 JOURNAL_DELAY_S = 2.5  # a change is in the journal so long after it happened, at most
 REVIEWS = GVR("authentication.k8s.io", "v1", "selfsubjectreviews", namespaced=False)

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import time
 from dataclasses import dataclass, field
+from threading import Thread
 from typing import Any
 
 from cluster import control, process_logs, process_table
@@ -57,13 +58,16 @@ class Machine:
     async def run(self) -> None:
         turn = 0
         async with StoreClient(self.spec.store_endpoints(), store_context(self.home)) as store:
-            asked: asyncio.Task[None] | None = None
+            asking = Thread()
             while True:
                 if self.board.is_watched:
-                    if turn % SELDOM == 0 and (asked is None or asked.done()):
-                        asked = asyncio.create_task(asyncio.to_thread(self._ask_leaders))
-                    if turn == 0 and asked:
-                        await asyncio.wait([asked], timeout=INTERVAL_S)
+                    if turn % SELDOM == 0 and not asking.is_alive():
+                        asking = Thread(
+                            target=self._ask_leaders, daemon=True
+                        )  # nobody waits for who is paused
+                        asking.start()
+                    if turn == 0:
+                        await asyncio.to_thread(asking.join, INTERVAL_S)
                     await self._look(store, turn)
                     turn += 1
                 await asyncio.sleep(INTERVAL_S)

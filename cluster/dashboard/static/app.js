@@ -9,6 +9,7 @@ import { ClusterView } from "./views/cluster.js";
 import { MachineView } from "./views/machine.js";
 import { ServicesView } from "./views/services.js";
 import { TimelineView } from "./views/timeline.js";
+import { trouble } from "./trouble.js";
 import { World } from "./world.js";
 
 const TICK_MS = 1000;
@@ -73,7 +74,7 @@ function route() {
 
 function say(state) {
   document.body.dataset.connection = state;
-  setText(connection, CONNECTION[state]);
+  setText(connection, CONNECTION[state] || trouble(world));
   if (state === "login") askForLink();
   if (state !== "live") return;
   setText(who, [world.about.cluster, world.about.user].filter(Boolean).join(" · "));
@@ -120,6 +121,7 @@ async function start() {
   follow(world, say);
   setInterval(() => {
     bar.draw();
+    if (document.body.dataset.connection === "live") setText(connection, trouble(world));
     if (!document.hidden) view?.tick?.();
   }, TICK_MS);
 }

@@ -2,7 +2,7 @@
 
 import { askJson } from "../connection.js";
 import { dot, element } from "../dom.js";
-import { clock, duration } from "../format.js";
+import { duration } from "../format.js";
 import { ownerTree, SINGULAR } from "../objects.js";
 import { readObject } from "../reading.js";
 import { pointsByService, portText } from "../views/services.js";
@@ -132,9 +132,9 @@ function causeItem({ about, says, healthy, facts: known, because }) {
 }
 
 function facts({ metadata, spec = {}, status = {} }, world) {
-  const age = (text) => (text ? `${duration(world.now() / 1000 - Date.parse(text) / 1000)} ago, ${clock(Date.parse(text))}` : "–");
+  const age = (text) => (text ? `${duration(world.now() / 1000 - Date.parse(text) / 1000)} ago` : "–");
   const pairs = [
-    ["Created", age(metadata.creationTimestamp)],
+    ["Created", `${age(metadata.creationTimestamp)}, ${metadata.creationTimestamp}`],
     ["Node", spec.nodeName], ["Address", status.podIP ?? spec.clusterIP], ["Service account", spec.serviceAccountName],
     ["Labels", Object.entries(metadata.labels ?? {}).map((pair) => pair.join("=")).join("\n")],
   ].filter(([, value]) => value);

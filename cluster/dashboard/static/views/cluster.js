@@ -132,12 +132,12 @@ function haystack(row) {
 
 function columns(kind, now) {
   const name = {
-    title: "Name", width: "minmax(9rem, 3fr)", tone: true, text: (row) => row.name, key: (row) => sortable(row.name),
+    title: "Name", width: "minmax(7rem, 3fr)", tone: true, text: (row) => row.name, key: (row) => sortable(row.name),
   };
   const namespace = {
     title: "Namespace", width: "minmax(5rem, 1fr)", wide: true, text: (row) => row.ns, key: (row) => row.ns,
   };
-  const state = { title: "Status", width: "minmax(6rem, 1.4fr)", text: (row) => row.state, key: (row) => row.state };
+  const state = { title: "Status", width: "minmax(5rem, 1.4fr)", text: (row) => row.state, key: (row) => row.state };
   const age = {
     title: "Age", width: "3.2rem", text: (row) => duration(now() / 1000 - row.made), key: (row) => -row.made,
   };

@@ -10,6 +10,7 @@ const LENGTHS = [[60_000, "1 minute"], [300_000, "5 minutes"], [1_800_000, "30 m
 const NAMES = 150; // pixels for the lanes' names
 const AXIS = 22;
 const MIN_LANE = 26;
+const TICK = 90; // pixels between times, at least
 const LISTED = 60;
 const MAX_LINKS = 1500;
 const LEAD_MS = 60_000; // causes may lie before what is shown
@@ -98,7 +99,7 @@ export class TimelineView {
       context.fillStyle = colours.line;
       context.fillRect(left, Math.round(y(lane)), width - left, 1);
     });
-    this.#drawAxis(context, colours, start, end, x, height);
+    this.#drawAxis(context, colours, start, end, x, height, (width - left) / TICK);
     context.save();
     context.beginPath();
     context.rect(left, 0, width - left, height);
@@ -114,8 +115,8 @@ export class TimelineView {
     this.#showList(marks);
   }
 
-  #drawAxis(context, colours, start, end, x, height) {
-    const step = [5, 10, 30, 60, 300, 600, 1800, 3600, 14400].find((each) => (end - start) / 1000 / each <= 9) ?? 86400;
+  #drawAxis(context, colours, start, end, x, height, most) {
+    const step = [5, 10, 30, 60, 300, 600, 1800, 3600, 14400].find((each) => (end - start) / 1000 / each <= most) ?? 86400;
     context.fillStyle = colours.muted;
     for (let at = Math.ceil(start / 1000 / step) * step * 1000; at < end; at += step * 1000) {
       context.fillText(clock(at), x(at) - 22, height - AXIS / 2);
