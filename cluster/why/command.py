@@ -33,12 +33,19 @@ NAMESPACED: dict[str, GVR] = {
     for each in (
         gvr.PODS, gvr.EVENTS, gvr.REPLICA_SETS, gvr.REPLICATION_CONTROLLERS, gvr.DEPLOYMENTS, gvr.STATEFUL_SETS,
         gvr.DAEMON_SETS, gvr.JOBS, gvr.CRON_JOBS, gvr.PERSISTENT_VOLUME_CLAIMS, gvr.SERVICES, gvr.ENDPOINT_SLICES,
-        gvr.RESOURCE_QUOTAS, gvr.INGRESSES,
+        gvr.RESOURCE_QUOTAS, gvr.NETWORK_POLICIES, gvr.INGRESSES,
     )
 }  # fmt: skip
 OUTSIDE: dict[str, GVR] = {
     each.resource: each
-    for each in (gvr.NODES, gvr.NAMESPACES, gvr.PERSISTENT_VOLUMES, gvr.STORAGE_CLASSES, gvr.LEASES, gvr.INGRESS_CLASSES)
+    for each in (
+        gvr.NODES,
+        gvr.NAMESPACES,
+        gvr.PERSISTENT_VOLUMES,
+        gvr.STORAGE_CLASSES,
+        gvr.LEASES,
+        gvr.INGRESS_CLASSES,
+    )
 }
 
 

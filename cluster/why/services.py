@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from cluster.why import external_addresses, pods, service_names
+from cluster.why import external_addresses, pods, service_hops, service_names
 from cluster.why.cause import Cause, grouped
 from cluster.why.world import World, plural
 from control_plane.api import meta
@@ -18,10 +18,22 @@ def explain(world: World, service: Obj) -> Cause:
         return service_names.alias(world, service)
     ready = _ready_endpoints(world, service)
     found = _explain(world, service, ready)
+    well = _well(world, service)
+    if found.healthy and (shut := service_hops.closed(world, service, well)) is not None:
+        return shut
     if found.healthy and (without := external_addresses.missing(world, service)) is not None:
         found = without
     facts = (*found.facts, *service_names.problems(service, ready), *external_addresses.facts(service))
+    if found.healthy:
+        facts += service_hops.facts(world, service, well)
     return replace(found, facts=facts)
+
+
+def _well(world: World, service: Obj) -> list[Obj]:
+    """The pods that it leads to."""
+    selector = service["spec"].get("selector")
+    matching = world.selected("pods", {"matchLabels": selector}) if selector else []
+    return [pod for pod in matching if pods.is_well(pod)]
 
 
 def _explain(world: World, service: Obj, ready: int) -> Cause:

@@ -17,6 +17,20 @@ SLICE = obj("web-1", labels={"kubernetes.io/service-name": "web"}) | {
 }
 
 
+WELL: Objects = {
+    "services": [SELECTING],
+    "pods": [pod(labels={"app": "web"}, spec=NAMED)],
+    "endpointslices": [SLICE],
+}
+
+
+def policy(name: str, selector: dict[str, str], *ports: dict[str, Any]) -> dict[str, Any]:
+    ingress = [{"ports": list(ports)}] if ports else []
+    return obj(
+        name, spec={"podSelector": {"matchLabels": selector}, "policyTypes": ["Ingress"], "ingress": ingress}
+    )
+
+
 def alias(target: str) -> dict[str, Any]:
     return obj("web", spec={"type": "ExternalName", "externalName": target})
 
@@ -52,6 +66,27 @@ SERVICES = [
         "targetPort 'http'",
         "correct targetPort",
         id="port that is not there",
+    ),
+    pytest.param(
+        {**WELL, "networkpolicies": [policy("deny-all", {})]},
+        "leads to port 80 of pod/p, which nobody may reach selected by networkpolicy/deny-all",
+        "open port 80",
+        id="closed by a policy",
+    ),
+    pytest.param(
+        {
+            **WELL,
+            "networkpolicies": [policy("deny-all", {}), policy("web", {"app": "web"}, {"port": "http"})],
+        },
+        "has 1 ready endpoint only clients that networkpolicy/deny-all admits",
+        "",
+        id="opened by another policy",
+    ),
+    pytest.param(
+        {**WELL, "services": [obj("web", spec={"selector": {"app": "web"}, "ports": [{"port": 81}]})]},
+        "it sends to port 81, while its pods declare 80",
+        "",
+        id="port that no container declares",
     ),
     pytest.param({"services": [obj("web")]}, "has no selector", "add a selector", id="no selector"),
     pytest.param(
