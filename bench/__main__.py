@@ -25,6 +25,8 @@ DRIVERS = {
     "definitions": "bench.cluster.definitions",
     "dns": "bench.node.dns",
     "way-out": "bench.node.way_out",
+    "services": "bench.node.services",
+    "service-changes": "bench.node.service_changes",
     "images": "bench.node.images",
     "apiserver": "bench.apiserver.load",
     "apiserver-layers": "bench.apiserver.layers",

@@ -21,6 +21,7 @@ from node.images import engines
 from node.images.store import Store, directory
 from node.network import fabric
 from node.offline import is_offline
+from node.proxy import nftables
 from node.runtime.process import limits
 from node.runtime.process.isolation import Isolation
 from node.runtime.process.shim.probe import probe
@@ -50,6 +51,7 @@ class Finding:
 def examine(home: Home) -> list[Finding]:
     return [
         _network(),
+        *_services(),
         _ports(),
         _isolation(),
         *_users(),
@@ -76,6 +78,19 @@ def _network() -> Finding:
             "names of services do not resolve in pods; they have variables such as $WEB_SERVICE_HOST",
         ),
     )
+
+
+def _services() -> Iterator[Finding]:
+    """Who can lead connections to services."""
+    allowed = fabric.capabilities()
+    if not allowed.netns:
+        return
+    why = fabric.problem_inside(allowed, nftables.try_kernel)
+    if not why:
+        yield Finding("services", "the kernel can lead connections to services: --proxy-mode nftables works")
+        return
+    consequence = "nodes copy these connections (--proxy-mode userspace); servers do not see who connects"
+    yield Finding("services", "the kernel cannot lead connections to services", (why, consequence))
 
 
 def _ports() -> Finding:

@@ -61,7 +61,7 @@ def nginx(server: str) -> Iterator[int]:
     home = Path(tempfile.mkdtemp(prefix="nginx"))
     file = home / "nginx.conf"
     file.write_text(CONFIG.format(home=home, server=server))
-    process = subprocess.Popen(["/usr/sbin/nginx", "-p", str(home), "-c", str(file)])
+    process = subprocess.Popen([shutil.which("nginx") or "/usr/sbin/nginx", "-p", str(home), "-c", str(file)])
     try:
         children = Path(f"/proc/{process.pid}/task/{process.pid}/children")
         while not (worker := children.read_text().split()):

@@ -9,9 +9,6 @@ import asyncio
 import multiprocessing
 import socket
 import tempfile
-import threading
-import time
-from collections.abc import Callable
 from ipaddress import IPv4Network
 from multiprocessing.connection import Connection
 from pathlib import Path
@@ -19,7 +16,7 @@ from typing import Any
 
 import uvloop
 
-from bench.report import spread
+from bench.node import traffic
 from node.network import fabric
 from node.network.addresses import HOST_ADDRESS
 from node.network.egress.outside import Outside
@@ -31,11 +28,6 @@ from node.network.netns import NetnsNetwork
 LOOPBACK = "127.0.0.1"
 POD_CIDR = "10.244.1.0/24"
 ROUNDS = 5
-STREAM_BYTES = 1 << 30
-REQUESTS, CONNECTIONS = 3000, 500  # a round
-CHUNK = bytes(1 << 18)
-
-Measure = Callable[[str, int], list[float]]
 
 
 def run() -> dict[str, Any]:
@@ -47,7 +39,12 @@ def run() -> dict[str, Any]:
         processes = [context.Process(target=each, args=(theirs, made)) for each in (_serve, _agent)]
         try:
             answers = [_started(process, ours) for process in processes]
-            return _compare(port=answers[0], pod=answers[1])
+            port, pod = answers
+            return traffic.compare(
+                ROUNDS,
+                direct=lambda measure: measure(LOOPBACK, port),
+                through_the_way_out=lambda measure: run_in(pod, lambda: measure(HOST_ADDRESS, port)),
+            )
         finally:
             for process in processes:
                 process.kill()
@@ -60,22 +57,9 @@ def _started(process: Any, answers: Connection) -> Any:
 
 
 def _serve(ready: Connection, _: Fabric) -> None:
-    """Answers each byte with one; `s` with a stream."""
     with socket.create_server((LOOPBACK, 0), backlog=1024) as listening:
         ready.send(listening.getsockname()[1])
-        while True:
-            threading.Thread(target=_answer, args=(listening.accept()[0],), daemon=True).start()
-
-
-def _answer(connection: socket.socket) -> None:
-    connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-    with connection:
-        while question := connection.recv(1):
-            if question == b"s":
-                for _ in range(STREAM_BYTES // len(CHUNK)):
-                    connection.sendall(CHUNK)
-                return
-            connection.sendall(question)
+        traffic.serve(listening)
 
 
 def _agent(ready: Connection, made: Fabric) -> None:
@@ -87,56 +71,3 @@ def _agent(ready: Connection, made: Fabric) -> None:
         await asyncio.Event().wait()
 
     uvloop.run(main())
-
-
-def _compare(port: int, pod: str) -> dict[str, Any]:
-    figures: dict[str, Any] = {}
-    measures: dict[str, Measure] = {
-        "one stream (MB/s)": _stream,
-        "a request on an open connection (ms)": _requests,
-        "a new connection with one request (ms)": _connections,
-    }
-    for name, measure in measures.items():
-        direct: list[float] = []
-        through: list[float] = []
-        for _ in range(ROUNDS):
-            direct += measure(LOOPBACK, port)
-            through += run_in(pod, lambda measure=measure: measure(HOST_ADDRESS, port))  # type: ignore[misc]
-        found = {"direct": spread(direct), "through the way out": spread(through)}
-        ratio = found["through the way out"]["p50"] / found["direct"]["p50"]
-        figures[name] = {**found, "ratio of the medians": round(ratio, 2)}
-    return figures
-
-
-def _stream(address: str, port: int) -> list[float]:
-    buffer, received = bytearray(1 << 20), 0
-    with socket.create_connection((address, port)) as client:
-        began = time.perf_counter()
-        client.sendall(b"s")
-        while length := client.recv_into(buffer):
-            received += length
-    assert received == STREAM_BYTES
-    return [received / (time.perf_counter() - began) / 1e6]
-
-
-def _requests(address: str, port: int) -> list[float]:
-    with socket.create_connection((address, port)) as client:
-        client.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        return [_ask(client) for _ in range(REQUESTS)]
-
-
-def _ask(client: socket.socket) -> float:
-    began = time.perf_counter()
-    client.sendall(b"?")
-    assert client.recv(1) == b"?"
-    return (time.perf_counter() - began) * 1e3
-
-
-def _connections(address: str, port: int) -> list[float]:
-    taken = []
-    for _ in range(CONNECTIONS):
-        began = time.perf_counter()
-        with socket.create_connection((address, port)) as client:
-            _ask(client)
-        taken.append((time.perf_counter() - began) * 1e3)
-    return taken

@@ -77,7 +77,8 @@ class Options:
     dns: DnsSettings = field(default_factory=DnsSettings)
     name_servers: Callable[[], Sequence[Server]] = tuple  # who is asked for names that are not the cluster's
     service_cidr: str = "10.96.0.0/16"
-    proxy: bool = True
+    cluster_cidr: str = "10.244.0.0/16"
+    proxy_mode: str = "userspace"  # "none": there is no service proxy
     manifests: Path | None = None  # the directory of static pods
     eviction: EvictionSettings = field(default_factory=EvictionSettings)
     images: Path | None = None  # where the runtime keeps them
@@ -156,6 +157,8 @@ class Agent:
         if self._options.register:
             await self._node_status.register()
             self._node_status.warn("LimitedNetwork", await self._limits())
+            if self._proxy is not None:
+                self._node_status.warn("LimitedServiceProxy", self._proxy.limits)
         await self._plugins.start()
         self._spawn(self._plugins.run())
         self._spawn(self._node_status.run())
@@ -290,17 +293,18 @@ class Agent:
 
     def _make_proxy(self) -> ServiceProxy | None:
         options = self._options
-        if not options.proxy:
+        if options.proxy_mode == "none":
             return None
         return ServiceProxy(
             self._informers, self._network, options.settings.name, options.service_cidr,
             options.node_port_lock, zone=self._zone, stand_in=self._dns, policies=self._policies,
+            mode=options.proxy_mode, cluster_cidr=options.cluster_cidr,
         )  # fmt: skip
 
     def _make_dns(self) -> NodeDns | None:
         """Where services have addresses of their own, and the service proxy makes them the node's."""
         options = self._options
-        if not options.proxy or self._network.name != "netns":
+        if options.proxy_mode == "none" or self._network.name != "netns":
             return None
         wanted = DnsOptions(
             options.service_cidr, options.dns.domain, options.name_servers,

@@ -229,8 +229,8 @@ def _network_flags(flags: Parser) -> None:
         "--node-ip",
         default="",
         metavar="ADDRESS",
-        help="address of the node inside the cluster's network; in a cluster with two IP families one of each, with a "
-        "comma between them, and so the three ranges that follow",
+        help="address of the node inside the cluster's network; in a cluster with two IP families one of each, "
+        "with a comma between them, and so the three ranges that follow",
     )
     add("--pod-cidr", default="", metavar="CIDR", help="address range of the pods on this node")
     add(
@@ -281,7 +281,12 @@ def _network_flags(flags: Parser) -> None:
         metavar="FILE",
         help="lock file of the one node that serves NodePorts on 127.0.0.1",
     )
-    add("--proxy-mode", choices=["userspace", "none"], default="userspace", help="mode of the service proxy")
+    add(
+        "--proxy-mode",
+        choices=["userspace", "nftables", "none"],
+        default="userspace",
+        help="who leads connections to services: this process, or the packet filter of the node's own network",
+    )
 
 
 def _allow_open_files() -> None:
@@ -375,6 +380,7 @@ def _options(args: argparse.Namespace, root: Path, network: Network, runtime: Ru
         dns=_dns(args),
         name_servers=_name_servers(args),
         service_cidr=args.service_cidr,
+        cluster_cidr=args.cluster_cidr,
         eviction=EvictionSettings(
             thresholds,
             args.eviction_pressure_transition_period,
@@ -384,7 +390,7 @@ def _options(args: argparse.Namespace, root: Path, network: Network, runtime: Ru
         images=Path(args.image_store) if args.image_store else None,
         collection=image_flags.collection(args),
         manifests=Path(args.pod_manifest_path) if args.pod_manifest_path else None,
-        proxy=args.proxy_mode != "none",
+        proxy_mode=args.proxy_mode,
         node_port_lock=Path(args.node_port_lock) if args.node_port_lock else root.parent / NODE_PORT_LOCK,
     )
 

@@ -73,6 +73,9 @@ class NodeDns:
 
     # ---- beside the service proxy, which calls these whenever something has changed
 
+    def listeners(self) -> Iterator[Listener]:
+        yield from self._wanted()
+
     async def give_way(self, taken: Container[Listener]) -> None:
         """Services listen there now."""
         wanted = self._wanted()

@@ -71,6 +71,11 @@ def without_way_out(allowed: Capabilities) -> str:
     return _try_in_child(allowed.mode is Mode.USER_NAMESPACE, _open_way_out)
 
 
+def problem_inside(allowed: Capabilities, work: Callable[[], None]) -> str:
+    """What goes wrong when this is done in a network namespace of its own; empty: nothing."""
+    return _try_in_child(allowed.mode is Mode.USER_NAMESPACE, work)
+
+
 def _make_fabric() -> None:
     from node.network import links  # pyroute2 is not needed by who only asks
 

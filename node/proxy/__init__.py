@@ -1,8 +1,14 @@
 """The service proxy of a node.
 
-rules.py          services and endpoint slices -> what to listen on and where it leads   (pure)
-userspace.py      one listener: accepts, picks, copies both ways; UDP by flows
-service_proxy.py  keeps the running listeners equal to the rules
-health_check.py   says whether a service has endpoints on this node
-host_ports.py     node ports and load balancers on the host's loopback, which one agent of the cluster owns
+endpoints.py        which endpoints of a service count on this node                                  (pure)
+rules.py            services and their endpoints -> the table: listeners, and where they lead         (pure)
+pod_ports.py        the same for the host ports of pods                                              (pure)
+service_proxy.py    follows the API, and has the table applied by a proxier:
+
+userspace.py        listens, and copies connections (userspace_tcp.py, userspace_udp.py, balancer.py)
+nftables.py         has the kernel lead them (nft_table.py: what its packet filter is told; pure)
+
+health_check.py     says whether a service has endpoints on this node
+host_ports.py       node ports and load balancers on the host's loopback, which one agent of the cluster owns
+local_addresses.py  the addresses of services belong to the node
 """

@@ -11,7 +11,7 @@ import socket
 from aiohttp import web
 
 from node.proxy.balancer import Balancer
-from node.proxy.userspace import Connect
+from node.proxy.userspace_tcp import Connect
 
 
 class HealthCheck:

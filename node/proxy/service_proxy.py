@@ -1,64 +1,57 @@
-"""Keeps what the node listens on equal to what Services, EndpointSlices and the node's own pods ask for.
+"""Keeps what the node serves equal to what Services, EndpointSlices and the node's own pods ask for.
 
-Changes mark their service; the marked ones are recomputed together after SYNC_DELAY_S, then the running
-listeners are compared with the wanted ones: gone ones are closed, kept ones get their new backends, new ones are
-opened. A listener that cannot be opened (its port is taken) is tried again every RETRY_S.
+Changes mark their service; the marked ones are recomputed together after SYNC_DELAY_S, into one table of listeners
+and where they lead. How the table gets into force is the proxier's part (userspace.py, nftables.py). What it cannot
+serve is tried again every RETRY_S.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
-import socket
-from collections.abc import Callable, Container
-from functools import partial
+from collections.abc import Callable, Container, Iterable
 from pathlib import Path
 from typing import Any, Protocol
 
 from control_plane.client.gvr import ENDPOINT_SLICES, PODS, SERVICES
 from control_plane.client.informer import Informer, InformerFactory
+from node.network.errors import FilterError
 from node.network.interface import Network
-from node.network.namespaces import bound_socket
 from node.network.policy.gate import PolicyGate
-from node.proxy import pod_ports, rules
-from node.proxy.balancer import Balancer
-from node.proxy.health_check import HealthCheck
+from node.proxy import nftables, pod_ports, rules
 from node.proxy.host_ports import HostOwner
-from node.proxy.rules import HEALTH, Backend, Listener, Rule, Where
-from node.proxy.userspace import CONNECT_TIMEOUT_S, Connect, TcpListener
-from node.proxy.userspace_udp import UdpListener
+from node.proxy.local_addresses import LocalAddresses
+from node.proxy.nftables import Nftables
+from node.proxy.rules import Listener, Rule, Table, Where
+from node.proxy.userspace import Userspace
 from store.component import logs
 
 SYNC_DELAY_S = 0.01
 RETRY_S = 2.0
 BY_SERVICE = "service"
+USERSPACE, NFTABLES = "userspace", "nftables"
 
 Key = tuple[str, str]  # namespace, name of a Service
 log = logs.get("proxy")
 
 
-class Running(Protocol):
-    balancer: Balancer
+class Proxier(Protocol):
+    """How the table gets into force: what the node does with a connection to a listener."""
 
-    async def start(self, listening: socket.socket) -> None: ...
-
-    async def close(self) -> None: ...
+    async def apply(self, table: Table) -> dict[Listener, str]:
+        """Returns what cannot be served, and why; it is tried again."""
 
     def end_forbidden(self) -> None:
-        """Clients that may not reach their backend any more lose it."""
+        """NetworkPolicies have changed."""
 
-    def abort(self) -> None: ...
-
-
-KINDS: dict[str, Callable[[Balancer, Connect], Running]] = {
-    "TCP": TcpListener,
-    "UDP": UdpListener,
-    HEALTH: HealthCheck,
-}
+    async def close(self) -> None: ...
 
 
 class StandIn(Protocol):
     """Something of the node's own that serves at the address of a service as long as the service cannot."""
+
+    def listeners(self) -> Iterable[Listener]:
+        """Where it would serve."""
 
     async def give_way(self, taken: Container[Listener]) -> None: ...
 
@@ -79,26 +72,31 @@ class ServiceProxy:
         zone: Callable[[], str] = lambda: "",
         stand_in: StandIn | None = None,
         policies: PolicyGate | None = None,
+        mode: str = USERSPACE,
+        cluster_cidr: str = "10.244.0.0/16",
     ) -> None:
-        """`host_lock`: the file whose owner serves node ports and load balancers on the host; None: nobody does."""
+        """`host_lock`: the file whose owner serves node ports and load balancers on the host; None: nobody does.
+        `cluster_cidr`: the range of all pods."""
         self._network = network
         self._node_name = node_name
-        self._service_cidr = service_cidr
         self._zone = zone
         self._stand_in = stand_in
         self._policies = policies
+        self._addresses = LocalAddresses(network, service_cidr)
+        self._userspace = Userspace(network, self._addresses, policies)
+        self._proxier: Proxier = self._userspace
+        self._mode, self._cluster_cidr = mode, cluster_cidr
+        self.limits = ""  # why the mode is not the one that was asked for
         if policies is not None:
-            policies.on_change(self._policies_changed)
+            policies.on_change(lambda: self._proxier.end_forbidden())
         self._services: Informer = informers.informer(SERVICES)
         self._slices: Informer = informers.informer(ENDPOINT_SLICES)
         self._slices.add_index(BY_SERVICE, service_of_slice)
         self._pods: Informer = informers.informer(PODS, field_selector=f"spec.nodeName={node_name}")
         self._of_pods: dict[Key, dict[Listener, Rule]] = {}  # their host ports
         self._wanted: dict[Key, dict[Listener, Rule]] = {}
-        self._running: dict[Listener, Running] = {}
-        self._closing: set[Running] = set()  # no longer listening, their connections go on
+        self._table: dict[Listener, Rule] = {}
         self._failed: dict[Listener, str] = {}
-        self._local: set[str] = set()  # outside addresses made local to the node
         self._dirty: set[Key] = set()
         self._wake = asyncio.Event()
         self._owner = HostOwner(host_lock) if host_lock is not None else None
@@ -106,7 +104,8 @@ class ServiceProxy:
 
     async def start(self) -> None:
         """Serve from now on; the informers may be started before or after."""
-        await self._network.accept_local(self._service_cidr)
+        await self._addresses.start()
+        await self._choose()
         self._services.add_handler(
             self._service_changed, lambda _, new: self._service_changed(new), self._service_changed
         )
@@ -124,17 +123,30 @@ class ServiceProxy:
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
-        for running in (*self._running.values(), *self._closing):
-            await running.close()
-            running.abort()
-        self._running.clear()
-        self._closing.clear()
+        await self._proxier.close()
         if self._stand_in is not None:
             await self._stand_in.close()
 
+    async def _choose(self) -> None:
+        """The mode that was asked for, or else the one that works everywhere."""
+        if self._mode == NFTABLES and self._network.host_netns_path is not None:
+            own = self._stand_in.listeners if self._stand_in is not None else tuple
+            kernel = Nftables(self._network, self._cluster_cidr, self._addresses, self._userspace, own)
+            try:
+                await kernel.start()
+            except (FilterError, OSError) as error:
+                self.limits = f"--proxy-mode=nftables does not work here, and userspace is used: {error}"
+                log.warning("the service proxy stays in userspace", reason=str(error))
+            else:
+                self._proxier = kernel
+                if self._policies is not None:
+                    self._policies.judge_led()
+                return
+        await nftables.clean_up(self._network)
+
     def listeners(self) -> dict[Listener, Rule]:
-        """What runs now."""
-        return {listener: running.balancer.rule for listener, running in self._running.items()}
+        """What is served now."""
+        return {listener: rule for listener, rule in self._table.items() if listener not in self._failed}
 
     def failures(self) -> dict[Listener, str]:
         """What cannot be listened on, and why; it is tried again."""
@@ -166,10 +178,6 @@ class ServiceProxy:
             del self._of_pods[key]
         self._wake.set()
 
-    def _policies_changed(self) -> None:
-        for running in (*self._running.values(), *self._closing):
-            running.end_forbidden()
-
     def _mark(self, key: Key) -> None:
         self._dirty.add(key)
         self._wake.set()
@@ -194,15 +202,22 @@ class ServiceProxy:
 
     async def sync(self) -> None:
         dirty, self._dirty = self._dirty, set()
-        where = Where(self._node_name, self._network.node_ip, self._zone())
+        where = self._where()
         for key in dirty:
             self._recompute(key, where)
         wanted = self._merged()
         if self._stand_in is not None:
             await self._stand_in.give_way(wanted)
-        await self._apply(wanted)
+        failed = await self._proxier.apply(wanted)
         if self._stand_in is not None:
-            self._failed |= await self._stand_in.stand_in(wanted)
+            failed |= await self._stand_in.stand_in(wanted)
+        self._table, self._failed = wanted, failed
+
+    def _where(self) -> Where:
+        second = self._network.second
+        return Where(
+            self._node_name, self._network.node_ip, self._zone(), str(second.node.ip) if second else ""
+        )
 
     def _recompute(self, key: Key, where: Where) -> None:
         service = self._services.get(*key)
@@ -228,68 +243,6 @@ class ServiceProxy:
     def _serves_on_host(self, listener: Listener) -> bool:
         """On the loopback network the node's own address may be the host's already."""
         return self._owner is not None and self._owner.owns and listener.address != self._network.node_ip
-
-    async def _apply(self, wanted: dict[Listener, Rule]) -> None:
-        for listener in [each for each in self._running if each not in wanted]:
-            await self._close(self._running.pop(listener))
-        self._failed = {listener: why for listener, why in self._failed.items() if listener in wanted}
-        for listener, rule in wanted.items():
-            running = self._running.get(listener)
-            if running is not None:
-                running.balancer.update(rule)
-            else:
-                await self._open(listener, rule)
-
-    async def _close(self, running: Running) -> None:
-        await running.close()
-        self._closing = {each for each in self._closing if _has_connections(each)}
-        if _has_connections(running):
-            self._closing.add(running)
-
-    async def _open(self, listener: Listener, rule: Rule) -> None:
-        admits = partial(self._admits, listener.protocol)
-        balancer = Balancer(rule, asyncio.get_running_loop().time, admits)
-        running = KINDS[listener.protocol](balancer, self._connect)
-        try:
-            listening = await self._socket(listener)
-            try:
-                await running.start(listening)
-            except OSError:
-                listening.close()
-                raise
-        except OSError as error:
-            if self._failed.get(listener) != str(error):
-                log.warning("cannot listen", service=rule.service, listener=str(listener), error=str(error))
-            self._failed[listener] = str(error)
-            return
-        self._failed.pop(listener, None)
-        self._running[listener] = running
-
-    async def _socket(self, listener: Listener) -> socket.socket:
-        kind = socket.SOCK_DGRAM if listener.protocol == "UDP" else socket.SOCK_STREAM
-        if listener.on_host:
-            return bound_socket(listener.address, listener.port, kind)
-        try:
-            return await self._network.listen(listener.address, listener.port, kind)
-        except OSError:
-            if listener.address in self._local or listener.address == self._network.node_ip:
-                raise
-        await self._network.accept_local(f"{listener.address}/32")  # an external address
-        self._local.add(listener.address)
-        return await self._network.listen(listener.address, listener.port, kind)
-
-    def _admits(self, protocol: str, client: str, backend: Backend) -> bool:
-        """The server sees this node instead of its client, so NetworkPolicies are asked here."""
-        return self._policies is None or self._policies.admits(
-            client, backend.address, protocol, backend.port
-        )
-
-    async def _connect(self, backend: Backend, kind: socket.SocketKind) -> socket.socket:
-        return await self._network.connect(backend.address, backend.port, kind, timeout_s=CONNECT_TIMEOUT_S)
-
-
-def _has_connections(running: Running) -> bool:
-    return isinstance(running, TcpListener) and bool(running.connections)
 
 
 def service_of_slice(each: dict[str, Any]) -> list[str]:

@@ -1,40 +1,123 @@
-"""One listener of the userspace proxy: TCP.
+"""The proxy that listens: for each listener of the table a socket, whose connections this process copies.
 
-A backend that refuses is passed over for the next one; when all refuse, the client gets a reset.
+It needs nothing of the kernel. Servers see this node instead of their clients, so NetworkPolicies are asked here.
+A listener that cannot be opened (its port is taken) is tried again with the next table.
 """
 
 from __future__ import annotations
 
+import asyncio
 import socket
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
+from functools import partial
+from typing import Protocol
 
-from node.network.relay import Address, TcpRelay
+from node.network.interface import Network
+from node.network.namespaces import bound_socket
+from node.network.policy.gate import PolicyGate
 from node.proxy.balancer import Balancer
-from node.proxy.rules import Backend
+from node.proxy.health_check import HealthCheck
+from node.proxy.local_addresses import LocalAddresses
+from node.proxy.rules import HEALTH, Backend, Listener, Rule, Table
+from node.proxy.userspace_tcp import CONNECT_TIMEOUT_S, Connect, TcpListener
+from node.proxy.userspace_udp import UdpListener
+from store.component import logs
 
-CONNECT_TIMEOUT_S = 5.0
-MAX_ATTEMPTS = 4  # backends tried for one connection
-
-Connect = Callable[[Backend, socket.SocketKind], Awaitable[socket.socket]]
+log = logs.get("proxy")
 
 
-class TcpListener(TcpRelay):
-    def __init__(self, balancer: Balancer, connect: Connect) -> None:
-        super().__init__(self._reach_backend)
-        self.balancer = balancer
-        self._connect = connect
+class Running(Protocol):
+    balancer: Balancer
+
+    async def start(self, listening: socket.socket) -> None: ...
+
+    async def close(self) -> None: ...
 
     def end_forbidden(self) -> None:
-        self.end(lambda client, server: not self.balancer.admits(client[0], Backend(*server)))
+        """Clients that may not reach their backend any more lose it."""
 
-    async def _reach_backend(self, client: Address, _: Address) -> socket.socket | None:
-        failed: frozenset[Backend] = frozenset()
-        for _attempt in range(MAX_ATTEMPTS):
-            backend = self.balancer.pick(client[0], failed)
-            if backend is None:
-                return None
+    def abort(self) -> None: ...
+
+
+KINDS: dict[str, Callable[[Balancer, Connect], Running]] = {
+    "TCP": TcpListener,
+    "UDP": UdpListener,
+    HEALTH: HealthCheck,
+}
+
+
+class Userspace:
+    def __init__(self, network: Network, addresses: LocalAddresses, policies: PolicyGate | None) -> None:
+        self._network = network
+        self._addresses = addresses
+        self._policies = policies
+        self._running: dict[Listener, Running] = {}
+        self._closing: set[Running] = set()  # no longer listening, their connections go on
+        self._failed: dict[Listener, str] = {}
+
+    async def apply(self, table: Table) -> dict[Listener, str]:
+        for listener in [each for each in self._running if each not in table]:
+            await self._close(self._running.pop(listener))
+        self._failed = {listener: why for listener, why in self._failed.items() if listener in table}
+        for listener, rule in table.items():
+            running = self._running.get(listener)
+            if running is None:
+                await self._open(listener, rule)
+            elif running.balancer.rule is not rule:
+                running.balancer.update(rule)
+        return dict(self._failed)
+
+    def end_forbidden(self) -> None:
+        for running in (*self._running.values(), *self._closing):
+            running.end_forbidden()
+
+    async def close(self) -> None:
+        for running in (*self._running.values(), *self._closing):
+            await running.close()
+            running.abort()
+        self._running.clear()
+        self._closing.clear()
+
+    async def _close(self, running: Running) -> None:
+        await running.close()
+        self._closing = {each for each in self._closing if _has_connections(each)}
+        if _has_connections(running):
+            self._closing.add(running)
+
+    async def _open(self, listener: Listener, rule: Rule) -> None:
+        admits = partial(self._admits, listener.protocol)
+        balancer = Balancer(rule, asyncio.get_running_loop().time, admits)
+        running = KINDS[listener.protocol](balancer, self._connect)
+        try:
+            listening = await self._socket(listener)
             try:
-                return await self._connect(backend, socket.SOCK_STREAM)
-            except (OSError, TimeoutError):
-                failed |= {backend}
-        return None
+                await running.start(listening)
+            except OSError:
+                listening.close()
+                raise
+        except OSError as error:
+            if self._failed.get(listener) != str(error):
+                log.warning("cannot listen", service=rule.service, listener=str(listener), error=str(error))
+            self._failed[listener] = str(error)
+            return
+        self._failed.pop(listener, None)
+        self._running[listener] = running
+
+    async def _socket(self, listener: Listener) -> socket.socket:
+        kind = socket.SOCK_DGRAM if listener.protocol == "UDP" else socket.SOCK_STREAM
+        if listener.on_host:
+            return bound_socket(listener.address, listener.port, kind)
+        await self._addresses.add(listener.address)
+        return await self._network.listen(listener.address, listener.port, kind)
+
+    def _admits(self, protocol: str, client: str, backend: Backend) -> bool:
+        return self._policies is None or self._policies.admits(
+            client, backend.address, protocol, backend.port
+        )
+
+    async def _connect(self, backend: Backend, kind: socket.SocketKind) -> socket.socket:
+        return await self._network.connect(backend.address, backend.port, kind, timeout_s=CONNECT_TIMEOUT_S)
+
+
+def _has_connections(running: Running) -> bool:
+    return isinstance(running, TcpListener) and bool(running.connections)

@@ -14,7 +14,7 @@ from typing import cast
 from node.network.datagrams import Flow, Flows, Open
 from node.proxy.balancer import Balancer
 from node.proxy.rules import Backend
-from node.proxy.userspace import Connect
+from node.proxy.userspace_tcp import Connect
 
 FLOW_TIMEOUT_S = 30.0
 MAX_FLOWS = 1024

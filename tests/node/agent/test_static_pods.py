@@ -33,7 +33,9 @@ class StaticNode(Node):
         manifests = self.root / "manifests"
         manifests.mkdir(exist_ok=True)
         self._client = self.api.client("agent")
-        options = Options(Settings("node-1", "172.30.0.11"), self.root, proxy=False, manifests=manifests)
+        options = Options(
+            Settings("node-1", "172.30.0.11"), self.root, proxy_mode="none", manifests=manifests
+        )
         self.agent = Agent(options, self._client, self.runtime, HostNetwork())  # type: ignore[arg-type]
         await self.agent.start(sock, self.certificates.server())
 

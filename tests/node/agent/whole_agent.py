@@ -69,7 +69,7 @@ class Node:
         settings = Settings("node-1", "172.30.0.11", "10.244.1.0/24", self.port, runtime_version="fake://1")
         self._client = self.api.client("agent")
         options = Options(
-            settings, self.root, proxy=False, eviction=self._eviction,
+            settings, self.root, proxy_mode="none", eviction=self._eviction,
             client_authorities=self.certificates.authorities(),
         )  # fmt: skip
         self.agent = Agent(options, self._client, self.runtime, HostNetwork())  # type: ignore[arg-type]

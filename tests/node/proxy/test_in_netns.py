@@ -21,7 +21,7 @@ from tests.node.runtime.pods import eventually
 
 
 class Node:
-    def __init__(self, fabric: Fabric, api: FakeApi, number: int) -> None:
+    def __init__(self, fabric: Fabric, api: FakeApi, number: int, mode: str) -> None:
         self.network = NetnsNetwork(
             fabric.directory,
             f"node-{number}",
@@ -31,7 +31,9 @@ class Node:
         )
         self.informers = InformerFactory(api.client())
         lock = fabric.directory / "host.lock"
-        self.proxy = ServiceProxy(self.informers, self.network, f"node-{number}", "10.96.0.0/16", lock)
+        self.proxy = ServiceProxy(
+            self.informers, self.network, f"node-{number}", "10.96.0.0/16", lock, mode=mode
+        )
 
     async def start(self) -> None:
         await self.network.start()
@@ -48,9 +50,9 @@ async def api() -> FakeApi:
     return FakeApi()
 
 
-@pytest.fixture
-async def nodes(fabric: Fabric, api: FakeApi) -> AsyncIterator[list[Node]]:
-    made = [Node(fabric, api, number) for number in (1, 2)]
+@pytest.fixture(params=["userspace", "nftables"])
+async def nodes(fabric: Fabric, api: FakeApi, request: pytest.FixtureRequest) -> AsyncIterator[list[Node]]:
+    made = [Node(fabric, api, number, request.param) for number in (1, 2)]
     for node in made:
         await node.start()
     yield made

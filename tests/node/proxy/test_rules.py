@@ -172,11 +172,26 @@ def test_named_ports_and_protocols() -> None:
     assert found[Listener("10.96.0.5", 53, "TCP")].backends == (Backend("10.244.1.2", 5354),)
 
 
-def test_ipv6_slices_and_addresses_are_left_out() -> None:
+def test_each_address_leads_to_endpoints_of_its_own_family() -> None:
     six = slice_of(endpoint(2)) | {"addressType": "IPv6"}
-    dual = service(clusterIPs=["10.96.0.5", "fd00::5"])
-    assert for_service(dual, [six], HERE) == {}
-    assert list(for_service(dual, [slice_of(endpoint(2))], HERE)) == [CLUSTER]
+    six["endpoints"][0]["addresses"] = ["fd00:10:244:1::2"]
+    ports = {"type": "NodePort", "ports": NODE_PORTS, "externalIPs": ["1.2.3.4", "2001:db8::1"]}
+    dual = service(clusterIPs=["10.96.0.5", "fd00:10:96::5"], **ports)
+    here = Where("node-1", "172.30.0.11", node_ip6="fd00:172:30::11")
+    found = for_service(dual, [six, slice_of(endpoint(2))], here)
+    leads = {(each.address, each.port): found[each].backends[0].address for each in found}
+    assert leads == {
+        ("10.96.0.5", 80): "10.244.1.2",
+        ("1.2.3.4", 80): "10.244.1.2",
+        ("172.30.0.11", 30080): "10.244.1.2",
+        ("127.0.0.1", 30080): "10.244.1.2",
+        ("fd00:10:96::5", 80): "fd00:10:244:1::2",
+        ("2001:db8::1", 80): "fd00:10:244:1::2",
+        ("fd00:172:30::11", 30080): "fd00:10:244:1::2",
+    }
+    assert {
+        each.address for each in for_service(dual, [slice_of(endpoint(2))], here) if ":" in each.address
+    } == set()
 
 
 @pytest.mark.parametrize(

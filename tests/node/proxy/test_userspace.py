@@ -14,7 +14,7 @@ from node.network.netns import finish_connect
 from node.proxy import userspace_udp
 from node.proxy.balancer import Balancer
 from node.proxy.rules import Backend, Rule
-from node.proxy.userspace import TcpListener
+from node.proxy.userspace_tcp import TcpListener
 from node.proxy.userspace_udp import UdpListener
 from tests.node.runtime.pods import eventually
 

@@ -1,0 +1,88 @@
+"""What drivers of the network measure, and the server that they measure it with."""
+
+from __future__ import annotations
+
+import socket
+import threading
+import time
+from collections.abc import Callable
+from typing import Any
+
+from bench.report import spread
+
+STREAM_BYTES = 1 << 30
+REQUESTS, CONNECTIONS = 3000, 500  # a round
+CHUNK = bytes(1 << 18)
+
+Measure = Callable[[str, int], list[float]]
+Ask = Callable[[Measure], list[float]]  # from somewhere, at some address
+
+
+def serve(listening: socket.socket) -> None:
+    """For ever. Each byte is answered with one, `s` with a stream."""
+    while True:
+        threading.Thread(target=_answer, args=(listening.accept()[0],), daemon=True).start()
+
+
+def _answer(connection: socket.socket) -> None:
+    connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    with connection:
+        while question := connection.recv(1):
+            if question == b"s":
+                for _ in range(STREAM_BYTES // len(CHUNK)):
+                    connection.sendall(CHUNK)
+                return
+            connection.sendall(question)
+
+
+def compare(rounds: int, **ways: Ask) -> dict[str, Any]:
+    """The second way beside the first, in turn, so that whatever else the machine does meets both."""
+    figures: dict[str, Any] = {}
+    measures: dict[str, Measure] = {
+        "one stream (MB/s)": _stream,
+        "a request on an open connection (ms)": _requests,
+        "a new connection with one request (ms)": _connections,
+    }
+    for name, measure in measures.items():
+        taken: dict[str, list[float]] = {way: [] for way in ways}
+        for _ in range(rounds):
+            for way, ask in ways.items():
+                taken[way] += ask(measure)
+        found = {way.replace("_", " "): spread(values) for way, values in taken.items()}
+        first, second = (each["p50"] for each in found.values())
+        figures[name] = {**found, "ratio of the medians": round(second / first, 2)}
+    return figures
+
+
+def _stream(address: str, port: int) -> list[float]:
+    buffer, received = bytearray(1 << 20), 0
+    with socket.create_connection((address, port)) as client:
+        began = time.perf_counter()
+        client.sendall(b"s")
+        while length := client.recv_into(buffer):
+            received += length
+    assert received == STREAM_BYTES
+    return [received / (time.perf_counter() - began) / 1e6]
+
+
+def _requests(address: str, port: int) -> list[float]:
+    with socket.create_connection((address, port)) as client:
+        client.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        return [_ask(client) for _ in range(REQUESTS)]
+
+
+def _ask(client: socket.socket) -> float:
+    began = time.perf_counter()
+    client.sendall(b"?")
+    assert client.recv(1) == b"?"
+    return (time.perf_counter() - began) * 1e3
+
+
+def _connections(address: str, port: int) -> list[float]:
+    taken = []
+    for _ in range(CONNECTIONS):
+        began = time.perf_counter()
+        with socket.create_connection((address, port)) as client:
+            _ask(client)
+        taken.append((time.perf_counter() - began) * 1e3)
+    return taken

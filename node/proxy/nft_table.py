@@ -1,0 +1,265 @@
+"""The service proxy as a table of the kernel's packet filter, for one family of addresses. Pure.
+
+    a packet's address, protocol and port           ─ doors ────▶ a chain, by the number of backends
+    the same, with a number which that chain draws  ─ backends ─▶ address and port that the packet is led to
+
+So a change of a service is a change of a few entries: chains are made once for each number of backends, and stay.
+With affinity, `clients` has what each client was led to, which counts as long as `members` has it as well. What has
+no door ends at this node, whose own the addresses of services are, and is refused.
+
+Upstream has a chain for each service and each endpoint (pkg/proxy/nftables/proxier.go). This decides the same.
+"""
+
+from __future__ import annotations
+
+import socket
+import struct
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+from ipaddress import IPv4Network, IPv6Network, ip_network
+
+from node.network.netfilter.batch import CHAINS, IPV4, IPV6, Batch, Hook
+from node.network.netfilter.expressions import (
+    LOCAL,
+    WORDS,
+    Verdict,
+    compare,
+    destination,
+    destination_port,
+    destination_type,
+    follow,
+    forget,
+    in_set,
+    is_known,
+    is_led_elsewhere,
+    is_reply,
+    lead_to,
+    load,
+    masquerade,
+    port_unreachable,
+    protocol,
+    protocol_number,
+    random_below,
+    remember,
+    reset,
+    source,
+    source_type,
+    verdict,
+)
+from node.proxy.rules import DEFAULT_AFFINITY_TIMEOUT_S, Listener, Rule, Table
+
+PREFIX = "balsa-services-"  # of the table's name, which each agent chooses anew
+DNAT, SNAT = -100, 100  # the usual priorities
+NUMBERS = {"TCP": socket.IPPROTO_TCP, "UDP": socket.IPPROTO_UDP}
+MAX_CLIENTS = 65_535  # that are remembered; others are led anywhere
+AT_ONCE = 2500  # backends in one batch, about 200 KiB
+
+Network = IPv4Network | IPv6Network
+Entries = dict[tuple[str, bytes], bytes | str]  # by map and key
+
+
+@dataclass(frozen=True, slots=True)
+class Place:
+    """The node. `nodes`: all nodes' addresses, whose node ports lead to the same everywhere."""
+
+    node_ip: str
+    pods: Network
+    nodes: tuple[Network, ...]
+
+    @property
+    def family(self) -> int:
+        return IPV6 if ":" in self.node_ip else IPV4
+
+
+class NftTable:
+    def __init__(self, name: str, place: Place) -> None:
+        self.name = name
+        self._place = place
+        self._family = place.family
+        self._words = 1 if self._family == IPV4 else 4
+        self._here = packed(place.node_ip)
+        self._chains: set[str] = set()
+        self._pods: set[bytes] = set()  # of this node, that are backends or have been
+        # Side by side, so that one look-up takes several: who asks, what for, and where that leads.
+        self._client = WORDS
+        self._server = self._client + self._words
+        self._protocol = self._server + self._words
+        self._target = self._protocol + 2
+        self._target_port = self._target + self._words
+
+    # ---- batches
+
+    def create(self, batch: Batch) -> None:
+        """The table, in which nothing happens yet. The kernel sees each kind of rule that there will be."""
+        address = 4 * self._words
+        batch.renew_table(self.name)
+        batch.add_map(self.name, "doors", address + 8, CHAINS)
+        batch.add_map(self.name, "node-ports", 8, CHAINS)
+        batch.add_map(self.name, "backends", address + 12, address + 4)
+        batch.add_map(self.name, "members", 2 * address + 12)
+        batch.add_map(self.name, "clients", 2 * address + 8, address + 4, most_grown=MAX_CLIENTS)
+        batch.add_map(self.name, "hairpins", 2 * address)
+        batch.add_map(self.name, "sockets", address + 8)
+        loopback = ip_network("127.0.0.0/8" if self._family == IPV4 else "::1/128")
+        batch.add_set(self.name, "own", (ip_network(self._place.node_ip), self._place.pods, loopback))
+        batch.add_set(self.name, "loopback", (loopback,))
+        batch.add_set(self.name, "nodes", self._place.nodes)
+        for affinity_s in (0, DEFAULT_AFFINITY_TIMEOUT_S):
+            self._prepare_chain(batch, 1, affinity_s)
+
+    def open(self, batch: Batch, others: Iterable[str] = ()) -> None:
+        """From now on packets go through it, and no more through the `others`."""
+        for other in others:
+            batch.delete_table(other)
+        accept = verdict(Verdict.ACCEPT)
+        for name, hook in (("in", Hook.PREROUTING), ("out", Hook.OUTPUT)):
+            batch.add_chain(self.name, name, hook, DNAT, "nat")
+            if hook is Hook.OUTPUT:
+                batch.add_rule(self.name, name, destination(self._family), in_set("loopback"), accept)
+            batch.add_rule(self.name, name, *self._load_server(), follow("doors", self._server))
+            of_nodes = destination(self._family), in_set("nodes")
+            batch.add_rule(
+                self.name, name, *of_nodes, *self._load_port(), follow("node-ports", self._protocol)
+            )
+        self._add_masquerade(batch)
+        self._add_refusal(batch)
+
+    def changes(self, gone: Table, come: Table) -> Iterator[Batch]:
+        """`gone` as it was; both have what stays and differs. Each batch is whole in itself."""
+        listeners = list(dict.fromkeys((*gone, *come)))
+        start = count = 0
+        for end, listener in enumerate(listeners, 1):
+            count += sum(len(each[listener].backends) for each in (gone, come) if listener in each)
+            if count > AT_ONCE or end == len(listeners):
+                yield self._change(listeners[start:end], gone, come)
+                start, count = end, 0
+
+    def sockets(self, gone: Iterable[Listener], come: Iterable[Listener]) -> Batch:
+        """At addresses of services, programs of this node serve these."""
+        batch = Batch(self._family)
+        batch.delete_entries(self.name, "sockets", map(door, gone))
+        batch.add_entries(self.name, "sockets", {door(each): b"" for each in come})
+        return batch
+
+    # ---- entries
+
+    def _change(self, listeners: Iterable[Listener], gone: Table, come: Table) -> Batch:
+        batch = Batch(self._family)
+        before: Entries = {}
+        after: Entries = {}
+        for listener in listeners:
+            if listener in gone:
+                before.update(self._entries(listener, gone[listener]))
+            if listener in come:
+                self._prepare(batch, listener, come[listener])
+                after.update(self._entries(listener, come[listener]))
+        for name in ("node-ports", "doors", "members", "backends"):
+            old = [key for (of, key), value in before.items() if of == name and after.get((of, key)) != value]
+            new = {
+                key: value
+                for (of, key), value in after.items()
+                if of == name and before.get((of, key)) != value
+            }
+            batch.delete_entries(self.name, name, old)
+            batch.add_entries(self.name, name, new)
+        return batch
+
+    def _entries(self, listener: Listener, rule: Rule) -> Iterator[tuple[tuple[str, bytes], bytes | str]]:
+        key = door(listener)
+        kind = len(rule.backends), rule.affinity_timeout_s
+        yield ("doors", key), _chain(*kind)
+        for number, backend in enumerate(rule.backends):
+            target = packed(backend.address) + _port(backend.port)
+            yield ("backends", key + struct.pack("=I", number)), target
+            if rule.affinity_timeout_s:
+                yield ("members", key + target), b""
+        if rule.on_every_node and listener.address == self._place.node_ip:
+            yield ("node-ports", key[4 * self._words :]), _chain(*kind, of_node=True)
+
+    def _prepare(self, batch: Batch, listener: Listener, rule: Rule) -> None:
+        """The chains that the rule needs, and the pods that would ask themselves."""
+        for of_node in {False, rule.on_every_node}:
+            self._prepare_chain(batch, len(rule.backends), rule.affinity_timeout_s, of_node)
+        own = {packed(each.address) for each in rule.backends} - self._pods
+        hairpins = {address + address: b"" for address in own if self._is_own_pod(address)}
+        self._pods |= {each[: 4 * self._words] for each in hairpins}
+        batch.add_entries(self.name, "hairpins", hairpins)
+
+    def _prepare_chain(self, batch: Batch, count: int, affinity_s: int, of_node: bool = False) -> None:
+        name = _chain(count, affinity_s, of_node)
+        if name not in self._chains:
+            self._add_chain(batch, name, count, affinity_s, of_node)
+            self._chains.add(name)
+
+    def _is_own_pod(self, address: bytes) -> bool:
+        pods = self._place.pods
+        return int.from_bytes(address, "big") & int(pods.netmask) == int(pods.network_address)
+
+    # ---- rules
+
+    def _load_server(self, of_node: bool = False) -> tuple[bytes, ...]:
+        address = load(self._here, self._server) if of_node else destination(self._family, self._server)
+        return address, *self._load_port()
+
+    def _load_port(self) -> tuple[bytes, ...]:
+        return protocol_number(self._protocol), destination_port(self._protocol + 1)
+
+    def _add_chain(self, batch: Batch, name: str, count: int, affinity_s: int, of_node: bool) -> None:
+        server, target = self._load_server(of_node), self._target
+        drawn = *server, random_below(count, target), follow("backends", self._server, target)
+        lead = lead_to(target, self._target_port, self._family)
+        batch.add_chain(self.name, name)
+        if affinity_s:
+            client = source(self._family, self._client)
+            known = follow("clients", self._client, target), is_known("members", self._server)
+            keep = remember("clients", self._client, target, affinity_s)
+            batch.add_rule(self.name, name, client, *server, *known, keep, lead)
+            batch.add_rule(
+                self.name, name, client, *drawn, forget("clients", self._client, target), keep, lead
+            )
+        batch.add_rule(self.name, name, *drawn, lead)
+        first = load(bytes(4), target), follow("backends", self._server, target)
+        batch.add_rule(self.name, name, *server, *first, lead)  # the number has become smaller just now
+
+    def _add_masquerade(self, batch: Batch) -> None:
+        """Only where the answer would not come back through this node."""
+        table, chain, elsewhere = self.name, "leaving", is_led_elsewhere()
+        both = source(self._family, self._client), destination(self._family, self._server)
+        not_own = source(self._family), in_set("own", inverted=True)
+        of_service = source_type(), compare(struct.pack("=I", LOCAL))
+        to_others = destination(self._family), in_set("own", inverted=True)
+        batch.add_chain(table, chain, Hook.POSTROUTING, SNAT, "nat")
+        batch.add_rule(table, chain, *both, is_known("hairpins", self._client), masquerade())
+        for sources in (of_service, to_others):  # of this node itself; of who is no pod of it
+            batch.add_rule(table, chain, *elsewhere, *not_own, *sources, masquerade())
+
+    def _add_refusal(self, batch: Batch) -> None:
+        """Programs of this node that listen at every address are no services."""
+        table, chain = self.name, "refused"
+        batch.add_chain(table, chain, Hook.INPUT)
+        batch.add_rule(table, chain, destination(self._family), in_set("own"), verdict(Verdict.ACCEPT))
+        batch.add_rule(table, chain, *is_reply(), verdict(Verdict.ACCEPT))
+        ours = destination_type(), compare(struct.pack("=I", LOCAL))
+        others = *self._load_server(), is_known("sockets", self._server, inverted=True)
+        for number, refuse in (
+            (socket.IPPROTO_TCP, reset()),
+            (socket.IPPROTO_UDP, port_unreachable(self._family)),
+        ):
+            batch.add_rule(table, chain, *protocol(number), *ours, *others, refuse)
+
+
+def _chain(count: int, affinity_s: int, of_node: bool = False) -> str:
+    return f"{'node-' if of_node else ''}of-{count}{f'-for-{affinity_s}' if affinity_s else ''}"
+
+
+def packed(address: str) -> bytes:
+    return socket.inet_pton(socket.AF_INET6 if ":" in address else socket.AF_INET, address)
+
+
+def _port(number: int) -> bytes:
+    """As registers have it."""
+    return struct.pack("!Hxx", number)
+
+
+def door(listener: Listener) -> bytes:
+    return packed(listener.address) + bytes((NUMBERS[listener.protocol], 0, 0, 0)) + _port(listener.port)

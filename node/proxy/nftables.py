@@ -1,0 +1,274 @@
+"""The proxy in the kernel: packets to a service are led to one of its pods by the node's packet filter.
+
+Servers see their true clients. Connections do not depend on this process, and neither does the table, which the
+next agent replaces in one step. What the kernel cannot do is left to the userspace proxy: listeners on the host and
+at loopback addresses, limits on who may connect, and endpoints outside the cluster, to which the way out leads.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass
+from functools import partial
+from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
+from itertools import count
+from typing import TypeVar
+
+from node.network import ipv6, links
+from node.network.addresses import FABRIC_ADDRESS, HOST_ADDRESS
+from node.network.errors import FilterError
+from node.network.interface import Network
+from node.network.namespaces import Visitor
+from node.network.netfilter import flows
+from node.network.netfilter.batch import Batch, tables
+from node.network.netfilter.flows import Address, Flow
+from node.network.policy import led
+from node.proxy.local_addresses import LocalAddresses
+from node.proxy.nft_table import NUMBERS, PREFIX, NftTable, Place
+from node.proxy.rules import Listener, Rule, Table, family_of
+from node.proxy.userspace import Userspace
+from store.component import logs
+
+TRIAL = "balsa-trial"
+
+log = logs.get("proxy")
+T = TypeVar("T")
+
+
+@dataclass(frozen=True, slots=True)
+class Change:
+    """Of the listeners of one family: as they were, and as they are now."""
+
+    gone: dict[Listener, Rule]
+    come: dict[Listener, Rule]
+
+
+class Nftables:
+    def __init__(
+        self,
+        network: Network,
+        cluster_cidr: str,
+        addresses: LocalAddresses,
+        userspace: Userspace,
+        own: Callable[[], Iterable[Listener]],
+    ) -> None:
+        """`own`: where the node itself serves at addresses of services."""
+        self._network = network
+        self._addresses = addresses
+        self._userspace = userspace
+        self._own = own
+        self._visitor = Visitor()
+        places = _places(network)
+        self._kernel = {family_of(each.node_ip): _Kernel(each) for each in places}
+        ranges = (ip_network(each, strict=False) for each in cluster_cidr.split(","))
+        self._inside = (*ranges, *(network for each in places for network in each.nodes), *_gateways())
+        self._table: dict[Listener, Rule] = {}
+        self._rest: dict[Listener, Rule] = {}  # what is not led by the kernel
+
+    async def start(self) -> None:
+        """Raises FilterError and OSError where the kernel lacks something; then nothing has changed."""
+        for each in self._kernel.values():
+            await self._in_node(partial(trial, each.place))
+        await self._network.lead_pods_through_node()
+
+    async def apply(self, table: Table) -> dict[Listener, str]:
+        changes = self._divide(table)
+        failed = await self._userspace.apply(self._rest)
+        for family, kernel in self._kernel.items():
+            failed |= await self._change(kernel, changes[family], self._sockets(family))
+        return failed
+
+    def end_forbidden(self) -> None:
+        self._userspace.end_forbidden()
+
+    async def close(self) -> None:
+        await self._userspace.close()
+
+    # ---- who serves what
+
+    def _divide(self, table: Table) -> dict[str, Change]:
+        """What has changed for the kernel, by family."""
+        changes = {family: Change({}, {}) for family in self._kernel}
+        gone = [listener for listener in self._table if listener not in table]
+        come = {listener: rule for listener, rule in table.items() if self._table.get(listener) is not rule}
+        for listener in (*gone, *come):
+            self._table.pop(listener, None)
+            self._rest.pop(listener, None)
+            kernel = self._kernel.get(listener.family)
+            if kernel is not None and listener in kernel.table:
+                changes[listener.family].gone[listener] = kernel.table[listener]
+        for listener, rule in come.items():
+            self._table[listener] = rule
+            is_led = self._is_for_kernel(listener, rule)
+            if is_led:
+                changes[listener.family].come[listener] = rule
+            if not is_led or is_loopback(listener.address):
+                self._rest[listener] = rule
+        return changes
+
+    def _is_for_kernel(self, listener: Listener, rule: Rule) -> bool:
+        if listener.on_host or listener.protocol not in NUMBERS or rule.clients:
+            return False
+        if listener.family not in self._kernel or is_private(listener.address):
+            return False
+        return all(self._is_inside(each.address) for each in rule.backends)
+
+    def _is_inside(self, address: str) -> bool:
+        parsed = ip_address(address)
+        return any(parsed in each for each in self._inside)
+
+    def _sockets(self, family: str) -> set[Listener]:
+        """Of programs of this node, at addresses of services."""
+        served = (*self._own(), *(each for each in self._rest if not each.on_host))
+        return {each for each in served if each.family == family and each.protocol in NUMBERS}
+
+    # ---- in force
+
+    async def _change(self, kernel: _Kernel, change: Change, sockets: set[Listener]) -> dict[Listener, str]:
+        for listener in change.come:
+            await self._addresses.add(listener.address)
+        try:
+            await self._in_node(partial(kernel.apply, change, sockets))
+        except (FilterError, OSError) as error:
+            log.error("cannot lead services", error=str(error))
+            return dict.fromkeys(kernel.table, str(error))
+        return {}
+
+    def _in_node(self, work: Callable[[], T]):  # type: ignore[no-untyped-def]
+        assert self._network.host_netns_path is not None
+        return self._visitor.run_in(self._network.host_netns_path, work)
+
+
+class _Kernel:
+    """The table of one family. Its methods are called in a thread inside the node."""
+
+    def __init__(self, place: Place) -> None:
+        self.place = place
+        self.table: dict[Listener, Rule] = {}  # that is to be in force
+        self._sockets: set[Listener] = set()
+        self._in_force: NftTable | None = None
+
+    def apply(self, change: Change, sockets: set[Listener]) -> None:
+        links.spare_bridges()  # their filter may have been loaded since
+        for listener in change.gone:
+            self.table.pop(listener, None)
+        self.table.update(change.come)
+        in_force, self._in_force = self._in_force, None  # until all has succeeded
+        if in_force is None:
+            in_force = self._renew(sockets)
+        else:
+            if sockets != self._sockets:
+                in_force.sockets(self._sockets - sockets, sockets - self._sockets).commit()
+            for batch in in_force.changes(change.gone, change.come):
+                batch.commit()
+        self._sockets = set(sockets)
+        self._in_force = in_force
+        _forget_flows(change, self.place)
+
+    def _renew(self, sockets: set[Listener]) -> NftTable:
+        """A new table, then the step from the former one."""
+        former = [name for name in tables(self.place.family) if name.startswith(PREFIX)]
+        name = next(name for each in count(1) if (name := f"{PREFIX}{each}") not in former)
+        made = NftTable(name, self.place)
+        batch = Batch(self.place.family)
+        made.create(batch)
+        batch.commit()
+        for each in (made.sockets((), sockets), *made.changes({}, self.table)):
+            each.commit()
+        batch = Batch(self.place.family)
+        made.open(batch, former)
+        batch.commit()
+        return made
+
+
+def is_loopback(address: str) -> bool:
+    """Pods are led by the kernel to load balancers there; the node's own packets never leave its loopback."""
+    return address.startswith("127.") or address == "::1"
+
+
+def is_private(address: str) -> bool:
+    return address.startswith("127.0.0.") or address == "::1"
+
+
+def trial(place: Place) -> None:
+    """Let the kernel see everything that it is to do, and take it back in the same step. Raises FilterError."""
+    batch = Batch(place.family)
+    table = NftTable(TRIAL, place)
+    table.create(batch)
+    table.open(batch)
+    batch.delete_table(TRIAL)
+    batch.commit()
+
+
+def try_kernel() -> None:
+    """In the calling thread's namespace, which may be any."""
+    trial(Place("172.30.0.11", ip_network("10.244.1.0/24"), (ip_network("172.30.0.0/24"),)))
+
+
+async def clean_up(network: Network) -> None:
+    """What an agent before has left, for who does not use it."""
+    if network.host_netns_path is None:
+        return
+
+    def work() -> None:
+        for place in _places(network):
+            for name in tables(place.family):
+                if name.startswith((PREFIX, led.TABLE)):
+                    batch = Batch(place.family)
+                    batch.delete_table(name)
+                    batch.commit()
+
+    try:
+        await Visitor().run_in(network.host_netns_path, work)
+    except (FilterError, OSError):
+        log.debug("no packet filter, and so nothing to clean up")
+
+
+def _forget_flows(change: Change, place: Place) -> None:
+    """Clients by UDP move at once when their server is gone."""
+    servers: dict[Address, set[Address]] = {}
+    of_nodes: dict[int, set[Address]] = {}
+    for listener in (*change.gone, *change.come):
+        if listener.protocol == "UDP":
+            rule = change.come.get(listener)
+            led = {(each.address, each.port) for each in rule.backends} if rule else set()
+            servers[listener.address, listener.port] = led
+            if listener.address == place.node_ip:
+                of_nodes[listener.port] = led
+
+    def is_over(flow: Flow) -> bool:
+        led = servers.get(flow.wanted)
+        if led is None and flow.server != flow.wanted:
+            led = of_nodes.get(flow.wanted[1])
+        return led is not None and flow.server not in led
+
+    if servers:
+        flows.forget(is_over, NUMBERS["UDP"], place.family)
+
+
+def _places(network: Network) -> list[Place]:
+    """The node's, by family; IPv4 first."""
+    gateway, host = (ip_network(each) for each in (FABRIC_ADDRESS.partition("/")[0], HOST_ADDRESS))
+    nodes = _without(ip_network(FABRIC_ADDRESS, strict=False), gateway, host)
+    found = [Place(network.node_ip, ip_network(network.pod_cidr), tuple(nodes))]
+    if network.second is not None:
+        nodes = _without(ipv6.FABRIC_ADDRESS.network, ip_network(ipv6.FABRIC_ADDRESS.ip))
+        found.append(Place(str(network.second.node.ip), network.second.pods, tuple(nodes)))
+    return found
+
+
+def _gateways() -> tuple[IPv4Network | IPv6Network, ...]:
+    """Where the API server is."""
+    return ip_network(FABRIC_ADDRESS.partition("/")[0]), ip_network(ipv6.FABRIC_ADDRESS.ip)
+
+
+def _without(
+    network: IPv4Network | IPv6Network, *holes: IPv4Network | IPv6Network
+) -> Iterator[IPv4Network | IPv6Network]:
+    if not holes:
+        yield network
+    elif holes[0].subnet_of(network):  # type: ignore[arg-type]
+        for part in network.address_exclude(holes[0]):  # type: ignore[arg-type]
+            yield from _without(part, *holes[1:])
+    else:
+        yield from _without(network, *holes[1:])
