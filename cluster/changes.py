@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from cluster.cluster_spec import Bounds, ClusterSpec
+from cluster.cluster_spec import Bounds, ClusterSpec, IpFamily
 from cluster.components import COMPONENTS
 from cluster.errors import ClusterError
 from cluster.home import HOME_VARIABLE
@@ -51,7 +51,12 @@ def apply(spec: ClusterSpec, wish: Wish) -> ClusterSpec:
             f"the kind of network of an existing cluster cannot be changed: it is {spec.network}; nothing was "
             f"changed. To create another cluster beside it, set {HOME_VARIABLE} to a new directory"
         )
-    return dataclasses.replace(spec.with_numbers(numbers), ports=ports, flags=flags)
+    ip_family = chosen.get("ip_family", spec.ip_family)
+    if (spec.ip_family, ip_family) == (IpFamily.DUAL, IpFamily.IPV4):
+        raise ClusterError(
+            "a cluster that has IPv4 and IPv6 keeps both: services have addresses of both; nothing was changed"
+        )
+    return dataclasses.replace(spec.with_numbers(numbers), ports=ports, flags=flags, ip_family=ip_family)
 
 
 def differences(before: ClusterSpec, after: ClusterSpec) -> Iterator[str]:
@@ -59,6 +64,8 @@ def differences(before: ClusterSpec, after: ClusterSpec) -> Iterator[str]:
     for name in after.counts:
         if (old := before.bounds(name)) != (new := after.bounds(name)):
             yield f"{name.replace('_', ' ')}: {old} → {new}"
+    if before.ip_family != after.ip_family:
+        yield f"IP families: {before.ip_family} → {after.ip_family}"
     old_port, port = before.ports["apiserver"], after.ports.get("apiserver", "a free port")
     if old_port != port:
         yield f"port of the apiserver: {old_port} → {port}"

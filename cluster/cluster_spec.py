@@ -15,6 +15,15 @@ class NetworkMode(StrEnum):
     LOOPBACK = "loopback"
 
 
+class IpFamily(StrEnum):
+    IPV4 = "ipv4"
+    DUAL = "dual"
+
+
+SERVICE_CIDR_6 = "fd00:10:96::/112"
+CLUSTER_CIDR_6 = "fd00:10:244::/56"
+
+
 class Bounds(NamedTuple):
     """Of a number of processes that follows the load; the same twice for one that is fixed."""
 
@@ -44,6 +53,7 @@ class ClusterSpec:
     flags: dict[str, list[str]] = field(default_factory=dict)  # by component: what the user adds to its own
     joining: list[str] = field(default_factory=list)
     at_most: dict[str, int] = field(default_factory=dict)
+    ip_family: str = IpFamily.IPV4
 
     def bounds(self, setting: str) -> Bounds:
         fewest = self.counts.get(setting, 0)
@@ -71,6 +81,17 @@ class ClusterSpec:
 
     def server(self) -> str:
         return f"https://127.0.0.1:{self.ports['apiserver']}"
+
+    def service_cidrs(self) -> str:
+        """Of each IP family one, for flags."""
+        return (
+            f"{self.service_cidr},{SERVICE_CIDR_6}" if self.ip_family == IpFamily.DUAL else self.service_cidr
+        )
+
+    def cluster_cidrs(self) -> str:
+        return (
+            f"{self.cluster_cidr},{CLUSTER_CIDR_6}" if self.ip_family == IpFamily.DUAL else self.cluster_cidr
+        )
 
     def service_address(self) -> str:
         """The first address of the service range: the `kubernetes` Service's."""

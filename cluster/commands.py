@@ -158,7 +158,9 @@ COMMANDS = (
     ),
     Command("why", "explain what an object waits for, or why it fails", _why_arguments, _why),
     Command("dashboard", "show the cluster in the browser", dashboard_flags.arguments, _dashboard),
-    Command("at", "run a command that reads the cluster as it was: balsa at -10m kubectl get pods", _none, _at),
+    Command(
+        "at", "run a command that reads the cluster as it was: balsa at -10m kubectl get pods", _none, _at
+    ),
     Command("history", "show every change of an object", history_flags.arguments, _history),
     Command(
         "open",

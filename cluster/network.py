@@ -6,6 +6,7 @@ kept and shown by `balsa status` and `balsa doctor`.
 
 from __future__ import annotations
 
+import dataclasses
 import os
 import secrets
 import socket
@@ -15,10 +16,10 @@ from typing import NoReturn
 
 from cluster.errors import ClusterError
 from cluster.home import Home
-from cluster.spec import ClusterSpec, NetworkMode
+from cluster.spec import ClusterSpec, IpFamily, NetworkMode
 from node import linux
 from node.dns.names import CLUSTER_DOMAIN, usual_address
-from node.network import fabric
+from node.network import fabric, ipv6
 from node.network.errors import NetworkError
 from node.network.fabric import Capabilities, Fabric, Mode
 from node.runtime.leftovers import end_pods
@@ -72,14 +73,25 @@ class ClusterNetwork:
         door.listen(BACKLOG)
         return cls(NetworkMode.NETNS, HOW[allowed.mode], home, made, door)
 
-    def node_flags(self, number: int) -> tuple[str, ...]:
+    def without_ipv6(self) -> str:
+        """Why clusters have IPv4 only here; empty: they can have both."""
+        return "pods share the loopback interface of this machine" if self.fabric is None else ipv6.missing()
+
+    def possible(self, spec: ClusterSpec) -> ClusterSpec:
+        """With the IP families that can be had here. A cluster that has lost one goes on with the other."""
+        if spec.ip_family == IpFamily.IPV4 or not self.without_ipv6():
+            return spec
+        return dataclasses.replace(spec, ip_family=IpFamily.IPV4)
+
+    def node_flags(self, number: int, ip_family: str = IpFamily.IPV4) -> tuple[str, ...]:
         """How node `number` (from 1) joins."""
         if self.fabric is None:
             return ("--network=loopback",)
+        second = (ipv6.of_node(number),) if ip_family == IpFamily.DUAL else ()
         return (
             "--network=netns",
             f"--network-directory={self.fabric.directory}",
-            f"--node-ip={self.fabric.node_address(number)}",
+            f"--node-ip={','.join((self.fabric.node_address(number), *second))}",
         )
 
     def advertise(self, spec: ClusterSpec) -> tuple[str, int]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import sys
 import time
+from functools import partial
 
 from cluster import fork, instances, plan, ports, store_members
 from cluster import spec as specs
@@ -68,7 +69,12 @@ def _supervise(
         home=home,
         children={each.name: Child(each) for each in processes},
         sockets=made.sockets,
-        facts={"network": network.mode, "network_reason": network.reason, "supervisor_pid": os.getpid()},
+        facts={
+            "network": network.mode,
+            "network_reason": network.reason,
+            "without_ipv6": network.without_ipv6(),
+            "supervisor_pid": os.getpid(),
+        },
         exec_=exec_,
         housekeeping=housekeeping,
         plan=made.processes_now,
@@ -92,9 +98,11 @@ class _Made:
             self.sockets["fabric"] = network.api_socket
 
     def processes(self) -> list[plan.Process]:
-        network, spec = self._network, self.numbers.applied(self.spec)
+        network = self._network
+        spec = network.possible(self.numbers.applied(self.spec))
+        node_flags = partial(network.node_flags, ip_family=spec.ip_family)
         return plan.processes(
-            spec, self._home, network.node_flags, network.advertise(self.spec), network.egress_flags()
+            spec, self._home, node_flags, network.advertise(self.spec), network.egress_flags()
         )
 
     def processes_now(self) -> list[plan.Process]:

@@ -27,13 +27,14 @@ import orjson
 
 from certs.files import write_atomic
 from cluster import ports
-from cluster.cluster_spec import ClusterSpec, NetworkMode
+from cluster.cluster_spec import ClusterSpec, IpFamily, NetworkMode
 from cluster.components import COMPONENTS
 from cluster.errors import NotRunning, StateDamaged, StateNewer
 from cluster.home import Home
 
 __all__ = [
     "ClusterSpec",
+    "IpFamily",
     "NetworkMode",
     "completed",
     "create",
@@ -59,7 +60,7 @@ _FIRST_PORT = re.compile(
 
 def write(home: Home, spec: ClusterSpec) -> None:
     first, later = _documents(spec)
-    if any(later[part] for part in ("counts", "ports", "flags", "joining", "at_most")):
+    if any(later[part] for part in ("counts", "ports", "flags", "joining", "at_most", "ip_family")):
         _write(home.components, later)
     else:
         home.components.unlink(missing_ok=True)
@@ -79,6 +80,7 @@ def _documents(spec: ClusterSpec) -> tuple[dict[str, Any], dict[str, Any]]:
         first[name] = getattr(spec, name)
     later: dict[str, Any] = {"format": COMPONENTS_FORMAT, "joining": spec.joining, "at_most": spec.at_most}
     later["counts"] = {name: count for name, count in spec.counts.items() if name not in COUNTS}
+    later["ip_family"] = spec.ip_family if spec.ip_family != IpFamily.IPV4 else ""
     first["ports"], later["ports"] = _divide(spec.ports, lambda name: bool(_FIRST_PORT.fullmatch(name)))
     first["flags"], later["flags"] = _divide(spec.flags, lambda name: name in FIRST_COMPONENTS)
     return first, later
@@ -106,6 +108,7 @@ class _Later:
     flags: dict[str, list[str]]
     joining: list[str] = dataclasses.field(default_factory=list)
     at_most: dict[str, int] = dataclasses.field(default_factory=dict)
+    ip_family: str = ""
 
 
 def create(**chosen: Any) -> ClusterSpec:
@@ -159,6 +162,7 @@ def _with_later_components(home: Home, spec: ClusterSpec) -> ClusterSpec:
         flags={**later.flags, **spec.flags},
         joining=later.joining,
         at_most=later.at_most,
+        ip_family=later.ip_family or spec.ip_family,
     )
 
 
@@ -195,6 +199,7 @@ def _refuse_newer(home: Home, document: dict[str, Any]) -> None:
         "counts",
         "joining",
         "at_most",
+        "ip_family",
     }
     unknown = sorted(document.keys() - known)
     if unknown and written in READABLE:

@@ -10,6 +10,7 @@ import orjson
 from cluster import control, images, instances, process_table, targets
 from cluster import spec as specs
 from cluster.asking import Asker
+from cluster.cluster_spec import IpFamily
 from cluster.components import COMPONENTS
 from cluster.typed import as_typed
 from control_plane.api import load_balancers, meta
@@ -29,6 +30,7 @@ def run(args: Namespace) -> int:
         row["leader"] = (row["component"], row["name"]) in leading
         row["memory_bytes"] = process_table.pss_bytes(row["pid"]) if row["pid"] else 0
         row.pop("argv")
+    answer["ip_family"] = spec.ip_family
     answer["supervisor_memory_bytes"] = process_table.pss_bytes(answer["supervisor_pid"])
     answer["absent"] = instances.remarks(home)
     if args.output == "json":
@@ -74,7 +76,7 @@ def _print_status(answer: dict[str, Any], remarks: list[str]) -> None:
     for row in rows:
         print("   ".join(cell.ljust(width) for cell, width in zip(row, widths, strict=True)).rstrip())
     total = answer["supervisor_memory_bytes"] + sum(row["memory_bytes"] for row in answer["processes"])
-    print(f"\nnetwork: {answer['network']}{_because(answer['network_reason'])}")
+    print(f"\nnetwork: {answer['network']}{_because(answer['network_reason'])}{_families(answer)}")
     for each in answer.get("by_load", ()):
         used = each["processors_used"]
         print(
@@ -86,6 +88,13 @@ def _print_status(answer: dict[str, Any], remarks: list[str]) -> None:
     print(
         f"supervisor: pid {answer['supervisor_pid']}, {_mib(answer['supervisor_memory_bytes'])}; all: {_mib(total)}"
     )
+
+
+def _families(answer: dict[str, Any]) -> str:
+    if answer["ip_family"] == IpFamily.IPV4:
+        return ""
+    why = answer.get("without_ipv6")
+    return f"; IPv4 only: {why}" if why else "; IPv4 and IPv6"
 
 
 def _role(row: dict[str, Any]) -> str:

@@ -12,8 +12,8 @@ from functools import cache
 from pathlib import Path
 
 COMMANDS = (
-    "up", "down", "run", "status", "kill", "pause", "resume", "why", "at", "history", "open", "logs", "export", "env",
-    "kubeconfig", "image", "cloud", "net", "doctor", "dashboard", "store",
+    "up", "down", "run", "status", "kill", "pause", "resume", "why", "at", "history", "open", "logs", "export",
+    "env", "kubeconfig", "image", "cloud", "net", "doctor", "dashboard", "store",
 )  # fmt: skip
 _NAMED = re.compile(rf"(?<![\w/.-])balsa(?= (?:{'|'.join(COMMANDS)})\b)")
 

@@ -19,6 +19,7 @@ from certs.errors import CertsError
 from cluster import (
     changes,
     contents,
+    control,
     doctor,
     instances,
     launch,
@@ -42,7 +43,7 @@ from cluster.errors import (
 )
 from cluster.home import Home
 from cluster.progress import Progress
-from cluster.spec import ClusterSpec
+from cluster.spec import ClusterSpec, IpFamily
 
 START_TIMEOUT_S = 180.0  # a busy machine takes its time; what is hopeless is found at once
 START_TIMEOUT_PER_HOLLOW_NODE_S = 0.02
@@ -175,6 +176,8 @@ def _finish(
     specs.keep_copy(home, spec)
     for process, words in trouble.failing(home).items():
         progress.warn(f"{process} does not start: {words}")
+    if spec.ip_family != IpFamily.IPV4 and (why := control.call(home, {"op": "status"}).get("without_ipv6")):
+        progress.warn(f"the cluster has IPv4 only: {why}")
     if stored is not None:
         reshape.settle(home, stored, spec, wish, began, progress)
 

@@ -18,13 +18,13 @@ from cluster.components.component import Count
 from cluster.errors import ClusterError, NotRunning
 from cluster.home import HOME_VARIABLE, Home
 from cluster.past import server as past_server
-from cluster.spec import NetworkMode
+from cluster.spec import IpFamily, NetworkMode
 from cluster.typed import as_typed
 from node.images.interface import PullMode
 from node.network.egress.policy import Egress
 
 MAX_PORT = 65535
-OF_NODES = ("pull", "egress")  # what is a flag of every node, too
+OF_NODES = ("pull", "egress", "proxy-mode")  # what is a flag of every node, too
 OR_BOUNDS = ", or two bounds such as 2..4 between which it follows the load"
 PLACE = (
     "The cluster is stored in .balsa in the working directory, or in the directory that "
@@ -84,6 +84,12 @@ def settings_arguments(parser: ArgumentParser) -> None:
         f"(default: {NetworkMode.AUTO}, which is netns where the machine allows it)",
     )
     parser.add_argument(
+        "--ip-family",
+        choices=[str(each) for each in IpFamily],
+        help="addresses of nodes, pods and services: IPv4 only, or IPv4 and IPv6 (dual), which a cluster can get "
+        f"later, too (default: {IpFamily.IPV4})",
+    )
+    parser.add_argument(
         "--runtime",
         choices=["process", "containerd"],
         help="what runs the containers: Balsa itself, or one containerd for each node, which needs root "
@@ -100,6 +106,12 @@ def settings_arguments(parser: ArgumentParser) -> None:
         choices=[str(each) for each in Egress],
         help="what pods reach outside the cluster: what this machine reaches (on), nothing (off), or also the "
         f"credentials of cloud machines at 169.254.0.0/16 (all) (default: {Egress.ON})",
+    )
+    parser.add_argument(
+        "--proxy-mode",
+        choices=["nftables", "userspace"],
+        help="who leads connections to services: the kernel, so that servers see their clients, or each "
+        "node's agent (default: userspace)",
     )
     parser.add_argument(
         "--flag",
@@ -124,11 +136,13 @@ def chosen(args: Namespace) -> dict[str, Any]:
     """The settings that `settings_arguments` has taken. Raises ClusterError."""
     settings: dict[str, Any] = {
         name: value
-        for name in (*(count.setting for count in _counts()), "port", "network")
+        for name in (*(count.setting for count in _counts()), "port", "network", "ip_family")
         if (value := getattr(args, name)) is not None
     }
     of_nodes = [
-        ("node", f"--{name}={value}") for name in OF_NODES if (value := getattr(args, name)) is not None
+        ("node", f"--{name}={value}")
+        for name in OF_NODES
+        if (value := getattr(args, name.replace("-", "_"))) is not None
     ]
     for component, flag in [*_runtime_flag(args.runtime), *of_nodes, *(args.flags or ())]:
         settings.setdefault("flags", {}).setdefault(component, []).append(flag)

@@ -37,7 +37,7 @@ def _flags(place: Place) -> tuple[str, ...]:
         f"--service-account-key-file={pki}/sa.pub",
         f"--service-account-signing-key-file={pki}/sa.key",
         "--service-account-issuer=https://kubernetes.default.svc.cluster.local",
-        f"--service-cluster-ip-range={spec.service_cidr}",
+        f"--service-cluster-ip-range={spec.service_cidrs()}",
         f"--service-node-port-range={spec.node_port_range}",
         f"--advertise-address={address}",
         f"--secure-port={port}",

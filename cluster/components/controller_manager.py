@@ -16,8 +16,8 @@ def _flags(place: Place) -> tuple[str, ...]:
         f"--cluster-signing-key-file={pki}/ca.key",
         f"--service-account-private-key-file={pki}/sa.key",
         f"--supervisor-socket={place.home.control}",
-        f"--service-cluster-ip-range={spec.service_cidr}",
-        f"--cluster-cidr={spec.cluster_cidr}",
+        f"--service-cluster-ip-range={spec.service_cidrs()}",
+        f"--cluster-cidr={spec.cluster_cidrs()}",
     )
 
 

@@ -17,16 +17,22 @@ EVICTION_HARD = (
     "memory.available<100Mi,nodefs.available<1%,nodefs.inodesFree<1%,"
     "imagefs.available<1%,imagefs.inodesFree<1%,pid.available<100"
 )
+PREFIX_OF_NODE = {4: 24, 6: 64}  # by IP version
 IMAGE_GC_HIGH_PERCENT, IMAGE_GC_LOW_PERCENT = 97, 95  # kubelet's 85 and 80, for the same reason
 
 
 def pod_cidr(spec: ClusterSpec, number: int) -> str:
-    """The pods' range of node `number` (from 1)."""
-    subnets = ipaddress.ip_network(spec.cluster_cidr).subnets(new_prefix=24)
+    """The pods' ranges of node `number` (from 1), of each IP family one."""
+    return ",".join(_part(each, number) for each in spec.cluster_cidrs().split(","))
+
+
+def _part(cidr: str, number: int) -> str:
+    cluster = ipaddress.ip_network(cidr)
+    subnets = cluster.subnets(new_prefix=PREFIX_OF_NODE[cluster.version])
     for index, subnet in enumerate(subnets):
         if index == number:
             return str(subnet)
-    raise ValueError(f"{spec.cluster_cidr} has no range left for node {number}")
+    raise ValueError(f"{cidr} has no range left for node {number}")
 
 
 def _flags(place: Place) -> tuple[str, ...]:
@@ -38,8 +44,8 @@ def _flags(place: Place) -> tuple[str, ...]:
         f"--image-dir={home.images}",
         f"--hide-path={home.root}",
         f"--pod-cidr={pod_cidr(place.spec, place.number)}",
-        f"--cluster-cidr={place.spec.cluster_cidr}",
-        f"--service-cidr={place.spec.service_cidr}",
+        f"--cluster-cidr={place.spec.cluster_cidrs()}",
+        f"--service-cidr={place.spec.service_cidrs()}",
         *_load_balancers(place.spec),
         f"--provider-id={provider_id(name)}",
         f"--port={place.port}",

@@ -92,5 +92,5 @@ class Informers:
             labels = dict(_LABEL.findall(line["labels"]))
             wanted = news.revisions.get((labels["resource"], labels["field_selector"]), 0)
             if not labels["label_selector"] and not labels["namespace"] and float(line["version"]) < wanted:
-                return labels["resource"]
+                return str(labels["resource"])
         return ""

@@ -222,7 +222,9 @@ def _recording(config: Config, feed: Feed, encryption: Encryption | None) -> Rec
     try:
         return journal_options.build(config.journal, feed, encryption.values.encrypt if encryption else None)
     except OSError as error:
-        raise FatalError(f"cannot use {config.journal.directory} for the journal: {error.strerror}") from error
+        raise FatalError(
+            f"cannot use {config.journal.directory} for the journal: {error.strerror}"
+        ) from error
 
 
 def _tracing(config: Config) -> Tracing | None:

@@ -32,6 +32,8 @@ def stored(**chosen: object) -> ClusterSpec:
         pytest.param(Wish({"schedulers": 0}), ["schedulers: 2 → 0"], id="room for the real one"),
         pytest.param(Wish({"apiservers": Bounds(2, 6)}), ["apiservers: 2 → 2..6"], id="by load"),
         pytest.param(Wish({"apiservers": Bounds(2, 2)}), [], id="bounds that are one number"),
+        pytest.param(Wish({"ip_family": "ipv4"}), [], id="the same IP family"),
+        pytest.param(Wish({"ip_family": "dual"}), ["IP families: ipv4 → dual"], id="a second IP family"),
         pytest.param(Wish({"port": 20001}), ["port of the apiserver: 20000 → 20001"], id="port"),
         pytest.param(
             Wish({"flags": {"apiserver": ["--event-ttl=3h"]}}),
@@ -72,6 +74,16 @@ def test_bounds_are_stored_until_a_number_or_the_default_takes_their_place(home:
     assert changes.apply(spec, Wish({}, reset=("apiservers",))).bounds("apiservers") == (2, 2)
     specs.write(home, stored())
     assert json.loads(home.components.read_bytes())["at_most"] == {}
+
+
+def test_a_second_ip_family_stays(home: Home) -> None:
+    spec = changes.apply(stored(), Wish({"ip_family": "dual"}))
+    specs.write(home, spec)
+    assert specs.load(home) == spec
+    document = json.loads(home.spec.read_bytes())
+    assert document["service_cidr"] == "10.96.0.0/16", "an older version goes on with IPv4"
+    with pytest.raises(ClusterError, match=r"keeps both: .*; nothing was changed"):
+        changes.apply(spec, Wish({"ip_family": "ipv4"}))
 
 
 @pytest.mark.parametrize("wish", [Wish({"network": "loopback"})], ids=str)

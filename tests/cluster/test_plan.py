@@ -175,6 +175,12 @@ def test_pod_ranges(number: int, expected: str) -> None:
     assert pod_cidr(specs.ClusterSpec(), number) == expected
 
 
+def test_ranges_of_two_ip_families() -> None:
+    spec = specs.ClusterSpec(ip_family="dual")
+    assert pod_cidr(spec, 12) == "10.244.12.0/24,fd00:10:244:c::/64"
+    assert spec.service_cidrs() == "10.96.0.0/16,fd00:10:96::/112"
+
+
 def test_pod_ranges_run_out() -> None:
     with pytest.raises(ValueError, match="no range left"):
         pod_cidr(specs.ClusterSpec(), 256)

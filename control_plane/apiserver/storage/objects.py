@@ -65,7 +65,9 @@ class Objects:
         self._client = client
         self._stale = stale
         self._leases = leases
-        self.wrote: Callable[[bytes, int, bool], None] | None = None  # key, revision, whether it was there before
+        self.wrote: Callable[[bytes, int, bool], None] | None = (
+            None  # key, revision, whether it was there before
+        )
 
     def key(self, resource: Resource, namespace: str, name: str) -> bytes:
         prefix = keys.collection(resource.storage_group, resource.resource)
