@@ -63,10 +63,13 @@ class Archive:
         self._tar.close()
 
     def images(self) -> list[Found]:
-        if "manifest.json" in self._members:
-            return [self._of_docker(each) for each in self._document("manifest.json")]
-        if "index.json" in self._members:
-            return list(self._of_layout(self._document("index.json").get("manifests") or []))
+        try:
+            if "manifest.json" in self._members:
+                return [self._of_docker(each) for each in self._document("manifest.json")]
+            if "index.json" in self._members:
+                return list(self._of_layout(self._document("index.json").get("manifests") or []))
+        except (AttributeError, TypeError) as error:
+            raise Damaged(f"the archive's list of images is not valid: {error}") from error
         raise Damaged("this is no archive of images: it has neither manifest.json nor index.json")
 
     def _of_docker(self, entry: dict[str, Any]) -> Found:
@@ -85,10 +88,13 @@ class Archive:
 
     def _manifest(self, digest: str) -> Manifest:
         """An entry may be an index in its turn, of platforms."""
-        found: Manifest | Descriptor = Descriptor(digest, 0)
-        while isinstance(found, Descriptor):
-            found = manifest.parse(self._read(_path(found)))
-        return found
+        wanted = Descriptor(digest, 0)
+        for _ in range(manifest.MAX_INDEX_DEPTH):
+            found = manifest.parse(self._read(_path(wanted)))
+            if isinstance(found, Manifest):
+                return found
+            wanted = found
+        raise Damaged("the index of the image leads to other indexes only")
 
     def _document(self, name: str) -> Any:
         try:
@@ -167,7 +173,7 @@ def _checked(found: Sequence[Found], name: str) -> list[tuple[str, ...]]:
 async def _keep(store: Store, image: Found, report: Report, is_loaded: bool) -> str:
     """`is_loaded`: nobody can be asked for it again."""
     image_id = image_id_of(image)
-    config = manifest.document_of(image.config)
+    config = manifest.config_of(image.config)
     diff_ids = manifest.diff_ids(config, len(image.layers))
     unpacker = Unpacker(store)
     total = sum(each.size_bytes for each in image.layers)

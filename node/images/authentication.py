@@ -8,10 +8,12 @@ import re
 from http import HTTPStatus
 from urllib.parse import urlencode
 
+import aiohttp
+
 from node.images.credentials import Credentials
-from node.images.errors import PullFailed
+from node.images.errors import PullFailed, Unreachable
 from node.images.hosts import Endpoint
-from node.images.web import Web
+from node.images.web import Web, broken_off
 
 MAX_ANSWER_BYTES = 1 << 20
 DENIED = "pull access denied, repository does not exist or may require authorization"
@@ -31,11 +33,12 @@ class Authenticator:
     def headers(self) -> dict[str, str]:
         return {"Authorization": self._header} if self._header else {}
 
-    async def answer(self, challenge: str) -> None:
-        """To a 401. Raises PullFailed when there is no answer, or none that is left."""
+    async def answer(self, challenge: str, is_repeated: bool) -> None:
+        """To a 401; `is_repeated`: the same request got one before, so no expired token is to blame. Raises
+        PullFailed when there is no answer, or none that is left."""
         scheme, _, rest = challenge.partition(" ")
         said = {a or c: b or d for a, b, c, d in _PARAMETER.findall(rest)}
-        if self._header and not said.get("error", "").startswith("invalid_token"):
+        if is_repeated:
             message = f"server message: {said['error']}: " if "error" in said else ""
             raise PullFailed(f"{DENIED}: {message}authorization failed")
         if scheme.lower() == "bearer" and said.get("realm"):
@@ -62,13 +65,16 @@ class Authenticator:
     ) -> str:
         kind = "oauth" if self._credentials else "anonymous"
         what = f"failed to authorize: failed to fetch {kind} token"
-        async with await self._web.send(self._endpoint, method, url, headers, form) as answer:
-            if answer.status != HTTPStatus.OK:
-                status = f"{answer.status} {answer.reason}"
-                raise PullFailed(f"{what}: unexpected status from {method} request to {url}: {status}")
-            data = await answer.content.read(MAX_ANSWER_BYTES)
-            while len(data) < MAX_ANSWER_BYTES and (more := await answer.content.read(MAX_ANSWER_BYTES)):
-                data += more
+        try:
+            async with await self._web.send(self._endpoint, method, url, headers, form) as answer:
+                if answer.status != HTTPStatus.OK:
+                    status = f"{answer.status} {answer.reason}"
+                    raise PullFailed(f"{what}: unexpected status from {method} request to {url}: {status}")
+                data = b""
+                while len(data) < MAX_ANSWER_BYTES and (more := await answer.content.read(MAX_ANSWER_BYTES)):
+                    data += more
+        except (aiohttp.ClientError, OSError, Unreachable) as error:
+            raise PullFailed(f"{what}: {broken_off(error)}") from error
         try:
             document = json.loads(data)
             return str(document.get("token") or document["access_token"])

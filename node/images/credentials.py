@@ -36,7 +36,7 @@ def lookup(documents: Iterable[Document], repository: str) -> list[Credentials]:
     """Of `config.json` files: the entries for an image (`registry/path`), the most particular first."""
     found: list[tuple[int, Credentials]] = []
     for document in documents:
-        for key, entry in (document.get("auths") or {}).items():
+        for key, entry in _table(document, "auths").items():
             name = _plain(key)
             if _fits(name, repository) and (made := _decode(entry)) is not None:
                 found.append((len(name), made))
@@ -50,11 +50,16 @@ def of_user(domain: str, helpers: bool, environment: Mapping[str, str] = os.envi
     found: list[Document] = []
     for file in _files(environment):
         document = _read(file)
-        name = (document.get("credHelpers") or {}).get(domain) or (helpers and document.get("credsStore"))
+        name = _table(document, "credHelpers").get(domain) or (helpers and document.get("credsStore"))
         if name and (entry := _ask(str(name), DOCKER_HUB if domain == DOCKER else domain)):
             found.append({"auths": {domain: entry}})
         found.append(document)
     return found
+
+
+def _table(document: Document, key: str) -> Document:
+    found = document.get(key)
+    return found if isinstance(found, dict) else {}
 
 
 def _files(environment: Mapping[str, str]) -> Iterator[Path]:
@@ -98,7 +103,7 @@ def _decode(entry: Any) -> Credentials | None:
     username, password = str(entry.get("username") or ""), str(entry.get("password") or "")
     if entry.get("auth"):
         try:
-            username, _, password = base64.b64decode(entry["auth"]).decode().partition(":")
+            username, _, password = base64.b64decode(str(entry["auth"])).decode().partition(":")
         except ValueError:
             return None
     made = Credentials(username, password, str(entry.get("identitytoken") or ""))

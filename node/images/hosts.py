@@ -4,7 +4,7 @@
     containers/registries.conf, registries.conf.d/*.conf      podman's
 
 Balsa's own `certs.d` comes first, then containerd's and Docker's; podman's files are read where none of them knows
-the registry. A registry is asked by HTTPS, one on this machine's loopback by HTTP.
+the registry. A registry is asked by HTTPS, one on this machine's loopback by HTTP first.
 """
 
 from __future__ import annotations
@@ -37,6 +37,10 @@ class Endpoint:
     certificates: tuple[tuple[str, str], ...] = ()  # of the client: certificate and key
     headers: tuple[tuple[str, str], ...] = ()
     namespace: str = ""  # of a mirror: the registry that it stands for
+    may_have_tls: bool = False  # nobody has said which scheme it speaks: HTTPS is tried where HTTP fails
+
+    def with_tls(self) -> Endpoint:
+        return replace(self, url=self.url.replace("http:", "https:", 1), may_have_tls=False)
 
     @property
     def host(self) -> str:
@@ -63,8 +67,21 @@ def endpoints(domain: str, path: str, environment: Mapping[str, str] = os.enviro
     for directory in certificate_directories(environment):
         for name in (*_names(domain), DEFAULT):
             if _is_for_us(directory / name):
-                return list(_of_containerd(directory / name, domain, path))
-    return list(_of_podman(domain, path, environment)) or [_server(domain, path)]
+                return _checked(_of_containerd(directory / name, domain, path), str(directory / name / FILE))
+    return _checked(_of_podman(domain, path, environment), "registries.conf") or [_server(domain, path)]
+
+
+def _checked(found: Iterator[Endpoint], file: str) -> list[Endpoint]:
+    try:
+        listed = list(found)
+        for each in listed:
+            if not urlsplit(each.url).hostname or urlsplit(each.url).port == 0:
+                raise ValueError(f"{each.url!r} is not the address of a server")
+    except (AttributeError, IndexError, TypeError) as error:
+        raise PullFailed(f"{file} is not valid: a setting has the wrong type ({error})") from error
+    except ValueError as error:
+        raise PullFailed(f"{file} is not valid: {error}") from error
+    return listed
 
 
 def _is_for_us(path: Path) -> bool:
@@ -89,8 +106,9 @@ def _names(domain: str) -> tuple[str, ...]:
 
 def _server(domain: str, path: str) -> Endpoint:
     host = DOCKERS_SERVER if domain == DOCKER else domain
-    scheme = "http" if is_loopback(f"//{host}") else "https"
-    return Endpoint(f"{scheme}://{host}/v2", path)
+    if is_loopback(f"//{host}"):
+        return Endpoint(f"http://{host}/v2", path, verifies=False, may_have_tls=True)
+    return Endpoint(f"https://{host}/v2", path)
 
 
 # ---- containerd
@@ -102,11 +120,11 @@ def _of_containerd(directory: Path, domain: str, path: str) -> Iterator[Endpoint
         yield _host(directory, url, settings, path, domain)
     last = _host(directory, str(document.get("server") or ""), document, path, domain)
     if not document.get("server"):
-        last = replace(last, url=_server(domain, path).url, namespace="")
+        usual = _server(domain, path)
+        last = replace(last, url=usual.url, namespace="", may_have_tls=usual.may_have_tls)
     if not document and (found := sorted(map(str, directory.glob("*.crt")))):
         pairs = [(str(each), str(each.with_suffix(".key"))) for each in sorted(directory.glob("*.cert"))]
-        url = last.url.replace("http:", "https:")  # there would be nothing to verify
-        last = replace(last, url=url, authorities=tuple(found), certificates=tuple(pairs))
+        last = replace(last.with_tls(), authorities=tuple(found), certificates=tuple(pairs))
     yield last
 
 
@@ -191,7 +209,7 @@ def _placed(settings: dict[str, Any], prefix: str, domain: str, path: str) -> En
     host, _, rest = name.partition("/")
     made = _server(host, rest)
     if settings.get("insecure"):
-        made = replace(made, url=made.url.replace("https:", "http:"), verifies=False)
+        made = replace(made, url=made.url.replace("https:", "http:"), verifies=False, may_have_tls=True)
     tags = settings.get("pull-from-mirror", "all") != "digest-only"
     return replace(made, resolves=tags)
 

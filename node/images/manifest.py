@@ -5,7 +5,9 @@ from __future__ import annotations
 import json
 import platform
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, TypedDict
+
+import msgspec
 
 from node.images.errors import Damaged, NotFound, PullFailed
 
@@ -16,6 +18,7 @@ MANIFESTS = (f"{OCI}.manifest.v1+json", f"{DOCKER}.v2+json")
 SCHEMA_1 = (f"{DOCKER}.v1+json", f"{DOCKER}.v1+prettyjws")
 ACCEPT = ", ".join((MANIFESTS[1], INDEXES[1], MANIFESTS[0], INDEXES[0], "*/*"))
 MAX_LAYERS = 500
+MAX_INDEX_DEPTH = 3
 _ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64", "armv7l": "arm", "i686": "386"}
 
 
@@ -30,6 +33,23 @@ class Descriptor:
 class Manifest:
     config: Descriptor
     layers: tuple[Descriptor, ...]
+
+
+class _Defaults(TypedDict, total=False):
+    """What a container takes from its image."""
+
+    Entrypoint: list[str] | None
+    Cmd: list[str] | None
+    Env: list[str] | None
+    User: str | None
+    WorkingDir: str | None
+    StopSignal: str | None
+    Volumes: dict[str, Any] | None
+
+
+class _Config(TypedDict, total=False):
+    config: _Defaults | None
+    rootfs: dict[str, Any] | None
 
 
 def architecture() -> str:
@@ -66,6 +86,16 @@ def document_of(data: bytes) -> dict[str, Any]:
         raise Damaged(f"invalid JSON: {error}") from error
     if not isinstance(document, dict):
         raise Damaged("invalid JSON: not an object")
+    return document
+
+
+def config_of(data: bytes) -> dict[str, Any]:
+    """The configuration of an image. Raises Damaged."""
+    document = document_of(data)
+    try:
+        msgspec.convert(document, _Config)
+    except msgspec.ValidationError as error:
+        raise Damaged(f"the configuration of the image is not valid: {error}") from error
     return document
 
 

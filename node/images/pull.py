@@ -20,7 +20,6 @@ from node.images.unpacker import Part, Unpacker
 from node.images.web import PROGRESS_TIMEOUT_S, Web
 
 MAX_DOWNLOADS = 3  # of one image's layers at a time, as in containerd
-MAX_INDEX_DEPTH = 3
 Report = Callable[[str, str, int, int], None]  # layer, what happens to it, bytes so far, of how many
 
 
@@ -87,7 +86,7 @@ class Puller:
 
     async def _fetch(self, registry: Registry, digest: str, report: Report) -> str:
         chosen = await self._manifest(registry, digest)
-        config = manifest.document_of(await registry.config(chosen.config))
+        config = manifest.config_of(await registry.config(chosen.config))
         diff_ids = manifest.diff_ids(config, len(chosen.layers))
         downloads = asyncio.Semaphore(MAX_DOWNLOADS)
         async with all_or_none() as tasks:
@@ -98,7 +97,7 @@ class Puller:
         return chosen.config.digest
 
     async def _manifest(self, registry: Registry, digest: str) -> Manifest:
-        for _ in range(MAX_INDEX_DEPTH):
+        for _ in range(manifest.MAX_INDEX_DEPTH):
             found = manifest.parse(*await registry.manifest(digest))
             if isinstance(found, Manifest):
                 return found

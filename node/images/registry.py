@@ -6,8 +6,10 @@ the one that came furthest.
 
 from __future__ import annotations
 
+import asyncio
 import hashlib
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass
 from http import HTTPStatus
 from pathlib import Path
@@ -19,11 +21,14 @@ from node.images.credentials import Credentials
 from node.images.errors import Damaged, NotFound, PullFailed, Unreachable
 from node.images.hosts import Endpoint
 from node.images.manifest import ACCEPT, Descriptor, is_digest
-from node.images.web import Web
+from node.images.web import Web, broken_off
 
 MAX_MANIFEST_BYTES = 4 << 20
 MAX_CONFIG_BYTES = 8 << 20
 MAX_RESUMES = 5  # of one layer, without a byte in between
+MAX_RETRIES = 5  # of one request, as in containerd
+RETRY_DELAY_S = 0.05  # times the number of the retry
+PASSING = (408, 429, 500, 503, 504)  # answers after which a request is sent again
 DIGEST = "Docker-Content-Digest"
 Progress = Callable[[int], None]  # bytes of a layer that are here
 
@@ -95,7 +100,8 @@ class _Place:
 
     async def resolve(self, tag: str, reference: str) -> Resolved:
         async with await self.ask("HEAD", f"manifests/{tag}", {"Accept": ACCEPT}) as answer:
-            self._check(answer, "HEAD", reference)
+            if answer.status != HTTPStatus.METHOD_NOT_ALLOWED:
+                self._check(answer, "HEAD", reference)
             digest, media_type = answer.headers.get(DIGEST, ""), answer.content_type
         if not is_digest(digest):  # a registry that says so only with the manifest itself, or not at all
             data, media_type = await self.document(f"manifests/{tag}", MAX_MANIFEST_BYTES)
@@ -112,22 +118,54 @@ class _Place:
                     if len(data) > limit_bytes:
                         raise PullFailed(f"rejecting a document of more than {limit_bytes} bytes: not found")
             except (aiohttp.ClientError, TimeoutError, OSError) as error:
-                raise PullFailed(f'failed to do request: Get "{answer.url}": {_cut(error)}') from error
+                raise PullFailed(f'failed to do request: Get "{answer.url}": {broken_off(error)}') from error
             return data, answer.content_type
 
     async def ask(self, method: str, path: str, headers: dict[str, str]) -> aiohttp.ClientResponse:
         """Raises PullFailed."""
-        endpoint = self.endpoint
-        url = f"{endpoint.url}/{endpoint.path}/{path}"
-        url += f"?ns={endpoint.namespace}" if endpoint.namespace else ""
-        for _ in range(3):  # without an answer to the challenge, with one, with another when that has expired
-            sent = {**dict(endpoint.headers), **headers, **self._authenticator.headers}
-            answer = await self._web.send(endpoint, method, url, sent)
-            if answer.status != HTTPStatus.UNAUTHORIZED:
+        was_challenged = False
+        answer = await self._send(method, path, headers)
+        for retry in range(1, MAX_RETRIES + 1):
+            if answer.status not in (HTTPStatus.UNAUTHORIZED, *PASSING):
                 break
             answer.release()
-            await self._authenticator.answer(answer.headers.get("WWW-Authenticate", ""))
+            if answer.status == HTTPStatus.UNAUTHORIZED:
+                await self._authenticator.answer(answer.headers.get("WWW-Authenticate", ""), was_challenged)
+                was_challenged = True
+            else:
+                await asyncio.sleep(retry * RETRY_DELAY_S)
+            answer = await self._send(method, path, headers)
         return answer
+
+    async def _send(self, method: str, path: str, headers: dict[str, str]) -> aiohttp.ClientResponse:
+        """A server that wants TLS hangs up on plain HTTP, or calls it a bad request."""
+        endpoint = self.endpoint
+        if not endpoint.may_have_tls:
+            return await self._send_to(endpoint, method, path, headers)
+        try:
+            answer = await self._send_to(endpoint, method, path, headers)
+            if answer.status == HTTPStatus.BAD_REQUEST:
+                answer.release()
+                self._check(answer, method, path)
+        except PullFailed:
+            with suppress(PullFailed):
+                return await self._change_to_tls(method, path, headers)
+            raise
+        return answer
+
+    async def _change_to_tls(self, method: str, path: str, headers: dict[str, str]) -> aiohttp.ClientResponse:
+        endpoint = self.endpoint.with_tls()
+        answer = await self._send_to(endpoint, method, path, headers)
+        self.endpoint = endpoint
+        return answer
+
+    async def _send_to(
+        self, endpoint: Endpoint, method: str, path: str, headers: dict[str, str]
+    ) -> aiohttp.ClientResponse:
+        url = f"{endpoint.url}/{endpoint.path}/{path}"
+        url += f"?ns={endpoint.namespace}" if endpoint.namespace else ""
+        sent = {**dict(endpoint.headers), **headers, **self._authenticator.headers}
+        return await self._web.send(endpoint, method, url, sent)
 
     def _check(self, answer: aiohttp.ClientResponse, method: str, what: str) -> None:
         if answer.status == HTTPStatus.NOT_FOUND:
@@ -159,7 +197,9 @@ class _Download:
             except (aiohttp.ClientError, TimeoutError, OSError) as error:
                 idle = idle + 1 if self._size_bytes == before else 0
                 if idle >= MAX_RESUMES or isinstance(error, TimeoutError) or _is_of_disk(error):
-                    raise PullFailed(f"failed to copy: httpReadSeeker: failed open: {_cut(error)}") from error
+                    raise PullFailed(
+                        f"failed to copy: httpReadSeeker: failed open: {broken_off(error)}"
+                    ) from error
         self._finish()
 
     def _take_up(self) -> None:
@@ -235,11 +275,3 @@ def _furthest(failures: list[PullFailed]) -> PullFailed | None:
 
 def _is_of_disk(error: BaseException) -> bool:
     return isinstance(error, OSError) and not isinstance(error, (ConnectionError, aiohttp.ClientError))
-
-
-def _cut(error: BaseException) -> str:
-    if isinstance(error, TimeoutError):
-        return "context deadline exceeded"
-    if isinstance(error, aiohttp.ClientError):
-        return "unexpected EOF"
-    return str(error)

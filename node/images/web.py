@@ -10,13 +10,15 @@ import ipaddress
 import os
 import socket
 import ssl
+import string
 from collections.abc import Mapping
 from typing import Any
-from urllib.parse import urljoin, urlsplit
+from urllib.parse import quote, urljoin, urlsplit
 
 import aiohttp
 from aiohttp.abc import AbstractResolver, ResolveResult
 from aiohttp.resolver import ThreadedResolver
+from yarl import URL
 
 from node.images.errors import PullFailed, Unreachable
 from node.images.hosts import Endpoint, is_loopback
@@ -61,8 +63,13 @@ class Web:
     ) -> aiohttp.ClientResponse:
         """The answer that no redirect follows. Raises PullFailed; Unreachable when nobody answered."""
         first, sent = url, dict(headers)
-        for _ in range(MAX_REDIRECTS + 1):
-            answer = await self._ask(endpoint, method, url, sent, data)
+        for redirects in range(MAX_REDIRECTS + 1):
+            try:
+                answer = await self._ask(endpoint, method, url, sent, data)
+            except Unreachable as error:
+                if redirects:
+                    raise PullFailed(str(error)) from error
+                raise
             if answer.status not in _REDIRECTS or "Location" not in answer.headers:
                 return answer
             answer.release()
@@ -88,7 +95,13 @@ class Web:
         for left in reversed(range(CONNECT_TRIES)):
             try:
                 return await self._session.request(
-                    method, url, headers=headers, data=data, allow_redirects=False, ssl=tls, proxy=proxy
+                    method,
+                    _as_written(url),
+                    headers=headers,
+                    data=data,
+                    allow_redirects=False,
+                    ssl=tls,
+                    proxy=proxy,
                 )
             except (aiohttp.ClientError, TimeoutError, OSError, ValueError) as error:
                 if not left or not isinstance(error, aiohttp.ConnectionTimeoutError):
@@ -107,8 +120,15 @@ class Web:
         return self._contexts[key]
 
 
+def _as_written(url: str) -> URL:
+    """Registries redirect to signed URLs, whose signature breaks when `%2F` is rewritten to `/`."""
+    return URL(quote(url, safe=string.punctuation), encoded=True)
+
+
 def _make_context(endpoint: Endpoint | None) -> ssl.SSLContext:
     made = ssl.create_default_context()
+    # As in Go: any trusted certificate ends a chain, and a home-made authority need not follow every rule.
+    made.verify_flags = made.verify_flags & ~ssl.VERIFY_X509_STRICT | ssl.VERIFY_X509_PARTIAL_CHAIN
     if endpoint is None:
         return made
     if not endpoint.verifies:
@@ -195,6 +215,15 @@ def _failure(what: str, url: str, error: BaseException) -> PullFailed:
     if isinstance(error, (aiohttp.ServerDisconnectedError, ConnectionResetError)):
         return PullFailed(f"{what}: EOF")
     return PullFailed(f"{what}: {error}")
+
+
+def broken_off(error: BaseException) -> str:
+    """Why the body of an answer did not come whole."""
+    if isinstance(error, TimeoutError):
+        return "context deadline exceeded"
+    if isinstance(error, aiohttp.ClientError):
+        return "unexpected EOF"
+    return str(error)
 
 
 def _verdict(error: aiohttp.ClientConnectorCertificateError) -> str:

@@ -17,6 +17,7 @@ import os
 import signal
 import socket
 import sys
+import traceback
 from pathlib import Path
 from typing import Any
 
@@ -58,7 +59,13 @@ async def _serve(agent: socket.socket, store: Store, is_offline: bool) -> None:
 async def _answer(
     request: dict[str, Any], puller: Puller, store: Store, writer: asyncio.StreamWriter
 ) -> None:
-    answer: dict[str, Any] = {"n": request["n"]}
+    answer = {"n": request["n"], **await outcome(request, puller, store)}
+    writer.write(json.dumps(answer).encode() + b"\n")
+    await writer.drain()
+
+
+async def outcome(request: dict[str, Any], puller: Puller, store: Store) -> dict[str, str]:
+    """Do what is asked, and say what went wrong. The agent waits for this, so nothing is raised."""
     name = request.get("pull") or request.get("take") or request["restore"]
     try:
         if "restore" in request:
@@ -68,12 +75,12 @@ async def _answer(
         else:
             await puller.pull(name, request["secrets"])
     except ImagesError as error:
-        answer |= {"error": str(error), "kind": type(error).__name__}
-    except OSError as error:  # a full disk, above all
-        answer |= {"error": f'failed to pull and unpack image "{name}": {error}'}
-        answer["kind"] = PullFailed.__name__
-    writer.write(json.dumps(answer).encode() + b"\n")
-    await writer.drain()
+        return {"error": str(error), "kind": type(error).__name__}
+    except Exception as error:
+        if not isinstance(error, OSError):  # such as a full disk; anything else is a fault of ours
+            traceback.print_exc()
+        return {"error": f'failed to pull and unpack image "{name}": {error}', "kind": PullFailed.__name__}
+    return {}
 
 
 async def _take(store: Store, reference: str, engine: Engine, engine_id: str) -> None:

@@ -30,6 +30,7 @@ class Registry:
         self.asked: list[str] = []  # METHOD path, and the range that was asked for
         self.password = ""  # of user `me`; empty: everybody may pull
         self.gives_tokens = False
+        self.token = "of-the-test"
         self.host = ""
         self._runner: web.AppRunner | None = None
 
@@ -84,7 +85,7 @@ class Registry:
     def _is_allowed(self, request: web.Request) -> bool:
         sent = request.headers.get("Authorization", "")
         if self.gives_tokens:
-            return sent == "Bearer of-the-test"
+            return sent == f"Bearer {self.token}"
         return not self.password or self._is_me(sent)
 
     def _is_me(self, sent: str) -> bool:
@@ -100,4 +101,4 @@ class Registry:
     def _token(self, request: web.Request) -> web.Response:
         if self.password and not self._is_me(request.headers.get("Authorization", "")):
             return web.Response(status=401)
-        return web.json_response({"token": "of-the-test", "scope": request.query["scope"]})
+        return web.json_response({"token": self.token, "scope": request.query["scope"]})

@@ -159,6 +159,12 @@ async def test_tls(guarded: tuple[Registry, Path], puller: Puller) -> None:
     assert await puller.pull(name), "as Docker has it"
 
 
+async def test_tls_on_this_machine_needs_no_settings(guarded: tuple[Registry, Path], puller: Puller) -> None:
+    registry, folder = guarded
+    folder.rmdir()
+    assert await puller.pull(registry.push("a:1", Image([BASE])))
+
+
 # ---- registries that misbehave
 
 
