@@ -3,6 +3,7 @@
 Nothing here reads a clock: times are passed in as seconds since the epoch and leave as RFC 3339.
 """
 
+import time
 from collections.abc import Mapping
 from datetime import UTC, datetime
 from functools import lru_cache
@@ -147,11 +148,11 @@ def written(moment: datetime, micros: bool = False) -> str:
 
 def now_rfc3339() -> str:
     """The present moment, for shells that own the clock; cores take `now` instead and call `rfc3339`."""
-    return rfc3339(datetime.now(UTC).timestamp())
+    return rfc3339(time.time())
 
 
 def now_rfc3339_micro() -> str:
-    return rfc3339_micro(datetime.now(UTC).timestamp())
+    return rfc3339_micro(time.time())
 
 
 def parse_time(text: str | None) -> float | None:

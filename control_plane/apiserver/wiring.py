@@ -62,7 +62,7 @@ from control_plane.apiserver.tracing.export import Tracing
 from control_plane.apiserver.watch_cache.feed import Feed
 from control_plane.apiserver.watch_cache.freshness import Freshness
 from store.client.client import StoreClient
-from store.component import logs
+from store.component import faults, logs
 from store.component.health import Check
 from store.component.process import FatalError
 
@@ -133,7 +133,7 @@ def build(config: Config) -> Server:
         tokens=authentication.token_requests or _NoTokens(),
         token_authenticator=authentication.tokens,
         rules_of=authorization.rules,
-        clock=time.time,
+        clock=faults.wall_s,
         monotonic=time.monotonic,
         new_uid=new_uid,
         stopping=stopping,

@@ -22,6 +22,7 @@ from yarl import URL
 from control_plane.client.errors import ConnectionFailed, NotSent
 from control_plane.client.pool import CONNECT_TIMEOUT_S, MAX_OPENING, Pool
 from control_plane.client.types import Response
+from store.component import faults
 
 TOKEN_REREAD_S = 60.0  # as client-go: a projected token is renewed long before it expires
 
@@ -90,6 +91,8 @@ class _HttpStream:
             while True:
                 async with asyncio.timeout(self._idle_timeout_s):
                     chunk = await self._response.content.readany()
+                    if faults.now.network:
+                        await faults.cross()
                 if not chunk:
                     return
                 yield chunk

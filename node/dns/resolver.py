@@ -19,6 +19,7 @@ from node.dns.names import HOST_NAME
 from node.dns.upstream import FAILURES
 from node.dns.wire import Answer, Malformed, Name, Query, Record, Reply
 from node.dns.zone import TTL_S, Zone
+from store.component import faults
 
 MAX_READY = 4096
 MAX_QUESTION_BYTES = 512  # one that is longer brings options that no other has
@@ -46,7 +47,7 @@ class Resolver:
     def answer(self, data: bytes) -> bytes | Coroutine[Any, Any, bytes] | None:
         """To a datagram: at once, or when others have been asked. None where no answer is due."""
         ready = self._ready.get(data[2:])
-        if ready is not None:
+        if ready is not None and not faults.now.dns:
             self.answers[ready.rcode] += 1
             return data[:2] + ready.take()
         return self._answer(data, by_udp=True)
@@ -62,6 +63,9 @@ class Resolver:
             refused = wire.refusal(data)
             return self._told(data, refused) if refused else None
         limit = query.limit if by_udp else wire.LARGEST_LIMIT
+        if faults.now.dns:
+            failure = wire.encode(query, Answer(wire.SERVFAIL, authoritative=False), limit)
+            return None if faults.now.dns == "silent" else self._told(data, failure)
         known = self._known(query)
         if known is None:
             return self._forward(data[:2], query, limit)

@@ -16,6 +16,7 @@ from collections import deque
 from dataclasses import dataclass
 from typing import cast
 
+from store.component import faults
 from store.component.data_protocol import DataProtocol
 from store.component.http_parser import Data, End, Head, HttpEvent, ProtocolError, ResponseParser
 
@@ -64,11 +65,20 @@ class Connection(DataProtocol):
 
     async def request(self, method: str, path: str, body: bytes, headers: bytes = b"") -> Response:
         """One exchange. Cancelling it closes the connection: its answer would come too late for anybody."""
+        if faults.now.network:
+            await self._cross()
         self._send_head(method, path, headers, f"Content-Length: {len(body)}\r\n\r\n".encode(), body)
         waiter: asyncio.Future[Response] = self._loop.create_future()
         self._waiter = waiter
         try:
             return await waiter
+        except asyncio.CancelledError:
+            self.abort()
+            raise
+
+    async def _cross(self) -> None:
+        try:
+            await faults.cross()
         except asyncio.CancelledError:
             self.abort()
             raise
@@ -204,6 +214,10 @@ class LineStream:
                 return None
             self._wake.clear()
             await self._wake.wait()
+            if faults.now.network:
+                await faults.cross()
+        if faults.now.deaf:  # a reader that gave up waiting finds lines when it comes again
+            await faults.cross()
         line = self._lines.popleft()
         self._buffered_bytes -= len(line)
         if self._paused and self._buffered_bytes < STREAM_LOW_WATER_BYTES:

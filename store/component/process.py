@@ -19,7 +19,7 @@ from typing import Any
 
 import uvloop
 
-from store.component import logs
+from store.component import faults, logs
 from store.component.flags import Parser
 
 GRACE_PERIOD_S = 20.0
@@ -86,6 +86,7 @@ async def _supervised(args: argparse.Namespace, main: Main) -> None:
     for number in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(number, stop)
     loop.set_exception_handler(_unhandled)
+    faults.listen()
     task = asyncio.create_task(main(args, lifecycle))
     waiter = asyncio.create_task(lifecycle.stopping.wait())
     await asyncio.wait([task, waiter], return_when=asyncio.FIRST_COMPLETED)

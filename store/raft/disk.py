@@ -14,6 +14,8 @@ import time
 from pathlib import Path
 from typing import Protocol
 
+from store.component import faults as of_process
+
 
 class File(Protocol):
     def write(self, data: bytes) -> None:
@@ -144,7 +146,7 @@ class OsDisk:
 
 
 class DiskFaults:
-    """What is wrong with a disk right now; `cluster` sets it, `FaultyDisk` obeys."""
+    """What is wrong with one disk right now, besides what is wrong with the whole process; `FaultyDisk` obeys."""
 
     def __init__(self) -> None:
         self.delay_s = 0.0
@@ -163,12 +165,12 @@ class DiskFaults:
         self.failure = None
 
     def check(self) -> None:
-        if self.failure is not None:
-            raise OSError(self.failure, os.strerror(self.failure))
+        if failure := self.failure or of_process.now.disk_error:
+            raise OSError(failure, os.strerror(failure))
 
     def wait(self) -> None:
-        if self.delay_s > 0:
-            time.sleep(self.delay_s)
+        if delay_s := self.delay_s or of_process.now.sync_delay_s:
+            time.sleep(delay_s)
 
 
 class _FaultyFile:

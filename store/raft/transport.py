@@ -23,12 +23,13 @@ from urllib.parse import urlsplit
 
 import msgpack
 
-from store.component import logs
+from store.component import faults, logs
 from store.component.data_protocol import DataProtocol
 from store.raft.codec import LENGTH, PROTOCOL_VERSION, FrameReader, Message, decode, encode
 from store.raft.errors import ProtocolError
 from store.raft.greeting import Greeter, Verdict
 from store.raft.interface import Member
+from store.raft.late import LateMessages
 from store.raft.measured import PeerStats
 from store.raft.membership import Membership
 
@@ -105,6 +106,7 @@ class _Link(DataProtocol):
         self.stats = PeerStats()  # its peer's, once it is known
         self.pinged: tuple[int, float] | None = None  # the ping that is not answered yet, and when it left
         self._reader = FrameReader()
+        self._late = LateMessages(self._deliver_late)
         self._greeting: asyncio.TimerHandle | None = None
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -125,6 +127,7 @@ class _Link(DataProtocol):
 
     def connection_lost(self, exc: Exception | None) -> None:
         self.greeted()
+        self._late.waiting.clear()
         self.owner._lost(self)
         if not self.closed.done():
             self.closed.set_result(None)
@@ -161,8 +164,17 @@ class _Link(DataProtocol):
             self.write({"type": "pong", "number": message["number"]})
         elif message["type"] == "pong":
             self._on_pong(message["number"])
-        else:
+        elif not (faults.now.network or self._late.waiting):
             self.owner._deliver(self.peer, message)
+        elif not faults.now.deaf:
+            self._late.add(message, faults.now.delay_s)
+
+    def _deliver_late(self, message: Message) -> None:
+        assert self.peer is not None
+        try:
+            self.owner._deliver(self.peer, message)
+        except ProtocolError:
+            self.abort()
 
     def ping(self, number: int, now: float) -> None:
         """Ask for a pong, unless one is still to come."""
@@ -279,7 +291,7 @@ class PeerTransport:
             if peer in self.stats:
                 self.stats[peer].failures += 1
             return False
-        if link.peer.name in self.faults.dropped_to:
+        if faults.now.mute or link.peer.name in self.faults.dropped_to:
             return True
         if self._last_frame is not None and self._last_frame[0] is message:
             frame = self._last_frame[1]

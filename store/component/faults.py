@@ -1,0 +1,99 @@
+"""What is wrong with this process on purpose: the hooks of `balsa chaos`.
+
+Whoever starts a process may name a file in BALSA_FAULTS. The process reads it at its start and whenever SIGNAL
+comes. Without the variable, or without the file, nothing is wrong, and a hook is the test of one attribute:
+
+    if faults.now.network:
+        await faults.cross()
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import os
+import signal
+import time
+from pathlib import Path
+from typing import Any
+
+VARIABLE = "BALSA_FAULTS"
+SIGNAL = signal.SIGURG  # a process that has no handler yet ignores it
+CUT_INTERVAL_S = 0.05
+
+
+class Faults:
+    """`deaf`: nothing arrives. `mute`: nothing leaves. `delay_s`: what arrives is so late. `dns`: "fail" or
+    "silent"."""
+
+    def __init__(
+        self,
+        deaf: bool = False,
+        mute: bool = False,
+        delay_s: float = 0.0,
+        sync_delay_s: float = 0.0,
+        disk_error: int = 0,
+        clock_ahead_s: float = 0.0,
+        dns: str = "",
+    ) -> None:
+        self.deaf = deaf
+        self.mute = mute
+        self.delay_s = delay_s
+        self.sync_delay_s = sync_delay_s
+        self.disk_error = disk_error
+        self.clock_ahead_s = clock_ahead_s
+        self.dns = dns
+        self.network = deaf or mute or delay_s > 0
+
+
+now = Faults()
+_true_s, _true_ns = time.time, time.time_ns
+
+
+def tell(path: Path, pid: int, wanted: dict[str, Any]) -> None:
+    """For whoever starts the process: `wanted` are arguments of `Faults`. `pid` is 0 while it does not run."""
+    if wanted:
+        draft = path.with_suffix(".new")
+        draft.write_text(json.dumps(wanted))
+        draft.replace(path)
+    else:
+        path.unlink(missing_ok=True)
+    if pid:
+        os.kill(pid, SIGNAL)
+
+
+def listen() -> None:
+    """The variable is taken out of the environment, because nobody would tell our children that a fault is over."""
+    if name := os.environ.pop(VARIABLE, ""):
+        asyncio.get_running_loop().add_signal_handler(SIGNAL, _read, Path(name))
+        _read(Path(name))
+
+
+def _read(path: Path) -> None:
+    try:
+        wanted = json.loads(path.read_bytes())
+    except FileNotFoundError:
+        wanted = {}
+    obey(Faults(**wanted))
+
+
+def obey(wanted: Faults) -> None:
+    global now
+    now = wanted
+    time.time, time.time_ns = (wall_s, _wall_ns) if wanted.clock_ahead_s else (_true_s, _true_ns)
+
+
+def wall_s() -> float:
+    """`time.time` for those who keep the function, and so would not see that it is replaced."""
+    return _true_s() + now.clock_ahead_s
+
+
+def _wall_ns() -> int:
+    return _true_ns() + int(now.clock_ahead_s * 1e9)
+
+
+async def cross() -> None:
+    """Wait as data of a TCP connection does: until both directions work, and then for the delay."""
+    while now.deaf or now.mute:  # noqa: ASYNC110 - an event would belong to one loop
+        await asyncio.sleep(CUT_INTERVAL_S)
+    await asyncio.sleep(now.delay_s)

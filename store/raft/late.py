@@ -1,0 +1,34 @@
+"""Messages of one connection that a slow network holds back: each arrives late, and all in their order."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import deque
+from collections.abc import Callable
+
+from store.raft.codec import Message
+from store.raft.errors import ProtocolError
+
+MAX_WAITING = 65_536
+
+
+class LateMessages:
+    def __init__(self, deliver: Callable[[Message], None]) -> None:
+        self.waiting: deque[tuple[float, Message]] = deque()  # with the time at which each is due
+        self._deliver = deliver
+
+    def add(self, message: Message, delay_s: float) -> None:
+        """Raises ProtocolError, which ends the connection, when too many wait."""
+        if len(self.waiting) >= MAX_WAITING:
+            raise ProtocolError(f"more than {MAX_WAITING} messages are delayed")
+        loop = asyncio.get_running_loop()
+        self.waiting.append((loop.time() + delay_s, message))
+        if len(self.waiting) == 1:
+            loop.call_later(delay_s, self._release)
+
+    def _release(self) -> None:
+        loop = asyncio.get_running_loop()
+        while self.waiting and self.waiting[0][0] <= loop.time():
+            self._deliver(self.waiting.popleft()[1])
+        if self.waiting:
+            loop.call_at(self.waiting[0][0], self._release)
