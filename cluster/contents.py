@@ -39,6 +39,7 @@ MADE: dict[str, tuple[str, ...]] = {
     "nodes": ("node-*", "hollow-nodes"),
     "images": ("*",),
     "cloud": ("*",),
+    "faults": ("*",),
     "journal": ("*",),
     "past": ("*",),
     "network": ("*",),

@@ -11,6 +11,7 @@
 .balsa/logs/<process>.log
 .balsa/control.sock        the supervisor listens here
 .balsa/snapshots/<name>    objects as they were, for `balsa restore`
+.balsa/faults/<process>    what `balsa chaos` has broken in it, for as long as that lasts
 .balsa/owner               the process with which a cluster ends that is not to stay
 .balsa/lock                held (flock) by the supervisor as long as it lives; its pid is inside
 
@@ -53,6 +54,7 @@ class Home:
         self.control = self.root / "control.sock"
         self.lock = self.root / "lock"
         self.snapshots = self.root / "snapshots"
+        self.faults = self.root / "faults"
         self.owner = self.root / "owner"
 
     @classmethod

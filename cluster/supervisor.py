@@ -22,7 +22,7 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from enum import StrEnum
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from cluster import by_load, control, fork, process_table
 from cluster.by_load import Numbers
@@ -32,7 +32,10 @@ from cluster.errors import ClusterError, NoSuchProcess
 from cluster.home import Home
 from cluster.owner import Owner
 from cluster.plan import Process
-from store.component import logs
+from store.component import faults, logs
+
+if TYPE_CHECKING:
+    from cluster.chaos.leases import Leases
 
 RESTART_DELAY_S = 0.1
 RESTART_DELAY_LIMIT_S = 10.0
@@ -64,6 +67,7 @@ class Child:
     kill_at: float = 0.0  # not 0: it has been told to end, for good or for its successor
     end_at: float = 0.0  # not 0: until then it sends its clients to others
     resume_at: float = 0.0  # not 0: whoever suspended it wants it back then, whatever happens to them
+    down_until: float = 0.0  # a fault keeps it from being started again before
     successor: Process | None = None
 
 
@@ -81,6 +85,7 @@ class Supervisor:
     owner: Owner | None = None  # the process with which the cluster ends
     numbers: Numbers = field(default_factory=Numbers)  # of processes, where they follow the load
     look_at: float = 0.0  # when to look at the load next
+    leases: Leases | None = None  # of faults; None until somebody asks for one
     stopping: bool = False
     hurried: bool = False
     wakeup: socket.socket = field(init=False)
@@ -89,6 +94,8 @@ class Supervisor:
     def run(self) -> None:
         """Until told to stop by a signal or the control socket."""
         fork.become_subreaper()
+        for stale in self.home.faults.glob("*"):  # of a supervisor that was killed
+            stale.unlink()
         self.wakeup = self._listen_for_signals()
         listener = control.listen(self.home)
         self.selector.register(listener, selectors.EVENT_READ)
@@ -109,6 +116,8 @@ class Supervisor:
             self._wait(min(self._next_due(), tidy_at) - now)
             control.serve_one(listener, self._handle)
             self._look_for_owner()
+            if self.leases is not None:
+                self.leases.expire(everything=self.stopping)
             self._start_due()
         self._stop_all()
         listener.close()
@@ -150,6 +159,7 @@ class Supervisor:
         process = child.process
         passed = [self.sockets[name].fileno() for name in process.listen if name in self.sockets]
         argv = [*process.argv, *(f"--listen-fd={descriptor}" for descriptor in passed)]
+        os.environ[faults.VARIABLE] = str(self.home.faults / process.name)
         child.pid = fork.start(
             process.component,
             argv,
@@ -158,6 +168,7 @@ class Supervisor:
             title=process.name,
             exec_=self.exec_,
         )
+        del os.environ[faults.VARIABLE]
         child.state, child.started_at = State.RUNNING, time.monotonic()
 
     def _start_due(self) -> None:
@@ -188,6 +199,7 @@ class Supervisor:
         due += [child.end_at or child.kill_at for child in self.children.values() if child.kill_at]
         due += [child.resume_at for child in self.children.values() if child.pid and child.resume_at]
         due += [self.look_at] if self.numbers.components else []
+        due += self.leases.due() if self.leases is not None else []
         return min(due, default=time.monotonic() + HOUSEKEEPING_S)
 
     def _reap(self) -> None:
@@ -217,7 +229,7 @@ class Supervisor:
         now = time.monotonic()
         stable = now - child.started_at >= STABLE_S or child.restarts == 0
         child.delay_s = 0.0 if stable else min(max(child.delay_s * 2, RESTART_DELAY_S), RESTART_DELAY_LIMIT_S)
-        child.state, child.due = State.RESTARTING, now + child.delay_s
+        child.state, child.due = State.RESTARTING, max(now + child.delay_s, child.down_until)
         log.warning(
             "process ended", process=child.process.name, how=child.last_exit, restart_in_s=child.delay_s
         )
@@ -232,6 +244,8 @@ class Supervisor:
             case "signal":
                 for_s = float(request.get("for_s") or 0.0)
                 return self._signal(str(request.get("process")), str(request.get("signal")), for_s)
+            case "inject" | "heal" | "faults":
+                return self._leases().handle(request)
             case "pending":
                 return {"processes": list(self._pending())}
             case "use":
@@ -256,7 +270,17 @@ class Supervisor:
             "restarts": child.restarts,
             "uptime_s": round(time.monotonic() - child.started_at, 1) if child.pid else 0,
             "last_exit": child.last_exit,
+            "faults": self.leases.of(child.process.name) if self.leases is not None else [],
         }
+
+    def _leases(self) -> Leases:
+        if self.leases is None:
+            from cluster.chaos.leases import Leases  # most clusters never need it
+
+            self.leases = Leases(
+                self.home, lambda: self.children, self._signal, self.facts.get("network") == "netns"
+            )
+        return self.leases
 
     def _signal(self, name: str, text: str, for_s: float = 0.0) -> dict[str, Any]:
         """`for_s`: how long a suspension lasts at most."""

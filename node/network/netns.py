@@ -74,7 +74,7 @@ class NetnsNetwork:
         gateway = ipaddress.IPv4Interface(fabric.label["address"])
         node = self._holder.open(f"node/{self._node_name}")
         self.host_netns_path = node.path
-        port = _port("n", self._node_name)
+        port = port_name("n", self._node_name)
         await self._visitor.run_in(
             fabric.path, lambda: links.plug_node(port, node.path, self.node_ip, self.pod_cidr)
         )
@@ -133,7 +133,7 @@ class NetnsNetwork:
         second = self.second and self.second.of_pod(address, interface.network)
         ips = (address, str(second.ip)) if second else (address,)
         pod = self._holder.open(self._pod_name(sandbox_id), ",".join(ips))
-        port = _port("p", sandbox_id)
+        port = port_name("p", sandbox_id)
         await self._visitor.run_in(self._node_path, lambda: links.plug_pod(port, pod.path))
         await self._visitor.run_in(
             pod.path, lambda: links.set_up_pod(interface, self._pool.gateway, self._balancers)
@@ -147,7 +147,7 @@ class NetnsNetwork:
         return self._pods[sandbox_id]
 
     async def teardown_pod(self, sandbox_id: str) -> None:
-        port = _port("p", sandbox_id)
+        port = port_name("p", sandbox_id)
         try:
             await self._visitor.run_in(self._node_path, lambda: links.unplug_pod(port))
             self._holder.close(self._pod_name(sandbox_id))
@@ -249,6 +249,6 @@ def _connects_at_once(made: socket.socket, address: tuple[str, int]) -> bool:
     return error == 0
 
 
-def _port(kind: str, owner: str) -> str:
+def port_name(kind: str, owner: str) -> str:
     """A name for the bridge's end of a veth pair; interface names have at most 15 bytes."""
     return kind + hashlib.sha256(owner.encode()).hexdigest()[:12]

@@ -1,0 +1,107 @@
+"""The cable between a node and the cluster's bridge, which all packets of its pods to other nodes take.
+
+    whole    bridge ── port ══ node
+    cut      bridge    port ══ node                                   packets vanish, and nobody is told
+    slow     bridge ── stand-in ══ tap ·· slow_cable.py ·· port ══ node       also when only one direction is cut
+
+This needs no more of the kernel than the cluster's network does (netem is often missing, and only root can load
+it), and changes nothing outside the cluster's own namespace.
+"""
+
+from __future__ import annotations
+
+import os
+import socket
+import sys
+from contextlib import ExitStack
+from pathlib import Path
+from typing import Any
+
+from pyroute2.netlink.exceptions import NetlinkError
+
+from cluster import network
+from cluster.errors import ClusterError
+from cluster.home import Home
+from node.network import links
+from node.network.errors import NetworkError
+from node.network.fabric import Fabric
+from node.network.namespaces import run_in
+from node.network.netns import port_name
+from store.component.faults import Faults
+
+ETH_P_ALL, SOL_PACKET, PACKET_VNET_HDR, IFF_NOARP = 3, 263, 15, 0x80
+BUFFER_BYTES = 4 << 20  # the kernel grants as much of it as net.core.rmem_max allows
+WHOLE = (False, False, 0.0)
+
+
+class Cable:
+    def __init__(self, home: Home, node: str) -> None:
+        self._directory = home.root / network.DIRECTORY
+        self._port, self._stand_in, self._tap = (port_name(kind, node) for kind in "nst")
+        self._state: tuple[bool, bool, float] | None = WHOLE  # None: a change has failed half way
+        self._lifeline: int | None = None  # the copying process ends when it is closed
+
+    def set(self, wanted: Faults) -> None:
+        """Raises ClusterError."""
+        state = (wanted.deaf, wanted.mute, wanted.delay_s)
+        if state == self._state:
+            return
+        self._state = None
+        try:
+            run_in(Fabric.attach(self._directory).path, lambda: self._rewire(wanted))
+        except (NetworkError, NetlinkError, OSError) as error:
+            raise ClusterError(f"the node's network cannot be changed: {error}") from error
+        self._state = state
+
+    def _rewire(self, wanted: Faults) -> None:
+        with links.netlink() as ip:
+            bridge, port = links.index_of(ip, links.FABRIC_BRIDGE), links.index_of(ip, self._port)
+            self._stop_copying(ip)
+            if port is None:
+                if wanted.network:
+                    raise NetworkError("the node has not joined it yet")
+            elif not wanted.network:
+                ip.link("set", index=port, master=bridge, flags=0, change=IFF_NOARP)
+            else:  # without NOARP, the namespace would answer the node on the loose port
+                ip.link("set", index=port, master=0, flags=IFF_NOARP, change=IFF_NOARP)
+                if not (wanted.deaf and wanted.mute):
+                    self._add_stand_in(ip, bridge)
+                    self._start_copying(wanted)
+
+    def _add_stand_in(self, ip: Any, bridge: int | None) -> None:
+        mtu = links.MTU_BYTES
+        peer = {"ifname": self._tap, "mtu": mtu}
+        ip.link("add", ifname=self._stand_in, kind="veth", mtu=mtu, peer=peer, master=bridge, state="up")
+        tap = links.index_of(ip, self._tap)
+        ip.link("set", index=tap, flags=IFF_NOARP, change=IFF_NOARP)
+        ip.link("set", index=tap, state="up")
+
+    def _start_copying(self, wanted: Faults) -> None:
+        """The supervisor reaps the process as it does every orphan."""
+        with ExitStack() as opened:
+            lifeline, self._lifeline = os.pipe()
+            opened.callback(os.close, lifeline)
+            tap, port = (_frames_of(name, opened) for name in (self._tap, self._port))
+            ways = [] if wanted.deaf else [f"{tap}:{port}:{wanted.delay_s}"]
+            ways += [] if wanted.mute else [f"{port}:{tap}:0"]
+            argv = [sys.executable, "-I", "-S", str(Path(__file__).with_name("slow_cable.py")), *ways]
+            os.posix_spawn(
+                sys.executable, argv, os.environ, file_actions=[(os.POSIX_SPAWN_DUP2, lifeline, 0)]
+            )
+
+    def _stop_copying(self, ip: Any) -> None:
+        if self._lifeline is not None:
+            os.close(self._lifeline)
+            self._lifeline = None
+        if (stand_in := links.index_of(ip, self._stand_in)) is not None:
+            ip.link("del", index=stand_in)
+
+
+def _frames_of(interface: str, opened: ExitStack) -> int:
+    """With the header of virtio, frames keep their unfinished checksums and segments."""
+    frames = opened.enter_context(socket.socket(socket.AF_PACKET, socket.SOCK_RAW))
+    frames.setsockopt(SOL_PACKET, PACKET_VNET_HDR, 1)
+    frames.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, BUFFER_BYTES)
+    frames.bind((interface, ETH_P_ALL))
+    frames.set_inheritable(True)
+    return frames.fileno()
