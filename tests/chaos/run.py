@@ -18,11 +18,11 @@ from dataclasses import dataclass, field
 from itertools import pairwise
 from pathlib import Path
 
+from cluster.chaos.linearizability import check, give_hints
+from cluster.chaos.load import PREFIX, Watcher, Worker
 from store.client import Event, StoreClient, StoreError
 from tests.chaos.cluster import ChaosCluster, ChaosMember
-from tests.chaos.load import PREFIX, Watcher, Worker
 from tests.chaos.members import MemberFaults
-from tests.sim.linearizability import check, give_hints
 
 SETTLE_TIMEOUT_S = 30.0
 TICK_S = 0.01

@@ -11,6 +11,8 @@ import math
 from collections.abc import Callable
 from typing import Any
 
+from cluster.chaos.linearizability import Compare, Do, Operation
+from cluster.chaos.operations import Asker
 from store.api import commands as c
 from store.mvcc.errors import RequestError
 from store.mvcc.messages import (
@@ -25,8 +27,6 @@ from store.mvcc.messages import (
     Compare as StoreCompare,
 )
 from store.raft.interface import NotLeader, ProposalDropped
-from tests.sim.linearizability import Compare, Do, Operation
-from tests.sim.operations import Asker
 from tests.sim.store.cluster import Cluster
 from tests.sim.store.member import SimMember
 

@@ -11,8 +11,8 @@ import traceback
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
+from cluster.chaos.linearizability import Operation, check, give_hints
 from store.watch.stream import Spec
-from tests.sim.linearizability import Operation, check, give_hints
 from tests.sim.store.clients import KEYS, Compactor, Locker, Worker
 from tests.sim.store.cluster import Cluster
 from tests.sim.store.faults import Faults

@@ -10,10 +10,10 @@ import asyncio
 import random
 from typing import Any
 
+from cluster.chaos.linearizability import Compare, Do, Operation
+from cluster.chaos.operations import Asker
 from store.client import Compare as C
 from store.client import Event, Op, OutcomeUnknown, StoreClient, StoreError
-from tests.sim.linearizability import Compare, Do, Operation
-from tests.sim.operations import Asker
 
 PREFIX = b"/chaos/"
 GROUPS = 6

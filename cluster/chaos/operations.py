@@ -11,7 +11,7 @@ import random
 from collections.abc import Sequence
 from typing import Any
 
-from tests.sim.linearizability import Compare, Do, Operation, Value
+from cluster.chaos.linearizability import Compare, Do, Operation, Value
 
 
 class Asker:

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from tests.sim.linearizability import IGNORED, Compare, Do, Operation, check
+from cluster.chaos.linearizability import IGNORED, Compare, Do, Operation, check
 
 A, B = b"a", b"b"
 INFINITE = math.inf
