@@ -18,17 +18,18 @@ import os
 import socket
 import time
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import closing
 from pathlib import Path
 from typing import Any, Protocol
 from urllib.parse import quote
 
 from node.images.containerd import SOCKET, Containerd
 from node.images.errors import PullFailed
+from node.images.reference import DOCKER
 
 TIMEOUT_S = 2.0
 EXPORT_TIMEOUT_S = 600.0  # without a byte of an archive: a large one is collected before it is sent
 SILENCE_S = 30.0
-MAX_ANSWER_BYTES = 16 << 20
 CHUNK_BYTES = 1 << 20
 UNIX = "unix://"
 
@@ -55,7 +56,7 @@ class Docker:
         if time.monotonic() < self._again_s:
             return ""
         try:
-            document = json.loads(b"".join(self._get(f"/images/{quote(reference)}/json", TIMEOUT_S)))
+            document = json.loads(b"".join(self._get(reference, "json", TIMEOUT_S)))
             return str(document["Id"])
         except (PullFailed, FileNotFoundError):
             return ""
@@ -67,22 +68,27 @@ class Docker:
         """As an archive. Raises PullFailed."""
         try:
             with target.open("wb") as file:
-                for piece in self._get(f"/images/{quote(reference)}/get", EXPORT_TIMEOUT_S):
+                for piece in self._get(reference, "get", EXPORT_TIMEOUT_S):
                     file.write(piece)
         except (OSError, http.client.HTTPException) as error:
             raise PullFailed(f"the engine at {self.path} does not give the image: {error}") from error
 
-    def _get(self, path: str, timeout_s: float) -> Iterator[bytes]:
-        connection = _Connection(self.path, timeout_s)
-        try:
-            connection.request("GET", path)
-            answer = connection.getresponse()
-            if answer.status != http.client.OK:
-                raise PullFailed(f"the engine at {self.path} has no such image ({answer.status})")
-            while data := answer.read(CHUNK_BYTES):
-                yield data
-        finally:
-            connection.close()
+    def _get(self, reference: str, what: str, timeout_s: float) -> Iterator[bytes]:
+        for name in _names(reference):
+            with closing(_Connection(self.path, timeout_s)) as connection:
+                connection.request("GET", f"/images/{quote(name)}/{what}")
+                answer = connection.getresponse()
+                if answer.status == http.client.OK:
+                    while data := answer.read(CHUNK_BYTES):
+                        yield data
+                    return
+        raise PullFailed(f"the engine at {self.path} has no such image ({answer.status})")
+
+
+def _names(reference: str) -> list[str]:
+    """What `podman build -t shop:dev` makes is called `localhost/shop:dev` there."""
+    short = reference.removeprefix(f"{DOCKER}/")
+    return [reference] if short == reference else [reference, f"localhost/{short.removeprefix('library/')}"]
 
 
 class _Connection(http.client.HTTPConnection):

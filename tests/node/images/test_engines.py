@@ -60,6 +60,8 @@ class FakeDocker:
 
     async def _save(self, request: web.Request) -> web.Response:
         name = request.match_info["name"]
+        if name not in self.images:
+            return web.Response(status=404)
         self.given += 1
         return web.Response(body=saved(name, self.images[name]))
 
@@ -84,8 +86,10 @@ async def images(tmp_path: Path, store: Store, docker: FakeDocker) -> AsyncItera
         await made.close()
 
 
-async def test_what_was_built_last_runs(docker: FakeDocker, images: ImageStore) -> None:
-    name = "docker.io/library/shop:dev"
+@pytest.mark.parametrize(
+    "name", ["docker.io/library/shop:dev", "localhost/shop:dev"], ids=["docker", "podman"]
+)
+async def test_what_was_built_last_runs(docker: FakeDocker, images: ImageStore, name: str) -> None:
     await images.look("shop:dev")
     assert images.find("shop:dev") is None
     for text in (b"first", b"second"):
