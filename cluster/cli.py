@@ -1,6 +1,6 @@
 """The `balsa` command.
 
-    balsa up | down | run | status | why | kill | pause | resume | logs | export
+    balsa up | down | run | status | why | kill | pause | resume | chaos | logs | export
     balsa env | kubeconfig | image | cloud | net | doctor
     balsa store | apiserver | scheduler | controller-manager | cloud-controller-manager | node | hollow-node
                                                                                      (one process, own flags)

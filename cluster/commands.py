@@ -21,6 +21,7 @@ from cluster import (
     up_command,
 )
 from cluster import spec as specs
+from cluster.chaos import flags as chaos_flags
 from cluster.dashboard import flags as dashboard_flags
 from cluster.errors import ClusterError
 from cluster.home import Home
@@ -82,6 +83,12 @@ def _why_arguments(parser: ArgumentParser) -> None:
 
 def _why(args: Namespace) -> int:
     from cluster.why import command  # with the API's client, which the other commands do without
+
+    return command.run(args)
+
+
+def _chaos(args: Namespace) -> int:
+    from cluster.chaos import command  # with plans and reports, which the other commands do without
 
     return command.run(args)
 
@@ -155,6 +162,9 @@ COMMANDS = (
     Command("pause", "suspend a process (SIGSTOP)", _target_arguments, _signaller("SIGSTOP", "paused")),
     Command(
         "resume", "resume a suspended process (SIGCONT)", _target_arguments, _signaller("SIGCONT", "resumed")
+    ),
+    Command(
+        "chaos", "break the cluster on purpose, and report what its users felt", chaos_flags.arguments, _chaos
     ),
     Command("why", "explain what an object waits for, or why it fails", _why_arguments, _why),
     Command("dashboard", "show the cluster in the browser", dashboard_flags.arguments, _dashboard),

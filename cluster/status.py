@@ -83,6 +83,9 @@ def _print_status(answer: dict[str, Any], remarks: list[str]) -> None:
             f"{each['component']}: {each['number']} of {each['fewest']}..{each['most']}, as the load needs"
             + (f"; they use {used:.2f} processors" if used is not None else "")
         )
+    for row in answer["processes"]:
+        for fault in row.get("faults", ()):
+            print(as_typed(f"{row['name']} has the fault {fault}; `balsa chaos heal` ends it"))
     for remark in filter(None, (*answer["absent"], *remarks)):
         print(as_typed(remark))
     print(

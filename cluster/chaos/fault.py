@@ -18,25 +18,22 @@ DNS_MODES = ("fail", "silent")
 class Kind:
     """`component`: the only one that it can strike. `options`: those of a plan that only this kind has."""
 
-    help: str
     component: str = ""
     options: tuple[str, ...] = ()
     kills: bool = False
 
 
 KINDS = {
-    "kill": Kind("the process is killed, and stays away", kills=True),
-    "pause": Kind("the process is frozen"),
-    "partition": Kind("the process is cut off; a node with its pods", options=("direction",)),
-    "slow-network": Kind(
-        "what the process receives is late; for a node also what its pods do", "", ("delay",)
-    ),
-    "slow-disk": Kind("every sync of a store member takes longer", "store", ("delay",)),
-    "full-disk": Kind("every write of a store member fails", "store"),
-    "clock": Kind("the time of day of the process jumps, and back at the end", options=("offset",)),
-    "node-loss": Kind("a node loses its power, with all its pods", "node", kills=True),
-    "dns": Kind("the name server of a node fails", "node", ("mode",)),
-    POD_KILL: Kind("pods that a label selector matches are deleted without grace", options=("namespace",)),
+    "kill": Kind(kills=True),
+    "pause": Kind(),
+    "partition": Kind(options=("direction",)),
+    "slow-network": Kind(options=("delay",)),
+    "slow-disk": Kind("store", ("delay",)),
+    "full-disk": Kind("store"),
+    "clock": Kind(options=("offset",)),
+    "node-loss": Kind("node", kills=True),
+    "dns": Kind("node", ("mode",)),
+    POD_KILL: Kind(options=("namespace",)),
 }
 
 

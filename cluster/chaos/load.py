@@ -8,29 +8,39 @@ from __future__ import annotations
 
 import asyncio
 import random
+from dataclasses import dataclass
 from typing import Any
 
 from cluster.chaos.linearizability import Compare, Do, Operation
 from cluster.chaos.operations import Asker
 from store.client import Compare as C
 from store.client import Event, Op, OutcomeUnknown, StoreClient, StoreError
+from store.client.types import prefix_end
 
-PREFIX = b"/chaos/"
 GROUPS = 6
 GROUP_S = 2.0
 GROUP_KEYS = 4
 
 
+@dataclass(frozen=True, slots=True)
+class Load:
+    """`lease`: the one that all keys end with. `pause_s`: between two operations of a client."""
+
+    prefix: bytes
+    lease: int = 0
+    pause_s: float = 0.0
+    groups: int = GROUPS
+
+
 class Worker:
-    def __init__(self, name: str, client: StoreClient, rng: random.Random, finished: list[float]) -> None:
+    def __init__(self, name: str, client: StoreClient, rng: random.Random, load: Load) -> None:
         self.name = name
         self.history: list[Operation] = []
-        self.errors = 0
         self.longest_s = 0.0
         self._client = client
         self._rng = rng
         self._asker = Asker(name, rng)
-        self._finished = finished  # times of answers, of all workers
+        self._load = load
 
     async def run(self, stop: asyncio.Event) -> None:
         loop = asyncio.get_running_loop()
@@ -41,36 +51,39 @@ class Worker:
             try:
                 response = await self._send(operation)
             except OutcomeUnknown:
-                self.errors += 1
                 if not operation.is_write:
                     self.history.pop()
             except StoreError:  # certainly not applied
-                self.errors += 1
                 self.history.pop()
                 await asyncio.sleep(0.01)
             else:
                 self._asker.told(operation, response, loop.time())
                 self._asker.forget(10 * GROUPS * GROUP_KEYS)
-                self._finished.append(operation.returned)
             self.longest_s = max(self.longest_s, loop.time() - began)
+            if pause_s := self._load.pause_s:  # all clients wake together, so that their operations overlap
+                await asyncio.sleep(pause_s - loop.time() % pause_s)
 
     def _keys(self, now: float) -> list[bytes]:
-        group = b"%s%06d/%d/" % (PREFIX, int(now / GROUP_S) % 1_000_000, self._rng.randrange(GROUPS))
+        group = b"%s%06d/%d/" % (
+            self._load.prefix,
+            int(now / GROUP_S) % 1_000_000,
+            self._rng.randrange(self._load.groups),
+        )
         return [group + b"%d" % number for number in range(GROUP_KEYS)]
 
     async def _send(self, operation: Operation) -> Any:
-        client = self._client
+        client, lease = self._client, self._load.lease
         if not operation.compares and len(operation.success) == 1:
             do = operation.success[0]
             if do.kind == "get":
                 return await client.range(do.key)
             if do.kind == "put":
-                return await client.put(do.key, do.value, prev_kv=True)
+                return await client.put(do.key, do.value, lease=lease, prev_kv=True)
             return await client.delete_range(do.key, prev_kv=True)
         return await client.txn(
             [_compare(each) for each in operation.compares],
-            [_op(each) for each in operation.success],
-            [_op(each) for each in operation.failure],
+            [_op(each, lease) for each in operation.success],
+            [_op(each, lease) for each in operation.failure],
         )
 
 
@@ -80,21 +93,22 @@ def _compare(compare: Compare) -> C:
     return C.value(compare.key, "=", compare.value)
 
 
-def _op(do: Do) -> Any:
+def _op(do: Do, lease: int) -> Any:
     if do.kind == "get":
         return Op.range(do.key)
     if do.kind == "put":
-        return Op.put(do.key, do.value, prev_kv=True)
+        return Op.put(do.key, do.value, lease=lease, prev_kv=True)
     return Op.delete(do.key, prev_kv=True)
 
 
 class Watcher:
-    def __init__(self, client: StoreClient, start_revision: int) -> None:
+    def __init__(self, client: StoreClient, prefix: bytes, start_revision: int) -> None:
+        self._prefix = prefix
         self._client = client
         self._start = start_revision
         self.events: list[Event] = []
 
     async def run(self) -> None:
-        end = PREFIX[:-1] + bytes((PREFIX[-1] + 1,))
-        async for response in self._client.watch(PREFIX, end, start_revision=self._start):
+        end = prefix_end(self._prefix)
+        async for response in self._client.watch(self._prefix, end, start_revision=self._start):
             self.events.extend(response.events)

@@ -1,4 +1,4 @@
-"""What a client of a test asks, and how what it was told goes into the history; for simulated members and
+"""What a checking client asks, and how what it was told goes into the history; for simulated members and
 real ones alike.
 
 Reads, writes, deletes, compare-and-swap on what was last seen, transactions over several keys, in fixed

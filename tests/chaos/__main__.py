@@ -8,7 +8,8 @@ import sys
 import tempfile
 from pathlib import Path
 
-from tests.chaos.run import Chaos, Violation
+from cluster.chaos.history import Undecided, Violation
+from tests.chaos.run import Chaos
 
 
 def main(argv: list[str]) -> int:
@@ -26,8 +27,8 @@ def main(argv: list[str]) -> int:
         chaos = Chaos(directory, args.seed, 60 * args.minutes, args.rest, args.workers)
         try:
             text, failed = asyncio.run(chaos.run()).text(), 0
-        except Violation as violation:
-            text, failed = f"seed {args.seed}: VIOLATION: {violation}", 1
+        except (Violation, Undecided) as error:
+            text, failed = f"seed {args.seed}: {type(error).__name__.upper()}: {error}", 1
     print(text)
     if args.report is not None:
         args.report.write_text(text + "\n")

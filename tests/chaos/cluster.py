@@ -10,12 +10,10 @@ import sys
 from pathlib import Path
 from typing import Any
 
-import orjson
-
 from certs.ca import CertificateAuthority
 from store.client import StoreError
+from store.component import faults
 from store.component.exits import EXIT_REMOVED
-from tests.chaos.member import FAULTS_ENV
 from tests.store.conftest import BalsaCluster, BalsaMember, TlsFiles, free_port, wait_ready
 
 NAMES = ("m1", "m2", "m3")
@@ -50,12 +48,12 @@ class ChaosMember(BalsaMember):
             self.process = await asyncio.create_subprocess_exec(
                 sys.executable,
                 "-m",
-                "tests.chaos.member",
+                "store.api",
                 *self._argv,
                 *self.flags,
                 stdout=log,
                 stderr=log,
-                env={**os.environ, FAULTS_ENV: str(self.faults_file)},
+                env={**os.environ, faults.VARIABLE: str(self.faults_file)},
             )
 
     @property
@@ -67,10 +65,10 @@ class ChaosMember(BalsaMember):
             assert self.process is not None
             self.process.send_signal(number)
 
-    def break_(self, **faults: Any) -> None:
+    def break_(self, **wanted: Any) -> None:
         """What is wrong with it from now on; nothing when called without."""
-        self.faults_file.write_bytes(orjson.dumps(faults))
-        self.signal(signal.SIGUSR1)
+        faults.tell(self.faults_file, 0, wanted)
+        self.signal(faults.SIGNAL)
 
 
 class ChaosCluster(BalsaCluster):

@@ -1,8 +1,7 @@
 """One run: load, a fault at a time with rest between, members that are lost and removed meanwhile, then judgement
 and a report.
 
-Judged: the history is linearizable; every watcher was shown every change once and in order; each acknowledged write
-is among them at its revision; no client was left without a word; all members have the same hash.
+The faults, the load and the judgement are those of `balsa chaos`. Besides, no client may be left without a word.
 """
 
 from __future__ import annotations
@@ -13,26 +12,21 @@ import gc
 import random
 import signal
 from collections import Counter, defaultdict
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from itertools import pairwise
 from pathlib import Path
 
-from cluster.chaos.linearizability import check, give_hints
-from cluster.chaos.load import PREFIX, Watcher, Worker
-from store.client import Event, StoreClient, StoreError
+from cluster.chaos.history import History, Violation
+from cluster.chaos.load import Load
+from store.client import StoreClient
 from tests.chaos.cluster import ChaosCluster, ChaosMember
 from tests.chaos.members import MemberFaults
 
-SETTLE_TIMEOUT_S = 30.0
 TICK_S = 0.01
 FLAGS = ["--snapshot-count=2000", "--rejoin"]
 HANGING_S = 12.0
 """An operation has 5 s; whoever hears nothing for so much longer was left hanging."""
-
-
-class Violation(Exception):
-    """The text says what promise was broken."""
 
 
 @dataclass(slots=True)
@@ -91,6 +85,7 @@ class Chaos:
             self.pause,
             self.isolate,
             self.one_way,
+            self.slow_network,
             self.slow_disk,
             self.full_disk,
             self.clock_step,
@@ -101,36 +96,28 @@ class Chaos:
 
     async def run(self) -> Report:
         cluster, loop = self.cluster, asyncio.get_running_loop()
-        supervisor = None
+        supervisor = history = None
         try:
             await cluster.start()
             supervisor = asyncio.create_task(cluster.supervise())
             stop = asyncio.Event()
-            start = 1
-            workers = []
-            for number in range(self._worker_count):  # each prefers another member
-                name = f"w{number}"
-                rng = random.Random(f"{self.report.seed}/{name}")
-                workers.append(Worker(name, self._client(), rng, self.finished))
-            watchers = [Watcher(self._client(), start) for _ in range(3)]
-            watching = [asyncio.create_task(each.run()) for each in watchers]
-            working = [asyncio.create_task(each.run(stop)) for each in workers]
+            clients = [self._client() for _ in range(self._worker_count)]
+            history = History(clients, Load(b"/chaos/"), self.report.seed, revision=1)
             ticking = asyncio.create_task(self._tick(stop))
             losing = asyncio.create_task(self._members.run(stop))
             began = loop.time()
             await self._strike_until(began + self._seconds)
             stop.set()
-            await asyncio.gather(*working, ticking, losing)
+            await asyncio.gather(ticking, losing)
             self.report.seconds = loop.time() - began
-            await self._judge(workers, watchers)
-            for task in watching:
-                task.cancel()
-            await asyncio.gather(*watching, return_exceptions=True)
+            await self._judge(history)
             self._measure(began)
             return self.report
         finally:
             if supervisor is not None:
                 supervisor.cancel()
+            if history is not None:
+                await history.close()
             for client in self._clients:
                 await client.close()
             await cluster.stop()
@@ -194,19 +181,24 @@ class Chaos:
 
     async def isolate(self) -> str:
         member = await self._victim()
-        others = [each.name for each in self.cluster.members if each is not member]
-        member.break_(cut_to=others, cut_from=others)
+        member.break_(deaf=True, mute=True)
         await self._for_a_while()
         member.break_()
         return "isolate"
 
     async def one_way(self) -> str:
         member = await self._victim()
-        others = [each.name for each in self.cluster.members if each is not member]
-        member.break_(**{self.rng.choice(["cut_to", "cut_from"]): others})
+        member.break_(**{self.rng.choice(["deaf", "mute"]): True})
         await self._for_a_while()
         member.break_()
         return "one-way partition"
+
+    async def slow_network(self) -> str:
+        member = await self._victim()
+        member.break_(delay_s=self.rng.choice([0.02, 0.1, 0.6]))
+        await self._for_a_while()
+        member.break_()
+        return "slow network"
 
     async def slow_disk(self) -> str:
         member = await self._victim()
@@ -251,69 +243,16 @@ class Chaos:
 
     # Judgement
 
-    async def _judge(self, workers: Sequence[Worker], watchers: Sequence[Watcher]) -> None:
-        history = [operation for worker in workers for operation in worker.history]
-        revision = await self._hashes_agree()
-        events = await self._watched(watchers, revision)
-        changes = [event.kv for event in events]
-        give_hints(history, changes)
-        verdict = check(history)
-        if not verdict.linearizable:
-            lines = "\n".join(f"    {each}" for each in verdict.operations)
-            raise Violation(
-                f"history: {'not decided' if verdict.unknown else 'not linearizable'}, around\n{lines}"
-            )
-        shown = {(kv.mod_revision, kv.key, kv.value) for kv in changes}
-        for operation in history:
-            for do in operation.success if operation.succeeded else ():
-                if do.kind == "put" and (operation.hint, do.key, do.value) not in shown:
-                    raise Violation(
-                        f"watch: {do} at revision {operation.hint} was acknowledged and never shown"
-                    )
-        self.report.members = self._members.counts
-        self.report.longest_s = max(worker.longest_s for worker in workers)
-        if self.report.longest_s > HANGING_S:
-            raise Violation(f"a client heard nothing for {self.report.longest_s:.1f} s")
-        self.report.operations = len(history)
-        self.report.unanswered = sum(each.succeeded is None for each in history)
-        self.report.changes, self.report.steps = len(changes), verdict.steps
-
-    async def _hashes_agree(self) -> int:
-        """Every member has the same history; returns the revision."""
-        loop = asyncio.get_running_loop()
-        deadline = loop.time() + SETTLE_TIMEOUT_S
-        async with self.cluster.client() as client:
-            revision = (await client.range(PREFIX)).revision
-            while True:
-                try:
-                    found = {await client.hash_kv(url, revision) for url in self.cluster.urls}
-                except StoreError:
-                    found = set()
-                if len({hashed for hashed, _ in found}) == 1:
-                    return revision
-                if loop.time() > deadline:
-                    raise Violation(f"equal hashes: not within {SETTLE_TIMEOUT_S:g} s: {found}")
-                await asyncio.sleep(0.1)
-
-    async def _watched(self, watchers: Sequence[Watcher], revision: int) -> list[Event]:
-        """What all watchers were shown, which must be the same."""
-        loop = asyncio.get_running_loop()
-        deadline = loop.time() + SETTLE_TIMEOUT_S
-        while len({len(each.events) for each in watchers}) > 1 or not _reaches(watchers[0].events, revision):
-            if loop.time() > deadline:
-                break
-            await asyncio.sleep(0.1)
-        shown = [[(event.kv.mod_revision, event.kv.key) for event in each.events] for each in watchers]
-        if any(each != shown[0] for each in shown):
-            raise Violation(f"watch: watchers were shown different changes: {[len(each) for each in shown]}")
-        seen: set[tuple[int, bytes]] = set()
-        for (revision_before, _), (revision, key) in pairwise([(0, b""), *shown[0]]):
-            if revision < revision_before or (revision, key) in seen:
-                raise Violation(
-                    f"watch: {key!r} at {revision} after {revision_before}, out of order or again"
-                )
-            seen.add((revision, key))
-        return watchers[0].events
+    async def _judge(self, history: History) -> None:
+        report, judgement = self.report, await history.judge(self.cluster.urls)
+        report.members = self._members.counts
+        report.longest_s = max(worker.longest_s for worker in history.workers)
+        if report.longest_s > HANGING_S:
+            raise Violation(f"a client heard nothing for {report.longest_s:.1f} s")
+        self.finished = [each.returned for each in judgement.operations if each.succeeded is not None]
+        report.operations = len(judgement.operations)
+        report.unanswered = report.operations - len(self.finished)
+        report.changes, report.steps = judgement.changes, judgement.steps
 
     def _measure(self, began: float) -> None:
         finished = sorted(self.finished)
@@ -332,7 +271,3 @@ class Chaos:
             if episode is not None:
                 at = episode.ended
         self.report.calm_per_s = calm_operations / calm_s if calm_s else 0.0
-
-
-def _reaches(events: Sequence[Event], revision: int) -> bool:
-    return bool(events) and events[-1].kv.mod_revision >= revision

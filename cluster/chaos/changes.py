@@ -1,0 +1,37 @@
+"""What became of pods and nodes during a run, from the cluster's journal."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+
+from cluster.chaos.outcome import Mark
+from cluster.home import Home
+from control_plane.api import meta
+from control_plane.journal import BadJournal, Change, Journal, Moment, NoKey
+
+MAX_MARKS = 2000
+
+
+def marks(home: Home, began: float) -> list[Mark]:
+    """The first ones. The verdict does not depend on them, so a journal that is off or damaged gives fewer."""
+    found: list[Mark] = []
+    with suppress(BadJournal, NoKey, OSError):
+        for change in Journal(home.journal, home.pki / "journal.key").changes(
+            Moment(time_ms=int(began * 1000))
+        ):
+            resource = change.object.resource
+            if not change.object.group and resource in ("pods", "nodes") and (what := _what(change)):
+                text = f"{resource[:-1]}/{change.object.name} {what}"
+                at_s = change.time_ms / 1000 - began
+                found.append(Mark(at_s, resource, text, what in ("was created", "is ready")))
+            if len(found) >= MAX_MARKS:
+                break
+    return found
+
+
+def _what(change: Change) -> str:
+    before, after = change.before(), change.after()
+    if not before or not after:
+        return "was created" if after else "was deleted"
+    was_ready, is_ready = (meta.condition_is_true(each, "Ready") for each in (before, after))
+    return "" if was_ready == is_ready else "is ready" if is_ready else "is not ready"

@@ -1,0 +1,106 @@
+"""The steady state, as it is written. Pure.
+
+http://127.0.0.1:30080/health status=200 contains=ok
+deployment/web condition=Available          pod/db-0 jsonpath={.status.phase}=Running namespace=shop
+checks.py:orders_add_up
+"""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass
+from typing import Any
+from urllib.parse import urlsplit
+
+from cluster.chaos import words
+from cluster.chaos.fault import MAX_LEASE_S
+from cluster.chaos.words import BadPlan
+from control_plane.apiserver.crd import jsonpath
+
+MAX_TIMEOUT_S = 600.0
+HTTP, OBJECT, PYTHON = "http", "object", "python"
+COMMON = ("name", "every", "timeout", "tolerate")
+OPTIONS = {HTTP: ("status", "contains", "ca"), OBJECT: ("condition", "jsonpath", "namespace"), PYTHON: ()}
+PACE = {HTTP: ("100ms", "2s"), OBJECT: ("250ms", "2s"), PYTHON: ("500ms", "10s")}  # every, timeout
+_FIELD = re.compile(r"\{(?P<path>.+)\}(=(?P<value>.*))?")
+
+
+@dataclass(frozen=True, slots=True)
+class Check:
+    """`tolerate_s`: how long it may fail in one round, all failures together; None: it only has to recover."""
+
+    kind: str
+    subject: str
+    name: str
+    options: dict[str, str]
+    every_s: float
+    timeout_s: float
+    tolerate_s: float | None
+
+
+def parse(text: str, tolerate_s: float) -> Check:
+    """Raises BadPlan."""
+    subject, *rest = words.split(text)
+    kind = _kind(subject)
+    given = words.options(subject, rest, (*OPTIONS[kind], *COMMON))
+    if "status" in given:
+        words.number("status", given["status"], 100, 599)
+    if kind == OBJECT:
+        _check_wanted(subject, given)
+    if "tolerate" in given:
+        tolerate_s = words.seconds("tolerate", given["tolerate"], MAX_LEASE_S)
+    return Check(
+        kind=kind,
+        subject=subject,
+        name=given.get("name") or f"{subject} {given.get('condition') or given.get('jsonpath', '')}".strip(),
+        options=given,
+        every_s=words.seconds("every", given.get("every", PACE[kind][0]), MAX_TIMEOUT_S, 0.01),
+        timeout_s=words.seconds("timeout", given.get("timeout", PACE[kind][1]), MAX_TIMEOUT_S, 0.01),
+        tolerate_s=tolerate_s,
+    )
+
+
+def _kind(subject: str) -> str:
+    if subject.startswith(("http://", "https://")) and _has_host(subject):
+        return HTTP
+    if re.fullmatch(r".+\.py:\w+", subject):
+        return PYTHON
+    if re.fullmatch(r"[\w.-]+/[^/]+", subject):
+        return OBJECT
+    raise BadPlan(f"the check {subject!r} is neither an HTTP URL, nor KIND/NAME, nor FILE.py:FUNCTION")
+
+
+def _has_host(url: str) -> bool:
+    try:
+        return bool(urlsplit(url).hostname) and urlsplit(url).port != 0
+    except ValueError:
+        return False
+
+
+def _check_wanted(subject: str, given: dict[str, str]) -> None:
+    field = _FIELD.fullmatch(given.get("jsonpath", ""))
+    if ("condition" in given) == ("jsonpath" in given) or not (field or given.get("condition")):
+        raise BadPlan(f"{subject} needs either condition=NAME or jsonpath={{.some.field}}=VALUE")
+    try:
+        if field:
+            jsonpath.compile_path(field["path"])
+    except jsonpath.JSONPathError as error:
+        raise BadPlan(f"the jsonpath of {subject} cannot be read: {error}") from error
+
+
+def unmet(check: Check, obj: dict[str, Any]) -> str:
+    """Why the object is not as `kubectl wait --for` would want it; empty when it is."""
+    if field := _FIELD.fullmatch(check.options.get("jsonpath", "")):
+        found = [
+            str(each).lower() if isinstance(each, bool) else str(each)
+            for each in jsonpath.find(field["path"], obj)
+        ]
+        holds = found and all(field["value"] in (None, each) for each in found)
+        return "" if holds else f"{field['path']} is {', '.join(found) or 'missing'}"
+    name, _, status = check.options["condition"].partition("=")
+    for each in (obj.get("status") or {}).get("conditions") or ():
+        if str(each.get("type")).lower() == name.lower():
+            if str(each.get("status")).lower() == (status or "true").lower():
+                return ""
+            return f"{name} is {each.get('status')}: {each.get('message', '')}".removesuffix(": ")
+    return f"it has no condition {name}"

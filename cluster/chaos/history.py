@@ -1,0 +1,145 @@
+"""A history of the store under faults, and its judgement.
+
+Judged: the history is linearizable; every watcher was shown every change once and in order; each acknowledged write
+is among them at its revision; all members have the same hash.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from itertools import pairwise
+
+from cluster.chaos.linearizability import Change, Operation, check, give_hints
+from cluster.chaos.load import Load, Watcher, Worker
+from cluster.errors import ClusterError
+from store.client import StoreClient, StoreError
+
+SETTLE_TIMEOUT_S = 30.0
+SETTLE_INTERVAL_S = 0.1
+WATCHERS = 4
+
+
+class Violation(ClusterError):
+    """The text says what promise the store has broken."""
+
+
+class Undecided(ClusterError):
+    """The text says why the history could not be judged."""
+
+
+@dataclass(frozen=True, slots=True)
+class Judgement:
+    operations: Sequence[Operation]
+    changes: int
+    steps: int
+
+
+class History:
+    """It is recorded from the moment at which it is made. No key has the load's prefix before `revision`."""
+
+    def __init__(self, clients: Sequence[StoreClient], load: Load, seed: int, revision: int) -> None:
+        self._client, self._load = clients[0], load
+        self._stop = asyncio.Event()
+        self.workers = [
+            Worker(f"w{number}", client, random.Random(f"{seed}/w{number}"), load)
+            for number, client in enumerate(clients)
+        ]
+        self._watchers = [Watcher(client, load.prefix, revision) for client in clients[:WATCHERS]]
+        self._watching = [asyncio.create_task(each.run()) for each in self._watchers]
+        self._working = [asyncio.create_task(each.run(self._stop)) for each in self.workers]
+
+    @property
+    def length(self) -> int:
+        return sum(len(each.history) for each in self.workers)
+
+    async def judge(self, members: Sequence[str]) -> Judgement:
+        """End the load. The store, whose members have these URLs, must be healed. Raises Violation, Undecided."""
+        self._stop.set()
+        await asyncio.gather(*self._working)
+        revision = await self._last_write()
+        await self._hashes_agree(members, revision)
+        shown = await self._watched(revision)
+        return await asyncio.to_thread(
+            judged, [each for worker in self.workers for each in worker.history], shown
+        )
+
+    async def close(self) -> None:
+        for task in (*self._working, *self._watching):
+            task.cancel()
+        await asyncio.gather(*self._working, *self._watching, return_exceptions=True)
+
+    async def _last_write(self) -> int:
+        """A watcher that was shown this one has been shown all."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(SETTLE_TIMEOUT_S):
+                while True:
+                    with suppress(StoreError):
+                        return (
+                            await self._client.put(self._load.prefix + b"end", b"", self._load.lease)
+                        ).revision
+                    await asyncio.sleep(SETTLE_INTERVAL_S)
+        raise Undecided(f"the store took no write within {SETTLE_TIMEOUT_S:g} s")
+
+    async def _hashes_agree(self, members: Sequence[str], revision: int) -> None:
+        found: set[tuple[int, int]] = set()
+        with suppress(TimeoutError):
+            async with asyncio.timeout(SETTLE_TIMEOUT_S):
+                while len(found) != 1:
+                    await asyncio.sleep(SETTLE_INTERVAL_S)
+                    with suppress(StoreError):
+                        found = {await self._client.hash_kv(url, revision) for url in members}
+        if not found:
+            raise Undecided(f"not every member told its hash within {SETTLE_TIMEOUT_S:g} s")
+        if len(found) > 1:
+            raise Violation(f"its members have different data at revision {revision}: {found}")
+
+    async def _watched(self, revision: int) -> list[list[Change]]:
+        deadline = asyncio.get_running_loop().time() + SETTLE_TIMEOUT_S
+        for watcher, task in zip(self._watchers, self._watching, strict=True):
+            while not watcher.events or watcher.events[-1].kv.mod_revision < revision:
+                if task.done():
+                    raise Undecided(f"a watch has ended: {task.exception()}")
+                if asyncio.get_running_loop().time() > deadline:
+                    raise Violation(
+                        f"a watcher was not shown revision {revision} within {SETTLE_TIMEOUT_S:g} s"
+                    )
+                await asyncio.sleep(SETTLE_INTERVAL_S)
+        return [
+            [event.kv for event in each.events if event.kv.mod_revision <= revision]
+            for each in self._watchers
+        ]
+
+
+def judged(history: Sequence[Operation], shown: Sequence[Sequence[Change]]) -> Judgement:
+    """`shown`: the changes that each watcher saw. Pure. Raises Violation, Undecided."""
+    changes = _agreed(shown)
+    give_hints(history, shown[0])
+    verdict = check(history)
+    if verdict.unknown:
+        raise Undecided(f"the search for an order of its operations gave up after {verdict.steps} steps")
+    if not verdict.linearizable:
+        lines = "\n".join(f"    {each}" for each in verdict.operations)
+        raise Violation(f"its history is not linearizable, around\n{lines}")
+    for operation in history:
+        for do in operation.success if operation.succeeded else ():
+            if do.kind == "put" and (operation.hint, do.key, do.value) not in changes:
+                raise Violation(
+                    f"{do} at revision {operation.hint} was acknowledged and never shown to a watcher"
+                )
+    return Judgement(history, len(changes), verdict.steps)
+
+
+def _agreed(shown: Sequence[Sequence[Change]]) -> set[tuple[float, bytes, bytes]]:
+    first, *others = ([(kv.mod_revision, kv.key, kv.value) for kv in each] for each in shown)
+    if any(each != first for each in others):
+        raise Violation(f"watchers were shown different changes: {[len(each) for each in shown]}")
+    if len(set(first)) < len(first):
+        raise Violation("watchers were shown a change twice")
+    for (before, _, _), (revision, key, _) in pairwise(first):
+        if revision < before:
+            raise Violation(f"watchers were shown {key!r} at revision {revision} after revision {before}")
+    return set(first)

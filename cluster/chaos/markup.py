@@ -1,0 +1,18 @@
+"""HTML in which text stays text: whatever is not `Markup` already is escaped."""
+
+from __future__ import annotations
+
+from html import escape
+
+
+class Markup(str):
+    __slots__ = ()
+
+
+def tag(element: str, *children: object, **attributes: object) -> Markup:
+    """`class_` is class, and `aria_label` is aria-label."""
+    named = "".join(
+        f' {key.rstrip("_").replace("_", "-")}="{escape(str(value))}"' for key, value in attributes.items()
+    )
+    inside = "".join(each if isinstance(each, Markup) else escape(str(each)) for each in children)
+    return Markup(f"<{element}{named}>{inside}</{element}>")

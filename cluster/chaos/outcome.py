@@ -1,0 +1,151 @@
+"""What a run has seen, and the verdict that follows from it. Pure. Times are seconds since the run began."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+
+from cluster.errors import EXIT_INTERRUPTED
+
+EXIT_HELD, EXIT_VIOLATED, EXIT_BAD_PLAN, EXIT_UNPROVEN = range(4)
+MAX_OUTAGES = 10_000  # of one check; after that, the last one grows
+MAX_REASON_CHARS = 300
+HEADLINES = {
+    EXIT_HELD: "Everything held",
+    EXIT_VIOLATED: "Something did not hold",
+    EXIT_UNPROVEN: "Nothing was proven",
+    EXIT_INTERRUPTED: "The run was interrupted",
+}
+
+
+@dataclass(slots=True)
+class Outage:
+    """From the first try that failed to the next one that did not."""
+
+    from_s: float
+    to_s: float
+    reason: str
+
+
+@dataclass(slots=True)
+class Record:
+    """Of one check. `trouble`: why its last try, which began at `tried_s`, has failed."""
+
+    name: str
+    tolerate_s: float | None
+    tries: int = 0
+    failures: int = 0
+    tried_s: float = -1.0
+    trouble: str = ""
+    outages: list[Outage] = field(default_factory=list)
+    slowest_s: dict[int, float] = field(default_factory=dict)  # of good answers, in each second
+
+    def note(self, began_s: float, ended_s: float, trouble: str) -> None:
+        trouble = trouble[:MAX_REASON_CHARS]
+        if trouble:
+            self.failures += 1
+            if not self.trouble and len(self.outages) < MAX_OUTAGES:
+                self.outages.append(Outage(began_s, ended_s, trouble))
+            self.outages[-1].to_s = ended_s
+        else:
+            if self.trouble:
+                self.outages[-1].to_s = began_s
+            self.slowest_s[int(began_s)] = max(self.slowest_s.get(int(began_s), 0.0), ended_s - began_s)
+        self.tries, self.tried_s, self.trouble = self.tries + 1, began_s, trouble
+
+    def felt(self, from_s: float, to_s: float) -> Felt | None:
+        inside = [each for each in self.outages if each.to_s > from_s and each.from_s < to_s]
+        failed_s = sum(min(each.to_s, to_s) - max(each.from_s, from_s) for each in inside)
+        return Felt(self.name, failed_s, inside[0].reason, self.tolerate_s) if inside else None
+
+
+@dataclass(frozen=True, slots=True)
+class Felt:
+    check: str
+    failed_s: float
+    reason: str
+    tolerate_s: float | None
+
+    @property
+    def is_too_long(self) -> bool:
+        return self.tolerate_s is not None and self.failed_s > self.tolerate_s
+
+    def __str__(self) -> str:
+        return f"{self.check} failed for {self.failed_s:.1f} s ({self.reason})"
+
+
+@dataclass(slots=True)
+class Blow:
+    """A strike that has landed."""
+
+    fault: str
+    struck: list[str]
+    leader: bool
+    from_s: float
+    to_s: float
+
+    def __str__(self) -> str:
+        lasted = f" for {self.to_s - self.from_s:.1f} s" if self.to_s > self.from_s else ""
+        return f"{self.fault} {', '.join(self.struck)}{' (the leader)' * self.leader}{lasted}"
+
+
+@dataclass(slots=True)
+class Round:
+    number: int
+    from_s: float
+    to_s: float = 0.0
+    blows: list[Blow] = field(default_factory=list)
+    felt: list[Felt] = field(default_factory=list)
+    recovery_s: float | None = None  # from the end of its last fault until all was well
+    remarks: list[str] = field(default_factory=list)
+
+
+@dataclass(frozen=True, slots=True)
+class Mark:
+    """Something that the cluster did."""
+
+    at_s: float
+    lane: str
+    text: str
+    is_good: bool
+
+
+@dataclass(slots=True)
+class Outcome:
+    seed: int
+    began: float  # since the epoch
+    seconds: float = 0.0
+    replay: str = ""
+    rounds: list[Round] = field(default_factory=list)
+    checks: list[Record] = field(default_factory=list)
+    marks: list[Mark] = field(default_factory=list)
+    linearizable_operations: int = 0
+    violations: list[str] = field(default_factory=list)
+    doubts: list[str] = field(default_factory=list)  # why the run proves less than it should
+    interrupted: bool = False
+
+    @property
+    def status(self) -> int:
+        if self.interrupted:
+            return EXIT_INTERRUPTED
+        return EXIT_VIOLATED if self.violations else EXIT_UNPROVEN if self.doubts else EXIT_HELD
+
+    def close(self, round_: Round, now_s: float) -> None:
+        round_.to_s = now_s
+        for blow in round_.blows:
+            blow.to_s = min(blow.to_s, now_s)
+        round_.felt = [felt for each in self.checks if (felt := each.felt(round_.from_s, now_s))]
+        self.violations += [
+            f"In round {round_.number}, {each}; {each.tolerate_s:g} s are tolerated."
+            for each in round_.felt
+            if each.is_too_long
+        ]
+
+    def summary(self) -> str:
+        faults = sum(len(each.blows) for each in self.rounds)
+        felt = sum(any(felt.tolerate_s is not None for felt in each.felt) for each in self.rounds)
+        text = f"The run had {faults} fault{'s' * (faults != 1)} in {self.seconds:.0f} s."
+        if self.rounds and any(each.tolerate_s is not None for each in self.checks):
+            text += f" Your checks failed in {felt} of {len(self.rounds)} rounds."
+        if self.linearizable_operations:
+            text += f" {self.linearizable_operations:,} operations of the store were found linearizable."
+        return text

@@ -1,0 +1,184 @@
+"""What a run is to do: faults, the steady state, limits. A file and flags say the same things under the same names,
+so both become `Settings` first, from which the command that replays a run is written too. Pure."""
+
+from __future__ import annotations
+
+import math
+import shlex
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from typing import Any
+
+from cluster.chaos import checks, words
+from cluster.chaos.checks import Check
+from cluster.chaos.fault import DIRECTIONS, DNS_MODES, KINDS, MAX_DELAY_S, MAX_LEASE_S, MAX_OFFSET_S, POD_KILL
+from cluster.chaos.flags import REPEATED, SINGLE
+from cluster.chaos.words import BadPlan, Span
+from control_plane.api import selectors
+
+MAX_MINUTES = 24 * 60
+MAX_ROUNDS = 10_000
+MAX_COUNT = 1000
+MAX_AT_ONCE = 16
+MAX_CHECKS = 32
+MAX_WAIT_S = 3600.0
+DEFAULT_MINUTES = 2
+DEFAULTS = {"for": "3s..10s", "delay": "50ms..400ms", "offset": "-10m..10m"}
+HEADS = {"faults": ("kind", "target", "selector"), "checks": ("url", "object", "python")}
+
+
+@dataclass(frozen=True, slots=True)
+class Entry:
+    """One line of faults. `target`: a process, a component, `all`, or a label selector; empty: any that fits.
+    `count`: how many of them; None: one, but all processes when it is injected by hand."""
+
+    kind: str
+    target: str
+    leader: bool
+    count: int | None
+    for_s: Span
+    delay_s: Span
+    offset_s: Span
+    direction: str
+    mode: str
+    namespace: str
+
+
+@dataclass(slots=True)
+class Settings:
+    single: dict[str, str] = field(default_factory=dict)
+    repeated: dict[str, list[str]] = field(default_factory=dict)
+
+    def replay(self, rounds: int) -> str:
+        single = {**self.single, "rounds": str(max(rounds, 1))}
+        pairs = [(name, value) for name, value in single.items() if name != "minutes"]
+        pairs += [(REPEATED[name][0], each) for name, values in self.repeated.items() for each in values]
+        return "balsa chaos " + " ".join(f"--{name} {shlex.quote(value)}" for name, value in pairs)
+
+
+@dataclass(frozen=True, slots=True)
+class Plan:
+    seed: int
+    seconds: float
+    rounds: int
+    in_order: bool
+    rest_s: float
+    recover_s: float
+    at_once: int
+    store_clients: int
+    entries: Sequence[Entry]  # none: all faults of processes
+    checks: Sequence[Check]
+    limits: dict[str, int]
+    spare: frozenset[str]
+
+
+def of(settings: Settings) -> Plan:
+    """Raises BadPlan."""
+    given = {name: settings.single.get(name, default) for name, (_, default, _) in SINGLE.items()}
+    listed = {name: settings.repeated.get(name, []) for name in REPEATED}
+    if len(listed["checks"]) > MAX_CHECKS:
+        raise BadPlan(f"a plan has {MAX_CHECKS} checks at most")
+    tolerate_s = words.seconds("tolerate", given["tolerate"], MAX_LEASE_S)
+    limits = (each.partition("=") for each in listed["limits"])
+    return Plan(
+        seed=words.number("seed", given["seed"], 0, 2**63 - 1),
+        seconds=60 * _minutes(given["minutes"] or str(MAX_MINUTES if given["rounds"] else DEFAULT_MINUTES)),
+        rounds=words.number("rounds", given["rounds"] or str(MAX_ROUNDS), 1, MAX_ROUNDS),
+        in_order=words.choice("order", given["order"], ("random", "listed")) == "listed",
+        rest_s=words.seconds("rest", given["rest"], MAX_WAIT_S),
+        recover_s=words.seconds("recover", given["recover"], MAX_WAIT_S, 1.0),
+        at_once=words.number("at-once", given["at-once"], 1, MAX_AT_ONCE),
+        store_clients=words.number("store-clients", given["store-clients"], 0, 64),
+        entries=[entry(words.split(each)) for each in listed["faults"]],
+        checks=[checks.parse(each, tolerate_s) for each in listed["checks"]],
+        limits={name: words.number(f"the limit of {name}", most, 0, MAX_COUNT) for name, _, most in limits},
+        spare=frozenset(listed["spare"]),
+    )
+
+
+def _minutes(text: str) -> float:
+    try:
+        minutes = float(text)
+    except ValueError:
+        minutes = math.nan
+    if not 0 < minutes <= MAX_MINUTES:
+        raise BadPlan(f"minutes must be a number above 0 and up to {MAX_MINUTES}, and {text!r} is not")
+    return minutes
+
+
+def entry(said: Sequence[str], default_for: str = DEFAULTS["for"]) -> Entry:
+    """Raises BadPlan."""
+    kind, *rest = said
+    known = ["count", *KINDS[words.choice("a fault", kind, list(KINDS))].options]
+    if kind == POD_KILL:
+        target = _selector(rest.pop(0) if rest else "")
+    else:
+        known += ["for", "leader"]
+        target = rest.pop(0) if rest and "=" not in rest[0] and rest[0] != "leader" else KINDS[kind].component
+    given = {**DEFAULTS, "for": default_for, **words.options(kind, rest, known)}
+    leader = words.choice("leader", given.get("leader", "false"), ("true", "false")) == "true"
+    if leader and "count" in given:
+        raise BadPlan("there is one leader, so leader takes no count")
+
+    def span(name: str, most_s: float, least_s: float = 0.0) -> Span:
+        return words.span(name, given[name], most_s, least_s) if name in known else (0.0, 0.0)
+
+    return Entry(
+        kind=kind,
+        target=target,
+        leader=leader,
+        count=words.number("count", given["count"], 1, MAX_COUNT) if "count" in given else None,
+        for_s=span("for", MAX_LEASE_S),
+        delay_s=span("delay", MAX_DELAY_S, 0.001),
+        offset_s=span("offset", MAX_OFFSET_S, -MAX_OFFSET_S),
+        direction=words.choice("direction", given.get("direction", "both"), DIRECTIONS),
+        mode=words.choice("mode", given.get("mode", "fail"), DNS_MODES),
+        namespace=given.get("namespace") or "default",
+    )
+
+
+def _selector(text: str) -> str:
+    if not text.strip():
+        raise BadPlan("pod-kill needs a label selector, as in 'pod-kill app=web'")
+    try:
+        selectors.parse_labels(text)
+    except selectors.SelectorError as error:
+        raise BadPlan(f"{text!r} is no label selector: {error}") from error
+    return text
+
+
+# ---- files
+
+
+def settings_of(document: Any) -> Settings:
+    """From what a YAML file holds. Raises BadPlan."""
+    if not isinstance(document, dict):
+        raise BadPlan("a plan is a mapping, with keys such as faults and checks")
+    settings = Settings()
+    for key, value in document.items():
+        if words.choice("a key of a plan", key, [*SINGLE, *REPEATED]) in SINGLE:
+            settings.single[key] = _text(key, value)
+        elif key == "limits" and isinstance(value, dict):
+            settings.repeated[key] = [f"{name}={_text(key, most)}" for name, most in value.items()]
+        elif isinstance(value, list):
+            settings.repeated[key] = [_line(key, each) for each in value]
+        else:
+            raise BadPlan(f"{key} must be a {'mapping' if key == 'limits' else 'list'}")
+    return settings
+
+
+def _line(key: str, item: Any) -> str:
+    """A fault or a check that is written as a mapping, in words."""
+    if key not in HEADS or not isinstance(item, dict):
+        return _text(key, item)
+    heads = [_text(name, item[name]) for name in HEADS[key] if name in item]
+    if item.get("kind") == POD_KILL:  # or its first option would be taken for the selector
+        _selector("".join(heads[1:]))
+    options = [f"{name}={_text(name, value)}" for name, value in item.items() if name not in HEADS[key]]
+    return shlex.join([*heads, *options])
+
+
+def _text(key: str, value: Any) -> str:
+    if not isinstance(value, str | int | float):
+        raise BadPlan(f"a value of {key} is neither a text nor a number")
+    return str(value).lower() if isinstance(value, bool) else str(value)

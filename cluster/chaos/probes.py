@@ -1,0 +1,147 @@
+"""One try of a check. A probe returns why the check fails, or an empty text; it may also raise one of FAILURES."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import os
+import signal
+import ssl
+import sys
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
+from pathlib import Path
+from typing import Any
+
+import aiohttp
+
+from cluster.chaos import checks
+from cluster.chaos.checks import Check
+from cluster.chaos.words import BadPlan
+from cluster.home import HOME_VARIABLE, Home
+from control_plane.api.errors import StatusError
+from control_plane.client.client import Client
+from control_plane.client.errors import ClientError
+from control_plane.client.gvr import GVR
+
+MAX_BODY_BYTES = 1024 * 1024  # no more is read of an answer
+LOAD_TIMEOUT_S = 60.0
+FAILURES = (aiohttp.ClientError, OSError, ClientError, StatusError)
+
+Probe = Callable[[], Awaitable[str]]
+
+
+def opened(check: Check, home: Home, client: Client) -> AbstractAsyncContextManager[Probe]:
+    """Entering raises BadPlan, and FAILURES."""
+    if check.kind == checks.HTTP:
+        return _http(check)
+    return _object(check, client) if check.kind == checks.OBJECT else _Function(check, home)
+
+
+@asynccontextmanager
+async def _http(check: Check) -> AsyncIterator[Probe]:
+    """Each try is a new connection, as a new visitor's is."""
+    try:
+        context = ssl.create_default_context(cafile=check.options.get("ca"))
+    except OSError as error:
+        raise BadPlan(f"the authority {check.options.get('ca')} cannot be read: {error.strerror}") from error
+    statuses = [int(check.options["status"])] if "status" in check.options else range(200, 400)
+    wanted = check.options.get("contains", "")
+
+    async def probe() -> str:
+        async with session.get(check.subject, allow_redirects=False) as answer:
+            body = b""
+            while piece := await answer.content.read(MAX_BODY_BYTES - len(body)):
+                body += piece
+        if answer.status not in statuses:
+            return f"HTTP {answer.status} {answer.reason}"
+        return "" if wanted.encode() in body else f"the answer does not contain {wanted!r}"
+
+    connector = aiohttp.TCPConnector(force_close=True, ssl=context)
+    async with aiohttp.ClientSession(connector=connector, middlewares=[_once]) as session:
+        yield probe
+
+
+async def _once(request: aiohttp.ClientRequest, send: aiohttp.ClientHandlerType) -> aiohttp.ClientResponse:
+    """aiohttp repeats a GET whose connection broke, which would hide what users feel."""
+    try:
+        return await send(request)
+    except aiohttp.ClientSSLError:
+        raise
+    except (aiohttp.ClientOSError, aiohttp.ServerDisconnectedError) as error:
+        number = getattr(error, "errno", None) or 0
+        raise aiohttp.ClientError(os.strerror(number) if number > 0 else str(error)) from error
+
+
+@asynccontextmanager
+async def _object(check: Check, client: Client) -> AsyncIterator[Probe]:
+    kind, _, name = check.subject.partition("/")
+    resource = await _discover(client, kind.lower())
+
+    async def probe() -> str:
+        return checks.unmet(
+            check, await client.get(resource, name, check.options.get("namespace", "default"))
+        )
+
+    yield probe
+
+
+async def _discover(client: Client, kind: str) -> GVR:
+    """By any name that kubectl takes."""
+
+    async def read(path: str) -> Any:
+        return json.loads((await client.request("GET", path)).body)
+
+    groups = [(each["name"], each["preferredVersion"]["version"]) for each in (await read("/apis"))["groups"]]
+    for group, version in [("", "v1"), *groups]:
+        with suppress(StatusError):  # an aggregated server that is down
+            for each in (await read(GVR(group, version, "").root))["resources"]:
+                names = (each["name"], each["kind"].lower(), *each.get("shortNames", ()))
+                if "/" not in each["name"] and kind.removesuffix(f".{group}") in names:
+                    return GVR(group, version, each["name"], each["namespaced"])
+    raise BadPlan(f"the cluster has no kind {kind!r}")
+
+
+class _Function:
+    """A user's function, in a process of its own: there it can hang, crash, and import modules named as ours."""
+
+    def __init__(self, check: Check, home: Home) -> None:
+        self._subject = check.subject
+        self._environment = {**os.environ, "KUBECONFIG": str(home.kubeconfig), HOME_VARIABLE: str(home.root)}
+        self._process: asyncio.subprocess.Process | None = None
+
+    async def __aenter__(self) -> Probe:
+        if why := await asyncio.wait_for(self._ask(b"load\n"), LOAD_TIMEOUT_S):
+            await self._end()
+            raise BadPlan(f"the check {self._subject} cannot be loaded: {why}")
+        return lambda: self._ask(b"call\n")
+
+    async def __aexit__(self, *_: object) -> None:
+        await self._end()
+
+    async def _ask(self, line: bytes) -> str:
+        if self._process is None:
+            self._process = await asyncio.create_subprocess_exec(
+                *(sys.executable, "-P", Path(__file__).with_name("user_function.py"), self._subject),
+                stdin=asyncio.subprocess.PIPE,
+                stdout=asyncio.subprocess.PIPE,
+                env=self._environment,
+                start_new_session=True,
+            )
+        assert self._process.stdin is not None
+        assert self._process.stdout is not None
+        answer = b""
+        try:
+            self._process.stdin.write(line)
+            answer = await self._process.stdout.readline()
+        finally:
+            if not answer:
+                await self._end()
+        return str(json.loads(answer)) if answer else "its process has ended"
+
+    async def _end(self) -> None:
+        process, self._process = self._process, None
+        if process is not None:
+            with suppress(ProcessLookupError):
+                os.killpg(process.pid, signal.SIGKILL)
+            await process.communicate()

@@ -1,0 +1,171 @@
+"""One run: wait for the steady state; then round after round strike, wait until all is well again, and rest.
+
+A run ends early when the cluster does not recover, since more faults would say nothing. Whatever ends it, its
+faults end too: this process holds their leases.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import signal
+import time
+from collections.abc import Callable, Collection, Iterable, Sequence
+from contextlib import AsyncExitStack, suppress
+
+from certs.kubeconfig import KubeConfig
+from cluster import control
+from cluster.asking import Asker
+from cluster.chaos import probes, steady, strikes
+from cluster.chaos.fault import POD_KILL
+from cluster.chaos.outcome import Blow, Outcome, Record, Round
+from cluster.chaos.plan import Entry, Plan
+from cluster.chaos.schedule import Strike
+from cluster.chaos.store_check import StoreCheck
+from cluster.chaos.words import BadPlan
+from cluster.errors import ClusterError
+from control_plane.client.client import Client
+from store.client import StoreError
+
+LOOK_INTERVAL_S = 0.2
+PATIENCE_S = 3.0  # then the user is told what is waited for
+
+
+class Run:
+    def __init__(self, ask: Asker, plan: Plan, say: Callable[[str], None]) -> None:
+        self._ask, self._plan, self._say = ask, plan, say
+        self._began = time.monotonic()
+        self._outcome = Outcome(plan.seed, time.time())
+        self._store = StoreCheck(ask, plan, self._outcome)
+        self._leases: list[int] = []  # of the present round
+        self._watching: list[asyncio.Task[None]] = []
+        self._pods: dict[Entry, int] = {}  # how many that each pod-kill matches were ready at the start
+
+    async def run(self, rounds: Iterable[Sequence[Strike]]) -> Outcome:
+        """Raises BadPlan, before anything is broken."""
+        task = asyncio.create_task(self._run(rounds))
+        for number in (signal.SIGINT, signal.SIGTERM):
+            asyncio.get_running_loop().add_signal_handler(number, task.cancel)
+        try:
+            await task
+        except asyncio.CancelledError:
+            self._outcome.interrupted = True
+        except BadPlan:
+            raise
+        except (ClusterError, StoreError, *probes.FAILURES) as error:
+            self._outcome.doubts.append(f"The run could not go on: {error}.")
+        self._outcome.seconds = self._clock()
+        return self._outcome
+
+    async def _run(self, rounds: Iterable[Sequence[Strike]]) -> None:
+        async with AsyncExitStack() as opened:
+            opened.push_async_callback(self._store.close)
+            await self._watch(opened)
+            if why := await self._until_well(()):
+                raise ClusterError(
+                    f"the cluster is not steady even without faults, so nothing was broken: {why}"
+                )
+            for entry in self._plan.entries:
+                if entry.kind == POD_KILL:
+                    self._pods[entry] = sum(
+                        (await asyncio.to_thread(strikes.pods, self._ask, entry)).values()
+                    )
+            end_s = self._clock() + self._plan.seconds
+            for planned in rounds:
+                await self._store.keep_recording()
+                if not await self._round(planned) or self._clock() >= end_s:
+                    break
+            await self._store.judge()
+            if not any(each.blows for each in self._outcome.rounds):
+                self._outcome.doubts.append("No fault could be injected.")
+
+    async def _watch(self, opened: AsyncExitStack) -> None:
+        home = self._ask.home
+        client = await opened.enter_async_context(Client(KubeConfig.load(home.admin), "balsa-chaos"))
+        for check in (*self._plan.checks, steady.API):
+            probe = await opened.enter_async_context(probes.opened(check, home, client))
+            self._outcome.checks.append(record := Record(check.name, check.tolerate_s))
+            self._watching.append(asyncio.create_task(steady.watch(check, probe, record, self._clock)))
+            opened.push_async_callback(_cancel, self._watching[-1])
+
+    async def _round(self, planned: Sequence[Strike]) -> bool:
+        """Whether the cluster has recovered from it."""
+        rounds = self._outcome.rounds
+        rounds.append(round_ := Round(len(rounds) + 1, rounds[-1].to_s if rounds else self._clock()))
+        try:
+            before = await self._restarts()
+            await asyncio.gather(*(self._strike(each, round_) for each in planned))
+            struck = {name for blow in round_.blows for name in blow.struck}
+            if why := await self._recover(round_, struck):
+                waited = f"{self._plan.recover_s:g} s after round {round_.number}"
+                self._outcome.violations.append(f"The cluster had not recovered {waited}: {why}.")
+            for name, restarts in (await self._restarts()).items():
+                if name not in struck and restarts > before.get(name, restarts):
+                    round_.remarks.append(f"{name} was not struck, but ended and was started again")
+            return not why
+        finally:
+            self._heal()
+            self._outcome.close(round_, self._clock())
+            for line in (*round_.felt, *round_.remarks):
+                self._say(f"{'':>10}{line}")
+
+    async def _strike(self, strike: Strike, round_: Round) -> None:
+        await asyncio.sleep(strike.after_s)
+        try:
+            lease, struck = await asyncio.to_thread(
+                strikes.land, self._ask, strike, os.getpid(), self._plan.spare
+            )
+        except ClusterError as error:
+            round_.remarks.append(f"{strike} was left out: {error}")
+            return
+        self._leases.append(lease)
+        now_s = self._clock()
+        round_.blows.append(Blow(str(strike.fault), struck, strike.entry.leader, now_s, now_s + strike.for_s))
+        self._say(f"{now_s:6.1f} s  round {round_.number}: {round_.blows[-1]}")
+        await asyncio.sleep(strike.for_s)
+
+    async def _recover(self, round_: Round, struck: Collection[str]) -> str:
+        """Some harm shows late, so all has to be well after the rest too."""
+        healed_s = self._clock()
+        if why := await self._until_well(struck):
+            return why
+        well_s = self._clock()
+        await asyncio.sleep(self._plan.rest_s)
+        if why := await self._until_well(()):
+            return why
+        ends_s = [each.outages[-1].to_s for each in self._outcome.checks if each.outages]
+        round_.recovery_s = max([well_s, *ends_s]) - healed_s
+        return ""
+
+    async def _until_well(self, struck: Collection[str]) -> str:
+        """What is still wrong when the time to recover is over; empty: nothing."""
+        since_s, has_said = self._clock(), False
+        while True:
+            await asyncio.sleep(LOOK_INTERVAL_S)
+            for task in filter(asyncio.Task.done, self._watching):
+                raise ClusterError(f"a check has crashed: {task.exception()!r}")
+            why = await asyncio.to_thread(steady.unwell, self._ask, struck)
+            why = why or await asyncio.to_thread(steady.unreplaced, self._ask, self._pods)
+            why = why or steady.failing(self._outcome.checks, since_s)
+            if not why or self._clock() - since_s > self._plan.recover_s:
+                return why
+            if not has_said and self._clock() - since_s > PATIENCE_S:
+                has_said = True
+                self._say(f"{'':>10}waiting: {why}")
+
+    async def _restarts(self) -> dict[str, int]:
+        rows = await asyncio.to_thread(strikes.processes, self._ask.home)
+        return {name: row["restarts"] for name, row in rows.items()}
+
+    def _heal(self) -> None:
+        with suppress(ClusterError):  # the leases end with this process anyway
+            control.call(self._ask.home, {"op": "heal", "ids": self._leases})
+        self._leases.clear()
+
+    def _clock(self) -> float:
+        return time.monotonic() - self._began
+
+
+async def _cancel(task: asyncio.Task[None]) -> None:
+    task.cancel()
+    await asyncio.gather(task, return_exceptions=True)

@@ -1,0 +1,160 @@
+"""From a plan, its seed and the cluster's processes to rounds of strikes. Pure, so that a run can be replayed.
+
+The strikes of a round overlap, and a round begins when the cluster has recovered from the one before. So limits
+that hold within each round hold at all times. Who leads and which pods exist is known only when the time has come;
+a leader therefore counts against the limit as one more process.
+"""
+
+from __future__ import annotations
+
+import random
+from collections import Counter, deque
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+
+from cluster.chaos import plan as plans
+from cluster.chaos import words
+from cluster.chaos.fault import KINDS, POD_KILL, Fault
+from cluster.chaos.plan import Entry, Plan
+from cluster.chaos.words import BadPlan
+from cluster.components import COMPONENTS
+
+PODS = "pods"
+USUAL = (
+    "kill store leader", "kill apiserver", "kill controller-manager leader", "kill scheduler leader", "kill node",
+    "pause store leader", "pause", "partition store leader", "partition node", "partition", "slow-network store",
+    "slow-network node", "slow-disk", "full-disk", "clock", "node-loss", "dns",
+)  # fmt: skip
+
+Processes = Mapping[str, str]  # name → component
+
+
+@dataclass(frozen=True, slots=True)
+class Strike:
+    """`processes` is empty for a leader and for pods. `lot` chooses among pods."""
+
+    entry: Entry
+    fault: Fault
+    processes: tuple[str, ...]
+    for_s: float
+    lot: int
+    after_s: float = 0.0  # the beginning of its round
+
+    def __str__(self) -> str:
+        if self.fault.kind == POD_KILL:
+            return f"{self.fault} {self.entry.count or 1} of {self.entry.target}"
+        whom = ", ".join(self.processes) or f"the leader of {self.entry.target}"
+        return f"{self.fault} {whom} for {self.for_s:.1f} s"
+
+
+class Schedule:
+    def __init__(self, plan: Plan, processes: Processes) -> None:
+        """Raises BadPlan when a fault of the plan could never come."""
+        self._plan = plan
+        self._processes = processes
+        self._limits = _limits(plan, processes)
+        for name in plan.spare:
+            words.choice("what is spared", name, sorted({*processes, *processes.values()}))
+        for entry in plan.entries:
+            self._check(entry)
+        self._entries = plan.entries or list(self._usual())
+        if not self._entries:
+            raise BadPlan("the limits and what is spared leave nothing to break")
+
+    def __iter__(self) -> Iterator[list[Strike]]:
+        """Every fault of the plan comes once before any comes again."""
+        rng = random.Random(self._plan.seed)
+        deck: deque[Entry] = deque()
+        for _ in range(self._plan.rounds):
+            strikes: list[Strike] = []
+            while len(strikes) < self._plan.at_once:
+                if not deck:
+                    deck += (
+                        self._entries
+                        if self._plan.in_order
+                        else rng.sample(self._entries, len(self._entries))
+                    )
+                if (strike := self._draw(deck[0], strikes, rng)) is None:
+                    break
+                deck.popleft()
+                after_s = round(rng.uniform(0, strikes[0].for_s / 2), 1) if strikes else 0.0
+                strikes.append(replace(strike, after_s=after_s))
+            yield strikes
+
+    def _usual(self) -> Iterator[Entry]:
+        for entry in (plans.entry(each.split()) for each in USUAL):
+            try:
+                self._check(entry)
+            except BadPlan:  # this cluster lacks the component, or it is spared
+                continue
+            yield entry
+
+    def _check(self, entry: Entry) -> None:
+        if self._draw(entry, [], random.Random(0)) is None:
+            limits = " ".join(f"{name}={most}" for name, most in self._limits.items())
+            raise BadPlan(
+                f"{entry.kind} of {entry.target or 'any process'} would strike what is spared, or more than may be "
+                f"broken at once ({limits}); --limit COMPONENT=N allows more"
+            )
+
+    def _draw(self, entry: Entry, others: Sequence[Strike], rng: random.Random) -> Strike | None:
+        """None when the limits have no room for it beside the others."""
+        room = Counter(self._limits)
+        for other in others:
+            room.subtract(self._broken_by(other))
+        if entry.kind == POD_KILL:
+            return drawn(entry, (), rng) if room[PODS] >= (entry.count or 1) else None
+        names = candidates(entry, self._processes)
+        names = [name for name in names if not {name, self._processes[name]} & self._plan.spare]
+        if entry.leader:
+            return drawn(entry, (), rng) if names and room[entry.target] > 0 else None
+        count = entry.count or (len(names) if entry.target == "all" else 1)
+        chosen = []
+        for name in rng.sample(names, len(names)):
+            if room[self._processes[name]] > 0 and not any(name in other.processes for other in others):
+                room[self._processes[name]] -= 1
+                chosen.append(name)
+        return drawn(entry, sorted(chosen[:count]), rng) if 0 < count <= len(chosen) else None
+
+    def _broken_by(self, strike: Strike) -> list[str]:
+        if strike.fault.kind == POD_KILL:
+            return [PODS] * (strike.entry.count or 1)
+        return [self._processes[name] for name in strike.processes] or [strike.entry.target]
+
+
+def _limits(plan: Plan, processes: Processes) -> dict[str, int]:
+    """Unless the plan says otherwise, the store keeps its majority, and the others one process; but what has no
+    process to spare can lose one."""
+    sizes = Counter(processes.values())
+    usual = {name: max(1, (size - 1) // 2 if name == "store" else size - 1) for name, size in sizes.items()}
+    usual[PODS] = max((each.count or 1 for each in plan.entries if each.kind == POD_KILL), default=1)
+    for name in plan.limits:
+        words.choice("what is limited", name, list(usual))
+    return usual | plan.limits
+
+
+def candidates(entry: Entry, processes: Processes) -> list[str]:
+    """The processes that it may mean. Raises BadPlan."""
+    fitting = {name: of for name, of in processes.items() if KINDS[entry.kind].component in ("", of)}
+    if entry.leader:
+        led = sorted({each for each in fitting.values() if COMPONENTS[each].leader})
+        words.choice("the target of a fault with `leader`", entry.target, led)
+    names = sorted(
+        name for name, component in fitting.items() if entry.target in ("", "all", name, component)
+    )
+    if not names:
+        raise BadPlan(
+            f"{entry.kind} cannot strike {entry.target!r}; it can strike {', '.join(fitting) or 'nothing here'}"
+        )
+    if len(names) < (entry.count or 1):
+        raise BadPlan(f"count is {entry.count}, but {entry.kind} finds only {', '.join(names)}")
+    return names
+
+
+def drawn(entry: Entry, processes: Sequence[str], rng: random.Random) -> Strike:
+    """With one value from each of its ranges."""
+    delay_s, offset_s, for_s = (
+        round(rng.uniform(*each), 3) for each in (entry.delay_s, entry.offset_s, entry.for_s)
+    )
+    fault = Fault(entry.kind, delay_s, offset_s, entry.direction, entry.mode)
+    return Strike(entry, fault, tuple(processes), for_s, rng.getrandbits(32))

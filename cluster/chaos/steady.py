@@ -1,0 +1,72 @@
+"""Watching the steady state: the user's checks all the time, and the cluster's own health between rounds."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Collection, Mapping, Sequence
+
+from cluster.asking import Asker
+from cluster.chaos import checks, probes, strikes
+from cluster.chaos.checks import Check
+from cluster.chaos.outcome import Record
+from cluster.chaos.plan import Entry
+from cluster.components import COMPONENTS
+from cluster.errors import ClusterError
+from control_plane.api import meta
+
+API = Check(
+    checks.OBJECT, "namespace/default", "the Kubernetes API", {"jsonpath": "{.kind}"}, 0.25, 2.0, None
+)
+"""What users of kubectl feel. It is shown, and has to recover, but may fail meanwhile."""
+
+
+async def watch(check: Check, probe: probes.Probe, record: Record, clock: Callable[[], float]) -> None:
+    """One try after another, until it is cancelled."""
+    while True:
+        began_s = clock()
+        try:
+            async with asyncio.timeout(check.timeout_s):
+                trouble = await probe()
+        except TimeoutError:
+            trouble = f"no answer within {check.timeout_s:g} s"
+        except probes.FAILURES as error:
+            trouble = str(error) or type(error).__name__
+        record.note(began_s, clock(), "".join(each if each.isprintable() else " " for each in trouble))
+        await asyncio.sleep(began_s + check.every_s - clock())
+
+
+def failing(records: Sequence[Record], since_s: float) -> str:
+    """The first check that has not passed since then; empty when all have."""
+    for each in records:
+        if each.trouble or each.tried_s < since_s:
+            return f"{each.name}: {each.trouble or 'it has not answered yet'}"
+    return ""
+
+
+def unwell(ask: Asker, struck: Collection[str]) -> str:
+    """Why the cluster could not take the next fault; empty when it could. It blocks. Raises ClusterError."""
+    rows = strikes.processes(ask.home)
+    for name, row in rows.items():
+        if row["faults"]:
+            return f"{name} has the fault {row['faults'][0]}"
+        if row["state"] in ("paused", "restarting"):
+            return f"{name} is {row['state']}"
+        if name in struck and (why := COMPONENTS[row["component"]].not_back(ask, name)):
+            return f"{name} is not back: {why}"
+    nodes, why = ask.api("/api/v1/nodes?labelSelector=balsa.dev/hollow!=true")
+    for node in nodes["items"] if nodes else ():
+        if meta.name_of(node) in rows and not meta.condition_is_true(node, "Ready"):
+            return f"{meta.name_of(node)} is not Ready"
+    return why
+
+
+def unreplaced(ask: Asker, at_start: Mapping[Entry, int]) -> str:
+    """Pods that were killed count as broken until as many are ready as at the start. It blocks."""
+    for entry, wanted in at_start.items():
+        try:
+            ready = sum(strikes.pods(ask, entry).values())
+        except ClusterError as error:
+            return str(error)
+        if ready < wanted:
+            return f"{ready} of {wanted} pods of {entry.target} are ready"
+    return ""

@@ -1,0 +1,82 @@
+"""Histories of a cluster's own store, one after another, so that a long run needs no more memory than a short one.
+
+The keys lie outside those of Kubernetes and belong to a lease of the store: they go even if this process is killed.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import AsyncExitStack, suppress
+
+from cluster.asking import Asker
+from cluster.chaos.history import History, Undecided, Violation
+from cluster.chaos.load import Load
+from cluster.chaos.outcome import Outcome
+from cluster.chaos.plan import Plan
+from store.client import StoreClient, StoreError
+
+PREFIX = b"/balsa-chaos/"
+PAUSE_S = 0.05
+FULL_OPERATIONS = 20_000  # a history is judged after the round in which it has grown beyond this
+SPARE_TTL_S = 60
+REVOKE_TIMEOUT_S = 2.0
+
+
+class StoreCheck:
+    def __init__(self, ask: Asker, plan: Plan, outcome: Outcome) -> None:
+        self._ask, self._plan, self._outcome = ask, plan, outcome
+        self._members = list(ask.spec.store_endpoints())
+        self._opened = AsyncExitStack()
+        self._history: History | None = None
+        self._lost = asyncio.Event()
+
+    async def keep_recording(self) -> None:
+        """Before each round. Raises StoreError."""
+        if self._history is not None and self._history.length >= FULL_OPERATIONS:
+            await self.judge()
+        if self._history is None and self._plan.store_clients:
+            await self._begin()
+
+    async def judge(self) -> None:
+        if self._history is None:
+            return
+        try:
+            self._outcome.linearizable_operations += len(
+                (await self._history.judge(self._members)).operations
+            )
+        except (Violation, Undecided) as error:
+            if isinstance(error, Violation) and not self._lost.is_set():
+                self._outcome.violations.append(f"The store has broken a promise: {error}")
+            else:
+                why = "the lease of its keys has run out" if self._lost.is_set() else error
+                self._outcome.doubts.append(f"The store's history could not be judged: {why}.")
+        await self.close()
+
+    async def close(self) -> None:
+        self._history = None
+        await self._opened.aclose()
+
+    async def _begin(self) -> None:
+        clients = [await self._client(turn) for turn in range(self._plan.store_clients)]
+        ttl_s = SPARE_TTL_S + 3 * int(max((each.for_s[1] for each in self._plan.entries), default=0))
+        lease = (await clients[0].lease_grant(ttl_s)).id
+        self._opened.push_async_callback(_revoke, clients[0], lease)
+        keeper = clients[0].lease_keeper(lease, ttl_s)
+        self._opened.push_async_callback(keeper.close)
+        self._lost = keeper.lost
+        load = Load(b"%s%x/" % (PREFIX, lease), lease, PAUSE_S, groups=1 + len(clients) // 5)
+        self._history = History(
+            clients, load, self._plan.seed, (await clients[0].range(load.prefix)).revision
+        )
+        self._opened.push_async_callback(self._history.close)
+
+    async def _client(self, turn: int) -> StoreClient:
+        """Each knows one member only, and so goes on asking one that is cut off: that is where stale answers
+        would come from. The first one, which also keeps the lease, knows all."""
+        members = [self._members[(turn - 1) % len(self._members)]] if turn else self._members
+        return await self._opened.enter_async_context(StoreClient(members, self._ask.store_context))
+
+
+async def _revoke(client: StoreClient, lease: int) -> None:
+    with suppress(StoreError, TimeoutError):  # then it runs out
+        await asyncio.wait_for(client.lease_revoke(lease), REVOKE_TIMEOUT_S)

@@ -1,0 +1,85 @@
+"""Carrying out one strike: the supervisor is asked for a lease, or the API server to delete pods. It blocks."""
+
+from __future__ import annotations
+
+import dataclasses
+import random
+from collections.abc import Collection
+from typing import Any
+
+from cluster import control
+from cluster.asking import FAILURES, Asker
+from cluster.chaos.fault import POD_KILL
+from cluster.chaos.plan import Entry
+from cluster.chaos.schedule import Strike
+from cluster.components import COMPONENTS
+from cluster.errors import ClusterError
+from cluster.home import Home
+from control_plane.api import meta
+from control_plane.client import gvr
+
+
+def processes(home: Home) -> dict[str, dict[str, Any]]:
+    """As the supervisor shows them, by name. Raises ClusterError, as everything here does."""
+    return {row["name"]: row for row in control.call(home, {"op": "status"})["processes"]}
+
+
+def land(ask: Asker, strike: Strike, holder: int, spare: Collection[str] = ()) -> tuple[int, list[str]]:
+    """The id of the lease, which is 0 for pods, and who was struck."""
+    if strike.fault.kind == POD_KILL:
+        return 0, _kill_pods(ask, strike)
+    names = list(strike.processes) or [_leader(ask, strike.entry.target, spare)]
+    asked = {
+        "fault": dataclasses.asdict(strike.fault),
+        "processes": names,
+        "for_s": strike.for_s,
+        "holder": holder,
+    }
+    return control.call(ask.home, {"op": "inject", **asked})["id"], names
+
+
+def _leader(ask: Asker, component: str, spare: Collection[str]) -> str:
+    find = COMPONENTS[component].leader
+    name = find(ask) if find else ""
+    if not name:
+        raise ClusterError(f"{component} has no leader at the moment")
+    if name in spare:
+        raise ClusterError(f"{name} leads, and is spared")
+    return name
+
+
+def pods(ask: Asker, entry: Entry) -> dict[str, bool]:
+    """Those that may be killed, the oldest first, and whether each is ready.
+    Nobody would replace a pod without a controller."""
+    found, why = ask.api(gvr.target(gvr.PODS.path(entry.namespace), {"labelSelector": entry.target}))
+    if found is None:
+        raise ClusterError(f"pods cannot be listed: {why}")
+    living = [each["metadata"] for each in found["items"] if each["status"].get("phase") == "Running"]
+    names = [
+        each["name"]
+        for each in sorted(living, key=lambda each: (each["creationTimestamp"], each["name"]))
+        if not each.get("deletionTimestamp")
+        and any(by.get("controller") for by in each.get("ownerReferences", ()))
+    ]
+    if not names:
+        raise ClusterError(
+            f"no running pod with a controller matches {entry.target} in the namespace {entry.namespace}"
+        )
+    ready = {meta.name_of(each) for each in found["items"] if meta.condition_is_true(each, "Ready")}
+    return {name: name in ready for name in names}
+
+
+def _kill_pods(ask: Asker, strike: Strike) -> list[str]:
+    names, killed, why = list(pods(ask, strike.entry)), [], ""
+    for name in random.Random(strike.lot).sample(names, min(strike.entry.count or 1, len(names))):
+        try:
+            _, why = ask.change(
+                "DELETE", gvr.PODS.path(strike.entry.namespace, name), {"gracePeriodSeconds": 0}
+            )
+        except FAILURES as error:
+            why = str(error)
+        if not why:
+            killed.append(f"pod/{name}")
+    if not killed:
+        raise ClusterError(f"no pod could be deleted: {why}")
+    return killed

@@ -1,0 +1,66 @@
+"""A program that calls a user's check: `user_function.py FILE.py:FUNCTION`.
+
+It answers each line of its input, `load` or `call`, with a JSON text that says what is wrong, or is empty. It ends
+with its input, even in the middle of a call. What the function prints goes to the standard error.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import importlib.util
+import json
+import os
+import select
+import signal
+import sys
+import threading
+from functools import cache
+from pathlib import Path
+from typing import Any
+
+MAX_ANSWER_CHARS = 1000
+
+
+def serve(subject: str) -> None:
+    answers = os.fdopen(os.dup(1), "w")
+    os.dup2(2, 1)
+    threading.Thread(target=_end_with_input, daemon=True).start()
+    for line in sys.stdin:
+        try:
+            function = _load(subject)
+            trouble = _call(function) if line == "call\n" else ""
+        except (Exception, SystemExit) as error:
+            trouble = f"{type(error).__name__}: {error}".removesuffix(": ")
+        sys.stdout.flush()
+        print(json.dumps(trouble[:MAX_ANSWER_CHARS]), file=answers, flush=True)
+
+
+@cache
+def _load(subject: str) -> Any:
+    file, _, name = subject.rpartition(":")
+    sys.path.insert(0, str(Path(file).absolute().parent))
+    spec = importlib.util.spec_from_file_location(Path(file).stem, file)
+    assert spec is not None
+    assert spec.loader is not None
+    module = importlib.util.module_from_spec(spec)
+    sys.modules.setdefault(spec.name, module)
+    spec.loader.exec_module(module)
+    return getattr(module, name)
+
+
+def _call(function: Any) -> str:
+    result = function()
+    if asyncio.iscoroutine(result):
+        result = asyncio.run(result)
+    return "" if result is None or result else f"it returned {result!r}"
+
+
+def _end_with_input() -> None:
+    poll = select.poll()
+    poll.register(0, select.POLLHUP)
+    poll.poll()
+    os.killpg(os.getpid(), signal.SIGKILL)
+
+
+if __name__ == "__main__":
+    serve(sys.argv[1])

@@ -1,0 +1,72 @@
+"""How a fault or a check is written: what it is, then options, as in `pause store leader for=2s..5s`. Pure."""
+
+from __future__ import annotations
+
+import re
+import shlex
+from argparse import ArgumentTypeError
+from collections.abc import Sequence
+
+from cluster.errors import ClusterError
+from store.component.flags import parse_duration
+
+Span = tuple[float, float]  # seconds: the least and the most
+
+
+class BadPlan(ClusterError):
+    """What was asked for makes no sense; nothing has been broken."""
+
+
+def split(text: str) -> list[str]:
+    """Raises BadPlan, as everything here does."""
+    try:
+        words = shlex.split(text)
+    except ValueError as error:
+        raise BadPlan(f"{text!r} cannot be read: {str(error).lower()}") from error
+    if not words:
+        raise BadPlan("a fault or a check is empty")
+    return words
+
+
+def options(of: str, words: Sequence[str], known: Sequence[str]) -> dict[str, str]:
+    """An option without a value is "true"."""
+    found: dict[str, str] = {}
+    for word in words:
+        name, has_value, value = word.partition("=")
+        if name not in known:
+            raise BadPlan(f"{of} has no option {name!r}; its options are {', '.join(known)}")
+        if name in found:
+            raise BadPlan(f"{of} has the option {name} twice")
+        found[name] = value if has_value else "true"
+    return found
+
+
+def seconds(name: str, text: str, most_s: float, least_s: float = 0.0) -> float:
+    try:
+        found = parse_duration(re.sub(r"^[+-]", "", text)) * (-1 if text.startswith("-") else 1)
+    except ArgumentTypeError as error:
+        raise BadPlan(f"{name}: {error}") from error
+    if not least_s <= found <= most_s:
+        raise BadPlan(f"{name} must be between {least_s:.10g} and {most_s:.10g} seconds, and {text} is not")
+    return found
+
+
+def span(name: str, text: str, most_s: float, least_s: float = 0.0) -> Span:
+    """`3s`, or `2s..5s`."""
+    first, is_range, last = text.partition("..")
+    low, high = (seconds(name, each, most_s, least_s) for each in (first, last if is_range else first))
+    if low > high:
+        raise BadPlan(f"{name}: in {text} the smaller value has to come first")
+    return low, high
+
+
+def number(name: str, text: str, least: int, most: int) -> int:
+    if not re.fullmatch(r"[0-9]{1,20}", text) or not least <= int(text) <= most:
+        raise BadPlan(f"{name} must be a whole number from {least} to {most}, and {text!r} is not")
+    return int(text)
+
+
+def choice(name: str, text: str, choices: Sequence[str]) -> str:
+    if text not in choices:
+        raise BadPlan(f"{name} must be one of {', '.join(choices)}, and {text!r} is not")
+    return text
