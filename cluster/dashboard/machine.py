@@ -125,11 +125,13 @@ class Machine:
         else:
             leads = self.leaders.get(component.name) == name
         role = ("leader" if leads else component.follower) if component.leader else "active"
+        faults = ", ".join(found.get("faults", ()))
         return {
             "name": name,
             "component": component.name,
             "state": found["state"],
-            "tone": {"running": "ok", "stopped": "done"}.get(found["state"], "bad"),
+            "faults": faults,
+            "tone": "bad" if faults else {"running": "ok", "stopped": "done"}.get(found["state"], "bad"),
             "role": role if found["state"] == "running" else "",
             "silent": component.name == STORE and found["state"] == "running" and name not in logs,
             "pid": found["pid"],

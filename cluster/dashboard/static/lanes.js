@@ -58,10 +58,10 @@ export function timeline(changes, processes, end) {
   return { lanes, marks, links, faults: faults.filter((each) => each.lane !== undefined) };
 }
 
-/** A process that does not run, or is another one than before. */
+/** A process that does not run, has a fault of `balsa chaos`, or is another one than before. */
 function fault({ at, before, after }, down, faults) {
   const { name } = after ?? before;
-  const isWell = after?.state === "running";
+  const isWell = after?.state === "running" && !after.faults;
   if (!isWell && !down.has(name)) down.set(name, { at, state: after?.state ?? "removed" });
   if (!isWell || !before) return;
   const since = down.get(name) ?? (before.pid !== after.pid ? { at: Math.min(at, after.started * 1000) - 200, state: "restarted" } : null);
@@ -103,6 +103,7 @@ export function describe({ kind, before, after, what: fields }) {
   if (kind === "events") return after && !before ? `${row.about.kind.toLowerCase()}/${row.about.name}: ${row.reason}: ${row.message}` : "";
   if (kind === "processes") {
     if (!before || !after) return `${row.name} ${after ? "was added" : "was removed"}`;
+    if (before.faults !== after.faults) return after.faults ? `${row.name} has the fault ${after.faults}` : `${row.name} is healed`;
     if (before.state !== after.state) return `${row.name} is ${after.state}`;
     if (before.pid !== after.pid) return `${row.name} was started again (${after.lastExit || "ended"})`;
     return before.role !== after.role && after.role === "leader" ? `${row.name} leads` : "";

@@ -89,7 +89,7 @@ export class MachineView {
 
   #fillProcess(tr, row, gauges = {}) {
     const uptime = row.started ? duration(this.world.now() / 1000 - row.started) : "";
-    const state = row.silent ? "running, silent" : row.state;
+    const state = [row.state, row.silent && "silent", row.faults].filter(Boolean).join(", ");
     fill(tr, [row.role, state, size(gauges.memory), gauges.cpu ? `${(gauges.cpu * 100).toFixed(0)} %` : "–", uptime, row.restarts || "–", row.lastExit || "–"]);
     tr.cells[2].dataset.tone = row.tone;
     for (const button of tr.lastChild.children) {
