@@ -6,6 +6,7 @@ to this process: when that has ended, be it by SIGKILL, the cluster is deleted.
 
 from __future__ import annotations
 
+import json
 import os
 import shutil
 import tempfile
@@ -139,6 +140,24 @@ class Cluster(Namespace):
             yield
         finally:
             self.resume()
+
+    @contextmanager
+    def fault(self, kind: str, target: str, **options: object) -> Iterator[list[str]]:
+        """Any fault of `balsa chaos` for as long as the block runs, such as `fault("slow-network", "node-2",
+        delay="200ms")`. It gives the names of what was struck. Raises CommandFailed."""
+        lasting = {} if kind == "pod-kill" else {"for": "24h"}
+        words = [
+            f"{name}={str(value).lower() if isinstance(value, bool) else value}"
+            for name, value in {**lasting, **options}.items()
+        ]
+        injected = json.loads(
+            self._balsa("chaos", "inject", f"--holder={os.getpid()}", "--output=json", kind, target, *words)
+        )
+        try:
+            yield injected["struck"]
+        finally:
+            if injected["id"]:
+                self._balsa("chaos", "heal", str(injected["id"]))
 
     def export(self, directory: str | os.PathLike[str]) -> None:
         """Write logs, events and objects there, for somebody who was not there."""

@@ -17,8 +17,8 @@ if TYPE_CHECKING:
     from balsa_cluster.objects import Namespace
 
 MARKER = (
-    "balsa_fault(action, target, leader=False, every_s=0): kill or pause parts of the cluster during the test, "
-    'such as ("kill", "store", leader=True, every_s=5) or ("pause", "node-2")'
+    "balsa_fault(action, target, every_s=0, **options): a fault of `balsa chaos` during the test, "
+    'such as ("kill", "store", leader=True, every_s=5) or ("slow-network", "node-2", delay="200ms")'
 )
 
 

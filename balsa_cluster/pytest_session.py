@@ -13,8 +13,8 @@ import os
 import re
 import shlex
 import threading
-from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, ExitStack, contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -150,30 +150,34 @@ def _uses(item: pytest.Item) -> bool:
     return FIXTURE in getattr(item, "fixturenames", ())
 
 
-@contextmanager
 def _fault(
-    cluster: Cluster, action: str, target: str, leader: bool = False, every_s: float = 0
-) -> Iterator[None]:
-    if action == "pause":
-        with cluster.paused(target, leader=leader):
-            yield
-    elif action == "kill":
-        with _killed(cluster, target, leader, every_s):
-            yield
-    else:
-        raise pytest.UsageError(f"balsa_fault knows kill and pause, not {action!r}")
+    cluster: Cluster, action: str, target: str, leader: bool = False, every_s: float = 0, **options: object
+) -> AbstractContextManager[object]:
+    def kill_pods() -> None:
+        with cluster.fault(action, target, **options):
+            pass
+
+    if action == "kill" and not options:
+        return _repeated(lambda: cluster.kill(target, leader=leader), every_s)
+    if action == "pause" and not options:
+        return cluster.paused(target, leader=leader)
+    if action == "pod-kill":
+        return _repeated(kill_pods, every_s)
+    if every_s:
+        raise pytest.UsageError("balsa_fault takes every_s only for pod-kill, and for kill without options")
+    return cluster.fault(action, target, leader=leader, **options)
 
 
 @contextmanager
-def _killed(cluster: Cluster, target: str, leader: bool, every_s: float) -> Iterator[None]:
+def _repeated(kill: Callable[[], None], every_s: float) -> Iterator[None]:
     """Once at the start, and with `every_s` again and again."""
-    cluster.kill(target, leader=leader)
+    kill()
     ended = threading.Event()
 
     def again() -> None:
         while not ended.wait(every_s):
             try:
-                cluster.kill(target, leader=leader)
+                kill()
             except BalsaError:  # it is just being started again
                 continue
 

@@ -16,9 +16,9 @@ ROOT = Path(__file__).parents[2]
 PRIVATE = {"certs", "store", "control_plane", "node", "cluster"}
 FACE = {
     "Cluster": {
-        "apply", "balsa", "close", "delete", "environment", "export", "get", "kill", "kubeconfig", "kubectl",
-        "list", "load_image", "logs", "namespace", "pause", "paused", "restore", "resume", "snapshot", "start",
-        "stop", "wait", "why",
+        "apply", "balsa", "close", "delete", "environment", "export", "fault", "get", "kill", "kubeconfig",
+        "kubectl", "list", "load_image", "logs", "namespace", "pause", "paused", "restore", "resume", "snapshot",
+        "start", "stop", "wait", "why",
     },
     "Namespace": {"apply", "delete", "get", "kubeconfig", "kubectl", "list", "logs", "wait", "why"},
 }  # fmt: skip
