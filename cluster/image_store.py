@@ -11,7 +11,6 @@ from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
-from cluster import containerds
 from cluster.errors import ClusterError
 from cluster.home import Home
 from cluster.image_progress import Bar, mib
@@ -115,12 +114,7 @@ def load(home: Home, args: Namespace) -> int:
             "no archive comes from standard input; example: docker save shop:dev | balsa image load -"
         )
     file = Path("/dev/stdin" if args.file == STANDARD_INPUT else args.file)
-    if not (nodes := containerds.of(home)):
-        asyncio.run(_load(open_store(), home, file, args.name))
-        return 0
-    with containerds.repeatable(file) as archive:
-        asyncio.run(_load(open_store(), home, archive, args.name))
-        containerds.load(nodes, archive, args.name)
+    asyncio.run(_load(open_store(), home, file, args.name))
     return 0
 
 

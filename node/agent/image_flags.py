@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import argparse
+from collections.abc import Sequence
 from pathlib import Path
 
 from node.agent.image_keeper import CollectionPolicy
-from node.images import engines
+from node.images.engines import Engine, of_machine
 from node.images.interface import PullMode
 from node.images.store import Store, directory
 from node.offline import is_offline
@@ -77,9 +78,17 @@ def images(args: argparse.Namespace, node_root: Path) -> ImageStore:
     """For the runtime `process`."""
     return ImageStore(
         Path(args.image_dir) if args.image_dir else node_root / "runtime/images",
-        Store(Path(args.image_store)) if args.image_store else None,
+        store(args),
         PullMode(args.pull),
         is_offline(),
         owner=node_root,
-        engines=() if is_offline() or args.pull == PullMode.OFF else engines.of_machine(),
+        engines=engines(args),
     )
+
+
+def store(args: argparse.Namespace) -> Store | None:
+    return Store(Path(args.image_store)) if args.image_store else None
+
+
+def engines(args: argparse.Namespace) -> Sequence[Engine]:
+    return () if is_offline() or args.pull == PullMode.OFF else of_machine()

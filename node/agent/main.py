@@ -542,7 +542,8 @@ async def _cri_runtime(
             leftovers.end_containerd(root)
             usual = await choice.at(endpoint, root, own, hidden)
         else:
-            usual = choice.own_containerd(root, own, usual_address(args.service_cidr), hidden)
+            sources = image_flags.store(args), image_flags.engines(args)
+            usual = choice.own_containerd(root, own, usual_address(args.service_cidr), hidden, *sources)
         return beside.WithBuiltIn(usual, lambda: _built_in(args, root, network, hidden), has_pods)
     except RuntimeError_ as error:
         flag = "--container-runtime-endpoint" if endpoint else "--container-runtime=containerd"

@@ -18,6 +18,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from certs.files import write_atomic
 from node.images import manifest, packed, stream
 from node.images.concurrency import all_or_none, locked
 from node.images.errors import Damaged, ImagesError
@@ -192,6 +193,8 @@ async def _keep(store: Store, image: Found, report: Report, is_loaded: bool) -> 
     async with all_or_none() as tasks:
         for diff_id, part in dict(zip(diff_ids, image.layers, strict=True)).items():
             tasks.create_task(keep(part, diff_id))
+    if is_loaded:
+        write_atomic(store.packed_config(image_id), image.config)
     store.save(image_id, config, diff_ids, len(image.config) + total)
     return image_id
 

@@ -12,7 +12,7 @@ from __future__ import annotations
 import ipaddress
 import os
 import tomllib
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
@@ -68,19 +68,20 @@ def endpoints(domain: str, path: str, environment: Mapping[str, str] = os.enviro
         for name in (*_names(domain), DEFAULT):
             if _is_for_us(directory / name):
                 return _checked(_of_containerd(directory / name, domain, path), str(directory / name / FILE))
-    return _checked(_of_podman(domain, path, environment), "registries.conf") or [_server(domain, path)]
+    found = _checked(_of_podman(domain, path, environment), "registries.conf")
+    return found or _checked([_server(domain, path)], domain)
 
 
-def _checked(found: Iterator[Endpoint], file: str) -> list[Endpoint]:
+def _checked(found: Iterable[Endpoint], source: str) -> list[Endpoint]:
     try:
         listed = list(found)
         for each in listed:
             if not urlsplit(each.url).hostname or urlsplit(each.url).port == 0:
                 raise ValueError(f"{each.url!r} is not the address of a server")
     except (AttributeError, IndexError, TypeError) as error:
-        raise PullFailed(f"{file} is not valid: a setting has the wrong type ({error})") from error
+        raise PullFailed(f"{source} is not valid: a setting has the wrong type ({error})") from error
     except ValueError as error:
-        raise PullFailed(f"{file} is not valid: {error}") from error
+        raise PullFailed(f"{source} is not valid: {error}") from error
     return listed
 
 

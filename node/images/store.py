@@ -4,6 +4,7 @@
     images/<id>.json                   configuration, layers and size
     layers/<kind>/                     the files of all layers (layers.py); `kind` as in powers.py
     packed/<diff id>                   the layers of loaded images, packed (packed.py)
+    packed/<id>                        their configuration, byte for byte
     blobs/<digest>                     one that is being fetched: a later pull goes on with it
     uses/<hash of a directory>.json    which images the containers of a node need (uses.py)
     lock, locks/<diff id>              flock: shared while images are added, exclusive while layers are removed
@@ -107,6 +108,10 @@ class Store:
         """Where it lies if it was loaded."""
         return self._packed / hex_of(diff_id)
 
+    def packed_config(self, image_id: str) -> Path:
+        """Where it lies if the image was loaded."""
+        return self._packed / hex_of(image_id)
+
     def is_packed(self, image_id: str) -> bool:
         """Whether it can be unpacked once more."""
         return all(self.packed_layer(each).exists() for each in self.diff_ids(image_id))
@@ -207,6 +212,7 @@ class Store:
         documents = filter(None, map(self.document, self.ids()))
         wanted = {layer for each in documents for layer in each["layers"]}
         freed = self.layers.sweep(wanted)
+        wanted |= set(map(hex_of, self.ids()))
         for each in _children(self._packed):
             if each.name not in wanted:
                 freed += each.stat().st_size

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from pathlib import Path
 
+from node.images.engines import Engine
+from node.images.store import Store
 from node.network.interface import Network
 from node.runtime.cri.runtime import CriRuntime
 from node.runtime.cri.service import Service
@@ -15,7 +17,14 @@ DIRECTORY = "cri"  # of a node: what the agent knows of its pods
 SCHEME = "unix://"
 
 
-def own_containerd(node_root: Path, network: Network, name_server: str, hidden: Sequence[Path]) -> CriRuntime:
+def own_containerd(
+    node_root: Path,
+    network: Network,
+    name_server: str,
+    hidden: Sequence[Path],
+    store: Store | None,
+    engines: Sequence[Engine],
+) -> CriRuntime:
     """`name_server`: in the node's network. `hidden`: what pods must not see. Raises RuntimeError_ where there can
     be none."""
     from node.runtime.cri.containerd import local
@@ -24,7 +33,7 @@ def own_containerd(node_root: Path, network: Network, name_server: str, hidden: 
         raise RuntimeError_(why)
     if network.name != "netns":
         raise RuntimeError_("containerd needs a node with network namespaces (--network=netns)")
-    containerd = local.Containerd(node_root / CONTAINERD, network, name_server)
+    containerd = local.Containerd(node_root / CONTAINERD, network, name_server, store, engines)
     return CriRuntime(
         node_root / DIRECTORY,
         containerd.endpoint,

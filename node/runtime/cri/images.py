@@ -4,24 +4,42 @@ from __future__ import annotations
 
 import asyncio
 import time
+from collections.abc import Awaitable, Callable
+from contextlib import AbstractAsyncContextManager, nullcontext
+from typing import Protocol
 
 from node.images.credentials import Credentials, lookup, of_user
 from node.images.errors import InvalidName
 from node.images.interface import HeldImage, PullRequest
 from node.images.reference import normalise, repository, split
+from node.offline import is_offline
 from node.runtime.cri.messages import Fields
 from node.runtime.cri.service import IMAGES, TIMEOUT_S, Refused, Service
 from node.runtime.interface import ImageError, ImageStatus, NotFound
 
 
+class Sources(Protocol):
+    """What this machine offers to a runtime that the node has started."""
+
+    async def supply(self, reference: str, present_id: Callable[[], Awaitable[str]]) -> bool:
+        """Give it the image if the user has loaded or built one, and say whether that is so. Raises ImageError."""
+
+    def pulling(self, reference: str) -> AbstractAsyncContextManager[None]:
+        """Meanwhile it reaches the image's registries on this machine. Raises ImageError."""
+
+
 class Images:
-    def __init__(self, service: Service) -> None:
+    def __init__(self, service: Service, sources: Sources | None = None) -> None:
         self._service = service
+        self._sources = sources
 
     async def status(self, image: str) -> ImageStatus | None:
         """None: it is not here. Raises ImageError."""
         reference = _normalised(image)
-        found = (await self._call("ImageStatus", {"image": {"image": reference}})).get("image")
+        is_local = self._sources is not None and await self._sources.supply(
+            reference, lambda: self._id(reference)
+        )
+        found = await self._describe(reference)
         if not found:
             return None
         uid = found.get("uid")
@@ -31,7 +49,14 @@ class Images:
             username=found.get("username", ""),
             id=found["id"],
             size_bytes=found.get("size", 0),
+            is_local=is_local,
         )
+
+    async def _describe(self, reference: str) -> Fields:
+        return (await self._call("ImageStatus", {"image": {"image": reference}})).get("image") or {}
+
+    async def _id(self, reference: str) -> str:
+        return str((await self._describe(reference)).get("id", ""))
 
     async def pull(self, image: str, request: PullRequest) -> str:
         """From its registry, also when it is here already. Whoever may pull it is tried in turn, as in kubelet.
@@ -39,14 +64,17 @@ class Images:
         reference = _normalised(image)
         request.asking()
         began = time.monotonic()
-        documents = [*request.secrets, *await asyncio.to_thread(of_user, split(reference)[0], True)]
+        documents = [
+            *request.secrets,
+            *await asyncio.to_thread(of_user, split(reference)[0], not is_offline()),
+        ]
         problems = []
         for each in lookup(documents, repository(reference)) or [Credentials()]:
             fields = {"image": {"image": reference}, "auth": _auth(each)}
             try:
-                await self._call(
-                    "PullImage", fields, timeout_s=None
-                )  # the runtime ends what makes no progress
+                async with self._sources.pulling(reference) if self._sources else nullcontext():
+                    # The runtime itself ends a pull that makes no progress.
+                    await self._call("PullImage", fields, timeout_s=None)
                 request.pulled(time.monotonic() - began)
                 return reference
             except (Refused, NotFound) as error:

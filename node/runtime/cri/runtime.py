@@ -55,7 +55,7 @@ STOP_ATTEMPTS, STOP_RETRY_S = 3, 0.2
 KILL_SLACK_S = 30.0  # past a container's grace period, for SIGKILL to take effect
 
 
-class OwnRuntime(Protocol):
+class OwnRuntime(images.Sources, Protocol):
     """One that lives in the node's network, in namespaces of its own."""
 
     sandbox_image: str
@@ -89,7 +89,7 @@ class CriRuntime:
         self._own = own
         self._groups = PodGroups(own.cgroup_parent) if own else None
         self._service = Service(endpoint)
-        self._images = images.Images(self._service)
+        self._images = images.Images(self._service, own)
         self._records = Records(root)
         self._etc = root / "etc"
         self._volumes = Volumes(root / "empty", (root, *hidden))

@@ -11,7 +11,8 @@ import pytest
 
 from node.images import credentials, hosts
 from node.images.credentials import Credentials
-from node.images.errors import PullFailed
+from node.images.errors import InvalidName, PullFailed
+from node.images.reference import normalise
 from node.images.web import proxy_of
 
 
@@ -116,6 +117,13 @@ def test_a_home_that_cannot_be_looked_into(tmp_path: Path) -> None:
     if os.access(home, os.R_OK):
         pytest.skip("root may look everywhere")
     assert asked(home, "quay.io/a/b") == ["https://quay.io/v2/a/b"]
+
+
+@pytest.mark.parametrize("image", ["../a", "./a", "a..b/c", "-a.b/c"])
+def test_what_is_no_name_of_a_registry(image: str) -> None:
+    """Folders are called after registries."""
+    with pytest.raises(InvalidName):
+        normalise(image)
 
 
 # ---- credentials

@@ -44,6 +44,6 @@ async def test_what_is_kept_for_that_goes_with_the_image(store: Store, tmp_path:
     await load(store, tmp_path, IMAGE, "shop:dev")
     await load(store, tmp_path, OTHER, "base:dev")
     store.remove_unused(IMAGE.id)
-    kept = [each.name for each in (store.root / "packed").iterdir()]
-    assert kept == [each.removeprefix("sha256:") for each in store.diff_ids(OTHER.id)]
+    kept = {f"sha256:{each.name}" for each in (store.root / "packed").iterdir()}
+    assert kept == {OTHER.id, *store.diff_ids(OTHER.id)}
     assert store.is_packed(OTHER.id)

@@ -13,16 +13,24 @@ import signal
 import subprocess
 import sys
 import time
+from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
 from pathlib import Path
 
 from node import linux
-from node.images.reference import normalise
+from node.images import hosts
+from node.images.engines import Engine
+from node.images.errors import PullFailed
+from node.images.reference import split
+from node.images.store import Store
 from node.network.interface import Network
 from node.offline import is_offline
 from node.runtime.cri import pod_groups
 from node.runtime.cri.cni import SOURCE_ROOT, CniServer
 from node.runtime.cri.containerd import keeper, pause_image, settings
-from node.runtime.interface import RuntimeError_
+from node.runtime.cri.containerd.local_images import LocalImages
+from node.runtime.cri.containerd.local_registries import LocalRegistries
+from node.runtime.interface import ImageError, RuntimeError_
 from node.runtime.process.shim.probe import INITIAL_USER_NAMESPACE
 
 END_TIMEOUT_S = 10.0
@@ -38,13 +46,23 @@ _BOOT = (
 class Containerd:
     sandbox_image = pause_image.REFERENCE
 
-    def __init__(self, directory: Path, network: Network, name_server: str = "") -> None:
-        """`name_server`: in the node's network, for names of registries."""
+    def __init__(
+        self,
+        directory: Path,
+        network: Network,
+        name_server: str = "",
+        store: Store | None = None,
+        engines: Sequence[Engine] = (),
+    ) -> None:
+        """`name_server`: in the node's network, for names of registries. `store` and `engines` have the images
+        that the user has loaded or built."""
         self.directory = directory
         self.cgroup_parent = _cgroup_of(directory)
         self.log = directory / keeper.LOG
         self._network = network
         self._name_server = name_server
+        self._images = LocalImages(store, engines, partial(load_image, directory)) if store else None
+        self._registries = LocalRegistries(network)
 
     @property
     def endpoint(self) -> Path:
@@ -85,20 +103,30 @@ class Containerd:
         archive.write_bytes(pause_image.archive())
         await load_image(self.directory, archive)
 
+    async def supply(self, reference: str, present_id: Callable[[], Awaitable[str]]) -> bool:
+        return self._images is not None and await self._images.supply(reference, present_id)
 
-async def load_image(directory: Path, archive: Path, name: str = "") -> None:
-    """From a file as `docker save` writes it, or an OCI layout; `name` is for one that does not say it. Raises
-    RuntimeError_."""
+    def pulling(self, reference: str) -> contextlib.AbstractAsyncContextManager[None]:
+        domain, path, _ = split(reference)
+        try:
+            of_machine = [each for each in hosts.endpoints(domain, path) if each.is_local]
+            if is_offline():
+                settings.allow_offline(self.directory, domain, path, of_machine)
+        except (PullFailed, OSError) as error:
+            raise ImageError("ErrImagePull", str(error)) from error
+        return self._registries.reachable(of_machine)
+
+
+async def load_image(directory: Path, archive: Path) -> None:
+    """From a file as `docker save` writes it, or an OCI layout. Raises RuntimeError_."""
     door = directory / keeper.DOOR
     if not (door / keeper.SOCKET).exists():
         raise RuntimeError_(f"containerd has no socket; see {directory / keeper.LOG}")
     client = ("ctr", "--address", keeper.SOCKET, "--namespace", NAMESPACE)
-    named = ("--index-name", normalise(name)) if name else ()
     made = await asyncio.create_subprocess_exec(
         *client,
         "images",
         "import",
-        *named,
         str(archive),
         cwd=door,
         stdout=subprocess.DEVNULL,

@@ -1,16 +1,19 @@
 """The configuration of a node's own containerd.
 
-Everything that it keeps lies in the node's directory. Offline it asks no registry but one that somebody runs inside
-the node's network at MIRROR, whatever name an image has.
+Everything that it keeps lies in the node's directory. Offline it asks only the registries and mirrors on the
+machine's loopback addresses; for all other images, whoever listens at MIRROR inside the node's network.
 """
 
 from __future__ import annotations
 
 import json
 import os
+import shutil
+from collections.abc import Sequence
 from pathlib import Path
 
-from node.images.hosts import certificate_directories
+from certs.files import write_atomic
+from node.images.hosts import Endpoint, certificate_directories
 from node.runtime.cri.containerd import keeper, pause_image
 
 MIRROR = "http://127.0.0.1:5000"
@@ -84,6 +87,33 @@ def write(directory: Path, *, cni_bin: Path, cni_conf: Path, offline: bool, can_
         registries=_quoted(":".join(map(str, _registries(directory, offline)))),
     )
     (directory / "config.toml").write_text(text)
+
+
+def allow_offline(directory: Path, domain: str, path: str, endpoints: Sequence[Endpoint]) -> None:
+    """Say who is asked for the image `domain/path`. containerd reads this at every pull."""
+    folder = directory / "certs.d" / domain
+    usable = [each for each in endpoints if f"/{each.path}".endswith(f"/{path}")]
+    if not usable:
+        shutil.rmtree(folder, ignore_errors=True)
+        return
+    *mirrors, (server, of_server) = (_host(each, path) for each in usable)
+    text = f"server = {server}\n{of_server}[host]\n"
+    text += "".join(f"[host.{url}]\n{settings}" for url, settings in mirrors)
+    folder.mkdir(exist_ok=True)
+    write_atomic(folder / "hosts.toml", text.encode())
+
+
+def _host(endpoint: Endpoint, path: str) -> tuple[str, str]:
+    """Its URL and its settings in `hosts.toml`."""
+    settings = {
+        "capabilities": ["pull"] * endpoint.pulls + ["resolve"] * endpoint.resolves,
+        "override_path": True,
+        "skip_verify": not endpoint.verifies,
+        "ca": endpoint.authorities,
+        "client": endpoint.certificates,
+    } | {f"header.{_quoted(name)}": value for name, value in endpoint.headers}
+    url = f"{endpoint.url}/{endpoint.path}".removesuffix(f"/{path}")
+    return _quoted(url), "".join(f"{key} = {json.dumps(value)}\n" for key, value in settings.items() if value)
 
 
 def _registries(directory: Path, offline: bool) -> list[Path]:

@@ -10,6 +10,8 @@ from pathlib import Path
 
 import pytest
 
+from node.images import engines
+from node.images.store import Store
 from node.network.fabric import Fabric
 from node.network.netns import NetnsNetwork
 from node.runtime.cri.containerd import local
@@ -27,11 +29,16 @@ class Node:
     root: Path
     fabric: Fabric
 
+    @property
+    def store(self) -> Store:
+        return Store(self.root / "images")
+
     def network(self) -> NetnsNetwork:
         return NetnsNetwork(self.fabric.directory, "node-1", self.fabric.node_address(1), "10.244.1.0/24")
 
     def runtime(self, network: NetnsNetwork) -> CriRuntime:
-        containerd = local.Containerd(self.root / "containerd", network)
+        docker = engines.at(self.root / "docker.sock")
+        containerd = local.Containerd(self.root / "containerd", network, "", self.store, [docker])
         return CriRuntime(
             self.root / "runtime",
             containerd.endpoint,

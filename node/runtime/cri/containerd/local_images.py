@@ -1,0 +1,122 @@
+"""Images that were loaded with `balsa image load`, or built with this machine's engines, for a node's containerd.
+
+containerd has a store of its own. It is given such an image when a container needs it, and again when the name has
+come to stand for another one. So it does not matter whether the image or the node came first.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import fcntl
+import io
+import json
+import tarfile
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import closing
+from pathlib import Path
+
+from node.images import manifest
+from node.images.archive import Archive, Found, image_id_of
+from node.images.concurrency import locked
+from node.images.engines import Engine
+from node.images.errors import Damaged, ImagesError
+from node.images.store import LOADED, Store
+from node.images.unpacker import Part
+from node.runtime.interface import ImageError, RuntimeError_
+
+LIST_TIMEOUT_S, LIST_INTERVAL_S = 10.0, 0.02
+
+
+class LocalImages:
+    def __init__(
+        self, store: Store, engines: Sequence[Engine], load: Callable[[Path], Awaitable[None]]
+    ) -> None:
+        """`load` gives an archive to containerd."""
+        self._store = store
+        self._engines = engines
+        self._load = load
+        self._ids: dict[str, tuple[str, str]] = {}  # by name: its id at the source, and in containerd
+        self._giving = asyncio.Lock()
+
+    async def supply(self, reference: str, present_id: Callable[[], Awaitable[str]]) -> bool:
+        """Whether this machine has the image; if so, containerd has the same now. `present_id` asks what containerd
+        has under the name. Raises ImageError."""
+        source_id, engine = await asyncio.to_thread(self._source_of, reference)
+        if not source_id:
+            return False
+        async with self._giving:
+            present = await present_id()
+            if present != source_id and self._ids.get(reference) != (source_id, present):
+                try:
+                    self._ids[reference] = (source_id, await self._give(reference, source_id, engine))
+                    await _listed(self._ids[reference][1], present_id)
+                except (ImagesError, OSError, RuntimeError_) as error:
+                    raise ImageError(
+                        "ErrImagePull", f'failed to import image "{reference}": {error}'
+                    ) from error
+        return True
+
+    def _source_of(self, reference: str) -> tuple[str, Engine | None]:
+        name = self._store.name_of(reference)
+        if name is not None and name.source == LOADED:
+            return name.id, None
+        return next(
+            ((found, each) for each in self._engines if (found := each.identify(reference))), ("", None)
+        )
+
+    async def _give(self, reference: str, source_id: str, engine: Engine | None) -> str:
+        self._store.create()
+        async with locked(self._store.lock_file, fcntl.LOCK_SH):
+            exported, archive = self._store.spool(), self._store.spool()
+            try:
+                if engine is None:
+                    image = self._loaded(source_id)
+                else:
+                    image = await asyncio.to_thread(_exported, engine, reference, exported)
+                await asyncio.to_thread(_write, image, reference, archive)
+                await self._load(archive)
+            finally:
+                exported.unlink(missing_ok=True)
+                archive.unlink(missing_ok=True)
+        return image_id_of(image)
+
+    def _loaded(self, image_id: str) -> Found:
+        config = self._store.packed_config(image_id).read_bytes()
+        files = map(self._store.packed_layer, manifest.config_of(config)["rootfs"]["diff_ids"])
+        return Found((), config, tuple(Part(each, 0, each.stat().st_size) for each in files))
+
+
+async def _listed(image_id: str, present_id: Callable[[], Awaitable[str]]) -> None:
+    """containerd's CRI service learns of an import a moment later."""
+    for _ in range(int(LIST_TIMEOUT_S / LIST_INTERVAL_S)):
+        if await present_id() == image_id:
+            return
+        await asyncio.sleep(LIST_INTERVAL_S)
+    raise RuntimeError_("containerd has taken it, but does not list it")
+
+
+def _exported(engine: Engine, reference: str, file: Path) -> Found:
+    engine.export(reference, file)
+    with closing(Archive(file)) as archive:
+        for image in archive.images():
+            return image
+    raise Damaged("the archive has no images")
+
+
+def _write(image: Found, reference: str, file: Path) -> None:
+    """As `docker save` does."""
+    layers = {f"layer-{number}": part for number, part in enumerate(image.layers)}
+    listing = [{"Config": "config.json", "RepoTags": [reference], "Layers": list(layers)}]
+    with tarfile.open(file, "w") as archive:
+        for name, data in (("manifest.json", json.dumps(listing).encode()), ("config.json", image.config)):
+            archive.addfile(_entry(name, len(data)), io.BytesIO(data))
+        for name, part in layers.items():
+            with part.file.open("rb") as source:
+                source.seek(part.offset)
+                archive.addfile(_entry(name, part.size_bytes), source)
+
+
+def _entry(name: str, size_bytes: int) -> tarfile.TarInfo:
+    entry = tarfile.TarInfo(name)
+    entry.size = size_bytes
+    return entry
