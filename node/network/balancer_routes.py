@@ -16,45 +16,29 @@ Every function is called in a thread that has entered the namespace, and is idem
 
 from __future__ import annotations
 
-import errno
 from ipaddress import IPv4Network
 from pathlib import Path
-from typing import Any
 
-from pyroute2.netlink.exceptions import NetlinkError
+from node.network.rtnetlink import TABLE_LOCAL, Rtnetlink
 
-LOOPBACK = {"dst": "127.0.0.0", "dst_len": 8}
-TABLE_LOCAL = 255
-BALANCERS, OTHERS, LOCAL = 1, 2, 3  # the rules' priorities; the kernel's own for local addresses has 0
+LOOPBACK = "127.0.0.0/8"
+OF_KERNEL, BALANCERS, OTHERS, LOCAL = 0, 1, 2, 3  # the rules' priorities
 
 
-def set_up_pod(ip: Any, uplink: str, gateway: str, address: str, balancers: IPv4Network) -> None:
+def set_up_pod(ip: Rtnetlink, uplink: str, gateway: str, address: str, balancers: IPv4Network) -> None:
     _guard_loopback(ip, uplink)
-    ip.route("replace", dst=str(balancers), gateway=gateway, prefsrc=address, table=TABLE_LOCAL)
+    ip.route_via(str(balancers), gateway, source=address, table=TABLE_LOCAL)
 
 
-def set_up_node(ip: Any, pods: str, balancers: IPv4Network) -> None:
+def set_up_node(ip: Rtnetlink, pods: str, balancers: IPv4Network) -> None:
     """`pods`: the interface behind which they are."""
-    network = {"dst": str(balancers.network_address), "dst_len": balancers.prefixlen}
-    _add_rule(ip, priority=BALANCERS, table=TABLE_LOCAL, **network)
+    ip.add_rule(BALANCERS, TABLE_LOCAL, to=str(balancers))
     _guard_loopback(ip, pods)
 
 
-def _guard_loopback(ip: Any, interface: str) -> None:
+def _guard_loopback(ip: Rtnetlink, interface: str) -> None:
     """Nothing is open at any time: the interface is told last."""
-    _add_rule(ip, priority=OTHERS, iifname=interface, action="blackhole", **LOOPBACK)
-    _add_rule(ip, priority=LOCAL, table=TABLE_LOCAL)
-    try:
-        ip.rule("del", priority=0, table=TABLE_LOCAL)
-    except NetlinkError as error:
-        if error.code != errno.ENOENT:
-            raise
+    ip.add_rule(OTHERS, None, to=LOOPBACK, interface=interface)
+    ip.add_rule(LOCAL, TABLE_LOCAL)
+    ip.delete_rule(OF_KERNEL, TABLE_LOCAL)
     Path(f"/proc/sys/net/ipv4/conf/{interface}/route_localnet").write_text("1")
-
-
-def _add_rule(ip: Any, **rule: Any) -> None:
-    try:
-        ip.rule("add", **rule)
-    except NetlinkError as error:
-        if error.code != errno.EEXIST:
-            raise

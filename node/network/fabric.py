@@ -27,7 +27,7 @@ from enum import StrEnum
 from pathlib import Path
 
 from node import linux, subordinate_ids
-from node.network import addresses, holder
+from node.network import addresses, holder, links
 from node.network.addresses import FABRIC_ADDRESS
 from node.network.errors import HolderGone, NetworkError, NotPermitted
 from node.network.namespaces import HolderClient, run_in, socket_in
@@ -77,8 +77,6 @@ def problem_inside(allowed: Capabilities, work: Callable[[], None]) -> str:
 
 
 def _make_fabric() -> None:
-    from node.network import links  # pyroute2 is not needed by who only asks
-
     links.set_up_fabric(ipaddress.IPv4Interface(FABRIC_ADDRESS))
 
 
@@ -156,8 +154,6 @@ class Fabric:
             _start_holder(directory, die_with_parent)
         namespace = client.open(FABRIC, {"address": address})
         interface = ipaddress.IPv4Interface(namespace.label["address"])
-        from node.network import links  # the holder is forked before this is loaded
-
         run_in(namespace.path, lambda: links.set_up_fabric(interface))
         return cls(directory, namespace.path, interface)
 

@@ -19,17 +19,13 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from pyroute2 import IPRoute
-from pyroute2.netlink.exceptions import NetlinkError
-
 from node.network import balancer_routes
+from node.network.rtnetlink import TABLE_LOCAL, Rtnetlink
 
 FABRIC_BRIDGE = "br0"
 POD_BRIDGE = "cni0"
 UPLINK = "eth0"
 MTU_BYTES = 65520  # no packet leaves this machine as it is, and a stream of large ones is a quarter faster
-SCOPE_HOST = 254
-TABLE_LOCAL = 255
 BRIDGE_FILTERS = Path("/proc/sys/net/bridge")  # is there when br_netfilter is
 MARKED_PRIORITY = 100  # of a policy route, before those of the main table
 OPEN_TIMEOUT_S = 1.0  # then the pod starts all the same
@@ -44,6 +40,8 @@ POD_SYSCTLS = {  # as containerd 2 sets them: a pod's network is its own, so any
 def netlink() -> Iterator[Any]:
     """pyroute2 runs a loop of its own; it must be asyncio's even where another kind is installed, because uvloop
     cannot open netlink sockets."""
+    from pyroute2 import IPRoute
+
     loop = asyncio.SelectorEventLoop()
     try:
         with IPRoute(use_event_loop=loop) as ip:
@@ -51,15 +49,6 @@ def netlink() -> Iterator[Any]:
     finally:
         loop.run_until_complete(asyncio.sleep(0))  # its transport's last callback
         loop.close()
-
-
-@contextmanager
-def existing_is_fine() -> Iterator[None]:
-    try:
-        yield
-    except NetlinkError as error:
-        if error.code != errno.EEXIST:
-            raise
 
 
 def index_of(ip: Any, name: str) -> int | None:
@@ -79,54 +68,41 @@ def sysctl(name: str, *values: str) -> None:
             return
 
 
-def _up(ip: Any, name: str) -> int:
-    index = index_of(ip, name)
-    if index is None:
-        raise OSError(errno.ENODEV, f"no network interface {name}")
-    ip.link("set", index=index, state="up")
-    return index
-
-
-def _hardware_address(address: ipaddress.IPv4Interface) -> str:
+def _hardware_address(address: ipaddress.IPv4Interface) -> bytes:
     """One that stays: a bridge without takes the lowest of its ports', which changes as pods come and go, and those
     that know the former one lose their way for seconds."""
-    return "0a:58:" + address.ip.packed.hex(":")
+    return b"\x0a\x58" + address.ip.packed
 
 
-def _bridge(ip: Any, name: str, address: ipaddress.IPv4Interface) -> int:
-    if index_of(ip, name) is None:
-        with existing_is_fine():
-            ip.link("add", ifname=name, kind="bridge", address=_hardware_address(address))
-    index = _up(ip, name)
-    with existing_is_fine():
-        ip.addr("add", index=index, address=str(address.ip), prefixlen=address.network.prefixlen)
-    return index
+def _bridge(ip: Rtnetlink, name: str, address: ipaddress.IPv4Interface) -> None:
+    ip.add_bridge(name, _hardware_address(address))
+    ip.set_up(name)
+    ip.add_address(name, address)
 
 
 def set_up_fabric(address: ipaddress.IPv4Interface) -> None:
     """In the fabric."""
-    with netlink() as ip:
-        _up(ip, "lo")
+    with Rtnetlink() as ip:
+        ip.set_up("lo")
         _bridge(ip, FABRIC_BRIDGE, address)
     sysctl("net/ipv4/ip_forward", "1")
     sysctl("net/ipv4/conf/all/send_redirects", "0")
     sysctl(f"net/ipv4/conf/{FABRIC_BRIDGE}/send_redirects", "0")
 
 
-def _lead_out(ip: Any, address: ipaddress.IPv4Interface, gateway: str) -> None:
+def _lead_out(ip: Rtnetlink, address: ipaddress.IPv4Interface, gateway: str) -> None:
     """Of a node or a pod: its address on the uplink, and the way to everything else."""
-    _up(ip, "lo")
-    uplink = _up(ip, UPLINK)
-    with existing_is_fine():
-        ip.addr("add", index=uplink, address=str(address.ip), prefixlen=address.network.prefixlen)
-    ip.route("replace", dst="0.0.0.0/0", gateway=gateway)
+    ip.set_up("lo")
+    ip.set_up(UPLINK)
+    ip.add_address(UPLINK, address)
+    ip.route_via("0.0.0.0/0", gateway)
 
 
 def plug_node(port: str, node_namespace: str, node_ip: str, pod_cidr: str) -> None:
     """In the fabric: a veth pair from the bridge into the node, and the way to the node's pods."""
-    with netlink() as ip:
+    with Rtnetlink() as ip:
         _plug(ip, port, FABRIC_BRIDGE, node_namespace)
-        ip.route("replace", dst=pod_cidr, gateway=node_ip)
+        ip.route_via(pod_cidr, node_ip)
 
 
 def unplug_node(port: str) -> None:
@@ -141,7 +117,7 @@ def set_up_node(
     balancers: ipaddress.IPv4Network | None = None,
 ) -> None:
     """In the node, after plug_node."""
-    with netlink() as ip:
+    with Rtnetlink() as ip:
         _lead_out(ip, address, gateway)
         pods = ipaddress.IPv4Network(pod_cidr)
         _bridge(ip, POD_BRIDGE, ipaddress.IPv4Interface(f"{pods[1]}/{pods.prefixlen}"))
@@ -152,17 +128,16 @@ def set_up_node(
 
 def plug_pod(port: str, pod_namespace: str) -> None:
     """In the node."""
-    with netlink() as ip:
+    with Rtnetlink() as ip:
         _plug(ip, port, POD_BRIDGE, pod_namespace)
 
 
 def await_pod(port: str) -> None:
     """In the node, after set_up_pod: the kernel opens the port a moment after the pod's end is up, and until then
     drops what is sent there; a pod whose first packet has no answer asks again after a second."""
-    with netlink() as ip:
-        index = index_of(ip, port)
+    with Rtnetlink() as ip:
         deadline_s = time.monotonic() + OPEN_TIMEOUT_S
-        while ip.get_links(index)[0].get_attr("IFLA_OPERSTATE") != "UP" and time.monotonic() < deadline_s:
+        while not ip.is_running(port) and time.monotonic() < deadline_s:
             time.sleep(OPEN_INTERVAL_S)
 
 
@@ -175,7 +150,7 @@ def set_up_pod(
     address: ipaddress.IPv4Interface, gateway: str, balancers: ipaddress.IPv4Network | None = None
 ) -> None:
     """In the pod, after plug_pod."""
-    with netlink() as ip:
+    with Rtnetlink() as ip:
         _lead_out(ip, address, gateway)
         if balancers is not None:
             balancer_routes.set_up_pod(ip, UPLINK, gateway, str(address.ip), balancers)
@@ -187,26 +162,22 @@ def set_up_pod(
 
 def make_local(cidr: str) -> None:
     """In the node: every address of the range is its own (an AnyIP route), so that it can be listened on."""
-    with netlink() as ip:
-        ip.route(
-            "replace",
-            dst=cidr,
-            oif=index_of(ip, "lo"),
-            table=TABLE_LOCAL,
-            type="local",
-            scope=SCOPE_HOST,
-        )
+    with Rtnetlink() as ip:
+        ip.route_to_self(cidr)
+
+
+def release_local(cidr: str) -> None:
+    """In the node: undo `make_local`, for either IP family."""
+    with Rtnetlink() as ip:
+        ip.delete_route(cidr, TABLE_LOCAL)
 
 
 def lead_to_loopback(mark: int, table: int) -> None:
     """In the node: packets with this mark are for the node itself, whatever their destination."""
     sysctl("net/ipv4/icmp_ratelimit", "0")  # else few are told that an address is not reached
-    with netlink() as ip:
-        ip.route(
-            "replace", dst="0.0.0.0/0", oif=index_of(ip, "lo"), table=table, type="local", scope=SCOPE_HOST
-        )
-        with existing_is_fine():
-            ip.rule("add", fwmark=mark, table=table, priority=MARKED_PRIORITY)
+    with Rtnetlink() as ip:
+        ip.route_to_self("0.0.0.0/0", table)
+        ip.add_rule(MARKED_PRIORITY, table, mark=mark)
 
 
 def spare_bridges() -> None:
@@ -217,28 +188,15 @@ def spare_bridges() -> None:
             sysctl(f"net/bridge/bridge-nf-call-{family}", "0")
 
 
-def _plug(ip: Any, port: str, bridge: str, namespace: str) -> None:
-    if index_of(ip, port) is not None:
-        return
+def _plug(ip: Rtnetlink, port: str, bridge: str, namespace: str) -> None:
+    """A port that exists is left as it is: a fault may have taken it off the bridge."""
     fd = os.open(namespace, os.O_RDONLY | os.O_CLOEXEC)
     try:
-        with existing_is_fine():
-            peer = {"ifname": UPLINK, "net_ns_fd": fd, "mtu": MTU_BYTES}
-            ip.link(
-                "add",
-                ifname=port,
-                kind="veth",
-                mtu=MTU_BYTES,
-                peer=peer,
-                master=index_of(ip, bridge),
-                state="up",
-            )
+        ip.add_veth(port, bridge, UPLINK, MTU_BYTES, fd)
     finally:
         os.close(fd)
 
 
 def _delete_link(name: str) -> None:
-    with netlink() as ip:
-        index = index_of(ip, name)
-        if index is not None:
-            ip.link("del", index=index)
+    with Rtnetlink() as ip:
+        ip.delete_link(name)

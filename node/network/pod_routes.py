@@ -9,36 +9,21 @@ Each function is called in a thread that has entered the namespace, and is idemp
 from __future__ import annotations
 
 import contextlib
-import errno
 from collections.abc import Iterable
 from ipaddress import IPv4Interface, IPv6Interface
 from pathlib import Path
 
-from pyroute2.netlink.exceptions import NetlinkError
-
-from node.network.links import POD_BRIDGE, UPLINK, netlink
-
-FAMILIES = {4: 2, 6: 10}
-SCOPE_LINK = 253
-OF_KERNEL = 2  # RTPROT_KERNEL: it has made the route with the address
-GONE = (errno.ESRCH, errno.ENOENT)
+from node.network.links import POD_BRIDGE, UPLINK
+from node.network.rtnetlink import Rtnetlink
 
 
 def lead_pod(gateways: Iterable[IPv4Interface | IPv6Interface]) -> None:
     """In a pod: only the gateway is a neighbour. `gateways`: with the range of the node's pods."""
     _write("ipv6", UPLINK, "accept_redirects", "0")
-    with netlink() as ip:
-        index = ip.link_lookup(ifname=UPLINK)[0]
+    with Rtnetlink() as ip:
         for each in gateways:
-            family = FAMILIES[each.version]
-            scope = {"scope": SCOPE_LINK} if each.version == 4 else {}
-            alone = f"{each.ip}/{each.max_prefixlen}"
-            ip.route("replace", family=family, dst=alone, oif=index, **scope)
-            try:
-                ip.route("del", family=family, dst=str(each.network), oif=index, proto=OF_KERNEL, **scope)
-            except NetlinkError as error:
-                if error.code not in GONE:
-                    raise
+            ip.route_on_link(str(each.ip), UPLINK)
+            ip.delete_route(str(each.network))
 
 
 def set_up_node() -> None:

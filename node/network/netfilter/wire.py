@@ -43,7 +43,11 @@ def text(kind: int, value: str) -> bytes:
 def message(
     kind: int, sequence: int, *attributes: bytes, flags: int = 0, family: int = 0, resource: int = 0
 ) -> bytes:
-    body = _FAMILY.pack(family, 0, resource) + b"".join(attributes)
+    return request(kind, sequence, flags, _FAMILY.pack(family, 0, resource) + b"".join(attributes))
+
+
+def request(kind: int, sequence: int, flags: int, body: bytes) -> bytes:
+    """The header is the same in every netlink protocol."""
     return _HEADER.pack(_HEADER.size + len(body), kind, flags | REQUEST, sequence, 0) + body
 
 

@@ -21,6 +21,8 @@ from node.network.errors import HolderGone
 from node.network.fabric import Fabric
 from node.network.namespaces import HolderClient, run_in, socket_in, unbound_socket
 from node.network.netns import NetnsNetwork
+from node.network.rtnetlink import SCOPE_HOST, TABLE_LOCAL
+from tests.node.network.iproute import netlink
 from tests.node.runtime.pods import eventually, is_alive
 
 ROOT = Path(__file__).resolve().parents[3]
@@ -108,15 +110,13 @@ async def test_the_loopback_of_a_pod_stays_its_own(fabric: Fabric) -> None:
     one, two = [(await node.setup_pod(name)).netns_path or "" for name in ("one", "two")]
 
     def forget_the_own() -> None:
-        with links.netlink() as ip:
+        with netlink() as ip:
             for local in ("127.0.0.0/8", "127.0.0.1/32"):
-                ip.route("del", dst=local, table=links.TABLE_LOCAL, type="local", scope=links.SCOPE_HOST)
+                ip.route("del", dst=local, table=TABLE_LOCAL, type="local", scope=SCOPE_HOST)
 
     def lead_to(gateway: str) -> None:
-        with links.netlink() as ip:
-            ip.route(
-                "replace", dst="127.0.0.1", gateway=gateway, prefsrc="10.244.1.3", table=links.TABLE_LOCAL
-            )
+        with netlink() as ip:
+            ip.route("replace", dst="127.0.0.1", gateway=gateway, prefsrc="10.244.1.3", table=TABLE_LOCAL)
 
     async def is_heard(address: str) -> bool:
         with run_in(two, partial(unbound_socket, address, socket.SOCK_STREAM)) as client:
@@ -256,7 +256,7 @@ def test_capabilities_say_why() -> None:
 
 def link(namespace: str, name: str) -> dict[str, str]:
     def work() -> dict[str, str]:
-        with links.netlink() as ip:
+        with netlink() as ip:
             [found] = ip.get_links(ifname=name)
             return {key: found.get_attr(key) for key in ("IFLA_ADDRESS", "IFLA_OPERSTATE")}
 
@@ -280,5 +280,5 @@ async def test_the_gateway_keeps_its_hardware_address_while_pods_come_and_go(
 async def test_a_new_pod_is_reached_at_once(nodes: list[NetnsNetwork]) -> None:
     for number in range(12):
         await nodes[0].setup_pod(f"pod-{number}")
-        port = link(nodes[0].host_netns_path or "", netns._port("p", f"pod-{number}"))
+        port = link(nodes[0].host_netns_path or "", netns.port_name("p", f"pod-{number}"))
         assert port["IFLA_OPERSTATE"] == "UP"

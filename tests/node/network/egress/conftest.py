@@ -19,10 +19,10 @@ from node.network.egress.outside import Outside
 from node.network.egress.policy import Egress, Policy
 from node.network.fabric import Fabric
 from node.network.ipv6 import SecondFamily
-from node.network.links import netlink
-from node.network.links6 import IPV6, NO_DUPLICATE_SEARCH
 from node.network.namespaces import HolderClient, run_in, socket_in, unbound_socket
 from node.network.netns import NetnsNetwork
+from node.network.rtnetlink import IFA_F_NODAD
+from tests.node.network.iproute import netlink
 
 HOST, SERVER, METADATA = "10.99.0.1", "10.99.0.2", "169.254.169.254"
 HOST_6, SERVER_6 = "2001:db8::1", "2001:db8::2"
@@ -118,7 +118,7 @@ def _configure(*addresses: str) -> None:
 def _configure_6(address: str) -> None:
     with netlink() as ip:
         index = ip.link_lookup(ifname=WIRE)[0]
-        ip.addr("add", index=index, family=IPV6, address=address, prefixlen=64, flags=NO_DUPLICATE_SEARCH)
+        ip.addr("add", index=index, family=socket.AF_INET6, address=address, prefixlen=64, flags=IFA_F_NODAD)
 
 
 async def connect(namespace: str | None, address: str, port: int) -> socket.socket:
