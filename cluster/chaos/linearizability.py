@@ -56,7 +56,7 @@ class Operation:
 
     @property
     def keys(self) -> list[bytes]:
-        return [each.key for each in (*self.compares, *self.success, *self.failure)]
+        return [each.key for part in (self.compares, self.success, self.failure) for each in part]
 
     @property
     def is_write(self) -> bool:

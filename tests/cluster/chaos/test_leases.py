@@ -1,0 +1,91 @@
+"""The supervisor's leases, on a process that only sleeps."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from cluster.errors import ClusterError
+from cluster.home import Home
+from cluster.plan import Process
+from cluster.supervisor import Child, State, Supervisor
+
+
+@pytest.fixture
+def supervisor(tmp_path: Path) -> Iterator[Supervisor]:
+    with subprocess.Popen(["sleep", "600"]) as process:
+        child = Child(Process("store-1", "store", (), 0), State.RUNNING, process.pid)
+        made = Supervisor(Home(tmp_path), {"store-1": child}, {}, {})
+        yield made
+        made.selector.close()
+        process.kill()
+
+
+def inject(supervisor: Supervisor, kind: str, delay_s: float = 0.0, **more: Any) -> int:
+    request = {
+        "op": "inject",
+        "fault": {"kind": kind, "delay_s": delay_s},
+        "processes": ["store-1"],
+        "for_s": 600,
+    }
+    return supervisor._handle(request | more)["id"]
+
+
+def test_a_lease_ends_with_its_time_or_its_holder(supervisor: Supervisor) -> None:
+    with subprocess.Popen(["cat"], stdin=subprocess.PIPE) as holder:
+        inject(supervisor, "pause", holder=holder.pid)
+        inject(supervisor, "partition", for_s=0)
+        supervisor.leases.expire()
+        assert supervisor.leases.of("store-1") == ["pause"]
+        assert supervisor.children["store-1"].state is State.PAUSED
+    supervisor.leases.expire()
+    assert supervisor.children["store-1"].state is State.RUNNING
+    assert supervisor.leases.due() == []
+
+
+def test_one_fault_ends_and_the_other_stays(supervisor: Supervisor) -> None:
+    first, _ = inject(supervisor, "partition"), inject(supervisor, "slow-disk", 0.5)
+    with pytest.raises(ClusterError, match="already"):
+        inject(supervisor, "partition")
+    supervisor._handle({"op": "heal", "ids": [first]})
+    assert json.loads((supervisor.home.faults / "store-1").read_text()) == {"sync_delay_s": 0.5}
+    supervisor._handle({"op": "heal"})
+    assert list(supervisor.home.faults.iterdir()) == []
+
+
+def test_what_was_killed_stays_away_until_it_is_healed(supervisor: Supervisor) -> None:
+    child = supervisor.children["store-1"]
+    inject(supervisor, "kill")
+    supervisor._died(child, 9)
+    assert child.due == max(supervisor.leases.due())
+    supervisor._handle({"op": "heal"})
+    assert (child.state, child.due) == (State.RESTARTING, 0)
+
+
+def test_a_process_may_leave_the_cluster_with_its_fault(supervisor: Supervisor) -> None:
+    inject(supervisor, "full-disk")
+    supervisor.children.clear()
+    supervisor.leases.expire(everything=True)
+    assert list(supervisor.home.faults.iterdir()) == []
+
+
+@pytest.mark.parametrize(
+    "wrong",
+    [
+        {"fault": {"kind": "dns"}},
+        {"fault": 1},
+        {"processes": ["store-1", "x"]},
+        {"for_s": 1e9},
+        {"holder": 2**40},
+    ],
+    ids=str,
+)
+def test_a_bad_request_breaks_nothing(supervisor: Supervisor, wrong: dict[str, Any]) -> None:
+    with pytest.raises(ClusterError):
+        inject(supervisor, "pause", **wrong)
+    assert (supervisor.children["store-1"].state, supervisor.leases.of("store-1")) == (State.RUNNING, [])

@@ -1,0 +1,77 @@
+"""Single tries of checks, against a server, objects and functions of the test's own."""
+
+from __future__ import annotations
+
+import asyncio
+from pathlib import Path
+
+import pytest
+
+from cluster.chaos import checks, probes
+from cluster.chaos.words import BadPlan
+from cluster.home import Home
+
+POD = {"status": {"phase": "Running", "conditions": [{"type": "Ready", "status": "False", "message": "why"}]}}
+FUNCTIONS = """
+import os, pathlib, time
+def check():
+    print("noise")
+    return eval(pathlib.Path(__file__).with_name("now").read_text())
+"""
+
+
+@pytest.mark.parametrize(
+    ("wanted", "said"),
+    [
+        ("condition=ready=false", ""),
+        ("condition=Ready", "Ready is False: why"),
+        ("condition=Other", "it has no condition Other"),
+        ("jsonpath={.status.phase}=Running", ""),
+        ("""'jsonpath={.status.conditions[?(@.type=="Ready")].status}=False'""", ""),
+        ("jsonpath={.status.phase}=Failed", ".status.phase is Running"),
+        ("jsonpath={.spec}", ".spec is missing"),
+    ],
+)
+def test_objects(wanted: str, said: str) -> None:
+    assert checks.unmet(checks.parse(f"pod/a {wanted}", 0), POD) == said
+
+
+async def test_each_http_request_counts(tmp_path: Path) -> None:
+    answers = [
+        b"HTTP/1.0 200 OK\r\n\r\nfine",
+        b"",
+        b"HTTP/1.0 200 OK\r\n\r\n",
+        b"HTTP/1.0 503 Busy\r\n\r\nfine",
+    ]
+
+    async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        await reader.readuntil(b"\r\n\r\n")
+        writer.write(answers.pop(0))
+        writer.close()
+
+    async with await asyncio.start_server(serve, "127.0.0.1") as server:
+        check = checks.parse(f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}/ contains=fine", 0)
+        async with probes.opened(check, Home(tmp_path), None) as probe:
+            assert await probe() == ""
+            with pytest.raises(probes.FAILURES, match="disconnected"):
+                await probe()
+            assert await probe() == "the answer does not contain 'fine'"
+            assert await probe() == "HTTP 503 Busy"
+
+
+async def test_a_function_may_fail_crash_and_hang(tmp_path: Path) -> None:
+    (tmp_path / "node.py").write_text(FUNCTIONS)
+
+    async def doing(expression: str) -> str:
+        (tmp_path / "now").write_text(expression)
+        return await probe()
+
+    async with probes.opened(checks.parse(f"{tmp_path}/node.py:check", 0), Home(tmp_path), None) as probe:
+        assert await doing("False") == "it returned False"
+        assert await doing("1 / 0") == "ZeroDivisionError: division by zero"
+        with pytest.raises(TimeoutError):
+            await asyncio.wait_for(doing("time.sleep(600)"), 0.1)
+        assert await doing("None") == ""
+        assert await doing("os._exit(1)") == "its process has ended"
+    with pytest.raises(BadPlan, match="no attribute 'other'"):
+        await probes.opened(checks.parse(f"{tmp_path}/node.py:other", 0), Home(tmp_path), None).__aenter__()
