@@ -15,9 +15,6 @@ import socket
 import sys
 from contextlib import ExitStack
 from pathlib import Path
-from typing import Any
-
-from pyroute2.netlink.exceptions import NetlinkError
 
 from cluster import network
 from cluster.errors import ClusterError
@@ -27,9 +24,10 @@ from node.network.errors import NetworkError
 from node.network.fabric import Fabric
 from node.network.namespaces import run_in
 from node.network.netns import port_name
+from node.network.rtnetlink import Rtnetlink
 from store.component.faults import Faults
 
-ETH_P_ALL, SOL_PACKET, PACKET_VNET_HDR, IFF_NOARP = 3, 263, 15, 0x80
+ETH_P_ALL, SOL_PACKET, PACKET_VNET_HDR = 3, 263, 15
 BUFFER_BYTES = 4 << 20  # the kernel grants as much of it as net.core.rmem_max allows
 WHOLE = (False, False, 0.0)
 
@@ -49,32 +47,21 @@ class Cable:
         self._state = None
         try:
             run_in(Fabric.attach(self._directory).path, lambda: self._rewire(wanted))
-        except (NetworkError, NetlinkError, OSError) as error:
+        except (NetworkError, OSError) as error:
             raise ClusterError(f"the node's network cannot be changed: {error}") from error
         self._state = state
 
     def _rewire(self, wanted: Faults) -> None:
-        with links.netlink() as ip:
-            bridge, port = links.index_of(ip, links.FABRIC_BRIDGE), links.index_of(ip, self._port)
+        with Rtnetlink() as ip:
             self._stop_copying(ip)
-            if port is None:
-                if wanted.network:
-                    raise NetworkError("the node has not joined it yet")
-            elif not wanted.network:
-                ip.link("set", index=port, master=bridge, flags=0, change=IFF_NOARP)
-            else:  # without NOARP, the namespace would answer the node on the loose port
-                ip.link("set", index=port, master=0, flags=IFF_NOARP, change=IFF_NOARP)
-                if not (wanted.deaf and wanted.mute):
-                    self._add_stand_in(ip, bridge)
-                    self._start_copying(wanted)
-
-    def _add_stand_in(self, ip: Any, bridge: int | None) -> None:
-        mtu = links.MTU_BYTES
-        peer = {"ifname": self._tap, "mtu": mtu}
-        ip.link("add", ifname=self._stand_in, kind="veth", mtu=mtu, peer=peer, master=bridge, state="up")
-        tap = links.index_of(ip, self._tap)
-        ip.link("set", index=tap, flags=IFF_NOARP, change=IFF_NOARP)
-        ip.link("set", index=tap, state="up")
+            if wanted.network:
+                ip.set_up(self._port, arp=False)  # or the namespace would answer the node on the loose port
+            elif ip.has_link(self._port):
+                ip.set_up(self._port, links.FABRIC_BRIDGE)
+            if wanted.network and not (wanted.deaf and wanted.mute):
+                ip.add_veth(self._stand_in, links.FABRIC_BRIDGE, self._tap, links.MTU_BYTES)
+                ip.set_up(self._tap, arp=False)
+                self._start_copying(wanted)
 
     def _start_copying(self, wanted: Faults) -> None:
         """The supervisor reaps the process as it does every orphan."""
@@ -89,12 +76,11 @@ class Cable:
                 sys.executable, argv, os.environ, file_actions=[(os.POSIX_SPAWN_DUP2, lifeline, 0)]
             )
 
-    def _stop_copying(self, ip: Any) -> None:
+    def _stop_copying(self, ip: Rtnetlink) -> None:
         if self._lifeline is not None:
             os.close(self._lifeline)
             self._lifeline = None
-        if (stand_in := links.index_of(ip, self._stand_in)) is not None:
-            ip.link("del", index=stand_in)
+        ip.delete_link(self._stand_in)
 
 
 def _frames_of(interface: str, opened: ExitStack) -> int:
