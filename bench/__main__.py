@@ -27,6 +27,7 @@ DRIVERS = {
     "way-out": "bench.node.way_out",
     "services": "bench.node.services",
     "service-changes": "bench.node.service_changes",
+    "ingress": "bench.node.ingress",
     "images": "bench.node.images",
     "apiserver": "bench.apiserver.load",
     "apiserver-layers": "bench.apiserver.layers",

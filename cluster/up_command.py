@@ -111,7 +111,7 @@ def settings_arguments(parser: ArgumentParser) -> None:
         "--proxy-mode",
         choices=["nftables", "userspace"],
         help="who leads connections to services: the kernel, so that servers see their clients, or each "
-        "node's agent (default: userspace)",
+        "node's agent (default: nftables, where the kernel has it)",
     )
     parser.add_argument(
         "--flag",

@@ -75,10 +75,10 @@ def _agent(made: Fabric, number: int, mode: str, ready: Connection) -> None:
             made.directory, f"node-{number}", made.node_address(number), f"10.244.{number}.0/24"
         )
         await network.start()
-        addresses = LocalAddresses(network, "10.96.0.0/16")
+        addresses = LocalAddresses(network, "10.96.0.0/16", "10.244.0.0/16")
         await addresses.start()
         userspace = Userspace(network, addresses, None)
-        kernel = Nftables(network, "10.244.0.0/16", addresses, userspace, tuple)
+        kernel = Nftables(network, "10.244.0.0/16", userspace, tuple)
         if mode == "nftables":
             await kernel.start()
         pods = {name: await network.setup_pod(name) for name in ("client", "server")}

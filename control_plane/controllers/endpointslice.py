@@ -257,6 +257,10 @@ class EndpointSliceController(ServiceFollower):
     def _node_changed(self, old: Object, new: Object) -> None:
         if topology_hints.part(old) != topology_hints.part(new):
             self.queue.add(ZONES)
+        if meta.labels(old).get(ZONE_LABEL) != meta.labels(new).get(ZONE_LABEL):
+            for each in self.slices.list():
+                if any(one.get("nodeName") == meta.name_of(new) for one in each.get("endpoints") or ()):
+                    self._slice_changed(each)
 
     def _weigh_zones(self) -> None:
         """Zones that grow or shrink move the endpoints of services that follow them."""

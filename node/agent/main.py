@@ -284,7 +284,7 @@ def _network_flags(flags: Parser) -> None:
     add(
         "--proxy-mode",
         choices=["userspace", "nftables", "none"],
-        default="userspace",
+        default="nftables",
         help="who leads connections to services: this process, or the packet filter of the node's own network",
     )
 

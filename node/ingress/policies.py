@@ -29,13 +29,14 @@ class Policies:
         self._policies: Informer = informers.informer(NETWORK_POLICIES, optional=True)
         self._pods: Informer | None = None
         self._namespaces: Informer | None = None
-        self._table: Table | None = None
+        self._tables: dict[int, Table] = {}  # by IP version
         self._renewing: asyncio.Task[None] | None = None
         self._again = False
         self._policies.add_handler(self._mark, lambda *_: self._mark(), self._mark)
 
     def admits(self, client: str, backend: Backend) -> bool:
-        return self._table is None or self._table.admits(client, backend.address, "TCP", backend.port)
+        table = self._tables.get(6 if ":" in backend.address else 4)
+        return table is None or table.admits(client, backend.address, "TCP", backend.port)
 
     async def wait_synced(self) -> None:
         """What is forbidden already is so from the first request on."""
@@ -56,12 +57,13 @@ class Policies:
                 pods, namespaces = await self._known()
                 await asyncio.sleep(DELAY_S)
                 self._again = False
-                known = [pod for each in pods.list() if (pod := Pod.of(each)) is not None]
                 labels = {
                     each["metadata"]["name"]: each["metadata"].get("labels") or {}
                     for each in namespaces.list()
                 }
-                self._table = Table(self._policies.list(), known, labels)
+                for version in (4, 6):
+                    known = [pod for each in pods.list() if (pod := Pod.of(each, version=version))]
+                    self._tables[version] = Table(self._policies.list(), known, labels, version=version)
                 self._changed()
         except Exception:
             log.exception("cannot read network policies")
@@ -102,5 +104,5 @@ def _what_counts(pod: Object) -> Object:
             if key in metadata
         },
         "spec": {"hostNetwork": spec.get("hostNetwork", False), **groups},
-        "status": {key: status[key] for key in ("podIP", "phase") if key in status},
+        "status": {key: status[key] for key in ("podIP", "podIPs", "phase") if key in status},
     }

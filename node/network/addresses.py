@@ -15,6 +15,18 @@ FABRIC_ADDRESS = "172.30.0.1/24"  # nodes are in this range
 HOST_ADDRESS = "172.30.0.254"  # host.balsa.internal: leads to the host's loopback; no node has it
 RESERVED = 2  # the network's own address and the gateway
 
+Range = ipaddress.IPv4Network | ipaddress.IPv6Network
+
+
+def without(whole: Range, *holes: Range) -> list[Range]:
+    """What is left of a range. Holes of the other IP version take nothing away."""
+    meeting = [each for each in holes if each.version == whole.version and each.overlaps(whole)]
+    if not meeting:
+        return [whole]
+    if any(each.prefixlen <= whole.prefixlen for each in meeting):
+        return []
+    return [part for half in whole.subnets() for part in without(half, *meeting)]
+
 
 def of_node(number: int, fabric: ipaddress.IPv4Interface | None = None) -> str:
     """172.30.0.1N for node N."""

@@ -58,5 +58,8 @@ class Network(Protocol):
         """Make every address of `cidr` local to the node, so that `listen` can take service addresses. It may be
         two ranges with a comma between them, one of each IP family."""
 
+    async def release_local(self, cidr: str) -> None:
+        """Undo `accept_local` for one range or address."""
+
     async def lead_pods_through_node(self) -> None:
         """From now on, packets between pods of this node pass its packet filter, as all others do."""

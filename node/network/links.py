@@ -8,16 +8,12 @@ in a thread that has entered the namespace it names, is idempotent, and blocks f
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import errno
 import ipaddress
 import os
 import time
-from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
-from typing import Any
 
 from node.network import balancer_routes
 from node.network.rtnetlink import TABLE_LOCAL, Rtnetlink
@@ -34,26 +30,6 @@ POD_SYSCTLS = {  # as containerd 2 sets them: a pod's network is its own, so any
     "net/ipv4/ip_unprivileged_port_start": ("0",),
     "net/ipv4/ping_group_range": ("0 2147483647", "0 0"),  # in a user namespace there is one group
 }
-
-
-@contextmanager
-def netlink() -> Iterator[Any]:
-    """pyroute2 runs a loop of its own; it must be asyncio's even where another kind is installed, because uvloop
-    cannot open netlink sockets."""
-    from pyroute2 import IPRoute
-
-    loop = asyncio.SelectorEventLoop()
-    try:
-        with IPRoute(use_event_loop=loop) as ip:
-            yield ip
-    finally:
-        loop.run_until_complete(asyncio.sleep(0))  # its transport's last callback
-        loop.close()
-
-
-def index_of(ip: Any, name: str) -> int | None:
-    found = ip.link_lookup(ifname=name)
-    return int(found[0]) if found else None
 
 
 def sysctl(name: str, *values: str) -> None:
@@ -160,10 +136,11 @@ def set_up_pod(
         sysctl(f"net/ipv6/conf/{UPLINK}/disable_ipv6", "1")
 
 
-def make_local(cidr: str) -> None:
-    """In the node: every address of the range is its own (an AnyIP route), so that it can be listened on."""
+def make_local(cidr: str, node_ip: str) -> None:
+    """In the node: every address of the range is its own (an AnyIP route), so that it can be listened on.
+    The node's programs send there from `node_ip`."""
     with Rtnetlink() as ip:
-        ip.route_to_self(cidr)
+        ip.route_to_self(cidr, source=node_ip)
 
 
 def release_local(cidr: str) -> None:

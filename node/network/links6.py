@@ -47,11 +47,11 @@ def lead_to_loopback(mark: int, table: int) -> None:
         ip.add_rule(MARKED_PRIORITY, table, to="::/0", mark=mark)
 
 
-def make_local(network: str) -> None:
+def make_local(network: str, node_ip: str) -> None:
     """In the node: an AnyIP route, as for IPv4. Of IPv6 a program may not listen at such an address by itself."""
     sysctl("net/ipv6/ip_nonlocal_bind", "1")
     with Rtnetlink() as ip:
-        ip.route_to_self(network)
+        ip.route_to_self(network, source=node_ip)
 
 
 def _give(ip: Rtnetlink, name: str, *addresses: IPv6Interface) -> None:

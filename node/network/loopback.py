@@ -99,6 +99,9 @@ class LoopbackNetwork:
     async def accept_local(self, cidr: str) -> None:
         """127/8 is local as it is."""
 
+    async def release_local(self, cidr: str) -> None:
+        """Nothing was taken."""
+
     async def lead_pods_through_node(self) -> None:
         """They have no packets of their own."""
 

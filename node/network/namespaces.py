@@ -17,7 +17,7 @@ import threading
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any, TypeVar, cast
 
 from node import linux
 from node.network.errors import HolderGone, NetworkError
@@ -78,7 +78,7 @@ class Visitor:
             elif error is not None:
                 future.set_exception(error)
             else:
-                future.set_result(result)  # type: ignore[arg-type]
+                future.set_result(cast(T, result))
 
         def body() -> None:
             result, failure = None, None

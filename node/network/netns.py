@@ -141,7 +141,7 @@ class NetnsNetwork:
         if self.second and second:
             await self._visitor.run_in(pod.path, partial(links6.set_up_pod, second, self.second))
         if self._pods_through_node:
-            await self._visitor.run_in(pod.path, partial(pod_routes.lead_pod, self._gateways()))
+            await self._visitor.run_in(pod.path, partial(pod_routes.lead_pod, self._gateways(ips)))
         await self._visitor.run_in(self._node_path, lambda: links.await_pod(port))
         self._pods[sandbox_id] = PodNetwork(ips, pod.path)
         return self._pods[sandbox_id]
@@ -186,22 +186,29 @@ class NetnsNetwork:
 
     async def accept_local(self, cidr: str) -> None:
         for each in cidr.split(","):
-            make_local = links6.make_local if ":" in each else links.make_local
-            if make_local is links.make_local or self.second is not None:
-                await self._visitor.run_in(self._node_path, partial(make_local, each))
+            if ":" not in each:
+                await self._visitor.run_in(self._node_path, partial(links.make_local, each, self.node_ip))
+            elif self.second is not None:
+                node_ip = str(self.second.node.ip)
+                await self._visitor.run_in(self._node_path, partial(links6.make_local, each, node_ip))
+
+    async def release_local(self, cidr: str) -> None:
+        if ":" not in cidr or self.second is not None:
+            await self._visitor.run_in(self._node_path, partial(links.release_local, cidr))
 
     async def lead_pods_through_node(self) -> None:
         self._pods_through_node = True
         await self._visitor.run_in(self._node_path, pod_routes.set_up_node)
-        for pod in self._pods.values():
+        for pod in list(self._pods.values()):
             with contextlib.suppress(HolderGone):  # the pod has
                 await self._visitor.run_in(
-                    pod.netns_path or "", partial(pod_routes.lead_pod, self._gateways())
+                    pod.netns_path or "", partial(pod_routes.lead_pod, self._gateways(pod.ips))
                 )
 
-    def _gateways(self) -> list[ipaddress.IPv4Interface | ipaddress.IPv6Interface]:
+    def _gateways(self, ips: tuple[str, ...]) -> list[ipaddress.IPv4Interface | ipaddress.IPv6Interface]:
+        """A pod that is older than the cluster's IPv6 has one address."""
         gateway = self._pool.interface(self._pool.gateway)
-        return [gateway, self.second.gateway] if self.second is not None else [gateway]
+        return [gateway, self.second.gateway] if self.second is not None and len(ips) > 1 else [gateway]
 
     @property
     def _node_path(self) -> str:

@@ -30,6 +30,9 @@ def set_up_node() -> None:
     """In the node: it does not tell pods that there is a shorter way."""
     for interface in ("all", POD_BRIDGE):
         _write("ipv4", interface, "send_redirects", "0")
+    # Otherwise a late segment passes untranslated, and its receiver resets the connection.
+    with contextlib.suppress(FileNotFoundError, PermissionError):
+        Path("/proc/sys/net/netfilter/nf_conntrack_tcp_be_liberal").write_text("1")
 
 
 def _write(family: str, interface: str, setting: str, value: str) -> None:

@@ -100,8 +100,9 @@ class Rtnetlink:
         way = _number(RTA_OIF, self._index(name))
         self._replace_route(destination, TABLE_MAIN, SCOPE_LINK, RTN_UNICAST, way)
 
-    def route_to_self(self, destination: str, table: int = TABLE_LOCAL) -> None:
-        self._replace_route(destination, table, SCOPE_HOST, RTN_LOCAL, _number(RTA_OIF, self._index("lo")))
+    def route_to_self(self, destination: str, table: int = TABLE_LOCAL, source: str = "") -> None:
+        way = _number(RTA_OIF, self._index("lo")) + (_address(RTA_PREFSRC, source) if source else b"")
+        self._replace_route(destination, table, SCOPE_HOST, RTN_LOCAL, way)
 
     def delete_route(self, destination: str, table: int = TABLE_MAIN) -> None:
         self._ask(RTM_DELROUTE, wire.ACK, _route(destination, table), fine=(errno.ESRCH, errno.ENOENT))

@@ -8,6 +8,7 @@ service_proxy.py    follows the API, and has the table applied by a proxier:
 userspace.py        listens, and copies connections (userspace_tcp.py, userspace_udp.py, balancer.py)
 nftables.py         has the kernel lead them (nft_table.py: what its packet filter is told; pure)
 
+refusals.py         has the kernel refuse what NetworkPolicies forbid, before the userspace proxy would accept it
 health_check.py     says whether a service has endpoints on this node
 host_ports.py       node ports and load balancers on the host's loopback, which one agent of the cluster owns
 local_addresses.py  the addresses of services belong to the node

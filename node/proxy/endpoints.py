@@ -30,6 +30,11 @@ class Where:
     node_ip: str
     zone: str = ""
     node_ip6: str = ""
+    pod_cidrs: tuple[str, ...] = ()
+
+    @property
+    def node_ips(self) -> tuple[str, ...]:
+        return (self.node_ip, self.node_ip6) if self.node_ip6 else (self.node_ip,)
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,30 +1,49 @@
 """The addresses of services belong to the node: what is sent there ends at it, or is led elsewhere by it.
 
-Cluster addresses are one range. An outside address is added when it is first needed, and stays.
+Cluster addresses are one range. An external address is the node's for as long as a service names it. Addresses of
+nodes and pods are never taken, because their owners could no longer be reached.
 """
 
 from __future__ import annotations
 
+from collections.abc import Set
 from ipaddress import ip_address, ip_network
 
+from node.network import ipv6
+from node.network.addresses import FABRIC_ADDRESS
 from node.network.interface import Network
 
 
 class LocalAddresses:
-    def __init__(self, network: Network, service_cidr: str) -> None:
-        """`service_cidr` may be two ranges with a comma between them, one of each IP family."""
+    def __init__(self, network: Network, service_cidr: str, cluster_cidr: str) -> None:
+        """Each CIDR may be two ranges with a comma between them, one of each IP family."""
         self._network = network
-        self._ranges = [ip_network(each, strict=False) for each in service_cidr.split(",")]
-        self._known = {network.node_ip}
+        self._services = [ip_network(each, strict=False) for each in service_cidr.split(",")]
+        owned = (*cluster_cidr.split(","), FABRIC_ADDRESS, str(ipv6.FABRIC_ADDRESS))
+        self._owned = [ip_network(each, strict=False) for each in owned]
+        self._taken: set[str] = set()
 
     async def start(self) -> None:
-        for each in self._ranges:
+        for each in self._services:
             await self._network.accept_local(str(each))
 
-    async def add(self, address: str) -> None:
-        if address in self._known:
-            return
-        parsed = ip_address(address)
-        if not parsed.is_loopback and not any(parsed in each for each in self._ranges):
-            await self._network.accept_local(f"{address}/{parsed.max_prefixlen}")
-            self._known.add(address)
+    def external(self, addresses: Set[str]) -> frozenset[str]:
+        """Those that the node has to take one by one."""
+        ranges = (*self._services, *self._owned)
+        parsed = (each for each in map(ip_address, addresses) if not each.is_loopback)
+        return frozenset(str(each) for each in parsed if not any(each in network for network in ranges))
+
+    def is_of_others(self, address: str) -> bool:
+        """Whether another node or a pod has it."""
+        parsed, second = ip_address(address), self._network.second
+        is_own = address == self._network.node_ip or (second is not None and parsed == second.node.ip)
+        return not is_own and not parsed.is_loopback and any(parsed in each for each in self._owned)
+
+    async def hold(self, external: Set[str]) -> None:
+        """Take these, and give back all others."""
+        for address in external - self._taken:
+            await self._network.accept_local(address)
+            self._taken.add(address)
+        for address in self._taken - external:
+            await self._network.release_local(address)
+            self._taken.remove(address)

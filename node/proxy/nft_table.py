@@ -52,6 +52,7 @@ PREFIX = "balsa-services-"  # of the table's name, which each agent chooses anew
 DNAT, SNAT = -100, 100  # the usual priorities
 NUMBERS = {"TCP": socket.IPPROTO_TCP, "UDP": socket.IPPROTO_UDP}
 MAX_CLIENTS = 65_535  # that are remembered; others are led anywhere
+MAX_IDLE_CHAINS = 1000  # beyond what the listeners can use; then the table is made anew
 AT_ONCE = 2500  # backends in one batch, about 200 KiB
 
 Network = IPv4Network | IPv6Network
@@ -79,6 +80,7 @@ class NftTable:
         self._words = 1 if self._family == IPV4 else 4
         self._here = packed(place.node_ip)
         self._chains: set[str] = set()
+        self._guards: dict[tuple[str, tuple[Network, ...]], str] = {}  # by the chain behind, and its clients
         self._pods: set[bytes] = set()  # of this node, that are backends or have been
         # Side by side, so that one look-up takes several: who asks, what for, and where that leads.
         self._client = WORDS
@@ -87,12 +89,15 @@ class NftTable:
         self._target = self._protocol + 2
         self._target_port = self._target + self._words
 
+    def is_cluttered(self, listeners: int) -> bool:
+        return len(self._chains) + len(self._guards) > 2 * listeners + MAX_IDLE_CHAINS
+
     # ---- batches
 
     def create(self, batch: Batch) -> None:
         """The table, in which nothing happens yet. The kernel sees each kind of rule that there will be."""
         address = 4 * self._words
-        batch.renew_table(self.name)
+        batch.add_table(self.name)
         batch.add_map(self.name, "doors", address + 8, CHAINS)
         batch.add_map(self.name, "node-ports", 8, CHAINS)
         batch.add_map(self.name, "backends", address + 12, address + 4)
@@ -167,7 +172,7 @@ class NftTable:
     def _entries(self, listener: Listener, rule: Rule) -> Iterator[tuple[tuple[str, bytes], bytes | str]]:
         key = door(listener)
         kind = len(rule.backends), rule.affinity_timeout_s
-        yield ("doors", key), _chain(*kind)
+        yield ("doors", key), self._guards[_chain(*kind), rule.clients] if rule.clients else _chain(*kind)
         for number, backend in enumerate(rule.backends):
             target = packed(backend.address) + _port(backend.port)
             yield ("backends", key + struct.pack("=I", number)), target
@@ -180,6 +185,8 @@ class NftTable:
         """The chains that the rule needs, and the pods that would ask themselves."""
         for of_node in {False, rule.on_every_node}:
             self._prepare_chain(batch, len(rule.backends), rule.affinity_timeout_s, of_node)
+        if rule.clients:
+            self._prepare_guard(batch, _chain(len(rule.backends), rule.affinity_timeout_s), rule.clients)
         own = {packed(each.address) for each in rule.backends} - self._pods
         hairpins = {address + address: b"" for address in own if self._is_own_pod(address)}
         self._pods |= {each[: 4 * self._words] for each in hairpins}
@@ -190,6 +197,17 @@ class NftTable:
         if name not in self._chains:
             self._add_chain(batch, name, count, affinity_s, of_node)
             self._chains.add(name)
+
+    def _prepare_guard(self, batch: Batch, chain: str, clients: tuple[Network, ...]) -> None:
+        """A chain that lets only these clients go on to the other one."""
+        if (chain, clients) in self._guards:
+            return
+        name = self._guards[chain, clients] = f"guard-{len(self._guards)}"
+        batch.add_set(self.name, name, (each for each in clients if each.version == self._place.pods.version))
+        batch.add_chain(self.name, name)
+        batch.add_rule(self.name, name, source(self._family), in_set(name), verdict(Verdict.GOTO, chain))
+        batch.add_rule(self.name, name, *protocol(socket.IPPROTO_TCP), reset())
+        batch.add_rule(self.name, name, verdict(Verdict.DROP))
 
     def _is_own_pod(self, address: bytes) -> bool:
         pods = self._place.pods

@@ -2,12 +2,12 @@
 
 Servers see their true clients. Connections do not depend on this process, and neither does the table, which the
 next agent replaces in one step. What the kernel cannot do is left to the userspace proxy: listeners on the host and
-at loopback addresses, limits on who may connect, and endpoints outside the cluster, to which the way out leads.
+at loopback addresses, and endpoints outside the cluster, to which the way out leads.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from functools import partial
 from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
@@ -15,7 +15,7 @@ from itertools import count
 from typing import TypeVar
 
 from node.network import ipv6, links
-from node.network.addresses import FABRIC_ADDRESS, HOST_ADDRESS
+from node.network.addresses import FABRIC_ADDRESS, HOST_ADDRESS, without
 from node.network.errors import FilterError
 from node.network.interface import Network
 from node.network.namespaces import Visitor
@@ -23,7 +23,6 @@ from node.network.netfilter import flows
 from node.network.netfilter.batch import Batch, tables
 from node.network.netfilter.flows import Address, Flow
 from node.network.policy import led
-from node.proxy.local_addresses import LocalAddresses
 from node.proxy.nft_table import NUMBERS, PREFIX, NftTable, Place
 from node.proxy.rules import Listener, Rule, Table, family_of
 from node.proxy.userspace import Userspace
@@ -48,13 +47,11 @@ class Nftables:
         self,
         network: Network,
         cluster_cidr: str,
-        addresses: LocalAddresses,
         userspace: Userspace,
         own: Callable[[], Iterable[Listener]],
     ) -> None:
         """`own`: where the node itself serves at addresses of services."""
         self._network = network
-        self._addresses = addresses
         self._userspace = userspace
         self._own = own
         self._visitor = Visitor()
@@ -66,9 +63,9 @@ class Nftables:
         self._rest: dict[Listener, Rule] = {}  # what is not led by the kernel
 
     async def start(self) -> None:
-        """Raises FilterError and OSError where the kernel lacks something; then nothing has changed."""
+        """Raises FilterError and OSError where the kernel lacks something; then `clean_up` is due."""
         for each in self._kernel.values():
-            await self._in_node(partial(trial, each.place))
+            await self._in_node(each.start)
         await self._network.lead_pods_through_node()
 
     async def apply(self, table: Table) -> dict[Listener, str]:
@@ -107,7 +104,7 @@ class Nftables:
         return changes
 
     def _is_for_kernel(self, listener: Listener, rule: Rule) -> bool:
-        if listener.on_host or listener.protocol not in NUMBERS or rule.clients:
+        if listener.on_host or listener.protocol not in NUMBERS:
             return False
         if listener.family not in self._kernel or is_private(listener.address):
             return False
@@ -125,8 +122,6 @@ class Nftables:
     # ---- in force
 
     async def _change(self, kernel: _Kernel, change: Change, sockets: set[Listener]) -> dict[Listener, str]:
-        for listener in change.come:
-            await self._addresses.add(listener.address)
         try:
             await self._in_node(partial(kernel.apply, change, sockets))
         except (FilterError, OSError) as error:
@@ -134,9 +129,9 @@ class Nftables:
             return dict.fromkeys(kernel.table, str(error))
         return {}
 
-    def _in_node(self, work: Callable[[], T]):  # type: ignore[no-untyped-def]
+    async def _in_node(self, work: Callable[[], T]) -> T:
         assert self._network.host_netns_path is not None
-        return self._visitor.run_in(self._network.host_netns_path, work)
+        return await self._visitor.run_in(self._network.host_netns_path, work)
 
 
 class _Kernel:
@@ -148,13 +143,21 @@ class _Kernel:
         self._sockets: set[Listener] = set()
         self._in_force: NftTable | None = None
 
+    def start(self) -> None:
+        """A former table serves until the services are known. Without one, an empty table is the trial: it spares
+        the time that the kernel takes to delete one."""
+        if any(name.startswith(PREFIX) for name in tables(self.place.family)):
+            trial(self.place)
+        else:
+            self._in_force = self._renew(set())
+
     def apply(self, change: Change, sockets: set[Listener]) -> None:
         links.spare_bridges()  # their filter may have been loaded since
         for listener in change.gone:
             self.table.pop(listener, None)
         self.table.update(change.come)
         in_force, self._in_force = self._in_force, None  # until all has succeeded
-        if in_force is None:
+        if in_force is None or in_force.is_cluttered(len(self.table)):
             in_force = self._renew(sockets)
         else:
             if sockets != self._sockets:
@@ -187,7 +190,8 @@ def is_loopback(address: str) -> bool:
 
 
 def is_private(address: str) -> bool:
-    return address.startswith("127.0.0.") or address == "::1"
+    """A loopback address that no load balancer has."""
+    return address.startswith("127.0.") or address == "::1"
 
 
 def trial(place: Place) -> None:
@@ -238,8 +242,10 @@ def _forget_flows(change: Change, place: Place) -> None:
 
     def is_over(flow: Flow) -> bool:
         led = servers.get(flow.wanted)
-        if led is None and flow.server != flow.wanted:
-            led = of_nodes.get(flow.wanted[1])
+        address, port = flow.wanted
+        is_led_by_port = led is None and flow.server != flow.wanted and port in of_nodes
+        if is_led_by_port and any(ip_address(address) in each for each in place.nodes):
+            led = of_nodes[port]
         return led is not None and flow.server not in led
 
     if servers:
@@ -249,10 +255,10 @@ def _forget_flows(change: Change, place: Place) -> None:
 def _places(network: Network) -> list[Place]:
     """The node's, by family; IPv4 first."""
     gateway, host = (ip_network(each) for each in (FABRIC_ADDRESS.partition("/")[0], HOST_ADDRESS))
-    nodes = _without(ip_network(FABRIC_ADDRESS, strict=False), gateway, host)
+    nodes = without(ip_network(FABRIC_ADDRESS, strict=False), gateway, host)
     found = [Place(network.node_ip, ip_network(network.pod_cidr), tuple(nodes))]
     if network.second is not None:
-        nodes = _without(ipv6.FABRIC_ADDRESS.network, ip_network(ipv6.FABRIC_ADDRESS.ip))
+        nodes = without(ipv6.FABRIC_ADDRESS.network, ip_network(ipv6.FABRIC_ADDRESS.ip))
         found.append(Place(str(network.second.node.ip), network.second.pods, tuple(nodes)))
     return found
 
@@ -260,15 +266,3 @@ def _places(network: Network) -> list[Place]:
 def _gateways() -> tuple[IPv4Network | IPv6Network, ...]:
     """Where the API server is."""
     return ip_network(FABRIC_ADDRESS.partition("/")[0]), ip_network(ipv6.FABRIC_ADDRESS.ip)
-
-
-def _without(
-    network: IPv4Network | IPv6Network, *holes: IPv4Network | IPv6Network
-) -> Iterator[IPv4Network | IPv6Network]:
-    if not holes:
-        yield network
-    elif holes[0].subnet_of(network):  # type: ignore[arg-type]
-        for part in network.address_exclude(holes[0]):  # type: ignore[arg-type]
-            yield from _without(part, *holes[1:])
-    else:
-        yield from _without(network, *holes[1:])

@@ -1,37 +1,46 @@
 """The `hostPort`s of a pod: what its node listens on for it, as a pure function of the pod.
 
 Without a `hostIP`, or with 0.0.0.0, that is the node's address and its loopback, as when a program listens there.
-They lead to the pod from its first address on, ready or not.
+They lead to the pod from its first address on, ready or not. A `hostIP` that the node does not have is ignored.
 """
 
 from __future__ import annotations
 
+from ipaddress import ip_address
 from typing import Any
 
-from node.proxy.rules import PROTOCOLS, Backend, Listener, Rule
+from node.proxy.rules import PROTOCOLS, Backend, Listener, Rule, family_of
 
-ANY = ("", "0.0.0.0")
 LOOPBACK = "127.0.0.1"
 
 
-def for_pod(pod: dict[str, Any], node_ip: str) -> dict[Listener, Rule]:
+def for_pod(pod: dict[str, Any], *node_ips: str) -> dict[Listener, Rule]:
     spec, status = pod["spec"], pod.get("status") or {}
     address = status.get("podIP")
     if not address or spec.get("hostNetwork") or status.get("phase") in ("Succeeded", "Failed"):
         return {}
     name = f"{pod['metadata']['namespace']}/{pod['metadata']['name']}"
+    addresses = {family_of(each["ip"]): each["ip"] for each in status.get("podIPs") or [{"ip": address}]}
     found: dict[Listener, Rule] = {}
     for container in (*(spec.get("initContainers") or ()), *spec["containers"]):
         for port in container.get("ports") or ():
             protocol = port.get("protocol", "TCP")
             if port.get("hostPort") and protocol in PROTOCOLS:
-                rule = Rule(f"pod {name}:{port['hostPort']}", (Backend(address, port["containerPort"]),))
-                for each in _addresses(port.get("hostIP") or "", node_ip):
-                    found[Listener(each, port["hostPort"], protocol)] = rule
+                for each in _addresses(port.get("hostIP") or "", node_ips):
+                    if family_of(each) in addresses:
+                        backend = Backend(addresses[family_of(each)], port["containerPort"])
+                        rule = Rule(f"pod {name}:{port['hostPort']}", (backend,))
+                        found[Listener(each, port["hostPort"], protocol)] = rule
     return found
 
 
-def _addresses(host_ip: str, node_ip: str) -> list[str]:
-    if ":" in host_ip:
+def _addresses(host_ip: str, node_ips: tuple[str, ...]) -> list[str]:
+    if not host_ip:
+        return [*node_ips, LOOPBACK]
+    try:
+        wanted = ip_address(host_ip)
+    except ValueError:  # the API takes any text
         return []
-    return [node_ip, LOOPBACK] if host_ip in ANY else [host_ip]
+    if wanted.is_unspecified:
+        return [each for each in (*node_ips, LOOPBACK) if family_of(each) == family_of(host_ip)]
+    return [str(wanted)] if wanted.is_loopback or str(wanted) in node_ips else []

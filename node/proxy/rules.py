@@ -17,7 +17,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
-from typing import Any
+from typing import Any, NamedTuple
 
 from control_plane.api import load_balancers
 from node.proxy import endpoints
@@ -31,13 +31,13 @@ SOURCE_RANGES_ANNOTATION = "service.beta.kubernetes.io/load-balancer-source-rang
 SERVICE_NAME_LABEL = "kubernetes.io/service-name"
 PROTOCOLS = ("TCP", "UDP")
 HEALTH = "HEALTH"
-FAMILIES = ("IPv4", "IPv6")
 
 Object = dict[str, Any]
 
 
-@dataclass(frozen=True, slots=True, order=True)
-class Listener:
+class Listener(NamedTuple):
+    """A tuple, because every change hashes all listeners of the node."""
+
     address: str
     port: int
     protocol: str  # TCP, UDP, or HEALTH: asked by HTTP whether the service has endpoints on this node
@@ -75,10 +75,17 @@ def for_service(service: Object, slices: Iterable[Object], where: Where) -> dict
     slices = list(slices)
     for port in service["spec"].get("ports") or ():
         if port.get("protocol", "TCP") in PROTOCOLS:
-            for family in FAMILIES:
+            for family in map(family_of, _cluster_addresses(service["spec"])):
                 found.update(_for_port(service, port, slices, where, family))
     found.update(_health_check(service, slices, where))
     return found
+
+
+def addresses_of(service: Object) -> set[str]:
+    """At which the node serves it, or refuses it while it has no endpoints."""
+    return (
+        {*_cluster_addresses(service["spec"]), *_outside_addresses(service)} if is_proxied(service) else set()
+    )
 
 
 def is_proxied(service: Object) -> bool:
@@ -108,7 +115,11 @@ def _for_port(
     if port.get("nodePort"):
         is_local = spec.get("externalTrafficPolicy") == "Local"
         external = rule("externalTrafficPolicy") if is_local else replace(everywhere, on_every_node=True)
-        for node_ip in filter(None, (where.node_ip, where.node_ip6)):
+        if not external.backends and where.pod_cidrs:  # the node and its pods are not external clients
+            external = replace(
+                everywhere, clients=tuple(map(ip_network, (*where.node_ips, *where.pod_cidrs)))
+            )
+        for node_ip in where.node_ips:
             made[Listener(node_ip, port["nodePort"], protocol)] = external
         # The host stands for a load balancer before the nodes: it reaches every node that has an endpoint.
         made[Listener("127.0.0.1", port["nodePort"], protocol, on_host=True)] = everywhere
@@ -149,7 +160,7 @@ def _health_check(service: Object, slices: Sequence[Object], where: Where) -> di
     }
     name = f"{service['metadata']['namespace']}/{service['metadata']['name']}"
     backends = tuple(Backend(address, 0) for address in sorted(ready))
-    return {Listener(where.node_ip, port, HEALTH): Rule(name, backends)}
+    return {Listener(each, port, HEALTH): Rule(name, backends) for each in where.node_ips}
 
 
 def _source_ranges(service: Object) -> tuple[IPv4Network | IPv6Network, ...]:
@@ -175,4 +186,4 @@ def _outside_addresses(service: Object) -> list[str]:
         for ingress in load_balancers.ingress(service):
             if ingress.get("ip") and ingress.get("ipMode", "VIP") == "VIP":
                 addresses.append(ingress["ip"])
-    return addresses
+    return [str(ip_address(each)) for each in addresses]  # IPv6 has several spellings

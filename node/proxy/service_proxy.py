@@ -13,7 +13,7 @@ from collections.abc import Callable, Container, Iterable
 from pathlib import Path
 from typing import Any, Protocol
 
-from control_plane.client.gvr import ENDPOINT_SLICES, PODS, SERVICES
+from control_plane.client.gvr import ENDPOINT_SLICES, NODES, PODS, SERVICES
 from control_plane.client.informer import Informer, InformerFactory
 from node.network.errors import FilterError
 from node.network.interface import Network
@@ -22,6 +22,7 @@ from node.proxy import nftables, pod_ports, rules
 from node.proxy.host_ports import HostOwner
 from node.proxy.local_addresses import LocalAddresses
 from node.proxy.nftables import Nftables
+from node.proxy.refusals import Refusals
 from node.proxy.rules import Listener, Rule, Table, Where
 from node.proxy.userspace import Userspace
 from store.component import logs
@@ -82,13 +83,17 @@ class ServiceProxy:
         self._zone = zone
         self._stand_in = stand_in
         self._policies = policies
-        self._addresses = LocalAddresses(network, service_cidr)
+        self._addresses = LocalAddresses(network, service_cidr, cluster_cidr)
         self._userspace = Userspace(network, self._addresses, policies)
         self._proxier: Proxier = self._userspace
         self._mode, self._cluster_cidr = mode, cluster_cidr
         self.limits = ""  # why the mode is not the one that was asked for
         if policies is not None:
-            policies.on_change(lambda: self._proxier.end_forbidden())
+            policies.on_change(self._policies_changed)
+        self._refusals = Refusals(network, policies.admits) if policies is not None else None
+        self._node: Informer = informers.informer(NODES, field_selector=f"metadata.name={node_name}")
+        self._known_zone = ""
+        self._external: dict[Key, frozenset[str]] = {}  # the addresses of those services that have such
         self._services: Informer = informers.informer(SERVICES)
         self._slices: Informer = informers.informer(ENDPOINT_SLICES)
         self._slices.add_index(BY_SERVICE, service_of_slice)
@@ -109,9 +114,8 @@ class ServiceProxy:
         self._services.add_handler(
             self._service_changed, lambda _, new: self._service_changed(new), self._service_changed
         )
-        self._slices.add_handler(
-            self._slice_changed, lambda _, new: self._slice_changed(new), self._slice_changed
-        )
+        self._slices.add_handler(self._slice_changed, self._slice_changed, self._slice_changed)
+        self._node.add_handler(self._node_changed, self._node_changed)
         self._pods.add_handler(self._pod_changed, lambda _, new: self._pod_changed(new), self._pod_deleted)
         loop = asyncio.get_running_loop()
         self._tasks.append(loop.create_task(self._run()))
@@ -131,14 +135,14 @@ class ServiceProxy:
         """The mode that was asked for, or else the one that works everywhere."""
         if self._mode == NFTABLES and self._network.host_netns_path is not None:
             own = self._stand_in.listeners if self._stand_in is not None else tuple
-            kernel = Nftables(self._network, self._cluster_cidr, self._addresses, self._userspace, own)
+            kernel = Nftables(self._network, self._cluster_cidr, self._userspace, own)
             try:
                 await kernel.start()
             except (FilterError, OSError) as error:
                 self.limits = f"--proxy-mode=nftables does not work here, and userspace is used: {error}"
                 log.warning("the service proxy stays in userspace", reason=str(error))
             else:
-                self._proxier = kernel
+                self._proxier, self._refusals = kernel, None
                 if self._policies is not None:
                     self._policies.judge_led()
                 return
@@ -157,13 +161,24 @@ class ServiceProxy:
     def _service_changed(self, service: dict[str, Any]) -> None:
         self._mark((service["metadata"]["namespace"], service["metadata"]["name"]))
 
-    def _slice_changed(self, each: dict[str, Any]) -> None:
-        for value in service_of_slice(each):
+    def _node_changed(self, *_: object) -> None:
+        if self._zone() != self._known_zone:
+            self._known_zone = self._zone()
+            for service in self._services.list():
+                self._service_changed(service)
+
+    def _policies_changed(self) -> None:
+        self._proxier.end_forbidden()
+        if self._refusals is not None:
+            self._wake.set()
+
+    def _slice_changed(self, *versions: dict[str, Any]) -> None:
+        for value in {value for each in versions for value in service_of_slice(each)}:
             namespace, _, name = value.partition("/")
             self._mark((namespace, name))
 
     def _pod_changed(self, pod: dict[str, Any]) -> None:
-        self._set_host_ports(pod, pod_ports.for_pod(pod, self._network.node_ip))
+        self._set_host_ports(pod, pod_ports.for_pod(pod, *self._where().node_ips))
 
     def _pod_deleted(self, pod: dict[str, Any]) -> None:
         self._set_host_ports(pod, {})
@@ -187,6 +202,8 @@ class ServiceProxy:
     async def _run(self) -> None:
         informers = (self._services, self._slices, self._pods)
         await asyncio.gather(*(informer.wait_synced() for informer in informers))
+        if self._policies is not None:
+            await self._policies.wait_known()
         while True:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(
@@ -205,9 +222,12 @@ class ServiceProxy:
         where = self._where()
         for key in dirty:
             self._recompute(key, where)
+        await self._addresses.hold({address for each in self._external.values() for address in each})
         wanted = self._merged()
         if self._stand_in is not None:
             await self._stand_in.give_way(wanted)
+        if self._refusals is not None and self._policies is not None and self._policies.has_had_policies:
+            await self._refusals.apply(wanted)
         failed = await self._proxier.apply(wanted)
         if self._stand_in is not None:
             failed |= await self._stand_in.stand_in(wanted)
@@ -215,18 +235,20 @@ class ServiceProxy:
 
     def _where(self) -> Where:
         second = self._network.second
-        return Where(
-            self._node_name, self._network.node_ip, self._zone(), str(second.node.ip) if second else ""
-        )
+        node_ip6, pods6 = (str(second.node.ip), (str(second.pods),)) if second else ("", ())
+        pods = (self._network.pod_cidr, *pods6) if self._network.host_netns_path is not None else ()
+        return Where(self._node_name, self._network.node_ip, self._zone(), node_ip6, pods)
 
     def _recompute(self, key: Key, where: Where) -> None:
         service = self._services.get(*key)
-        slices = self._slices.by_index(BY_SERVICE, "/".join(key))
-        found = rules.for_service(service, slices, where) if service is not None else {}
-        if found:
+        self._wanted.pop(key, None)
+        self._external.pop(key, None)
+        if service is None:
+            return
+        if found := rules.for_service(service, self._slices.by_index(BY_SERVICE, "/".join(key)), where):
             self._wanted[key] = found
-        else:
-            self._wanted.pop(key, None)
+        if external := self._addresses.external(rules.addresses_of(service)):
+            self._external[key] = external
 
     def _merged(self) -> dict[Listener, Rule]:
         """When two services want the same address and port, the first by name has it; pods come last."""

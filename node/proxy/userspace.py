@@ -85,6 +85,8 @@ class Userspace:
             self._closing.add(running)
 
     async def _open(self, listener: Listener, rule: Rule) -> None:
+        if self._addresses.is_of_others(listener.address):
+            return  # an external address that is another node's: that node listens
         admits = partial(self._admits, listener.protocol)
         balancer = Balancer(rule, asyncio.get_running_loop().time, admits)
         running = KINDS[listener.protocol](balancer, self._connect)
@@ -107,7 +109,6 @@ class Userspace:
         kind = socket.SOCK_DGRAM if listener.protocol == "UDP" else socket.SOCK_STREAM
         if listener.on_host:
             return bound_socket(listener.address, listener.port, kind)
-        await self._addresses.add(listener.address)
         return await self._network.listen(listener.address, listener.port, kind)
 
     def _admits(self, protocol: str, client: str, backend: Backend) -> bool:

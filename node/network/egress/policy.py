@@ -15,7 +15,7 @@ from ipaddress import IPv4Interface, IPv4Network, IPv6Network, ip_address, ip_ne
 from pathlib import Path
 
 from node.network import ipv6
-from node.network.addresses import FABRIC_ADDRESS, HOST_ADDRESS
+from node.network.addresses import FABRIC_ADDRESS, HOST_ADDRESS, without
 
 LOOPBACK = "127.0.0.1"
 ROUTES, ADDRESSES_6, ROUTES_6 = (
@@ -62,7 +62,9 @@ class Policy:
         self._own_addresses = own_addresses
         nodes = IPv4Interface(FABRIC_ADDRESS).network, ipv6.FABRIC_ADDRESS.network
         networks = (*cluster, *nodes, *NOWHERE)
-        self.inside = tuple(part for network in networks for part in _without_host(network))
+        self.inside = tuple(
+            part for network in networks for part in without(network, IPv4Network(HOST_ADDRESS))
+        )
 
     def target(self, address: str) -> str | None:
         """Where a connection to `address` goes; None: nowhere. The packet filter has sorted out `inside` already;
@@ -79,12 +81,6 @@ class Policy:
         if self._offline and address not in self._own_addresses():
             return None
         return address
-
-
-def _without_host(network: Network) -> Iterable[Network]:
-    host = IPv4Network(HOST_ADDRESS)
-    is_there = isinstance(network, IPv4Network) and host.subnet_of(network)
-    return network.address_exclude(host) if is_there else (network,)  # type: ignore[arg-type]
 
 
 def own_addresses(routes: str, of_ipv6: str = "") -> set[str]:

@@ -65,6 +65,7 @@ class Enforcer:
         self._problem = ""
         self._one_at_a_time = asyncio.Lock()
         self._wake = asyncio.Event()
+        self.has_tables = asyncio.Event()  # until then, `admits` knows no policy
         self._pods.add_handler(self._one_changed, self._pod_changed, self._one_changed)
         self._namespaces.add_handler(self._one_changed, self._namespace_changed, self._one_changed)
         self._task = asyncio.get_running_loop().create_task(self._run())
@@ -126,6 +127,7 @@ class Enforcer:
         async with self._one_at_a_time:
             local = await self._network.allocated()
             self._renew_tables([pod.ips for pod in local.values()])
+            self.has_tables.set()
             wanted = {
                 name: tuple(each.walls(pod.ips) for each in self.families) for name, pod in local.items()
             }

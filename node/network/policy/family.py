@@ -10,6 +10,7 @@ from dataclasses import dataclass, field, replace
 from ipaddress import ip_address, ip_network
 from typing import Any
 
+from node.network.addresses import without
 from node.network.policy.table import (
     OPEN,
     Address,
@@ -20,7 +21,6 @@ from node.network.policy.table import (
     Ports,
     Table,
     Walls,
-    without,
 )
 
 NODE_PORTS = (Ports("TCP", 30000, 32767), Ports("UDP", 30000, 32767))
@@ -76,10 +76,7 @@ class Family:
         }
         found += self._starting.values()
         servers = self._name_servers(found, name_servers)
-        self._asking = (self.services,)
-        for each in servers:
-            hole = ip_network(each.address)
-            self._asking = tuple(part for network in self._asking for part in without(network, hole))
+        self._asking = tuple(without(self.services, *(ip_network(each.address) for each in servers)))
         nodes = (self.nodes, ip_network(self.gateway), self.services)
         self.table = Table(policies, (*found, *servers), namespaces, nodes, self.version)
 

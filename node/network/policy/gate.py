@@ -38,6 +38,16 @@ class PolicyGate:
     async def wait_synced(self) -> None:
         await self._policies.wait_synced()
 
+    async def wait_known(self) -> None:
+        """Returns when `admits` answers by the policies that exist."""
+        await self.wait_synced()
+        if self._enforcer is not None:
+            await self._enforcer.has_tables.wait()
+
+    @property
+    def has_had_policies(self) -> bool:
+        return self._enforcer is not None
+
     async def close(self) -> None:
         """What is closed stays closed."""
         if self._enforcer is not None:

@@ -17,6 +17,7 @@ from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_add
 from typing import Any
 
 from control_plane.api.selectors import LabelSelector, from_label_selector
+from node.network.addresses import without
 
 Address = IPv4Address | IPv6Address
 Network = IPv4Network | IPv6Network
@@ -249,14 +250,5 @@ def _ports(wanted: Iterable[Object], pod: Pod | None = None) -> Iterator[Ports]:
 def _block(block: Object, version: int) -> list[Network]:
     """What is left of it without its exceptions. Nobody in a table has an address of the other version."""
     whole = ip_network(block["cidr"], strict=False)
-    left = [whole] if whole.version == version else []
-    for text in block.get("except") or ():
-        left = [part for network in left for part in without(network, ip_network(text, strict=False))]
-    return left
-
-
-def without(network: Network, hole: Network) -> Iterable[Network]:
-    """Both are of one IP version."""
-    if network.subnet_of(hole):  # type: ignore[arg-type]
-        return ()
-    return network.address_exclude(hole) if hole.subnet_of(network) else (network,)  # type: ignore[arg-type]
+    holes = [ip_network(each, strict=False) for each in block.get("except") or ()]
+    return without(whole, *holes) if whole.version == version else []

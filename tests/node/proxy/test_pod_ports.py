@@ -26,6 +26,8 @@ def pod(port: dict[str, Any], spec: dict[str, Any] | None = None, **status: Any)
         pytest.param({"hostPort": 80, "hostIP": "127.0.0.1"}, [("127.0.0.1", "TCP")], id="the loopback"),
         pytest.param({"hostPort": 80, "hostIP": NODE, "protocol": "UDP"}, [(NODE, "UDP")], id="one address"),
         pytest.param({"hostPort": 80, "hostIP": "::1"}, [], id="IPv6"),
+        pytest.param({"hostPort": 80, "hostIP": "localhost"}, [], id="no address"),
+        pytest.param({"hostPort": 80, "hostIP": "172.30.0.12"}, [], id="of another node"),
         pytest.param({"hostPort": 80, "protocol": "SCTP"}, [], id="SCTP"),
     ],
 )

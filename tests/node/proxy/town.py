@@ -22,6 +22,7 @@ T = TypeVar("T")
 PORT = 8080
 PATIENCE_S = 5.0
 SILENCE_S = 0.3
+OUTSIDE = "192.0.2.7"
 REFUSED = "refused"
 SERVICES, PODS = "10.96.0.0/16", "10.244.0.0/16"
 
@@ -126,12 +127,13 @@ class Town:
             await self._answer(name, self.pods[name].network.netns_path or "")
 
     async def _proxy(self, network: NetnsNetwork) -> Nftables | Userspace:
-        addresses = LocalAddresses(network, SERVICES)
+        addresses = LocalAddresses(network, SERVICES, PODS)
         await addresses.start()
+        await addresses.hold({OUTSIDE})
         userspace = Userspace(network, addresses, None)
         if self.mode == "userspace":
             return userspace
-        kernel = Nftables(network, PODS, addresses, userspace, tuple)
+        kernel = Nftables(network, PODS, userspace, tuple)
         await kernel.start()
         return kernel
 

@@ -1,0 +1,60 @@
+"""Where the programs of pods listen, read from the kernel's tables of sockets. Nothing is sent to a pod."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+import struct
+from collections.abc import Container, Iterator
+from ipaddress import ip_address
+from pathlib import Path
+from typing import NamedTuple
+
+from node.network import fabric
+from node.network.namespaces import HolderClient, run_in
+
+WAITING = {"TCP": "0A", "UDP": "07"}  # the states of sockets that wait for clients: TCP_LISTEN, TCP_CLOSE
+
+
+class Listening(NamedTuple):
+    protocol: str
+    address: str
+    port: int
+
+
+def of_pods(directory: Path, addresses: Container[str]) -> dict[str, list[Listening]]:
+    """By the pod's first address. Pods that cannot be looked into are left out. `directory` is the fabric's.
+
+    A child looks, because an ordinary user cannot leave the cluster's user namespace again."""
+    reader, writer = os.pipe()
+    if (pid := os.fork()) == 0:
+        try:
+            with os.fdopen(writer, "w") as pipe:
+                pipe.write(json.dumps(dict(_visit(directory, addresses))))
+        finally:
+            os._exit(0)
+    os.close(writer)
+    with os.fdopen(reader) as pipe:
+        found = json.loads(pipe.read() or "{}")
+    os.waitpid(pid, 0)
+    return {address: [Listening(*each) for each in sockets] for address, sockets in found.items()}
+
+
+def _visit(directory: Path, addresses: Container[str]) -> Iterator[tuple[str, list[Listening]]]:
+    fabric.enter_namespace(directory)
+    for pod in HolderClient(directory).list("pod/").values():
+        if (address := pod.label.partition(",")[0]) in addresses:
+            with contextlib.suppress(OSError):  # the pod has just ended
+                yield address, run_in(pod.path, lambda: list(_here()))
+
+
+def _here() -> Iterator[Listening]:
+    for protocol, waiting in WAITING.items():
+        tables = (Path("/proc/thread-self/net", protocol.lower() + version) for version in ("", "6"))
+        for line in (line for each in tables if each.exists() for line in each.read_text().splitlines()[1:]):
+            _, local, _, state, *_ = line.split()
+            if state == waiting:
+                address, port = local.split(":")
+                words = (struct.pack("=I", int(address[at : at + 8], 16)) for at in range(0, len(address), 8))
+                yield Listening(protocol, str(ip_address(b"".join(words))), int(port, 16))

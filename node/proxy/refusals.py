@@ -1,0 +1,69 @@
+"""In userspace mode, the kernel refuses this node's pods at services of which policies forbid them every endpoint.
+
+The proxy decides for each connection anyway, but only after the kernel has completed the handshake. A client that
+only connects, such as `nc -z`, would take that for an open way.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator
+from itertools import islice
+
+from node.network.errors import FilterError
+from node.network.interface import Network
+from node.network.namespaces import Visitor
+from node.network.netfilter import expressions as nft
+from node.network.netfilter.batch import ADDRESS_BYTES, IPV4, IPV6, Batch, Hook
+from node.proxy.nft_table import PREFIX, door, packed
+from node.proxy.rules import Table, family_of
+from store.component import logs
+
+TABLE = f"{PREFIX}refusals"
+FAMILIES = {"IPv4": IPV4, "IPv6": IPV6}
+MAX_PAIRS = 4000  # of a pod and a listener, in each family; the others are left to the proxy
+
+Admits = Callable[[str, str, str, int], bool]  # client, server, protocol, port
+log = logs.get("proxy")
+
+
+class Refusals:
+    def __init__(self, network: Network, admits: Admits) -> None:
+        self._network = network
+        self._admits = admits
+        self._visitor = Visitor()
+        self._in_force: dict[str, set[bytes]] = {family: set() for family in FAMILIES}
+
+    async def apply(self, table: Table) -> None:
+        assert self._network.host_netns_path is not None
+        pods = [address for pod in (await self._network.allocated()).values() for address in pod.ips]
+        for family, number in FAMILIES.items():
+            wanted = set(self._forbidden(table, [each for each in pods if family_of(each) == family], family))
+            if wanted != self._in_force[family]:
+                try:
+                    await self._visitor.run_in(self._network.host_netns_path, _batch(wanted, number).commit)
+                except FilterError as error:
+                    log.warning("forbidden connections are reset instead of refused", error=str(error))
+                else:
+                    self._in_force[family] = wanted
+
+    def _forbidden(self, table: Table, clients: list[str], family: str) -> Iterator[bytes]:
+        doors = (
+            each for each in table if each.protocol == "TCP" and each.family == family and not each.on_host
+        )
+        for listener, client in islice(((each, client) for each in doors for client in clients), MAX_PAIRS):
+            if not any(self._admits(client, to.address, "TCP", to.port) for to in table[listener].backends):
+                yield packed(client) + door(listener)
+
+
+def _batch(pairs: Iterable[bytes], family: int) -> Batch:
+    batch, size = Batch(family), ADDRESS_BYTES[family]
+    client, server, protocol = (nft.WORDS + place * size // 4 for place in range(3))
+    batch.renew_table(TABLE)
+    batch.add_map(TABLE, "pairs", 2 * size + 8)
+    batch.add_entries(TABLE, "pairs", dict.fromkeys(pairs, b""))
+    batch.add_chain(TABLE, "in", Hook.INPUT)
+    addresses = nft.source(family, client), nft.destination(family, server)
+    port = nft.protocol_number(protocol), nft.destination_port(protocol + 1)
+    is_forbidden = *addresses, *port, nft.is_known("pairs", client)
+    batch.add_rule(TABLE, "in", *nft.first_of_connection(), *is_forbidden, nft.reset())
+    return batch
