@@ -27,6 +27,7 @@ DRIVERS = {
     "way-out": "bench.node.way_out",
     "services": "bench.node.services",
     "service-changes": "bench.node.service_changes",
+    "service-changes-userspace": "bench.node.service_changes:run_userspace",
     "ingress": "bench.node.ingress",
     "images": "bench.node.images",
     "apiserver": "bench.apiserver.load",

@@ -29,7 +29,8 @@ from node.ingress.routes import Destination, Route, Table
 from node.proxy.balancer import Balancer
 from node.proxy.rules import Backend, Rule
 
-SECONDS, CLIENTS, ROUNDS = 5, 32, 3
+SECONDS, CLIENTS, ROUNDS = 2, 32, 3
+BAR = 0.25
 TICKS = os.sysconf("SC_CLK_TCK")
 CONFIG = """
 daemon off; worker_processes 1; error_log stderr crit; pid {home}/nginx.pid;
@@ -140,5 +141,6 @@ def run() -> dict[str, float]:
             found["balsa"].append(load(ours_port, own))
     rates = {name: round(statistics.median(values)) for name, values in found.items()}
     return {f"{name}_requests_per_cpu_s": rate for name, rate in rates.items()} | {
-        "ratio": round(rates["balsa"] / rates["nginx"], 2)
+        "ratio": round(rates["balsa"] / rates["nginx"], 2),
+        "bar": BAR,
     }

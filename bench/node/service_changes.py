@@ -1,6 +1,6 @@
 """How soon a change of endpoints is in force on a node, and what the services of a large cluster cost its agent.
 
-A cluster of one node, in each mode of the service proxy. Clients ask from inside its network (service_load.py); the
+A cluster of one node, in one mode of the service proxy. Clients ask from inside its network (service_load.py); the
 API is told of changes from outside. First with few services, then with SERVICES that have ENDPOINTS endpoints each.
 """
 
@@ -12,6 +12,8 @@ import os
 import subprocess
 import sys
 import time
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import IO, Any
 
@@ -26,7 +28,6 @@ from control_plane.client.client import Client
 from control_plane.client.gvr import ENDPOINT_SLICES
 from control_plane.client.gvr import SERVICES as KIND
 
-MODES = ("nftables", "userspace")
 SERVICES, ENDPOINTS = 5000, 4
 CHANGES = 100
 PAUSE_S = 0.02
@@ -37,7 +38,11 @@ BARS = {"few services: p99 (ms)": 100, "many services (ms)": 200, "memory of the
 
 
 def run() -> dict[str, Any]:
-    return {**{mode: _of(mode) for mode in MODES}, "bars": BARS}
+    return {**_of("nftables"), "bars": BARS}
+
+
+def run_userspace() -> dict[str, Any]:
+    return {**_of("userspace"), "bars": BARS}
 
 
 def _of(mode: str) -> dict[str, Any]:
@@ -45,7 +50,7 @@ def _of(mode: str) -> dict[str, Any]:
         os.environ["BALSA_HOME"] = str(home.root)
         counts = {"nodes": 1, **ONE_OF_EACH}
         flags = [f"--{name.replace('_', '-')}={count}" for name, count in counts.items()]
-        up = [sys.executable, "-m", "cluster.cli", "up", *flags, f"--flag=node=--proxy-mode={mode}"]
+        up = [sys.executable, "-m", "cluster.cli", "up", *flags, f"--proxy-mode={mode}"]
         subprocess.run(up, check=True, stdout=subprocess.DEVNULL)
         return asyncio.run(_measure(home))
 
@@ -65,7 +70,6 @@ async def _measure(home: Home) -> dict[str, Any]:
                 await asyncio.sleep(SETTLE_S)
             memory = _memory(home) - before
             many = await _changes(client, ports, watching.stdout)
-            watching.kill()
     return {
         "from the API's answer to the last connection to the former endpoint, few services (ms)": few,
         f"the same with {SERVICES:,} services and {SERVICES * ENDPOINTS:,} endpoints (ms)": many,
@@ -74,10 +78,15 @@ async def _measure(home: Home) -> dict[str, Any]:
     }
 
 
-def _inside() -> subprocess.Popen[str]:
+@contextmanager
+def _inside() -> Iterator[subprocess.Popen[str]]:
     command = [sys.executable, str(Path(__file__).with_name("service_load.py")), NODE_IP, ADDRESS]
     inside = [sys.executable, "-m", "cluster.cli", "net", *command]
-    return subprocess.Popen(inside, stdout=subprocess.PIPE, text=True, env=dict(os.environ))
+    with subprocess.Popen(inside, stdout=subprocess.PIPE, text=True, env=dict(os.environ)) as process:
+        try:
+            yield process
+        finally:
+            process.kill()
 
 
 async def _changes(client: Client, ports: list[int], seen: IO[str]) -> dict[str, float]:

@@ -29,8 +29,9 @@ from node.proxy.userspace import Userspace
 
 MODES = ("nftables", "userspace")
 SERVICE, PORT = "10.96.0.5", 8080
-ROUNDS = 7
+ROUNDS = 15
 BARS = {
+    "a request on an open connection": {"nftables": 1.1, "userspace": 2.5},
     "a new connection with one request": {"nftables": 1.1, "userspace": 2.5},
     "one stream": {"nftables": 0.9, "userspace": 0.4},
 }

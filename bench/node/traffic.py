@@ -10,8 +10,8 @@ from typing import Any
 
 from bench.report import spread
 
-STREAM_BYTES = 1 << 30
-REQUESTS, CONNECTIONS = 3000, 500  # a round
+STREAM_BYTES = 1 << 28
+REQUESTS, CONNECTIONS = 1000, 150  # a round
 CHUNK = bytes(1 << 18)
 
 Measure = Callable[[str, int], list[float]]
