@@ -1,5 +1,5 @@
 """`balsa export DIR`: what somebody needs who was not there. Objects and events are left out while no API server
-answers; Secrets always are."""
+answers; Secrets always are, and in the journal they are encrypted with a key that stays behind."""
 
 from __future__ import annotations
 
@@ -16,6 +16,7 @@ from cluster import trouble
 from cluster.asking import Asker
 from cluster.errors import ClusterError
 from cluster.home import Home
+from cluster.past import journals
 from control_plane.api import meta
 
 POD_LOGS = ("logs/pods", "logs/ended")
@@ -30,7 +31,7 @@ def run(args: Namespace) -> int:
     home, _ = specs.existing()
     if complaint := export(home, args.directory):
         print(f"note: without objects and events, since no API server answers: {complaint}")
-    print(f"wrote logs, events and objects to {args.directory}")
+    print(f"wrote logs, events, objects and the journal to {args.directory}")
     return 0
 
 
@@ -45,6 +46,7 @@ def export(home: Home, directory: Path) -> str:
             for logs in POD_LOGS:
                 if (node / logs).is_dir():
                     shutil.copytree(node / logs, directory / "pods", dirs_exist_ok=True)
+        journals.copy(home, Home(directory).journal)
         _write(directory / "processes.json", trouble.rows(home))
         return _export_objects(Asker(home, spec), directory)
     except (OSError, shutil.Error) as error:

@@ -94,7 +94,7 @@ class Board:
 
     def precede(self, former: Sequence[Change]) -> None:
         """What happened before everything that is known so far."""
-        self.past.extendleft(reversed(former[-(PAST_LIMIT - len(self.past)) :]))
+        self.past.extendleft(reversed(former[max(0, len(former) + len(self.past) - PAST_LIMIT) :]))
         for page in self._pages:
             page.former = [*former, *page.former]
             page.woken.set()

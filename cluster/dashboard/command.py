@@ -31,16 +31,16 @@ from cluster.dashboard.server import Server
 from cluster.dashboard.sessions import LINK_LIFETIME_S, Sessions
 from cluster.errors import ClusterError, PortTaken
 from cluster.home import Home
+from cluster.past import journals
 from control_plane.api.errors import StatusError
 from control_plane.client.client import Client
 from control_plane.client.errors import ConnectionFailed
 from control_plane.client.gvr import GVR
-from control_plane.journal import BadJournal
+from control_plane.journal import BadJournal, NoKey
 
 ADDRESS = "127.0.0.1"
 SHUTDOWN_S = 0.2  # pages connect again by themselves
 FORMER_MS = 3600 * 1000
-JOURNAL_DELAY_S = 2.5  # a change is in the journal so long after it happened, at most
 REVIEWS = GVR("authentication.k8s.io", "v1", "selfsubjectreviews", namespaced=False)
 
 
@@ -132,12 +132,15 @@ async def _learn_user(client: Client, about: dict[str, Any]) -> None:
 
 
 async def _learn_past(home: Home, board: Board) -> None:
-    """What happened before the command was typed, as soon as the journal has all of it."""
+    """What happened before the command was typed."""
     since_ms = board.now_ms() - FORMER_MS
     await board.loaded.wait()
-    await asyncio.sleep(JOURNAL_DELAY_S)
-    with contextlib.suppress(BadJournal, OSError):  # then the timeline begins with the command
-        board.precede(await asyncio.to_thread(past.former, past.of_cluster(home), since_ms, board.versions))
+    with contextlib.suppress(
+        BadJournal, NoKey, ClusterError, OSError
+    ):  # then the timeline begins with the command
+        board.precede(
+            await asyncio.to_thread(past.former, journals.of_cluster(home), since_ms, board.versions)
+        )
 
 
 # Links

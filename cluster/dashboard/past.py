@@ -9,14 +9,17 @@ from typing import Any
 
 from cluster.dashboard import rows
 from cluster.dashboard.board import Change
-from cluster.home import Home
+from cluster.past import history_text
 from control_plane.api import meta
 from control_plane.journal import Change as Noted
-from control_plane.journal import Journal, Kind, Moment, Reference
+from control_plane.journal import Journal, Kind, Moment, NoKey, Reference
+from control_plane.journal.catch_up import catch_up
 
 MAX_FORMER = 10_000
 MAX_AUTHORED = 5_000
+MAX_HISTORY = 200
 MAX_DIFFERENCES = 3
+HEARTBEAT = ".lastHeartbeatTime"
 UNTOLD = ("leases", "endpointslices", "endpoints")  # they follow from others, or only say that somebody lives
 
 Object = dict[str, Any]
@@ -24,30 +27,26 @@ Object = dict[str, Any]
 _KINDS = {(each.gvr.group, each.gvr.resource): kind for kind, each in rows.KINDS.items()}
 
 
-def of_cluster(home: Home) -> Journal:
-    return Journal(home.journal, home.pki / "journal.key")
-
-
 def former(journal: Journal, since_ms: int, versions: Mapping[str, int]) -> list[Change]:
     """Changes with the rows from before them, as the board remembers its own: of each kind those up to the version
     at which it was listed. Raises BadJournal, OSError."""
-    found: deque[Change] = deque(maxlen=MAX_FORMER)
-    last = max(versions.values(), default=0)
-    for each in journal.changes(Moment(time_ms=since_ms), Moment(revision=last)):
-        kind = _KINDS.get(each.object[:2])
-        if kind is None or each.revision > versions.get(kind, 0):
-            continue
+    found: list[Change] = []
+    catch_up(journal.directory)
+    changes = journal.changes(Moment(time_ms=since_ms), Moment(revision=max(versions.values(), default=0)))
+    earlier = (each for each in changes if each.revision <= versions.get(_KINDS.get(each.object[:2], ""), 0))
+    for each in deque(earlier, maxlen=MAX_FORMER):
+        kind = _KINDS[each.object[:2]]
         before, after = each.before(), each.after()
         shown = rows.row(kind, before) if before else None
         if shown != (rows.row(kind, after) if after else None):
             found.append(Change(each.time_ms, kind, meta.uid_of(before or after or {}), shown))
-    return list(found)
+    return found
 
 
-def authored(journal: Journal, since: Moment) -> list[Object]:
-    """For the timeline: the changes since then that a person would call one. Raises BadJournal, OSError."""
-    told = (each for each in journal.changes(since) if each.object.resource not in UNTOLD)
-    return list(deque(filter(None, map(_told, told)), maxlen=MAX_AUTHORED))
+def authored(journal: Journal, since: Moment, until: Moment) -> list[Object]:
+    """For the timeline: the latest changes of that time, without heartbeats. Raises BadJournal, OSError."""
+    told = (each for each in journal.changes(since, until) if each.object.resource not in UNTOLD)
+    return list(filter(None, map(_told, deque(told, maxlen=MAX_AUTHORED))))
 
 
 def _told(noted: Noted) -> Object | None:
@@ -56,37 +55,71 @@ def _told(noted: Noted) -> Object | None:
     told: Object = {
         "revision": noted.revision,
         "at": noted.time_ms,
-        "kind": kind or noted.object.resource,
+        "kind": _kind_of(noted.object),
         "user": noted.user,
-        "verb": noted.verb,
-        "agent": noted.agent,
+        "author": history_text.who(noted),
         "cause": noted.cause,
     }
+    fields = (each for each in noted.differences() if not each.path.endswith(HEARTBEAT))
+    what = [history_text.difference(each) for each in islice(fields, MAX_DIFFERENCES)]
+    told["what"] = what
     if kind is None:
         row = {"name": noted.object.name, "ns": noted.object.namespace}
-        what = [each.path for each in islice(noted.differences(), MAX_DIFFERENCES)]
         is_new, is_gone = noted.kind == Kind.ADDED, noted.kind == Kind.DELETED
         told |= {
             "id": str(noted.object),
             "before": None if is_new else row,
             "after": None if is_gone else row,
         }
-        return told | {"what": what} if what or is_new or is_gone else None
+        return told if what or is_new or is_gone else None
     before, after = noted.before(), noted.after()
     shown = [rows.row(kind, each) if each else None for each in (before, after)]
-    if shown[0] == shown[1]:
+    if shown[0] == shown[1] and not what:
         return None
     return told | {"id": meta.uid_of(after or before or {}), "before": shown[0], "after": shown[1]}
 
 
-def object_at(journal: Journal, kind: str, namespace: str, name: str, time_ms: int) -> Object | None:
-    """The object as it was. None: it was not there, or has not changed since the journal began. Raises BadJournal,
-    OSError."""
-    what = rows.KINDS[kind].gvr
-    reference = Reference(what.group, what.resource, namespace, name)
-    last = None
-    for each in journal.changes(of=reference):
-        if each.time_ms > time_ms:
-            return last.after() if last else each.before()
-        last = each
-    return last.after() if last else None
+def rows_at(journal: Journal, moment: Moment) -> dict[str, dict[str, Object]]:
+    """All rows of a moment that is older than the changes which a page has. Raises BadJournal, NoKey, OSError."""
+    found: dict[str, dict[str, Object]] = {kind: {} for kind in rows.KINDS if kind != "events"}
+    for name, packed in journal.state(moment).objects.items():
+        if (kind := _KINDS.get(Reference.parse(name)[:2], "")) in found:
+            obj = journal.read(name, packed)
+            found[kind][meta.uid_of(obj)] = rows.row(kind, obj)
+    return found
+
+
+def object_at(journal: Journal, target: Reference, moment: Moment) -> Object | None:
+    """The object as it was; None if it was not there. Raises BadJournal, NoKey, OSError."""
+    if target[:2] == ("", "secrets"):
+        raise NoKey("the dashboard does not show the contents of Secrets")
+    catch_up(journal.directory)
+    packed = journal.state(moment).objects.get(str(target))
+    return journal.read(str(target), packed) if packed else None
+
+
+def history(journal: Journal, target: Reference) -> list[Object]:
+    """One object's latest changes as `balsa history` tells them, the last first. Raises BadJournal, OSError."""
+    catch_up(journal.directory)
+    changes = deque(journal.changes(of=target), maxlen=MAX_HISTORY)
+    return [
+        {
+            "revision": change.revision,
+            "at": change.time_ms,
+            "title": history_text.title(change),
+            "details": history_text.details(change, cause),
+        }
+        for change, cause in reversed(journal.with_causes(changes))
+    ]
+
+
+def reference(kind: str, namespace: str, name: str) -> Reference:
+    """`kind` is one that has rows, or a resource with its group: `sites.example.com`."""
+    if known := rows.KINDS.get(kind):
+        return Reference(known.gvr.group, known.gvr.resource, namespace, name)
+    resource, _, group = kind.partition(".")
+    return Reference(group, resource, namespace, name)
+
+
+def _kind_of(target: Reference) -> str:
+    return _KINDS.get(target[:2]) or f"{target.resource}.{target.group}".rstrip(".")

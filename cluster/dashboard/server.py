@@ -6,7 +6,8 @@
     GET  /terminal                     WebSocket: a shell in a container
     GET  /k8s/api/v1/…                 the API, for reading
     GET  /why, /reach                  explanations
-    GET  /changes, /past               the journal: what happened, and an object as it was
+    GET  /changes, /history            the journal: what happened to all objects, and to one
+    GET  /rows, /past                  the journal: all rows as they were, and one object
     GET  /log/PROCESS                  the end of a process's log
     POST /machine/PROCESS/VERB         kill, pause, resume
 
@@ -28,18 +29,19 @@ import orjson
 from aiohttp import web
 
 from certs.kubeconfig import KubeConfig
-from cluster.dashboard import feed, files, forward, guard, machine, past, peers, reach, rows
+from cluster.dashboard import feed, files, forward, guard, machine, past, peers, reach
 from cluster.dashboard.board import Board
 from cluster.dashboard.sessions import Sessions
 from cluster.errors import ClusterError
 from cluster.home import Home
+from cluster.past import journals
 from cluster.why import command as why
 from cluster.why import render, target
 from control_plane.api.errors import StatusError
 from control_plane.client.client import Client
 from control_plane.client.errors import ConnectionFailed
 from control_plane.client.streams.duplex import first_of
-from control_plane.journal import BadJournal, Journal, Moment
+from control_plane.journal import BadJournal, Journal, Moment, NoKey, Reference
 
 KEY_HEADER = "X-Balsa-Key"
 MAX_REQUEST_BYTES = 64 * 1024
@@ -73,6 +75,8 @@ class Server:
         app.router.add_get("/why", self._why)
         app.router.add_get("/reach", self._reach)
         app.router.add_get("/changes", self._changes)
+        app.router.add_get("/history", self._history)
+        app.router.add_get("/rows", self._rows_at)
         app.router.add_get("/past", self._object_at)
         app.router.add_get("/log/{process}", self._log)
         app.router.add_post("/machine/{process}/{verb}", self._signal)
@@ -92,7 +96,7 @@ class Server:
             response = _said(error.code, error.message)
         except ConnectionFailed as error:
             response = _said(503, f"no API server answers: {error}")
-        except (ClusterError, BadJournal) as error:
+        except (ClusterError, BadJournal, NoKey) as error:
             response = _said(409, str(error))
         return response
 
@@ -205,24 +209,30 @@ class Server:
             raise web.HTTPForbidden(
                 text="the past is open to the cluster's owner only, not with --kubeconfig"
             )
-        return past.of_cluster(self.home)
+        return journals.of_cluster(self.home)
 
     async def _changes(self, request: web.Request) -> web.Response:
         last = _number(request, "since")
         since = Moment(revision=last) if last else Moment(time_ms=_number(request, "from"))
-        return _json(await asyncio.to_thread(past.authored, self._journal(), since))
+        return _json(await asyncio.to_thread(past.authored, self._journal(), since, _moment(request)))
 
     async def _object_at(self, request: web.Request) -> web.Response:
-        kind, namespace, name = (request.query.get(each, "") for each in ("kind", "ns", "name"))
-        if kind not in rows.KINDS:
-            raise web.HTTPNotFound(text=f"the dashboard knows no {kind}")
-        when_ms = _number(request, "at")
-        found = await asyncio.to_thread(past.object_at, self._journal(), kind, namespace, name, when_ms)
+        found = await asyncio.to_thread(past.object_at, self._journal(), _target(request), _moment(request))
+        if found is None:
+            raise web.HTTPNotFound(text="there is no such object at this moment")
         return _json(found)
+
+    async def _history(self, request: web.Request) -> web.Response:
+        return _json(await asyncio.to_thread(past.history, self._journal(), _target(request)))
+
+    async def _rows_at(self, request: web.Request) -> web.Response:
+        return _json(await asyncio.to_thread(past.rows_at, self._journal(), _moment(request)))
 
     # The machine
 
     async def _log(self, request: web.Request) -> web.Response:
+        if not self.is_owner:
+            raise web.HTTPForbidden(text="the logs of processes are open to the cluster's owner only")
         text = await asyncio.to_thread(machine.end_of_log, self.home, request.match_info["process"])
         return web.Response(body=text, content_type="text/plain", charset="utf-8")
 
@@ -255,6 +265,14 @@ async def _document(request: web.Request) -> dict[str, Any]:
     if not isinstance(document, dict):
         raise web.HTTPBadRequest(text="this is no JSON object")
     return document
+
+
+def _target(request: web.Request) -> Reference:
+    return past.reference(*(request.query.get(each, "") for each in ("kind", "ns", "name")))
+
+
+def _moment(request: web.Request) -> Moment:
+    return Moment(time_ms=_number(request, "at")) if "at" in request.query else Moment()
 
 
 def _number(request: web.Request, name: str) -> int:

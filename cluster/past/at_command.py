@@ -11,6 +11,7 @@ import os
 import shlex
 import sys
 from collections.abc import Sequence
+from contextlib import suppress
 from datetime import datetime
 
 from cluster import control
@@ -43,7 +44,7 @@ def main(words: Sequence[str]) -> int:
     if not command:
         command = _shell(words[0])
     home = Home.find()
-    answer = _ask(home, dict(wanted))
+    answer = _ask(home, {**wanted, "pid": os.getpid(), "kubeconfig": server.own_kubeconfig()})
     os.environ |= {"KUBECONFIG": answer["kubeconfig"], "KUBECACHEDIR": str(home.past / "cache")}
     sys.stdout.flush()
     try:
@@ -85,26 +86,23 @@ def _ask(home: Home, wanted: server.Message) -> server.Message:
 
 
 def _start(home: Home) -> int:
+    from cluster.past import journals
+
+    encryption = journals.encryption_config(home)
     argv = [
         f"--directory={home.past}",
         f"--journal-directory={home.journal}",
         f"--journal-key-file={home.pki / 'journal.key'}",
         f"--idle-timeout={IDLE_TIMEOUT}",
-        *_encryption(home),
+        f"--kubeconfig={home.admin}",
+        *([f"{journals.ENCRYPTION_FLAG}{encryption}"] if encryption else []),
     ]
-    try:
-        return int(control.call(home, {"op": "start", "program": server.PROGRAM, "argv": argv})["pid"])
-    except NotRunning:
-        from cluster import fork  # with all of its code to come
+    if home.control.exists():
+        with suppress(NotRunning):
+            return int(control.call(home, {"op": "start", "program": server.PROGRAM, "argv": argv})["pid"])
+    from cluster import fork  # with all of its code to come
 
-        log = home.log_of(server.PROGRAM)
-        return fork.start(server.PROGRAM, argv, log, (), title=server.PROGRAM, outlives=True)
-
-
-def _encryption(home: Home) -> list[str]:
-    """The apiserver's own flag, where the user has set it."""
-    from cluster import spec as specs
-
-    spec = specs.load(home)
-    flags = spec.flags.get("apiserver", []) if spec is not None else []
-    return [each for each in flags if each.startswith("--encryption-provider-config=")]
+    home.logs.mkdir(exist_ok=True)  # what `balsa export` has written has none
+    return fork.start(
+        server.PROGRAM, argv, home.log_of(server.PROGRAM), (), title=server.PROGRAM, outlives=True
+    )

@@ -13,8 +13,10 @@ import orjson
 
 from cluster.errors import ClusterError, NotRunning
 from cluster.home import Home
-from cluster.past import history_text, kinds, moment
+from cluster.past import history_text, journals, kinds, moment, server
+from control_plane.apiserver.past import readers
 from control_plane.journal import BadJournal, Change, Journal, Moment, Reference
+from control_plane.journal.catch_up import catch_up
 
 FOLLOW_INTERVAL_S = 0.5
 
@@ -23,7 +25,11 @@ def run(args: Namespace) -> int:
     home = Home.find()
     if not home.journal.is_dir():
         raise NotRunning(f"there is no journal in {home.root}; `balsa up` starts a cluster that has one")
-    journal = Journal(home.journal, home.pki / "journal.key")
+    journal = journals.of_cluster(home)
+    if not args.namespace:
+        context = readers.context(server.own_kubeconfig(), home.admin)
+        args.namespace = context.namespace if context else "default"
+    catch_up(home.journal)
     try:
         return _show(journal, args)
     except BadJournal as error:
@@ -33,23 +39,19 @@ def run(args: Namespace) -> int:
 def _show(journal: Journal, args: Namespace) -> int:
     target = kinds.reference(args.target, args.namespace, journal)
     since = Moment(**moment.parse(args.since, datetime.now().astimezone())) if args.since else Moment(0, 0)
-    found = list(journal.changes(since, of=target))
+    news = journal.follow(since, of=target)
+    found = next(news)
     if not found and not args.follow:
         raise ClusterError(_nothing(journal, target, bool(args.since)))
     _print(journal, found, args.output)
     while args.follow:
         time.sleep(FOLLOW_INTERVAL_S)
-        since = Moment(found[-1].revision) if found else since
-        if more := list(journal.changes(since, of=target)):
-            found = more
-            _print(journal, more, args.output)
+        _print(journal, next(news), args.output)
     return 0
 
 
 def _print(journal: Journal, changes: Sequence[Change], output: str) -> None:
-    causes = {each.revision: each for each in journal.at({each.cause for each in changes if each.cause})}
-    for change in changes:
-        cause = causes.get(change.cause)
+    for change, cause in journal.with_causes(changes):
         if output == "json":
             print(orjson.dumps(document(change, cause), default=str).decode())
         else:

@@ -1,14 +1,15 @@
 """A change as a person reads it.
 
-14:05:30  deployment-controller  patch status                                    rev 8123
+14:05:30  deployment controller: update status  (rev 8123)
           status.readyReplicas: 2 → 3
-          because replicasets web-7c9f changed (rev 8121, replicaset-controller)
+          because replicasets/web-7c9f was changed (rev 8121, by replicaset controller)
 """
 
 from __future__ import annotations
 
 import time
 from datetime import UTC, datetime
+from itertools import zip_longest
 from typing import Any
 
 import orjson
@@ -19,6 +20,7 @@ MAX_DIFFERENCES = 12
 MAX_VALUE_CHARS = 60
 INDENT = " " * 10
 SERVICE_ACCOUNT = "system:serviceaccount:"
+_STAMPS = ("].lastTransitionTime", "].lastUpdateTime")  # of conditions: they repeat the time of the change
 _PAST = {Kind.ADDED: "created", Kind.MODIFIED: "changed", Kind.DELETED: "deleted"}
 
 
@@ -28,22 +30,39 @@ def lines(change: Change, cause: Change | None) -> str:
         "" if _is_today(change.time_ms) else time.strftime("%Y-%m-%d ", time.localtime(change.time_ms / 1000))
     )
     clock = time.strftime("%H:%M:%S", time.localtime(change.time_ms / 1000))
-    verb = change.verb or _PAST[change.kind]
-    found = [f"{day}{clock}  {who(change)}: {verb}  (rev {change.revision})"]
-    differences = change.differences()
-    found += [f"{INDENT}{difference(each)}" for each in differences[:MAX_DIFFERENCES]]
+    head = f"{day}{clock}  {title(change)}  (rev {change.revision})"
+    return f"\n{INDENT}".join(map(_printable, [head, *details(change, cause)]))
+
+
+def title(change: Change) -> str:
+    return f"{who(change)}: {change.verb or _PAST[change.kind]}"
+
+
+def details(change: Change, cause: Change | None) -> list[str]:
+    found = []
+    if change.kind == Kind.DELETED:  # also by a patch that removes the last finalizer
+        found.append("the object is gone")
+    differences = [
+        each for each in change.differences() if not each.path.endswith(_STAMPS)
+    ] or change.differences()
+    found += [difference(each) for each in differences[:MAX_DIFFERENCES]]
     if len(differences) > MAX_DIFFERENCES:
-        found.append(f"{INDENT}… and {len(differences) - MAX_DIFFERENCES} more")
+        found.append(f"… and {len(differences) - MAX_DIFFERENCES} more")
     if cause is not None:
-        what = f"{cause.object.resource} {cause.object.name} was {_PAST[cause.kind]}"
-        found.append(f"{INDENT}because {what} (rev {cause.revision}, by {who(cause)})")
-    return "\n".join(found)
+        what = f"{cause.object.resource}/{cause.object.name} was {_PAST[cause.kind]}"
+        found.append(f"because {what} (rev {cause.revision}, by {who(cause)})")
+    return found
+
+
+def _printable(line: str) -> str:
+    """What users have written into objects must not steer the terminal."""
+    return "".join(each if each.isprintable() else repr(each)[1:-1] for each in line)
 
 
 def who(change: Change) -> str:
     """The loop where it is one, else the user and the program."""
     program, _, loop = change.agent.partition("/")
-    if loop:
+    if loop and program.endswith("controller-manager"):
         return f"{loop} controller"
     user = change.user.removeprefix(SERVICE_ACCOUNT)
     if not user:
@@ -56,11 +75,21 @@ def difference(each: Difference) -> str:
         return f"{each.path}: {_value(each.after)} (new)"
     if each.after is None:
         return f"{each.path}: {_value(each.before)} (removed)"
-    return f"{each.path}: {_value(each.before)} → {_value(each.after)}"
+    before, after = _text(each.before), _text(each.after)
+    alike = next((at for at, (old, new) in enumerate(zip_longest(before, after)) if old != new), 0)
+    if (
+        alike > MAX_VALUE_CHARS // 2 and max(len(before), len(after)) > MAX_VALUE_CHARS
+    ):  # show where they differ
+        before, after = (f"…{text[alike - MAX_VALUE_CHARS // 3 :]}" for text in (before, after))
+    return f"{each.path}: {_value(before)} → {_value(after)}"
+
+
+def _text(value: Any) -> str:
+    return value if isinstance(value, str) and value else orjson.dumps(value, default=str).decode()
 
 
 def _value(value: Any) -> str:
-    text = value if isinstance(value, str) else orjson.dumps(value, default=str).decode()
+    text = _text(value)
     return text if len(text) <= MAX_VALUE_CHARS else f"{text[: MAX_VALUE_CHARS - 1]}…"
 
 

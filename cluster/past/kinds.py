@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from itertools import chain
 from typing import NamedTuple
 
 from cluster.errors import ClusterError
 from control_plane.api.registry import Registry
-from control_plane.journal import Journal, Reference
-from control_plane.journal.change import decode
+from control_plane.journal import Journal, NoKey, Reference
 
 DEFINITIONS = "apiextensions.k8s.io/customresourcedefinitions//"
 
@@ -26,7 +27,7 @@ def reference(words: Sequence[str], namespace: str, journal: Journal) -> Referen
     if not name or len(words) > 2 or "/" in name:
         raise ClusterError("name one object as KIND/NAME, such as deployment/web")
     wanted = kind.lower()
-    for known in (*_builtin(), *_custom(journal)):
+    for known in chain(_builtin(), _custom(journal)):
         if wanted in known.names:
             return Reference(known.group, known.resource, namespace if known.namespaced else "", name)
     raise ClusterError(f"there is no kind {kind!r}")
@@ -40,19 +41,13 @@ def _builtin() -> Iterator[Kind]:
 
 
 def _custom(journal: Journal) -> Iterator[Kind]:
-    """As they are defined now, or were when the journal ended."""
-    if journal.begins() is None:
-        return
-    for name, packed in journal.state().objects.items():
-        if name.startswith(DEFINITIONS):
-            spec = decode(packed.value(name, None))["spec"]
+    """The newest first, and also those whose definition was deleted."""
+    for definition in journal.all_named(DEFINITIONS):
+        with suppress(NoKey):
+            spec = (definition.after() or {})["spec"]
             named = spec["names"]
-            names = [
-                named["plural"],
-                named.get("singular", ""),
-                named["kind"].lower(),
-                *named.get("shortNames", ()),
-            ]
+            names = [named["plural"], named.get("singular", ""), named["kind"].lower()]
+            names += named.get("shortNames", ())
             yield Kind(
                 _all(names, spec["group"]), spec["group"], named["plural"], spec["scope"] == "Namespaced"
             )

@@ -1,6 +1,6 @@
 """What a person types for a moment.
 
--10m  -1h30m  -2d                 so long ago
+-10m  -1h30m  -2d                 so long ago; the minus may be left out
 14:05  14:05:30                   today, or yesterday where that is still to come
 2026-12-21 14:05:30               this machine's time; with T in the middle, and Z or +01:00 for another zone
 rev:8123                          after the change with this resourceVersion
@@ -15,7 +15,7 @@ from cluster.errors import ClusterError
 
 REVISION = "rev:"
 _UNITS = {"d": "days", "h": "hours", "m": "minutes", "s": "seconds"}
-_AGO = re.compile(r"-(?:\d+[dhms])+")
+_AGO = re.compile(r"-?(?:\d+[dhms])+")
 _CLOCK = re.compile(r"\d{1,2}:\d{2}(?::\d{2})?")
 FORMS = "-10m, 14:05:30, 2026-12-21T14:05:30 or rev:8123"
 
@@ -51,7 +51,7 @@ def _moment(text: str, now: datetime) -> datetime:
 def _last_ms(moment: datetime, text: str) -> int:
     """What was typed in seconds means all of the second."""
     milliseconds = int(moment.timestamp() * 1000)
-    return milliseconds if text.startswith("-") or moment.microsecond else milliseconds + 999
+    return milliseconds if _AGO.fullmatch(text) or moment.microsecond else milliseconds + 999
 
 
 def _wrong(text: str) -> ClusterError:

@@ -32,7 +32,7 @@ def ask(directory: Path, wanted: Message) -> Message:
     does. Raises NoServer, ClusterError in the server's words."""
     with socket.socket(socket.AF_UNIX) as connection:
         try:
-            connection.connect(str(directory / CONTROL))
+            _connect(connection, directory)
             connection.sendall(json.dumps(wanted).encode() + b"\n")
             with connection.makefile("rb") as lines:
                 line = lines.readline()
@@ -44,6 +44,21 @@ def ask(directory: Path, wanted: Message) -> Message:
     if "error" in answer:
         raise ClusterError(answer["error"])
     return answer
+
+
+def _connect(connection: socket.socket, directory: Path) -> None:
+    """By way of a descriptor, since the directory's path may be too long for the address of a socket."""
+    descriptor = os.open(directory, os.O_PATH)
+    try:
+        connection.connect(f"/proc/self/fd/{descriptor}/{CONTROL}")
+    finally:
+        os.close(descriptor)
+
+
+def own_kubeconfig() -> str:
+    """The files that kubectl would read here, for a process with another working directory."""
+    paths = os.environ.get("KUBECONFIG") or f"{os.environ.get('HOME', '')}/.kube/config"
+    return os.pathsep.join(str(Path(each).absolute()) for each in paths.split(os.pathsep))
 
 
 def ask_new(directory: Path, pid: int, log: Path, wanted: Message) -> Message:

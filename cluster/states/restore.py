@@ -21,6 +21,7 @@ from cluster.states import plan as planning
 from cluster.states.informers import Informers, News
 from cluster.states.plan import PODS, ROOT, Plan
 from control_plane.api import meta
+from control_plane.journal.notes import Note, NoteWriter
 from store.client.client import StoreClient
 from store.client.types import DeleteOp, KeyValue, PutOp
 
@@ -47,9 +48,11 @@ class States:
     def __init__(self, home: Home, ask: Asker) -> None:
         self._home = home
         self._store = StoreClient(ask.spec.store_endpoints(), ask.store_context)
+        self._notes = NoteWriter(home.journal)
         self._informers = Informers(home, ask)
 
     async def close(self) -> None:
+        self._notes.close()
         await self._informers.close()
         await self._store.close()
 
@@ -121,6 +124,7 @@ class States:
         for writes in (_puts(plan.mark), [*deletions, *_puts(plan.put)], _puts(plan.again)):
             for batch in _batches(writes):
                 answer = await self._store.txn(success=batch)
+                self._notes.write(Note(answer.revision, int(time.time() * 1000), "balsa", "restore"))
                 for each in batch:
                     node = planning.node_of(plan.mark.get(each.key) or getattr(each, "value", b""), each.key)
                     news.add(each.key, node, answer.revision)

@@ -106,10 +106,10 @@ def build(config: Config) -> Server:
     feed = Feed(client)
     stale = client.is_stale if isinstance(client, EncryptingClient) else None
     objects = Objects(client, EventLeases(client, int(config.event_ttl_s)), stale=stale)
-    recording = _recording(config, feed, encryption)
+    freshness = Freshness(client, feed)
+    recording = _recording(config, feed, freshness, encryption)
     if recording is not None:
         objects.wrote = recording.authors.wrote
-    freshness = Freshness(client, feed)
     reader = CacheReader(feed, objects, registry, freshness)
     try:
         authentication = build_authenticator(config.authentication, reader, writer=reader)
@@ -216,11 +216,15 @@ def _store(config: Config, context: ssl.SSLContext) -> tuple[Encryption | None, 
     return encryption, EncryptingClient(config.store_endpoints, context, encryption.values)
 
 
-def _recording(config: Config, feed: Feed, encryption: Encryption | None) -> Recording | None:
+def _recording(
+    config: Config, feed: Feed, freshness: Freshness, encryption: Encryption | None
+) -> Recording | None:
     if config.journal is None:
         return None
     try:
-        return journal_options.build(config.journal, feed, encryption.values.encrypt if encryption else None)
+        return journal_options.build(
+            config.journal, feed, freshness, encryption.values.encrypt if encryption else None
+        )
     except OSError as error:
         raise FatalError(
             f"cannot use {config.journal.directory} for the journal: {error.strerror}"

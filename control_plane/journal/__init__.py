@@ -8,6 +8,7 @@ encoder     changes → frames
 writer      frames → one file after another, within bounds
 segment     one file, read
 journal     all of them: `Journal.changes(since, until, object)` and `Journal.state(moment)`
+catch_up    asks the recorder for the changes of the last second
 change      one change as readers get it, and what it has changed
 
 Whoever may read the files may read everything but Secrets. Nothing here knows of a server or its store.

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
@@ -10,7 +10,7 @@ import orjson
 
 from control_plane.api import protobuf
 from control_plane.journal.format import Kind
-from control_plane.journal.sealing import NoKey, Seal
+from control_plane.journal.sealing import NoKey
 from control_plane.journal.segment import Packed
 
 # What changes with every write, and says nothing.
@@ -18,6 +18,7 @@ SILENT = frozenset({"metadata.managedFields", "metadata.resourceVersion", "metad
 BY = ("name", "type", "uid", "containerPort", "port", "ip", "key")  # what tells the entries of a list apart
 
 Object = dict[str, Any]
+Decrypt = Callable[[str, bytes], bytes]  # an object's name and its value in the store; raises NoKey
 
 
 class Reference(NamedTuple):
@@ -58,9 +59,9 @@ class Change:
     verb: str
     agent: str
     cause: int
-    _before: Packed | None = field(repr=False, default=None)
-    _after: Packed | None = field(repr=False, default=None)
-    _seal: Seal | None = field(repr=False, default=None)
+    _before: Packed | None = field(repr=False)
+    _after: Packed | None = field(repr=False)
+    _read: Callable[[str, Packed], Object] = field(repr=False)
 
     def before(self) -> Object | None:
         """The object until then; None where there was none, or the journal does not know it. Raises NoKey for a
@@ -85,7 +86,7 @@ class Change:
         return list(found)
 
     def _decoded(self, packed: Packed | None) -> Object | None:
-        return decode(packed.value(str(self.object), self._seal)) if packed is not None else None
+        return self._read(str(self.object), packed) if packed is not None else None
 
 
 def decode(value: bytes) -> Object:

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from typing import NamedTuple
 
-from control_plane.journal.format import FORMAT, Changes, Dictionary, Head, Kind, Sealed, frame
+import msgspec
+
+from control_plane.journal.format import FORMAT, NOBODY, Changes, Dictionary, Head, Kind, Sealed, frame
 from control_plane.journal.notes import Note
 from control_plane.journal.samples import Packer
 from control_plane.journal.sealing import Seal
@@ -15,7 +16,7 @@ MAX_FRAME_VALUES_BYTES = 4 * 1024 * 1024  # before they are packed
 UNKNOWN = Note(0, 0, "", "")
 
 
-class Recorded(NamedTuple):
+class Recorded(msgspec.Struct, gc=False):
     """`value` is as the store has it; empty for a deletion. `as_stored`: it is encrypted there, and stays so."""
 
     object: str
@@ -27,14 +28,25 @@ class Recorded(NamedTuple):
     as_stored: bool = False
 
 
+class _Names(dict[str, int]):
+    """Numbers each name when it is first asked for. `new` are those that no frame has brought yet."""
+
+    def __init__(self) -> None:
+        super().__init__({"": NOBODY})
+        self.new = [""]
+
+    def __missing__(self, name: str) -> int:
+        self.new.append(name)
+        return self.setdefault(name, len(self))
+
+
 class Encoder:
     """`seal` None: Secrets are left empty."""
 
     def __init__(self, revision: int, time_ms: int, seal: Seal | None, *, whole: bool) -> None:
         self.head = frame(Head(FORMAT, revision, time_ms, whole))
         self._seal = seal
-        self._names: dict[str, int] = {"": 0}
-        self._new = [""]
+        self._names = _Names()
         self._packer = Packer()
 
     @property
@@ -53,11 +65,11 @@ class Encoder:
                 (
                     each.revision - revision,
                     each.time_ms - time_ms,
-                    self._name(each.object),
+                    self._names[each.object],
                     each.kind,
-                    self._name(note.user),
-                    self._name(note.verb),
-                    self._name(note.agent),
+                    self._names[note.user],
+                    self._names[note.verb],
+                    self._names[note.agent],
                     each.revision - note.cause if note.cause else 0,
                     len(value) << 2 | sealed,
                 )
@@ -76,15 +88,8 @@ class Encoder:
     def _frame(
         self, rows: list[tuple[int, int, int, int, int, int, int, int, int]], data: list[bytes]
     ) -> bytes:
-        new, self._new = self._new, []
-        return frame(Changes(new, rows, b"".join(data)))
-
-    def _name(self, text: str) -> int:
-        known = self._names.get(text)
-        if known is None:
-            known = self._names[text] = len(self._names)
-            self._new.append(text)
-        return known
+        new, self._names.new = self._names.new, []
+        return frame(Changes(new, rows, memoryview(b"".join(data))))
 
     def _protected(self, change: Recorded) -> tuple[bytes, Sealed]:
         if not change.value:

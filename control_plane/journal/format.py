@@ -78,7 +78,7 @@ class Dictionary(msgspec.Struct, array_like=True, tag="dictionary", frozen=True)
 class Changes(msgspec.Struct, array_like=True, tag="changes", frozen=True):
     names: list[str]
     rows: list[tuple[int, int, int, int, int, int, int, int, int]]
-    data: bytes
+    data: memoryview  # of the bytes that were read, since most objects are never looked at
 
 
 Frame = Head | Dictionary | Changes
@@ -92,14 +92,14 @@ def frame(content: Frame) -> bytes:
     return _HEAD.pack(len(data), crc32(data)) + data
 
 
-def frames(data: bytes, start: int = 0) -> Iterator[tuple[Frame, int]]:
+def frames(content: bytes) -> Iterator[tuple[Frame, int]]:
     """Each frame, and where it ends; what is cut off or damaged at the end is left out. Raises BadJournal for a
     format that is not known, and for damage with sound frames after it."""
-    end = len(data)
+    data, start, end = memoryview(content), 0, len(content)
     while start + _HEAD.size <= end:
         size, checksum = _HEAD.unpack_from(data, start)
         body = data[start + _HEAD.size : start + _HEAD.size + size]
-        if len(body) < size or size > MAX_FRAME_BYTES:
+        if len(body) < size or not 0 < size <= MAX_FRAME_BYTES:  # a machine that stops may leave zeros
             return
         if crc32(body) != checksum:
             if start + _HEAD.size + size < end:
@@ -109,7 +109,13 @@ def frames(data: bytes, start: int = 0) -> Iterator[tuple[Frame, int]]:
         yield _frame(body), start
 
 
-def _frame(body: bytes) -> Frame:
+def head_of(start: bytes) -> Head | None:
+    """The first frame of a file; None if that is no sound head. Raises BadJournal for an unknown format."""
+    size = int.from_bytes(start[:4], "little")
+    return next((each for each, _ in frames(start[: _HEAD.size + size]) if isinstance(each, Head)), None)
+
+
+def _frame(body: memoryview) -> Frame:
     try:
         found: Frame = _decode(body)
     except msgspec.MsgspecError as error:

@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
+from itertools import takewhile
 from pathlib import Path
 
-from control_plane.journal.change import Change, Reference
-from control_plane.journal.format import SUFFIX, BadJournal, Kind
+from control_plane.journal.change import Change, Decrypt, Object, Reference, decode
+from control_plane.journal.format import BadJournal, Kind, Sealed
 from control_plane.journal.sealing import NoKey, Seal
-from control_plane.journal.segment import END, Entry, Packed, Segment
+from control_plane.journal.segment import END, Entry, Packed, Segment, segments
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,20 +27,21 @@ START, NOW = Moment(0, 0), Moment()
 
 @dataclass(frozen=True, slots=True)
 class State:
-    """`objects` are by `str(Reference)`."""
+    """`objects` are by `str(Reference)`. `is_last`: the journal has no later change."""
 
     revision: int
     time_ms: int
     objects: dict[str, Packed]
+    is_last: bool
 
 
 class Journal:
-    """`key_file` opens Secrets; without one they stay closed. `remember`: for who asks for one state after another;
-    the file that was read last stays in memory."""
+    """`key_file` opens Secrets, and `decrypt` what is encrypted in the store; without them these stay closed. The
+    file of the last state that was asked for stays in memory."""
 
-    def __init__(self, directory: Path, key_file: Path | None = None, *, remember: bool = False) -> None:
-        self._directory = directory
-        self._remember = remember
+    def __init__(self, directory: Path, key_file: Path | None = None, decrypt: Decrypt | None = None) -> None:
+        self.directory = directory
+        self._decrypt = decrypt
         self._last: Segment | None = None
         self._key_file = key_file
         self._seal: Seal | None = None
@@ -56,8 +58,31 @@ class Journal:
         self, since: Moment = START, until: Moment = NOW, of: Reference | None = None
     ) -> Iterator[Change]:
         """Those after `since`, up to `until`, in order; `of` one object, or of all. Raises BadJournal, OSError."""
+        return self._changes(self._within(since, until), {}, since, until, of)
+
+    def follow(self, since: Moment = START, of: Reference | None = None) -> Iterator[list[Change]]:
+        """Without end: each step gives the changes that were written since the step before, and reads only those.
+        Raises BadJournal, OSError."""
         before: dict[str, Packed] = {}
-        for segment in self._within(since, until):
+        reading: list[Segment] = []
+        while True:
+            if reading:
+                last = reading[-1]
+                later = (each for each in self.segments() if each.begins_ms >= last.begins_ms)
+                reading = [last if each.path == last.path else each for each in later]
+            else:
+                reading = self._within(since, NOW)
+            yield list(self._changes(reading, before, since, NOW, of))
+
+    def _changes(
+        self,
+        files: Iterable[Segment],
+        before: dict[str, Packed],
+        since: Moment,
+        until: Moment,
+        of: Reference | None,
+    ) -> Iterator[Change]:
+        for segment in files:
             for entry in segment.entries(str(of) if of is not None else ""):
                 last = before.get(entry.object)
                 if entry.value is None:
@@ -78,6 +103,28 @@ class Journal:
                     if entry.kind != Kind.KEPT:
                         yield self._change(entry, None)
 
+    def with_causes(self, changes: Collection[Change]) -> list[tuple[Change, Change | None]]:
+        """Each with the change that woke its author, where the journal has it. Raises BadJournal, OSError."""
+        known = {each.revision: each for each in self.at({each.cause for each in changes if each.cause})}
+        pairs = ((each, known.get(each.cause)) for each in changes)
+        # A store that was restored from a backup uses revisions a second time.
+        return [(each, cause if cause and cause.time_ms <= each.time_ms else None) for each, cause in pairs]
+
+    def read(self, name: str, packed: Packed) -> Object:
+        """One object of a state. Raises NoKey, BadJournal."""
+        value = packed.value(name, self.seal)
+        if packed.sealed != Sealed.AS_STORED:
+            return decode(value)
+        if self._decrypt is None:
+            raise NoKey(f"{name} is encrypted as in the store, and there is no key for it")
+        return decode(self._decrypt(name, value))
+
+    def all_named(self, start: str) -> Iterator[Change]:
+        """Every state of the objects whose names start so, the newest first. Raises BadJournal, OSError."""
+        for segment in reversed(self.segments()):
+            found = [each for each in segment.entries() if each.value and each.object.startswith(start)]
+            yield from (self._change(each, None) for each in reversed(found))
+
     def _change(self, entry: Entry, before: Packed | None) -> Change:
         return Change(
             entry.revision,
@@ -90,41 +137,36 @@ class Journal:
             entry.cause,
             before,
             entry.value,
-            self.seal,
+            self.read,
         )
 
     def state(self, moment: Moment = NOW) -> State:
         """Raises BadJournal for a moment before the journal begins, OSError."""
-        segments = self.segments()
-        for segment in reversed(segments):
-            begins = Moment(segment.first, segment.begins_ms())
+        files = self.segments()
+        for segment in reversed(files):
+            begins = Moment(segment.first, segment.begins_ms)
             if begins.revision <= moment.revision and begins.time_ms <= moment.time_ms:
                 if self._last is None or self._last.path != segment.path:
-                    self._last = Segment(segment.path, remember=self._remember)
-                there, revision, time_ms = self._last.state(moment.revision, moment.time_ms)
-                return State(revision, max(time_ms, begins.time_ms), there)
-        raise BadJournal("the journal is empty" if not segments else "the journal begins later")
+                    self._last = segment
+                there, revision, time_ms, is_last = self._last.state(moment.revision, moment.time_ms)
+                return State(revision, max(time_ms, begins.time_ms), there, is_last and segment is files[-1])
+        raise BadJournal("the journal is empty" if not files else "the journal begins later")
 
     def begins(self) -> Moment | None:
         """None: there is nothing in it. Raises BadJournal, OSError."""
-        segments = self.segments()
-        return Moment(segments[0].first, segments[0].begins_ms()) if segments else None
+        files = self.segments()
+        return Moment(files[0].first, files[0].begins_ms) if files else None
 
     def segments(self) -> list[Segment]:
         """The oldest first."""
-        return sorted(map(Segment, self._directory.glob(f"*{SUFFIX}")), key=lambda each: each.first)
+        return segments(self.directory)
 
     def _within(self, since: Moment, until: Moment) -> list[Segment]:
         """The last one that begins before `since`, and those after it that begin before `until`."""
-        found: list[Segment] = []
-        for segment in self.segments():
-            begins_ms = segment.begins_ms()
-            if _is_at_most(segment.first, begins_ms, since):
-                found = []
-            elif not _is_at_most(segment.first, begins_ms, until):
-                break
-            found.append(segment)
-        return found
+        files = self.segments()
+        earlier = (at for at, each in enumerate(files) if _is_at_most(each.first, each.begins_ms, since))
+        later = files[max(earlier, default=0) :]
+        return list(takewhile(lambda each: _is_at_most(each.first, each.begins_ms, until), later))
 
 
 def _is_at_most(revision: int, time_ms: int, moment: Moment) -> bool:

@@ -13,17 +13,17 @@ import os
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import NamedTuple
 
-import orjson
+import msgspec
 
+NOTES = "notes"  # their directory, in that of the journal
 SUFFIX = ".notes"
 MAX_FILE_BYTES = 1024 * 1024
 RENEW_S = 60.0  # a file is written to for so long
 KEEP_S = 3 * RENEW_S  # and removed when nobody has written to it for so long
 
 
-class Note(NamedTuple):
+class Note(msgspec.Struct, array_like=True, frozen=True, gc=False):
     """`cause`: the revision of the change that woke its author; 0: none is known. `agent`: the client program."""
 
     revision: int
@@ -34,11 +34,15 @@ class Note(NamedTuple):
     cause: int = 0
 
 
+_encode = msgspec.json.Encoder().encode
+_decode = msgspec.json.Decoder(Note).decode
+
+
 class NoteWriter:
     """Of one process. What cannot be written is lost, and costs the request nothing."""
 
-    def __init__(self, directory: Path, now_s: Callable[[], float] = time.monotonic) -> None:
-        self._directory = directory
+    def __init__(self, journal: Path, now_s: Callable[[], float] = time.monotonic) -> None:
+        self._directory = journal / NOTES
         self._now_s = now_s
         self._files = 0
         self._file = -1
@@ -46,12 +50,11 @@ class NoteWriter:
         self._until_s = float("-inf")
 
     def write(self, note: Note) -> None:
-        line = orjson.dumps(tuple(note)) + b"\n"
         try:
             if self._size > MAX_FILE_BYTES or self._now_s() > self._until_s:
                 self._renew()
-            self._size += os.write(self._file, line)
-        except OSError:
+            self._size += os.write(self._file, _encode(note) + b"\n")
+        except (OSError, UnicodeError):
             self._until_s = float("-inf")
 
     def close(self) -> None:
@@ -71,8 +74,8 @@ class NoteWriter:
 class NoteReader:
     """Of all processes."""
 
-    def __init__(self, directory: Path) -> None:
-        self._directory = directory
+    def __init__(self, journal: Path) -> None:
+        self._directory = journal / NOTES
         self._read: dict[str, tuple[int, bytes]] = {}  # by file: how far, and the beginning of a line
 
     def read(self, now_s: float) -> Iterator[Note]:
@@ -98,6 +101,6 @@ class NoteReader:
 
 def _note(line: bytes) -> Note | None:
     try:
-        return Note(*orjson.loads(line))
-    except (ValueError, TypeError):
+        return _decode(line)
+    except (msgspec.DecodeError, UnicodeError):
         return None

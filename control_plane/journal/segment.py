@@ -3,24 +3,37 @@
 from __future__ import annotations
 
 from collections.abc import Container, Iterator
+from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import NamedTuple
 
+import msgspec
 import zstandard
 
-from control_plane.journal.format import SUFFIX, BadJournal, Changes, Dictionary, Head, Kind, Sealed, frames
+from control_plane.journal.format import (
+    SUFFIX,
+    BadJournal,
+    Changes,
+    Dictionary,
+    Head,
+    Kind,
+    Sealed,
+    frames,
+    head_of,
+)
 from control_plane.journal.samples import unpacker
 from control_plane.journal.sealing import NoKey, Seal
 
+HEAD_BYTES = 256
 END = 2**63
 KEPT, DELETED = int(Kind.KEPT), int(Kind.DELETED)  # compared for each of a hundred thousand rows
 
 
-class Packed(NamedTuple):
+class Packed(msgspec.Struct, frozen=True, gc=False):
     """A value where it lies in the journal."""
 
-    data: bytes
+    data: memoryview
     start: int
     size: int
     sealed: int
@@ -29,7 +42,7 @@ class Packed(NamedTuple):
 
     def value(self, name: str, seal: Seal | None) -> bytes:
         """As the store had it. Raises NoKey, BadJournal."""
-        packed = self.data[self.start : self.start + self.size]
+        packed = bytes(self.data[self.start : self.start + self.size])
         if self.sealed == Sealed.AS_STORED:
             return packed
         if self.sealed == Sealed.BY_JOURNAL:
@@ -43,7 +56,7 @@ class Packed(NamedTuple):
         return value
 
 
-class Entry(NamedTuple):
+class Entry(msgspec.Struct, frozen=True, gc=False):
     """A row with its names. `value` None: deleted."""
 
     object: str
@@ -75,40 +88,45 @@ class _Read:
 
 
 class Segment:
-    """`remember`: what was read of it once is kept in memory, and only what was added since is read again."""
+    """`first` and `begins_ms` are the revision and the time of which it has everything."""
 
-    def __init__(self, path: Path, *, remember: bool = False) -> None:
+    def __init__(self, path: Path, head: Head) -> None:
         self.path = path
-        self.first = int(path.name.removesuffix(SUFFIX))  # the revision of which it has everything
-        self._remember = remember
+        self.first, self.begins_ms = head.revision, head.time_ms
         self._known: list[Part] = []
         self._read = _Read()
 
-    def parts(self) -> Iterator[Part]:
-        """Raises BadJournal, OSError."""
-        yield from self._known
-        read = self._read if self._remember else _Read()
+    def _new_parts(self) -> Iterator[Part]:
+        """Those that were not read yet. Raises BadJournal, OSError."""
+        read = self._read
         with self.path.open("rb") as file:
-            file.seek(read.end)
+            began = file.seek(read.end)
             data = file.read()
-        began = read.end
-        for content, end in frames(data):
-            read.end = began + end
-            match content:
-                case Head():
-                    read.names, read.opener = [], unpacker()
-                case Dictionary():
-                    read.opener = unpacker(content.data)
-                case Changes():
-                    read.names.extend(content.names)
-                    part = Part(read.names, content, read.opener)
-                    if self._remember:
-                        self._known.append(part)
-                    yield part
+        try:
+            for content, end in frames(data):
+                read.end = began + end
+                match content:
+                    case Head():
+                        read.names, read.opener = [], unpacker()
+                    case Dictionary():
+                        read.opener = unpacker(content.data)
+                    case Changes():
+                        read.names.extend(content.names)
+                        yield Part(read.names, content, read.opener)
+        except BadJournal as error:
+            raise BadJournal(f"{self.path.name}: {error}") from error
+
+    def _parts(self) -> Iterator[Part]:
+        """All of them. They stay in memory, for the next state that is asked for."""
+        yield from self._known
+        for part in self._new_parts():
+            self._known.append(part)
+            yield part
 
     def entries(self, only: str = "", at: Container[int] = ()) -> Iterator[Entry]:
-        """All rows, or those of one object, or those at some revisions. Raises BadJournal, OSError."""
-        for names, changes, opener in self.parts():
+        """The rows that were not read yet: all, those of one object, or those at some revisions. Raises BadJournal,
+        OSError."""
+        for names, changes, opener in self._new_parts():
             revision = time_ms = start = 0
             for more, later, name, kind, user, verb, agent, cause, size in changes.rows:
                 revision += more
@@ -129,12 +147,12 @@ class Segment:
                     None if kind == Kind.DELETED else value,
                 )
 
-    def state(self, revision: int = END, time_ms: int = END) -> tuple[dict[str, Packed], int, int]:
-        """What was there when both were reached, and the revision and time of the last change before. Raises
-        BadJournal, OSError."""
+    def state(self, revision: int = END, time_ms: int = END) -> tuple[dict[str, Packed], int, int, bool]:
+        """What was there when both were reached, the revision and time of the last change before, and whether
+        the file ends with it. Raises BadJournal, OSError."""
         there: dict[str, _Place] = {}
         last, last_ms = self.first, 0
-        for part in self.parts():
+        for part in self._parts():
             names = part.names
             now = now_ms = start = 0
             for more, later, name, kind, _, _, _, _, size in part.changes.rows:
@@ -142,22 +160,29 @@ class Segment:
                 now_ms += later
                 if kind != KEPT:
                     if now > revision or now_ms > time_ms:
-                        return _packed(there), last, last_ms
+                        return _packed(there), last, last_ms, False
                     last, last_ms = now, now_ms
                 if kind == DELETED:
                     there.pop(names[name], None)
                 else:
                     there[names[name]] = (part, start, size, now)
                 start += size >> 2
-        return _packed(there), last, last_ms
+        return _packed(there), last, last_ms, True
 
-    def begins_ms(self) -> int:
-        """Raises BadJournal, OSError."""
-        with self.path.open("rb") as file:
-            for content, _ in frames(file.read(256)):
-                if isinstance(content, Head):
-                    return content.time_ms
-        raise BadJournal(f"{self.path} does not begin as a journal does")
+
+def segments(directory: Path) -> list[Segment]:
+    """The oldest first, by time: revisions go back when a store is restored from a backup. A file without a head
+    has nothing to tell. Raises BadJournal, OSError."""
+    found = []
+    for path in directory.glob(f"*{SUFFIX}"):
+        with (
+            suppress(FileNotFoundError),
+            path.open("rb", buffering=0) as file,
+        ):  # the oldest may just have gone
+            head = head_of(file.read(HEAD_BYTES))
+            if head is not None:
+                found.append(Segment(path, head))
+    return sorted(found, key=lambda each: (each.begins_ms, each.first))
 
 
 _Place = tuple[Part, int, int, int]  # start, size as in its row, revision

@@ -1,20 +1,21 @@
 """The files of the journal, as they are written: one process at a time, the oldest removed when there is too much.
 
-Nothing is synced to the disk. What a machine that stops has lost, is either still in the store's history, and is
-written again, or the next file begins with all that there is.
+Only what a file begins with is synced to the disk. What a machine that stops has lost, is either still in the
+store's history, and is written again, or the next file begins with all that there is.
 """
 
 from __future__ import annotations
 
 import fcntl
 import os
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
 from control_plane.journal.encoder import Encoder, Recorded
 from control_plane.journal.format import SUFFIX, Changes, Head, Kind, frames
 from control_plane.journal.sealing import Seal
+from control_plane.journal.segment import segments
 
 LOCK = "lock"
 DAY_MS = 24 * 3600 * 1000
@@ -52,15 +53,19 @@ class JournalWriter:
     def last(self) -> int:
         """The last revision that is in the journal; 0: there is none. A file that ends within a frame is cut
         there."""
-        newest = max(self._directory.glob(f"*{SUFFIX}"), key=lambda path: path.name, default=None)
-        if newest is None:
+        found = segments(self._directory)
+        if not found:
             return 0
-        revision, end = int(newest.name.removesuffix(SUFFIX)), 0
-        for content, end in frames(newest.read_bytes()):  # noqa: B007 - the last one counts
+        newest, revision, end = found[-1].path, found[-1].first, 0
+        for content, end in frames(newest.read_bytes()):
             if isinstance(content, Head):
                 self._began_ms = self._began_ms or content.time_ms
                 self.last_ms = max(self.last_ms, content.time_ms)
-            elif isinstance(content, Changes) and content.rows[-1][3] != Kind.KEPT:
+            elif isinstance(content, Changes) and content.rows[-1][3] == Kind.KEPT:
+                self._kept += len(content.rows)
+                self._kept_bytes = end
+            elif isinstance(content, Changes):
+                self._changes += len(content.rows)
                 revision = sum(row[0] for row in content.rows)
                 self.last_ms = sum(row[1] for row in content.rows)
         os.truncate(newest, end)
@@ -69,7 +74,7 @@ class JournalWriter:
 
     def go_on(self, revision: int, now_ms: int) -> None:
         """In the newest file, whose last revision this is."""
-        newest = max(self._directory.glob(f"*{SUFFIX}"), key=lambda path: path.name)
+        newest = segments(self._directory)[-1].path
         self._encoder = Encoder(revision, now_ms, self._seal, whole=False)
         self._file = os.open(newest, os.O_WRONLY | os.O_APPEND)
         self._write(self._encoder.head)
@@ -84,22 +89,23 @@ class JournalWriter:
         """From now on changes go there. What is too old, or too much, is removed."""
         self.close()
         new.finish()
-        self._file, self._encoder, self._began_ms = new.file, new.encoder, new.now_ms
+        self._file, self._encoder, self._began_ms = os.dup(new.file), new.encoder, new.now_ms
+        new.close()
         self._size = self._kept_bytes = new.size
         self._changes, self._kept = 0, new.kept
         self._remove_old(now_ms)
 
-    def append(self, changes: Iterable[Recorded]) -> None:
+    def append(self, changes: Sequence[Recorded]) -> None:
         assert self._encoder is not None
-        for data in self._encoder.encode(self._counted(changes)):
+        self._changes += len(changes)
+        for data in self._encoder.encode(changes):
             self._write(data)
 
     def is_full(self, now_ms: int) -> bool:
         """Whether the next file should begin. What each begins with is never most of the journal."""
         assert self._encoder is not None
-        limit = min(SEGMENT_BYTES, self._bounds.max_bytes // SEGMENTS)
         return self._changes > 0 and (
-            self._size - self._kept_bytes > max(limit, 2 * self._kept_bytes)
+            self._size - self._kept_bytes > self._room_bytes()
             or self._changes > max(SEGMENT_CHANGES, 2 * self._kept)
             or self._encoder.names > max(MAX_NAMES, 2 * self._kept)
             or now_ms - self._began_ms > min(DAY_MS, self._bounds.max_age_days * DAY_MS / SEGMENTS)
@@ -110,18 +116,17 @@ class JournalWriter:
             os.close(self._file)
             self._file = -1
 
-    def _counted(self, changes: Iterable[Recorded]) -> Iterable[Recorded]:
-        for each in changes:
-            self._changes += 1
-            yield each
+    def _room_bytes(self) -> int:
+        """How much the current file may grow by changes."""
+        return max(min(SEGMENT_BYTES, self._bounds.max_bytes // SEGMENTS), 2 * self._kept_bytes)
 
     def _write(self, data: bytes) -> None:
         self._size += write_all(self._file, data)
 
     def _remove_old(self, now_ms: int) -> None:
         """A file is as old as its last change, which is when it was last written to."""
-        files = sorted(self._directory.glob(f"*{SUFFIX}"), key=lambda path: path.name, reverse=True)
-        total = 0
+        files = [each.path for each in reversed(segments(self._directory))]
+        total = self._room_bytes()
         for number, path in enumerate(files):
             status = path.stat()
             total += status.st_size
@@ -139,12 +144,27 @@ class NewSegment:
         self._draft = directory / "next"
         self.kept = 0
         self.file = os.open(self._draft, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_APPEND, 0o600)
-        self.size = write_all(self.file, encoder.head)
+        try:
+            self.size = write_all(self.file, encoder.head)
+        except OSError:
+            self.close()
+            raise
 
     def keep(self, there: Iterable[Recorded]) -> None:
         """Some of it; `kind` is KEPT. Raises OSError."""
-        for data in self.encoder.encode(there):
+        objects = list(there)
+        self.kept += len(objects)
+        for data in self.encoder.encode(objects):
             self.size += write_all(self.file, data)
+
+    def sync(self) -> None:
+        """A file that had lost some of what it begins with would show wrong states. Raises OSError."""
+        os.fdatasync(self.file)
+
+    def close(self) -> None:
+        if self.file >= 0:
+            os.close(self.file)
+            self.file = -1
 
     def finish(self) -> None:
         self._draft.rename(self._path)

@@ -1,6 +1,7 @@
 // The page: its frame, its addresses, its keys. #/cluster/pods/default/web-1/logs is a view, and an object beside it.
 
 import { follow, login } from "./connection.js";
+import { fetchDistant } from "./distant.js";
 import { element, setText } from "./dom.js";
 import { showHelp } from "./help.js";
 import { Panel } from "./panel/panel.js";
@@ -30,6 +31,7 @@ const world = new World();
 const bar = new TimeBar(world);
 const views = {};
 let view = null;
+let opener = null; // gets the focus back when the panel closes
 
 const nav = element("nav", { "aria-label": "Views" },
   Object.entries(VIEWS).map(([name, [title]]) => element("a", { href: `#/${name}`, "data-view": name }, title)));
@@ -55,8 +57,9 @@ function open(kind, id) {
 }
 
 function route() {
+  if (location.hash.startsWith("#login=")) return location.reload(); // a new link, pasted into the same tab
   const { name, target } = parse();
-  if (!views[name]) views[name] = new VIEWS[name][1]({ world, open, bar });
+  if (!views[name]) views[name] = new VIEWS[name][1]({ world, open, go, bar });
   if (view !== views[name]) {
     view = views[name];
     main.replaceChildren(view.node);
@@ -68,8 +71,9 @@ function route() {
     }
   }
   const wasOpen = !panel.node.hidden;
+  if (!wasOpen) opener = document.activeElement;
   panel.show(target);
-  if (wasOpen && !target) (main.querySelector("[role=grid]") ?? main).focus({ preventScroll: true });
+  if (wasOpen && !target) (main.contains(opener) ? opener : main.querySelector("[role=grid]") ?? main).focus({ preventScroll: true });
 }
 
 function say(state) {
@@ -91,6 +95,7 @@ function askForLink() {
 const KEYS = {
   "/": () => main.querySelector(".filter")?.focus(),
   "?": showHelp,
+  t: () => bar.slider.focus(),
   l: () => world.live(),
   ...Object.fromEntries(Object.keys(VIEWS).map((name, at) => [at + 1, () => (location.hash = `#/${name}`)])),
 };
@@ -114,10 +119,15 @@ addEventListener("hashchange", route);
 async function start() {
   if (!(await login())) return askForLink();
   document.body.append(
-    element("header.bar", {}, nav, element("span.grow"), who, element("button.small", { onclick: showHelp, "aria-label": "Keys and signs" }, "?")),
+    element("header.bar", {}, element("h1", {}, "Balsa"), nav, element("span.grow"), who, element("button.small", { onclick: showHelp, "aria-label": "Keys and signs" }, "?")),
     connection, element("div.content", {}, main, panel.node), bar.node,
   );
   route();
+  document.querySelector(".skip").addEventListener("click", (event) => {
+    event.preventDefault(); // its address is that of no view
+    main.focus();
+  });
+  fetchDistant(world);
   follow(world, say);
   setInterval(() => {
     bar.draw();

@@ -24,22 +24,19 @@ export function setText(node, text) {
  * `make(item)` creates one, `update(node, item)` fills it. */
 export function keyed(parent, items, keyOf, make, update) {
   const known = (parent.keyedNodes ??= new Map());
-  const wanted = new Set();
+  const wanted = new Map([...items].map((item) => [keyOf(item), item]));
+  for (const [key, node] of known) { // first, so that those which stay need not move
+    if (wanted.has(key)) continue;
+    node.remove();
+    known.delete(key);
+  }
   let place = parent.firstChild;
-  for (const item of items) {
-    const key = keyOf(item);
-    wanted.add(key);
+  for (const [key, item] of wanted) {
     let node = known.get(key);
     if (!node) known.set(key, (node = make(item)));
     update(node, item);
     if (node === place) place = place.nextSibling;
     else parent.insertBefore(node, place);
-  }
-  for (const [key, node] of known) {
-    if (!wanted.has(key)) {
-      node.remove();
-      known.delete(key);
-    }
   }
 }
 

@@ -29,6 +29,17 @@ export function clock(milliseconds) {
   return [date.getHours(), date.getMinutes(), date.getSeconds()].map((n) => String(n).padStart(2, "0")).join(":");
 }
 
+/** 2026-12-21T14:05:30, in the browser's time zone. */
+export function localTime(milliseconds) {
+  return new Date(milliseconds - new Date(milliseconds).getTimezoneOffset() * 60_000).toISOString().slice(0, 19);
+}
+
+/** The time of day, with the date unless it is today's. */
+export function when(milliseconds) {
+  const [day, time] = localTime(milliseconds).split("T");
+  return localTime(Date.now()).startsWith(day) ? time : `${day} ${time}`;
+}
+
 /** Names by text, and numbers in them by number: node-2 before node-10. */
 export function sortable(name) {
   return name.replace(/\d+/g, (digits) => digits.padStart(8, "0"));

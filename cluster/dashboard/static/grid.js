@@ -106,12 +106,22 @@ export class Grid {
     this.draw();
   }
 
+  /** Take the focus, at the first row. */
+  enter(opens) {
+    if (!this.length) return;
+    this.node.focus();
+    this.#go(0);
+    if (opens) this.open(this.active, this.rows.get(this.active));
+  }
+
+  #sort(column) {
+    this.#sortBy(column, this.column === column ? !this.descending : Boolean(column.descending));
+    this.reset(this.rows);
+    this.#tellOrder();
+  }
+
   #header(column) {
-    const sort = () => {
-      this.#sortBy(column, this.column === column ? !this.descending : Boolean(column.descending));
-      this.reset(this.rows);
-      this.#tellOrder();
-    };
+    const sort = () => this.#sort(column);
     const cell = element("div", { role: "columnheader", class: column.wide ? "wide" : null });
     cell.append(column.key ? element("button", { onclick: sort, tabindex: "-1" }, column.title) : column.title);
     column.header = cell;
@@ -183,6 +193,9 @@ export class Grid {
       this.#go(Math.min(Math.max(goals[event.key], 0), items.length - 1));
     } else if ((event.key === "Enter" || event.key === " ") && at >= 0) {
       this.open(items[at].id, items[at].row);
+    } else if ((event.key === "ArrowRight" || event.key === "ArrowLeft") && !event.altKey) {
+      const shown = this.columns.filter((column) => column.key && column.header.offsetWidth);
+      this.#sort(shown.at((shown.indexOf(this.column) + (event.key === "ArrowRight" ? 1 : -1)) % shown.length));
     } else return;
     event.preventDefault();
   }

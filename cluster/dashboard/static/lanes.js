@@ -1,8 +1,10 @@
 // The timeline as a picture of numbers: who did what when, and what came of it. Pure.
 //
-// A lane is a component. A change stands in the lane of whoever made it. The journal knows who that was and which change he
+// A lane is a component. A change stands in the lane of whoever made it. The journal knows who that was and which change it
 // answered; for what is too new for it, or where it is closed, the object's last writer has to do, and as a cause the change
 // before it of the same object or, for one that is new, of its owner.
+
+import { SINGULAR } from "./objects.js";
 
 const CONTROL = "controller-manager";
 const USER = "you and others";
@@ -12,7 +14,7 @@ const MAX_NODE_LANES = 12;
 const CAUSE_MS = 30_000; // what lies further apart has nothing to do with each other
 const USERS = [
   [/^system:node:(.+)/, null],
-  [/scheduler/, "scheduler"],
+  [/^system:kube-scheduler/, "scheduler"],
   [/cloud-controller/, "cloud-controller-manager"],
   [/^system:(kube-controller-manager|serviceaccount:kube-system:)/, CONTROL],
   [/^system:apiserver/, "apiserver"],
@@ -25,7 +27,7 @@ const COMPONENTS = [
   [/^(kubelet|node|balsa-node)/, "node"],
 ];
 
-/** `changes`: { at, kind, id, before, after }, the oldest first; from the journal also { revision, user, agent, cause, what }.
+/** `changes`: { at, kind, id, before, after }, the oldest first; from the journal also { revision, user, author, cause, what }.
  * Returns { lanes, marks, links, faults }; a mark's
  * `lane` is an index, a link's `from` and `to` are marks. */
 export function timeline(changes, processes, end) {
@@ -46,6 +48,7 @@ export function timeline(changes, processes, end) {
     const cause = change.revision ? byRevision.get(change.cause) : latest.get(about) ?? latest.get(change.after?.owner);
     if (change.revision) byRevision.set(change.revision, mark);
     if (cause && mark.at - cause.at < CAUSE_MS && change.kind !== "processes") links.push({ from: cause, to: mark });
+    if (change.revision) mark.because = cause;
     latest.set(about, mark);
     names.set(mark.lane, (names.get(mark.lane) ?? 0) + 1);
     marks.push(mark);
@@ -56,6 +59,14 @@ export function timeline(changes, processes, end) {
   for (const mark of marks) mark.lane = place.get(mark.lane) ?? place.get("nodes");
   for (const each of faults) each.lane = place.get(componentLane(each.name)) ?? place.get("nodes");
   return { lanes, marks, links, faults: faults.filter((each) => each.lane !== undefined) };
+}
+
+/** A mark, what led to it, and what came of it. `marks` are in the order of time. */
+export function chainOf(mark, marks) {
+  const chain = new Set([mark]);
+  for (const each of marks) if (chain.has(each.because)) chain.add(each);
+  for (let each = mark.because; each; each = each.because) chain.add(each);
+  return chain;
 }
 
 /** A process that does not run, has a fault of `balsa chaos`, or is another one than before. */
@@ -99,7 +110,7 @@ function toneOf({ kind, after }) {
 /** In words; empty for what is not worth a mark. */
 export function describe({ kind, before, after, what: fields }) {
   const row = after ?? before;
-  const what = `${kind.replace(/s$/, "")}/${row.name}`;
+  const what = `${SINGULAR[kind] ?? kind.split(".")[0]}/${row.name}`;
   if (kind === "events") return after && !before ? `${row.about.kind.toLowerCase()}/${row.about.name}: ${row.reason}: ${row.message}` : "";
   if (kind === "processes") {
     if (!before || !after) return `${row.name} ${after ? "was added" : "was removed"}`;
@@ -111,8 +122,9 @@ export function describe({ kind, before, after, what: fields }) {
   if (!before) return `${what} was created`;
   if (!after) return `${what} was deleted`;
   if (after.node && !before.node) return `${what} was assigned to ${after.node}`;
-  if (fields) return `${what}: ${fields.join(", ")} changed`;
+  if (fields?.[0]?.startsWith("spec.")) return `${what}: ${fields.join("; ")}`;
   if (before.state !== after.state) return `${what}: ${after.state}`;
   if (before.ready !== after.ready || before.of !== after.of) return `${what}: ${after.ready} of ${after.of} ready`;
-  return before.restarts !== after.restarts ? `${what}: restarted` : "";
+  if (before.restarts !== after.restarts) return `${what}: restarted`;
+  return fields?.length ? `${what}: ${fields[0]}` : "";
 }

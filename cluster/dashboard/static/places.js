@@ -7,6 +7,7 @@
 const NAMED = 12; // the size of a square with the pod's name beside it
 const NAME_WIDTH = 170;
 const SIZES = [NAMED, 20, 16, 13, 11, 9, 7, 6, 5, 4, 3]; // of a pod's square
+const MIN_LINES = 5; // of nodes that stand in one row, so that the map does not jump with each new pod
 const GAP = 2; // between boxes
 const LABEL_HEIGHT = 16;
 const LABEL_FROM = 9; // smaller ones leave no room for names
@@ -93,10 +94,11 @@ export class Places {
   }
 
   #arrange(boxes, waiting, width, most) {
+    if (this.hasNames) this.#widen(boxes.length, width, most);
     const { stepX, stepY, padding, label } = this;
     const shape = Math.ceil(Math.sqrt((most * 1.6 * stepY) / stepX)); // a little wider than high
     const columns = Math.max(shape, label ? Math.ceil(LABEL_WIDTH / stepX) : 1);
-    const lines = Math.ceil(most / columns);
+    const lines = Math.max(Math.ceil(most / columns), this.hasNames && boxes.length * stepX <= width ? MIN_LINES : 1);
     const boxWidth = columns * stepX + 2 * padding;
     const boxHeight = lines * stepY + 2 * padding + label;
     const across = Math.max(1, Math.floor((width + GAP) / (boxWidth + GAP)));
@@ -111,6 +113,12 @@ export class Places {
       Object.assign(box, { width: boxWidth, height: boxHeight, columns, room: columns * lines, label });
     });
     return top + GAP + Math.ceil(boxes.length / across) * (boxHeight + GAP);
+  }
+
+  /** Boxes with one column of names share the whole width, so that long names stay whole. */
+  #widen(nodes, width, most) {
+    const across = Math.min(nodes, Math.floor((width + GAP) / (NAME_WIDTH + 2 * this.padding + GAP)));
+    if (across && most <= MIN_LINES) this.stepX = Math.floor((width + GAP) / across) - GAP - 2 * this.padding;
   }
 
   /** The upper left corner of a pod's square. */

@@ -118,7 +118,7 @@ export class PodMap {
 
   #drawLabel(box, node, colours) {
     const { context } = this;
-    const text = box.node === NOWHERE ? WAITING : box.node;
+    const text = box.node === NOWHERE ? WAITING : this.places.hasNames && node ? `${box.node} · ${node.state}` : box.node;
     context.font = FONT;
     context.fillStyle = node?.tone === "bad" ? colours.bad : colours.muted;
     context.fillText(shortened(text, box.width - 8, context), box.x + 5, box.y + 14);

@@ -4,6 +4,7 @@ import { element } from "./dom.js";
 
 const MAX_CHARS = 1_000_000;
 const ESCAPES = /\x1b(\[[0-9;?]*[ -/]*[@-~]|\][^\x07\x1b]*(\x07|\x1b\\)|[@-Z\\^_])/g; // eslint-disable-line no-control-regex
+const UNFINISHED = /\x1b[^\n]{0,20}$/; // it may go on in the next piece
 
 export class GrowingText {
   constructor(label) {
@@ -21,10 +22,9 @@ export class GrowingText {
   append(text) {
     const { node } = this;
     const isAtEnd = node.scrollTop + node.clientHeight >= node.scrollHeight - 30;
-    let whole = this.rest + text;
-    const cut = whole.lastIndexOf("\x1b"); // it may go on in the next piece
-    this.rest = cut >= 0 && whole.length - cut < 20 ? whole.slice(cut) : "";
-    whole = whole.slice(0, whole.length - this.rest.length).replace(ESCAPES, "");
+    let whole = (this.rest + text).replace(ESCAPES, "");
+    this.rest = whole.match(UNFINISHED)?.[0] ?? "";
+    whole = whole.slice(0, whole.length - this.rest.length);
     node.append(whole);
     this.length += whole.length;
     while (this.length > MAX_CHARS && node.childNodes.length > 1) {

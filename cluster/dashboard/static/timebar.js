@@ -2,10 +2,10 @@
 // slider can do by keys; behind it, how much changed when, and what was down.
 
 import { element, fitCanvas, palette, setText } from "./dom.js";
-import { clock, duration } from "./format.js";
+import { clock, duration, localTime } from "./format.js";
 
 const BINS = 200;
-const STEP_MS = 1000;
+const STEPS = 300; // of the slider
 
 export class TimeBar {
   length = 5 * 60_000; // of the stretch that is shown
@@ -14,37 +14,67 @@ export class TimeBar {
     this.world = world;
     this.canvas = element("canvas", { "aria-hidden": "true" });
     this.slider = element("input", {
-      type: "range", step: STEP_MS, "aria-label": "Moment that is shown", oninput: () => this.#seek(),
+      type: "range", "aria-label": "Moment that is shown", oninput: () => this.#seek(),
     });
-    this.label = element("output.time-label");
+    this.label = element("input.time-label", {
+      type: "datetime-local", step: 1, "aria-label": "Go to a date and time", onchange: () => this.#go(),
+    });
     this.live = element("button.live", { onclick: () => world.live(), "aria-keyshortcuts": "L" }, "Live");
     this.node = element("footer.timebar", {}, this.live, element("div.track", {}, this.canvas, this.slider), this.label);
     world.addEventListener("time", () => this.draw());
   }
 
-  /** From when to when, in the server's milliseconds. */
+  /** From when to when, in the server's milliseconds. In the past the stretch stands still until the moment leaves it. */
   window() {
-    const end = this.world.present();
-    const start = this.length ? end - this.length : this.world.beginning();
-    return [Math.min(start, this.world.isLive ? start : this.world.moment), end];
+    const { world } = this;
+    const present = world.present();
+    if (world.isLive) this.end = present;
+    else if (!(world.moment >= this.end - this.length && world.moment <= this.end)) this.#center();
+    return [this.end - this.length, this.end];
+  }
+
+  zoom(length) {
+    this.length = length;
+    this.#center();
+    this.draw();
+  }
+
+  /** To a moment of the stretch. Its end stands for the present, where that is near. */
+  seek(moment) {
+    if (moment >= this.end && this.world.present() - this.end < this.length) this.world.live();
+    else this.world.seek(Math.min(Math.max(moment, this.end - this.length), this.end));
+  }
+
+  #center() {
+    this.end = Math.min(this.world.present(), this.world.now() + this.length / 2);
+  }
+
+  #go() {
+    const moment = new Date(this.label.value).getTime();
+    if (moment >= this.world.present()) this.world.live();
+    else if (moment > 0) this.world.seek(moment);
   }
 
   #seek() {
+    this.window();
     const moment = Number(this.slider.value);
-    if (moment >= Number(this.slider.max)) this.world.live();
-    else this.world.seek(moment);
+    this.seek(moment >= Number(this.slider.max) ? this.end : moment);
   }
 
   /** Once a second, and when the moment is another one. */
   draw() {
     const [start, end] = this.window();
     const { slider, world } = this;
-    slider.min = Math.floor(start / STEP_MS) * STEP_MS;
-    slider.max = Math.ceil(end / STEP_MS) * STEP_MS;
+    const step = (slider.step = Math.floor(this.length / STEPS));
+    slider.min = Math.ceil(start / step) * step;
+    slider.max = Math.ceil(end / step) * step;
     slider.value = world.isLive ? slider.max : world.moment;
     const text = world.isLive ? "now" : `${clock(world.moment)}, ${duration((end - world.moment) / 1000)} ago`;
     slider.setAttribute("aria-valuetext", text);
-    setText(this.label, world.isLive ? clock(end) : text);
+    if (document.activeElement !== this.label) this.label.value = localTime(world.now());
+    const isCut = document.body.dataset.connection !== "live" || world.states.processes?.state === "broken";
+    setText(this.live, !world.isLive ? "Back to now" : isCut ? "Offline" : "Live");
+    this.live.classList.toggle("cut", isCut);
     this.live.setAttribute("aria-pressed", world.isLive);
     document.body.classList.toggle("past", !world.isLive);
     this.#drawDensity(start, end);
@@ -58,7 +88,7 @@ export class TimeBar {
     const { changes } = this.world;
     for (let at = changes.length - 1; at >= 0 && changes[at].at >= start; at--) {
       const { kind, other, at: when } = changes[at];
-      if (kind === "gauges") continue;
+      if (kind === "gauges" || when > end) continue;
       const bin = Math.min(BINS - 1, Math.floor(((when - start) / (end - start)) * BINS));
       bins[bin]++;
       if (kind === "processes" && other?.tone === "bad") bad[bin] = 1;

@@ -1,8 +1,9 @@
 // What keeps the whole page from the truth, in a sentence; empty when nothing does. Pure.
 
 export function trouble(world) {
+  if (world.distant?.problem) return `This moment cannot be shown: ${world.distant.problem}.`;
   const state = world.states.processes;
-  if (state?.state === "broken") return `The cluster does not run: ${state.message}`;
+  if (state?.state === "broken") return `This is the last state that is known: ${state.message}.`;
   const processes = [...world.rows("processes").values()];
   const running = (component) => processes.filter((row) => row.component === component && row.state === "running" && !row.silent);
   if (!processes.length || !world.isLive) return "";

@@ -13,10 +13,16 @@ export class World extends EventTarget {
   isLive = true;
   moment = 0; // when not live
   skew = 0; // the server's clock minus ours
+  distant = null; // { moment, kinds, problem }: shown in place of `kinds`, for a moment before all `changes`
   #touched = [];
   #frame = 0;
+  #hasForgotten = false;
 
   rows(kind) {
+    return this.distant ? this.distant.kinds.get(kind) ?? new Map() : this.#own(kind);
+  }
+
+  #own(kind) {
     let found = this.kinds.get(kind);
     if (!found) this.kinds.set(kind, (found = new Map()));
     return found;
@@ -33,6 +39,30 @@ export class World extends EventTarget {
 
   beginning() {
     return this.changes.length ? this.changes[0].at : this.present();
+  }
+
+  get isDistant() {
+    return !this.isLive && this.moment < this.#knownSince();
+  }
+
+  /** Without any change, the rows have been the same since the page was opened. */
+  #knownSince() {
+    return this.#hasForgotten ? this.beginning() : Math.min(this.beginning(), this.about.now);
+  }
+
+  showDistant(distant) {
+    if (!this.isDistant) return;
+    this.distant = distant;
+    this.#touch(null);
+    this.#moved();
+  }
+
+  #moved() {
+    if (this.distant && !this.isDistant) {
+      this.distant = null;
+      this.#touch(null);
+    }
+    this.dispatchEvent(new Event("time"));
   }
 
   /** Everything anew: after the first connection, and after each that was lost. */
@@ -58,7 +88,8 @@ export class World extends EventTarget {
     const past = changes.map(([at, kind, id, other]) => ({ at, kind, id, other }));
     this.changes = isFormer ? past.concat(this.changes) : this.changes.concat(past);
     this.position += past.length;
-    this.dispatchEvent(new Event("time"));
+    if (this.isLive) this.#moved();
+    else this.seek(this.moment);
   }
 
   /** From the server: `at` 0 is no change, but something that was there and is known only now. */
@@ -95,7 +126,7 @@ export class World extends EventTarget {
     while (this.position < this.changes.length && this.changes[this.position].at <= moment) {
       this.#pass(this.changes[this.position], 1);
     }
-    this.dispatchEvent(new Event("time"));
+    this.#moved();
   }
 
   live() {
@@ -105,7 +136,7 @@ export class World extends EventTarget {
 
   #goLive() {
     this.isLive = true;
-    this.dispatchEvent(new Event("time"));
+    this.#moved();
   }
 
   #pass(change, direction) {
@@ -114,11 +145,11 @@ export class World extends EventTarget {
   }
 
   #swap(kind, id, row) {
-    const rows = this.rows(kind);
+    const rows = this.#own(kind);
     const before = rows.get(id) ?? null;
     if (row) rows.set(id, row);
     else rows.delete(id);
-    this.#touch({ kind, id, before, after: row });
+    if (!this.distant) this.#touch({ kind, id, before, after: row });
     return before;
   }
 
@@ -128,7 +159,7 @@ export class World extends EventTarget {
     const now = new Map(); // object → its row between this change and the next
     const row = ({ kind, id }) => {
       const key = kind + id;
-      return now.has(key) ? now.get(key) : this.rows(kind).get(id) ?? null;
+      return now.has(key) ? now.get(key) : this.#own(kind).get(id) ?? null;
     };
     for (let at = this.position - 1; at >= 0 && this.changes[at].at >= from; at--) {
       const change = this.changes[at];
@@ -150,6 +181,8 @@ export class World extends EventTarget {
     while (this.position < excess) this.#pass(this.changes[this.position], 1);
     this.changes.splice(0, excess);
     this.position -= excess;
+    this.#hasForgotten = true;
+    this.#moved();
   }
 
   /** Views hear of all changes of a frame at once; null stands for everything. */

@@ -1,17 +1,18 @@
 """The process that shows states of the past: `balsa open` and `balsa at` start it, ask it for a state, and are
 told of a kubeconfig that leads to it.
 
-    control.sock   {"revision": 8123}  → {"kubeconfig": "/…/8123.kubeconfig", …} or {"error": "…"}; one line each
-                   {"end": true}       → {}, and the process ends
+    control.sock   {"revision": 8123, "pid": 42, "kubeconfig": "/…"} → {"kubeconfig": "/…", …} or {"error": "…"}
+                   {"end": true} → {}, and the process ends
 
 Everything that it writes is in `--directory`, which only its user can enter: the socket, certificates of an
 authority that lives as long as the process, and the kubeconfig files. It ends when nobody has asked for anything
-for a while, and when its directory is gone."""
+for a while and no command (`pid`) runs any more, and when its directory is gone."""
 
 from __future__ import annotations
 
 import argparse
 import asyncio
+import shutil
 import socket
 import time
 from collections.abc import Mapping
@@ -24,10 +25,12 @@ import orjson
 from certs import tls
 from certs.ca import CertificateAuthority
 from certs.kubeconfig import KubeConfig
+from control_plane.apiserver.past import readers
 from control_plane.apiserver.past.sources import JournalSource, SnapshotSource
 from control_plane.apiserver.past.state import UnreadableState
 from control_plane.apiserver.past.views import Source, Views
 from control_plane.apiserver.server import HTTPServer
+from control_plane.journal.catch_up import short_address
 from store.component import logs
 from store.component.flags import Parser, parse_duration
 from store.component.process import FatalError, Lifecycle, run
@@ -48,6 +51,7 @@ def parser() -> Parser:
     add("--snapshot", type=Path, help="snapshot of an etcd")
     add("--journal-directory", type=Path, help="directory of a cluster's journal, in place of a snapshot")
     add("--journal-key-file", type=Path, help="key of the journal's Secrets")
+    add("--kubeconfig", type=Path, help="kubeconfig of the cluster, by which its users are recognized")
     add("--encryption-provider-config", type=Path, help="configuration file of encryption in the store")
     add(
         "--idle-timeout",
@@ -66,15 +70,19 @@ async def _main(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
     directory: Path = args.directory
     authority = _certificates(directory)
     source = _source(args, directory / "ca.crt")
-    views = Views(source, lambda name: _kubeconfig(directory, name).unlink(missing_ok=True))
+    views = Views(source, lambda name: _remove_kubeconfigs(directory, name))
+    _remove_kubeconfigs(directory, "*")  # those of a former process lead nowhere
+    shutil.rmtree(directory / "cache", ignore_errors=True)
     context = tls.server_context(directory / "server.crt", directory / "server.key", min_tls13=False)
     tls.ask_clients(context, [directory / "ca.crt"])
     door = socket.create_server((ADDRESS, 0), backlog=128)
     http = HTTPServer(views.serve, [door], context)
     await http.start()
     address = f"https://{ADDRESS}:{door.getsockname()[1]}"
-    control = _Control(views, directory, address, authority, lifecycle.stopping)
-    server = await asyncio.start_unix_server(control.serve, directory / CONTROL, limit=MAX_LINE_BYTES)
+    control = _Control(views, directory, address, authority, args.kubeconfig, lifecycle.stopping)
+    with short_address(directory / CONTROL) as path:
+        listener = socket.create_server(path, family=socket.AF_UNIX)
+    server = await asyncio.start_unix_server(control.serve, sock=listener, limit=MAX_LINE_BYTES)
     log.info("ready", directory=directory)
     try:
         await lifecycle.until_stopped(asyncio.create_task(_until_idle(views, directory, args.idle_timeout)))
@@ -94,24 +102,23 @@ def _source(args: argparse.Namespace, client_ca_file: Path) -> Source:
     )
 
 
-def _certificates(directory: Path) -> bytes:
-    """The authority's certificate. Its key is kept nowhere."""
+def _certificates(directory: Path) -> CertificateAuthority:
+    """The authority's key is written nowhere."""
     authority = CertificateAuthority.create("balsa-past")
     (directory / "ca.crt").write_bytes(authority.cert_pem)
     authority.issue_server("balsa-past", (ADDRESS,)).write(directory / "server.crt", directory / "server.key")
-    user = authority.issue_client("kubernetes-admin", ("system:masters",))
-    user.write(directory / "user.crt", directory / "user.key")
-    return authority.cert_pem
+    return authority
 
 
-def _kubeconfig(directory: Path, name: str) -> Path:
-    return directory / f"{name}.kubeconfig"
+def _remove_kubeconfigs(directory: Path, name: str) -> None:
+    for each in directory.glob(f"{name}.*kubeconfig"):
+        each.unlink()
 
 
 async def _until_idle(views: Views, directory: Path, timeout_s: float) -> None:
     seen, since_s = -1, time.monotonic()
     while (directory / CONTROL).exists():
-        if views.requests != seen:
+        if views.requests != seen or views.held():
             seen, since_s = views.requests, time.monotonic()
         elif timeout_s and time.monotonic() - since_s >= timeout_s:
             log.info("nobody has asked for anything, ending")
@@ -121,13 +128,20 @@ async def _until_idle(views: Views, directory: Path, timeout_s: float) -> None:
 
 class _Control:
     def __init__(
-        self, views: Views, directory: Path, server: str, authority_pem: bytes, ending: asyncio.Event
+        self,
+        views: Views,
+        directory: Path,
+        server: str,
+        authority: CertificateAuthority,
+        administrator: Path | None,
+        ending: asyncio.Event,
     ) -> None:
         self._ending = ending
         self._views = views
         self._directory = directory
         self._server = server
-        self._authority_pem = authority_pem
+        self._authority = authority
+        self._administrator = administrator
 
     async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         with suppress(ConnectionError, ValueError):
@@ -142,19 +156,23 @@ class _Control:
             self._ending.set()
             return {}
         try:
-            name = self._views.name(wanted)
-            opened = await self._views.get(name)
+            reader = readers.reader(wanted.get("kubeconfig", ""), self._administrator)
+            opened = await self._views.get(wanted)
         except UnreadableState as error:
             return {"error": str(error)}
         except Exception as error:
             log.exception("cannot open a state")
             return {"error": f"{type(error).__name__}: {error}"}
-        path = _kubeconfig(self._directory, name)
-        if not path.exists():
-            self._write(path, self._server + self._views.prefix(name))
-        return {"kubeconfig": str(path), **opened.facts}
+        return {"kubeconfig": str(self._kubeconfig(opened.name, reader)), **opened.facts}
 
-    def _write(self, path: Path, server: str) -> None:
-        read = self._directory.joinpath
-        user, key = read("user.crt").read_bytes(), read("user.key").read_bytes()
-        KubeConfig(server, self._authority_pem, user, key).write(path, "past", "kubernetes-admin")
+    def _kubeconfig(self, name: str, reader: readers.Reader) -> Path:
+        path = self._directory / f"{name}.{abs(hash(reader)):x}.kubeconfig"
+        if not path.exists():
+            user = self._authority.issue_client(reader.user, reader.groups)
+            server = self._server + self._views.prefix(name)
+            config = KubeConfig(server, self._authority.cert_pem, user.cert_pem, user.key_pem)
+            document = config.document("past", reader.user)
+            document["contexts"][0]["context"]["namespace"] = reader.namespace
+            path.touch(mode=0o600)
+            path.write_bytes(orjson.dumps(document))
+        return path

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import asyncio
 import time
 from collections.abc import Mapping
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -16,6 +18,8 @@ from control_plane.apiserver.storage.encryption.client import Values
 from control_plane.apiserver.storage.encryption.errors import BadConfiguration
 from control_plane.apiserver.storage.encryption.reload import Encryption
 from control_plane.journal import BadJournal, Journal, Moment, State
+from control_plane.journal.catch_up import catch_up
+from control_plane.journal.journal import NOW
 
 
 class SnapshotSource:
@@ -24,7 +28,7 @@ class SnapshotSource:
         self._encryption_config = encryption_config
         self._client_ca_file = client_ca_file
 
-    def name(self, wanted: Mapping[str, Any]) -> str:
+    async def name(self, wanted: Mapping[str, Any]) -> str:
         return "snapshot"
 
     async def open(self, name: str) -> Opened:
@@ -35,20 +39,21 @@ class SnapshotSource:
 
 
 class JournalSource:
-    """`wanted` has a `revision` or a `time_ms`. A view is named by its revision."""
+    """`wanted` has a `revision` or a `time_ms`. A view is named by its revision and its second."""
 
     def __init__(
         self, directory: Path, key_file: Path | None, encryption_config: Path | None, client_ca_file: Path
     ) -> None:
         self._directory = directory
-        self._journal = Journal(directory, key_file, remember=True)
+        self._journal = Journal(directory, key_file)
         self._encryption_config = encryption_config
         self._client_ca_file = client_ca_file
         self._found: State | None = None
+        self._asked_ms = 0
 
-    def name(self, wanted: Mapping[str, Any]) -> str:
+    async def name(self, wanted: Mapping[str, Any]) -> str:
         try:
-            self._found = self._journal.state(
+            self._found = await self._state(
                 Moment(**{key: wanted[key] for key in ("revision", "time_ms") if key in wanted})
             )
         except BadJournal as error:
@@ -57,14 +62,27 @@ class JournalSource:
             raise UnreadableState(
                 f"cannot read the journal in {self._directory}: {error.strerror}"
             ) from error
-        return str(self._found.revision)
+        self._asked_ms = wanted.get("time_ms", self._found.time_ms)
+        return f"{self._found.revision}-{self._asked_ms // 1000}"
+
+    async def _state(self, moment: Moment) -> State:
+        """Raises UnreadableState, BadJournal, OSError."""
+        with suppress(BadJournal):  # the recorder may not have begun yet
+            found = self._journal.state(moment)
+            if not found.is_last:
+                return found
+        present = await asyncio.to_thread(catch_up, self._directory)
+        found = self._journal.state(moment)
+        last = present or found.revision
+        if found.is_last and last < moment.revision < NOW.revision:
+            raise UnreadableState(f"the journal ends at revision {last}")
+        return found
 
     async def open(self, name: str) -> Opened:
         found = self._found
-        if found is None or str(found.revision) != name:
-            found = self._journal.state(Moment(int(name)))
+        assert found is not None  # `name` has found it
         state = KeptState(found, self._journal.seal, decrypting(self._encryption_config))
-        time_s = found.time_ms / 1000
+        time_s = self._asked_ms / 1000
         what = f"the state of {shown_time(time_s)} (revision {found.revision})"
         view = View(state, self._client_ca_file, what, lambda: time_s)
         await view.open()

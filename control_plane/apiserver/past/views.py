@@ -6,10 +6,12 @@ https://127.0.0.1:PORT/TOKEN/NAME/api/v1/pods        TOKEN is of this process, s
 
 from __future__ import annotations
 
+import asyncio
 import secrets
 from collections import OrderedDict
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Any, Protocol
 
 from control_plane.api import errors
@@ -17,7 +19,7 @@ from control_plane.apiserver.messages import Request, Response
 from control_plane.apiserver.past.view import View
 from control_plane.apiserver.pipeline import failure
 
-MAX_VIEWS = 4  # at once; each has the objects that were read through it
+MAX_VIEWS = 4  # beside those whose commands still run; each has the objects that were read through it
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,7 +34,7 @@ class Opened:
 class Source(Protocol):
     """What there is to be seen."""
 
-    def name(self, wanted: Mapping[str, Any]) -> str:
+    async def name(self, wanted: Mapping[str, Any]) -> str:
         """Of the view that is meant. Raises UnreadableState."""
 
     async def open(self, name: str) -> Opened:
@@ -48,20 +50,27 @@ class Views:
         self._source = source
         self._forgotten = forgotten
         self._open: OrderedDict[str, Opened] = OrderedDict()
+        self._holders: dict[int, str] = {}
+        self._opening = asyncio.Lock()
 
-    def name(self, wanted: Mapping[str, Any]) -> str:
-        """Raises UnreadableState."""
-        return self._source.name(wanted)
-
-    async def get(self, name: str) -> Opened:
-        """Raises UnreadableState."""
-        found = self._open.get(name)
-        if found is None:
-            found = self._open[name] = await self._source.open(name)
-            while len(self._open) > MAX_VIEWS:
-                self._forgotten(self._open.popitem(last=False)[0])
+    async def get(self, wanted: Mapping[str, Any]) -> Opened:
+        """It stays for as long as the process `pid` runs. Raises UnreadableState."""
+        async with self._opening:
+            name = await self._source.name(wanted)
+            if name not in self._open:
+                self._open[name] = await self._source.open(name)
         self._open.move_to_end(name)
-        return found
+        self._holders[wanted.get("pid", 0)] = name
+        held = self.held()
+        for each in [each for each in self._open if each not in held][:-MAX_VIEWS]:
+            del self._open[each]
+            self._forgotten(each)
+        return self._open[name]
+
+    def held(self) -> set[str]:
+        """The views whose commands still run, such as a shell."""
+        self._holders = {pid: name for pid, name in self._holders.items() if Path(f"/proc/{pid}").exists()}
+        return set(self._holders.values())
 
     def prefix(self, name: str) -> str:
         return f"/{self.token}/{name}"

@@ -8,6 +8,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable
 from contextvars import ContextVar
+from functools import lru_cache
 
 from control_plane.apiserver.authn.user import UserInfo
 from control_plane.apiserver.messages import Request
@@ -48,7 +49,13 @@ def note(working: tuple[Request, RequestInfo, UserInfo] | None, revision: int, t
     verb = "apply" if request.headers.get("Content-Type", "").startswith(APPLY) else info.verb
     if info.subresource:
         verb = f"{verb} {info.subresource}"
-    agent = _VERSION.sub("", request.headers.get("User-Agent", "")[: 2 * MAX_AGENT_CHARS])[:MAX_AGENT_CHARS]
+    agent = _program(request.headers.get("User-Agent", "")[: 2 * MAX_AGENT_CHARS])
     cause = request.headers.get(CAUSE, "")
     known = int(cause) if cause.isascii() and cause.isdigit() and len(cause) < 19 else 0
     return Note(revision, time_ms, user.name, verb, agent, known if known < revision else 0)
+
+
+@lru_cache(maxsize=128)
+def _program(user_agent: str) -> str:
+    """Without its version. A header may hold any bytes, and a note only text."""
+    return _VERSION.sub("", user_agent)[:MAX_AGENT_CHARS].encode(errors="replace").decode()

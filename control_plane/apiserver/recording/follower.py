@@ -22,17 +22,19 @@ Encrypt = Callable[[bytes, bytes], bytes]  # key, value → as it is in the stor
 
 
 @lru_cache(maxsize=4096)
-def _resource(prefix: bytes) -> str:
-    return "/".join(keys.resource_at(prefix))
+def _start_of_names(parent: bytes) -> str:
+    """The "group/resource/namespace/" for the keys below `parent`; empty if they are no objects."""
+    prefix = keys.prefix_of(parent + b"/")
+    if not prefix or keys.resource_at(prefix) == keys.NODE_PORTS:
+        return ""
+    return "/".join((*keys.resource_at(prefix), parent[len(prefix) :].decode("utf-8", "replace"), ""))
 
 
 def name_of(key: bytes) -> str:
     """An object as the journal names it; empty for what is none."""
-    place = keys.split(key)
-    if place is None or keys.resource_at(place[0]) == keys.NODE_PORTS:
-        return ""
-    item = place[1]
-    return f"{_resource(place[0])}/{item if '/' in item else f'/{item}'}"
+    parent, _, name = key.rpartition(b"/")
+    start = _start_of_names(parent)
+    return start + name.decode("utf-8", "replace") if start and name else ""
 
 
 def key_of(name: str) -> bytes:
@@ -48,8 +50,6 @@ class Heartbeats:
         self._kept: dict[bytes, tuple[float, bytes]] = {}
 
     def is_new(self, key: bytes, value: bytes, now_s: float) -> bool:
-        if not key.startswith(LEASES):
-            return True
         said = _RENEWED.sub(b"", value)
         kept_s, before = self._kept.get(key, (float("-inf"), b""))
         if said == before and value and now_s - kept_s < HEARTBEAT_INTERVAL_S:

@@ -11,14 +11,14 @@ from control_plane.apiserver.recording.authors import Authors
 from control_plane.apiserver.recording.follower import Encrypt
 from control_plane.apiserver.recording.recorder import Recorder
 from control_plane.apiserver.watch_cache.feed import Feed
-from control_plane.journal.notes import NoteWriter
+from control_plane.apiserver.watch_cache.freshness import Freshness
+from control_plane.journal.notes import NOTES, NoteWriter
 from control_plane.journal.writer import Bounds
 from store.component.flags import Parser, parse_duration
 
 DAY_S = 24 * 3600.0
 DEFAULTS = Bounds()
 MIN_BYTES = 1024 * 1024
-NOTES = "notes"
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,12 +66,12 @@ def options(args: argparse.Namespace) -> JournalOptions | None:
     return JournalOptions(args.journal_directory, key_file, bounds)
 
 
-def build(chosen: JournalOptions, feed: Feed, encrypt: Encrypt | None) -> Recording:
+def build(chosen: JournalOptions, feed: Feed, freshness: Freshness, encrypt: Encrypt | None) -> Recording:
     """Raises OSError where the directory cannot be made."""
-    notes = chosen.directory / NOTES
-    notes.mkdir(mode=0o700, parents=True, exist_ok=True)
-    recorder = Recorder(feed, chosen.directory, notes, chosen.key_file, chosen.bounds, encrypt)
-    return Recording(Authors(NoteWriter(notes), time.time), recorder)
+    for each in (chosen.directory, chosen.directory / NOTES):
+        each.mkdir(mode=0o700, parents=True, exist_ok=True)
+    recorder = Recorder(feed, freshness, chosen.directory, chosen.key_file, chosen.bounds, encrypt)
+    return Recording(Authors(NoteWriter(chosen.directory), time.time), recorder)
 
 
 def _size(text: str) -> int:

@@ -4,7 +4,8 @@ What it has not written yet is still in the store's history. So nothing is lost 
 reads where the journal ends, and goes on there with what its own cache remembers. Where that does not reach back
 so far, a new file begins with everything that is there.
 
-Changes wait a second, so that their authors' notes arrive, and many are packed at once.
+Changes wait a second, so that their authors' notes arrive, and many are packed at once. A reader that needs
+them sooner asks for it (`journal.catch_up`).
 """
 
 from __future__ import annotations
@@ -13,19 +14,23 @@ import asyncio
 import os
 import time
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import suppress
+from contextlib import closing, suppress
 from pathlib import Path
-from typing import NamedTuple
 
 from control_plane.apiserver.recording import history
-from control_plane.apiserver.recording.follower import Encrypt, Heartbeats, recorded
+from control_plane.apiserver.recording.backlog import BATCH, Backlog
+from control_plane.apiserver.recording.follower import Encrypt, recorded
 from control_plane.apiserver.watch_cache.entry import Entry
 from control_plane.apiserver.watch_cache.feed import Feed
+from control_plane.apiserver.watch_cache.freshness import Freshness
+from control_plane.journal import catch_up
 from control_plane.journal.encoder import Recorded
 from control_plane.journal.format import BadJournal, Kind
-from control_plane.journal.notes import Note, NoteReader
+from control_plane.journal.notes import NoteReader
 from control_plane.journal.sealing import NoKey, Seal
+from control_plane.journal.segment import END
 from control_plane.journal.writer import Bounds, JournalWriter, take_lock
+from store.client.errors import StoreError
 from store.client.types import Event
 from store.component import logs
 
@@ -34,118 +39,133 @@ LOCK_INTERVAL_S = 5.0
 RETRY_S = 30.0
 FLUSH_S = 1.0
 NOTES_TAKE_MS = 250
-BATCH = 256  # changes that are packed between two turns of others: some milliseconds
+NOTES_INTERVAL_S = 0.01  # while a reader waits
+STORE_TIMEOUT_S = 1.0
 
 log = logs.get("apiserver.journal")
 
 
-class Seen(NamedTuple):
-    key: bytes
-    revision: int
-    time_ms: int
-    kind: Kind
-    value: bytes
-
-
 class Recorder:
-    """`await run()` for the life of the process. `directory` is made when it is missing."""
+    """`await run()` for the life of the process."""
 
     def __init__(
         self,
         feed: Feed,
+        freshness: Freshness,
         directory: Path,
-        notes: Path,
         key_file: Path,
         bounds: Bounds,
         encrypt: Encrypt | None,
         clock: Callable[[], float] = time.time,
     ) -> None:
         self._feed = feed
+        self._freshness = freshness
         self._directory = directory
-        self._notes_directory = notes
         self._key_file = key_file
         self._bounds = bounds
         self._encrypt = encrypt
         self._clock = clock
-        self._waiting: list[Seen] = []
+        self._backlog = Backlog(encrypt)
         self._wake = asyncio.Event()
-        self._hearts = Heartbeats()
-        self._notes: dict[int, Note] = {}
-        self._last_ms = 0
+        self._hurry = asyncio.Event()
+        self._written = 0
 
     async def run(self) -> None:
         await self._feed.synced.wait()
-        await asyncio.sleep(START_DELAY_S)
         while True:
-            lock = None
             try:
-                lock = take_lock(self._directory)
-                if lock is not None:
-                    await self._record()
+                await self._record_if_free()
+            except StoreError as error:
+                log.warning("the journal waits for the store", reason=error)
             except (OSError, BadJournal, NoKey) as error:
                 log.error("cannot write the journal, trying again later", reason=error, delay_s=RETRY_S)
                 await asyncio.sleep(RETRY_S)
-            finally:
-                self._feed.observer = None
-                self._waiting = []
-                if lock is not None:
-                    os.close(lock)
             await asyncio.sleep(LOCK_INTERVAL_S)
 
+    async def _record_if_free(self) -> None:
+        lock = take_lock(self._directory)
+        if lock is None:
+            return
+        try:
+            door = await asyncio.start_unix_server(self._answer, sock=catch_up.listen(self._directory))
+            with closing(door):
+                await self._pause(START_DELAY_S)
+                await self._record()
+        finally:
+            os.close(lock)
+
     async def _record(self) -> None:
-        """Until it is cancelled. Raises OSError, BadJournal, NoKey."""
+        """Until it is cancelled. Raises OSError, BadJournal, NoKey, StoreError."""
         writer = JournalWriter(self._directory, self._bounds, Seal.load(self._key_file, create=True))
-        notes = NoteReader(self._notes_directory)
+        notes = NoteReader(self._directory)
         try:
             last = await asyncio.to_thread(_last, writer)
+            while last > self._feed.revision and not await self._freshness.caught_up():
+                log.info("the journal is ahead of this server's cache, waiting")
             loaded_at = self._feed.loaded_at
             await self._start(writer, notes, last)
             while True:
-                await self._wake.wait()
-                await asyncio.sleep(FLUSH_S)
                 await self._flush(writer, notes)
                 if writer.is_full(self._now_ms()) or self._feed.loaded_at != loaded_at:
                     loaded_at = self._feed.loaded_at
-                    self._write(writer, notes, self._take(len(self._waiting)))
+                    self._write_rest(writer, notes)
                     await self._begin(writer, self._feed.revision, self._now_ms())
+                await self._wake.wait()
+                await self._pause(FLUSH_S)
+        except asyncio.CancelledError:
+            with suppress(OSError):  # what is not written is still in the store's history
+                self._write_rest(writer, notes)
+            raise
         finally:
             self._feed.observer = None
-            with suppress(OSError):  # what is not written is still in the store's history
-                self._write(writer, notes, self._take(len(self._waiting)))
+            self._backlog = Backlog(self._encrypt)
             writer.close()
 
+    async def _pause(self, longest_s: float) -> None:
+        with suppress(TimeoutError):
+            await asyncio.wait_for(self._hurry.wait(), longest_s)
+        self._hurry.clear()
+
+    async def _answer(self, _: asyncio.StreamReader, reader: asyncio.StreamWriter) -> None:
+        """Tell a reader when the journal has all that happened before it asked."""
+        with closing(reader), suppress(TimeoutError, asyncio.CancelledError):
+            with suppress(StoreError, TimeoutError):  # without a store, nothing newer happens
+                await asyncio.wait_for(self._freshness.caught_up(), STORE_TIMEOUT_S)
+            revision = self._feed.revision
+            async with asyncio.timeout(catch_up.TIMEOUT_S):
+                while self._written < revision:
+                    self._wake.set()
+                    self._hurry.set()
+                    await asyncio.sleep(NOTES_INTERVAL_S)
+            reader.write(b"%d\n" % revision)
+
     async def _start(self, writer: JournalWriter, notes: NoteReader, last: int) -> None:
-        """Go on after `last`, if the cache remembers what came then; else begin as early as it remembers."""
-        caches = self._feed.caches
+        """Go on after `last`, if the cache remembers what came then; else begin as early as it remembers. After a
+        damaged file, and with a store that was restored from a backup, the journal goes on with the present."""
+        backlog, caches, present = self._backlog, self._feed.caches, self._feed.revision
+        since = min(max(last, history.begins(caches)), present)
         self._feed.observer = self._saw
-        goes_on = last > 0 and history.begins(caches) <= last <= self._feed.revision
-        since = last if goes_on else history.begins(caches)
-        self._waiting = list(self._remembered(since))
-        self._learn(notes)
-        if goes_on:
-            self._last_ms = writer.last_ms
+        for key, revision, kind, entry in history.since(caches, since):
+            backlog.add(key, revision, 0, kind, history.value_of(entry) if entry is not None else b"")
+        backlog.learn(notes.read(self._clock()))
+        backlog.forget(END if last > present else since)
+        backlog.last_ms = writer.last_ms
+        if 0 < last == since:
             writer.go_on(last, self._now_ms())
         else:
-            known = (note.time_ms for revision, note in self._notes.items() if revision > since)
-            await self._begin(writer, since, min(known, default=self._now_ms()))
-        self._wake.set()
-        log.info("writing the journal", directory=self._directory, since=since, goes_on=goes_on)
-
-    def _remembered(self, since: int) -> Iterator[Seen]:
-        for key, revision, kind, entry in history.since(self._feed.caches, since):
-            value = history.value_of(entry) if entry is not None else b""
-            if self._hearts.is_new(key, value, 0.0):
-                yield Seen(key, revision, 0, kind, value)
+            await self._begin(writer, since, backlog.first_noted_ms(self._now_ms()))
+        log.info("writing the journal", directory=self._directory, since=since, goes_on=last == since)
 
     async def _begin(self, writer: JournalWriter, revision: int, time_ms: int) -> None:
         """The next file, with all that was there then; what comes after it waits meanwhile."""
-        self._last_ms = max(self._last_ms, time_ms)
+        time_ms = self._backlog.last_ms = max(self._backlog.last_ms, time_ms)
         there = history.at(self._feed.caches, revision)
-        new = writer.begin(revision, time_ms)
-        for start in range(0, len(there), BATCH):
-            new.keep(self._kept(there[start : start + BATCH], time_ms))
-            await asyncio.sleep(0)
-        writer.take(new, self._now_ms())
+        with closing(writer.begin(revision, time_ms)) as new:
+            for start in range(0, len(there), BATCH):
+                new.keep(self._kept(there[start : start + BATCH], time_ms))
+                await asyncio.sleep(0)
+            await asyncio.to_thread(new.sync)
+            writer.take(new, self._now_ms())
 
     def _kept(self, there: Sequence[tuple[bytes, Entry]], time_ms: int) -> Iterator[Recorded]:
         for key, entry in there:
@@ -154,51 +174,29 @@ class Recorder:
                 yield one
 
     def _saw(self, event: Event) -> None:
-        kv, now_s = event.kv, self._clock()
-        value = b"" if event.type == "DELETE" else kv.value
-        if not self._hearts.is_new(kv.key, value, now_s):
-            return
-        kind = Kind.DELETED if event.type == "DELETE" else Kind.ADDED if kv.version == 1 else Kind.MODIFIED
-        self._waiting.append(Seen(kv.key, kv.mod_revision, int(now_s * 1000), kind, value))
-        self._wake.set()
+        self._backlog.saw(event, int(self._clock() * 1000))
+        if self._backlog:
+            self._wake.set()
 
     async def _flush(self, writer: JournalWriter, notes: NoteReader) -> None:
-        """Write what is old enough for its note to be there."""
-        before_ms = self._now_ms() - NOTES_TAKE_MS
-        ready = next(
-            (at for at, seen in enumerate(self._waiting) if seen.time_ms > before_ms), len(self._waiting)
-        )
-        while ready:
-            size = min(ready, BATCH)
-            self._write(writer, notes, self._take(size))
-            ready -= size
+        """Write the changes whose notes are there, or will not come any more."""
+        backlog = self._backlog
+        backlog.learn(notes.read(self._clock()))
+        revision = backlog.complete(self._feed.revision, self._now_ms() - NOTES_TAKE_MS)
+        while backlog.has(revision):
+            writer.append(backlog.take(revision))
             await asyncio.sleep(0)
-        if not self._waiting:
+        backlog.forget(revision)
+        self._written = revision
+        if backlog:
+            self._wake.set()
+        else:
             self._wake.clear()
 
-    def _take(self, size: int) -> list[Seen]:
-        taken, self._waiting = self._waiting[:size], self._waiting[size:]
-        return taken
-
-    def _write(self, writer: JournalWriter, notes: NoteReader, seen: list[Seen]) -> None:
-        if not seen or not writer.is_open:
-            return
-        self._learn(notes)
-        writer.append(self._noted(seen))
-        last = seen[-1].revision
-        self._notes = {revision: note for revision, note in self._notes.items() if revision > last}
-
-    def _learn(self, notes: NoteReader) -> None:
-        self._notes.update((note.revision, note) for note in notes.read(self._clock()))
-
-    def _noted(self, seen: list[Seen]) -> Iterator[Recorded]:
-        """A change that was missed is as old as its note, or else as the change before it."""
-        for key, revision, time_ms, kind, value in seen:
-            note = self._notes.get(revision)
-            self._last_ms = max(self._last_ms, time_ms or (note.time_ms if note else 0))
-            one = recorded(key, revision, self._last_ms, kind, value, self._encrypt)
-            if one is not None:
-                yield one._replace(note=note) if note is not None else one
+    def _write_rest(self, writer: JournalWriter, notes: NoteReader) -> None:
+        self._backlog.learn(notes.read(self._clock()))
+        while self._backlog and writer.is_open:
+            writer.append(self._backlog.take(END))
 
     def _now_ms(self) -> int:
         return int(self._clock() * 1000)
@@ -210,4 +208,4 @@ def _last(writer: JournalWriter) -> int:
         return writer.last()
     except BadJournal as error:
         log.error("the journal's last file is damaged; beginning another one", reason=error)
-        return 0
+        return END

@@ -42,7 +42,7 @@ def test_revisions() -> None:
     [
         ("kubectl", "is not a moment"),
         ("-10", "is not a moment"),
-        ("10m", "is not a moment"),
+        ("10", "is not a moment"),
         ("25:00", "is not a moment"),
         ("rev:-1", "is not a moment"),
         ("rev:", "is not a moment"),

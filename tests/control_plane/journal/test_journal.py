@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable, Iterable
 from pathlib import Path
 
@@ -12,7 +13,7 @@ from control_plane.journal import BadJournal, Journal, Kind, Moment, NoKey, Refe
 from control_plane.journal.encoder import Recorded
 from control_plane.journal.notes import Note
 from control_plane.journal.sealing import Seal
-from control_plane.journal.writer import Bounds, JournalWriter, take_lock
+from control_plane.journal.writer import DAY_MS, Bounds, JournalWriter, take_lock
 
 WEB, OTHER, SECRET = "apps/deployments/default/web", "/pods/default/other", "/secrets/default/password"
 
@@ -169,15 +170,60 @@ def test_damage_before_the_tail_is_told(journal: Journal, tmp_path: Path) -> Non
 
 
 def test_the_oldest_files_go_first(tmp_path: Path) -> None:
-    writer = writer_of(tmp_path, Bounds(max_bytes=3000))
+    writer = writer_of(tmp_path, Bounds(max_bytes=5000))
     for revision in range(1, 8):
         new = writer.begin(revision, revision)
         new.keep([Recorded(WEB, revision, revision, Kind.KEPT, bytes(range(256)) * 4, as_stored=True)])
         writer.take(new, revision)
     writer.close()
-    assert [each.first for each in Journal(tmp_path).segments()] == [6, 7]
+    assert [each.first for each in Journal(tmp_path).segments()] == [
+        6,
+        7,
+    ]  # with room for the last one to grow
 
 
 def test_one_process_writes(tmp_path: Path) -> None:
     assert take_lock(tmp_path) is not None
     assert take_lock(tmp_path) is None
+
+
+def test_format_1_stays_readable(journal: Journal, tmp_path: Path) -> None:
+    """The file has the changes of the fixture, under a key of zeros. It is never written again."""
+    (tmp_path / "zeros").write_bytes(bytes(32))
+    kept = Journal(Path(__file__).with_name("format-1"), tmp_path / "zeros")
+    told = [[(repr(each), each.before(), each.after()) for each in one.changes()] for one in (kept, journal)]
+    assert told[0] == told[1]
+
+
+def test_what_a_machine_that_stopped_has_left_is_ignored(journal: Journal, tmp_path: Path) -> None:
+    [path] = tmp_path.glob("*.journal")
+    path.write_bytes(path.read_bytes() + bytes(4096))
+    (tmp_path / "00000000000000000099.journal").touch()
+    assert journal.state().revision == writer_of(tmp_path).last() == 14
+
+
+def test_following_gives_each_change_once_across_files(journal: Journal, tmp_path: Path) -> None:
+    news = journal.follow(of=Reference.parse(WEB))
+    assert [each.revision for each in next(news)] == [11]
+    assert next(news) == []
+    writer = begin(tmp_path, [Recorded(WEB, 11, 2000, Kind.KEPT, value(n=0))], 14, 2000)
+    for n in (1, 2):
+        writer.append([Recorded(WEB, 14 + n, 2000, Kind.MODIFIED, value(n=n))])
+        assert [tuple(each.differences()[0]) for each in next(news)] == [("n", n - 1, n)]
+    writer.close()
+
+
+def test_what_the_store_encrypts_needs_its_key(tmp_path: Path) -> None:
+    writer = begin(tmp_path)
+    writer.append([Recorded(WEB, n, n, Kind.MODIFIED, value(n=n)[::-1], as_stored=True) for n in (11, 12)])
+    writer.close()
+    assert list(Journal(tmp_path).changes())[-1].differences() == []
+    opened = Journal(tmp_path, decrypt=lambda _, stored: stored[::-1])
+    assert [tuple(each) for each in list(opened.changes())[-1].differences()] == [("n", 11, 12)]
+
+
+def test_files_go_when_they_are_too_old(tmp_path: Path) -> None:
+    now_ms = int(time.time() * 1000)
+    for revision, days, expected in ((1, 0, [1]), (2, 6, [1, 2]), (3, 8, [3])):
+        begin(tmp_path, (), revision, now_ms + days * DAY_MS).close()
+        assert [each.first for each in Journal(tmp_path).segments()] == expected

@@ -18,14 +18,15 @@ export class Events {
 
   async #load() {
     try {
-      const { items } = await askJson(eventsPath(this.kind, this.row, this.id));
+      const found = await askJson(eventsPath(this.kind, this.row, this.id));
+      const items = found.items.filter((event) => this.world.isLive || Date.parse(event.metadata.creationTimestamp) <= this.world.moment);
       const at = (event) => Date.parse(event.lastTimestamp ?? event.eventTime ?? event.metadata.creationTimestamp);
       items.sort((a, b) => at(b) - at(a));
       const item = (event) =>
         element("li", {}, dot(event.type === "Warning" ? "bad" : "ok"),
           element("b", {}, event.reason), ` ${event.message ?? ""}`,
           element("div.muted", {}, [
-            `${duration((this.world.present() - at(event)) / 1000)} ago`,
+            `${duration((this.world.now() - at(event)) / 1000)} ago`,
             event.source?.component ?? event.reportingComponent, event.count > 1 ? plural(event.count, "time") : "",
           ].filter(Boolean).join(" · ")));
       this.node.replaceChildren(

@@ -10,6 +10,7 @@ const LINES = 1000;
 export class Logs {
   constructor({ row }) {
     this.path = apiPath("pods", row);
+    this.row = row;
     this.text = new GrowingText("Log");
     this.container = element("select", { "aria-label": "Container", onchange: () => this.#follow() });
     this.previous = element("input", { type: "checkbox", onchange: () => this.#follow() });
@@ -31,7 +32,8 @@ export class Logs {
       this.container.replaceChildren(...names.map((name) => element("option", {}, name)));
       this.#follow();
     } catch (error) {
-      this.text.clear(error.message);
+      const { ns, name } = this.row;
+      this.text.clear(error.status === 404 ? `The pod is gone. Its log is kept: balsa logs ${name} --namespace ${ns}` : error.message);
     }
   }
 

@@ -20,6 +20,7 @@ export class Overview {
     this.#load();
     if (kind === "services") this.#showPods();
     this.#drawTree();
+    if (!world.isLive) return; // causes and policies are looked for in the cluster as it is
     if (row.tone === "ok" || row.tone === "done") this.#offerWhy();
     else this.#explain();
     if (kind === "services") this.#askReach();
@@ -71,6 +72,7 @@ export class Overview {
   }
 
   #drawTree() {
+    if (this.tree.contains(document.activeElement)) return; // it would take the focus away
     if (this.kind === "services" || this.kind === "nodes") return;
     const tree = ownerTree(this.world, this.kind, this.id);
     if (!tree.row || (!tree.children.length && tree.id === this.id)) return this.tree.replaceChildren();
@@ -91,6 +93,7 @@ export class Overview {
   // Services
 
   #showPods() {
+    if (this.tree.contains(document.activeElement)) return;
     const points = pointsByService(this.world).get(`${this.row.ns}/${this.row.name}`) ?? [];
     const items = points.slice(0, 100).map((point) => {
       const pod = this.world.rows("pods").get(point.pod);

@@ -1,8 +1,9 @@
 // One object, beside whatever view is open: tabs of what it is, what happened to it, what it says.
 
 import { dot, element, setText } from "../dom.js";
-import { find, SINGULAR } from "../objects.js";
+import { find, isOfApi, SINGULAR } from "../objects.js";
 import { Events } from "./events.js";
+import { History } from "./history.js";
 import { Logs } from "./logs.js";
 import { Overview } from "./overview.js";
 import { ProcessLog } from "./process.js";
@@ -12,15 +13,21 @@ import { Terminal } from "./terminal.js";
 const TABS = {
   overview: ["Overview", Overview],
   events: ["Events", Events],
+  history: ["History", History],
   logs: ["Logs", Logs],
   terminal: ["Terminal", Terminal],
   yaml: ["YAML", Spec],
   log: ["Log", ProcessLog],
 };
 
+const OF_THE_MOMENT = ["overview", "events", "yaml"];
+const OF_THE_PRESENT = ["logs", "terminal", "log"];
+const SETTLE_MS = 250; // after the time was dragged
+
 function tabsOf(kind) {
   if (kind === "processes") return ["log"];
-  return ["overview", "events", ...(kind === "pods" ? ["logs", "terminal"] : []), "yaml"];
+  if (!isOfApi(kind)) return ["history", "yaml"];
+  return ["overview", "events", "history", ...(kind === "pods" ? ["logs", "terminal"] : []), "yaml"];
 }
 
 export class Panel {
@@ -40,6 +47,24 @@ export class Panel {
       this.tabs,
       this.content,
     );
+    world.addEventListener("time", () => {
+      clearTimeout(this.settling);
+      this.settling = setTimeout(() => this.#followTime(), SETTLE_MS);
+    });
+  }
+
+  #followTime() {
+    const moment = this.world.isLive ? undefined : this.world.moment;
+    if (this.target && moment !== this.moment && OF_THE_MOMENT.includes(this.tab)) this.#open(tabsOf(this.target.kind), this.tab);
+    else if (this.target) this.#describe();
+    this.moment = moment;
+  }
+
+  /** The journal also knows objects that have no row: those of other kinds, and those that are gone. */
+  #find() {
+    const { kind, ns, name } = this.target;
+    const isOfJournal = this.tab === "history" || !(kind in SINGULAR);
+    return find(this.world, kind, ns, name) ?? (isOfJournal ? ["", { ns, name }] : null);
   }
 
   /** Null closes it. Returns whether something else is shown now. */
@@ -70,7 +95,9 @@ export class Panel {
     this.#leave();
     const { kind, ns, name } = this.target;
     this.tab = tab;
-    this.found = find(this.world, kind, ns, name);
+    this.found = this.#find();
+    this.isGone = false;
+    const hadFocus = this.tabs.contains(document.activeElement);
     setText(this.title, `${SINGULAR[kind] ?? kind}/${name}`);
     this.tabs.replaceChildren(
       ...tabs.map((each) =>
@@ -80,6 +107,7 @@ export class Panel {
         }, TABS[each][0]),
       ),
     );
+    if (hadFocus) document.getElementById(`tab-${tab}`).focus();
     this.content.setAttribute("aria-labelledby", `tab-${tab}`);
     this.content.replaceChildren();
     this.#describe();
@@ -100,7 +128,7 @@ export class Panel {
     if (isTouched) {
       const found = find(this.world, kind, ns, name);
       const isOther = found && id && found[0] !== id; // it was made again
-      this.isGone = !found;
+      this.isGone = !found && kind in SINGULAR;
       if (found) this.found = found;
       if (isOther) this.#open(tabsOf(kind), this.tab);
       else if (found && !this.part) this.#fill();
@@ -112,12 +140,13 @@ export class Panel {
   #describe() {
     const row = this.found?.[1];
     if (!row) {
-      this.state.replaceChildren(this.world.states[this.target.kind]?.state === "live" ? "There is no such object." : "Loading …");
+      this.state.replaceChildren(this.world.states[this.target.kind]?.state === "live" ? "There is no such object at this moment." : "Loading …");
       return;
     }
-    const state = this.isGone ? "deleted" : row.state ?? row.type ?? "";
+    const state = this.isGone ? "not there" : row.state ?? row.type ?? "";
+    const note = !this.world.isLive && OF_THE_PRESENT.includes(this.tab) ? ". This tab shows the present." : "";
     const where = row.ns ? ` in ${row.ns}` : "";
-    this.state.replaceChildren(...(row.tone ? [dot(this.isGone ? "done" : row.tone)] : []), `${state}${where}`);
+    this.state.replaceChildren(...(row.tone ? [dot(this.isGone ? "done" : row.tone)] : []), `${state}${where}${note}`);
   }
 
   #arrow(event) {
@@ -126,7 +155,6 @@ export class Panel {
     const tabs = tabsOf(this.target.kind);
     const next = tabs[(tabs.indexOf(this.tab) + step + tabs.length) % tabs.length];
     this.go(this.target.kind, this.target.ns, this.target.name, next);
-    document.getElementById(`tab-${next}`)?.focus();
     event.preventDefault();
   }
 }

@@ -1,6 +1,5 @@
 // The whole object as YAML, without the bookkeeping of who manages which field, as in `kubectl get -o yaml`.
 
-import { askJson } from "../connection.js";
 import { element, setText } from "../dom.js";
 import { readObject } from "../reading.js";
 import { yaml } from "../yaml.js";

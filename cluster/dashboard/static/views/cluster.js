@@ -2,6 +2,7 @@
 // the map.
 
 import { dot, element, keyed, setText } from "../dom.js";
+import { Filter } from "../filter.js";
 import { duration, number, sortable } from "../format.js";
 import { Grid } from "../grid.js";
 import { PodMap } from "../podmap.js";
@@ -28,17 +29,9 @@ export class ClusterView {
     this.open = open;
     this.kind = "pods";
     this.tone = null;
-    this.words = [];
     this.map = new PodMap({ world, open });
     this.chips = element("div.chips", { role: "group", "aria-label": "Show only pods that are" });
-    this.filter = element("input.filter", {
-      type: "search", placeholder: "Filter by name, node, status", "aria-label": "Filter",
-      "aria-keyshortcuts": "/", autocomplete: "off", spellcheck: "false",
-      oninput: () => {
-        this.words = this.filter.value.toLowerCase().split(/\s+/).filter(Boolean);
-        this.#reset();
-      },
-    });
+    this.filter = new Filter("Filter by name, node, status", () => this.#reset(), (opens) => this.grid.enter(opens));
     this.choice = element(
       "select",
       { "aria-label": "List", onchange: () => this.#choose(this.choice.value) },
@@ -48,7 +41,7 @@ export class ClusterView {
     this.node = element(
       "div.view.cluster",
       {},
-      element("div.tools", {}, this.chips, element("span.grow"), this.choice, this.filter),
+      element("div.tools", {}, this.chips, element("span.grow"), this.choice, this.filter.node),
       element("div.split", {}, this.map.node, this.side),
     );
     this.#choose("pods");
@@ -83,7 +76,7 @@ export class ClusterView {
 
   #reset() {
     const matches = (row) =>
-      (!this.tone || row.tone === this.tone) && this.words.every((word) => haystack(row).includes(word));
+      (!this.tone || row.tone === this.tone) && this.filter.matches(() => haystack(row));
     const state = this.world.states[this.kind];
     this.map.reset(matches);
     this.grid.reset(this.world.rows(this.kind), matches, this.#nothing(state));
@@ -93,7 +86,7 @@ export class ClusterView {
   #nothing(state) {
     if (!state || state.state === "loading") return "Loading …";
     if (state.state === "refused") return state.message;
-    if (this.words.length || this.tone) return "Nothing matches the filter.";
+    if (this.filter.words.length || this.tone) return "Nothing matches the filter.";
     const [text, command] = EMPTY[this.kind] ?? [`There are no ${LISTS[this.kind]}.`];
     return [text, command ? element("code", {}, command) : ""];
   }
@@ -122,22 +115,16 @@ export class ClusterView {
   }
 }
 
-const texts = new WeakMap();
-
-function haystack(row) {
-  let text = texts.get(row);
-  if (!text) texts.set(row, (text = `${row.ns}/${row.name} ${row.node ?? ""} ${row.state} ${row.ip ?? ""}`.toLowerCase()));
-  return text;
-}
+const haystack = (row) => `${row.ns}/${row.name} ${row.node ?? ""} ${row.state} ${row.ip ?? ""}`;
 
 function columns(kind, now) {
   const name = {
-    title: "Name", width: "minmax(7rem, 3fr)", tone: true, text: (row) => row.name, key: (row) => sortable(row.name),
+    title: "Name", width: "minmax(7rem, 4fr)", tone: true, text: (row) => row.name, key: (row) => sortable(row.name),
   };
   const namespace = {
     title: "Namespace", width: "minmax(5rem, 1fr)", wide: true, text: (row) => row.ns, key: (row) => row.ns,
   };
-  const state = { title: "Status", width: "minmax(5rem, 1.4fr)", text: (row) => row.state, key: (row) => row.state };
+  const state = { title: "Status", width: "9.6rem", text: (row) => row.state, key: (row) => row.state };
   const age = {
     title: "Age", width: "3.2rem", text: (row) => duration(now() / 1000 - row.made), key: (row) => -row.made,
   };
@@ -148,7 +135,7 @@ function columns(kind, now) {
   if (kind !== "pods") return [name, namespace, state, age];
   const ready = { title: "Ready", width: "3.2rem", text: (row) => `${row.ready}/${row.of}`, key: (row) => row.ready / row.of };
   const restarts = {
-    title: "Restarts", width: "4.2rem", text: (row) => row.restarts || "", key: (row) => row.restarts, descending: true,
+    title: "Restarts", width: "4.2rem", wide: true, text: (row) => row.restarts || "", key: (row) => row.restarts, descending: true,
   };
   const node = {
     title: "Node", width: "minmax(4rem, 1fr)", wide: true, text: (row) => row.node || "–", key: (row) => sortable(row.node),

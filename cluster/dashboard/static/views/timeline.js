@@ -2,12 +2,16 @@
 // and every view shows it.
 
 import { askJson } from "../connection.js";
-import { dot, element, fitCanvas, palette } from "../dom.js";
-import { clock } from "../format.js";
-import { timeline } from "../lanes.js";
+import { dot, element, fitCanvas, keyed, palette } from "../dom.js";
+import { Filter } from "../filter.js";
+import { clock, when } from "../format.js";
+import { chainOf, timeline } from "../lanes.js";
 
-const LENGTHS = [[60_000, "1 minute"], [300_000, "5 minutes"], [1_800_000, "30 minutes"], [0, "everything"]];
-const NAMES = 150; // pixels for the lanes' names
+const LENGTHS = [
+  [600, "0.6 seconds"], [3000, "3 seconds"], [15_000, "15 seconds"], [60_000, "1 minute"], [300_000, "5 minutes"],
+  [3_600_000, "1 hour"], [86_400_000, "1 day"], [604_800_000, "1 week"],
+];
+const NAMES = 175; // pixels for the lanes' names
 const AXIS = 22;
 const MIN_LANE = 26;
 const TICK = 90; // pixels between times, at least
@@ -19,10 +23,10 @@ const MAX_NOTED = 20_000;
 const NEAR = 7; // pixels within which a mark is meant
 
 export class TimelineView {
-  constructor({ world, open, bar }) {
-    Object.assign(this, { world, open, bar });
+  constructor({ world, go, bar }) {
+    Object.assign(this, { world, go, bar });
     this.noted = [];
-    this.learntFrom = Infinity;
+    this.learnt = [Infinity, 0]; // the time that `noted` covers
     this.learnAt = 0;
     this.canvas = element("canvas", { "aria-hidden": "true" });
     this.hint = element("div.hint", { hidden: true });
@@ -31,8 +35,11 @@ export class TimelineView {
       LENGTHS.map(([value, text]) => element("option", { value }, text)));
     this.length.value = bar.length;
     this.list = element("ol.changes", { "aria-label": "Changes up to this moment, the latest first" });
-    this.note = element("p.muted", {}, "Drag to a moment, and every view shows the cluster as it was. Lines lead from causes to what came of them.");
-    this.node = element("div.view.timeline", {}, element("div.tools", {}, this.note, element("span.grow"), this.length), this.area, this.list);
+    this.note = element("p.muted.note", {}, "Drag to a moment, and every view shows it. Choose a change to see what led to it and what came of it.");
+    this.filter = new Filter("Filter by object, author, field", () => this.#draw(), () => this.list.querySelector("button")?.focus());
+    this.empty = element("p.empty", {}, "No changes in this stretch of time. Try: ", element("code", {}, "balsa kill store --leader"));
+    const tools = element("div.tools", {}, this.note, this.length, this.filter.node);
+    this.node = element("div.view.timeline", {}, tools, this.area, this.empty, this.list);
     this.area.addEventListener("pointerdown", (event) => this.#press(event));
     this.area.addEventListener("pointermove", (event) => this.#move(event));
     this.area.addEventListener("pointerleave", () => (this.hint.hidden = true));
@@ -46,7 +53,7 @@ export class TimelineView {
 
   tick() {
     const [start, end] = this.bar.window();
-    this.#learn(start);
+    this.#learn(start, end);
     const processes = new Set([...this.world.rows("processes").values()].map((row) => row.component));
     const known = this.noted.at(-1)?.at ?? 0; // the journal is a moment behind
     const seen = this.world.history(start - LEAD_MS).filter(({ kind, at }) => kind === "processes" || at > known);
@@ -56,16 +63,18 @@ export class TimelineView {
   }
 
   /** Who changed what, and because of what: from the journal, unless it is closed to this user. */
-  async #learn(start) {
-    const isLonger = start < this.learntFrom;
-    if (this.isClosed || this.isLearning || (!isLonger && performance.now() < this.learnAt)) return;
+  async #learn(start, end) {
+    const isOther = start < this.learnt[0] || start > this.learnt[1] + LEAD_MS;
+    const isDue = end > this.learnt[1] && performance.now() >= this.learnAt;
+    if (this.isClosed || this.isLearning || !(isOther || isDue)) return;
     this.isLearning = true;
     try {
-      const last = isLonger ? 0 : this.noted.at(-1)?.revision ?? 0;
-      const from = Math.max(0, Math.floor(start - LEAD_MS));
-      const noted = await askJson(`changes?since=${last}&from=${from}`);
+      const last = isOther ? 0 : this.noted.at(-1)?.revision ?? 0;
+      const settled = Math.min(end, this.world.present() - LEARN_MS); // the journal may lack what is newer
+      const noted = await askJson(`changes?since=${last}&from=${Math.floor(start - LEAD_MS)}&at=${Math.ceil(end)}`);
       this.noted = (last ? this.noted.concat(noted) : noted).slice(-MAX_NOTED);
-      if (!last) this.learntFrom = start;
+      this.learnt = [last ? this.learnt[0] : start, settled];
+      this.tick();
     } catch (error) {
       this.isClosed = error.status === 403;
     }
@@ -74,8 +83,8 @@ export class TimelineView {
   }
 
   #zoom() {
-    this.bar.length = Number(this.length.value);
-    this.bar.draw();
+    this.bar.zoom(Number(this.length.value));
+    this.learnt = [Infinity, 0]; // of a long stretch only the latest changes were told
     this.tick();
   }
 
@@ -105,40 +114,58 @@ export class TimelineView {
     context.rect(left, 0, width - left, height);
     context.clip();
     drawFaults(context, colours, faults, x, y, tall);
-    drawLinks(context, colours, links.slice(-MAX_LINKS), start, x, y);
-    this.spots = marks.filter((mark) => mark.at >= start).map((mark) => ({ mark, x: x(mark.at), y: y(mark.lane) }));
+    const matches = (mark) => this.filter.matches(() => `${mark.text} ${mark.author ?? ""}`);
+    const shown = marks.filter((mark) => mark.at >= start && mark.at <= end && matches(mark));
+    const chosen = !this.world.isLive && marks.find((mark) => mark.at === this.world.moment && keyOf(mark) === this.chosen);
+    const chain = chosen ? chainOf(chosen, marks) : new Set();
+    const visible = new Set(shown);
+    drawLinks(context, colours.done, 0.6, links.filter(({ to }) => visible.has(to)).slice(-MAX_LINKS), x, y);
+    drawLinks(context, colours.accent, 2, links.filter(({ from, to }) => chain.has(from) && chain.has(to)), x, y);
+    this.spots = shown.map((mark) => ({ mark, x: x(mark.at), y: y(mark.lane) }));
     for (const spot of this.spots) drawMark(context, colours, spot);
     const now = Math.round(this.world.isLive ? width - 2 : x(this.world.moment));
     context.fillStyle = colours.accent;
     context.fillRect(now - 1, 0, 2, height);
     context.restore();
-    this.#showList(marks);
+    this.#showList(shown, chosen);
   }
 
   #drawAxis(context, colours, start, end, x, height, most) {
-    const step = [5, 10, 30, 60, 300, 600, 1800, 3600, 14400].find((each) => (end - start) / 1000 / each <= most) ?? 86400;
+    const step = [0.1, 0.5, 1, 2, 5, 10, 30, 60, 300, 600, 1800, 3600, 14400].find((each) => (end - start) / 1000 / each <= most) ?? 86400;
     context.fillStyle = colours.muted;
-    for (let at = Math.ceil(start / 1000 / step) * step * 1000; at < end; at += step * 1000) {
-      context.fillText(clock(at), x(at) - 22, height - AXIS / 2);
+    for (let at = Math.round(Math.ceil(start / 1000 / step) * step * 1000); at < end; at += step * 1000) {
+      const text = step < 1 ? `${clock(at)}.${Math.round(at / 100) % 10}` : step < 86400 ? clock(at) : when(at).split(" ")[0];
+      context.fillText(text, x(at) - 22, height - AXIS / 2);
     }
   }
 
-  #showList(marks) {
+  /** Entries keep their elements, and so the focus. */
+  #showList(marks, chosen) {
     const moment = this.world.now();
-    const past = [];
-    for (let at = marks.length - 1; at >= 0 && past.length < LISTED; at--) if (marks[at].at <= moment) past.push(marks[at]);
-    const key = past.length ? `${past[0].at} ${past[0].id} ${past.length}` : "none";
-    if (this.listed === key) return;
-    this.listed = key;
-    this.list.replaceChildren(
-      ...(past.length ? past.map((mark) => this.#item(mark)) : [element("li.muted", {}, "Nothing has changed yet. Try: ", element("code", {}, "balsa kill store --leader"))]),
-    );
+    const past = marks.filter((mark) => mark.at <= moment).slice(-LISTED).reverse();
+    this.empty.hidden = past.length > 0;
+    keyed(this.list, past, keyOf, (mark) => this.#item(mark), (item, mark) => item.classList.toggle("chosen", mark === chosen));
   }
 
   #item(mark) {
-    const seek = () => this.world.seek(mark.at);
-    const text = [dot(mark.tone), mark.text, element("span.muted", {}, ` ${author(mark)}`)];
-    return element("li", {}, element("button.link", { onclick: seek }, clock(mark.at)), text);
+    const { ns, name } = mark.after ?? mark.before;
+    const open = () => this.go(mark.kind, ns, name, "history");
+    return element("li", {},
+      element("button.link", { title: "Show the cluster at this moment", onclick: () => this.#choose(mark) }, when(mark.at)),
+      dot(mark.tone),
+      element("div", {}, element("button.link.plain", { onclick: open }, mark.text),
+        mark.because ? element("div.because", {}, `because ${mark.because.text}`) : null),
+      element("span.muted", {}, mark.author));
+  }
+
+  #choose(mark) {
+    this.chosen = keyOf(mark);
+    this.world.seek(mark.at);
+  }
+
+  #near(event) {
+    const [x, y] = this.#at(event);
+    return this.spots?.findLast((spot) => Math.abs(spot.x - x) < NEAR && Math.abs(spot.y - y) < NEAR);
   }
 
   #at({ clientX, clientY }) {
@@ -148,7 +175,9 @@ export class TimelineView {
 
   #press(event) {
     this.area.setPointerCapture(event.pointerId);
-    this.#seek(event);
+    const near = this.#near(event);
+    if (near) this.#choose(near.mark);
+    else this.#seek(event);
   }
 
   #seek(event) {
@@ -156,25 +185,21 @@ export class TimelineView {
     const left = Math.min(NAMES, width / 3);
     const [start, end] = this.bar.window();
     const part = (this.#at(event)[0] - left) / (width - left - 8);
-    if (part >= 1) this.world.live();
-    else this.world.seek(start + Math.max(0, part) * (end - start));
+    this.bar.seek(start + part * (end - start));
   }
 
   #move(event) {
     if (event.buttons & 1) this.#seek(event);
     const [x, y] = this.#at(event);
-    const near = this.spots?.findLast((spot) => Math.abs(spot.x - x) < NEAR && Math.abs(spot.y - y) < NEAR);
+    const near = this.#near(event);
     this.hint.hidden = !near;
     if (!near) return;
-    this.hint.textContent = `${clock(near.mark.at)} ${author(near.mark)}\n${near.mark.text}`;
+    this.hint.textContent = `${clock(near.mark.at)} ${near.mark.author ?? ""}\n${near.mark.text}`;
     this.hint.style.transform = `translate(${Math.min(x + 12, this.area.clientWidth - this.hint.offsetWidth - 4)}px, ${y + 14}px)`;
   }
 }
 
-/** kubernetes-admin, kubectl */
-function author({ user, agent }) {
-  return [user, agent].filter(Boolean).join(", ");
-}
+const keyOf = ({ revision, at, id }) => `${revision ?? at} ${id}`;
 
 function drawFaults(context, colours, faults, x, y, tall) {
   context.globalAlpha = 0.25;
@@ -183,19 +208,16 @@ function drawFaults(context, colours, faults, x, y, tall) {
   context.globalAlpha = 1;
 }
 
-function drawLinks(context, colours, links, start, x, y) {
-  context.strokeStyle = colours.muted;
-  context.globalAlpha = 0.45;
-  context.lineWidth = 1;
+function drawLinks(context, colour, width, links, x, y) {
+  context.strokeStyle = colour;
+  context.lineWidth = width;
   context.beginPath();
   for (const { from, to } of links) {
-    if (to.at < start || from.lane === to.lane) continue;
     const middle = (x(from.at) + x(to.at)) / 2;
     context.moveTo(x(from.at), y(from.lane));
     context.bezierCurveTo(middle, y(from.lane), middle, y(to.lane), x(to.at), y(to.lane));
   }
   context.stroke();
-  context.globalAlpha = 1;
 }
 
 function drawMark(context, colours, { mark, x, y }) {

@@ -1,0 +1,81 @@
+"""The changes that the recorder has seen and not written yet, and the notes of their authors. Pure."""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections.abc import Iterable
+
+from control_plane.apiserver.recording.follower import LEASES, Encrypt, Heartbeats, recorded
+from control_plane.journal.encoder import Recorded
+from control_plane.journal.format import Kind
+from control_plane.journal.notes import Note
+from store.client.types import Event
+
+BATCH = 256  # changes that are packed between two turns of other tasks: some milliseconds
+
+Seen = tuple[bytes, int, int, Kind, bytes]  # key, revision, time_ms (0: it was missed), kind, value
+
+
+class Backlog:
+    """`last_ms` is the time of the last change that was taken. Times in the journal never go back."""
+
+    def __init__(self, encrypt: Encrypt | None) -> None:
+        self.last_ms = 0
+        self._encrypt = encrypt
+        self._waiting: list[Seen] = []
+        self._notes: dict[int, Note] = {}
+        self._hearts = Heartbeats()
+
+    def __len__(self) -> int:
+        return len(self._waiting)
+
+    def saw(self, event: Event, now_ms: int) -> None:
+        kv = event.kv
+        if event.type == "DELETE":
+            self.add(kv.key, kv.mod_revision, now_ms, Kind.DELETED, b"")
+        else:
+            self.add(
+                kv.key, kv.mod_revision, now_ms, Kind.ADDED if kv.version == 1 else Kind.MODIFIED, kv.value
+            )
+
+    def add(self, key: bytes, revision: int, time_ms: int, kind: Kind, value: bytes) -> None:
+        if not key.startswith(LEASES) or self._hearts.is_new(key, value, time_ms / 1000):
+            self._waiting.append((key, revision, time_ms, kind, value))
+
+    def learn(self, notes: Iterable[Note]) -> None:
+        self._notes.update({note.revision: note for note in notes})
+
+    def forget(self, revision: int) -> None:
+        """Drop the notes up to this revision."""
+        self._notes = {each: note for each, note in self._notes.items() if each > revision}
+
+    def first_noted_ms(self, default: int) -> int:
+        return min((note.time_ms for note in self._notes.values()), default=default)
+
+    def complete(self, revision: int, patient_since_ms: int) -> int:
+        """How far, up to `revision`, the changes can be written. One seen since then waits for its note."""
+        for key, each, time_ms, _, _ in self._waiting:
+            if time_ms > patient_since_ms and each not in self._notes and not key.startswith(LEASES):
+                return min(revision, each - 1)
+        return revision
+
+    def has(self, revision: int) -> bool:
+        """Whether a change up to this revision waits."""
+        return bool(self._waiting) and self._waiting[0][1] <= revision
+
+    def take(self, revision: int) -> list[Recorded]:
+        """The next batch up to this revision. The changes of one transaction stay together."""
+        last = min(revision, self._waiting[:BATCH][-1][1])
+        size = bisect_right(self._waiting, last, key=lambda each: each[1])
+        taken = []
+        for key, each, time_ms, kind, value in self._waiting[:size]:
+            note = self._notes.get(each)
+            if note is not None and not 0 < time_ms < note.time_ms:  # a suspended recorder sees it late
+                time_ms = note.time_ms
+            if time_ms > self.last_ms:
+                self.last_ms = time_ms
+            if one := recorded(key, each, self.last_ms, kind, value, self._encrypt):
+                one.note = note or one.note
+                taken.append(one)
+        del self._waiting[:size]
+        return taken

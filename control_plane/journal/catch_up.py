@@ -1,0 +1,43 @@
+"""Asks the recorder to write down what it has seen, so that a reader finds the changes of the last second too.
+
+The recorder listens on a socket in the journal's directory. To each connection it answers with one line, the
+revision up to which the journal is complete."""
+
+from __future__ import annotations
+
+import os
+import socket
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+SOCKET = "recorder.sock"
+TIMEOUT_S = 3.0
+
+
+def catch_up(directory: Path) -> int | None:
+    """The cluster's revision, once the journal has it. None if no recorder answers in time."""
+    try:
+        with socket.socket(socket.AF_UNIX) as connection, short_address(directory / SOCKET) as address:
+            connection.settimeout(TIMEOUT_S)
+            connection.connect(address)
+            return int(connection.recv(32))
+    except (OSError, ValueError):
+        return None
+
+
+def listen(directory: Path) -> socket.socket:
+    """The recorder's end, for the process that holds the journal's lock. Raises OSError."""
+    (directory / SOCKET).unlink(missing_ok=True)
+    with short_address(directory / SOCKET) as address:
+        return socket.create_server(address, family=socket.AF_UNIX)
+
+
+@contextmanager
+def short_address(path: Path) -> Iterator[str]:
+    """The address of a socket has 107 bytes at most, and its own path may be longer."""
+    descriptor = os.open(path.parent, os.O_PATH)
+    try:
+        yield f"/proc/self/fd/{descriptor}/{path.name}"
+    finally:
+        os.close(descriptor)
