@@ -74,15 +74,15 @@ def _give(path: Path, user: int | None, group: int | None) -> None:
     """Without privileges all files are the agent's, and so are the pod's processes."""
     if os.geteuid() == 0:
         os.chown(path, -1 if user is None else user, -1 if group is None else group)
-    if group is not None and path.is_dir():
-        path.chmod(path.stat().st_mode | 0o2550)
+    if path.is_dir():  # whatever the agent's umask
+        path.chmod(0o755 if group is None else 0o2755)
 
 
 def _show(volume: Path, payload: Payload) -> None:
     """The names users see: links through `..data`; those of files that are gone go too."""
     names = {path.partition("/")[0] for path in payload}
     for name in names:
-        if not (volume / name).is_symlink():
+        if not os.path.lexists(volume / name):  # another volume may be mounted there
             (volume / name).symlink_to(Path(_DATA) / name)
     for entry in volume.iterdir():
         if entry.is_symlink() and not entry.name.startswith("..") and entry.name not in names:

@@ -13,7 +13,7 @@ from pathlib import Path
 from node.agent import env_file
 from node.agent.errors import MountError, NotAttached, VolumeError
 from node.agent.pod_spec import Obj, containers_by_role, uid
-from node.agent.volumes import cleanup, csi, ownership, subpath
+from node.agent.volumes import cleanup, csi, nested, ownership, subpath
 from node.agent.volumes.interface import Request, Services, Volume
 from node.agent.volumes.registry import BY_DIRECTORY, PLUGINS
 from node.agent.volumes.usage import VolumeUsage
@@ -66,7 +66,15 @@ class VolumeManager:
     def mounts(self, pod: Obj, container: Obj, env: Mapping[str, str]) -> list[Mount]:
         """Raises VolumeError for a mount without its volume, or a subPath that leaves it."""
         ready = self._volumes.get(uid(pod), {})
-        return [self._mount(ready, each, env) for each in container.get("volumeMounts") or []]
+        wanted = container.get("volumeMounts") or []
+        mounts = [self._mount(ready, each, env) for each in wanted]
+        of_api = {
+            each["name"] for each in pod["spec"].get("volumes") or [] if _plugin_field(each) in _CHANGING
+        }
+        for each, mount in zip(wanted, mounts, strict=True):
+            if each["name"] in of_api:
+                nested.make_places(mount, mounts)
+        return mounts
 
     def devices(self, pod: Obj, container: Obj) -> list[Device]:
         """Of its volumes without a file system."""

@@ -278,3 +278,31 @@ async def test_tear_down_removes_what_an_earlier_agent_set_up_and_keeps_the_node
     await fresh.manager.tear_down("uid-web")
     assert not path.exists()
     assert own.exists()
+
+
+async def test_volumes_can_be_mounted_inside_a_config_map(cluster: Cluster) -> None:
+    """It is read-only in the container, so no runtime could make the places."""
+    pod = pod_with({"configMap": {"name": "settings"}})
+    (container,) = pod["spec"]["containers"]
+    pod["spec"]["volumes"].append({"name": "keys", "secret": {"secretName": "keys"}})
+    container["volumeMounts"] += [
+        {"name": "keys", "mountPath": "/v/tls/keys/"},
+        {"name": "keys", "mountPath": "/v/password", "subPath": "password"},
+        {"name": "keys", "mountPath": "/v/../beside"},
+    ]
+    await cluster.manager.set_up(pod)
+    outer = Path(cluster.manager.mounts(pod, container, {})[0].host_path)
+    cluster.objects["ConfigMap", "settings"] = {**CONFIG, "data": {"password": "covered", "new": "1"}}
+    await cluster.manager.refresh(pod)
+    assert (outer / "tls/keys").is_dir()
+    assert files(outer) == {"password": "", "new": "1", "c": "\x03"}
+    assert not (outer.parent / "beside").exists()
+
+
+def test_every_user_can_enter_a_volume_whatever_the_umask(tmp_path: Path) -> None:
+    before = os.umask(0o077)
+    try:
+        atomic_writer.write(tmp_path / "v", {"x/y": File(b"1", 0o644)})
+    finally:
+        os.umask(before)
+    assert {(tmp_path / each).stat().st_mode & 0o777 for each in ("v", "v/..data", "v/x")} == {0o755}

@@ -1,0 +1,40 @@
+"""Places for volumes that are mounted inside a ConfigMap, a Secret or the like.
+
+Such a volume is read-only in the container, so the runtime cannot make them. A kubelet does the same.
+"""
+
+from __future__ import annotations
+
+import posixpath
+from collections.abc import Sequence
+from pathlib import Path, PurePosixPath
+
+from node.agent.errors import VolumeError
+from node.runtime.interface import Mount
+
+
+def make_places(outer: Mount, mounts: Sequence[Mount]) -> None:
+    """In `outer`, for those of a container's mounts that lie directly in it. Raises VolumeError."""
+    targets = {_target(each): each for each in mounts}
+    for target, inner in targets.items():
+        if next((each for each in target.parents if each in targets), None) == _target(outer):
+            place = Path(outer.host_path, target.relative_to(_target(outer)))
+            try:
+                _make(place, is_directory=bool(inner.image) or Path(inner.host_path).is_dir())
+            except OSError as error:
+                raise VolumeError(f"unable to create nested volume mountpoints: {error}") from error
+
+
+def _target(mount: Mount) -> PurePosixPath:
+    return PurePosixPath(posixpath.normpath("/" + mount.container_path.lstrip("/")))
+
+
+def _make(place: Path, is_directory: bool) -> None:
+    if place.exists():
+        return
+    _make(place.parent, is_directory=True)
+    if is_directory:
+        place.mkdir()
+        place.chmod(0o755)
+    else:
+        place.touch()
