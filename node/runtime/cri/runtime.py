@@ -268,6 +268,7 @@ class CriRuntime:
         self._etc.mkdir(exist_ok=True)
         path = self._etc / pod.id
         path.write_text(text)
+        path.chmod(0o644)  # whatever the agent's umask
         return [Mount("/etc/hosts", str(path))]
 
     async def let_go(self, path: Path) -> None:

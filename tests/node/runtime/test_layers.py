@@ -6,6 +6,7 @@ import contextlib
 import os
 import shutil
 import signal
+import struct
 from pathlib import Path
 
 import pytest
@@ -162,6 +163,31 @@ async def test_the_working_directory_is_made(pods: Pods, runtime: ProcessRuntime
     assert await pods.output("pwd; echo $GREETING $PATH", image=IMAGE) == (
         "/deep/down\nhello /usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin\n"
     )
+
+
+async def test_the_working_directory_is_made_below_a_read_only_root(
+    pods: Pods, runtime: ProcessRuntime, base: Path
+) -> None:
+    image_tree.install(runtime, IMAGE, [base], WorkingDir="/deep/down")
+    assert (
+        await pods.output("pwd", image=IMAGE, security=SecurityContext(read_only_root=True)) == "/deep/down\n"
+    )
+
+
+async def test_a_restricted_program_has_the_capabilities_of_its_file(
+    pods: Pods, runtime: ProcessRuntime, base: Path
+) -> None:
+    """As far as the pod grants them; and its own group is among its groups."""
+    if runtime._host.isolation.user_namespace:
+        pytest.skip("only root gives capabilities to a file")
+    shutil.copy(base / "bin/grep", base / "bin/capable")
+    os.setxattr(base / "bin/capable", "security.capability", struct.pack("<5I", 0x02000001, 1 << 13, 0, 0, 0))
+    image_tree.install(runtime, IMAGE, [base], User="4000:5000")
+    security = SecurityContext(no_new_privs=True, drop_capabilities=["ALL"], add_capabilities=["NET_RAW"])
+    for program, held in (("capable", 1 << 13), ("grep", 0)):
+        command = [program, "-E", "Groups|CapPrm", "/proc/self/status"]
+        text = await pods.output("", command=command, image=IMAGE, security=security)
+        assert text.split() == ["Groups:", "5000", "CapPrm:", f"{held:016x}"]
 
 
 async def test_a_program_that_changes_its_user_where_there_is_one(

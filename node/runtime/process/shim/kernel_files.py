@@ -92,7 +92,7 @@ def _mount_groups(spec: dict[str, Any], target: str) -> None:
 
 def _mount_dev(spec: dict[str, Any], dev: str, shm: str) -> None:
     """Devices are bound, so that `nodev` holds for all that the container makes itself."""
-    linux.mount("tmpfs", dev, "tmpfs", SAFE, "mode=755,size=64k")
+    linux.mount("tmpfs", dev, "tmpfs", SAFE, "mode=755,size=64m")
     for name in _all_devices() if spec["privileged"] else DEVICES:
         os.makedirs(os.path.dirname(f"{dev}/{name}"), exist_ok=True)
         touch(f"{dev}/{name}")

@@ -208,13 +208,15 @@ def _take_identity(spec: dict[str, Any], in_own_user_namespace: bool) -> None:
         _filter_system_calls(spec)
     mask: int = spec["capabilities"]
     _drop_bounding_set(mask)
+    # exec takes them from any user but root, except those that the program's file has.
+    held = mask & linux.effective_capabilities() if spec["uid"] == 0 or spec["layers"] else 0
     if exists and spec["ids"] > 1:
-        os.setgroups([each for each in spec["groups"] if each < spec["ids"]])
+        linux.prctl(linux.PR_SET_KEEPCAPS, 1)
+        os.setgroups([each for each in {spec["gid"], *spec["groups"]} if each < spec["ids"]])
         os.setresgid(spec["gid"], spec["gid"], spec["gid"])
         os.setresuid(spec["uid"], spec["uid"], spec["uid"])
     linux.prctl(linux.PR_CAP_AMBIENT, linux.PR_CAP_AMBIENT_CLEAR_ALL)
-    held = mask & linux.effective_capabilities() if spec["uid"] == 0 else 0
-    linux.set_capabilities(held, held, 0)
+    linux.set_capabilities(held if spec["uid"] == 0 else 0, held, 0)
     if spec["no_new_privs"]:
         linux.prctl(linux.PR_SET_NO_NEW_PRIVS, 1)
         _filter_system_calls(spec)

@@ -139,6 +139,7 @@ def start_pause() -> int:
     pid = linux.fork_into(linux.CLONE_NEWPID)
     if pid == 0:
         linux.prctl(linux.PR_SET_PDEATHSIG, signal.SIGKILL)
+        linux.prctl_name("pause")
         signal.set_wakeup_fd(-1)
         signal.signal(signal.SIGCHLD, signal.SIG_IGN)
         os.closerange(0, 1024)

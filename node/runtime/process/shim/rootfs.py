@@ -41,6 +41,7 @@ class Tree:
 
     def enter(self) -> None:
         """Build the tree and make it the root of this process."""
+        os.umask(0o022)  # what is made here is for every user of the container
         linux.mount(None, "/", None, linux.MS_REC | linux.MS_PRIVATE)
         sources = [self._open(number, mount) for number, mount in enumerate(self.spec["mounts"])]
         layer = WritableLayer(f"{self.work}/{WRITABLE}", self.spec["writable"], self.users)
@@ -71,6 +72,9 @@ class Tree:
         for _ in ("its cover", "the old root"):
             linux.umount("/" + OLD_ROOT, linux.MNT_DETACH)
         os.rmdir("/" + OLD_ROOT)
+        if own:
+            with contextlib.suppress(OSError):  # entering it says what is wrong
+                os.makedirs(os.path.realpath(self.spec["cwd"]), exist_ok=True)
         for point in own:
             linux.restrict(point, linux.MS_RDONLY)
 
