@@ -84,7 +84,9 @@ def _leaves(spec: ClusterSpec) -> list[Leaf]:
 
 
 def _ready(ask: Asker) -> Stage:
+    """After a restart the nodes are still Ready from before, so their agents are asked too."""
     names = _names(ask.spec)
+    starting = list(names)
 
     def missing() -> str:
         answer, reason = ask.api("/api/v1/nodes?labelSelector=balsa.dev/hollow!=true")
@@ -92,7 +94,10 @@ def _ready(ask: Asker) -> Stage:
             return reason
         ready = {each["metadata"]["name"] for each in answer["items"] if _is_ready(each)}
         others = [name for name in names if name not in ready]
-        return f"not Ready: {', '.join(others)}" if others else ""
+        if others:
+            return f"not Ready: {', '.join(others)}"
+        starting[:] = [name for name in starting if ask.not_ready(ask.spec.ports[name], "/healthz/started")]
+        return f"still starting: {', '.join(starting)}" if starting else ""
 
     return Stage(f"{len(names)} node{'' if len(names) == 1 else 's'} Ready", missing)
 

@@ -59,6 +59,7 @@ from node.network import ipv6
 from node.network.interface import Network
 from node.network.policy.gate import PolicyGate
 from node.network.policy.surroundings import Surroundings
+from node.proxy import nftables
 from node.proxy.service_proxy import ServiceProxy
 from node.runtime.interface import Runtime
 from store.component import logs
@@ -78,7 +79,7 @@ class Options:
     name_servers: Callable[[], Sequence[Server]] = tuple  # who is asked for names that are not the cluster's
     service_cidr: str = "10.96.0.0/16"
     cluster_cidr: str = "10.244.0.0/16"
-    proxy_mode: str = "userspace"  # "none": there is no service proxy
+    proxy_mode: str = "nftables"  # "none": there is no service proxy
     manifests: Path | None = None  # the directory of static pods
     eviction: EvictionSettings = field(default_factory=EvictionSettings)
     images: Path | None = None  # where the runtime keeps them
@@ -152,6 +153,8 @@ class Agent:
         self._ready = True
         if self._proxy is not None:
             await self._proxy.start()
+        else:
+            await nftables.clean_up(self._network)
         await self._manager.start()
         self._eviction.look()
         if self._options.register:
@@ -394,7 +397,9 @@ class Agent:
     def _images_changed(self) -> None:
         self._node_status.changed()
 
-    def _unhealthy(self) -> str | None:
+    def _unhealthy(self, check: str) -> str | None:
+        if check == "started" and not self._are_pods_known:
+            return "it has not taken its pods yet"
         ended = [each.get_name() for each in self._tasks if each.done()]
         return f"ended: {', '.join(ended)}" if ended else None
 

@@ -37,7 +37,7 @@ from store.component import health
 
 CLOSE_TIMEOUT_S = 1.0
 
-Check = Callable[[], str | None]
+Check = Callable[[str], str | None]  # from the name of a check to why it fails
 
 
 class KubeletServer:
@@ -91,7 +91,7 @@ class KubeletServer:
     # ---- health and metrics
 
     async def _healthz(self, request: web.Request) -> web.Response:
-        why = self._healthy()
+        why = self._healthy(request.match_info.get("name", ""))
         return web.Response(
             text="ok" if why is None else f"[-]node failed: {why}\n", status=500 if why else 200
         )

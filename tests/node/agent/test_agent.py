@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import base64
 from typing import Any
 
@@ -121,6 +122,25 @@ async def test_who_may_ask_what(
     node: Node, name: str, groups: tuple[str, ...], path: str, status: int
 ) -> None:
     assert (await node.get(path, node.certificates.client(name, *groups)))[0] == status
+
+
+async def test_an_agent_says_when_it_has_taken_its_pods(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Until then its node may still be Ready from before the restart."""
+    await node.stop()
+    reached, released, admin = asyncio.Event(), asyncio.Event(), node.certificates.client("admin")
+
+    async def start_slowly() -> None:
+        reached.set()
+        await released.wait()
+
+    monkeypatch.setattr(node.runtime, "start", start_slowly)
+    starting = asyncio.create_task(node.start())
+    await reached.wait()
+    meanwhile = [(await node.get(path, admin))[0] for path in ("/healthz", "/healthz/started")]
+    released.set()
+    await starting
+    assert meanwhile == [200, 500]
+    assert await node.get("/healthz/started", admin) == (200, "ok")
 
 
 async def test_nobody_comes_in_without_a_name(node: Node) -> None:
