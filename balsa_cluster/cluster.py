@@ -29,13 +29,21 @@ class Cluster(Namespace):
     """Its own methods are about the namespace `default`; `namespace(name)` has the same ones for another."""
 
     def __init__(
-        self, *flags: str, home: str | os.PathLike[str] | None = None, small: bool = False, **settings: Any
+        self,
+        *flags: str,
+        home: str | os.PathLike[str] | None = None,
+        small: bool = False,
+        api_version: str = "",
+        **settings: Any,
     ) -> None:
         """`settings` are those of `balsa up`, such as `nodes=1`, and so are `flags`, such as
         "--flag=apiserver=--event-ttl=2h". `small`: one process of each kind. `home`: the state directory, which
-        must be new; without it, a temporary one."""
+        must be new; without it, a temporary one. `api_version`: an older release of Kubernetes to pass for, such
+        as "1.33"."""
         chosen = {**(SMALL if small else {}), **settings}
         self._flags = [*(f"--{name.replace('_', '-')}={value}" for name, value in chosen.items()), *flags]
+        if api_version:
+            self._flags.append(f"--flag=apiserver=--emulated-version={api_version}")
         self._own_home = home is None or len(os.fsencode(home)) > LONGEST_HOME
         place = tempfile.mkdtemp(prefix="balsa-") if self._own_home else home
         super().__init__("default", Balsa(Path(place or "").absolute()))
@@ -80,7 +88,7 @@ class Cluster(Namespace):
 
     @property
     def environment(self) -> dict[str, str]:
-        """Variables by which other programs find it: KUBECONFIG and those of etcdctl."""
+        """Variables by which other programs find it: KUBECONFIG and BALSA_HOME."""
         return {"KUBECONFIG": str(self.kubeconfig), "BALSA_HOME": str(self._balsa.home)}
 
     def namespace(self, name: str, timeout_s: float = TIMEOUT_S) -> Namespace:
@@ -160,6 +168,6 @@ class Cluster(Namespace):
                 self._balsa("chaos", "heal", str(injected["id"]))
 
     def export(self, directory: str | os.PathLike[str]) -> None:
-        """Write logs, events and objects there, for somebody who was not there."""
+        """Write logs, events, objects and the journal there, for somebody who was not there."""
         with suppress(BalsaError):  # what could be written helps too
             self._balsa("export", os.fspath(directory))

@@ -27,6 +27,9 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     flags = "settings of the cluster, as for `balsa up`, such as '--nodes 1'"
     group.addoption("--balsa-up", metavar="FLAGS", help=flags)
     parser.addini("balsa_up", flags, default="")
+    version = "an older release of Kubernetes that the API passes for, such as 1.33"
+    group.addoption("--balsa-api-version", metavar="VERSION", help=version)
+    parser.addini("balsa_api_version", version, default="")
     group.addoption(
         "--balsa-small", action="store_true", help="one process of each kind: the smallest cluster"
     )
@@ -36,7 +39,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         help="one cluster for all workers of pytest-xdist; what tests change in it stays",
     )
     group.addoption("--balsa-no-restore", action="store_true", help="keep what tests change in the cluster")
-    artifacts = "directory for logs, events and objects of tests that failed (default: one below /tmp)"
+    artifacts = "directory for logs, objects and the journal of tests that failed (default: one below /tmp)"
     group.addoption("--balsa-artifacts", metavar="DIR", help=artifacts)
     parser.addini("balsa_artifacts", artifacts, default="")
 

@@ -2,7 +2,7 @@
 
 The cluster is as a test found it when the test ends: its state is noted before the first fixture of the test
 itself, and so after all fixtures of wider scope, and brought back after the last one has ended. What fixtures of a
-module or a session make stays for as long as they do.
+module or a session make stays until they delete it.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ import os
 import re
 import shlex
 import threading
+import zlib
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager
 from pathlib import Path
@@ -28,6 +29,10 @@ FIXTURE = "balsa_cluster"
 OWNER = "balsa_owner"  # what xdist's workers are told: the process that a shared cluster belongs to
 MAX_ARTIFACTS = 10  # a suite that fails as a whole does so for one reason
 NAME_LENGTH = 40
+KEPT = """\
+The cluster's logs, events, objects and journal are in {place}. To see what happened:
+  BALSA_HOME={place} balsa history KIND/NAME
+  BALSA_HOME={place} balsa at -0s kubectl get all -A"""
 _numbers = itertools.count(1)
 
 
@@ -58,7 +63,8 @@ def _restores(config: pytest.Config) -> bool:
 def _made(config: pytest.Config, home: Path) -> Cluster:
     flags = config.getoption("--balsa-up")
     words = shlex.split(config.getini("balsa_up") if flags is None else flags)
-    return Cluster(*words, home=home, small=config.getoption("--balsa-small"))
+    version = config.getoption("--balsa-api-version") or config.getini("balsa_api_version")
+    return Cluster(*words, api_version=version, home=home, small=config.getoption("--balsa-small"))
 
 
 @contextmanager
@@ -76,11 +82,14 @@ def _shared(config: pytest.Config, paths: pytest.TempPathFactory) -> Iterator[Cl
             yield cluster
         return
     root = paths.getbasetemp().parent
-    cluster = _made(config, root / "balsa")
-    with (root / "balsa.lock").open("w") as lock:
+    with (root / "balsa.lock").open("a+") as lock:  # it names the state directory, which may lie elsewhere
         fcntl.flock(lock, fcntl.LOCK_EX)
-        if not cluster.kubeconfig.exists():
+        lock.seek(0)
+        started = lock.read()
+        cluster = _made(config, Path(started) if started else root / "balsa")
+        if not started:
             cluster.start(owner=given[OWNER])
+            lock.write(str(cluster.kubeconfig.parent))
     yield cluster
     cluster.close()
 
@@ -130,9 +139,10 @@ class _Tests:
         report = outcome.get_result()
         if report.failed and report.when != "teardown" and _uses(item) and self._failures < MAX_ARTIFACTS:
             self._failures += 1
-            place = self._artifacts / re.sub(r"[^\w.-]+", "-", item.name)[:NAME_LENGTH]
+            name = re.sub(r"[^\w.-]+", "-", item.name)[:NAME_LENGTH]
+            place = self._artifacts / f"{name}-{zlib.crc32(item.nodeid.encode()):08x}"
             self._cluster.export(place)
-            report.sections.append(("Balsa", f"logs, events and objects of the cluster are in {place}"))
+            report.sections.append(("Balsa", KEPT.format(place=shlex.quote(str(place)))))
 
     def _begin(self, item: pytest.Item) -> None:
         """Before anything of the test itself."""

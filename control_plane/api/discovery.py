@@ -14,6 +14,7 @@ from typing import Any
 
 import orjson
 
+from control_plane.api import releases
 from control_plane.api.registry import Registry, Resource, Subresource
 
 Document = dict[str, Any]
@@ -89,14 +90,19 @@ def render(document: Document) -> Rendered:
 
 
 class Discovery:
-    """Rendered documents, made again when the registry's generation moves."""
+    """Rendered documents, made again when the registry's generation moves. `minor` is the release to pass for."""
 
-    def __init__(self, registry: Registry) -> None:
-        self._registry = registry
+    def __init__(self, registry: Registry, minor: int = releases.NEWEST) -> None:
+        self.minor = minor
+        self._served = registry
         self._generation = -1
         self._rendered: dict[tuple[str, ...], Rendered] = {}
         self.others: Sequence[Document] = ()  # aggregated servers, in the aggregated form
         self.other_groups: Sequence[Document] = ()  # and as APIGroup
+
+    @property
+    def _registry(self) -> Registry:
+        return releases.known_to(self.minor, self._served)
 
     def legacy_core(self) -> Rendered:
         return self._render(("api",), api_versions)
@@ -129,9 +135,9 @@ class Discovery:
         self._generation = -1
 
     def _render(self, key: tuple[str, ...], make: Callable[[], Document]) -> Rendered:
-        if self._generation != self._registry.generation:
+        if self._generation != self._served.generation:
             self._rendered.clear()
-            self._generation = self._registry.generation
+            self._generation = self._served.generation
         if key not in self._rendered:
             self._rendered[key] = render(make())
         return self._rendered[key]

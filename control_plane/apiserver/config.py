@@ -8,6 +8,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from control_plane.api import releases
 from control_plane.api.resources import OFF_BY_DEFAULT
 from control_plane.apiserver import config_access as access
 from control_plane.apiserver.audit import options as audit_options
@@ -66,6 +67,7 @@ class Config:
     profiling: bool = True
     tracing_config_file: Path | None = None
     journal: JournalOptions | None = None
+    emulated_minor: int = releases.NEWEST
     runtime_config: Sequence[tuple[str, str]] = ()  # groups and versions that are off by default
     flags: Mapping[str, object] = field(default_factory=dict)  # as they were given, for /flagz
 
@@ -131,6 +133,11 @@ def parser() -> Parser:
         default=(),
         metavar="GROUP/VERSION=true",
         help="APIs to turn on that are off by default; api/beta=true means all beta APIs",
+    )
+    add(
+        "--emulated-version",
+        choices=releases.MINORS,
+        help="older release of Kubernetes that /version and discovery show",
     )
     add("--event-ttl", type=parse_duration, default=3600.0, help="how long events are kept")
     add(
@@ -226,6 +233,7 @@ def config(args: argparse.Namespace) -> Config:
         priority_and_fairness=args.enable_priority_and_fairness,
         audit=audit,
         profiling=args.profiling,
+        emulated_minor=releases.MINORS.get(args.emulated_version, releases.NEWEST),
         runtime_config=args.runtime_config,
         tracing_config_file=args.tracing_config_file,
         journal=journal_options.options(args),

@@ -84,7 +84,7 @@ class Documents:
             case ["openapi", "v3", *rest]:
                 return _document(request, await asyncio.to_thread(self._openapi().v3, "/".join(rest)))
             case ["version"]:
-                return Response(200, orjson.dumps(VERSION))
+                return Response(200, orjson.dumps(_version(self._discovery.minor)))
             case ["healthz" | "livez" | "readyz", *_]:
                 return self._health.serve(request, parts)
             case ["metrics", "slis"]:
@@ -167,3 +167,9 @@ def _document(request: Request, rendered: Rendered | None, content_type: str = J
     if rendered.etag in (tag.strip() for tag in request.headers.get("If-None-Match", "").split(",")):
         return Response(304, b"", content_type, headers)
     return Response(200, rendered.body, content_type, headers)
+
+
+def _version(minor: int) -> dict[str, str]:
+    """Helm and most other clients read `gitVersion` alone, so it follows an emulated release too."""
+    named = {"minor": str(minor), "emulationMinor": str(minor), "minCompatibilityMinor": str(minor - 1)}
+    return VERSION | named | {"gitVersion": f"v1.{minor}.0+balsa"}

@@ -145,7 +145,7 @@ def build(config: Config) -> Server:
     core.admission = _admission(config, core, reader, authorization.escalation, webhooks)
     kubernetes_service = KubernetesService(client, config.advertise_address, config.secure_port, new_uid())
     custom = custom_resources(core, webhooks)
-    discovery = Discovery(registry)
+    discovery = Discovery(registry, config.emulated_minor)
     proxy_cert, proxy_key = config.proxy_client_cert_file, config.proxy_client_key_file
     aggregation = aggregator(core, discovery, custom.documents, egress, proxy_cert, proxy_key)
     in_flight = InFlight()

@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from cluster import run_command
+from control_plane.journal import Journal
 from tests import leftovers
 from tests.e2e.conftest import until
 
@@ -61,6 +62,12 @@ def test_goes_on(balsa_namespace):
     balsa_namespace.wait("pod/web", "Ready", timeout_s=30)
 
 
+def test_version(balsa_cluster):
+    assert balsa_cluster.list("servicecidrs")
+    with pytest.raises(Exception, match="resourceclaims"):
+        balsa_cluster.list("resourceclaims")
+
+
 def test_fails(balsa_cluster):
     nowhere = WEB.replace("containers:", "nodeSelector: {no: such}\\n  containers:")
     balsa_cluster.apply(nowhere.replace("web", "lost"))
@@ -74,6 +81,7 @@ addopts = --strict-markers
 filterwarnings = error
 asyncio_default_fixture_loop_scope = function
 balsa_artifacts = kept
+balsa_api_version = 1.33
 """
 
 
@@ -93,12 +101,13 @@ def test_a_suite_of_its_own(tmp_path: Path) -> None:
     (tmp_path / "test_theirs.py").write_text(SUITE)
     (tmp_path / "pytest.ini").write_text(SETTINGS)
     done = run_pytest(tmp_path, f"--basetemp={tmp_path}/t")
-    assert "3 passed, 1 failed" in done.stdout or "1 failed, 3 passed" in done.stdout, (
+    assert "4 passed, 1 failed" in done.stdout or "1 failed, 4 passed" in done.stdout, (
         done.stdout + done.stderr
     )
     assert "pod/lost in the namespace default is not Ready after 0.5 s" in done.stdout
     assert "no: such" in done.stdout or "no=such" in done.stdout  # what `balsa why` says of it
-    kept = tmp_path / "kept" / "test_fails"
+    [kept] = tmp_path.glob("kept/test_fails-*")
+    assert "/pods/default/lost" in Journal(kept / "journal").state().objects
     assert (kept / "events.txt").read_text()
     assert {"components", "objects", "pods"} <= {each.name for each in kept.iterdir()}
     assert [each.name for each in (tmp_path / "t").glob("balsa0/*")] == []
