@@ -55,8 +55,15 @@ def _flags(place: Place) -> tuple[str, ...]:
         f"--tls-cert-file={home.pki / name}.crt",
         f"--tls-private-key-file={home.pki / name}.key",
         f"--client-ca-file={home.pki}/ca.crt",
+        *_log_age(place.spec),
         *place.node_flags(place.number),
     )
+
+
+def _log_age(spec: ClusterSpec) -> list[str]:
+    """The logs of ended pods are kept as long as the journal."""
+    flags = (each.partition("=") for each in spec.flags.get("apiserver", ()))
+    return [f"--ended-logs-max-age={age}" for name, _, age in flags if name == "--journal-max-age"]
 
 
 def _load_balancers(spec: ClusterSpec) -> list[str]:

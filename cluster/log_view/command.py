@@ -5,12 +5,12 @@ from __future__ import annotations
 import heapq
 import os
 import re
+import resource
 import sys
 import time
 from argparse import Namespace
 from collections.abc import Callable, Iterable, Iterator
 from itertools import cycle
-from pathlib import Path
 
 from cluster import spec as specs
 from cluster.asking import Asker
@@ -41,10 +41,17 @@ def run(args: Namespace) -> int:
     since = meta.rfc3339_micro(time.time() - args.since) if args.since is not None else ""
     tail = args.tail if args.tail is not None else None if since else TAIL
     show = _Printer(args)
-    lines = list(heapq.merge(*(_recent(each, tail, since) for each in logs), key=lambda line: line.time))
+    most_files = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+    resource.setrlimit(resource.RLIMIT_NOFILE, (most_files, most_files))  # each log that is followed is open
+    found = []
+    for each in logs:
+        found.append(show.matching(_recent(each, None if args.grep else tail, since)))
+        if not (args.follow and sources.is_live(each.path)):
+            each.close()
+    lines = list(heapq.merge(*found, key=lambda line: line.time))
     show(lines if tail is None else lines[max(0, len(lines) - tail) :])
     if args.follow:
-        _follow(home, args, logs, show)
+        _follow(home, args, [each for each in logs if sources.is_live(each.path)], show)
     return 0
 
 
@@ -56,19 +63,26 @@ def _follow(home: Home, args: Namespace, logs: list[Log], show: Callable[[Iterab
         show(sorted((line for each in logs for line in _more(each)), key=lambda line: line.time))
         if time.monotonic() >= look_at:
             look_at = time.monotonic() + LOOK_FOR_LOGS_S
-            wanted = _wanted(home, args, is_first=False)  # new pods have labels too
+            wanted = _wanted(home, args)  # new pods have labels too
             new = [
-                each for each in sources.find(home, wanted) if each.path not in known and _is_live(each.path)
+                each
+                for each in sources.find(home, wanted)
+                if each.path not in known and sources.is_live(each.path)
             ]
             known |= {each.path for each in new}
-            logs[:] = [each for each in logs if each.path.exists()] + new
+            for gone in [each for each in logs if not each.path.exists()]:
+                show(_more(gone))
+                gone.close()
+                logs.remove(gone)
+                known.discard(gone.path)
+            logs += new
             show(line for each in new for line in _recent(each, None, ""))
 
 
 def _recent(log: Log, tail: int | None, since: str) -> list[Line]:
     try:
         return log.recent(tail, since)
-    except OSError:  # its pod has just gone
+    except FileNotFoundError:  # its pod has just gone
         return []
 
 
@@ -79,44 +93,37 @@ def _more(log: Log) -> list[Line]:
         return []
 
 
-def _is_live(path: Path) -> bool:
-    """What was moved away was shown where it was."""
-    return sources.ENDED not in str(path)
-
-
 # ---- what is asked for
 
 
-def _wanted(home: Home, args: Namespace, *, is_first: bool = True) -> Wanted:
+def _wanted(home: Home, args: Namespace) -> Wanted:
     """Raises ClusterError."""
-    everything = not (args.names or args.selector or args.all_namespaces or args.namespace)
+    everything = not (args.names or args.selector or args.all_namespaces or args.namespace or args.components)
     everywhere = args.all_namespaces or everything
     namespace = args.namespace or DEFAULT_NAMESPACE
     names = frozenset(each.removeprefix("pod/").removeprefix("po/") for each in args.names)
     if other := next((each for each in names if "/" in each), None):
         raise ClusterError(f"{other!r} is no pod; to see those of a deployment, select them: -l app=web")
-    has_labels = _selected(args.selector, is_first) if args.selector else lambda _: not args.names
+    takes_all = not args.names and (everywhere or bool(args.namespace))
+    has_labels = _selected(args.selector) if args.selector else lambda _: takes_all
 
     def takes(pod: Pod) -> bool:
         return (everywhere or pod.namespace == namespace) and (pod.name in names or has_labels(pod))
 
-    return Wanted(names, everything, takes, args.container, with_namespace=everywhere)
+    return Wanted(names, everything or args.components, takes, args.container, with_namespace=everywhere)
 
 
-def _selected(text: str, is_first: bool) -> Callable[[Pod], bool]:
-    """By labels: of pods that are there the API knows them, as long as one of its servers runs."""
+def _selected(text: str) -> Callable[[Pod], bool]:
+    """By the labels that the API knows, or else by those that lie with the pod's logs."""
     try:
         selector: LabelSelector = selectors.parse_labels(text)
     except SelectorError as error:
         raise ClusterError(f"-l {text}: {error}") from error
-    found, complaint = Asker(*specs.existing()).api("/api/v1/pods")
-    if found is None and is_first:
-        print(f"note: only pods that have ended are selected by labels ({complaint})", file=sys.stderr)
+    found, _ = Asker(*specs.existing()).api("/api/v1/pods")
     labels = {meta.uid_of(each): meta.labels(each) for each in (found or {}).get("items", ())}
 
     def has_labels(pod: Pod) -> bool:
-        known = labels.get(pod.uid) if pod.labels is None else pod.labels
-        return known is not None and selector.matches(known)
+        return selector.matches(labels.get(pod.uid, pod.labels))
 
     return has_labels
 
@@ -124,6 +131,7 @@ def _selected(text: str, is_first: bool) -> Callable[[Pod], bool]:
 def _check_names(home: Home, wanted: Wanted, logs: list[Log]) -> None:
     """Raises NoSuchProcess for a name of which there is no log."""
     found = {part for each in logs for part in each.source.split("/")}
+    found |= {sources.component_of(each.source) for each in logs}
     if missing := sorted(wanted.names - found):
         known = ", ".join(sorted(each.stem for each in home.logs.glob("*.log")))
         raise NoSuchProcess(f"there is no log of {missing[0]!r}; there are logs of pods, and of: {known}")
@@ -144,12 +152,14 @@ class _Printer:
 
     def __call__(self, lines: Iterable[Line]) -> None:
         out = sys.stdout.buffer
-        for line in lines:
-            if self._pattern is None or self._pattern.search(line.text):
-                is_told = not self._timestamps or line.text.startswith(line.time.encode())
-                time = b"" if is_told else line.time.encode() + b" "
-                out.write(self._head(line.source) + time + line.text + b"\n")
+        for line in self.matching(lines):
+            is_told = not self._timestamps or line.text.startswith(line.time.encode())
+            time = b"" if is_told else line.time.encode() + b" "
+            out.write(self._head(line.source) + time + line.text + b"\n")
         out.flush()
+
+    def matching(self, lines: Iterable[Line]) -> list[Line]:
+        return [line for line in lines if self._pattern is None or self._pattern.search(line.text)]
 
     def _head(self, source: str) -> bytes:
         if source not in self._heads:

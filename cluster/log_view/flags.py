@@ -6,6 +6,7 @@ import re
 from argparse import ArgumentParser, ArgumentTypeError, Namespace
 
 from cluster import process_logs
+from cluster.components import COMPONENTS
 from cluster.home import Home
 from store.component.flags import parse_duration
 
@@ -16,13 +17,13 @@ def arguments(parser: ArgumentParser) -> None:
     parser.epilog = (
         "With the name of one process, its log as it is. Otherwise the lines of all logs that are asked for, in "
         "the order of time and with their source before them; without a name or selection, everything. Pods that "
-        "have ended are included, for up to a week."
+        "have ended are included, for as long as the journal is kept."
     )
     parser.add_argument(
         "names",
         nargs="*",
         metavar="NAME",
-        help="a process, such as store-1 or supervisor, or a pod",
+        help="a process, such as store-1 or supervisor; a component, such as scheduler; or a pod",
     )
     parser.add_argument(
         "-l", "--selector", default="", metavar="LABELS", help="pods with these labels: app=web"
@@ -32,6 +33,9 @@ def arguments(parser: ArgumentParser) -> None:
         "--namespace", default="", metavar="NAMESPACE", help="pods of this one (default: default)"
     )
     parser.add_argument("-c", "--container", default="", metavar="NAME", help="only containers of this name")
+    parser.add_argument(
+        "--components", action="store_true", help="add the logs of all processes of the cluster"
+    )
     parser.add_argument("-f", "--follow", action="store_true", help="continue to print new lines")
     parser.add_argument(
         "--since", type=parse_duration, metavar="DURATION", help="only lines of the last 30s, 5m or 2h"
@@ -53,8 +57,21 @@ def arguments(parser: ArgumentParser) -> None:
 def run(args: Namespace) -> int:
     if isinstance(args.tail, str):
         args.namespace, args.tail = args.tail, None
-    others = (args.selector, args.all_namespaces, args.namespace, args.container, args.grep, args.timestamps)
-    if len(args.names) == 1 and args.since is None and not any(others) and not _is_pod(args.names[0]):
+    others = (
+        args.selector,
+        args.all_namespaces,
+        args.namespace,
+        args.container,
+        args.grep,
+        args.timestamps,
+        args.components,
+    )
+    if (
+        len(args.names) == 1
+        and args.since is None
+        and not any(others)
+        and not _is_pod_or_component(args.names[0])
+    ):
         args.process, args.tail = args.names[0], PROCESS_TAIL if args.tail is None else args.tail
         return process_logs.run(args)
     from cluster.log_view import command
@@ -65,8 +82,8 @@ def run(args: Namespace) -> int:
         return 0
 
 
-def _is_pod(name: str) -> bool:
-    return "/" in name or any(Home.find().nodes.glob(f"*/logs/*/*_{name}_*"))
+def _is_pod_or_component(name: str) -> bool:
+    return "/" in name or name in COMPONENTS or any(Home.find().nodes.glob(f"*/logs/*/*_{name}_*"))
 
 
 def _lines_or_namespace(text: str) -> int | str:

@@ -91,7 +91,8 @@ class Log:
 
     def more(self) -> list[Line]:
         """What was written since the last look, also if the file was begun anew. Raises OSError."""
-        assert self._file is not None  # `recent` comes first
+        if self._file is None:  # it was gone before `recent` came
+            return []
         try:
             status = self.path.stat()
         except FileNotFoundError:  # its last words

@@ -24,18 +24,18 @@ ENDED = f"logs/{ended_logs.DIRECTORY}"
 
 @dataclass(frozen=True, slots=True)
 class Pod:
-    """One that has a log. `labels`: of one that has ended; None: the API knows them."""
+    """One that has a log. `labels` are those with which it started, or ended."""
 
     namespace: str
     name: str
     uid: str
     directory: Path
-    labels: Mapping[str, str] | None
+    labels: Mapping[str, str]
 
 
 @dataclass(frozen=True, slots=True)
 class Wanted:
-    """`names`: of processes and pods; `takes`: whether a pod is asked for otherwise."""
+    """`names`: of components, processes and pods; `takes`: whether a pod is asked for otherwise."""
 
     names: frozenset[str]
     processes: bool
@@ -46,7 +46,7 @@ class Wanted:
 
 def find(home: Home, wanted: Wanted) -> Iterator[Log]:
     for path in sorted(home.logs.glob("*.log")):
-        if path.stem in wanted.names or wanted.processes:
+        if wanted.names & {path.stem, component_of(path.stem)} or wanted.processes:
             former = [each for each in (path.with_suffix(".log.1"),) if each.exists()]
             yield Log(path.stem, path, former, lines.of_process)
     for pod in pods(home):
@@ -54,10 +54,14 @@ def find(home: Home, wanted: Wanted) -> Iterator[Log]:
             yield from _of_pod(pod, wanted)
 
 
+def component_of(process: str) -> str:
+    return process.rstrip("0123456789").removesuffix("-")
+
+
 def pods(home: Home) -> Iterator[Pod]:
     for directory in sorted(home.nodes.glob(f"*/{PODS}/*_*_*")):
         namespace, name, uid = directory.name.split("_", 2)
-        yield Pod(namespace, name, uid, directory, None)
+        yield Pod(namespace, name, uid, directory, _labels(directory))
     for directory in sorted(home.nodes.glob(f"*/{ENDED}/*_*_*")):
         namespace, name, rest = directory.name.split("_", 2)
         yield Pod(namespace, name, rest.partition(".")[0], directory, _labels(directory))
@@ -73,7 +77,7 @@ def _labels(directory: Path) -> Mapping[str, str]:
 
 def _of_pod(pod: Pod, wanted: Wanted) -> Iterator[Log]:
     for path in sorted(pod.directory.glob("*/*.log")):
-        container = path.parent.name
+        container = path.stem if path.parent.name == ended_logs.EARLIER else path.parent.name
         if wanted.container in ("", container):
             source = f"{pod.name}/{container}"
             former = sorted(path.parent.glob(f"{path.name}.*"))
@@ -83,3 +87,8 @@ def _of_pod(pod: Pod, wanted: Wanted) -> Iterator[Log]:
                 former,
                 lines.of_container,
             )
+
+
+def is_live(path: Path) -> bool:
+    """Whether lines may be added. What was put away has been shown where it was."""
+    return not (path.match(f"{ENDED}/*/*/*") or path.parent.name == ended_logs.EARLIER)

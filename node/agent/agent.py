@@ -24,7 +24,7 @@ from control_plane.client.errors import ConnectionFailed
 from control_plane.client.events import EventRecorder
 from control_plane.client.gvr import GVR
 from control_plane.client.informer import InformerFactory
-from node.agent import image_pulls, machine
+from node.agent import ended_logs, image_pulls, machine
 from node.agent.access import Access
 from node.agent.confinement import SeccompProfiles
 from node.agent.dns import DnsSettings
@@ -73,6 +73,7 @@ class Options:
     root: Path
     update_interval_s: float = 10.0
     register: bool = True
+    keep_logs_s: float = ended_logs.KEEP_S
     seccomp_default: bool = False  # pods that ask for no profile get RuntimeDefault
     unsafe_sysctls: Sequence[str] = ()  # that pods may have nevertheless
     dns: DnsSettings = field(default_factory=DnsSettings)
@@ -243,6 +244,7 @@ class Agent:
             clock=self._client.clock,
             host=self._host(),
             log_root=self._options.root / "logs" / "pods",
+            keep_logs_s=self._options.keep_logs_s,
             seccomp=SeccompProfiles(self._options.root / "seccomp", self._options.seccomp_default),
             unsafe_sysctls=self._options.unsafe_sysctls,
             services=self._services.list,

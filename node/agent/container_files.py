@@ -61,12 +61,13 @@ def remove_attempt(pod_directory: Path, dead: ContainerStatus) -> None:
     shutil.rmtree(path.parent, ignore_errors=True)
     if dead.log_path:
         log = Path(dead.log_path)
+        ended_logs.keep_attempt(log)
         for each in log.parent.glob(f"{log.name}*"):
             each.unlink(missing_ok=True)
 
 
-def put_logs_away(log_root: Path, pod: Obj, now_s: float) -> None:
+def put_logs_away(log_root: Path, pod: Obj, now_s: float, keep_s: float) -> None:
     """The pod is gone; who looks for the reason comes later."""
     directory = log_directory(log_root, pod)
     if directory.exists():
-        ended_logs.keep(log_root, pod, directory, now_s)
+        ended_logs.keep(log_root, pod, directory, now_s, keep_s)

@@ -2,6 +2,7 @@
 
     <root>/logs/ended/<namespace>_<pod>_<uid>.<second>/pod.json     its labels, and when it ended
     …                                                 /<container>/<attempt>.log
+    …                                                 /_earlier/<container>.log     of collected attempts
 
 Bounded for each node: the oldest make room.
 """
@@ -10,6 +11,7 @@ from __future__ import annotations
 
 import shutil
 from collections import deque
+from contextlib import suppress
 from functools import cache
 from pathlib import Path
 
@@ -20,6 +22,8 @@ from store.component import logs
 
 DIRECTORY = "ended"
 ABOUT = "pod.json"
+EARLIER = "_earlier"  # no container has such a name
+EARLIER_LIMIT_BYTES = 1024 * 1024
 LIMIT_BYTES = 100 * 1024 * 1024
 LIMIT_PODS = 1000
 KEEP_S = 7 * 86400.0
@@ -36,39 +40,63 @@ class EndedLogs:
         self._kept = deque((ended_s, each, _size_bytes(each)) for ended_s, each in known)
         self._bytes = sum(size for _, _, size in self._kept)
 
-    def keep(self, pod: Obj, logs_of_pod: Path, now_s: float) -> None:
+    def keep(self, pod: Obj, logs_of_pod: Path, now_s: float, keep_s: float = KEEP_S) -> None:
         """Take them from where they are. Raises OSError."""
         size = _size_bytes(logs_of_pod)
         if not size:
             shutil.rmtree(logs_of_pod, ignore_errors=True)
             return
         self._directory.mkdir(parents=True, exist_ok=True)
-        place = self._directory / f"{logs_of_pod.name}.{now_s:.0f}"  # one that was brought back may end again
+        place = self._directory / f"{logs_of_pod.name}.{now_s:.3f}"  # one that was brought back may end again
         logs_of_pod.rename(place)
         about = {"labels": pod["metadata"].get("labels") or {}, "ended": now_s}
         (place / ABOUT).write_bytes(orjson.dumps(about))
         self._kept.append((now_s, place, size))
         self._bytes += size
-        self._make_room(now_s)
+        self._make_room(now_s - keep_s)
 
-    def _make_room(self, now_s: float) -> None:
+    def _make_room(self, oldest_s: float) -> None:
         while self._kept:
             ended_s, place, size = self._kept[0]
             too_many = self._bytes > self._limit_bytes or len(self._kept) > self._limit_pods
-            if not too_many and now_s - ended_s < KEEP_S:
+            if not too_many and ended_s > oldest_s:
                 return
             self._kept.popleft()
             self._bytes -= size
             shutil.rmtree(place, ignore_errors=True)
 
 
-def keep(log_root: Path, pod: Obj, logs_of_pod: Path, now_s: float) -> None:
+def keep(log_root: Path, pod: Obj, logs_of_pod: Path, now_s: float, keep_s: float) -> None:
     """Or remove them, where they cannot be kept."""
     try:
-        _of(log_root.with_name(DIRECTORY)).keep(pod, logs_of_pod, now_s)
+        _of(log_root.with_name(DIRECTORY)).keep(pod, logs_of_pod, now_s, keep_s)
     except OSError as error:
         log.warning("logs of an ended pod are lost", directory=str(logs_of_pod), reason=str(error))
         shutil.rmtree(logs_of_pod, ignore_errors=True)
+
+
+def note_labels(pod: Obj, logs_of_pod: Path) -> None:
+    """By them the logs of a pod that has not ended are found while the cluster is down."""
+    with suppress(OSError):
+        (logs_of_pod / ABOUT).write_bytes(orjson.dumps({"labels": pod["metadata"].get("labels") or {}}))
+
+
+def keep_attempt(attempt: Path) -> None:
+    """Add the end of a log that is about to be deleted to those of the container's earlier attempts."""
+    earlier = attempt.parents[1] / EARLIER / f"{attempt.parent.name}.log"
+    with suppress(OSError):
+        text = _end_of(attempt, EARLIER_LIMIT_BYTES)
+        earlier.parent.mkdir(exist_ok=True)
+        earlier.touch()
+        earlier.write_bytes(_end_of(earlier, EARLIER_LIMIT_BYTES - len(text)) + text)
+
+
+def _end_of(path: Path, limit_bytes: int) -> bytes:
+    """Whole lines."""
+    with path.open("rb") as file:
+        if file.seek(max(0, path.stat().st_size - limit_bytes)):
+            file.readline()
+        return file.read()
 
 
 @cache

@@ -20,7 +20,7 @@ from certs.errors import CertsError
 from certs.kubeconfig import KubeConfig
 from control_plane.api.quantity import ZERO, Quantity, QuantityError, parse
 from control_plane.client.client import Client
-from node.agent import dns, image_flags
+from node.agent import dns, ended_logs, image_flags
 from node.agent.agent import Agent, Options
 from node.agent.eviction.manager import EvictionSettings
 from node.agent.eviction.thresholds import DEFAULT_HARD, Threshold, parse_thresholds
@@ -110,6 +110,12 @@ def parser() -> Parser:
         help="lifetime of the node's heartbeat Lease, which is renewed 4 times in this period",
     )
     _dns_flags(flags)
+    add(
+        "--ended-logs-max-age",
+        type=parse_duration,
+        default=ended_logs.KEEP_S,
+        help="how long the logs of ended pods are kept",
+    )
     flags.add_bool(
         "--seccomp-default",
         False,
@@ -375,6 +381,7 @@ def _options(args: argparse.Namespace, root: Path, network: Network, runtime: Ru
         root=root,
         update_interval_s=args.node_status_update_frequency,
         register=args.register_node,
+        keep_logs_s=args.ended_logs_max_age,
         seccomp_default=args.seccomp_default,
         unsafe_sysctls=[each for each in args.allowed_unsafe_sysctls.split(",") if each],
         dns=_dns(args),

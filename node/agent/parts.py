@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Literal, Protocol
 
 from control_plane.client.clock import Clock
+from node.agent import ended_logs
 from node.agent.confinement import SeccompProfiles
 from node.agent.dns import DnsSettings
 from node.agent.downward import NodeFacts
@@ -114,6 +115,7 @@ class Parts:
     forget_tokens: Callable[[str], None] = lambda _: None
     dns: Callable[[], DnsSettings] = DnsSettings
     memory_bytes: int = 0
+    keep_logs_s: float = ended_logs.KEEP_S
     says_pod_ip: bool = False
     unsafe_sysctls: Sequence[str] = ()  # that pods may have nevertheless
     devices: Devices = NO_DEVICES

@@ -7,7 +7,7 @@ from collections.abc import Callable
 
 from control_plane.api.errors import StatusError
 from control_plane.client.errors import ClientError
-from node.agent import container_config, container_files, dns, hostnames, references
+from node.agent import container_config, container_files, dns, ended_logs, hostnames, references
 from node.agent.errors import ConfigError, NotAttached, Rejected, VolumeError
 from node.agent.parts import Parts
 from node.agent.pod_observer import PodObserver
@@ -68,6 +68,7 @@ class PodGround:
         try:
             config = self._sandbox_config(pod, attempt, str(directory), await self._handler(pod))
             directory.mkdir(parents=True, exist_ok=True)
+            ended_logs.note_labels(pod, directory)
             sandbox_id = await parts.runtime.run_pod_sandbox(config)
             await parts.build_walls(pod, sandbox_id)
             self._observer.add(sandbox_id)

@@ -277,7 +277,9 @@ class PodWorker:
             self._released = True
         if self.gone:
             await self._observer.remove_all()
-            container_files.put_logs_away(self._parts.log_root, self.pod, self._parts.clock.wall())
+            container_files.put_logs_away(
+                self._parts.log_root, self.pod, self._parts.clock.wall(), self._parts.keep_logs_s
+            )
             self._parts.volumes.forget(self.uid)
             self._parts.status.forget(self.uid)
             self.finished.set()

@@ -7,7 +7,7 @@ from pathlib import Path
 import orjson
 import pytest
 
-from node.agent.ended_logs import ABOUT, KEEP_S, EndedLogs
+from node.agent.ended_logs import ABOUT, EARLIER, EARLIER_LIMIT_BYTES, KEEP_S, EndedLogs, keep_attempt
 
 
 def ended(root: Path, name: str, text: str = "x" * 100) -> Path:
@@ -51,3 +51,18 @@ def test_a_pod_that_said_nothing_leaves_nothing(tmp_path: Path) -> None:
     store = EndedLogs(tmp_path / "ended")
     store.keep({"metadata": {}}, ended(tmp_path, "a", ""), 0.0)
     assert not (tmp_path / "ended").exists()
+
+
+def test_they_stay_longer_with_a_longer_journal(tmp_path: Path) -> None:
+    store = EndedLogs(tmp_path / "ended")
+    keep(store, tmp_path, "a", 0.0)
+    store.keep({"metadata": {}}, ended(tmp_path, "b"), KEEP_S + 1, 2 * KEEP_S)
+    assert kept(tmp_path) == ["a", "b"]
+
+
+def test_the_last_lines_of_earlier_attempts_are_kept(tmp_path: Path) -> None:
+    pod = ended(tmp_path, "a")
+    for text in ("x" * (EARLIER_LIMIT_BYTES - 10) + "\nfirst\n", "second\n"):
+        (pod / "main" / "0.log").write_text(text)
+        keep_attempt(pod / "main" / "0.log")
+    assert (pod / EARLIER / "main.log").read_text() == "first\nsecond\n"
