@@ -34,12 +34,13 @@ class Cluster(Namespace):
         home: str | os.PathLike[str] | None = None,
         small: bool = False,
         api_version: str = "",
+        restores: bool = False,
         **settings: Any,
     ) -> None:
         """`settings` are those of `balsa up`, such as `nodes=1`, and so are `flags`, such as
         "--flag=apiserver=--event-ttl=2h". `small`: one process of each kind. `home`: the state directory, which
         must be new; without it, a temporary one. `api_version`: an older release of Kubernetes to pass for, such
-        as "1.33"."""
+        as "1.33". `restores`: get ready for `snapshot` while the cluster starts."""
         chosen = {**(SMALL if small else {}), **settings}
         self._flags = [*(f"--{name.replace('_', '-')}={value}" for name, value in chosen.items()), *flags]
         if api_version:
@@ -48,6 +49,7 @@ class Cluster(Namespace):
         place = tempfile.mkdtemp(prefix="balsa-") if self._own_home else home
         super().__init__("default", Balsa(Path(place or "").absolute()))
         self._states = States(self._balsa)
+        self._restores = restores
         self._paused: set[tuple[str, ...]] = set()
 
     # ---- life
@@ -55,6 +57,8 @@ class Cluster(Namespace):
     def start(self, owner: int = 0) -> None:
         """Return when it is ready. It is deleted when the process `owner` ends, usually this one. Raises
         CommandFailed."""
+        if self._restores:
+            self._states.prepare()
         self._balsa("up", f"--delete-after={owner or os.getpid()}", *self._flags)
 
     def stop(self) -> None:

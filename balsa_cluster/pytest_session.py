@@ -64,7 +64,13 @@ def _made(config: pytest.Config, home: Path) -> Cluster:
     flags = config.getoption("--balsa-up")
     words = shlex.split(config.getini("balsa_up") if flags is None else flags)
     version = config.getoption("--balsa-api-version") or config.getini("balsa_api_version")
-    return Cluster(*words, api_version=version, home=home, small=config.getoption("--balsa-small"))
+    return Cluster(
+        *words,
+        api_version=version,
+        restores=_restores(config),
+        home=home,
+        small=config.getoption("--balsa-small"),
+    )
 
 
 @contextmanager

@@ -19,6 +19,11 @@ class States:
         self._process: subprocess.Popen[str] | None = None
         self._in_use = threading.Lock()
 
+    def prepare(self) -> None:
+        """Start the command now, so that it has loaded its code when it is first asked."""
+        with self._in_use:
+            self._process = self._process or self._start()
+
     def ask(self, *words: str) -> int:
         """How many objects were noted, or written. Raises BalsaError."""
         with self._in_use:

@@ -14,7 +14,8 @@ import re
 import sys
 from argparse import Namespace
 from collections.abc import Awaitable, Callable
-from typing import TypeVar
+from io import BufferedReader
+from typing import TypeVar, cast
 
 import msgpack
 import orjson
@@ -36,6 +37,10 @@ T = TypeVar("T")
 
 
 def run_snapshot(args: Namespace) -> int:
+    if (
+        args.listen and not cast(BufferedReader, sys.stdin.buffer).peek()
+    ):  # it may be started before its cluster
+        return 0
     home, spec = specs.existing()
     if args.listen:
         _run(home, spec, _listen)
