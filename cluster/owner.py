@@ -16,6 +16,7 @@ from certs.files import write_atomic
 from cluster import contents
 from cluster.errors import AlreadyRunning, ClusterError
 from cluster.home import Home
+from node import linux
 
 
 def choose(home: Home, pid: int | None) -> None:
@@ -45,7 +46,7 @@ class Owner:
         self._file = file
         self._pid = pid
         try:
-            self._descriptor = os.pidfd_open(pid)
+            self._descriptor = linux.pidfd_open(pid)
             self._tells = True
         except OSError:  # it has ended, or the kernel does not let us: then it is looked for now and then
             self._descriptor = os.eventfd(0)

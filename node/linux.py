@@ -56,17 +56,21 @@ AT_FDCWD = -100
 AT_RECURSIVE = 0x8000
 AT_EMPTY_PATH = 0x1000
 MOUNT_ATTR_IDMAP = 0x00100000
+MFD_CLOEXEC = 1
 OPEN_TREE_CLONE = 1
 MOVE_MOUNT_F_EMPTY_PATH = 4
 KEYCTL_JOIN_SESSION_KEYRING = 1
 
-_NUMBERS = {  # clone, pivot_root, keyctl, seccomp
-    "x86_64": (56, 155, 250, 317),
-    "aarch64": (220, 41, 219, 277),
-    "riscv64": (220, 41, 219, 277),
+_NUMBERS = {  # clone, pivot_root, keyctl, seccomp, memfd_create
+    "x86_64": (56, 155, 250, 317, 319),
+    "aarch64": (220, 41, 219, 277, 279),
+    "riscv64": (220, 41, 219, 277, 279),
 }
-_SYS_CLONE, _SYS_PIVOT_ROOT, _SYS_KEYCTL, _SYS_SECCOMP = _NUMBERS.get(platform.machine(), (-1,) * 4)
+_SYS_CLONE, _SYS_PIVOT_ROOT, _SYS_KEYCTL, _SYS_SECCOMP, _SYS_MEMFD = _NUMBERS.get(
+    platform.machine(), (-1,) * 5
+)
 _SYS_OPEN_TREE, _SYS_MOVE_MOUNT = 428, 429  # Linux 5.2
+_SYS_PIDFD_OPEN = 434  # Linux 5.3
 _SYS_MOUNT_SETATTR = 442  # Linux 5.12
 UNKNOWN_CALL = (errno.ENOSYS, errno.EPERM)  # of an older kernel; of a seccomp filter that does not know it
 
@@ -116,6 +120,15 @@ def fork_into(flags: int) -> int:
     if pid < 0:
         raise OSError(number, f"clone: {os.strerror(number)}")
     return int(pid)
+
+
+def pidfd_open(pid: int) -> int:
+    """A Python that was built to run on old systems too, as conda's is, has neither this nor the next in `os`."""
+    return _check(_libc.syscall(_SYS_PIDFD_OPEN, pid, 0), "pidfd_open")
+
+
+def memfd_create(name: str) -> int:
+    return _check(_libc.syscall(_SYS_MEMFD, _bytes(name), MFD_CLOEXEC), "memfd_create")
 
 
 def _bytes(text: str | None) -> bytes | None:

@@ -25,6 +25,7 @@ from cluster.chaos.cable import Cable
 from cluster.chaos.fault import KINDS, MAX_LEASE_S, POD_KILL, Fault
 from cluster.errors import ClusterError, NoSuchProcess
 from cluster.home import Home
+from node import linux
 from node.runtime.leftovers import end_pods
 from store.component import faults, logs
 
@@ -116,7 +117,7 @@ class Leases:
     def _inject(self, asked: Injection) -> int:
         self._check(asked)
         try:
-            holder = os.pidfd_open(asked.holder) if asked.holder else None
+            holder = linux.pidfd_open(asked.holder) if asked.holder else None
         except (OSError, OverflowError) as error:
             raise ClusterError(f"there is no process {asked.holder} that could hold the fault") from error
         lease = Lease(next(self._ids), asked.fault, asked.processes, time.monotonic() + asked.for_s, holder)

@@ -20,6 +20,7 @@ from typing import Any
 from certs import tls
 from certs.ca import LEAF_LIFETIME, CertificateAuthority, KeyPair
 from certs.errors import CertsError, Unreadable
+from node import linux
 
 FALLBACK = "localhost"
 MAX_OWN = 1000  # certificates of the cluster's authority that are kept
@@ -128,6 +129,6 @@ def _context(pair: KeyPair) -> ssl.SSLContext:
 
 
 def _file(data: bytes) -> int:
-    descriptor = os.memfd_create("pem", os.MFD_CLOEXEC)
+    descriptor = linux.memfd_create("pem")
     os.write(descriptor, data)
     return descriptor

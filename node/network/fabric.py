@@ -183,7 +183,7 @@ def destroy(directory: Path) -> None:
     except HolderGone:
         return
     with contextlib.suppress(ProcessLookupError):
-        handle = os.pidfd_open(pid)
+        handle = linux.pidfd_open(pid)
         try:
             os.kill(pid, signal.SIGTERM)
             _await_end(handle, pid)

@@ -18,7 +18,7 @@ import time
 from collections.abc import AsyncIterator, Collection, Mapping, Sequence
 from pathlib import Path
 
-from node import disk_usage
+from node import disk_usage, linux
 from node.images.interface import NOBODY, HeldImage, PullRequest
 from node.network.errors import NetworkError
 from node.network.interface import Network, PodNetwork
@@ -401,7 +401,7 @@ def kill_all(root: Path, but: Collection[Path] = ()) -> None:
         with contextlib.suppress(OSError):
             pid = Sandbox.shim_pid(directory)
             if pid:
-                ending.append(os.pidfd_open(pid))
+                ending.append(linux.pidfd_open(pid))
                 os.kill(pid, signal.SIGTERM)
     deadline = time.monotonic() + STOP_TIMEOUT_S
     for handle in ending:

@@ -37,7 +37,7 @@ def main(program: str, directory: str, network: str, lifeline_pid: int) -> int:
         fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BlockingIOError:
         return 0
-    lifeline = os.pidfd_open(lifeline_pid) if lifeline_pid else -1
+    lifeline = linux.pidfd_open(lifeline_pid) if lifeline_pid else -1
     namespace = os.open(network, os.O_RDONLY | os.O_CLOEXEC)
     linux.setns(namespace, linux.CLONE_NEWNET)
     os.close(namespace)

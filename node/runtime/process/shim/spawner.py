@@ -85,7 +85,7 @@ def _prepare(directory: str, listener: socket.socket) -> server.Shim:
     with open(directory + "/shim.json") as file:
         config: dict[str, Any] = json.load(file)
     linux.prctl(linux.PR_SET_CHILD_SUBREAPER, 1)
-    lifeline = os.pidfd_open(config["lifeline_pid"]) if config["lifeline_pid"] else -1
+    lifeline = linux.pidfd_open(config["lifeline_pid"]) if config["lifeline_pid"] else -1
     if config["isolated"]:
         _enter_namespaces(directory, config)
     pause = processes.start_pause() if config["share_pid"] and config["isolated"] else 0
