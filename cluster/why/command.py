@@ -13,7 +13,7 @@ import orjson
 
 from certs.errors import CertsError
 from certs.kubeconfig import KubeConfig
-from cluster import images, trouble
+from cluster import images, network, trouble
 from cluster import spec as specs
 from cluster.errors import ClusterError
 from cluster.home import Home
@@ -26,6 +26,7 @@ from control_plane.client.client import Client
 from control_plane.client.errors import ConnectionFailed
 from control_plane.client.gvr import GVR
 from control_plane.client.types import Obj
+from node.network import listening
 
 PAGE = 500
 NAMESPACED: dict[str, GVR] = {
@@ -56,6 +57,9 @@ def run(args: Namespace) -> int:
     namespace = name if resource == "namespaces" else args.namespace
     home, _ = specs.existing()
     world = asyncio.run(fetch(home, _config(home), namespace))
+    if resource in ("services", "ingresses"):
+        addresses = {pod["status"].get("podIP") for pod in world.all("pods")}
+        world.listening = listening.of_pods(home.root / network.DIRECTORY, addresses)
     cause = target.explain(world, resource, name)
     if args.output == "json":
         print(orjson.dumps(render.document(cause, world.complaints), option=orjson.OPT_INDENT_2).decode())

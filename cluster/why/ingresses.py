@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from cluster.why import services
+from cluster.why import service_hops, services
 from cluster.why.cause import Cause
 from cluster.why.world import World
 from control_plane.api import ingress_classes, ingress_status, meta
@@ -61,20 +61,24 @@ def _not_served(world: World, about: str, ingress: Obj) -> Cause | None:
 
 
 def _troubles(world: World, ingress: Obj) -> Iterator[Cause]:
-    """Of its services, each once."""
-    for name, port in dict(_backends(ingress)).items():
+    """Of the ports of its services, each once."""
+    for name, port in dict.fromkeys(_backends(ingress)):
         service = world.get("services", name)
         if service is None:
             step = f"create the service, or correct the name in ingress/{meta.name_of(ingress)}"
             yield Cause(f"service/{name}", "does not exist", do=(step,))
             continue
         ports = service["spec"].get("ports") or ()
-        if port not in [each["port"] for each in ports] + [each.get("name") for each in ports]:
+        used = [each for each in ports if port in (each["port"], each.get("name"))]
+        service = {**service, "spec": {**service["spec"], "ports": used}}
+        if not used:
             known = ", ".join(str(each["port"]) for each in ports) or "none"
             step = f"correct the port in ingress/{meta.name_of(ingress)}"
             yield Cause(f"service/{name}", f"has no port {port}; it has {known}", do=(step,))
         elif not (found := services.explain(world, service)).healthy:
             yield found
+        elif shut := service_hops.closed_to_machine(world, service, services.well_pods(world, service)):
+            yield shut
 
 
 def _backends(ingress: Obj) -> Iterator[tuple[str, int | str]]:

@@ -4,14 +4,16 @@ Pure."""
 from __future__ import annotations
 
 from collections.abc import Sequence
+from ipaddress import ip_address
 
 from cluster.why.cause import Cause
 from cluster.why.world import World
 from control_plane.api import meta, selectors
 from control_plane.client.types import Obj
 from control_plane.controllers.service_backends import resolve_ports
+from node.network.policy.table import EGRESS, INGRESS, Pod, Table
 
-INGRESS = "Ingress"
+MACHINE = "127.0.0.1"  # the address that policies see of every client on this machine
 
 
 def closed(world: World, service: Obj, pods: Sequence[Obj]) -> Cause | None:
@@ -28,11 +30,61 @@ def closed(world: World, service: Obj, pods: Sequence[Obj]) -> Cause | None:
     return None
 
 
+def closed_to_machine(world: World, service: Obj, pods: Sequence[Obj]) -> Cause | None:
+    """The first port at which policies keep out the clients of an Ingress."""
+    for pod in pods:
+        if (known := Pod.of(pod)) is None:
+            continue
+        table = Table(_policies(world, pod), [known], {})
+        for port in resolve_ports(service, pod):
+            if not table.admits(MACHINE, str(known.address), port.protocol, port.port):
+                says = f"leads to port {port.port} of pod/{known.name}, which this machine may not reach"
+                policy = meta.name_of(_policies(world, pod)[0])
+                step = f"admit the ipBlock {MACHINE}/32 in networkpolicy/{policy}"
+                return Cause(f"service/{meta.name_of(service)}", says, do=(step,))
+    return None
+
+
+def unheard(world: World, service: Obj, pods: Sequence[Obj]) -> Cause | None:
+    """The first port of the service at which no program of a pod listens."""
+    about = f"service/{meta.name_of(service)}"
+    for pod in pods:
+        if not _is_seen(world, pod):
+            continue
+        for port in (each for each in resolve_ports(service, pod) if each.protocol != "SCTP"):
+            sockets = [
+                each for each in world.listening[pod["status"]["podIP"]] if each.protocol == port.protocol
+            ]
+            there = [each.address for each in sockets if each.port == port.port]
+            leads = f"leads to {port.protocol} port {port.port} of pod/{meta.name_of(pod)}"
+            if not there:
+                others = ", ".join(map(str, sorted({each.port for each in sockets}))) or "none"
+                fact, step = (
+                    f"the pod's open ports: {others}",
+                    "correct targetPort, or the program's own port",
+                )
+                return Cause(about, f"{leads}, where no program listens", (fact,), do=(step,))
+            if all(ip_address(each).is_loopback for each in there):
+                step = "let the program listen at 0.0.0.0"
+                return Cause(about, f"{leads}, whose program listens at {there[0]} only", do=(step,))
+    return None
+
+
+def _is_seen(world: World, pod: Obj) -> bool:
+    """Another runtime may have a network stack of its own, of whose sockets the kernel knows nothing."""
+    return pod["status"].get("podIP") in world.listening and not pod["spec"].get("runtimeClassName")
+
+
 def facts(world: World, service: Obj, pods: Sequence[Obj]) -> tuple[str, ...]:
     """What may keep clients away, although there are endpoints."""
     policies = {meta.name_of(each): each for pod in pods for each in _policies(world, pod)}
     limits = [f"only clients that networkpolicy/{name} admits reach its pods" for name in sorted(policies)]
-    return (*_undeclared(service, pods), *limits)
+    limits += [
+        f"networkpolicy/{meta.name_of(each)} limits what clients of this namespace reach, DNS included"
+        for each in world.all("networkpolicies")
+        if EGRESS in (each["spec"].get("policyTypes") or ())
+    ]
+    return (*_undeclared(service, [each for each in pods if not _is_seen(world, each)]), *limits)
 
 
 def _undeclared(service: Obj, pods: Sequence[Obj]) -> list[str]:

@@ -18,9 +18,11 @@ def explain(world: World, service: Obj) -> Cause:
         return service_names.alias(world, service)
     ready = _ready_endpoints(world, service)
     found = _explain(world, service, ready)
-    well = _well(world, service)
+    well = well_pods(world, service)
     if found.healthy and (shut := service_hops.closed(world, service, well)) is not None:
         return shut
+    if found.healthy and (deaf := service_hops.unheard(world, service, well)) is not None:
+        return deaf
     if found.healthy and (without := external_addresses.missing(world, service)) is not None:
         found = without
     facts = (*found.facts, *service_names.problems(service, ready), *external_addresses.facts(service))
@@ -29,7 +31,7 @@ def explain(world: World, service: Obj) -> Cause:
     return replace(found, facts=facts)
 
 
-def _well(world: World, service: Obj) -> list[Obj]:
+def well_pods(world: World, service: Obj) -> list[Obj]:
     """The pods that it leads to."""
     selector = service["spec"].get("selector")
     matching = world.selected("pods", {"matchLabels": selector}) if selector else []

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 
 from control_plane.api import meta, selectors
 from control_plane.client.types import Obj
+from node.network.listening import Listening
 
 STALE_LEASES = 2  # a holder that has not renewed for so many durations is gone
 KINDS = {
@@ -55,6 +56,7 @@ class World:
         self.complaints = list(complaints)
         self.processes = processes or {}
         self.runs_host_files = runs_host_files
+        self.listening: Mapping[str, Sequence[Listening]] = {}  # by address, of pods that were looked into
         self._objects = objects
         self._by_name = {
             resource: {meta.name_of(each): each for each in each_kind}

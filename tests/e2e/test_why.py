@@ -59,3 +59,30 @@ def test_what_is_well_and_what_is_not_there(cluster: Cluster, newest: Kubectl) -
     assert "job/j is complete" in cluster.balsa("why", "job/j", "-n", newest.namespace)
     assert "has been ready" in cluster.balsa("why", "node/node-1")
     assert "there is no pod 'x'" in cluster.balsa("why", "pod/x", "-n", newest.namespace, check=False)
+
+
+ONLY_PODS = """
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata: {name: only-pods}
+spec: {podSelector: {}, ingress: [{from: [{podSelector: {}}]}]}
+"""
+
+
+def test_the_last_hops_of_a_service(cluster: Cluster, newest: Kubectl) -> None:
+    if cluster.status()["network"] != "netns":
+        pytest.skip("pods share the host's loopback here")
+
+    def says(target: str, text: str) -> None:
+        until(text, lambda: text in cluster.balsa("why", target, "-n", newest.namespace, check=False))
+
+    servers = "python3 -m http.server 8080 & exec python3 -m http.server 9090 --bind 127.0.0.1"
+    newest("run", "web", "--image=python:3", "--", "sh", "-c", servers)
+    for name, port in (("wrong", 80), ("private", 9090), ("right", 8080)):
+        newest("expose", "pod", "web", f"--name={name}", f"--port={port}")
+    says("service/wrong", "open ports: 8080, 9090")
+    says("service/private", "listens at 127.0.0.1 only")
+    says("service/right", "has 1 ready endpoint")
+    newest("create", "ingress", "web", "--rule=why.localhost/*=right:8080")
+    newest("apply", "-f", "-", input=ONLY_PODS)
+    says("ingress/web", "admit the ipBlock 127.0.0.1/32 in networkpolicy/only-pods")
