@@ -6,6 +6,7 @@ sealing     the key under which Secrets are kept
 notes       who made a change, as the server that answered the request writes it down
 encoder     changes → frames
 writer      frames → one file after another, within bounds
+parts       frames as readers hold them, and the objects that they leave
 segment     one file, read
 journal     all of them: `Journal.changes(since, until, object)` and `Journal.state(moment)`
 catch_up    asks the recorder for the changes of the last second

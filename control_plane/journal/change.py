@@ -10,8 +10,8 @@ import orjson
 
 from control_plane.api import protobuf
 from control_plane.journal.format import Kind
+from control_plane.journal.parts import Packed
 from control_plane.journal.sealing import NoKey
-from control_plane.journal.segment import Packed
 
 # What changes with every write, and says nothing.
 SILENT = frozenset({"metadata.managedFields", "metadata.resourceVersion", "metadata.generation"})

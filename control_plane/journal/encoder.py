@@ -89,7 +89,7 @@ class Encoder:
         self, rows: list[tuple[int, int, int, int, int, int, int, int, int]], data: list[bytes]
     ) -> bytes:
         new, self._names.new = self._names.new, []
-        return frame(Changes(new, rows, memoryview(b"".join(data))))
+        return frame(Changes(new, rows, b"".join(data)))
 
     def _protected(self, change: Recorded) -> tuple[bytes, Sealed]:
         if not change.value:

@@ -20,6 +20,7 @@ from __future__ import annotations
 import struct
 from collections.abc import Iterator
 from enum import IntEnum
+from pathlib import Path
 from typing import NamedTuple
 from zlib import crc32
 
@@ -35,6 +36,10 @@ _HEAD = struct.Struct("<II")
 
 class BadJournal(Exception):
     """The bytes are no journal that can be read; the text says why."""
+
+
+class Damaged(BadJournal):
+    """A checksum is wrong."""
 
 
 class Kind(IntEnum):
@@ -78,7 +83,7 @@ class Dictionary(msgspec.Struct, array_like=True, tag="dictionary", frozen=True)
 class Changes(msgspec.Struct, array_like=True, tag="changes", frozen=True):
     names: list[str]
     rows: list[tuple[int, int, int, int, int, int, int, int, int]]
-    data: memoryview  # of the bytes that were read, since most objects are never looked at
+    data: bytes
 
 
 Frame = Head | Dictionary | Changes
@@ -92,30 +97,25 @@ def frame(content: Frame) -> bytes:
     return _HEAD.pack(len(data), crc32(data)) + data
 
 
-def frames(content: bytes) -> Iterator[tuple[Frame, int]]:
+def frames(path: Path, start: int = 0) -> Iterator[tuple[Frame, int]]:
     """Each frame, and where it ends; what is cut off or damaged at the end is left out. Raises BadJournal for a
     format that is not known, and for damage with sound frames after it."""
-    data, start, end = memoryview(content), 0, len(content)
-    while start + _HEAD.size <= end:
-        size, checksum = _HEAD.unpack_from(data, start)
-        body = data[start + _HEAD.size : start + _HEAD.size + size]
-        if len(body) < size or not 0 < size <= MAX_FRAME_BYTES:  # a machine that stops may leave zeros
-            return
-        if crc32(body) != checksum:
-            if start + _HEAD.size + size < end:
-                raise BadJournal(f"the journal is damaged at byte {start}")
-            return
-        start += _HEAD.size + size
-        yield _frame(body), start
+    with path.open("rb") as file:
+        file.seek(start)
+        while len(head := file.read(_HEAD.size)) == _HEAD.size:
+            size, checksum = _HEAD.unpack(head)
+            if not 0 < size <= MAX_FRAME_BYTES:  # a machine that stops may leave zeros
+                return
+            body = file.read(size)
+            if crc32(body) != checksum:
+                if len(body) == size and any(file.read(_HEAD.size)):
+                    raise Damaged(f"the journal is damaged at byte {start}")
+                return
+            start += _HEAD.size + size
+            yield _frame(body), start
 
 
-def head_of(start: bytes) -> Head | None:
-    """The first frame of a file; None if that is no sound head. Raises BadJournal for an unknown format."""
-    size = int.from_bytes(start[:4], "little")
-    return next((each for each, _ in frames(start[: _HEAD.size + size]) if isinstance(each, Head)), None)
-
-
-def _frame(body: memoryview) -> Frame:
+def _frame(body: bytes) -> Frame:
     try:
         found: Frame = _decode(body)
     except msgspec.MsgspecError as error:

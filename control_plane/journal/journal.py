@@ -10,8 +10,9 @@ from pathlib import Path
 
 from control_plane.journal.change import Change, Decrypt, Object, Reference, decode
 from control_plane.journal.format import BadJournal, Kind, Sealed
+from control_plane.journal.parts import Objects, Packed
 from control_plane.journal.sealing import NoKey, Seal
-from control_plane.journal.segment import END, Entry, Packed, Segment, segments
+from control_plane.journal.segment import END, Entry, Segment, segments
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,7 +32,7 @@ class State:
 
     revision: int
     time_ms: int
-    objects: dict[str, Packed]
+    objects: Objects
     is_last: bool
 
 

@@ -6,7 +6,6 @@ from collections.abc import Container, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import NamedTuple
 
 import msgspec
 import zstandard
@@ -15,45 +14,16 @@ from control_plane.journal.format import (
     SUFFIX,
     BadJournal,
     Changes,
+    Damaged,
     Dictionary,
     Head,
     Kind,
-    Sealed,
     frames,
-    head_of,
 )
+from control_plane.journal.parts import Objects, Packed, Part
 from control_plane.journal.samples import unpacker
-from control_plane.journal.sealing import NoKey, Seal
 
-HEAD_BYTES = 256
 END = 2**63
-KEPT, DELETED = int(Kind.KEPT), int(Kind.DELETED)  # compared for each of a hundred thousand rows
-
-
-class Packed(msgspec.Struct, frozen=True, gc=False):
-    """A value where it lies in the journal."""
-
-    data: memoryview
-    start: int
-    size: int
-    sealed: int
-    unpacker: zstandard.ZstdDecompressor
-    revision: int
-
-    def value(self, name: str, seal: Seal | None) -> bytes:
-        """As the store had it. Raises NoKey, BadJournal."""
-        packed = bytes(self.data[self.start : self.start + self.size])
-        if self.sealed == Sealed.AS_STORED:
-            return packed
-        if self.sealed == Sealed.BY_JOURNAL:
-            if seal is None or not packed:
-                raise NoKey(f"{name} is sealed, and there is no key for it")
-            packed = seal.open(packed, name)
-        try:
-            value: bytes = self.unpacker.decompress(packed)
-        except zstandard.ZstdError as error:
-            raise BadJournal(f"{name} at revision {self.revision} is damaged: {error}") from error
-        return value
 
 
 class Entry(msgspec.Struct, frozen=True, gc=False):
@@ -68,14 +38,6 @@ class Entry(msgspec.Struct, frozen=True, gc=False):
     agent: str
     cause: int
     value: Packed | None
-
-
-class Part(NamedTuple):
-    """A frame of changes, and what it takes to read it."""
-
-    names: list[str]
-    changes: Changes
-    unpacker: zstandard.ZstdDecompressor
 
 
 @dataclass(slots=True)
@@ -99,12 +61,9 @@ class Segment:
     def _new_parts(self) -> Iterator[Part]:
         """Those that were not read yet. Raises BadJournal, OSError."""
         read = self._read
-        with self.path.open("rb") as file:
-            began = file.seek(read.end)
-            data = file.read()
         try:
-            for content, end in frames(data):
-                read.end = began + end
+            for content, end in frames(self.path, read.end):
+                read.end = end
                 match content:
                     case Head():
                         read.names, read.opener = [], unpacker()
@@ -126,7 +85,10 @@ class Segment:
     def entries(self, only: str = "", at: Container[int] = ()) -> Iterator[Entry]:
         """The rows that were not read yet: all, those of one object, or those at some revisions. Raises BadJournal,
         OSError."""
-        for names, changes, opener in self._new_parts():
+        for part in self._new_parts():
+            if only and only not in part.objects:
+                continue
+            names, changes, opener = part.names, part.changes, part.unpacker
             revision = time_ms = start = 0
             for more, later, name, kind, user, verb, agent, cause, size in changes.rows:
                 revision += more
@@ -147,27 +109,17 @@ class Segment:
                     None if kind == Kind.DELETED else value,
                 )
 
-    def state(self, revision: int = END, time_ms: int = END) -> tuple[dict[str, Packed], int, int, bool]:
+    def state(self, revision: int = END, time_ms: int = END) -> tuple[Objects, int, int, bool]:
         """What was there when both were reached, the revision and time of the last change before, and whether
         the file ends with it. Raises BadJournal, OSError."""
-        there: dict[str, _Place] = {}
-        last, last_ms = self.first, 0
+        parts, end = [], (self.first, 0)
         for part in self._parts():
-            names = part.names
-            now = now_ms = start = 0
-            for more, later, name, kind, _, _, _, _, size in part.changes.rows:
-                now += more
-                now_ms += later
-                if kind != KEPT:
-                    if now > revision or now_ms > time_ms:
-                        return _packed(there), last, last_ms, False
-                    last, last_ms = now, now_ms
-                if kind == DELETED:
-                    there.pop(names[name], None)
-                else:
-                    there[names[name]] = (part, start, size, now)
-                start += size >> 2
-        return _packed(there), last, last_ms, True
+            if not part.is_kept and (part.end[0] > revision or part.end[1] > time_ms):
+                last = part.until(revision, time_ms)
+                return Objects([*parts, last]), *(last.end if last.changes.rows else end), False
+            parts.append(part)
+            end = end if part.is_kept else part.end
+        return Objects(parts), *end, True
 
 
 def segments(directory: Path) -> list[Segment]:
@@ -175,21 +127,8 @@ def segments(directory: Path) -> list[Segment]:
     has nothing to tell. Raises BadJournal, OSError."""
     found = []
     for path in directory.glob(f"*{SUFFIX}"):
-        with (
-            suppress(FileNotFoundError),
-            path.open("rb", buffering=0) as file,
-        ):  # the oldest may just have gone
-            head = head_of(file.read(HEAD_BYTES))
-            if head is not None:
+        with suppress(FileNotFoundError, Damaged):  # the oldest may just have gone
+            head, _ = next(frames(path), (None, 0))
+            if isinstance(head, Head):
                 found.append(Segment(path, head))
     return sorted(found, key=lambda each: (each.begins_ms, each.first))
-
-
-_Place = tuple[Part, int, int, int]  # start, size as in its row, revision
-
-
-def _packed(there: dict[str, _Place]) -> dict[str, Packed]:
-    return {
-        name: Packed(part.changes.data, start, size >> 2, size & 3, part.unpacker, revision)
-        for name, (part, start, size, revision) in there.items()
-    }

@@ -57,7 +57,7 @@ class JournalWriter:
         if not found:
             return 0
         newest, revision, end = found[-1].path, found[-1].first, 0
-        for content, end in frames(newest.read_bytes()):
+        for content, end in frames(newest):
             if isinstance(content, Head):
                 self._began_ms = self._began_ms or content.time_ms
                 self.last_ms = max(self.last_ms, content.time_ms)

@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-from bisect import bisect_left
 from collections.abc import Sequence
 
-from control_plane.apiserver.recording.follower import key_of
+from control_plane.apiserver.recording.follower import key_of, name_of
+from control_plane.apiserver.storage import keys
 from control_plane.apiserver.storage.codec import Undecodable
 from control_plane.apiserver.storage.encryption.client import Values
 from control_plane.journal import BadJournal, NoKey, State
 from control_plane.journal.sealing import Seal
-from store.client.types import KeyValue, prefix_end
+from store.client.types import KeyValue
 
 
 class KeptState:
@@ -20,20 +20,20 @@ class KeptState:
         self.revision = state.revision
         self._seal = seal
         self._values = values
-        self._names = {key_of(name): name for name in state.objects}
         self._objects = state.objects
-        self._keys = sorted(self._names)
 
     def under(self, prefix: bytes) -> Sequence[tuple[bytes, int]]:
-        begin, end = bisect_left(self._keys, prefix), bisect_left(self._keys, prefix_end(prefix))
-        return [(key, self._objects[self._names[key]].revision) for key in self._keys[begin:end]]
+        collection = keys.prefix_of(prefix)
+        start = "/".join((*keys.resource_at(collection), "")) if collection else ""
+        found = ((key_of(name), name) for name in self._objects if name.startswith(start))
+        return sorted((key, self._objects[name].revision) for key, name in found if key.startswith(prefix))
 
     def get(self, key: bytes) -> KeyValue | None:
         """Raises Undecodable."""
-        name = self._names.get(key)
-        if name is None:
+        name = name_of(key)
+        packed = self._objects.get(name)
+        if packed is None:
             return None
-        packed = self._objects[name]
         try:
             kv = KeyValue(key, packed.value(name, self._seal), packed.revision, packed.revision, 1)
         except (BadJournal, NoKey) as error:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import random
 import time
 from collections.abc import Callable, Iterable
 from pathlib import Path
@@ -227,3 +228,22 @@ def test_files_go_when_they_are_too_old(tmp_path: Path) -> None:
     for revision, days, expected in ((1, 0, [1]), (2, 6, [1, 2]), (3, 8, [3])):
         begin(tmp_path, (), revision, now_ms + days * DAY_MS).close()
         assert [each.first for each in Journal(tmp_path).segments()] == expected
+
+
+def test_every_state_is_what_the_changes_before_it_have_left(tmp_path: Path) -> None:
+    chance, there, states = random.Random(1), dict[str, bytes](), {}
+    writer = begin(tmp_path)
+    for first in range(11, 200, 7):
+        batch = []
+        for revision in range(first, first + 7):
+            name, kind = f"/pods/default/{chance.randrange(5)}", chance.choice([Kind.MODIFIED, Kind.DELETED])
+            there[name] = value(n=revision) if kind == Kind.MODIFIED else b""
+            states[revision] = {name: each for name, each in there.items() if each}
+            batch.append(Recorded(name, revision, 1000 + revision, kind, there[name]))
+        writer.append(batch)
+    writer.close()
+    journal = Journal(tmp_path)
+    for revision in chance.sample(list(states), len(states)):
+        state = journal.state(chance.choice([Moment(revision), Moment(time_ms=1000 + revision)]))
+        assert {name: each.value(name, None) for name, each in state.objects.items()} == states[revision]
+        assert (state.revision, state.is_last) == (revision, revision == max(states))
