@@ -37,8 +37,11 @@ async def _measure(config: KubeConfig) -> dict[str, Any]:
         single: dict[str, list[float]] = {HOST: [], UNPACKED: []}
         for number in range(ONE_BY_ONE):
             for kind, (image, seconds) in enumerate(single.items()):
-                seconds.append(await _one(client, watcher, f"one-{kind}-{number}", image))
-        burst_s = [await _burst(client, watcher, f"burst-{kind}", image) for kind, image in enumerate(single)]
+                seconds.append(await start_one(client, watcher, f"one-{kind}-{number}", image))
+        burst_s = []
+        for kind, image in enumerate(single):
+            burst_s.append(await start_many(client, watcher, f"burst-{kind}", image))
+            await delete_all(client)
         await watcher.stop()
     at_once = f"{AT_ONCE} at once on one node, first POST to all Running (s)"
     return {
@@ -78,27 +81,30 @@ class Watcher:
                         future.set_result(time.monotonic())
 
 
-async def _one(client: Client, watcher: Watcher, name: str, image: str) -> float:
+async def start_one(client: Client, watcher: Watcher, name: str, image: str) -> float:
     began = time.monotonic()
-    await client.create(PODS, _pod(name, image))
+    await client.create(PODS, sleeping_pod(name, image))
     ran = await asyncio.wait_for(watcher.running(name), TIMEOUT_S)
     await client.delete(PODS, name, NAMESPACE, grace_period_s=0)
     return ran - began
 
 
-async def _burst(client: Client, watcher: Watcher, prefix: str, image: str) -> float:
+async def start_many(client: Client, watcher: Watcher, prefix: str, image: str) -> float:
     names = [f"{prefix}-{number}" for number in range(AT_ONCE)]
     began = time.monotonic()
-    await asyncio.gather(*(client.create(PODS, _pod(name, image, node="node-1")) for name in names))
+    await asyncio.gather(*(client.create(PODS, sleeping_pod(name, image, node="node-1")) for name in names))
     ran = await asyncio.wait_for(asyncio.gather(*(watcher.running(name) for name in names)), TIMEOUT_S)
-    for name in names:
-        await client.delete(PODS, name, NAMESPACE)
-    while (await client.list(PODS, NAMESPACE)).items:  # noqa: ASYNC110 the next ones begin when these are gone
-        await asyncio.sleep(0.5)
     return max(ran) - began
 
 
-def _pod(name: str, image: str, node: str = "") -> dict[str, Any]:
+async def delete_all(client: Client) -> None:
+    for pod in (await client.list(PODS, NAMESPACE)).items:
+        await client.delete(PODS, pod["metadata"]["name"], NAMESPACE)
+    while (await client.list(PODS, NAMESPACE)).items:  # noqa: ASYNC110 the next ones begin when these are gone
+        await asyncio.sleep(0.5)
+
+
+def sleeping_pod(name: str, image: str, node: str = "") -> dict[str, Any]:
     spec: dict[str, Any] = {
         "containers": [{"name": "c", "image": image, "command": ["sleep", "1000"]}],
         "terminationGracePeriodSeconds": 0,

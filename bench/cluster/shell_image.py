@@ -25,9 +25,14 @@ def load() -> None:
         asyncio.run(archive.load(store.Store(store.directory()), Path(file.name)))
 
 
+def programs() -> bytes:
+    """As a layer."""
+    return _tar({path: Path(path).read_bytes() for path in _files()})
+
+
 def _archive() -> bytes:
     """As `docker save` writes it."""
-    layer = _tar({path: Path(path).read_bytes() for path in _files()})
+    layer = programs()
     diff_ids = [f"sha256:{hashlib.sha256(layer).hexdigest()}"]
     config = {
         "architecture": architecture(),
