@@ -28,6 +28,7 @@ from store.client.watch import Watch
 from store.component import logs
 
 BACKLOG_REVISIONS = (1000, 250, 60, 15)  # of history that a new server begins with: what is not compacted
+PROGRESS_DELAY_S = 0.01  # while reads wait, the store is asked this often how far the watch is
 RETRY_DELAY_S = 0.2
 RETRY_MAX_DELAY_S = 2.0
 
@@ -51,6 +52,7 @@ class Feed:
         self._first = 0  # before this revision objects were elsewhere
         self._present = 0  # what must have been seen before the caches are filled
         self._stream: Watch | None = None
+        self._asking: asyncio.Task[None] | None = None
         self._refill = False
         self.observer: Callable[[Event], None] | None = None  # is told of each change after the caches
 
@@ -111,12 +113,22 @@ class Feed:
             return True
         future: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         heapq.heappush(self._waiters, (revision, next(self._tickets), future))
+        if self._trust_progress and (self._asking is None or self._asking.done()):
+            self._asking = asyncio.create_task(self._ask_for_progress())
         try:
             async with asyncio.timeout(timeout_s):
                 await future
         except TimeoutError:
             return False
         return True
+
+    async def _ask_for_progress(self) -> None:
+        """No event tells of a revision that changed only keys outside the registry."""
+        await asyncio.sleep(PROGRESS_DELAY_S)
+        while any(not future.done() for _, _, future in self._waiters):
+            if self._stream is not None:
+                await self._stream.request_progress()
+            await asyncio.sleep(PROGRESS_DELAY_S)
 
     async def run(self) -> None:
         delay_s = RETRY_DELAY_S

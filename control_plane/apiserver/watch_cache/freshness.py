@@ -52,6 +52,8 @@ class Freshness:
             response = await self._client.range(_PROBE_KEY, count_only=True)
         except StoreError as error:
             self.failure = str(error)
+            if self._running is not None:  # all who waited may be gone, and asyncio would log a traceback
+                self._running.add_done_callback(asyncio.Task.exception)
             raise
         self.failure = None
         return response.revision
