@@ -1,10 +1,13 @@
 """One listener of the userspace proxy: TCP.
 
-A backend that refuses is passed over for the next one; when all refuse, the client gets a reset.
+A backend that refuses is passed over for the next one; when all refuse, the client gets a reset. One that is
+silent, as those of a lost node are, is passed over too, and gets its full time only when no other answers.
 """
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
 import socket
 from collections.abc import Awaitable, Callable
 
@@ -13,6 +16,7 @@ from node.proxy.balancer import Balancer
 from node.proxy.rules import Backend
 
 CONNECT_TIMEOUT_S = 5.0
+PATIENCE_S = 0.5  # with a silent backend, where the client could have another
 MAX_ATTEMPTS = 4  # backends tried for one connection
 
 Connect = Callable[[Backend, socket.SocketKind], Awaitable[socket.socket]]
@@ -29,12 +33,20 @@ class TcpListener(TcpRelay):
 
     async def _reach_backend(self, client: Address, _: Address) -> socket.socket | None:
         failed: frozenset[Backend] = frozenset()
+        silent: Backend | None = None
+        rule = self.balancer.rule
+        has_choice = len(rule.backends) > 1 and not rule.affinity_timeout_s
         for _attempt in range(MAX_ATTEMPTS):
             backend = self.balancer.pick(client[0], failed)
             if backend is None:
-                return None
+                break
             try:
-                return await self._connect(backend, socket.SOCK_STREAM)
-            except (OSError, TimeoutError):
+                async with asyncio.timeout(PATIENCE_S if has_choice else None) as patience:
+                    return await self._connect(backend, socket.SOCK_STREAM)
+            except OSError:
                 failed |= {backend}
+                silent = backend if patience.expired() else silent
+        if silent is not None:
+            with contextlib.suppress(OSError):
+                return await self._connect(silent, socket.SOCK_STREAM)
         return None

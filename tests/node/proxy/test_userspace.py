@@ -106,6 +106,24 @@ async def test_a_refusing_backend_is_passed_over(cleanup: Callable[[object], Non
     assert {await proxy.ask() for _ in range(4)} == {b"a"}
 
 
+@pytest.mark.parametrize("other_refuses", [False, True])
+async def test_a_silent_backend_comes_last(cleanup: Callable[[object], None], other_refuses: bool) -> None:
+    silent, other = await says(b"silent"), await says(b"other")
+    other_was_tried = asyncio.Event()
+
+    async def reach(backend: Backend, kind: socket.SocketKind) -> socket.socket:
+        if backend == backend_of(silent):
+            await other_was_tried.wait()
+        other_was_tried.set()
+        return await connect(backend, kind)
+
+    proxy = Proxy(REFUSING if other_refuses else backend_of(other), backend_of(silent))
+    proxy.listener = TcpListener(proxy.balancer, reach)
+    for each in (await proxy.start(), silent, other):
+        cleanup(each)
+    assert await asyncio.wait_for(proxy.ask(), 10) == (b"silent" if other_refuses else b"other")
+
+
 async def test_the_client_is_reset_when_all_refuse(cleanup: Callable[[object], None]) -> None:
     proxy = await Proxy(REFUSING).start()
     cleanup(proxy)
