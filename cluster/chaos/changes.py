@@ -5,9 +5,11 @@ from __future__ import annotations
 from contextlib import suppress
 
 from cluster.chaos.outcome import Mark
+from cluster.errors import ClusterError
 from cluster.home import Home
+from cluster.past import journals
 from control_plane.api import meta
-from control_plane.journal import BadJournal, Change, Journal, Moment, NoKey
+from control_plane.journal import BadJournal, Change, Moment, NoKey
 
 MAX_MARKS = 2000
 
@@ -15,10 +17,8 @@ MAX_MARKS = 2000
 def marks(home: Home, began: float) -> list[Mark]:
     """The first ones. The verdict does not depend on them, so a journal that is off or damaged gives fewer."""
     found: list[Mark] = []
-    with suppress(BadJournal, NoKey, OSError):
-        for change in Journal(home.journal, home.pki / "journal.key").changes(
-            Moment(time_ms=int(began * 1000))
-        ):
+    with suppress(BadJournal, NoKey, ClusterError, OSError):
+        for change in journals.of_cluster(home).changes(Moment(time_ms=int(began * 1000))):
             resource = change.object.resource
             if not change.object.group and resource in ("pods", "nodes") and (what := _what(change)):
                 text = f"{resource[:-1]}/{change.object.name} {what}"

@@ -38,6 +38,7 @@ class Run:
         self._outcome = Outcome(plan.seed, time.time())
         self._store = StoreCheck(ask, plan, self._outcome)
         self._leases: list[int] = []  # of the present round
+        self._before = steady.Before()
         self._watching: list[asyncio.Task[None]] = []
         self._pods: dict[Entry, int] = {}  # how many that each pod-kill matches were ready at the start
 
@@ -94,6 +95,8 @@ class Run:
         rounds.append(round_ := Round(len(rounds) + 1, rounds[-1].to_s if rounds else self._clock()))
         try:
             before = await self._restarts()
+            nodes = [name for each in planned for name in each.processes if name.startswith("node-")]
+            self._before = steady.Before(nodes, await asyncio.to_thread(steady.pods_on, self._ask, nodes))
             await asyncio.gather(*(self._strike(each, round_) for each in planned))
             struck = {name for blow in round_.blows for name in blow.struck}
             if why := await self._recover(round_, struck):
@@ -146,6 +149,7 @@ class Run:
                 raise ClusterError(f"a check has crashed: {task.exception()!r}")
             why = await asyncio.to_thread(steady.unwell, self._ask, struck)
             why = why or await asyncio.to_thread(steady.unreplaced, self._ask, self._pods)
+            why = why or await asyncio.to_thread(self._before.missed, self._ask)
             why = why or steady.failing(self._outcome.checks, since_s)
             if not why or self._clock() - since_s > self._plan.recover_s:
                 return why

@@ -22,8 +22,8 @@ from cluster.components import COMPONENTS
 PODS = "pods"
 USUAL = (
     "kill store leader", "kill apiserver", "kill controller-manager leader", "kill scheduler leader", "kill node",
-    "pause store leader", "pause", "partition store leader", "partition node", "partition", "slow-network store",
-    "slow-network node", "slow-disk", "full-disk", "clock", "node-loss", "dns",
+    "pause store leader", "pause apiserver", "partition store leader", "partition node", "partition",
+    "slow-network store", "slow-network node", "slow-disk", "full-disk", "clock", "node-loss", "dns",
 )  # fmt: skip
 
 Processes = Mapping[str, str]  # name → component

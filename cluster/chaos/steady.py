@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Collection, Mapping, Sequence
+from dataclasses import dataclass, field
 
 from cluster.asking import Asker
 from cluster.chaos import checks, probes, strikes
@@ -70,3 +71,28 @@ def unreplaced(ask: Asker, at_start: Mapping[Entry, int]) -> str:
         if ready < wanted:
             return f"{ready} of {wanted} pods of {entry.target} are ready"
     return ""
+
+
+def pods_on(ask: Asker, nodes: Collection[str]) -> dict[str, bool]:
+    """Those that should run, and whether each is ready. It blocks."""
+    lists = (ask.api(f"/api/v1/pods?fieldSelector=spec.nodeName%3D{node}")[0] for node in nodes)
+    return {
+        f"pod/{meta.name_of(pod)} in {meta.namespace_of(pod)}": meta.condition_is_true(pod, "Ready")
+        for found in filter(None, lists)
+        for pod in found["items"]
+        if pod["status"].get("phase") not in ("Succeeded", "Failed")
+        and not pod["metadata"].get("deletionTimestamp")
+    }
+
+
+@dataclass(frozen=True, slots=True)
+class Before:
+    """The pods of the nodes that a round will strike."""
+
+    nodes: Collection[str] = ()
+    pods: Mapping[str, bool] = field(default_factory=dict)
+
+    def missed(self, ask: Asker) -> str:
+        """A pod that was ready, is still there, and is not ready again. It blocks."""
+        now = pods_on(ask, self.nodes)
+        return next((f"{name} is not ready" for name in now if self.pods.get(name) and not now[name]), "")

@@ -64,3 +64,13 @@ test("a process that is down is a band, until it runs again", () => {
   const { faults, lanes } = timeline(changes, new Set(["store"]), 90);
   assert.deepEqual(faults.map(({ from, to, lane }) => [from, to, lanes[lane]]), [[10, 30, "store"], [50, 90, "store"]]);
 });
+
+test("a fault of a process that goes on running is a band too", () => {
+  const process = (faults) => ({ name: "node-2", component: "node", state: "running", pid: 1, faults });
+  const changes = [
+    { at: 10, kind: "processes", id: "node-2", before: process(""), after: process("partition") },
+    { at: 30, kind: "processes", id: "node-2", before: process("partition"), after: process("") },
+  ];
+  const { faults, lanes } = timeline(changes, new Set(["node"]), 90);
+  assert.deepEqual(faults.map(({ from, to, lane }) => [from, to, lanes[lane]]), [[10, 30, "node-2"]]);
+});
