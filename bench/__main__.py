@@ -33,6 +33,7 @@ DRIVERS = {
     "service-changes-userspace": "bench.node.service_changes:run_userspace",
     "ingress": "bench.node.ingress",
     "images": "bench.node.images",
+    "image-pods": "bench.node.image_pods",
     "apiserver": "bench.apiserver.load",
     "apiserver-layers": "bench.apiserver.layers",
 }
