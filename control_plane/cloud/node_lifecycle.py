@@ -19,6 +19,9 @@ from control_plane.controllers.context import NORMAL, Context
 from control_plane.controllers.controller import Controller, named
 
 TAINT = {"key": SHUTDOWN, "effect": "NoSchedule"}
+DEPARTED_S = (
+    120.0  # for so long a deleted Node's machine is asked about; by then its pods have been collected
+)
 
 
 def marked(node: Object, is_shut_down: bool) -> Object:
@@ -43,10 +46,15 @@ class CloudNodeLifecycleController(Controller):
         self._period_s = period_s
         self.nodes = self.informer(NODES)
         self.reconcile_each(self.nodes)
+        self._departed: dict[str, tuple[Object, float]] = {}  # deleted Nodes, and until when they are kept
+        self.nodes.add_handler(on_delete=self._node_deleted)
 
     async def reconcile(self, key: str) -> float | None:
         node = named(self.nodes, key)
-        if node is None or not self._instances.owns(node):
+        if node is None:
+            return await self._follow_departed(key)
+        self._departed.pop(key, None)
+        if not self._instances.owns(node):
             return None
         try:
             if not await self._instances.exists(node):
@@ -59,6 +67,24 @@ class CloudNodeLifecycleController(Controller):
             await self.client.update(NODES, wanted)
         return self._period_s
 
+    def _node_deleted(self, node: Object) -> None:
+        if self._instances.owns(node):
+            self._departed[meta.name_of(node)] = node, self.context.now() + DEPARTED_S
+            self.enqueue(node)
+
+    async def _follow_departed(self, name: str) -> float | None:
+        """Users often delete a Node first, and its machine then."""
+        node, until_s = self._departed.get(name, ({}, 0.0))
+        if node and self.context.now() < until_s:
+            try:
+                if await self._instances.exists(node):
+                    return self._period_s
+            except CloudError:
+                return self._period_s
+            await self._end_pods(name)
+        self._departed.pop(name, None)
+        return None
+
     async def _delete(self, node: Object) -> None:
         name = meta.name_of(node)
         if not meta.is_deleting(node):
@@ -66,8 +92,11 @@ class CloudNodeLifecycleController(Controller):
             self.record(node, NORMAL, "DeletingNode", text)
             with missing_is_fine():
                 await self.client.delete(NODES, name, uid=meta.uid_of(node))
+        await self._end_pods(name)  # after the Node, or a DaemonSet would replace its own
+
+    async def _end_pods(self, name: str) -> None:
         left = await self.client.list(PODS, field_selector=f"spec.nodeName={name}")
-        for pod in left.items:  # after the Node, or a DaemonSet would replace its own
+        for pod in left.items:
             with missing_is_fine():
                 await self._end(pod, name)
 

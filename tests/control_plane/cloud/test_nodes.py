@@ -131,6 +131,21 @@ async def test_a_deleted_instance_takes_its_node_and_pods_along(
         assert sky.reasons() == ["DeletingNode"]
 
 
+async def test_pods_move_when_the_node_is_deleted_before_its_instance(
+    sky: Any, instances: LocalInstances, file: Path
+) -> None:
+    sky.add_node("node-1")
+    add_pod(sky, "left", "node-1")
+    async with sky.running(lambda context: CloudNodeLifecycleController(context, instances)):
+        await sky.passed(2)
+        await sky.api.client().delete(NODES, "node-1")
+        await sky.passed(5)
+        assert len(sky.api.list(PODS)) == 1, "its machine still runs it"
+        state.save(file, State(instances={"node-1": DELETED}))
+        await sky.passed(2)
+        assert sky.api.list(PODS) == []
+
+
 async def test_a_stopped_instance_takes_no_pods(sky: Any, instances: LocalInstances, file: Path) -> None:
     sky.add_node("node-1", taints=[OTHER])
     mark = {"key": SHUTDOWN, "effect": "NoSchedule"}
