@@ -77,12 +77,15 @@ class Router:
             route.timeout_s or ANSWER_TIMEOUT_S,
             f"service {destination.namespace}/{destination.name}",
             partial(_all_changed, answer_changes) if answer_changes else None,
-            tuple(
-                Forward(self._balancer(each), head, ANSWER_TIMEOUT_S, f"service {each.namespace}/{each.name}")
-                for each in changes.mirrors
-                if each.refusal is None and not request.upgrade
-            ),
+            self._copies(changes.mirrors, head) if changes.mirrors and not request.upgrade else (),
             destination.http2,
+        )
+
+    def _copies(self, mirrors: Sequence[Destination], head: bytes) -> tuple[Forward, ...]:
+        return tuple(
+            Forward(self._balancer(each), head, ANSWER_TIMEOUT_S, f"service {each.namespace}/{each.name}")
+            for each in mirrors
+            if each.refusal is None
         )
 
 

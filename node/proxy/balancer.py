@@ -39,10 +39,12 @@ class Balancer:
         return backend if backend is not None and self.admits(client, backend) else None
 
     def _choose(self, client: str, failed: frozenset[Backend]) -> Backend | None:
-        kept = self._kept(client)
+        kept = self._kept(client) if self._clients else None
         if kept is not None and kept not in failed:
             return self._keep(client, kept)
-        choices = [backend for backend in self.rule.backends if backend not in failed]
+        choices = (
+            [each for each in self.rule.backends if each not in failed] if failed else self.rule.backends
+        )
         if not choices:
             return None
         self._turn += 1

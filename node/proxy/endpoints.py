@@ -9,13 +9,12 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, NamedTuple
 
 Object = dict[str, Any]
 
 
-@dataclass(frozen=True, slots=True)
-class Backend:
+class Backend(NamedTuple):
     """Where a connection is led to; the address has the family of the listener's."""
 
     address: str
@@ -60,7 +59,7 @@ def of_port(slices: Iterable[Object], port_name: str, protocol: str, family: str
                 for endpoint in each.get("endpoints") or ():
                     parsed = _parse(endpoint, port["port"])
                     found[parsed.backend] = parsed
-    return [found[backend] for backend in sorted(found, key=lambda backend: (backend.address, backend.port))]
+    return [found[backend] for backend in sorted(found)]
 
 
 def _parse(endpoint: Object, port: int) -> Endpoint:

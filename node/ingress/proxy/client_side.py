@@ -224,12 +224,14 @@ class ClientConnection(DataProtocol):
             self._early = self._skip(rest) if self._surplus is not None else rest
             self._say(plan)
             return
-        mirrors = self._proxy.mirrors
-        found = (mirrors.begin(self.address, request, each, rest) for each in plan.mirrors)
-        self._copies = [each for each in found if each is not None] if plan.mirrors else []
+        self._copies = self._mirror(request, plan, rest) if plan.mirrors else []
         self.exchange = exchange = Exchange(self, request, plan, self._proxy.pool)
         rest = exchange.start(rest)
         self._early = rest + self._early if self._early else rest
+
+    def _mirror(self, request: Request, plan: Forward, rest: bytes) -> list[Exchange]:
+        found = (self._proxy.mirrors.begin(self.address, request, each, rest) for each in plan.mirrors)
+        return [each for each in found if each is not None]
 
     def _let_finish(self, body: Body) -> None:
         self._surplus, self._surplus_bytes = None if body.done else body, 0

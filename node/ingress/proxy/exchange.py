@@ -215,7 +215,7 @@ class Exchange:
                 if self._early:
                     data, self._early = self._early + data, b""
                 end = data.find(b"\r\n\r\n")
-                if end < 0:
+                if end < 0 or end > MAX_HEAD_BYTES:
                     if len(data) > MAX_HEAD_BYTES:
                         raise BadMessage(502, "the head of the answer is too long")
                     self._early = data

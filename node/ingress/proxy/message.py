@@ -9,11 +9,14 @@ BadMessage     what came is no HTTP/1.1; `status` is what a client is told
 from __future__ import annotations
 
 import re
+from collections.abc import Mapping
 from dataclasses import dataclass, field
+from functools import lru_cache
 from typing import Protocol
 
 MAX_HEAD_BYTES = 32 * 1024
 MAX_CHUNK_LINE_BYTES = 1024
+MAX_KNOWN_HEADS = 128  # blocks of headers that are kept as they were read
 CHUNKED, UNTIL_CLOSE = -1, -2  # instead of a length
 
 _TOKEN = rb"[!#$%&'*+.^_`|~0-9A-Za-z-]+"
@@ -78,21 +81,20 @@ def read_request(head: bytes) -> Request:
     if found is None:
         raise BadMessage(400, "the request line is malformed")
     method, target, minor = found.groups()
-    lines, taken = _fields(rest, _TAKEN_OUT)
+    lines, taken, options = _fields(rest, _TAKEN_OUT)
     authority = taken.get(b"host", b"")
     if not target.startswith(b"/") and target != b"*":
         authority, target = _absolute(target)
     host = _HOST.fullmatch(authority)
     if host is None or (minor == b"1" and b"host" not in taken):
         raise BadMessage(400, "the request names no host")
-    options = _options(taken)
     keep_alive = b"close" not in options if minor == b"1" else b"keep-alive" in options
     return Request(
         method,
         target,
         authority,
         host[1].decode("latin-1").lower(),
-        _without(lines, options),
+        list(lines),
         _length(taken, minor) or 0,
         keep_alive,
         int(minor),
@@ -109,9 +111,8 @@ def read_response(head: bytes, method: bytes) -> Response:
     if found is None:
         raise BadMessage(502, "the status line is malformed")
     status = int(found[2])
-    lines, taken = _fields(rest, _ANSWER_TAKEN_OUT)
+    lines, taken, options = _fields(rest, _ANSWER_TAKEN_OUT)
     length = _length(taken, found[1])
-    options = _options(taken)
     keep_alive = b"close" not in options if found[1] == b"1" else b"keep-alive" in options
     if method == b"HEAD" or status in (204, 304) or status < 200:
         has = 0
@@ -122,7 +123,7 @@ def read_response(head: bytes, method: bytes) -> Response:
     return Response(
         b"HTTP/1.1" + start[8:],
         status,
-        _without(lines, options),
+        list(lines),
         has,
         taken.get(b"content-length"),
         keep_alive,
@@ -130,8 +131,12 @@ def read_response(head: bytes, method: bytes) -> Response:
     )
 
 
-def _fields(rest: bytes, taken_out: frozenset[bytes]) -> tuple[list[bytes], dict[bytes, bytes]]:
-    """The lines that go on, and the values of those that do not."""
+@lru_cache(MAX_KNOWN_HEADS)
+def _fields(
+    rest: bytes, taken_out: frozenset[bytes]
+) -> tuple[tuple[bytes, ...], Mapping[bytes, bytes], frozenset[bytes]]:
+    """The lines that go on, the values of those that do not, and the connection's options. Cached, because a
+    client sends the same headers with most of its requests."""
     if rest and not _FIELDS.fullmatch(rest + b"\r\n"):
         raise BadMessage(400, "a header line is malformed")
     lines: list[bytes] = []
@@ -147,7 +152,8 @@ def _fields(rest: bytes, taken_out: frozenset[bytes]) -> tuple[list[bytes], dict
             taken[name] = value.strip()
         else:
             lines.append(line)
-    return lines, taken
+    options = _options(taken)
+    return tuple(_without(lines, options)), taken, options
 
 
 def _options(taken: dict[bytes, bytes]) -> frozenset[bytes]:
@@ -164,7 +170,7 @@ def _without(lines: list[bytes], options: frozenset[bytes]) -> list[bytes]:
     return [line for line in lines if line.partition(b":")[0].lower() not in options]
 
 
-def _length(taken: dict[bytes, bytes], minor: bytes) -> int | None:
+def _length(taken: Mapping[bytes, bytes], minor: bytes) -> int | None:
     length, encoding = taken.get(b"content-length"), taken.get(b"transfer-encoding")
     if encoding is not None:
         if length is not None or encoding.lower() != b"chunked" or minor == b"0":
@@ -276,7 +282,12 @@ class Chunks:
             raise BadMessage(400, "a trailer is malformed")
 
 
+_NO_BODY = Counted(0)  # feeding does not change it
+
+
 def body_of(length: int) -> Body:
+    if not length:
+        return _NO_BODY
     if length == CHUNKED:
         return Chunks()
     return Endless() if length == UNTIL_CLOSE else Counted(length)

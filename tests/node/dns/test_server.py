@@ -38,7 +38,7 @@ class Echo:
 @pytest.fixture
 async def echo() -> AsyncIterator[Echo]:
     made = Echo()
-    running = DatagramServer(made), StreamServer(made)  # type: ignore[arg-type]
+    running = DatagramServer(made), StreamServer(made)
     for kind, each in zip((socket.SOCK_DGRAM, socket.SOCK_STREAM), running, strict=True):
         await each.start(bound_socket(*ADDRESS, kind))
     yield made

@@ -36,7 +36,7 @@ class Rig:
         self.port = 0
 
     def _decide(self, *args: object) -> object:
-        return self.router.decide(*args)  # type: ignore[arg-type]
+        return self.router.decide(*args)
 
     async def start(self, *servers: Talk, route: Route | None = None) -> None:
         """Each server is an endpoint of the service `web`; the route leads everything there."""

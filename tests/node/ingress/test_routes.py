@@ -18,7 +18,7 @@ def ask(table: Table, url: str, method: str = "GET", **headers: str) -> str:
 
 
 def route(name: str, path: str = "/", kind: Kind = Kind.PREFIX, **more: object) -> Route:
-    return Route(name, path, kind, **more)  # type: ignore[arg-type]
+    return Route(name, path, kind, **more)
 
 
 HOSTS = Table(

@@ -230,10 +230,10 @@ class Echo(asyncio.DatagramProtocol):
     def __init__(self, name: bytes) -> None:
         self.name = name
 
-    def connection_made(self, transport: asyncio.DatagramTransport) -> None:  # type: ignore[override]
+    def connection_made(self, transport: asyncio.DatagramTransport) -> None:
         self.transport = transport
 
-    def datagram_received(self, data: bytes, address: tuple[str, int]) -> None:  # type: ignore[override]
+    def datagram_received(self, data: bytes, address: tuple[str, int]) -> None:
         self.transport.sendto(self.name + data, address)
 
 

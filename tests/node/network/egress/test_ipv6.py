@@ -60,7 +60,7 @@ async def test_failures_are_the_machines(wide: World) -> None:
     ids=["off", "offline", "a machine without IPv6"],
 )
 async def test_a_closed_way_is_an_unreachable_network(wide: World, closed: dict[str, bool]) -> None:
-    node = await wide.node(second=second_of(1), **closed)  # type: ignore[arg-type]
+    node = await wide.node(second=second_of(1), **closed)
     pod = await node.setup_pod("pod")
     assert await error_of(pod.netns_path, SERVER_6) == errno.ENETUNREACH
 
