@@ -62,7 +62,12 @@ def _config(home: Home, path: str) -> KubeConfig:
 
 async def _serve(home: Home, spec: ClusterSpec, config: KubeConfig, args: Namespace) -> None:
     board, sessions = Board(lambda: int(time.time() * 1000)), Sessions(time.monotonic)
-    about = {"cluster": kubeconfigs.context_name(home, spec), "home": str(home.root), "user": ""}
+    about = {
+        "cluster": kubeconfigs.context_name(home, spec),
+        "home": str(home.root),
+        "user": "",
+        "began": board.now_ms(),
+    }
     async with Client(config, user_agent="balsa-dashboard") as client:
         server = Server(
             home,

@@ -63,7 +63,9 @@ class Terminals:
         url = f"{self._server}{gvr.PODS.path(namespace, pod, 'exec')}?{urlencode(query)}"
         headers = {"Authorization": f"Bearer {token}"} if (token := self._token.get()) else {}
         async with (
-            aiohttp.ClientSession() as session,
+            aiohttp.ClientSession(
+                cookie_jar=aiohttp.DummyCookieJar(),
+            ) as session,
             session.ws_connect(
                 URL(url, encoded=True),
                 ssl=self._ssl or True,

@@ -4,3 +4,5 @@ They are read from the store and written there, past the API servers, so that th
 no client can write. `plan` decides, purely, what has to be written; `restore` writes it; `informers` knows when the
 cluster's own loops have seen it.
 """
+
+DEFAULT_NAME = "default"

@@ -26,7 +26,7 @@ from cluster.asking import Asker
 from cluster.cluster_spec import ClusterSpec
 from cluster.errors import ClusterError, StateDamaged
 from cluster.home import Home
-from cluster.states.flags import DEFAULT_NAME
+from cluster.states import DEFAULT_NAME
 from cluster.states.plan import Plan
 from cluster.states.restore import State, States
 from store.client.errors import StoreError

@@ -6,9 +6,8 @@ from __future__ import annotations
 
 from argparse import ArgumentParser, Namespace
 
+from cluster.states import DEFAULT_NAME
 from store.component.flags import parse_duration
-
-DEFAULT_NAME = "default"
 
 
 def snapshot_arguments(parser: ArgumentParser) -> None:

@@ -59,6 +59,7 @@ class Informers:
         """Of processes that run. Raises ClusterError."""
         if self._session is None:
             self._session = aiohttp.ClientSession(
+                cookie_jar=aiohttp.DummyCookieJar(),
                 connector=aiohttp.TCPConnector(ssl=self._ask.api_context),
                 timeout=aiohttp.ClientTimeout(total=TIMEOUT_S),
             )

@@ -112,7 +112,7 @@ class Segment:
     def state(self, revision: int = END, time_ms: int = END) -> tuple[Objects, int, int, bool]:
         """What was there when both were reached, the revision and time of the last change before, and whether
         the file ends with it. Raises BadJournal, OSError."""
-        parts, end = [], (self.first, 0)
+        parts, end = list[Part](), (self.first, 0)
         for part in self._parts():
             if not part.is_kept and (part.end[0] > revision or part.end[1] > time_ms):
                 last = part.until(revision, time_ms)

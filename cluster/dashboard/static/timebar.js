@@ -4,11 +4,12 @@
 import { element, fitCanvas, palette, setText } from "./dom.js";
 import { clock, duration, localTime } from "./format.js";
 
+const USUAL_MS = 5 * 60_000;
 const BINS = 200;
 const STEPS = 300; // of the slider
 
 export class TimeBar {
-  length = 5 * 60_000; // of the stretch that is shown
+  length = USUAL_MS; // of the stretch that is shown
 
   constructor(world) {
     this.world = world;
@@ -21,7 +22,10 @@ export class TimeBar {
     });
     this.live = element("button.live", { onclick: () => world.live(), "aria-keyshortcuts": "L" }, "Live");
     this.node = element("footer.timebar", {}, this.live, element("div.track", {}, this.canvas, this.slider), this.label);
-    world.addEventListener("time", () => this.draw());
+    world.addEventListener("time", () => {
+      if (world.isLive) this.length = Math.max(this.length, USUAL_MS); // the present rushes through a short stretch
+      this.draw();
+    });
   }
 
   /** From when to when, in the server's milliseconds. In the past the stretch stands still until the moment leaves it. */

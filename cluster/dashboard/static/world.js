@@ -2,6 +2,7 @@
 // back change by change, so every view shows that moment without knowing of it.
 
 const MAX_CHANGES = 50_000;
+const OF_MACHINE = ["processes", "gauges"]; // the journal has objects only
 const MAX_TOUCHED = 2000; // more in one frame are a new picture
 
 export class World extends EventTarget {
@@ -19,7 +20,7 @@ export class World extends EventTarget {
   #hasForgotten = false;
 
   rows(kind) {
-    return this.distant ? this.distant.kinds.get(kind) ?? new Map() : this.#own(kind);
+    return this.distant && !OF_MACHINE.includes(kind) ? this.distant.kinds.get(kind) ?? new Map() : this.#own(kind);
   }
 
   #own(kind) {
@@ -42,7 +43,7 @@ export class World extends EventTarget {
   }
 
   get isDistant() {
-    return !this.isLive && this.moment < this.#knownSince();
+    return !this.isLive && (this.isOfJournal || this.moment < this.#knownSince());
   }
 
   /** Without any change, the rows have been the same since the page was opened. */
@@ -89,7 +90,7 @@ export class World extends EventTarget {
     this.changes = isFormer ? past.concat(this.changes) : this.changes.concat(past);
     this.position += past.length;
     if (this.isLive) this.#moved();
-    else this.seek(this.moment);
+    else this.seek(this.moment, this.isOfJournal);
   }
 
   /** From the server: `at` 0 is no change, but something that was there and is known only now. */
@@ -116,8 +117,10 @@ export class World extends EventTarget {
     return true;
   }
 
-  /** Show the cluster as it was. */
-  seek(moment) {
+  /** Show the cluster as it was. `isOfJournal`: the moment is that of a change in the journal. The page has heard of it
+   * a little later, so only the journal's rows are exact. */
+  seek(moment, isOfJournal = false) {
+    this.isOfJournal = isOfJournal;
     this.isLive = false;
     this.moment = moment;
     while (this.position > 0 && this.changes[this.position - 1].at > moment) {

@@ -7,12 +7,17 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
+import orjson
 import pytest
 
 from cluster.dashboard.board import Board
+from control_plane.journal import Kind
+from control_plane.journal.encoder import Recorded
+from control_plane.journal.notes import Note
 from tests import browser
 from tests.browser import Page
 from tests.cluster.dashboard import crowd
+from tests.control_plane.journal.test_journal import begin
 
 pytestmark = pytest.mark.skipif(browser.found() is None, reason="Chromium is not installed")
 
@@ -43,8 +48,14 @@ async def test_everything_by_keys_alone(tmp_path: Path) -> None:
         page.press("/")
         page.press("web-7")
         page.until("document.querySelector('.grid').getAttribute('aria-rowcount') === '2'")
-        page.press("Tab", "ArrowDown", "Enter")
+        page.press("ArrowDown", "Enter")
         assert page.until("document.querySelector('.panel:not([hidden]) h2')?.textContent") == "pod/web-7"
+        page.press("Tab", "Tab")
+        for tab in ("events", "history"):
+            page.press("ArrowRight")
+            page.until(
+                f"document.activeElement.id === 'tab-{tab}' && document.activeElement.ariaSelected === 'true'"
+            )
         page.press("Escape")
         page.until("document.querySelector('.panel').hidden")
         assert page.run("document.activeElement.getAttribute('role')") == "grid"
@@ -93,3 +104,34 @@ async def test_a_moment_of_the_past_is_shown_in_every_view(tmp_path: Path) -> No
 
     loop = asyncio.get_running_loop()
     await show(tmp_path, board, use)
+
+
+async def test_yesterday_comes_from_the_journal_with_its_causes(tmp_path: Path) -> None:
+    then_ms = int(time.time() - 86400) * 1000
+    pod = orjson.dumps({"metadata": {"name": "old", "namespace": "default", "uid": "u"}, "spec": {}})
+    site, sizes = "example.com/sites/default/shop", [orjson.dumps({"spec": {"size": n}}) for n in (1, MARKUP)]
+    (tmp_path / "journal").mkdir()
+    writer = begin(tmp_path / "journal", [Recorded(site, 9, then_ms, Kind.KEPT, sizes[0])], 10, then_ms)
+    writer.append([Recorded(site, 11, then_ms + 1, Kind.MODIFIED, sizes[1], Note(11, 0, "jane", "patch"))])
+    writer.append(
+        [Recorded("/pods/default/old", 12, then_ms + 2, Kind.ADDED, pod, Note(12, 0, "op", "create", "", 11))]
+    )
+    writer.close()
+
+    def use(page: Page) -> None:
+        page.until("document.body.dataset.connection === 'live'")
+        typed = time.strftime("%Y-%m-%dT%H:%M:%S", time.localtime(then_ms / 1000 + 5))
+        page.run(
+            "{ const field = document.querySelector('.time-label');"
+            f" field.value = '{typed}'; field.dispatchEvent(new Event('change')); }}"
+        )
+        page.until("document.querySelector('[role=gridcell]')?.textContent === 'old'")
+        page.press("4")
+        page.until("document.querySelectorAll('.changes li').length === 2")
+        page.press("/", "ArrowDown", "Enter")
+        assert f"because sites/shop: spec.size: 1 → {MARKUP}" in page.text()
+        page.press("Tab", "Enter")
+        page.until("document.querySelector('.panel').innerText.includes('because sites/shop was changed')")
+        assert page.run("document.images.length") == 0
+
+    await show(tmp_path, a_board(), use)

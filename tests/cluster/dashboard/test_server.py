@@ -168,3 +168,14 @@ async def test_the_log_of_a_process(server: Server, browser: Browser) -> None:
     answer = await browser.get("/log/store-1", headers=headers)
     assert (await answer.text(), answer.content_type) == ("<b>ready</b>\n", "text/plain")
     assert (await browser.get("/log/..%2Fcluster", headers=headers)).status == 409
+
+
+@pytest.mark.parametrize("path", ["/changes", "/history", "/rows", "/past", "/log/store-1"])
+async def test_what_rbac_cannot_guard_is_for_the_owner(server: Server, browser: Browser, path: str) -> None:
+    server.is_owner = False
+    assert (await browser.get(path, headers=await log_in(server, browser))).status == 403
+
+
+async def test_secrets_are_not_taken_from_the_journal(server: Server, browser: Browser) -> None:
+    answer = await browser.get("/past?kind=secrets&ns=default&name=a", headers=await log_in(server, browser))
+    assert "does not show the contents of Secrets" in await answer.text()

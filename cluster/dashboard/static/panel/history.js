@@ -34,7 +34,7 @@ export class History {
   }
 
   #item({ at, title, details }) {
-    const seek = element("button.link", { title: "Show the cluster at this moment", onclick: () => this.world.seek(at) }, when(at));
+    const seek = element("button.link", { title: "Show the cluster at this moment", onclick: () => this.world.seek(at, true) }, when(at));
     return element("li", {}, seek, " ", element("b", {}, title), details.map((line) => element("div.detail", {}, line)));
   }
 }

@@ -46,8 +46,9 @@ export class MachineView {
     const rows = [...this.world.rows("processes").values()];
     const gauges = this.world.rows("gauges").get("machine") ?? {};
     const state = this.world.states.processes;
-    this.problem.hidden = !state?.message;
-    setText(this.problem, state?.message);
+    const isUnknown = !this.world.isLive && this.world.moment < this.world.about.began;
+    this.problem.hidden = !state?.message && !isUnknown;
+    setText(this.problem, isUnknown ? "Processes are known only since the dashboard started; this is their first state." : state?.message);
     this.#showStore(rows.filter((row) => row.component === "store"), gauges);
     keyed(this.processes, rows, (row) => row.name, (row) => this.#makeProcess(row), (line, row) =>
       this.#fillProcess(line, row, gauges[row.name]));

@@ -16,6 +16,7 @@ const AXIS = 22;
 const MIN_LANE = 26;
 const TICK = 90; // pixels between times, at least
 const LISTED = 60;
+const MAX_CHAIN = 300;
 const MAX_LINKS = 1500;
 const LEAD_MS = 60_000; // causes may lie before what is shown
 const LEARN_MS = 2500;
@@ -34,7 +35,7 @@ export class TimelineView {
     this.length = element("select", { "aria-label": "Shown stretch of time", onchange: () => this.#zoom() },
       LENGTHS.map(([value, text]) => element("option", { value }, text)));
     this.length.value = bar.length;
-    this.list = element("ol.changes", { "aria-label": "Changes up to this moment, the latest first" });
+    this.list = element("ol.changes", { "aria-label": "Changes" });
     this.note = element("p.muted.note", {}, "Drag to a moment, and every view shows it. Choose a change to see what led to it and what came of it.");
     this.filter = new Filter("Filter by object, author, field", () => this.#draw(), () => this.list.querySelector("button")?.focus());
     this.empty = element("p.empty", {}, "No changes in this stretch of time. Try: ", element("code", {}, "balsa kill store --leader"));
@@ -53,6 +54,7 @@ export class TimelineView {
 
   tick() {
     const [start, end] = this.bar.window();
+    if (Number(this.length.value) !== this.bar.length) this.length.value = this.bar.length;
     this.#learn(start, end);
     const processes = new Set([...this.world.rows("processes").values()].map((row) => row.component));
     const known = this.noted.at(-1)?.at ?? 0; // the journal is a moment behind
@@ -127,7 +129,7 @@ export class TimelineView {
     context.fillStyle = colours.accent;
     context.fillRect(now - 1, 0, 2, height);
     context.restore();
-    this.#showList(shown, chosen);
+    this.#showList(chosen ? marks.filter((mark) => chain.has(mark)) : shown, chosen);
   }
 
   #drawAxis(context, colours, start, end, x, height, most) {
@@ -139,12 +141,15 @@ export class TimelineView {
     }
   }
 
-  /** Entries keep their elements, and so the focus. */
+  /** The latest changes, or the chain of the chosen one from its beginning. Entries keep their elements, and so the focus. */
   #showList(marks, chosen) {
     const moment = this.world.now();
-    const past = marks.filter((mark) => mark.at <= moment).slice(-LISTED).reverse();
+    const past = chosen ? marks.slice(0, MAX_CHAIN) : marks.filter((mark) => mark.at <= moment).slice(-LISTED).reverse();
     this.empty.hidden = past.length > 0;
+    this.list.classList.toggle("chain", Boolean(chosen));
+    const focused = document.activeElement;
     keyed(this.list, past, keyOf, (mark) => this.#item(mark), (item, mark) => item.classList.toggle("chosen", mark === chosen));
+    if (focused !== document.activeElement) focused.focus(); // its entry has moved
   }
 
   #item(mark) {
@@ -160,7 +165,7 @@ export class TimelineView {
 
   #choose(mark) {
     this.chosen = keyOf(mark);
-    this.world.seek(mark.at);
+    this.world.seek(mark.at, Boolean(mark.revision));
   }
 
   #near(event) {
