@@ -15,7 +15,21 @@ from node.images.interface import UnpackedImage
 from node.runtime.process.images import Image
 from node.runtime.process.runtime import ProcessRuntime
 
-PROGRAMS = ("sh", "ls", "touch", "cat", "id", "sleep", "stat", "grep", "mkdir", "head", "env", "setpriv")
+PROGRAMS = (
+    "sh",
+    "ls",
+    "touch",
+    "cat",
+    "id",
+    "sleep",
+    "stat",
+    "grep",
+    "mkdir",
+    "head",
+    "env",
+    "setpriv",
+    "chown",
+)
 PASSWD = """\
 root:x:0:0:root:/root:/bin/sh
 app:x:1500:1600::/home/app:/bin/sh

@@ -178,8 +178,8 @@ async def test_a_restricted_program_has_the_capabilities_of_its_file(
     pods: Pods, runtime: ProcessRuntime, base: Path
 ) -> None:
     """As far as the pod grants them; and its own group is among its groups."""
-    if runtime._host.isolation.user_namespace:
-        pytest.skip("only root gives capabilities to a file")
+    if runtime._host.isolation.ids == 1:
+        pytest.skip("there is only one user here")
     shutil.copy(base / "bin/grep", base / "bin/capable")
     os.setxattr(base / "bin/capable", "security.capability", struct.pack("<5I", 0x02000001, 1 << 13, 0, 0, 0))
     image_tree.install(runtime, IMAGE, [base], User="4000:5000")
@@ -207,6 +207,16 @@ async def test_a_program_that_changes_its_user_where_there_is_one(
     assert executed.exit_code != 0
     assert (status.exit_code, log_text(status)) == (137, "0\n")
     assert "the program changes its user or group" in status.message
+
+
+async def test_one_user_is_blamed_only_for_what_it_causes(
+    pods: Pods, runtime: ProcessRuntime, base: Path
+) -> None:
+    image_tree.install(runtime, IMAGE, [base])
+    for script in ("exit 1", "chown 33 /etc; exit 0"):
+        assert (await pods.run(script, image=IMAGE)).message == ""
+    status = await pods.run("chown 33 /etc", image=IMAGE)
+    assert ("gives files to another user" in status.message) == (runtime._host.isolation.ids == 1)
 
 
 DESCRIPTORS = [("etc", f"/proc/self/fd/{fd}/../outside") for fd in range(3, 9)]

@@ -16,11 +16,13 @@ import signal
 import time
 from typing import Any
 
+from node.runtime.process.shim import one_user
 from node.runtime.process.shim.attachment import Attachment, Backlog
 from node.runtime.process.shim.launch import EXIT_START_ERROR
 from node.runtime.process.shim.logs import LineSplitter, LogFile
 
 READ_BYTES = 64 * 1024
+LAST_OUTPUT_BYTES = 1024
 TERMINAL_DRAIN_S = 0.1
 DRAIN_READS = 256  # of each pipe after the process ended: others may hold it open and write on
 
@@ -57,6 +59,7 @@ class Container:
         self._backlog = Backlog(self.spec["stdin"])
         self.is_recorded = True  # else whoever finds no end takes it for a machine that was restarted
         self.change_of_user = -1  # can be read when the program does that where it cannot be (one_user.py)
+        self._last_output = b""  # only where there is one user
         self.killed_for = 0  # the signal whose default action we carried out
         self.status: dict[str, Any] = {
             "id": self.id,
@@ -127,6 +130,8 @@ class Container:
         if code == -signal.SIGKILL and self.killed_for:
             code = -self.killed_for
         exit_code = 128 - code if code < 0 else code
+        if code > 0 and any(map(one_user.is_refused_chown, self._last_output.splitlines())):
+            self.status["message"] = one_user.WHY_NO_OWNER
         reason = "OOMKilled" if oom_killed and code else "Error" if code else "Completed"
         self.status |= {
             "state": "exited",
@@ -148,6 +153,8 @@ class Container:
         except OSError:  # EIO: the other side of a terminal is gone
             data = b""
         if data:
+            if self.spec["one_user"]:
+                self._last_output = (self._last_output + data)[-LAST_OUTPUT_BYTES:]
             self.log.write(stream, splitter.feed(data), time.time_ns())
             if not self.attachments:
                 self._backlog.add(stream, data)

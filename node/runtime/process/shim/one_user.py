@@ -3,19 +3,21 @@
 A program may go on without what it wanted (an nginx whose workers cannot start serves nothing). So the container is
 ended, and its status says why. The kernel tells it by a descriptor that comes with a filter of system calls
 (seccomp_unotify(2), Linux 5.0); the program waits meanwhile.
+
+Many programs do well without a `chown` that is refused. That is named only when the program complains and fails.
 """
 
 from __future__ import annotations
 
 import contextlib
+import select
 import socket
 
 from node import linux
 
-WHY = (
-    "the program changes its user or group, but all programs of this cluster's pods run as one user; "
-    "`balsa doctor` tells how to change that"
-)
+_BUT = "but all programs of this cluster's pods run as one user; `balsa doctor` tells how to change that"
+WHY = f"the program changes its user or group, {_BUT}"
+WHY_NO_OWNER = f"the program gives files to another user, {_BUT}"
 
 
 def watch(program: bytes, door: socket.socket) -> None:
@@ -31,3 +33,14 @@ def take(door: socket.socket) -> int:
         _, fds, _, _ = socket.recv_fds(door, 1, 1)
         return fds[0] if fds else -1
     return -1
+
+
+def is_waiting(listener: int) -> bool:
+    """Whether a program wants to change its user: the descriptor also wakes its reader when all have ended."""
+    poll = select.poll()
+    poll.register(listener, select.POLLIN)
+    return any(events & select.POLLIN for _, events in poll.poll(0))
+
+
+def is_refused_chown(line: bytes) -> bool:
+    return b"chown" in line and b"Invalid argument" in line

@@ -144,7 +144,7 @@ class Shim:
         return {"status": container.status}
 
     def _refuse_change_of_user(self, container: Container) -> None:
-        if container.running:
+        if container.change_of_user >= 0 and one_user.is_waiting(container.change_of_user):
             container.status["message"] = one_user.WHY
             processes.kill_everything(container)
         self._forget_change_of_user(container)
