@@ -15,6 +15,7 @@ from typing import Generic, TypeVar
 
 from control_plane.api.errors import StatusError, is_already_exists, is_conflict, is_not_found
 from control_plane.client.errors import ConnectionFailed, ShutDown
+from control_plane.client.reconcile_metrics import reconciles
 from control_plane.client.workqueue import WorkQueue
 from store.component import logs
 
@@ -46,9 +47,11 @@ async def _worker(
             key = await queue.get()
         except ShutDown:
             return
+        number = 0
         try:
             if on_duty is not None:
                 await on_duty()
+            number = reconciles.begin()
             again_s = await reconcile(key)
         except Exception as error:
             complaints.failed(key, error)
@@ -59,6 +62,7 @@ async def _worker(
             if again_s is not None:
                 queue.add_after(key, again_s)
         finally:
+            reconciles.end(number)
             queue.done(key)
 
 

@@ -1,0 +1,35 @@
+"""How far the reconciles of this process have come, as a metric. One that began before an informer learnt of a
+change may still write what it had planned; whoever must not be surprised by that waits until it has ended.
+
+balsa_reconciles{state="begun"} 120      they are numbered as they begin
+balsa_reconciles{state="ended"} 117      all up to this number have ended
+"""
+
+from __future__ import annotations
+
+from prometheus_client import Gauge
+
+NAME = "balsa_reconciles"
+
+
+class Reconciles:
+    def __init__(self) -> None:
+        self.begun = 0
+        self._running: set[int] = set()
+
+    def begin(self) -> int:
+        self.begun += 1
+        self._running.add(self.begun)
+        return self.begun
+
+    def end(self, number: int) -> None:
+        self._running.discard(number)
+
+    def ended(self) -> int:
+        return min(self._running, default=self.begun + 1) - 1
+
+
+reconciles = Reconciles()
+_gauge = Gauge(NAME, "The last reconcile that has begun, and that up to which all have ended.", ["state"])
+_gauge.labels("begun").set_function(lambda: reconciles.begun)
+_gauge.labels("ended").set_function(reconciles.ended)
