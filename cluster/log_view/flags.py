@@ -14,6 +14,7 @@ PROCESS_TAIL = 100
 
 
 def arguments(parser: ArgumentParser) -> None:
+    parser.set_defaults(wrong_usage=parser.error)
     parser.epilog = (
         "With the name of one process, its log as it is. Otherwise the lines of all logs that are asked for, in "
         "the order of time and with their source before them; without a name or selection, everything. Pods that "
@@ -56,6 +57,10 @@ def arguments(parser: ArgumentParser) -> None:
 
 def run(args: Namespace) -> int:
     if isinstance(args.tail, str):
+        if args.names and not args.selector and not any(map(_is_pod_or_component, args.names)):
+            args.wrong_usage(
+                f"{args.tail!r} is not a number of lines, and no pod {args.names[0]!r} has a log"
+            )
         args.namespace, args.tail = args.tail, None
     others = (
         args.selector,
