@@ -25,6 +25,7 @@ DRIVERS = {
     "definitions": "bench.cluster.definitions",
     "journal": "bench.cluster.journal",
     "kit": "bench.cluster.kit",
+    "snapshot": "bench.cluster.snapshot",
     "dashboard": "bench.cluster.dashboard",
     "dns": "bench.node.dns",
     "way-out": "bench.node.way_out",

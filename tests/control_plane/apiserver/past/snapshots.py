@@ -22,6 +22,7 @@ def write(path: Path, objects: Mapping[str, bytes] | Sequence[tuple[str, bytes |
         else:
             machine.store.put(PutRequest(key.encode(), value))
     view = EtcdView(machine, InstantEngine(machine).status())
-    path.write_bytes(b"".join(piece for piece, _ in snapshot_file.pieces(view)))
+    with path.open("wb") as file:
+        file.writelines(piece for piece, _ in snapshot_file.pieces(view))
     view.close()
     return machine.store.revision
