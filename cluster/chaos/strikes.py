@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 import random
+import time
 from collections.abc import Collection
 from typing import Any
 
@@ -17,6 +18,9 @@ from cluster.errors import ClusterError
 from cluster.home import Home
 from control_plane.api import meta
 from control_plane.client import gvr
+
+ELECTION_TIMEOUT_S = 5.0
+ELECTION_INTERVAL_S = 0.2
 
 
 def processes(home: Home) -> dict[str, dict[str, Any]]:
@@ -40,9 +44,12 @@ def land(ask: Asker, strike: Strike, holder: int, spare: Collection[str] = ()) -
 
 def _leader(ask: Asker, component: str, spare: Collection[str]) -> str:
     find = COMPONENTS[component].leader
-    name = find(ask) if find else ""
-    if not name:
-        raise ClusterError(f"{component} has no leader at the moment")
+    assert find is not None
+    deadline = time.monotonic() + ELECTION_TIMEOUT_S
+    while not (name := find(ask)):
+        if time.monotonic() > deadline:
+            raise ClusterError(f"no leader of {component} was found within {ELECTION_TIMEOUT_S:g} s")
+        time.sleep(ELECTION_INTERVAL_S)
     if name in spare:
         raise ClusterError(f"{name} leads, and is spared")
     return name
