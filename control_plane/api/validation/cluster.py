@@ -101,8 +101,6 @@ def lease(obj: Object) -> Errors:
     transitions = spec.get("leaseTransitions")
     if transitions is not None and transitions < 0:
         yield errors.invalid_value("spec.leaseTransitions", transitions, "must be greater than or equal to 0")
-    if spec.get("holderIdentity") == "":
-        yield errors.invalid_value("spec.holderIdentity", "", "must not be empty")
 
 
 @on_create("events")

@@ -47,6 +47,7 @@ VALID = [
         "leases.coordination.k8s.io",
         named("l") | {"spec": {"holderIdentity": "me", "leaseDurationSeconds": 15}},
     ),
+    ("leases.coordination.k8s.io", named("released") | {"spec": {"holderIdentity": ""}}),
     ("priorityclasses.scheduling.k8s.io", named("high") | {"value": 1000}),
     ("priorityclasses.scheduling.k8s.io", named("system-node-critical") | {"value": 2000001000}),
     ("poddisruptionbudgets.policy", named("p") | {"spec": {"minAvailable": "50%"}}),
