@@ -29,9 +29,9 @@ from store.component.process import FatalError
 @dataclass(slots=True)
 class Config:
     store_endpoints: Sequence[str]
-    store_ca_file: Path
-    store_cert_file: Path
-    store_key_file: Path
+    store_ca_file: Path | None
+    store_cert_file: Path | None
+    store_key_file: Path | None
     tls_cert_file: Path
     tls_key_file: Path
     authentication: AuthenticationOptions
@@ -81,9 +81,9 @@ def parser() -> Parser:
         required=True,
         help="URLs of the store's members, comma-separated",
     )
-    add("--etcd-cafile", type=Path, required=True, help="CA of the store's certificates")
-    add("--etcd-certfile", type=Path, required=True, help="client certificate for the store")
-    add("--etcd-keyfile", type=Path, required=True, help="private key of that certificate")
+    add("--etcd-cafile", type=Path, help="CA of the store's certificates")
+    add("--etcd-certfile", type=Path, help="client certificate for the store")
+    add("--etcd-keyfile", type=Path, help="private key of that certificate")
     add(
         "--etcd-compaction-interval",
         type=parse_duration,
@@ -152,6 +152,7 @@ def parser() -> Parser:
         default=MAX_WRITES_IN_FLIGHT,
         help="largest number of writing requests at the same time",
     )
+    flags.add_bool("--allow-privileged", True, "allow privileged containers; only true is supported")
     flags.add_bool(
         "--enable-priority-and-fairness",
         True,
@@ -194,6 +195,12 @@ def config(args: argparse.Namespace) -> Config:
         node_ports = PortRange.parse(args.service_node_port_range)
     except ValueError as error:
         raise FatalError(f"an address or port range is not valid: {error}") from error
+    if args.etcd_cafile is None and "https://" in args.etcd_servers:
+        raise FatalError("--etcd-cafile is needed for a store that is reached by https")
+    if not args.allow_privileged:
+        raise FatalError(
+            "--allow-privileged=false is not supported; Pod Security Admission forbids such pods"
+        )
     if not networks:
         raise FatalError("--service-cluster-ip-range does not contain an address range")
     if len({network.version for network in networks}) < len(networks):

@@ -98,7 +98,7 @@ class Server:
 
 def build(config: Config) -> Server:
     """Raises certs.errors.Unreadable for a file that cannot be used."""
-    store_tls = tls.client_context(config.store_ca_file, config.store_cert_file, config.store_key_file)
+    store_tls = _store_context(config)
     kubelet_tls = _kubelet_context(config)
     encryption, client = _store(config, store_tls)
     registry = Registry.builtin(config.runtime_config)
@@ -171,7 +171,7 @@ def build(config: Config) -> Server:
     pipeline = Pipeline(core, authentication.authenticator, authorizer, documents, limits, auditor, tracing)
     tls_context = _tls_context(config)
     reloaders = [
-        tls.Reloader(store_tls, config.store_cert_file, config.store_key_file),
+        *_store_reloaders(config, store_tls),
         tls.Reloader(tls_context, config.tls_cert_file, config.tls_key_file),
     ]
     if kubelet_tls is not None and config.kubelet_cert_file is not None:
@@ -206,7 +206,19 @@ def _authorization(config: Config, reader: CacheReader) -> Authorization:
     return build_authorizer(config.authorization_modes, reader, config.authorization_webhook)
 
 
-def _store(config: Config, context: ssl.SSLContext) -> tuple[Encryption | None, StoreClient]:
+def _store_context(config: Config) -> ssl.SSLContext | None:
+    if config.store_ca_file is None:
+        return None
+    return tls.client_context(config.store_ca_file, config.store_cert_file, config.store_key_file)
+
+
+def _store_reloaders(config: Config, context: ssl.SSLContext | None) -> list[tls.Reloader]:
+    if context is None or config.store_cert_file is None:
+        return []
+    return [tls.Reloader(context, config.store_cert_file, config.store_key_file or config.store_cert_file)]
+
+
+def _store(config: Config, context: ssl.SSLContext | None) -> tuple[Encryption | None, StoreClient]:
     if config.encryption_config_file is None:
         return None, StoreClient(config.store_endpoints, context)
     try:

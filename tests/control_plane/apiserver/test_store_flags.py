@@ -1,0 +1,25 @@
+"""The flags with which a kube-apiserver ran on its etcd."""
+
+from __future__ import annotations
+
+import pytest
+
+from control_plane.apiserver.config import Config, config, parser
+from store.component.process import FatalError
+
+KEYS = ("--tls-cert-file=a", "--tls-private-key-file=b", "--client-ca-file=c")
+
+
+def parsed(*flags: str) -> Config:
+    return config(parser().parse_args([*KEYS, *flags]))
+
+
+def test_an_etcd_without_tls_needs_no_certificates() -> None:
+    assert parsed("--etcd-servers=http://127.0.0.1:2379", "--allow-privileged=true").store_ca_file is None
+
+
+def test_what_cannot_work_is_refused() -> None:
+    with pytest.raises(FatalError, match="--etcd-cafile is needed"):
+        parsed("--etcd-servers=https://127.0.0.1:2379")
+    with pytest.raises(FatalError, match="is not supported"):
+        parsed("--etcd-servers=http://127.0.0.1:2379", "--allow-privileged=false")
