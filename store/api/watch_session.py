@@ -14,6 +14,7 @@ from collections.abc import Iterable
 from store.api import messages as m
 from store.api.errors import NoLeader
 from store.api.service import StoreService
+from store.component.deadlines import Deadlines
 from store.watch.stream import Spec, WatchResponse, WatchStream
 
 MAX_WATCH_STREAMS = 10_000  # at one member, through both doors; more are refused
@@ -27,6 +28,7 @@ class WatchSession(ABC):
         """`wake` is set by the door too, when a message has come or the client has gone."""
         self._service = service
         self._wake = wake
+        self._deadlines = Deadlines()
         self._hub = service.machine.hub
         self._watch: WatchStream = self._hub.open_stream(wake.set)
         self._wants_leader = wants_leader
@@ -90,7 +92,7 @@ class WatchSession(ABC):
             await self._wake.wait()
             return
         try:
-            async with asyncio.timeout(LEADERLESS_S / 3):
+            with self._deadlines.within(LEADERLESS_S / 3):
                 await self._wake.wait()
         except TimeoutError:
             self._check_leader()

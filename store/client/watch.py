@@ -27,6 +27,7 @@ from store.client.errors import (
 from store.client.refusals import error_of, stream_error
 from store.client.transport import LEADER_HEADERS, Transport, is_duplex
 from store.client.types import Event, WatchResponse
+from store.component.deadlines import Deadlines
 from store.component.http_connection import ConnectionClosed, LineStream
 
 SILENCE_S = 2.0
@@ -58,6 +59,7 @@ class Watch:
         self._announced = False
         self._closed = False
         self._failures = 0
+        self._deadlines = Deadlines()
         self.on_close: Callable[[Watch], None] = lambda watch: None
 
     def __aiter__(self) -> Watch:
@@ -150,7 +152,7 @@ class Watch:
         while True:
             silent_until = max(stream.last_heard, self._last_heard()) + SILENCE_S
             try:
-                async with asyncio.timeout(max(0.05, silent_until - loop.time())):
+                with self._deadlines.within(max(0.05, silent_until - loop.time())):
                     return await stream.read()
             except TimeoutError:
                 if loop.time() >= max(stream.last_heard, self._last_heard()) + SILENCE_S:
