@@ -87,6 +87,7 @@ class Core:
     ) -> None:
         self.log = log
         self.draw_timeout = draw_timeout
+        self.is_leader = False  # asked dozens of times in a turn
         self.broadcast_due = False
         self.last_heard_at = -_NEVER_S
         self._led_since = -_NEVER_S
@@ -97,6 +98,8 @@ class Core:
         self._nodes: dict[int, Node] = {}
         self._round = 0
         self._acknowledge: int | None = None
+        self._hears_of_commit = False  # and of nothing else, in the append that is being received
+        self._last_acknowledgement: Message = {}
         self._votes: set[int] = set()
         self._transfer = False
         self._transport = Transport(self._outgoing)
@@ -139,10 +142,6 @@ class Core:
         return _ROLES[self._raft._SyncObj__raftState]
 
     @property
-    def is_leader(self) -> bool:
-        return bool(self._raft._SyncObj__raftState == _LEADER)
-
-    @property
     def leads_newly(self) -> bool:
         """For less than an election timeout: not everybody may have answered this leader yet."""
         return self.is_leader and self._clock() - self._led_since < self._timeout_s
@@ -155,15 +154,18 @@ class Core:
 
     @property
     def term(self) -> int:
-        return int(self._raft._SyncObj__raftCurrentTerm)
+        term: int = self._raft._SyncObj__raftCurrentTerm
+        return term
 
     @property
     def commit(self) -> int:
-        return int(self._raft._SyncObj__raftCommitIndex)
+        commit: int = self._raft._SyncObj__raftCommitIndex
+        return commit
 
     @property
     def applied(self) -> int:
-        return int(self._raft._SyncObj__raftLastApplied)
+        applied: int = self._raft._SyncObj__raftLastApplied
+        return applied
 
     @applied.setter
     def applied(self, index: int) -> None:
@@ -256,10 +258,13 @@ class Core:
             return
         assert not (self.is_leader and message["term"] == self.term), f"two leaders in term {self.term}"
         self.last_heard_at = self._clock()
+        self._hears_of_commit = (
+            not message["entries"] and self.commit < message["commit_index"] <= message["prevLogIdx"]
+        )
         message, self._acknowledge = trim_append(message, self.log)
         self._round = message["round"]
         self._deliver(peer, message)
-        self._acknowledge = None
+        self._acknowledge, self._hears_of_commit = None, False
 
     def _receive_acknowledgement(self, peer: int, message: Message) -> None:
         if message["term"] > self.term:
@@ -287,6 +292,9 @@ class Core:
             else:
                 index = retry_from(index, self.log)
             message = {**message, "next_node_idx": index, "term": self.term, "round": self._round}
+            if self._hears_of_commit and message["success"] and message == self._last_acknowledgement:
+                return  # it tells nothing new; if the last one was lost, the next heartbeat is answered
+            self._last_acknowledgement = message
         elif kind == "request_vote":
             message = {**message, "transfer": self._transfer}
         else:
@@ -296,9 +304,10 @@ class Core:
     def tick(self, may_campaign: bool) -> None:
         """Let time act: election, commit rule, check-quorum, heartbeat. An election only if allowed."""
         raft = self._raft
-        if not may_campaign and not self.is_leader and self.election_at < self._clock():
+        if may_campaign or self.is_leader:
+            self._run(raft.doTick, 0.0)
+        elif self.election_at < self._clock():  # an election is all that time can bring a follower
             self.postpone_election()
-        self._run(raft.doTick, 0.0)
         self._transfer = False
 
     def campaign(self) -> None:
@@ -369,6 +378,7 @@ class Core:
         )
 
     def _on_state_changed(self, old: int, new: int) -> None:
+        self.is_leader = new == _LEADER
         if old == _LEADER:  # its election deadline dates from before it led
             self.postpone_election()
         if new == _LEADER:

@@ -9,10 +9,10 @@ lacks (term and round on an acknowledgement, …) is added here.
 from __future__ import annotations
 
 import struct
-from collections.abc import Callable, Sequence
-from typing import Any
+from collections.abc import Sequence
+from types import GenericAlias
+from typing import Annotated, Any
 
-import msgpack
 import msgspec
 
 from store.raft.errors import ProtocolError
@@ -23,153 +23,125 @@ MAX_FRAME_BYTES = 32 * 1024 * 1024
 
 LENGTH = struct.Struct("<I")
 pack = msgspec.msgpack.Encoder().encode  # msgpack's own takes room for 256 KiB at every call
-_MAX_INTEGER = 2**64
+_SHORT_ARRAY = 0x9  # the upper half of its first byte
 
 Message = dict[str, Any]
-Check = Callable[[Any], bool]
 
+_Number = Annotated[int, msgspec.Meta(ge=0)]
+_Entries = tuple[tuple[bytes, _Number, _Number], ...]  # data, index, term
 
-def _number(value: Any) -> bool:
-    return type(value) is int and 0 <= value < _MAX_INTEGER
-
-
-def _flag(value: Any) -> bool:
-    return type(value) is bool
-
-
-def _data(value: Any) -> bool:
-    return type(value) is bytes
-
-
-def _text(value: Any) -> bool:
-    return type(value) is str
-
-
-def _numbers(value: Any) -> bool:
-    return type(value) is tuple and all(map(_number, value))
-
-
-def _blobs(value: Any) -> bool:
-    return type(value) is tuple and all(map(_data, value))
-
-
-def _entry(value: Any) -> bool:
-    return (
-        type(value) is tuple
-        and len(value) == 3
-        and _data(value[0])
-        and _number(value[1])
-        and _number(value[2])
-    )
-
-
-def _entries(value: Any) -> bool:
-    return type(value) is tuple and all(map(_entry, value))
-
-
-_TABLE: Sequence[tuple[str, tuple[tuple[str, Check], ...]]] = (
+_TABLE: Sequence[tuple[str, tuple[tuple[str, Any], ...]]] = (
     (
         "hello",
         (
-            ("version", _number),
-            ("cluster_id", _number),
-            ("member_id", _number),
-            ("data_id", _number),
-            ("since", _number),
-            ("takes_part", _flag),
-            ("founded", _flag),
+            ("version", _Number),
+            ("cluster_id", _Number),
+            ("member_id", _Number),
+            ("data_id", _Number),
+            ("since", _Number),
+            ("takes_part", bool),
+            ("founded", bool),
         ),
     ),
     # elections
     (
         "pre_vote",
-        (("term", _number), ("last_log_index", _number), ("last_log_term", _number), ("ballot", _number)),
+        (("term", _Number), ("last_log_index", _Number), ("last_log_term", _Number), ("ballot", _Number)),
     ),
-    ("pre_vote_reply", (("term", _number), ("ballot", _number), ("granted", _flag))),
+    ("pre_vote_reply", (("term", _Number), ("ballot", _Number), ("granted", bool))),
     (
         "request_vote",
-        (("term", _number), ("last_log_index", _number), ("last_log_term", _number), ("transfer", _flag)),
+        (("term", _Number), ("last_log_index", _Number), ("last_log_term", _Number), ("transfer", bool)),
     ),
-    ("response_vote", (("term", _number),)),
-    ("timeout_now", (("term", _number),)),
+    ("response_vote", (("term", _Number),)),
+    ("timeout_now", (("term", _Number),)),
     # replication
     (
         "append_entries",
         (
-            ("term", _number),
-            ("round", _number),
-            ("commit_index", _number),
-            ("prevLogIdx", _number),
-            ("prevLogTerm", _number),
-            ("entries", _entries),
+            ("term", _Number),
+            ("round", _Number),
+            ("commit_index", _Number),
+            ("prevLogIdx", _Number),
+            ("prevLogTerm", _Number),
+            ("entries", _Entries),
         ),
     ),
     (
         "next_node_idx",
         (
-            ("term", _number),
-            ("round", _number),
-            ("next_node_idx", _number),
-            ("reset", _flag),
-            ("success", _flag),
+            ("term", _Number),
+            ("round", _Number),
+            ("next_node_idx", _Number),
+            ("reset", bool),
+            ("success", bool),
         ),
     ),
-    ("stale", (("term", _number),)),
+    ("stale", (("term", _Number),)),
     (
         "snapshot_chunk",
         (
-            ("term", _number),
-            ("index", _number),
-            ("index_term", _number),
-            ("offset", _number),
-            ("data", _data),
-            ("last", _flag),
+            ("term", _Number),
+            ("index", _Number),
+            ("index_term", _Number),
+            ("offset", _Number),
+            ("data", bytes),
+            ("last", bool),
         ),
     ),
-    ("snapshot_reply", (("term", _number), ("index", _number), ("offset", _number))),
+    ("snapshot_reply", (("term", _Number), ("index", _Number), ("offset", _Number))),
     # requests that a follower hands to the leader
-    ("propose", (("term", _number), ("session", _number), ("numbers", _numbers), ("commands", _blobs))),
-    ("propose_change", (("term", _number), ("session", _number), ("number", _number), ("change", _data))),
-    ("read_request", (("term", _number), ("number", _number))),
-    ("read_reply", (("term", _number), ("number", _number), ("index", _number))),
+    (
+        "propose",
+        (
+            ("term", _Number),
+            ("session", _Number),
+            ("numbers", tuple[_Number, ...]),
+            ("commands", tuple[bytes, ...]),
+        ),
+    ),
+    ("propose_change", (("term", _Number), ("session", _Number), ("number", _Number), ("change", bytes))),
+    ("read_request", (("term", _Number), ("number", _Number))),
+    ("read_reply", (("term", _Number), ("number", _Number), ("index", _Number))),
     # instead of a greeting: who wants to join asks who is there
-    ("members_request", (("version", _number),)),
-    ("members_reply", (("cluster_id", _number), ("members", _data), ("index", _number))),
+    ("members_request", (("version", _Number),)),
+    ("members_reply", (("cluster_id", _Number), ("members", bytes), ("index", _Number))),
     # of the connection itself, to measure it
-    ("ping", (("number", _number),)),
-    ("pong", (("number", _number),)),
+    ("ping", (("number", _Number),)),
+    ("pong", (("number", _Number),)),
     # what a member makes of a greeting
-    ("verdict", (("verdict", _number),)),
+    ("verdict", (("verdict", _Number),)),
 )
 
 _NUMBERS = {name: number for number, (name, _) in enumerate(_TABLE)}
 _FIELDS = {name: tuple(field for field, _ in fields) for name, fields in _TABLE}
+_DECODERS = {  # by the second byte of a body: the first is that of a short array
+    bytes([number]): (
+        name,
+        msgspec.msgpack.Decoder(GenericAlias(tuple, (int, *(kind for _, kind in fields)))).decode,
+    )
+    for number, (name, fields) in enumerate(_TABLE)
+}
 
 
 def encode(message: Message) -> bytes:
     """One frame, its length in front."""
     kind = message["type"]
-    body = pack([_NUMBERS[kind], *(message[field] for field in _FIELDS[kind])])
+    body = pack([_NUMBERS[kind], *map(message.__getitem__, _FIELDS[kind])])
     assert len(body) <= MAX_FRAME_BYTES, f"a {kind} of {len(body)} bytes"
     return LENGTH.pack(len(body)) + body
 
 
 def decode(body: bytes) -> Message:
     """The message in a frame's body. Raises ProtocolError."""
-    try:
-        parts = msgpack.unpackb(body, use_list=False, strict_map_key=True)
-    except (ValueError, msgpack.UnpackException, RecursionError) as error:
-        raise ProtocolError(f"not msgpack: {error}") from error
-    if type(parts) is not tuple or not parts or not _number(parts[0]) or parts[0] >= len(_TABLE):
+    known = _DECODERS.get(body[1:2])
+    if known is None or body[0] >> 4 != _SHORT_ARRAY:
         raise ProtocolError("not a message")
-    kind, fields = _TABLE[parts[0]]
-    if len(parts) != len(fields) + 1:
-        raise ProtocolError(f"{kind} with {len(parts) - 1} fields")
-    message: Message = {"type": kind}
-    for (field, check), value in zip(fields, parts[1:], strict=True):
-        if not check(value):
-            raise ProtocolError(f"{kind} with a wrong {field}")
-        message[field] = value
+    kind, decoder = known
+    try:
+        message: Message = dict(zip(_FIELDS[kind], decoder(body)[1:], strict=True), type=kind)
+    except (ValueError, msgspec.DecodeError) as error:
+        raise ProtocolError(f"a malformed {kind} (type, {', '.join(_FIELDS[kind])}): {error}") from error
     _check_whole(message)
     return message
 
@@ -197,6 +169,9 @@ class FrameReader:
     def feed(self, data: bytes) -> list[bytes]:
         """The bodies that are complete now. Raises ProtocolError on a frame that is too large."""
         buffer = self._buffer
+        size = len(data) - LENGTH.size
+        if not buffer and 0 <= size <= MAX_FRAME_BYTES and LENGTH.unpack_from(data)[0] == size:
+            return [data[LENGTH.size :]]  # as a rule one read is one frame
         buffer += data
         bodies = []
         position = 0

@@ -64,16 +64,22 @@ BULK_BYTES = 1024 * 1024
 """What is synced in such portions is a stream that nobody reads soon. The system need not keep it in memory, and
 its next portion goes into the pages that the last one left, which are in the processor's caches: to copy it takes
 a fraction of the time."""
+ZEROS = bytes(256 * 1024)
+SMALL_WRITE_BYTES = 32 * 1024
+"""Reserved room is only marked as unwritten, and the first sync of each block has to change that mark on the disk
+too. So small writes have zeros written ahead of them, which changes the marks of many blocks at once."""
 
 
 class OsFile:
-    __slots__ = ("_descriptor", "_unsynced_bytes")
+    __slots__ = ("_descriptor", "_end", "_reserved_bytes", "_unsynced_bytes", "_zeros_end")
 
     def __init__(self, path: Path, flags: int) -> None:
         self._descriptor = os.open(path, flags | os.O_CREAT | os.O_CLOEXEC, 0o600)
-        self._unsynced_bytes = 0
+        self._unsynced_bytes = self._reserved_bytes = 0
+        self._end = self._zeros_end = 0  # of a file with reserved room
 
     def reserve(self, size_bytes: int) -> None:
+        self._reserved_bytes = size_bytes
         try:
             os.posix_fallocate(self._descriptor, 0, size_bytes)
         except OSError as error:
@@ -85,6 +91,9 @@ class OsFile:
         while written < len(data):
             written += os.write(self._descriptor, memoryview(data)[written:])
         self._unsynced_bytes += written
+        self._end += written
+        if self._zeros_end < self._end <= self._reserved_bytes - len(ZEROS) and written < SMALL_WRITE_BYTES:
+            self._zeros_end = self._end + os.pwrite(self._descriptor, ZEROS, self._end)
 
     def sync(self) -> None:
         os.fdatasync(self._descriptor)

@@ -18,6 +18,7 @@ import time
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from typing import Any
 
 from store.component import logs
@@ -90,6 +91,7 @@ class RaftNode:
             raise
 
     async def _begin(self) -> None:
+        self._loop = asyncio.get_running_loop()
         if (
             self._config.existing
             and self._config.join is None
@@ -180,8 +182,8 @@ class RaftNode:
 
     async def read_index(self, timeout_s: float = 5.0) -> int:
         self._check_running()
-        future = asyncio.get_running_loop().create_future()
-        self._replica.requests.reads.submit(self._clock() + timeout_s, _answer(future))
+        future = self._loop.create_future()
+        self._replica.requests.reads.submit(self._clock() + timeout_s, partial(_answer, future))
         self._turns.wake()
         index: int = await future
         return index
@@ -220,12 +222,14 @@ class RaftNode:
     async def update_member(self, member: Member) -> None:
         await self._submit(b"", Change(Operation.UPDATE, member))
 
-    async def _submit(self, command: bytes, change: Change | None, timeout_s: float = 5.0) -> Any:
+    def _submit(self, command: bytes, change: Change | None, timeout_s: float = 5.0) -> asyncio.Future[Any]:
         self._check_running()
-        future = asyncio.get_running_loop().create_future()
-        self._replica.requests.proposals.submit(command, self._clock() + timeout_s, _answer(future), change)
+        future = self._loop.create_future()
+        self._replica.requests.proposals.submit(
+            command, self._clock() + timeout_s, partial(_answer, future), change
+        )
         self._turns.wake()
-        return await future
+        return future
 
     def _known(self, member_id: int) -> Member:
         member = self._replica.membership.members.get(member_id)
@@ -328,13 +332,10 @@ class RaftNode:
             await self._turns.next()
 
 
-def _answer(future: asyncio.Future[Any]) -> Callable[[Any, RaftError | None], None]:
-    def done(result: Any, error: RaftError | None) -> None:
-        if future.done():  # who asked went away
-            return
-        if error is None:
-            future.set_result(result)
-        else:
-            future.set_exception(error)
-
-    return done
+def _answer(future: asyncio.Future[Any], result: Any, error: RaftError | None) -> None:
+    if future.done():  # who asked went away
+        return
+    if error is None:
+        future.set_result(result)
+    else:
+        future.set_exception(error)

@@ -19,6 +19,7 @@ class RaftLog:
     def __init__(self, wal: Wal, state: WalState) -> None:
         self.wal = wal
         self.entries: list[Entry] = state.entries
+        self.last_index = state.entries[-1][1]
         self.term = max(state.term, state.entries[-1][2])
         self.vote = state.vote if self.term == state.term else None
         self.commit = min(max(state.commit, state.entries[0][1]), state.entries[-1][1])
@@ -32,10 +33,6 @@ class RaftLog:
     @property
     def base_index(self) -> int:
         return self.entries[0][1]
-
-    @property
-    def last_index(self) -> int:
-        return self.entries[-1][1]
 
     def term_at(self, index: int) -> int | None:
         """None when the log does not reach so far, or no longer does."""
@@ -60,6 +57,7 @@ class RaftLog:
         assert entry[1] == self.last_index + 1, f"entry {entry[1]} after {self.last_index}"
         assert entry[2] >= self.entries[-1][2], f"term {entry[2]} after {self.entries[-1][2]}"
         self.entries.append(entry)
+        self.last_index = entry[1]
         self.wal.append(entry)
         self.appended_bytes += len(entry[0])
 
@@ -69,13 +67,14 @@ class RaftLog:
         if index <= self.last_index:
             self.synced_index = min(self.synced_index, index - 1)
             del self.entries[index - self.entries[0][1] :]
+            self.last_index = self.entries[-1][1]
             self.wal.truncate(index, self.entries[-1][2])
 
     def reset(self, index: int, term: int) -> None:
         """Become the log that begins after an installed snapshot."""
         assert index >= self.commit, f"snapshot {index} is older than commit {self.commit}"
         self.replaced, self.entries = self.entries, [(b"", index, term)]
-        self.commit = index
+        self.commit = self.last_index = index
         self.synced_index = min(self.synced_index, index)
         self.wal.reset(index, term)
 

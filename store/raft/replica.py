@@ -104,6 +104,7 @@ class Replica:
         self.compaction = Compaction(config, storage)
         self._replication = Replication(
             self.core,
+            self._electorate,
             self.compaction,
             config.limits,
             self.outbox.send,
@@ -250,7 +251,9 @@ class Replica:
     def wake_at(self) -> float:
         """When time itself is the next input."""
         if self.core.is_leader:
-            at = min(self.core.heartbeat_at, self._replication.commit_due_at)
+            at = min(
+                self.core.heartbeat_at, self._replication.commit_due_at, self._replication.entries_due_at
+            )
         else:
             at = self._candidacy.wake_at
         return min(at, self._clock() + self._config.heartbeat_interval_s)
@@ -356,7 +359,8 @@ class Replica:
             self._replication.snapshot_reply(peer, message, self._clock())
 
     def _apply(self, last: int) -> None:
-        self._applier.apply(last, self._clock() + self._config.limits.apply_s)
+        if self.core.applied < last:
+            self._applier.apply(last, self._clock() + self._config.limits.apply_s)
         self.requests.reads.applied(self.core.applied)
 
     def _replicate(self, round_begun: bool) -> None:

@@ -8,6 +8,10 @@ keep it from standing for election and its answers keep counting for check-quoru
 That entries are committed travels with the next message. Without one, a follower that waits for an entry which it
 handed to the leader hears of the commit at once, the others `COMMIT_DELAY_S` later: under load that message is
 hardly ever needed, and it would cost as much as the entries themselves.
+
+A commit needs a majority only. In a burst of writes, followers beyond that get their entries together, once in
+`SPARE_INTERVAL_S`, unless they wait for one: that saves them most messages and syncs. Those that are furthest make
+up the majority, so a follower that slows down is replaced in it within that time.
 """
 
 from __future__ import annotations
@@ -22,12 +26,15 @@ from store.raft.codec import Message
 from store.raft.compaction import Compaction
 from store.raft.config import Limits
 from store.raft.disk import Reader
+from store.raft.election import Electorate
 
 SNAPSHOT_RETRY_S = 2.0
 """A snapshot whose pieces nobody acknowledges for so long begins again."""
 
 COMMIT_DELAY_S = 0.002
 """How long followers may not know what is committed, when nothing else is sent to them."""
+SPARE_INTERVAL_S = 0.005
+"""How long entries may be held back from a follower that no commit needs."""
 _NEVER = math.inf
 
 Send = Callable[[int, Message], None]
@@ -53,6 +60,7 @@ class _Progress:
     window: deque[tuple[int, int]] = field(default_factory=deque)  # last index of a message, its bytes
     window_bytes: int = 0
     commit_sent: int = 0
+    spared_until: float = -_NEVER
     snapshot: _Outgoing | None = None
 
     def sent(self, last_index: int, size: int) -> None:
@@ -72,6 +80,7 @@ class Replication:
     def __init__(
         self,
         core: Core,
+        electorate: Electorate,
         compaction: Compaction,
         limits: Limits,
         send: Send,
@@ -79,6 +88,9 @@ class Replication:
     ) -> None:
         self.commit_due_at = _NEVER
         """When followers are to be told of a commit, if nothing is sent to them before."""
+        self.entries_due_at = _NEVER
+        """When entries that are held back have to be sent."""
+        self._electorate = electorate
         self._awaited = awaited  # follower → the last entry that it waits for
         self._core = core
         self._compaction = compaction
@@ -111,13 +123,18 @@ class Replication:
         commit = min(core.commit, synced)
         shared: Message | None = None
         untold = False
+        self.entries_due_at = _NEVER
         for peer in core.peers:
             if peer not in connected:
                 continue
-            progress = self._progress.setdefault(peer, _Progress())
+            progress = self._progress.get(peer) or self._progress.setdefault(peer, _Progress())
             first = min(max(core.next(peer), 1), core.log.last_index + 1)
             if first <= core.log.base_index:
                 self._offer_snapshot(peer, progress, everyone, read_round)
+                continue
+            may_wait = first <= core.log.last_index and not everyone and now < progress.spared_until
+            if may_wait and self._is_spare(peer, connected):
+                self.entries_due_at = min(self.entries_due_at, progress.spared_until)
                 continue
             nothing_sent = True
             while first <= core.log.last_index and progress.window_bytes < self._limits.window_bytes:
@@ -131,6 +148,7 @@ class Replication:
                 self._send(peer, message)
                 nothing_sent = False
             if not nothing_sent:
+                progress.spared_until = now + SPARE_INTERVAL_S
                 continue
             news = commit > progress.commit_sent
             if everyone or (news and self._is_urgent(peer, progress, now)):
@@ -143,6 +161,24 @@ class Replication:
             self.commit_due_at = _NEVER
         elif self.commit_due_at == _NEVER:
             self.commit_due_at = now + COMMIT_DELAY_S
+
+    def _is_spare(self, peer: int, connected: Container[int]) -> bool:
+        """Whether it waits for nothing, and a majority of better placed voters is in reach. Of equals the one with
+        the lower id is needed, since it is the first to stand for election."""
+        own = self._place(peer)
+        if own[0]:
+            return False
+        better = [
+            each
+            for each in self._electorate.voters
+            if each != peer and each in connected and self._place(each) > own
+        ]
+        return len(better) + 1 >= self._electorate.quorum
+
+    def _place(self, peer: int) -> tuple[bool, int, int]:
+        progress = self._progress.get(peer)
+        waits = progress is not None and self._awaited.get(peer, 0) > progress.commit_sent
+        return waits, self._core.match(peer), -peer
 
     def _is_urgent(self, peer: int, progress: _Progress, now: float) -> bool:
         return now >= self.commit_due_at or self._awaited.get(peer, 0) > progress.commit_sent

@@ -77,6 +77,8 @@ class Requests:
     def propose(self, leader_connected: bool, membership: Membership, connected: set[int]) -> None:
         """Put what waits into the log, or send it to the leader."""
         core = self._core
+        if not (self.proposals.queued or self._forwarded):
+            return
         if core.is_leader and not self.on_hold:
             self._append(membership, connected)
         elif not core.is_leader and core.leader and leader_connected:
@@ -205,6 +207,8 @@ class Requests:
             number = self.reads.ask(now)
             if number is not None:
                 self._confirm_with_round(number)
+            if self.rounds.idle:
+                return False
             begun = core.commit >= core.noop_index and self.rounds.begin(core.commit)
             self.rounds.settle(self._electorate.others, self._electorate.quorum)
             return begun
@@ -233,4 +237,4 @@ def _as_group(session: int, taken: list[Proposal]) -> Group | tuple[int, int, Ch
     change = taken[0].change
     if change is not None:
         return session, taken[0].number, change
-    return Group(session, tuple(each.number for each in taken), tuple(each.command for each in taken))
+    return Group(session, tuple([each.number for each in taken]), tuple([each.command for each in taken]))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from store.raft.replication import SPARE_INTERVAL_S
 from tests.store.raft.simulated import SimulatedCluster, SimulatedMember
 
 DELAY_S = 0.002
@@ -31,6 +32,7 @@ def test_a_commit_travels_with_the_next_entries() -> None:
     cluster, a = three()
     first = commit_one(cluster, a)
     assert not cluster.deliver(), "no message for it alone"
+    cluster.now += SPARE_INTERVAL_S
     commit_one(cluster, a)
     assert [cluster.members[name].core.commit for name in "BC"] == [first, first]
 
@@ -123,3 +125,58 @@ def test_nothing_is_applied_ahead_that_is_not_durable_here() -> None:
     c.replica.step()
     assert c.core.commit > c.core.log.synced_index
     assert not c.replica.apply_ahead()
+
+
+def burst() -> tuple[SimulatedCluster, SimulatedMember, SimulatedMember, SimulatedMember]:
+    """After three writes in a row: the leader, the follower that it needs, and the spare one."""
+    cluster, a = three()
+    cluster.run(0.02)  # past a heartbeat, which goes to everybody
+    for _ in range(3):
+        commit_one(cluster, a)
+    needed, spare = sorted((cluster.members[name] for name in "BC"), key=lambda member: member.id)
+    return cluster, a, needed, spare
+
+
+def test_a_follower_beyond_the_majority_gets_a_burst_in_one_message() -> None:
+    cluster, a, needed, spare = burst()
+    assert (needed.log, spare.log) == (a.log, a.log[:-2])
+    cluster.now += DELAY_S
+    a.turn()
+    cluster.deliver()
+    assert cluster.now < a.replica.wake_at < cluster.now + SPARE_INTERVAL_S
+    cluster.now = a.replica.wake_at
+    a.turn()
+    assert cluster.deliver() == 1
+    spare.turn()
+    assert spare.core.applied == a.log[-1][1]
+
+
+def test_the_spare_follower_takes_the_place_of_a_silent_one() -> None:
+    cluster, a, _, spare = burst()
+    cluster.now += SPARE_INTERVAL_S
+    for _ in range(3):
+        outcome = a.propose(b"x")
+        for member in (a, spare, a):
+            member.turn()
+            cluster.deliver()
+        assert outcome.succeeded
+
+
+def test_clients_of_the_spare_follower_do_not_wait() -> None:
+    for ask in (lambda member: member.propose(b"x"), lambda member: member.read()):
+        cluster, a, _, spare = burst()
+        outcome = ask(spare)
+        for member in (spare, a, spare, a, spare):
+            member.turn()
+            cluster.deliver()
+        assert outcome.succeeded
+
+
+def test_news_of_a_commit_is_not_acknowledged_and_the_next_heartbeat_is() -> None:
+    cluster, a, needed, _ = burst()
+    for wait_s, answers in ((DELAY_S, 0), (0.2, 1)):
+        cluster.now += wait_s
+        a.turn()
+        cluster.deliver()
+        needed.turn()
+        assert (needed.core.commit, cluster.deliver()) == (a.core.commit, answers)
