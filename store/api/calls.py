@@ -28,6 +28,7 @@ TYPES: dict[str, str] = {
 T = TypeVar("T")
 BOUNDS_S = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0)  # gRPC's
 LABELS = ["grpc_type", "grpc_service", "grpc_method"]
+_OK, _INTERNAL = Code.OK, Code.INTERNAL  # members of an enumeration are slow to look up
 
 
 class Calls:
@@ -40,10 +41,10 @@ class Calls:
         """Serve a call of this method; what it raises goes on."""
         self._started[name] += 1
         began = time.perf_counter() if self._times is not None else 0.0
-        code = Code.INTERNAL
+        code = _INTERNAL
         try:
             result = await serve()
-            code = Code.OK
+            code = _OK
             return result
         except RequestError as error:
             code = error.code

@@ -130,7 +130,8 @@ class StoreMachine:
         try:
             if self.auth.enabled or isinstance(command, auth.As):
                 command = self._authorized(command)
-            self._refuse_under_alarm(command)
+            if self.alarms:
+                self._refuse_under_alarm(command)
             return self._execute(command)
         except RequestError as error:
             return error
@@ -158,11 +159,11 @@ class StoreMachine:
                 self.auth.check_admin(user)
 
     def _execute(self, command: c.Command) -> Result:
+        if isinstance(command, PutRequest):  # nearly all are one of these two, and `match` is slow
+            return self.store.put(command)
+        if isinstance(command, TxnRequest):
+            return self.store.txn(command)
         match command:
-            case PutRequest():
-                return self.store.put(command)
-            case TxnRequest():
-                return self.store.txn(command)
             case DeleteRangeRequest():
                 return self.store.delete_range(command)
             case CompactionRequest():
@@ -230,7 +231,7 @@ class StoreMachine:
         return auth.AuthResult(self.store.revision)
 
     def _refuse_under_alarm(self, command: c.Command) -> None:
-        if not self.alarms or isinstance(command, c.SetAlarm | c.LeaseRenew | c.LeaseCheckpoint):
+        if isinstance(command, c.SetAlarm | c.LeaseRenew | c.LeaseCheckpoint):
             return
         if self.has_alarm("CORRUPT"):
             raise Corrupt

@@ -15,9 +15,9 @@ import asyncio
 import copy
 import secrets
 import time
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, NoReturn
 
 from store.api import commands as c
 from store.api.auth import MAX_PASSWORD_CHECKS, AuthService
@@ -312,18 +312,17 @@ class StoreService:
 
     # -- proposing and reading --
 
-    async def _write(self, command: c.Command) -> Any:
+    def _write(self, command: c.Command) -> Awaitable[Any]:
         """Propose something that may use space; at the quota raise the alarm instead, as etcd does."""
-        store = self.machine.store
-        if store.size_bytes >= self.limits.quota_bytes and needs_space(command):
-            await self._raise_no_space()
-            raise NoSpace
-        return await self.propose(command)
+        if self.machine.store.size_bytes >= self.limits.quota_bytes and needs_space(command):
+            return self._raise_no_space()
+        return self.propose(command)
 
-    async def _raise_no_space(self) -> None:
+    async def _raise_no_space(self) -> NoReturn:
         member_id = self.engine.status().member_id
         if (member_id, "NOSPACE") not in self.machine.alarms:
             await self.propose(c.SetAlarm(member_id, "NOSPACE", active=True))
+        raise NoSpace
 
     async def propose(self, command: c.Command) -> Any:
         if self.machine.auth.enabled and self.caller is not None:

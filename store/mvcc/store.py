@@ -71,7 +71,7 @@ class MvccStore:
         check_put(request)
         check_put_possible(self.index, self.leases, request)
         response = self._put(request, self.revision + 1)
-        self._commit()
+        self.revision += 1
         return response
 
     def delete_range(self, request: DeleteRangeRequest) -> DeleteRangeResponse:

@@ -66,32 +66,33 @@ def check_delete(request: DeleteRangeRequest) -> None:
 
 def check_txn(request: TxnRequest, max_ops: int = MAX_TXN_OPS) -> None:
     _check_shape(request, max_ops)
-    _check_intervals(request.success)
-    _check_intervals(request.failure)
+    for branch in (request.success, request.failure):
+        if len(branch) > 1 or (branch and branch[0].request_txn):  # one operation overlaps nothing
+            _check_intervals(branch)
 
 
 def _check_shape(request: TxnRequest, max_ops: int) -> None:
     ops = max(len(request.compare), len(request.success), len(request.failure))
     if ops > max_ops:
         raise TooManyOps
-    if any(not compare.key for compare in request.compare):
-        raise EmptyKey
+    for compare in request.compare:
+        if not compare.key:
+            raise EmptyKey
     for op in (*request.success, *request.failure):
         _check_op(op, max_ops - ops)
 
 
 def _check_op(op: RequestOp, max_ops: int) -> None:
-    match op.request:
-        case PutRequest() as put:
-            check_put(put)
-        case RangeRequest() as read:
-            check_range(read)
-        case DeleteRangeRequest() as delete:
-            check_delete(delete)
-        case TxnRequest() as nested:
-            _check_shape(nested, max_ops)
-        case None:
-            raise KeyNotFound  # etcd's answer to an operation that says nothing
+    if op.request_put:
+        check_put(op.request_put)
+    elif op.request_range:
+        check_range(op.request_range)
+    elif op.request_delete_range:
+        check_delete(op.request_delete_range)
+    elif op.request_txn:
+        _check_shape(op.request_txn, max_ops)
+    else:
+        raise KeyNotFound  # etcd's answer to an operation that says nothing
 
 
 Interval = tuple[bytes, bytes]
@@ -163,6 +164,9 @@ _RELATIONS = {"EQUAL": eq, "NOT_EQUAL": ne, "GREATER": gt, "LESS": lt}
 
 def _holds(index: KeyIndex, compare: Compare) -> bool:
     """Every key of the range must fulfil it; where there is none, all numbers are 0 and no value compares."""
+    if not compare.range_end:
+        found = index.current(compare.key)
+        return (found is not None or compare.target != "VALUE") and _relation(compare, found)
     records = [
         record
         for key in index.live_keys(compare.key, compare.range_end)

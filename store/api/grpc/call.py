@@ -24,6 +24,15 @@ def framed(message: bytes) -> bytes:
     return b"\0" + len(message).to_bytes(4, "big") + message
 
 
+def is_one_message(data: bytes) -> bool:
+    return len(data) >= PREFIX_BYTES and int.from_bytes(data[:PREFIX_BYTES]) == len(data) - PREFIX_BYTES
+
+
+def wants_leader(head: Head) -> bool:
+    """The client would rather fail than wait on a member that is cut off."""
+    return head.headers.get(b"hasleader") == b"true"
+
+
 class CallReset(ConnectionError):
     """The client has given the call up, or its connection is gone."""
 
@@ -74,8 +83,7 @@ class Call:
 
     @property
     def wants_leader(self) -> bool:
-        """The client would rather fail than wait on a member that is cut off."""
-        return self.head.headers.get(b"hasleader") == b"true"
+        return wants_leader(self.head)
 
     @property
     def buffered_bytes(self) -> int:

@@ -239,7 +239,8 @@ class Connection:
             raise _Fault(ErrorCode.FLOW_CONTROL_ERROR, "more data than the stream's window")
         stream.remote_ended = bool(flags & f.END_STREAM)
         self._events.append(DataReceived(stream_id, data, stream.remote_ended))
-        self.consume(stream_id, size - len(data))
+        if len(data) < size:
+            self.consume(stream_id, size - len(data))
 
     def _on_reset(self, stream_id: int, payload: bytes) -> None:
         if len(payload) != 4:
@@ -314,6 +315,12 @@ class Connection:
             stream.window += stream.consumed
             stream.consumed = 0
 
+    @property
+    def has_work(self) -> bool:
+        """Whether `flush` would do or tell anything."""
+        sender = self.sender
+        return bool(sender.queued_bytes or sender.more or sender.drained or sender.ended or self._events)
+
     def flush(self) -> list[Event]:
         """Go on with what is queued."""
         self.sender.flush()
@@ -331,6 +338,17 @@ class Connection:
                     self._write(f.reset(stream_id, ErrorCode.NO_ERROR))  # it need not send the rest
                 self._close(stream_id)
             sender.ended = []
+
+    def answer(self, stream_id: int, start: bytes, data: bytes, trailers: bytes) -> None:
+        """All of an answer, or without `start` the rest of it."""
+        stream = self._streams.get(stream_id)
+        if start and stream and stream.remote_ended and self.sender.whole(stream_id, start, data, trailers):
+            del self._streams[stream_id]
+            return
+        if start:
+            self.sender.headers(stream_id, start)
+        self.sender.data(stream_id, data)
+        self.end(stream_id, trailers)
 
     def end(self, stream_id: int, trailers: bytes) -> None:
         self.sender.end(stream_id, trailers)

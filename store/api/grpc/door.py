@@ -19,8 +19,9 @@ from store.api.grpc import streams
 from store.api.grpc.auth_rows import MAY_BLOCK
 from store.api.grpc.call import Call
 from store.api.grpc.frames import PREFACE
-from store.api.grpc.server import GrpcConnection, Method
-from store.api.grpc.unary import UNARY, serve_unary
+from store.api.grpc.header_block import Head
+from store.api.grpc.server import GrpcConnection, Method, ShortMethod
+from store.api.grpc.unary import UNARY, answer_to, serve_unary
 from store.api.grpc.watch import watch
 from store.api.http1 import Server
 from store.api.methods import Row
@@ -42,6 +43,7 @@ STREAMS: dict[bytes, Stream] = {
     b"/v3electionpb.Election/Observe": streams.observe,
     b"/grpc.health.v1.Health/Watch": streams.watch_health,
 }
+SHORT = [b"/etcdserverpb.KV/" + name for name in (b"Put", b"Txn", b"Range", b"DeleteRange")]
 
 
 def offer(context: ssl.SSLContext) -> None:
@@ -63,28 +65,36 @@ class GrpcMethods:
         self.by_path: dict[bytes, Method] = {
             path: partial(self._counted, path[1:].decode(), method) for path, method in methods.items()
         }
+        self.short: dict[bytes, ShortMethod] = {
+            path: partial(self._short, path[1:].decode(), UNARY[path]) for path in SHORT
+        }
+
+    def _short(self, name: str, row: Row, head: Head, peer_name: str, message: bytes) -> Awaitable[bytes]:
+        return self._calls.count(
+            name, lambda: answer_to(self._for_caller(head, peer_name), row, head, message)
+        )
 
     async def _counted(self, name: str, method: Method, call: Call) -> None:
         await self._calls.count(name, partial(method, call))
 
     async def _unary(self, row: Row, call: Call) -> None:
-        await serve_unary(self._for_caller(call), row, call)
+        await serve_unary(self._for_caller(call.head, call.peer_name), row, call)
 
     async def _blocking_unary(self, row: Row, call: Call) -> None:
         call.blocking = True
-        await serve_unary(self._for_caller(call), row, call)
+        await serve_unary(self._for_caller(call.head, call.peer_name), row, call)
 
     async def _stream(self, stream: Stream, call: Call) -> None:
         call.blocking = True
-        await stream(self._for_caller(call), call)
+        await stream(self._for_caller(call.head, call.peer_name), call)
 
-    def _for_caller(self, call: Call) -> StoreService:
+    def _for_caller(self, head: Head, peer_name: str) -> StoreService:
         """While authentication is on: by token, else by the certificate's common name, as in etcd."""
         if not self._service.machine.auth.enabled:
             return self._service
-        headers = call.head.headers
+        headers = head.headers
         token = headers.get(b"token") or headers.get(b"authorization")
-        user = self._tokens.user(token.decode("latin-1")) if token else call.peer_name
+        user = self._tokens.user(token.decode("latin-1")) if token else peer_name
         return self._service.on_behalf_of(user)
 
 
@@ -103,7 +113,9 @@ class Door(asyncio.Protocol):
     def _go_on(self, transport: asyncio.Transport, speaks_http2: bool) -> DataProtocol:
         protocol: DataProtocol = self._server.protocol()
         if speaks_http2:
-            protocol = GrpcConnection(self._server, self._methods.by_path, _common_name(transport))
+            protocol = GrpcConnection(
+                self._server, self._methods.by_path, self._methods.short, _common_name(transport)
+            )
         transport.set_protocol(protocol)
         protocol.connection_made(transport)
         return protocol

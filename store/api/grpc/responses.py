@@ -38,14 +38,14 @@ ALARMS = {"NONE": 0, "NOSPACE": 1, "CORRUPT": 2}
 
 def header_field(header: Header) -> bytes:
     """Every response's field 1."""
-    body = _identity(header.cluster_id, header.member_id) + number_field(3, header.revision)
-    body += number_field(4, header.raft_term)
-    return b"\x0a" + varint(len(body)) + body
+    before, after = _around_revision(header.cluster_id, header.member_id, header.raft_term)
+    body = b"%b\x18%b%b" % (before, varint(header.revision), after) if header.revision else before + after
+    return b"\x0a%c%b" % (len(body), body)  # four numbers are shorter than 128 bytes
 
 
 @lru_cache(MEMBERS_KEPT)
-def _identity(cluster_id: int, member_id: int) -> bytes:
-    return number_field(1, cluster_id) + number_field(2, member_id)
+def _around_revision(cluster_id: int, member_id: int, term: int) -> tuple[bytes, bytes]:
+    return number_field(1, cluster_id) + number_field(2, member_id), number_field(4, term)
 
 
 def record(record: Record) -> bytes:
@@ -71,11 +71,11 @@ KvResponse = RangeResponse | PutResponse | DeleteRangeResponse | TxnResponse | C
 
 
 def kv(header: bytes, response: KvResponse) -> bytes:
+    if isinstance(response, PutResponse):
+        return header + (message_field(2, record(response.prev_kv)) if response.prev_kv else b"")
     match response:
         case RangeResponse():
             return range_message(header, records(response.kvs), response)
-        case PutResponse():
-            return header + (message_field(2, record(response.prev_kv)) if response.prev_kv else b"")
         case DeleteRangeResponse():
             previous = b"".join([message_field(3, record(each)) for each in response.prev_kvs])
             return header + number_field(2, response.deleted) + previous

@@ -87,6 +87,21 @@ class Sender:
         if not stream.queue:
             self._end(stream, trailers)
 
+    def whole(self, stream_id: int, block: bytes, data: bytes, trailers: bytes) -> bool:
+        """Headers, data and trailers of a stream that has sent nothing yet, if they fit now; it is closed then."""
+        size = len(data)
+        if not self.writable or size > min(f.MAX_FRAME_BYTES, self._window, self._streams[stream_id].window):
+            return False
+        del self._streams[stream_id]
+        self._window -= size
+        self.spoke = True
+        self.output += (
+            f.frame(f.HEADERS, f.END_HEADERS, stream_id, block),
+            f.frame(f.DATA, 0, stream_id, data),
+            f.frame(f.HEADERS, f.END_HEADERS | f.END_STREAM, stream_id, trailers),
+        )
+        return True
+
     def _end(self, stream: Outgoing, trailers: bytes) -> None:
         self.spoke = True
         self.output.append(f.frame(f.HEADERS, f.END_HEADERS | f.END_STREAM, stream.id, trailers))

@@ -1,5 +1,7 @@
 """The asyncio protocol around an HTTP/2 `Connection`: one `Call` and one task per request.
 
+A short call needs neither: it reads or writes keys, and its one message came together with its head.
+
 What is written in one turn of the event loop goes out in one piece. Bounds: the connection's streams and
 windows, what waits to be sent and what is buffered of requests; a client beyond them is refused, or cut off
 when it does not read what it made us write.
@@ -12,7 +14,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from typing import cast
 
 from store.api.errors import ServerStopped, TextError, TooManyRequests
-from store.api.grpc.call import Call, CallReset
+from store.api.grpc.call import PREFIX_BYTES, Call, CallReset, framed, is_one_message
 from store.api.grpc.connection import Connection
 from store.api.grpc.events import (
     ConnectionFailed,
@@ -25,10 +27,10 @@ from store.api.grpc.events import (
     StreamReset,
 )
 from store.api.grpc.frames import ErrorCode
-from store.api.grpc.header_block import Head, refusal
+from store.api.grpc.header_block import RESPONSE, TRAILERS_OK, Head, refusal, trailers
 from store.api.grpc.keepalive import PingPolicy
 from store.api.http1 import Server
-from store.component import logs
+from store.component import eager, logs
 from store.component.data_protocol import DataProtocol
 from store.mvcc.errors import Code, RequestError
 
@@ -41,6 +43,7 @@ PONG_TIMEOUT_S = 20.0
 log = logs.get("grpc")
 
 Method = Callable[[Call], Awaitable[None]]
+ShortMethod = Callable[[Head, str, bytes], Awaitable[bytes]]  # of head, name of the client, message
 
 
 class Unknown(TextError):
@@ -53,9 +56,16 @@ class Internal(RequestError):
 
 
 class GrpcConnection(DataProtocol):
-    def __init__(self, server: Server, methods: Mapping[bytes, Method], peer_name: str = "") -> None:
+    def __init__(
+        self,
+        server: Server,
+        methods: Mapping[bytes, Method],
+        short: Mapping[bytes, ShortMethod],
+        peer_name: str = "",
+    ) -> None:
         self._server = server
         self._methods = methods
+        self._short = short
         self._http = Connection()
         self._calls: dict[int, Call] = {}
         self._transport: asyncio.Transport | None = None
@@ -98,12 +108,18 @@ class GrpcConnection(DataProtocol):
         self._pinged_at = None
         self._server.received_bytes += len(data)
         self._dispatch(self._http.receive(data))
-        self._schedule()
+        if self._http.sender.output or self._http.sender.more or self._server.stopping:
+            self._schedule()
 
     # -- events --
 
     def _dispatch(self, events: list[Event]) -> None:
-        for event in events:
+        events.reverse()
+        while events:
+            event = events.pop()
+            if events and self._took_short_call(event, events[-1]):
+                events.pop()
+                continue
             match event:
                 case RequestStarted():
                     self._on_request(event.stream_id, event.head, event.ended)
@@ -119,10 +135,42 @@ class GrpcConnection(DataProtocol):
                 case ConnectionFailed():
                     log.debug("a connection failed", reason=event.why)
                 case PingReceived():
-                    if not self._pings.allows(self._last_heard, len(self._calls)):
+                    if not self._pings.allows(self._last_heard, self._http.running):
                         self._http.refuse(ErrorCode.ENHANCE_YOUR_CALM, "too_many_pings")
                 case PongReceived():
                     pass
+
+    def _took_short_call(self, start: Event, rest: Event) -> bool:
+        if not (isinstance(start, RequestStarted) and isinstance(rest, DataReceived)):
+            return False
+        head = start.head
+        is_short = (
+            head.path in self._short
+            and head.method == b"POST"
+            and head.headers.get(b"content-type") == b"application/grpc"
+            and rest.ended
+            and rest.stream_id == start.stream_id
+            and is_one_message(rest.data)
+            and self._http.sender.queued_bytes <= QUEUE_BYTES
+        )
+        if is_short:
+            eager.run(self._run_short(start.stream_id, head, rest.data[PREFIX_BYTES:]))
+        return is_short
+
+    async def _run_short(self, stream_id: int, head: Head, message: bytes) -> None:
+        self._http.running += 1
+        try:
+            answer = await self._short[head.path](head, self.peer_name, message)
+        except RequestError as error:
+            self.end(stream_id, RESPONSE + trailers(error.code, str(error)))
+        except Exception:
+            log.exception("a call failed", path=head.path.decode("latin-1"))
+            self.end(stream_id, RESPONSE + trailers(Internal.code, Internal.message))
+        else:
+            self.answer(stream_id, RESPONSE, framed(answer), TRAILERS_OK)
+        self._http.running -= 1
+        if self._server.stopping:
+            self._schedule()
 
     def _on_request(self, stream_id: int, head: Head, ended: bool) -> None:
         if head.method != b"POST":
@@ -190,12 +238,8 @@ class GrpcConnection(DataProtocol):
 
     def answer(self, stream_id: int, start: bytes, message: bytes, trailers: bytes) -> None:
         """All of it; at once when there is no other call whose answer could go out with it."""
-        sender = self._http.sender
-        if start:
-            sender.headers(stream_id, start)
-        sender.data(stream_id, message)
-        self._http.end(stream_id, trailers)
-        if len(self._calls) == 1 and not self._flushing:
+        self._http.answer(stream_id, start, message, trailers)
+        if self._http.running == 1 and not self._flushing:
             self._flush()
         else:
             self._schedule()
@@ -212,7 +256,8 @@ class GrpcConnection(DataProtocol):
         transport, http = self._transport, self._http
         if transport is None:
             return
-        self._dispatch(http.flush())
+        if http.has_work:
+            self._dispatch(http.flush())
         output = http.take_output()
         if output:
             transport.write(output)
@@ -227,7 +272,7 @@ class GrpcConnection(DataProtocol):
             transport.close()
         elif http.sender.more and http.sender.writable:
             self._schedule()
-        elif self._server.stopping and not self._calls:
+        elif self._server.stopping and not http.running:
             transport.close()
 
     # -- for the server --

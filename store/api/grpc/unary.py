@@ -9,7 +9,8 @@ from store.api import messages as m
 from store.api.grpc import requests as _requests  # noqa: F401  (declares the field numbers)
 from store.api.grpc import responses as encode
 from store.api.grpc.auth_rows import response as auth_response
-from store.api.grpc.call import Call, MessageError
+from store.api.grpc.call import Call, MessageError, wants_leader
+from store.api.grpc.header_block import Head
 from store.api.grpc.protobuf import Malformed, number_field, read
 from store.api.methods import METHODS, YIELD_RECORDS, Encoder, Row, full_name
 from store.api.service import StoreService
@@ -71,19 +72,22 @@ def read_message(kind: type[R], message: bytes) -> R:
 
 
 async def serve_unary(service: StoreService, row: Row, call: Call) -> None:
-    kind, handler, encoder = row
     message = await call.next()
     if message is None:
         raise MessageError("unexpected EOF")
+    call.answer(await answer_to(service, row, call.head, message))
+
+
+async def answer_to(service: StoreService, row: Row, head: Head, message: bytes) -> bytes:
+    kind, handler, encoder = row
     request = read_message(kind, message)
-    if call.wants_leader:
+    if wants_leader(head):
         service.require_leader()
     response = await handler(service, request)
     header = encode.header_field(service.header(_revision(response)))
     if isinstance(response, kv.RangeResponse) and len(response.kvs) > YIELD_RECORDS:
-        call.answer(await _encode_long_range(header, response))
-    else:
-        call.answer(encoder(header, response))
+        return await _encode_long_range(header, response)
+    return encoder(header, response)
 
 
 def _revision(response: Any) -> int | None:
