@@ -1,4 +1,4 @@
-"""Connections to one server, and plain requests over them.
+"""Connections to one server, and requests over them.
 
 A request takes an idle connection, the last used first, so that no more are open than are needed at once. When
 there is none it waits for whichever comes first: one that another request gives back, or one that is opened
@@ -21,7 +21,7 @@ from urllib.parse import urlsplit
 from certs.tls import client_context_of
 from control_plane.client.errors import ConnectionFailed, NotSent
 from control_plane.client.types import Response
-from store.component.http_connection import Connection, ConnectionClosed, ConnectionLost
+from store.component.http_connection import BodyStream, Connection, ConnectionClosed, ConnectionLost
 
 CONNECT_TIMEOUT_S = 5.0
 MAX_REQUESTS_IN_FLIGHT = 128  # more wait here
@@ -58,6 +58,7 @@ class Pool:
         self._unanswered = 0.0  # when the last request was sent that was given up
         self._waiting: deque[asyncio.Future[Connection]] = deque()
         self._opening: set[asyncio.Task[None]] = set()
+        self._opening_streams = asyncio.Semaphore(MAX_OPENING)
         self._slots = asyncio.Semaphore(MAX_REQUESTS_IN_FLIGHT)
 
     async def request(
@@ -84,6 +85,15 @@ class Pool:
         except TimeoutError as error:
             raise ConnectionFailed(f"{method} {target}: no answer within {timeout_s:g} s") from error
         return Response(answer.status, Headers(answer.headers), answer.body)
+
+    async def stream(self, method: str, target: str, headers: Mapping[str, str]) -> BodyStream:
+        """On a connection of its own, which the caller closes. Raises NotSent."""
+        async with self._opening_streams:
+            connection = await self._connect()
+        try:
+            return connection.open_body(method, self._prefix + target, _encoded(headers))
+        except ConnectionClosed as error:
+            raise NotSent(f"{method} {target}: the connection was closed") from error
 
     async def close(self) -> None:
         for task in list(self._opening):
@@ -151,6 +161,13 @@ class Pool:
     async def _open(self) -> None:
         """A connection for whoever waits longest; so is the failure."""
         try:
+            self._release(await self._connect())
+        except NotSent as error:
+            if (waiter := self._next()) is not None:
+                waiter.set_exception(error)
+
+    async def _connect(self) -> Connection:
+        try:
             async with asyncio.timeout(CONNECT_TIMEOUT_S):
                 _, connection = await asyncio.get_running_loop().create_connection(
                     lambda: Connection(self._host_header),
@@ -160,11 +177,8 @@ class Pool:
                     server_hostname=self._host if self._ssl else None,
                 )
         except (OSError, TimeoutError) as error:  # TLS errors are OSErrors
-            if (waiter := self._next()) is not None:
-                text = str(error) or type(error).__name__
-                waiter.set_exception(NotSent(f"{self._host_header}: {text}"))
-        else:
-            self._release(connection)
+            raise NotSent(f"{self._host_header}: {str(error) or type(error).__name__}") from error
+        return connection
 
 
 def _encoded(headers: Mapping[str, str]) -> bytes:

@@ -1,28 +1,25 @@
 """How requests reach a server: one small interface, of which the client knows nothing more.
 
-`HttpTransport` is the real one (HTTP/1.1 over TLS): plain requests go through a `Pool` of slim connections,
-streams through aiohttp. Tests and the simulation put an in-memory API behind the same interface. Errors are
-ConnectionFailed and NotSent only; an HTTP status is an answer, not an error.
+`HttpTransport` is the real one: HTTP/1.1 over TLS, through a `Pool` of slim connections. Tests and the simulation
+put an in-memory API behind the same interface. Errors are ConnectionFailed and NotSent only; an HTTP status is an
+answer, not an error.
 """
 
 from __future__ import annotations
 
-import asyncio
 import ssl
 import time
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Mapping
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 from pathlib import Path
-from typing import Any, Protocol
+from typing import Protocol
 
-import aiohttp
-from aiohttp.client_proto import ResponseHandler
-from yarl import URL
-
-from control_plane.client.errors import ConnectionFailed, NotSent
-from control_plane.client.pool import CONNECT_TIMEOUT_S, MAX_OPENING, Pool
+from control_plane.client.errors import ConnectionFailed
+from control_plane.client.pool import Headers, Pool
 from control_plane.client.types import Response
-from store.component import faults
+from store.component.deadlines import Deadlines
+from store.component.http_connection import BodyStream, ConnectionLost
+from store.component.http_parser import Head
 
 TOKEN_REREAD_S = 60.0  # as client-go: a projected token is renewed long before it expires
 
@@ -77,50 +74,31 @@ class TokenSource:
 
 
 class _HttpStream:
-    def __init__(self, response: aiohttp.ClientResponse) -> None:
-        self._response = response
-        self.status = response.status
-        self.headers: Mapping[str, str] = response.headers
-        self._idle_timeout_s: float | None = None  # beside that of the response
+    def __init__(self, body: BodyStream, head: Head, idle_timeout_s: float, deadlines: Deadlines) -> None:
+        self.status = head.status
+        self.headers: Mapping[str, str] = Headers(head.headers)
+        self._body = body
+        self._idle_timeout_s = idle_timeout_s
+        self._deadlines = deadlines
 
     def expect(self, idle_timeout_s: float) -> None:
-        self._idle_timeout_s = idle_timeout_s
+        self._idle_timeout_s = min(self._idle_timeout_s, idle_timeout_s)
 
     async def chunks(self) -> AsyncGenerator[bytes, None]:
-        try:
-            while True:
-                async with asyncio.timeout(self._idle_timeout_s):
-                    chunk = await self._response.content.readany()
-                    if faults.now.network:
-                        await faults.cross()
-                if not chunk:
-                    return
-                yield chunk
-        except (aiohttp.ClientError, OSError, TimeoutError) as error:
-            raise ConnectionFailed(f"stream broke: {error!r}") from error
+        while chunk := await self._next():
+            yield chunk
+        if not self._body.is_whole:
+            raise ConnectionFailed("stream broke: the server closed the connection")
 
     async def read(self) -> bytes:
+        return b"".join([chunk async for chunk in self.chunks()])
+
+    async def _next(self) -> bytes | None:
         try:
-            return await self._response.read()
-        except (aiohttp.ClientError, OSError, TimeoutError) as error:
-            raise ConnectionFailed(f"stream broke: {error!r}") from error
-
-
-class _Connector(aiohttp.TCPConnector):
-    """Opens a few connections at a time, as the pool does: whoever watches a thousand kinds would keep the server
-    from everybody else for as long as a thousand handshakes take."""
-
-    def __init__(self, ssl_context: ssl.SSLContext | None) -> None:
-        super().__init__(
-            limit=0,
-            ssl=ssl_context if ssl_context is not None else True,
-            force_close=True,  # a watch ends with its connection
-        )
-        self._opening = asyncio.Semaphore(MAX_OPENING)
-
-    async def _create_connection(self, *args: Any) -> ResponseHandler:
-        async with self._opening:
-            return await super()._create_connection(*args)
+            with self._deadlines.within(self._idle_timeout_s):
+                return await self._body.read()
+        except TimeoutError as error:
+            raise ConnectionFailed(f"stream broke: nothing came for {self._idle_timeout_s:g} s") from error
 
 
 class HttpTransport:
@@ -131,7 +109,8 @@ class HttpTransport:
         self.ssl_context = ssl_context
         self._token = token
         self._pool: Pool | None = None
-        self._session: aiohttp.ClientSession | None = None
+        self._streams: set[BodyStream] = set()
+        self._deadlines = Deadlines()
 
     def apart(self) -> HttpTransport:
         """To the same server as the same user, over connections of its own."""
@@ -145,52 +124,37 @@ class HttpTransport:
         body: bytes | None,
         timeout_s: float,
     ) -> Response:
-        if self._pool is None:
-            self._pool = Pool(self._server, self.ssl_context)
-        return await self._pool.request(method, target, self._authorized(headers), body, timeout_s)
+        return await self._opened().request(method, target, self._authorized(headers), body, timeout_s)
 
     @asynccontextmanager
     async def stream(
         self, method: str, target: str, headers: Mapping[str, str], idle_timeout_s: float
     ) -> AsyncIterator[Stream]:
-        timeout = aiohttp.ClientTimeout(total=None, sock_connect=CONNECT_TIMEOUT_S, sock_read=idle_timeout_s)
-        url = URL(self._server + target, encoded=True)
-        opening = self._opened().request(
-            method, url, headers=self._authorized(headers), timeout=timeout, allow_redirects=False
-        )
+        body = await self._opened().stream(method, target, self._authorized(headers))
+        self._streams.add(body)
         try:
-            response = await opening.__aenter__()
-        except (aiohttp.ClientError, OSError, TimeoutError) as error:
-            raise _failure(method, target, error) from error
-        try:
-            yield _HttpStream(response)
+            try:
+                with self._deadlines.within(idle_timeout_s):
+                    head = await body.begun()
+            except (ConnectionLost, TimeoutError) as error:
+                raise ConnectionFailed(f"{method} {target}: {str(error) or 'no answer in time'}") from error
+            yield _HttpStream(body, head, idle_timeout_s, self._deadlines)
         finally:
-            response.close()  # an unread watch cannot go back to the pool
+            self._streams.discard(body)
+            body.close()
 
     async def close(self) -> None:
         if self._pool is not None:
             await self._pool.close()
             self._pool = None
-        if self._session is not None:
-            await self._session.close()
-            self._session = None
+        for body in self._streams:
+            body.close()
 
     def _authorized(self, headers: Mapping[str, str]) -> Mapping[str, str]:
         token = self._token.get()
         return {**headers, "Authorization": f"Bearer {token}"} if token else headers
 
-    def _opened(self) -> aiohttp.ClientSession:
-        if self._session is None:
-            self._session = aiohttp.ClientSession(
-                connector=_Connector(self.ssl_context),
-                cookie_jar=aiohttp.DummyCookieJar(),
-                auto_decompress=True,
-            )
-        return self._session
-
-
-def _failure(method: str, target: str, error: BaseException) -> ConnectionFailed:
-    text = f"{method} {target}: {error or type(error).__name__}"
-    if isinstance(error, aiohttp.ClientConnectorError | aiohttp.ConnectionTimeoutError):
-        return NotSent(text)
-    return ConnectionFailed(text)
+    def _opened(self) -> Pool:
+        if self._pool is None:
+            self._pool = Pool(self._server, self.ssl_context)
+        return self._pool

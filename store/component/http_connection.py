@@ -1,4 +1,4 @@
-"""One HTTP/1.1 connection, of a client: one request at a time, or one long-lived stream of lines.
+"""One HTTP/1.1 connection, of a client: one request at a time, or one long-lived stream.
 
 `ResponseParser` is bytes in, events out, and knows nothing of sockets. `Connection` is the asyncio protocol
 around it. A connection that saw anything unexpected is closed and never reused, so a reply can not be taken
@@ -54,7 +54,7 @@ class Connection(DataProtocol):
         self._head: Head | None = None
         self._parts: list[bytes] = []
         self._size_bytes = 0
-        self._stream: LineStream | None = None
+        self._stream: BodyStream | None = None
         self._loop = asyncio.get_running_loop()
         self.last_heard = self._loop.time()
 
@@ -83,6 +83,15 @@ class Connection(DataProtocol):
             self.abort()
             raise
 
+    async def upgrade(self, path: str, protocol: bytes) -> asyncio.Transport | None:
+        """The socket, for a protocol in which the client speaks first. None when the server does not know that one;
+        the connection is closed then."""
+        answer = await self.request("GET", path, b"", b"Connection: Upgrade\r\nUpgrade: %b\r\n" % protocol)
+        if answer.status != 101:
+            self.abort()
+        transport, self._transport = self._transport, None
+        return transport
+
     def open_stream(self, path: str, first: bytes, headers: bytes, keep_sending: bool) -> LineStream:
         """POST `first` and read lines until the end; with `keep_sending`, `LineStream.send` adds more
         messages."""
@@ -93,7 +102,13 @@ class Connection(DataProtocol):
             framing = f"Content-Length: {len(first)}\r\n\r\n".encode()
             body = first
         self._send_head("POST", path, headers, framing, body)
-        self._stream = LineStream(self)
+        stream = self._stream = LineStream(self)
+        return stream
+
+    def open_body(self, method: str, path: str, headers: bytes) -> BodyStream:
+        """A request without a body, whose answer is read as it comes."""
+        self._send_head(method, path, headers, b"\r\n", b"")
+        self._stream = BodyStream(self)
         return self._stream
 
     def _send_head(self, method: str, path: str, headers: bytes, framing: bytes, body: bytes) -> None:
@@ -156,15 +171,14 @@ class Connection(DataProtocol):
             self.abort()
 
     def _on_event(self, event: HttpEvent) -> None:
-        match event:
-            case Head():
-                self._head = event
-                if self._stream is not None:
-                    self._stream.head = event
-            case Data():
-                self._on_data(event.data)
-            case End():
-                self._on_end()
+        if isinstance(event, Data):
+            self._on_data(event.data)
+        elif isinstance(event, End):
+            self._on_end()
+        else:
+            self._head = event
+            if self._stream is not None:
+                self._stream.begin(event)
 
     def _on_data(self, data: bytes) -> None:
         if self._stream is not None:
@@ -177,6 +191,7 @@ class Connection(DataProtocol):
 
     def _on_end(self) -> None:
         if self._stream is not None:
+            self._stream.is_whole = True
             self._stream.end()
             return
         head, self._head = self._head, None
@@ -191,45 +206,87 @@ class Connection(DataProtocol):
                 self.close()
 
 
-class LineStream:
-    """The lines of a streamed response, with back-pressure. `read` returns None at the end."""
+class BodyStream:
+    """The body of a response, piece by piece, with back-pressure. `read` returns None at the end."""
 
     def __init__(self, connection: Connection) -> None:
         self._connection = connection
-        self._partial = bytearray()
-        self._lines: deque[bytes] = deque()
+        self._pieces: deque[bytes] = deque()
         self._buffered_bytes = 0
         self._paused = False
         self._ended = False
         self._wake = asyncio.Event()
         self.head: Head | None = None
+        self.is_whole = False  # it was ended by the server, not cut
 
     @property
     def last_heard(self) -> float:
         return self._connection.last_heard
 
+    async def begun(self) -> Head:
+        """Raises ConnectionLost."""
+        while self.head is None:
+            if self._ended:
+                raise ConnectionLost("the server closed the connection")
+            await self._wake.wait()
+        return self.head
+
     async def read(self) -> bytes | None:
-        while not self._lines:
+        while not self._pieces:
             if self._ended:
                 return None
             self._wake.clear()
             await self._wake.wait()
             if faults.now.network:
                 await faults.cross()
-        if faults.now.deaf:  # a reader that gave up waiting finds lines when it comes again
+        if faults.now.deaf:  # a reader that gave up waiting finds pieces when it comes again
             await faults.cross()
-        line = self._lines.popleft()
-        self._buffered_bytes -= len(line)
+        piece = self._take()
+        self._buffered_bytes -= len(piece)
         if self._paused and self._buffered_bytes < STREAM_LOW_WATER_BYTES:
             self._paused = False
             self._connection.resume()
-        return line
+        return piece
+
+    def _take(self) -> bytes:
+        together = b"".join(self._pieces)
+        self._pieces.clear()
+        return together
+
+    def close(self) -> None:
+        self._connection.abort()
+
+    # -- what the connection tells --
+
+    def begin(self, head: Head) -> None:
+        self.head = head
+        self._wake.set()
+
+    def feed(self, data: bytes) -> None:
+        self._pieces.append(data)
+        self._buffered_bytes += len(data)
+        if not self._paused and self._buffered_bytes > STREAM_HIGH_WATER_BYTES:
+            self._paused = True
+            self._connection.pause()
+        self._wake.set()
+
+    def end(self) -> None:
+        self._ended = True
+        self._wake.set()
+
+
+class LineStream(BodyStream):
+    """Each piece is a line."""
+
+    def __init__(self, connection: Connection) -> None:
+        super().__init__(connection)
+        self._partial = bytearray()
 
     def send(self, message: bytes) -> None:
         self._connection.write(_chunk(message))
 
-    def close(self) -> None:
-        self._connection.abort()
+    def _take(self) -> bytes:
+        return self._pieces.popleft()
 
     def feed(self, data: bytes) -> None:
         self._partial += data
@@ -239,22 +296,13 @@ class LineStream:
             return
         *lines, rest = bytes(self._partial).split(b"\n")
         self._partial = bytearray(rest)
-        for line in lines:
-            if line:
-                self._lines.append(line)
-                self._buffered_bytes += len(line)
-        if not self._paused and self._buffered_bytes > STREAM_HIGH_WATER_BYTES:
-            self._paused = True
-            self._connection.pause()
-        self._wake.set()
+        for line in filter(None, lines):
+            super().feed(line)
 
     def end(self) -> None:
         if self._partial and not self._ended:
-            # an error body that is no stream (a refused request) has no line end
-            self._lines.append(bytes(self._partial))
-            self._partial.clear()
-        self._ended = True
-        self._wake.set()
+            super().feed(bytes(self._partial))  # the error body of a refused request has no line end
+        super().end()
 
 
 def _chunk(data: bytes) -> bytes:

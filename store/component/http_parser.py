@@ -12,18 +12,18 @@ class ProtocolError(Exception):
     """The peer does not speak HTTP/1.1 as we need it."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class Head:
     status: int
     headers: dict[bytes, bytes]  # names in lower case
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class Data:
     data: bytes
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class End:
     """The message is complete."""
 
@@ -87,7 +87,7 @@ class ResponseParser:
             self._state = "length"
             if self._remaining == 0:
                 self._finish(events)
-        elif head.status in (204, 304):
+        elif head.status in (101, 204, 304):
             self._finish(events)
         else:
             self._state = "until_eof"
