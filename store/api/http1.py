@@ -20,8 +20,10 @@ from http import HTTPStatus
 from typing import Protocol, cast
 
 from store.api.http1_parser import BadHttp, Body, EndOfBody, Event, Request, RequestParser
+from store.client.channel_frames import PROTOCOL
 from store.component.data_protocol import DataProtocol
 
+SERVER = f"Balsa {PROTOCOL.decode()}"  # tells our own client what it may ask for
 IDLE_TIMEOUT_S = 300.0
 REQUEST_TIMEOUT_S = 30.0  # from the first byte of a request to its last
 
@@ -37,7 +39,7 @@ def head(status: int, content_type: str, length: int | None, keep_alive: bool = 
 @cache
 def _head_start(status: int, content_type: str, keep_alive: bool) -> bytes:
     connection = "" if keep_alive else "Connection: close\r\n"
-    start = f"HTTP/1.1 {status} {_phrase(status)}\r\nServer: Balsa\r\nContent-Type: {content_type}\r\n"
+    start = f"HTTP/1.1 {status} {_phrase(status)}\r\nServer: {SERVER}\r\nContent-Type: {content_type}\r\n"
     return (start + connection).encode()
 
 
@@ -84,6 +86,7 @@ class Server:
     application: Application
     max_connections: int
     connections: set[ServedConnection] = field(default_factory=set)
+    upgrades: dict[bytes, Callable[[], DataProtocol]] = field(default_factory=dict)  # by their names in HTTP
     refused: int = 0
     received_bytes: int = 0
     sent_bytes: int = 0
@@ -173,7 +176,7 @@ class HttpConnection(DataProtocol):
     def _advance(self) -> None:
         """Start the next request that is complete, or feed the stream that is open."""
         try:
-            while self._task is None or self._stream is not None:
+            while self._transport is not None and (self._task is None or self._stream is not None):
                 event = self._parser.next_event()
                 if event is None:
                     self._on_incomplete()
@@ -191,6 +194,8 @@ class HttpConnection(DataProtocol):
             case Request() if event.path in self._server.application.streams:
                 self._stream = Stream(self)
                 self._task = self._loop.create_task(self._run_stream(event, self._stream))
+            case Request() if event.headers.get(b"upgrade") in self._server.upgrades:
+                self._upgrade(event.headers[b"upgrade"])
             case Request():
                 self._task = self._loop.create_task(self._run(event))
             case Body() if self._stream is not None:
@@ -199,6 +204,17 @@ class HttpConnection(DataProtocol):
                 self._stream.end()
             case _:
                 raise BadHttp(400, "a body without a request")
+
+    def _upgrade(self, name: bytes) -> None:
+        transport, self._transport = self._transport, None
+        assert transport is not None
+        transport.write(
+            b"HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: %b\r\n\r\n" % name
+        )
+        protocol = self._server.upgrades[name]()
+        transport.set_protocol(protocol)
+        protocol.connection_made(transport)
+        self._server.remove(self)
 
     async def _run(self, request: Request) -> None:
         response = await self._server.application.handle(request)

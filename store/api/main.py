@@ -23,6 +23,7 @@ from certs.tls import Reloader, client_context, server_context
 from store.api import flags, housekeeping, lone_member, rejoin
 from store.api.auth import TokenKeeper
 from store.api.calls import Calls
+from store.api.channel import ChannelConnection
 from store.api.endings import fatal
 from store.api.grpc.door import Door, GrpcMethods, PlainDoor, offer
 from store.api.http1 import Server
@@ -35,6 +36,7 @@ from store.api.metrics import Metrics
 from store.api.probes import Probes
 from store.api.recovery import advice
 from store.api.service import VERSION, Limits, StoreService
+from store.client import channel_frames
 from store.component import logs, process
 from store.component.process import FatalError, Lifecycle
 from store.raft import Corrupted, Forgotten, RaftConfig, RaftNode, StorageError
@@ -100,6 +102,7 @@ async def _serve(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
     gateway = JsonGateway(service, tokens, Probes(service, metrics), streams.handlers(), calls)
     server = metrics.server = Server(gateway, args.max_concurrent_connections)
     server.keepalive_min_time_s = args.grpc_keepalive_min_time
+    server.upgrades[channel_frames.PROTOCOL] = partial(ChannelConnection, server, service, calls)
     methods = GrpcMethods(service, tokens, calls)
     doors: list[asyncio.Server] = []
     tasks = [asyncio.create_task(_until_failed(engine))]

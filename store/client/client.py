@@ -1,4 +1,5 @@
 """The asynchronous client of an etcd v3 store, over its JSON gateway: Balsa's own store, or a real etcd.
+Small calls to Balsa's store take a `channel` instead.
 
 A `StoreClient` may be made anywhere; it touches the network only inside a running loop. Every method raises
 the errors of `store.client.errors` and nothing else. See `transport` for what is retried and `watch` for
@@ -56,13 +57,8 @@ class StoreClient:
         """Read one key or a range; the options are those of `types.RangeOp` (limit, revision, serializable,
         …)."""
         operation = t.RangeOp(key, range_end, **options)
-        body = await self._transport.call(
-            "/v3/kv/range",
-            codec.encode(codec.range_request(operation)),
-            idempotent=True,
-            needs_leader=not operation.serializable,
-        )
-        return codec.decode(codec.RangeBody, body).public()
+        response: t.RangeResponse = await self._transport.operate(operation, not operation.serializable)
+        return response
 
     async def put(
         self,
@@ -73,14 +69,15 @@ class StoreClient:
         ignore_value: bool = False,
         ignore_lease: bool = False,
     ) -> t.PutResponse:
-        request = codec.put_request(t.PutOp(key, value, lease, prev_kv, ignore_value, ignore_lease))
-        return codec.decode(codec.PutBody, await self._write("/v3/kv/put", request)).public()
+        operation = t.PutOp(key, value, lease, prev_kv, ignore_value, ignore_lease)
+        response: t.PutResponse = await self._transport.operate(operation)
+        return response
 
     async def delete_range(
         self, key: bytes, range_end: bytes = b"", prev_kv: bool = False
     ) -> t.DeleteRangeResponse:
-        request = codec.delete_request(t.DeleteOp(key, range_end, prev_kv))
-        return codec.decode(codec.DeleteBody, await self._write("/v3/kv/deleterange", request)).public()
+        response: t.DeleteRangeResponse = await self._transport.operate(t.DeleteOp(key, range_end, prev_kv))
+        return response
 
     async def txn(
         self,
@@ -89,9 +86,8 @@ class StoreClient:
         failure: Sequence[t.Operation] = (),
     ) -> t.TxnResponse:
         """If every compare holds do `success`, else `failure`; all of it in one revision."""
-        operation = t.TxnOp(compares, success, failure)
-        send = self._read if codec.is_read_only(operation) else self._write
-        return codec.decode(codec.TxnBody, await send("/v3/kv/txn", codec.txn_request(operation))).public()
+        response: t.TxnResponse = await self._transport.operate(t.TxnOp(compares, success, failure))
+        return response
 
     async def compact(self, revision: int, physical: bool = False) -> int:
         """Forget what was before `revision`; returns the store's revision."""

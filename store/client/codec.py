@@ -9,6 +9,7 @@ version accepts and emits.
 from __future__ import annotations
 
 from binascii import b2a_base64
+from collections.abc import Callable
 from typing import Any, TypeVar
 
 import msgspec
@@ -16,6 +17,7 @@ import orjson
 
 from store.client import types as t
 from store.client.errors import StoreError
+from store.mvcc.messages import CompareResult
 
 
 def b64(data: bytes) -> str:
@@ -70,20 +72,26 @@ def delete_request(op: t.DeleteOp) -> dict[str, Any]:
     return body
 
 
-_RESULTS = {"=": "EQUAL", "!=": "NOT_EQUAL", ">": "GREATER", "<": "LESS"}
-_OPERANDS = {"VERSION": "version", "CREATE": "create_revision", "MOD": "mod_revision", "LEASE": "lease"}
+RESULTS: dict[str, CompareResult] = {"=": "EQUAL", "!=": "NOT_EQUAL", ">": "GREATER", "<": "LESS"}
+OPERANDS = {
+    "VERSION": "version",
+    "CREATE": "create_revision",
+    "MOD": "mod_revision",
+    "LEASE": "lease",
+    "VALUE": "value",
+}
 
 
 def _compare(compare: t.Compare) -> dict[str, Any]:
     body: dict[str, Any] = {
         "key": b64(compare.key),
         "target": compare.target,
-        "result": _RESULTS[compare.result],
+        "result": RESULTS[compare.result],
     }
     if isinstance(compare.operand, bytes):
         body["value"] = b64(compare.operand)
     else:
-        body[_OPERANDS[compare.target]] = str(compare.operand)
+        body[OPERANDS[compare.target]] = str(compare.operand)
     if compare.range_end:
         body["range_end"] = b64(compare.range_end)
     return body
@@ -110,13 +118,9 @@ def txn_request(op: t.TxnOp) -> dict[str, Any]:
 
 
 def is_read_only(op: t.Operation) -> bool:
-    match op:
-        case t.RangeOp():
-            return True
-        case t.TxnOp():
-            return all(is_read_only(o) for o in (*op.success, *op.failure))
-        case _:
-            return False
+    if isinstance(op, t.TxnOp):
+        return all(map(is_read_only, (*op.success, *op.failure)))
+    return isinstance(op, t.RangeOp)
 
 
 # -- responses ------------------------------------------------------------------------------------------
@@ -285,3 +289,14 @@ def decode(kind: type[T], body: bytes) -> T:
 
 def encode(body: dict[str, Any]) -> bytes:
     return orjson.dumps(body)
+
+
+ROUTES: dict[
+    type, tuple[str, Callable[[Any], dict[str, Any]], type[RangeBody | PutBody | DeleteBody | TxnBody]]
+] = {
+    t.RangeOp: ("/v3/kv/range", range_request, RangeBody),
+    t.PutOp: ("/v3/kv/put", put_request, PutBody),
+    t.DeleteOp: ("/v3/kv/deleterange", delete_request, DeleteBody),
+    t.TxnOp: ("/v3/kv/txn", txn_request, TxnBody),
+}
+"""Operation → its path at the gateway, its request, the body of its answer."""

@@ -7,6 +7,8 @@ its connection joins the idle ones.
 
 A burst of requests shares connections: who finds none idle takes what comes first, one that another request gives
 back or a new one, and only a few are opened at a time. A handshake costs as much as several requests.
+
+A member that offers a channel is asked for one, in the background. No call ever waits for that.
 """
 
 from __future__ import annotations
@@ -19,13 +21,17 @@ from collections import deque
 from collections.abc import Sequence
 from urllib.parse import urlsplit
 
-from store.component.http_connection import Connection
+from store.client.channel import Channel
+from store.client.channel_frames import PROTOCOL
+from store.component.http_connection import Connection, ConnectionClosed, ConnectionLost
 
 MAX_OPENING = 4  # connections being opened to one endpoint
 MAX_IDLE = 128  # per endpoint
 CONNECT_PATIENCE_S = (0.08, 0.3, 1.0, 2.0)  # per round of the endpoints; the last one repeats
 CONNECT_LIMIT_S = 5.0
 PENALTY_S = 1.0
+CHANNEL_RETRY_S = 1.0
+CHANNEL_REFUSED_RETRY_S = 60.0  # a proxy before the member does not let it through
 CLOSE_PATIENCE_S = 0.5  # for the other side to say good-bye
 
 
@@ -50,6 +56,30 @@ class Endpoint:
         self.avoid_until = 0.0
         self.last_heard = 0.0
         self.duplex: bool | None = None  # may a watch send more messages on its open request?
+        self.offers_channel = False
+        self._channel: Channel | None = None
+        self._upgrading: asyncio.Task[None] | None = None
+        self._upgrade_at = 0.0
+
+    def channel(self, now: float) -> Channel | None:
+        """The one that takes a call now."""
+        if self._channel is not None and not self._channel.retired:
+            return None if self._channel.is_full else self._channel
+        if self.offers_channel and self._upgrading is None and now >= self._upgrade_at:
+            self._upgrade_at = now + CHANNEL_RETRY_S
+            self._upgrading = asyncio.create_task(self._upgrade())
+        return None
+
+    async def _upgrade(self) -> None:
+        with contextlib.suppress(ConnectFailed, ConnectionClosed, ConnectionLost, TimeoutError):
+            connection = await self.open()
+            async with asyncio.timeout(CONNECT_LIMIT_S):
+                transport = await connection.upgrade("/version", PROTOCOL)
+            if transport is None:
+                self._upgrade_at += CHANNEL_REFUSED_RETRY_S
+            else:
+                self._channel = Channel(transport, self.url, self.avoid)
+        self._upgrading = None
 
     async def acquire(self, patience_s: float) -> Connection:
         """Give it back with `release`. Raises ConnectFailed when the member was silent for `patience_s`."""
@@ -140,11 +170,17 @@ class Endpoint:
         for connection in self._idle:
             connection.close()
         self._idle.clear()
+        if self._channel is not None:
+            self._channel.retire()
 
     async def close(self) -> None:
-        for task in list(self._opening):
+        tasks = [*self._opening, *filter(None, [self._upgrading])]
+        for task in tasks:
             task.cancel()
-        await asyncio.gather(*self._opening, return_exceptions=True)
+        await asyncio.gather(*tasks, return_exceptions=True)
+        if self._channel is not None:
+            self._channel.abort()
+            await self._channel.gone.wait()
         while (waiter := self._next()) is not None:
             waiter.set_exception(ConnectFailed(f"{self.url}: the client was closed"))
         idle = list(self._idle)
@@ -170,6 +206,8 @@ class Endpoints:
 
         Since every failure makes its endpoint avoided, attempts in a row go round all endpoints.
         """
+        if self.all[self._preferred].avoid_until <= now:
+            return self.all[self._preferred]
         count = len(self.all)
         ring = [self.all[(self._preferred + i) % count] for i in range(count)]
         return min(ring, key=lambda endpoint: max(now, endpoint.avoid_until))
@@ -179,7 +217,8 @@ class Endpoints:
             return CONNECT_PATIENCE_S[-1]
         return CONNECT_PATIENCE_S[min(attempt // len(self.all), len(CONNECT_PATIENCE_S) - 1)]
 
-    def worked(self, endpoint: Endpoint) -> None:
+    def worked(self, endpoint: Endpoint, asked_at: float) -> None:
+        endpoint.last_heard = max(endpoint.last_heard, asked_at)
         if self.all[self._preferred] is not endpoint and endpoint in self.all:
             self._preferred = self.all.index(endpoint)
 

@@ -14,13 +14,20 @@ from __future__ import annotations
 import asyncio
 import random
 import ssl
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextvars import ContextVar
-from dataclasses import dataclass
+from functools import partial
+from itertools import count
+from typing import Any, TypeVar
 
+from store.client import channel_codec, codec
+from store.client import types as t
+from store.client.channel import SLOW_S
+from store.client.channel_frames import PROTOCOL
 from store.client.endpoints import ConnectFailed, Endpoint, Endpoints
 from store.client.errors import OutcomeUnknown, StoreError, TooManyRequests, Unavailable
 from store.client.refusals import error_of
+from store.component import faults
 from store.component.http_connection import ConnectionClosed, ConnectionLost, Response
 
 HEADERS = b"Content-Type: application/json\r\n"
@@ -30,19 +37,16 @@ LEADER_HEADERS = HEADERS + b"Grpc-Metadata-hasleader: true\r\n"
 # header lines of the caller's own (where a trace goes on), for what it asks in this context
 EXTRA_HEADERS: ContextVar[bytes] = ContextVar("extra_headers", default=b"")
 
-MAX_IN_FLIGHT = 512  # calls of one client; more wait for their turn
+MAX_IN_FLIGHT = 512  # calls of one client by HTTP; more wait for their turn
 READ_ATTEMPT_S = 2.0  # a read that a member has not answered by then is asked of the next one
-SLOW_S = 0.5  # an endpoint that is silent this long is avoided by new requests
 BACKOFF_FIRST_S = 0.01  # between rounds of all endpoints; doubles, with jitter
 BACKOFF_LIMIT_S = 0.2
 
 
-@dataclass(frozen=True, slots=True)
-class _Request:
-    path: str
-    body: bytes
-    headers: bytes
-    idempotent: bool
+T = TypeVar("T")
+Attempt = Callable[[Endpoint, int, float, float], Awaitable[T]]
+"""One exchange with one endpoint, given how many came before it, the time and its deadline. It raises Unavailable
+when nothing can have been applied."""
 
 
 class Transport:
@@ -55,52 +59,101 @@ class Transport:
 
     async def call(self, path: str, body: bytes, *, idempotent: bool, needs_leader: bool = True) -> bytes:
         """POST to whichever member can answer; return the body of its answer."""
-        headers = LEADER_HEADERS if needs_leader else HEADERS
-        request = _Request(path, body, headers + EXTRA_HEADERS.get(), idempotent)
-        async with self._slots:
-            return await self._call(request)
+        return await self._call(partial(self._post, path, body, needs_leader), idempotent)
 
-    async def _call(self, request: _Request) -> bytes:
+    def operate(self, operation: t.Operation, needs_leader: bool = True) -> Awaitable[Any]:
+        """Have whichever member can answer carry it out; the response of its kind."""
+        return self._call(partial(self._operate, operation, needs_leader), codec.is_read_only(operation))
+
+    async def _call(self, attempt: Attempt[T], idempotent: bool) -> T:
         loop = asyncio.get_running_loop()
-        deadline = loop.time() + self._request_timeout_s
-        failure: StoreError = Unavailable("no endpoint was tried")
-        attempt = 0
-        while (now := loop.time()) < deadline:
+        now = loop.time()
+        deadline = now + self._request_timeout_s
+        may_ask_another = idempotent and len(self.endpoints.all) > 1
+        failure: StoreError
+        for number in count():
             endpoint = self.endpoints.pick(now)
-            patience_s = min(self.endpoints.patience_s(attempt), deadline - now)
+            limit = min(deadline, now + READ_ATTEMPT_S) if may_ask_another else deadline
             try:
-                return await self._attempt(endpoint, request, patience_s, deadline)
+                answer = await attempt(endpoint, number, now, limit)
             except TooManyRequests:
                 raise
             except Unavailable as error:
                 failure = error
             except OutcomeUnknown as error:
-                if not request.idempotent:
+                if not idempotent:
                     raise
                 failure = error
+            else:
+                self.endpoints.worked(endpoint, now)
+                return answer
             self._failed(endpoint, failure)
-            attempt += 1
-            await self._pause(attempt, deadline)
+            await self._pause(number + 1, deadline)
+            if (now := loop.time()) >= deadline:
+                break
         if isinstance(failure, OutcomeUnknown):  # of a read: nothing can have been applied
             raise Unavailable(failure.message, failure.code) from failure
         raise failure
 
-    async def _attempt(
-        self, endpoint: Endpoint, request: _Request, patience_s: float, deadline: float
+    def _operate(
+        self,
+        operation: t.Operation,
+        needs_leader: bool,
+        endpoint: Endpoint,
+        number: int,
+        now: float,
+        limit: float,
+    ) -> Awaitable[t.Response]:
+        needs_http = EXTRA_HEADERS.get() or faults.now.network  # only HTTP has headers, and hooks for faults
+        channel = None if needs_http else endpoint.channel(now)
+        if channel is not None and (call := channel_codec.encode_call(operation)):
+            return channel.call(call, needs_leader, now, limit)
+        return self._operate_by_gateway(operation, needs_leader, endpoint, number, now, limit)
+
+    async def _operate_by_gateway(
+        self,
+        operation: t.Operation,
+        needs_leader: bool,
+        endpoint: Endpoint,
+        number: int,
+        now: float,
+        limit: float,
+    ) -> t.Response:
+        path, request, answer = codec.ROUTES[type(operation)]
+        body = await self._post(
+            path, codec.encode(request(operation)), needs_leader, endpoint, number, now, limit
+        )
+        return codec.decode(answer, body).public()
+
+    async def _post(
+        self,
+        path: str,
+        body: bytes,
+        needs_leader: bool,
+        endpoint: Endpoint,
+        number: int,
+        now: float,
+        limit: float,
     ) -> bytes:
-        """One exchange with one endpoint; Unavailable when nothing can have been applied."""
+        """The wait for a turn is not the member's, and does not count against its time."""
+        headers = (LEADER_HEADERS if needs_leader else HEADERS) + EXTRA_HEADERS.get()
+        async with self._slots:
+            patience_s = min(self.endpoints.patience_s(number), limit - now)
+            return await self._exchange(endpoint, path, body, headers, patience_s, limit - now)
+
+    async def _exchange(
+        self, endpoint: Endpoint, path: str, body: bytes, headers: bytes, patience_s: float, timeout_s: float
+    ) -> bytes:
         loop = asyncio.get_running_loop()
+        limit = loop.time() + timeout_s
         try:
             connection = await endpoint.acquire(patience_s)
         except ConnectFailed as error:
             raise Unavailable(str(error)) from error
-        limit = deadline
-        if request.idempotent and len(self.endpoints.all) > 1:
-            limit = min(deadline, loop.time() + READ_ATTEMPT_S)
         slow = loop.call_later(SLOW_S, self._mark_slow, endpoint)
         try:
             async with asyncio.timeout_at(limit):
-                response = await connection.request("POST", request.path, request.body, request.headers)
+                response = await connection.request("POST", path, body, headers)
         except ConnectionClosed as error:
             raise Unavailable(f"{endpoint.url}: connection closed") from error
         except ConnectionLost as error:
@@ -115,9 +168,9 @@ class Transport:
     def _result(self, endpoint: Endpoint, response: Response) -> bytes:
         if endpoint.duplex is None:
             endpoint.duplex = is_duplex(response)
+        endpoint.offers_channel = PROTOCOL in response.headers.get(b"server", b"").split()
         # Streams that fail once begun have status 200 and an error in the body.
         if response.status == 200 and not response.body.startswith(b'{"error":'):
-            self.endpoints.worked(endpoint)
             return response.body
         raise error_of(response.status, response.body)
 

@@ -8,7 +8,6 @@ Python per field.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass, field
 from typing import Literal
 
 import msgspec
@@ -33,30 +32,33 @@ class Event(msgspec.Struct, frozen=True):
     prev_kv: KeyValue | None = None
 
 
-class RangeResponse(msgspec.Struct, frozen=True):
+class RangeResponse(msgspec.Struct, frozen=True, tag=True):
     revision: int
     kvs: list[KeyValue]
     more: bool = False
     count: int = 0
 
 
-class PutResponse(msgspec.Struct, frozen=True):
+class PutResponse(msgspec.Struct, frozen=True, tag=True):
     revision: int
     prev_kv: KeyValue | None = None
 
 
-class DeleteRangeResponse(msgspec.Struct, frozen=True):
+class DeleteRangeResponse(msgspec.Struct, frozen=True, tag=True):
     revision: int
     deleted: int = 0
     prev_kvs: list[KeyValue] = msgspec.field(default_factory=list)
 
 
-class TxnResponse(msgspec.Struct, frozen=True):
+class TxnResponse(msgspec.Struct, frozen=True, tag=True):
     """`responses` are in the order of the operations of the branch that was taken."""
 
     revision: int
     succeeded: bool
-    responses: list[RangeResponse | PutResponse | DeleteRangeResponse | TxnResponse]
+    responses: list[Response]
+
+
+Response = RangeResponse | PutResponse | DeleteRangeResponse | TxnResponse
 
 
 class WatchResponse(msgspec.Struct, frozen=True):
@@ -112,8 +114,7 @@ CompareResult = Literal["=", "!=", ">", "<"]
 CompareTarget = Literal["VERSION", "CREATE", "MOD", "VALUE", "LEASE"]
 
 
-@dataclass(frozen=True, slots=True)
-class Compare:
+class Compare(msgspec.Struct, frozen=True):
     """One condition of a transaction, on one key or (with `range_end`) on every key of a range."""
 
     key: bytes
@@ -147,8 +148,7 @@ SortOrder = Literal["NONE", "ASCEND", "DESCEND"]
 SortTarget = Literal["KEY", "VERSION", "CREATE", "MOD", "VALUE"]
 
 
-@dataclass(frozen=True, slots=True)
-class RangeOp:
+class RangeOp(msgspec.Struct, frozen=True):
     key: bytes
     range_end: bytes = b""
     limit: int = 0
@@ -164,8 +164,7 @@ class RangeOp:
     max_create_revision: int = 0
 
 
-@dataclass(frozen=True, slots=True)
-class PutOp:
+class PutOp(msgspec.Struct, frozen=True):
     key: bytes
     value: bytes
     lease: int = 0
@@ -174,18 +173,16 @@ class PutOp:
     ignore_lease: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class DeleteOp:
+class DeleteOp(msgspec.Struct, frozen=True):
     key: bytes
     range_end: bytes = b""
     prev_kv: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class TxnOp:
-    compares: Sequence[Compare] = field(default_factory=tuple)
-    success: Sequence[Operation] = field(default_factory=tuple)
-    failure: Sequence[Operation] = field(default_factory=tuple)
+class TxnOp(msgspec.Struct, frozen=True):
+    compares: Sequence[Compare] = ()
+    success: Sequence[Operation] = ()
+    failure: Sequence[Operation] = ()
 
 
 Operation = RangeOp | PutOp | DeleteOp | TxnOp

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import ssl
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import replace
 from typing import Any
 
 from msgspec.structs import replace as with_fields
@@ -40,10 +39,10 @@ class Values:
 
     def encrypted(self, operation: t.Operation) -> t.Operation:
         if isinstance(operation, t.PutOp):
-            return replace(operation, value=self.encrypt(operation.key, operation.value))
+            return with_fields(operation, value=self.encrypt(operation.key, operation.value))
         if isinstance(operation, t.TxnOp):
             success, failure = map(self._all_encrypted, (operation.success, operation.failure))
-            return replace(operation, success=success, failure=failure)
+            return with_fields(operation, success=success, failure=failure)
         return operation
 
     def _all_encrypted(self, operations: Sequence[t.Operation]) -> Sequence[t.Operation]:

@@ -1,0 +1,122 @@
+"""The member's end of a channel (see `store.client.channel_frames`): the door that Balsa's own client prefers.
+
+It leads to the same service as the other doors, and its calls are counted under the same names. Like a request of
+the JSON gateway without a token, a call is made in nobody's name.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from functools import partial
+from typing import cast
+
+import msgspec
+
+from store.api.calls import Calls
+from store.api.errors import BadRequest, TooManyRequests
+from store.api.http1 import Server
+from store.api.methods import METHODS, full_name
+from store.api.service import StoreService
+from store.client import channel_codec as codec
+from store.client import channel_frames as frames
+from store.component import eager, logs
+from store.component.data_protocol import DataProtocol
+from store.mvcc import messages as kv
+from store.mvcc.errors import Code, RequestError
+
+MAX_IN_FLIGHT = 4096  # calls of one channel; more are refused
+IDLE_TIMEOUT_S = 300.0
+
+_METHODS = {
+    kind: (full_name(name), handler) for name, (kind, handler) in METHODS.items() if name.startswith("KV/")
+}
+
+log = logs.get("channel")
+
+
+class ChannelConnection(DataProtocol):
+    def __init__(self, server: Server, service: StoreService, calls: Calls) -> None:
+        self._server = server
+        self._service = service
+        self._calls = calls
+        self._loop = asyncio.get_running_loop()
+        self._reader = frames.FrameReader(frames.MAX_CALL_BYTES)
+        self._in_flight = 0
+        self._last_heard = self._loop.time()
+        self._is_parting = False
+
+    # -- DataProtocol --
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self._transport = cast(asyncio.Transport, transport)  # uvloop's are no subclass of it
+        self._writer = frames.FrameWriter(self._transport)
+        self._server.connections.add(self)
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        self._server.remove(self)
+
+    def pause_writing(self) -> None:
+        """A client that reads no answers gets no more questions in."""
+        self._transport.pause_reading()
+
+    def resume_writing(self) -> None:
+        self._transport.resume_reading()
+
+    def data_received(self, data: bytes) -> None:
+        self._last_heard = self._loop.time()
+        self._server.received_bytes += len(data)
+        try:
+            for frame in self._reader.feed(data):
+                eager.run(self._serve(*frame))
+        except frames.FrameTooLarge:
+            self.abort()
+
+    # -- one call --
+
+    async def _serve(self, number: int, kind: int, payload: bytes) -> None:
+        self._in_flight += 1
+        try:
+            request = self._admitted(kind, payload)
+            name, handler = _METHODS[type(request)]
+            response = await self._calls.count(name, partial(handler, self._service, request))
+            kind, payload = frames.RESULT, codec.encode(codec.result(response))
+        except RequestError as error:
+            kind, payload = frames.ERROR, codec.encode((int(error.code), str(error)))
+        except Exception:
+            log.exception("a call failed")
+            kind, payload = frames.ERROR, codec.encode((int(Code.INTERNAL), "internal error"))
+        self._in_flight -= 1
+        self._server.sent_bytes += len(payload)
+        self._writer.send(number, kind, payload)
+
+    def _admitted(self, kind: int, payload: bytes) -> kv.Operation:
+        """Raises RequestError."""
+        if self._in_flight > MAX_IN_FLIGHT:
+            raise TooManyRequests
+        try:
+            request = codec.decode_call(payload).request
+        except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
+            raise BadRequest(f"the call cannot be read: {error}") from error
+        if request is None or kind not in (frames.CALL, frames.CALL_WITH_LEADER):
+            raise BadRequest("the frame is no call")
+        if kind == frames.CALL_WITH_LEADER:
+            self._service.require_leader()
+        return request
+
+    # -- for the server --
+
+    def check_idle(self, now: float) -> None:
+        if now - self._last_heard <= IDLE_TIMEOUT_S:
+            return
+        if self._is_parting:
+            self.abort()
+        else:
+            self.close_when_idle()
+
+    def close_when_idle(self) -> None:
+        """The client closes, since only it knows that no call is on its way."""
+        self._is_parting = True
+        self._writer.send(0, frames.GOODBYE)
+
+    def abort(self) -> None:
+        self._transport.abort()

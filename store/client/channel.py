@@ -1,0 +1,118 @@
+"""The client's end of a channel (see `channel_frames`).
+
+A call that was sent and has no answer ends with OutcomeUnknown, as over HTTP. A channel that is `retired` takes no
+further calls, and closes when the last one has ended.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from collections.abc import Callable
+
+import msgspec
+
+from store.client import channel_codec as codec
+from store.client import channel_frames as frames
+from store.client import types as t
+from store.client.errors import OutcomeUnknown, from_status
+from store.component.data_protocol import DataProtocol
+from store.component.deadlines import Alarm
+from store.component.http_connection import MAX_RESPONSE_BYTES
+
+MAX_CALLS = 512  # under way on one channel
+SLOW_S = 0.5  # an endpoint that is silent this long is avoided by new requests
+
+_Call = tuple[asyncio.Future[t.Response], float, float]  # its answer, when it was sent, its deadline
+
+
+class Channel(DataProtocol):
+    def __init__(self, transport: asyncio.Transport, url: str, on_slow: Callable[[float], None]) -> None:
+        """Takes over a connection whose upgrade the member has accepted."""
+        self.retired = False
+        self.gone = asyncio.Event()
+        self._transport = transport
+        self._url = url
+        self._on_slow = on_slow
+        self._loop = asyncio.get_running_loop()
+        self._reader = frames.FrameReader(MAX_RESPONSE_BYTES)
+        self._writer = frames.FrameWriter(transport)
+        self._alarm = Alarm(self._look_at_time)
+        self._calls: dict[int, _Call] = {}
+        self._number = 0
+        transport.set_protocol(self)
+
+    @property
+    def is_full(self) -> bool:
+        return len(self._calls) >= MAX_CALLS
+
+    def call(
+        self, request: bytes, needs_leader: bool, now: float, deadline: float
+    ) -> asyncio.Future[t.Response]:
+        """The future raises StoreError."""
+        answer: asyncio.Future[t.Response] = self._loop.create_future()
+        self._number = (self._number + 1) & 0xFFFFFFFF
+        self._calls[self._number] = (answer, now, deadline)
+        self._writer.send(self._number, frames.CALL_WITH_LEADER if needs_leader else frames.CALL, request)
+        self._alarm.set(min(now + SLOW_S, deadline))
+        return answer
+
+    def retire(self) -> None:
+        self.retired = True
+        if not self._calls:
+            self._transport.abort()
+
+    def abort(self) -> None:
+        self.retired = True
+        self._transport.abort()
+
+    # -- DataProtocol --
+
+    def data_received(self, data: bytes) -> None:
+        try:
+            for frame in self._reader.feed(data):
+                self._on_frame(*frame)
+        except (frames.FrameTooLarge, msgspec.DecodeError):
+            self.abort()
+        if self.retired:
+            self.retire()
+
+    def eof_received(self) -> None:
+        self.retired = True
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        self.retired = True
+        self.gone.set()
+        self._alarm.cancel()
+        for number in list(self._calls):
+            self._end(number, OutcomeUnknown(f"{self._url}: {exc or 'the server closed the connection'}"))
+
+    def _on_frame(self, number: int, kind: int, payload: bytes) -> None:
+        if kind == frames.RESULT:
+            self._end(number, codec.decode_result(payload))
+        elif kind == frames.ERROR:
+            self._end(number, from_status(*codec.decode_error(payload)))
+        else:
+            self.retired = True
+
+    def _end(self, number: int, outcome: t.Response | Exception) -> None:
+        call = self._calls.pop(number, None)
+        if call is None or call[0].done():  # its time was up, or its caller went away
+            return
+        if isinstance(outcome, Exception):
+            call[0].set_exception(outcome)
+        else:
+            call[0].set_result(outcome)
+
+    def _look_at_time(self, now: float) -> None:
+        next_at = math.inf
+        for number, (_, sent_at, deadline) in list(self._calls.items()):
+            if deadline <= now:
+                self._end(number, OutcomeUnknown(f"{self._url}: no answer in time"))
+                self.retire()
+            elif sent_at + SLOW_S <= now:
+                self._on_slow(now)
+                next_at = min(next_at, deadline)
+            else:
+                next_at = min(next_at, sent_at + SLOW_S, deadline)
+        self._alarm.set(next_at)

@@ -1,0 +1,69 @@
+"""Between the client's types and the store's own messages, for both ends of a channel."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import msgspec
+from msgspec.structs import astuple
+
+from store.client import types as t
+from store.client.channel_frames import MAX_CALL_BYTES
+from store.client.codec import OPERANDS, RESULTS
+from store.mvcc import messages as kv
+
+encode = msgspec.msgpack.Encoder().encode
+decode_call = msgspec.msgpack.Decoder(kv.RequestOp).decode
+decode_result = msgspec.msgpack.Decoder(t.Response).decode
+decode_error = msgspec.msgpack.Decoder(tuple[int, str]).decode
+
+
+class _OfManyKeys(Exception):
+    """Its answer may be long."""
+
+
+def encode_call(operation: t.Operation) -> bytes | None:
+    """None for what does not belong on a channel: it is large, or its answer may be."""
+    try:
+        call = encode(_operation(operation))
+    except _OfManyKeys:
+        return None
+    return call if len(call) <= MAX_CALL_BYTES else None
+
+
+def _operation(op: t.Operation) -> kv.RequestOp:
+    """The client's operations have the fields of the store's requests, in the same order."""
+    if isinstance(op, t.PutOp):
+        return kv.RequestOp(request_put=kv.PutRequest(*astuple(op)))
+    if isinstance(op, t.TxnOp):
+        success, failure = [*map(_operation, op.success)], [*map(_operation, op.failure)]
+        return kv.RequestOp(request_txn=kv.TxnRequest([*map(_compare, op.compares)], success, failure))
+    if op.range_end:
+        raise _OfManyKeys
+    if isinstance(op, t.RangeOp):
+        return kv.RequestOp(request_range=kv.RangeRequest(*astuple(op)))
+    return kv.RequestOp(request_delete_range=kv.DeleteRangeRequest(*astuple(op)))
+
+
+def _compare(compare: t.Compare) -> kv.Compare:
+    operand: dict[str, Any] = {OPERANDS[compare.target]: compare.operand}
+    return kv.Compare(RESULTS[compare.result], compare.target, compare.key, compare.range_end, **operand)
+
+
+def result(response: kv.Response, is_nested: bool = False) -> t.Response:
+    if isinstance(response, kv.TxnResponse):
+        revision = 0 if is_nested else response.revision  # as etcd and the other doors answer
+        return t.TxnResponse(
+            revision, response.succeeded, [result(each, True) for each in response.responses]
+        )
+    if isinstance(response, kv.PutResponse):
+        return t.PutResponse(response.revision, _key_value(response.prev_kv) if response.prev_kv else None)
+    if isinstance(response, kv.RangeResponse):
+        found = [*map(_key_value, response.kvs)]
+        return t.RangeResponse(response.revision, found, response.more, response.count)
+    assert isinstance(response, kv.DeleteRangeResponse)
+    return t.DeleteRangeResponse(response.revision, response.deleted, [*map(_key_value, response.prev_kvs)])
+
+
+def _key_value(record: kv.Record) -> t.KeyValue:
+    return t.KeyValue(*astuple(record))

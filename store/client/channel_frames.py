@@ -1,0 +1,79 @@
+"""What a channel carries: many small calls at once on one connection, without HTTP, JSON and base64.
+
+A client asks a member of Balsa's store for one by an HTTP upgrade. Then both sides send frames:
+
+    frame = size:u32 call:u32 kind:u8 msgpack        (little endian; the size is that of the msgpack)
+
+    kind                          from     msgpack
+    CALL, CALL_WITH_LEADER        client   etcd's RequestOp; the second fails at once where no leader is known
+    RESULT                        member   a response of `types`
+    ERROR                         member   [gRPC code, message]
+    GOODBYE                       member   nothing: it stops, and the client closes once it has its answers
+
+Answers come in any order. All frames of one round of the event loop leave in one TLS record.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import struct
+
+PROTOCOL = b"balsa-channel/1"
+CALL, CALL_WITH_LEADER, RESULT, ERROR, GOODBYE = range(5)
+MAX_CALL_BYTES = 256 * 1024  # larger ones would hold up the others, and go by HTTP
+
+_HEAD = struct.Struct("<IIB")
+
+Frame = tuple[int, int, bytes]  # call, kind, msgpack
+
+
+class FrameTooLarge(Exception):
+    pass
+
+
+class FrameReader:
+    def __init__(self, max_bytes: int) -> None:
+        self._max_bytes = max_bytes
+        self._rest = bytearray()
+        self._needed_bytes = 0
+
+    def feed(self, data: bytes) -> list[Frame]:
+        """Those that are complete now. Raises FrameTooLarge."""
+        if self._rest:
+            self._rest += data
+            if len(self._rest) < self._needed_bytes:
+                return []
+            data, self._rest, self._needed_bytes = bytes(self._rest), bytearray(), 0
+        frames, position = [], 0
+        while (start := position + _HEAD.size) <= len(data):
+            size, call, kind = _HEAD.unpack_from(data, position)
+            if size > self._max_bytes:
+                raise FrameTooLarge(f"a frame of {size} bytes")
+            if start + size > len(data):
+                self._needed_bytes = _HEAD.size + size
+                break
+            position = start + size
+            frames.append((call, kind, data[start:position]))
+        self._rest += data[position:]
+        return frames
+
+
+class FrameWriter:
+    def __init__(self, transport: asyncio.Transport) -> None:
+        self._transport = transport
+        self._loop = asyncio.get_running_loop()
+        self._pieces: list[bytes] = []
+
+    def send(self, call: int, kind: int, payload: bytes = b"") -> None:
+        if not self._pieces:
+            self._loop.call_soon(self._flush)
+        self._pieces.append(pack(call, kind, payload))
+
+    def _flush(self) -> None:
+        pieces, self._pieces = self._pieces, []
+        if not self._transport.is_closing():
+            self._transport.write(b"".join(pieces))
+
+
+def pack(call: int, kind: int, payload: bytes) -> bytes:
+    return _HEAD.pack(len(payload), call, kind) + payload
