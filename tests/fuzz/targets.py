@@ -12,6 +12,9 @@ from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import Any
 
+import msgspec
+
+from control_plane.apiserver.http1.requests import RequestReader
 from node.dns import foreign, wire
 from store.api import machine, messages
 from store.api.errors import BadRequest
@@ -28,6 +31,7 @@ from store.api.leases import LeaseKeeper
 from store.bbolt.pages import BadFile
 from store.bbolt.reader import Reader
 from store.bbolt.writer import Writer
+from store.client import Op, channel_codec, channel_frames
 from store.component.http_parser import ProtocolError as BadResponse
 from store.component.http_parser import ResponseParser
 from store.mvcc import messages as kv
@@ -85,6 +89,22 @@ def http1_request(data: bytes) -> bool:
     except BadHttp:
         return False
     return events > 0
+
+
+def api_request(data: bytes) -> bool:
+    reader = RequestReader()
+    for start in range(0, len(data), 11):
+        reader.feed(data[start : start + 11])
+    assert all(each.is_complete for each in list(reader.waiting)[:-1]), "a request behind a broken one"
+    return bool(reader.waiting) and not reader.latest.fault
+
+
+def channel(data: bytes) -> bool:
+    try:
+        found = channel_frames.FrameReader(channel_frames.MAX_CALL_BYTES).feed(data)
+        return bool([channel_codec.decode_call(payload) for _, _, payload in found])
+    except (channel_frames.FrameTooLarge, msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+        return False
 
 
 def http1_response(data: bytes) -> bool:
@@ -224,6 +244,8 @@ TARGETS: dict[str, Target] = {
     "peer-message": peer_message,
     "http1-request": http1_request,
     "http1-response": http1_response,
+    "api-request": api_request,
+    "channel": channel,
     "http2": http2,
     "header-block": header_block,
     "grpc-message": grpc_message,
@@ -376,6 +398,10 @@ _SEEDS: dict[str, Callable[[], list[bytes]]] = {
     "peer-message": lambda: [each[4:] for each in _messages()],
     "http1-request": _http1,
     "http1-response": _responses,
+    "api-request": _http1,
+    "channel": lambda: [
+        channel_frames.pack(1, 0, channel_codec.encode_call(Op.txn([], [Op.put(b"k", b"v")])))
+    ],
     "http2": _http2,
     "header-block": lambda: [_block()],
     "grpc-message": _grpc,

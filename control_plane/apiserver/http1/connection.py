@@ -1,0 +1,180 @@
+"""One client's connection: its requests one after another, each in a task of its own.
+
+A client that hangs up cancels that task: a watch ends, and a write that has reached the store still happens.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, field
+from functools import partial
+from typing import cast
+from urllib.parse import unquote
+
+import orjson
+
+from control_plane.api import errors
+from control_plane.apiserver.http1 import responses
+from control_plane.apiserver.http1.requests import Incoming
+from control_plane.apiserver.http1.wire import Wire
+from control_plane.apiserver.messages import Connection, Request, Response, Stream
+from store.component import logs
+from store.component.data_protocol import DataProtocol
+
+Handler = Callable[[Request], Awaitable[Response]]
+
+LINGER_S = 10.0  # many clients read no answer before they have sent all of a body that nobody wants
+PIECE_BYTES = 256 * 1024  # a long answer is encrypted piece by piece, as the client takes it
+
+log = logs.get("apiserver.http")
+
+
+@dataclass(slots=True)
+class Serving:
+    """What the connections of a server share. While it is `draining`, an answer ends its connection."""
+
+    handler: Handler
+    connections: set[HttpConnection] = field(default_factory=set)
+    draining: bool = False
+
+
+class HttpConnection(DataProtocol):
+    def __init__(self, serving: Serving) -> None:
+        self._serving = serving
+        self._loop = asyncio.get_running_loop()
+        self._has_answered = False
+        self.task: asyncio.Task[None] | None = None
+        self.idle_since = self._loop.time()
+
+    # -- DataProtocol --
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self.wire = Wire(cast(asyncio.Transport, transport))  # uvloop's are no subclass of it
+        peer = transport.get_extra_info("peername")
+        self._client = Connection(str(peer[0]) if peer else "", transport.get_extra_info("ssl_object"))
+        self._serving.connections.add(self)
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        self._serving.connections.discard(self)
+        self.wire.lost()
+        if self.task is not None:
+            self.task.cancel()
+
+    def pause_writing(self) -> None:
+        self.wire.writable.clear()
+
+    def resume_writing(self) -> None:
+        self.wire.writable.set()
+
+    def data_received(self, data: bytes) -> None:
+        self.wire.received(data)
+        self._next()
+
+    # -- one request --
+
+    def _next(self) -> None:
+        waiting = self.wire.requests.waiting
+        if self.task is None and waiting:
+            self.task = self._loop.create_task(self._serve(waiting.popleft()))
+        self.wire.regulate()
+
+    async def _serve(self, incoming: Incoming) -> None:
+        goes_on = self._has_answered = False
+        try:
+            await self._answer(incoming)
+            if not incoming.is_complete:
+                async with asyncio.timeout(LINGER_S):
+                    await self.wire.skip_body(incoming)
+            goes_on = incoming.keep_alive
+        except (ConnectionError, TimeoutError):
+            pass  # the client went away, or does not finish
+        finally:
+            if goes_on:
+                incoming.take()
+                self.task, self.idle_since = None, self._loop.time()
+                self._next()
+            else:
+                self.wire.close()
+
+    async def _answer(self, incoming: Incoming) -> None:
+        """What is no HTTP, and what our own code did not foresee, gets a Status all the same."""
+        if incoming.fault:
+            await self._refuse(incoming, errors.bad_request(f"malformed request: {incoming.fault}"))
+            return
+        request = self._request(incoming)
+        try:
+            await self._send(incoming, await self._serving.handler(request))
+        except ConnectionError:
+            raise
+        except Exception:
+            log.exception("a request could not be answered", method=request.method, path=request.path)
+            await self._refuse(incoming, errors.internal("the request could not be answered"))
+        finally:
+            for end in request.on_end:
+                end()
+
+    def _request(self, incoming: Incoming) -> Request:
+        target = incoming.target.decode("utf-8", "surrogateescape")
+        path, _, query = target.partition("#")[0].partition("?")
+        if not path.startswith("/") and "://" in path:  # the form that is sent to proxies
+            path = "/" + path.partition("://")[2].partition("/")[2]
+        headers = incoming.headers
+        return Request(
+            incoming.method,
+            unquote(path),
+            query,
+            headers,
+            self._client,
+            partial(self.wire.body, incoming),
+            lambda name: headers.getall(name, []),
+            path,
+        )
+
+    # -- its answer --
+
+    async def _refuse(self, incoming: Incoming, error: errors.StatusError) -> None:
+        incoming.keep_alive = False
+        if not self._has_answered:
+            await self._send(incoming, Response(error.code, orjson.dumps(error.status())))
+
+    async def _send(self, incoming: Incoming, response: Response) -> None:
+        if response.upgrade is not None:
+            self._has_answered, incoming.keep_alive = True, False
+            await response.upgrade(self.wire)
+        elif response.status in responses.WITHOUT_BODY:
+            await self.wire.write(self._head(incoming, response))
+        elif response.stream is not None:
+            await self._stream(incoming, response, response.stream)
+        else:
+            response.headers["Content-Length"] = str(len(response.body))
+            body = b"" if incoming.method == "HEAD" else response.body
+            await self.wire.write(self._head(incoming, response) + body[:PIECE_BYTES])
+            for start in range(PIECE_BYTES, len(body), PIECE_BYTES):
+                await self.wire.write(body[start : start + PIECE_BYTES])
+
+    async def _stream(self, incoming: Incoming, response: Response, stream: Stream) -> None:
+        """The stream runs for HEAD too, because it owns what it reads from."""
+        if incoming.is_http_10 or incoming.method == "HEAD":
+            incoming.keep_alive = False
+            await self.wire.write(self._head(incoming, response))
+            await stream(_hang_up if incoming.method == "HEAD" else self.wire.write)
+            return
+        response.headers["Transfer-Encoding"] = "chunked"
+        await self.wire.write(self._head(incoming, response))
+        await stream(self.wire.write_chunk)
+        await self.wire.write(responses.LAST_CHUNK)
+
+    def _head(self, incoming: Incoming, response: Response) -> bytes:
+        if self._serving.draining or not incoming.keep_alive:
+            incoming.keep_alive, response.headers["Connection"] = False, "close"
+        elif incoming.is_http_10:
+            response.headers["Connection"] = "keep-alive"
+        head = responses.head(response, time.time())
+        self._has_answered = True
+        return head
+
+
+async def _hang_up(_: bytes) -> None:
+    raise ConnectionResetError("the answer to HEAD has no body")

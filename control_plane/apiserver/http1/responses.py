@@ -1,0 +1,36 @@
+"""The head of an answer, as bytes."""
+
+from __future__ import annotations
+
+from email.utils import formatdate
+from functools import lru_cache
+from http.client import responses as PHRASES
+
+from control_plane.apiserver import warning_headers
+from control_plane.apiserver.messages import Response
+
+CONTINUE = b"HTTP/1.1 100 Continue\r\n\r\n"
+LAST_CHUNK = b"0\r\n\r\n"
+WITHOUT_BODY = (204, 304)
+
+
+def head(response: Response, now_s: float) -> bytes:
+    """Raises ValueError for a header with a line break, which could forge other headers."""
+    headers = {"Content-Type": response.content_type, "Date": _date(int(now_s)), **response.headers}
+    lines = [
+        f"HTTP/1.1 {response.status} {PHRASES.get(response.status, '')}",
+        *map(": ".join, headers.items()),
+    ]
+    if response.repeated:
+        lines += [f"{name}: {value}" for name, value in response.repeated if name.lower() != "date"]
+    if response.warnings:
+        lines += [f"Warning: {each}" for each in warning_headers.headers(response.warnings)]
+    together = "".join(lines)
+    if "\n" in together or "\r" in together:
+        raise ValueError("a header of the answer has a line break")
+    return "\r\n".join(lines).encode("utf-8", "surrogateescape") + b"\r\n\r\n"
+
+
+@lru_cache(maxsize=1)
+def _date(now_s: int) -> str:
+    return formatdate(now_s, usegmt=True)

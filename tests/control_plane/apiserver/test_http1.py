@@ -1,0 +1,117 @@
+"""HTTP/1.1 on one connection, with a handler that does what the path says."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from functools import partial
+
+import pytest
+
+from control_plane.apiserver.http1.connection import HttpConnection, Serving
+from control_plane.apiserver.http1.requests import MAX_HEAD_BYTES, RequestReader
+from control_plane.apiserver.messages import BodyTooLarge, Response
+
+LAST = b"GET /last HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n"
+LARGE = b"x" * 700_000
+
+
+async def handler(request):
+    async def stream(write):
+        for piece in (b"a", b"", b"bc"):
+            await write(piece)
+
+    async def upgrade(duplex):
+        await duplex.write(b"HTTP/1.1 101 \r\n\r\n" + await duplex.read())
+
+    match request.path:
+        case "/echo":
+            try:
+                return Response(200, await request.read(len(LARGE)) + request.headers.get("X", "").encode())
+            except BodyTooLarge:
+                return Response(413)
+        case "/stream":
+            return Response(stream=stream)
+        case "/upgrade":
+            return Response(101, upgrade=upgrade)
+        case "/forged":
+            return Response(headers={"A": "b\r\nSet-Cookie: c"})
+        case "/same":
+            return Response(304, b"not sent")
+    return Response(200, request.path.encode())
+
+
+@pytest.fixture
+async def client():
+    serving = Serving(handler)
+    async with await asyncio.get_running_loop().create_server(
+        partial(HttpConnection, serving), "127.0.0.1", 0
+    ) as server:
+        reader, writer = await asyncio.open_connection(*server.sockets[0].getsockname())
+        yield reader, writer
+        writer.close()
+        await writer.wait_closed()
+
+
+def ask(line, *headers, body=b""):
+    return b"\r\n".join([line + b" HTTP/1.1", b"Host: x", *headers, b"", body])
+
+
+def post(path, body):
+    return ask(b"POST " + path, b"Content-Length: %d" % len(body), body=body)
+
+
+def outline(received):
+    """Each head as its status, each Status as a word."""
+    return re.sub(
+        rb"HTTP/1.1 (\d+) .*?\r\n\r\n", rb"[\1]", re.sub(rb"\{.*\}", b"Status", received), flags=re.S
+    )
+
+
+UPGRADE = (b"Connection: Upgrade", b"Upgrade: SPDY/3.1")
+CHUNKED = b"Transfer-Encoding: chunked"
+CASES = {
+    "pipelined": (ask(b"GET /1") + post(b"/echo", b"2") + LAST, b"[200]/1[200]2[200]/last"),
+    "large both ways": (post(b"/echo", LARGE) + LAST, b"[200]" + LARGE + b"[200]/last"),
+    "too large": (post(b"/echo", LARGE + b"x") + LAST, b"[413][200]/last"),
+    "a body that nobody reads": (post(b"/1", LARGE) + LAST, b"[200]/1[200]/last"),
+    "a trailer is no header": (
+        ask(b"POST /echo", CHUNKED, body=b"1\r\na\r\n0\r\nX: forged\r\n\r\n") + LAST,
+        b"[200]a[200]/last",
+    ),
+    "stream": (ask(b"GET /stream") + LAST, b"[200]1\r\na\r\n2\r\nbc\r\n0\r\n\r\n[200]/last"),
+    "stream of HTTP/1.0": (b"GET /stream HTTP/1.0\r\n\r\n", b"[200]abc"),
+    "HEAD": (ask(b"HEAD /1") + ask(b"HEAD /stream"), b"[200][200]"),
+    "not modified": (ask(b"GET /same") + LAST, b"[304][200]/last"),
+    "absolute URL": (ask(b"GET https://x/a%20b?c#d") + LAST, b"[200]/a b[200]/last"),
+    "upgrade with early data": (ask(b"GET /upgrade", *UPGRADE, body=b"early"), b"[101]early"),
+    "upgrade that is not taken": (ask(b"GET /1", *UPGRADE) + LAST, b"[200]/1"),
+    "upgrade with a body": (ask(b"POST /echo", *UPGRADE, b"Content-Length: 1", body=b"a"), b"[400]Status"),
+    "two lengths": (ask(b"POST /echo", CHUNKED, b"Content-Length: 5", body=b"0\r\n\r\n"), b"[400]Status"),
+    "no host": (b"GET / HTTP/1.1\r\n\r\n", b"[400]Status"),
+    "nonsense after a request": (ask(b"GET /1") + b"\1\r\n\r\n" + LAST, b"[200]/1[400]Status"),
+    "line break in an answer's header": (ask(b"GET /forged"), b"[500]Status"),
+}
+
+
+@pytest.mark.parametrize("case", CASES)
+async def test_what_a_client_gets(client, case):
+    (reader, writer), (sent, expected) = client, CASES[case]
+    writer.write(sent)
+    assert outline(await reader.read()) == expected
+
+
+async def test_a_client_that_waits_is_asked_for_its_body(client):
+    reader, writer = client
+    writer.write(ask(b"POST /echo", b"Content-Length: 1", b"Expect: 100-continue"))
+    assert outline(await reader.readuntil(b"\r\n\r\n")) == b"[100]"
+    writer.write(b"a" + LAST)
+    assert outline(await reader.read()) == b"[200]a[200]/last"
+
+
+def test_a_head_without_an_end_is_not_collected():
+    requests = RequestReader()
+    requests.feed(b"GET / HTTP/1.1\r\nX: ")
+    for _ in range(MAX_HEAD_BYTES // 4096):
+        requests.feed(b"a" * 4096)
+    assert [each.fault for each in requests.waiting] == ["the head of the request is too long"]
