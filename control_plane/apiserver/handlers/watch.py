@@ -132,6 +132,15 @@ class Session:
         self._start = start
         self._position = start.position
         self._sent_revision = start.revision
+        self._cache = ctx.cache
+        self._alike = (
+            ctx.resource.gvr,
+            ctx.namespace,
+            ctx.info.name,
+            options.label_selector,
+            options.field_selector,
+        )
+        self._shares = encoder.frame is _shared_frame
 
     async def run(self, write: Write) -> None:
         clock = self._ctx.core.monotonic
@@ -153,12 +162,13 @@ class Session:
                     if stops and not sent and self._options.allow_bookmarks:
                         await self._send_bookmark(write)  # another server goes on from here
                     return
-                if sent:
+                if self._position != self._cache.end or stops != self._ctx.core.stopping.is_set():
                     continue
                 if now >= bookmark_at:
                     await self._send_bookmark(write)
                     bookmark_at = self._next_bookmark(now, ends_at)
-                await self._ctx.cache.wait(min(ends_at - now, bookmark_at - now, MAX_SILENCE_S))
+                    continue  # a slow client may have taken long over it
+                await self._cache.wait(min(ends_at - now, bookmark_at - now, MAX_SILENCE_S))
         except Lagged:
             return
         except StatusError as error:  # a conversion webhook does not answer
@@ -182,18 +192,22 @@ class Session:
 
     async def _send_changes(self, write: Write) -> bool:
         """Send the next batch; whether there was any change to look at."""
-        changes = self._ctx.cache.read(self._position, BATCH_CHANGES)
+        changes = self._cache.read(self._position, BATCH_CHANGES)
         if not changes:
             return False
         self._position += len(changes)
-        frames = await self._frames(changes)
+        # Watchers with the same selection are mostly at the same place too: the first works for all of them.
+        shares = self._shares and changes[0].revision > self._start.revision
+        batch = (self._position, len(changes), self._alike)
+        last, events, sent = self._cache.last_batch
+        if not shares or last != batch:
+            frames = await self._frames(changes)
+            events, sent = len(frames), b"".join(frames)
+            if shares and len(sent) <= BATCH_SIZE_BYTES:
+                self._cache.last_batch = (batch, events, sent)
         self._sent_revision = max(self._sent_revision, changes[-1].revision)
-        if frames:
-            sent = b"".join(frames)
-            resource = self._ctx.resource
-            metrics.observe_events(
-                resource.group, resource.version, resource.resource, len(frames), len(sent)
-            )
+        if events:
+            metrics.observe_events(*self._alike[0], events, len(sent))
             await write(sent)
         return True
 

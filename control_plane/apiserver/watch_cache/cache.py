@@ -7,16 +7,16 @@ gets 410). `floor` is the revision from which on the history is complete.
 
 from __future__ import annotations
 
-import asyncio
 import time
 from bisect import bisect_right
 from collections import deque
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Coroutine, Hashable, Iterator
 from typing import Any
 
 from sortedcontainers import SortedDict
 
 from control_plane.apiserver.watch_cache.entry import Change, Entry, Normal, NormalizedEntry
+from control_plane.apiserver.watch_cache.waiters import Waiters
 
 HISTORY_MAX_CHANGES = 16384  # a client that lists ten thousand objects must find its place when it has them
 HISTORY_MAX_BYTES = 32 * 1024 * 1024
@@ -52,7 +52,12 @@ class ResourceCache:
         self._history: list[Change] = []
         self._first = 0  # the position of _history[0]
         self._history_bytes = 0
-        self._waiting: set[asyncio.Future[None]] = set()
+        self._waiters = Waiters()
+        self.last_batch: tuple[Hashable, int, bytes] = (
+            None,
+            0,
+            b"",
+        )  # for whom, how many events, their frames
         self._decoded: dict[str, tuple[int, Object]] = {}
         self._decoded_bytes = 0
         self._all: tuple[int, tuple[Object, ...]] | None = None
@@ -105,6 +110,8 @@ class ResourceCache:
     def objects(self, prefix: str = "") -> tuple[Object, ...]:
         """Shared objects in key order. Without a prefix the same tuple is returned until something changes,
         unless there is too much of it to keep."""
+        if not self._entries:
+            return ()
         if prefix:
             return tuple(obj for item, _ in self.entries(prefix) if (obj := self.object(item)) is not None)
         if self._all is None or self._all[0] != self.changed_at:
@@ -134,16 +141,9 @@ class ResourceCache:
             raise Lagged
         return self._history[at : at + limit]
 
-    async def wait(self, timeout_s: float) -> None:
+    def wait(self, timeout_s: float) -> Coroutine[None, None, None]:
         """Until there are new changes, or the time is up."""
-        future = asyncio.get_running_loop().create_future()
-        self._waiting.add(future)
-        handle = asyncio.get_running_loop().call_later(timeout_s, _wake, future)
-        try:
-            await future
-        finally:
-            handle.cancel()
-            self._waiting.discard(future)
+        return self._waiters.wait(timeout_s)
 
     # --- writing: only the feed does
 
@@ -167,9 +167,7 @@ class ResourceCache:
 
     def notify(self) -> None:
         self._forget_old()
-        waiting, self._waiting = self._waiting, set()
-        for future in waiting:
-            _wake(future)
+        self._waiters.wake()
 
     def reset(self, entries: dict[str, Entry], revision: int) -> None:
         """Replace all of it; every watcher is cut, since the changes between are not known."""
@@ -188,6 +186,7 @@ class ResourceCache:
         """Show the objects as `normal` makes them. What was decoded or derived from them is forgotten."""
         for item, entry in self._entries.items():
             self._entries[item] = NormalizedEntry.of(entry, normal)
+        self.last_batch = (None, 0, b"")
         self._decoded = {}
         self._decoded_bytes = 0
         self._all = None
@@ -227,8 +226,3 @@ def _revision(change: Change) -> int:
 
 def _same(one: Change, other: Change) -> bool:
     return one.revision == other.revision
-
-
-def _wake(future: asyncio.Future[None]) -> None:
-    if not future.done():
-        future.set_result(None)

@@ -45,6 +45,7 @@ class Feed:
         self._pages = PageSize()
         self._trust_progress = False
         self._caches: dict[bytes, ResourceCache] = {}
+        self._by_resource: dict[tuple[str, str], ResourceCache] = {}  # the same caches
         self._normals: dict[bytes, Normal] = {}
         self._waiters: list[tuple[int, int, asyncio.Future[None]]] = []
         self._tickets = count()
@@ -67,7 +68,10 @@ class Feed:
         return self._caches
 
     def cache(self, group: str, resource: str) -> ResourceCache:
-        return self._cache(keys.collection(group, resource))
+        found = self._by_resource.get((group, resource))
+        if found is None:
+            found = self._by_resource[group, resource] = self._cache(keys.collection(group, resource))
+        return found
 
     def _cache(self, prefix: bytes) -> ResourceCache:
         found = self._caches.get(prefix)

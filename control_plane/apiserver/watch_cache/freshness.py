@@ -7,11 +7,11 @@ share the answer of a read that was *sent* after the request arrived, never of o
 from __future__ import annotations
 
 import asyncio
+from itertools import filterfalse
 
 from control_plane.api.errors import StatusError, resource_version_too_large
 from control_plane.apiserver.watch_cache.feed import Feed
 from store.client.client import StoreClient
-from store.client.errors import StoreError
 
 _PROBE_KEY = b"/registry/health"
 FRESH_TIMEOUT_S = 1.0  # how long a consistent read waits for the cache before it goes to the store
@@ -23,14 +23,17 @@ class Freshness:
         self._client = client
         self._feed = feed
         self.failure: str | None = None  # why the store's last answer was none
-        self._running: asyncio.Task[int] | None = None
-        self._next: asyncio.Task[int] | None = None
+        self._asking: asyncio.Task[None] | None = None
+        self._waiting: list[asyncio.Future[int]] = []  # for the next read
 
     async def store_revision(self) -> int:
         """The store's revision now. Raises StoreError."""
-        if self._next is None:
-            self._next = asyncio.create_task(self._after(self._running))
-        return await asyncio.shield(self._next)
+        loop = asyncio.get_running_loop()
+        answer: asyncio.Future[int] = loop.create_future()
+        self._waiting.append(answer)
+        if self._asking is None:
+            self._asking = loop.create_task(self._ask())
+        return await answer
 
     async def caught_up(self) -> bool:
         """Whether the cache holds all that was written before the call. Raises StoreError."""
@@ -44,16 +47,17 @@ class Freshness:
     def too_large(self, revision: int) -> StatusError:
         return resource_version_too_large(revision, self._feed.revision)
 
-    async def _after(self, running: asyncio.Task[int] | None) -> int:
-        if running is not None:
-            await asyncio.wait([running])
-        self._running, self._next = self._next, None
-        try:
-            response = await self._client.range(_PROBE_KEY, count_only=True)
-        except StoreError as error:
-            self.failure = str(error)
-            if self._running is not None:  # all who waited may be gone, and asyncio would log a traceback
-                self._running.add_done_callback(asyncio.Task.exception)
-            raise
-        self.failure = None
-        return response.revision
+    async def _ask(self) -> None:
+        while self._waiting:
+            waiting, self._waiting = self._waiting, []
+            try:
+                revision = (await self._client.range(_PROBE_KEY, count_only=True)).revision
+            except Exception as error:  # it is theirs who wait
+                self.failure = str(error)
+                for answer in filterfalse(asyncio.Future.done, waiting):
+                    answer.set_exception(error)
+            else:
+                self.failure = None
+                for answer in filterfalse(asyncio.Future.done, waiting):
+                    answer.set_result(revision)
+        self._asking = None
