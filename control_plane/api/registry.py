@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
+from functools import cached_property
 from typing import TYPE_CHECKING
 
 from control_plane.api import resources
@@ -21,7 +22,7 @@ if TYPE_CHECKING:
 __all__ = ["Registry", "Resource", "Subresource"]
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class Resource:
     group: str
     version: str
@@ -40,7 +41,7 @@ class Resource:
     custom: bool = False
     custom_kind: CustomKind | None = field(default=None, compare=False, repr=False)
 
-    @property
+    @cached_property
     def api_version(self) -> str:
         return f"{self.group}/{self.version}" if self.group else self.version
 
@@ -48,16 +49,16 @@ class Resource:
     def storage_api_version(self) -> str:
         return f"{self.storage_group}/{self.storage_version}" if self.storage_group else self.storage_version
 
-    @property
+    @cached_property
     def group_resource(self) -> str:
         """`deployments.apps`; `pods` in the core group."""
         return f"{self.resource}.{self.group}" if self.group else self.resource
 
-    @property
+    @cached_property
     def gvr(self) -> tuple[str, str, str]:
         return (self.group, self.version, self.resource)
 
-    @property
+    @cached_property
     def gvk(self) -> tuple[str, str, str]:
         return (self.group, self.version, self.kind)
 
@@ -66,12 +67,12 @@ class Resource:
         """The URL of the group version: `/api/v1`, `/apis/apps/v1`."""
         return f"/apis/{self.group}/{self.version}" if self.group else f"/api/{self.version}"
 
-    @property
+    @cached_property
     def persisted(self) -> bool:
         """False for reviews, bindings and other things that are answered and not kept."""
         return "watch" in self.verbs
 
-    @property
+    @cached_property
     def is_storage_version(self) -> bool:
         return (self.group, self.version) == (self.storage_group, self.storage_version)
 

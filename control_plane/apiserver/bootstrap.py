@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -34,6 +35,7 @@ log = logs.get("apiserver.bootstrap")
 class PostStartHooks:
     hooks: Mapping[str, Hook]
     done: set[str] = field(default_factory=set)
+    finished: asyncio.Event = field(default_factory=asyncio.Event)  # and the caches show what they wrote
 
     def checks(self) -> dict[str, Callable[[], str | None]]:
         return {f"poststarthook/{name}": self._check(name) for name in self.hooks}
@@ -44,6 +46,9 @@ class PostStartHooks:
     async def run(self, core: Core) -> None:
         await core.feed.synced.wait()
         await asyncio.gather(*(self._run_one(core, name, hook) for name, hook in self.hooks.items()))
+        with suppress(StoreError):
+            await core.freshness.caught_up()
+        self.finished.set()
 
     async def _run_one(self, core: Core, name: str, hook: Hook) -> None:
         while True:

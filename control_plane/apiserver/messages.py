@@ -10,6 +10,7 @@ from __future__ import annotations
 import ssl
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
+from functools import lru_cache
 from typing import Any
 from urllib.parse import parse_qsl
 
@@ -18,6 +19,7 @@ from control_plane.client.streams.duplex import Duplex
 
 MAX_BODY_SIZE_BYTES = 3 * 1024 * 1024  # kube-apiserver's limit for a resource request
 MAX_QUERY_FIELDS = 1000
+REMEMBERED_QUERIES, MAX_REMEMBERED_QUERY_CHARS = 128, 256
 
 JSON = "application/json"
 YAML = "application/yaml"
@@ -97,12 +99,18 @@ class Response:
 
 
 def parse_query(raw: str) -> Query:
-    if not raw:
-        return {}
+    """Shared by equal queries, which clients repeat all the time: it must not be changed."""
+    return _remembered(raw) if len(raw) <= MAX_REMEMBERED_QUERY_CHARS else _parsed(raw)
+
+
+def _parsed(raw: str) -> Query:
     query: dict[str, list[str]] = {}
     for name, value in parse_qsl(raw, keep_blank_values=True, max_num_fields=MAX_QUERY_FIELDS):
         query.setdefault(name, []).append(value)
     return query
+
+
+_remembered = lru_cache(REMEMBERED_QUERIES)(_parsed)
 
 
 def parse_flag(value: str) -> bool:

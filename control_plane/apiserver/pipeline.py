@@ -11,7 +11,7 @@ from __future__ import annotations
 import asyncio
 import random
 from collections.abc import Awaitable, Callable
-from contextlib import nullcontext
+from contextlib import nullcontext, suppress
 from time import perf_counter
 
 import orjson
@@ -53,6 +53,7 @@ from store.client.errors import (
     Unavailable,
 )
 from store.component import logs
+from store.component.deadlines import Deadlines
 
 REQUEST_TIMEOUT_S = 60.0
 START_TIMEOUT_S = 10.0
@@ -86,7 +87,10 @@ class Pipeline:
         limits: Limiter,
         auditor: Auditor | None = None,
         tracing: Tracing | None = None,
+        started: asyncio.Event | None = None,
     ) -> None:
+        self._started = started or core.feed.synced
+        self._has_started = False
         self._core = core
         self._authenticator = authenticator
         self._authorizer = authorizer
@@ -94,6 +98,7 @@ class Pipeline:
         self._limits = limits
         self._auditor = auditor
         self._tracing = tracing
+        self._deadlines = Deadlines()
 
     async def __call__(self, request: Request) -> Response:
         began = perf_counter()
@@ -110,7 +115,7 @@ class Pipeline:
         response.headers.update(request.answer_headers)
         size_bytes, duration_s = len(response.body), perf_counter() - began
         metrics.observe(request, info, self._is_known(info), response.status, size_bytes, duration_s)
-        return await _compressed(request, response)
+        return response if size_bytes < GZIP_THRESHOLD_BYTES else await _compressed(request, response)
 
     def _is_known(self, info: RequestInfo) -> bool:
         resource = (
@@ -122,7 +127,8 @@ class Pipeline:
         probes = request.path.partition("/")[2].partition("/")[0] in ALWAYS_ALLOWED
         if probes and self._authenticator.admits_anonymous(request):
             return await self._paths(request, info, UserInfo(ANONYMOUS))
-        await self._filled()
+        if not self._has_started:
+            await self._start()
         try:
             user = await self._authenticate(request)
         except StatusError as error:
@@ -130,6 +136,8 @@ class Pipeline:
             if self._auditor is not None:
                 await self._auditor.unauthenticated(request, info, answer)
             return answer
+        if self._auditor is None and self._tracing is None:
+            return await self._admitted(request, info, user, None)
         event = None
         if self._auditor is not None:
             event = await self._auditor.open(request, info, attributes_of(user, info))
@@ -170,23 +178,21 @@ class Pipeline:
         if info.is_long_running:
             return await self._handle(request, info, user)
         try:
-            async with asyncio.timeout(REQUEST_TIMEOUT_S):
+            with self._deadlines.within(REQUEST_TIMEOUT_S):
                 return await self._handle(request, info, user)
         except TimeoutError as error:
             raise errors.timeout("request did not complete within the allotted timeout") from error
 
-    async def _filled(self) -> None:
-        """Who asks while the caches are still empty waits a little. Raises StatusError ServiceUnavailable."""
-        synced = self._core.feed.synced
-        if synced.is_set():
-            return
-        try:
+    async def _start(self) -> None:
+        """Who asks while the caches are empty, or the default roles are missing, waits a little instead of being
+        refused. A server whose hooks keep failing serves all the same, so that somebody can mend the cause. Raises
+        StatusError ServiceUnavailable."""
+        with suppress(TimeoutError):
             async with asyncio.timeout(START_TIMEOUT_S):
-                await synced.wait()
-        except TimeoutError as error:
-            raise errors.service_unavailable(
-                "the server has not read the store yet", retry_after_s=1
-            ) from error
+                await self._started.wait()
+        if not self._core.feed.synced.is_set():
+            raise errors.service_unavailable("the server has not read the store yet", retry_after_s=1)
+        self._has_started = True
 
     async def _authenticate(self, request: Request) -> UserInfo:
         began, result = perf_counter(), ("error",)
@@ -208,8 +214,9 @@ class Pipeline:
         attributes = attributes_of(user, info)
         began = perf_counter()
         decision, reason = await self._authorizer.authorize(attributes)
-        metrics.AUTHORIZATIONS.add(_DECISIONS[decision])
-        metrics.AUTHORIZATION_S.observe(_DECISIONS[decision], perf_counter() - began)
+        labels = _DECISIONS[decision]
+        metrics.AUTHORIZATIONS.add(labels)
+        metrics.AUTHORIZATION_S.observe(labels, perf_counter() - began)
         if self._auditor is not None:
             allowed = decision is Decision.ALLOW
             request.audit_annotations[DECISION] = "allow" if allowed else "forbid"
@@ -312,7 +319,7 @@ def status_error(error: Exception) -> StatusError:
 
 
 async def _compressed(request: Request, response: Response) -> Response:
-    if len(response.body) < GZIP_THRESHOLD_BYTES or "Content-Encoding" in response.headers:
+    if "Content-Encoding" in response.headers:
         return response
     if not accepts_gzip(request.headers.get("Accept-Encoding", "")):
         return response

@@ -31,7 +31,7 @@ class CacheReader:
         return self._feed.cache(group, resource).object(keys.item(namespace, name))
 
     def list(self, group: str, resource: str, namespace: str = "") -> Sequence[Object]:
-        return self._feed.cache(group, resource).objects(keys.item_prefix(namespace))
+        return self._feed.cache(group, resource).objects(namespace and keys.item_prefix(namespace))
 
     async def get_live(self, group: str, resource: str, namespace: str, name: str) -> Object | None:
         """Raises StoreError."""

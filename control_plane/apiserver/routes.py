@@ -13,7 +13,7 @@ resourceNames apply to it.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+import msgspec
 
 from control_plane.apiserver.messages import Query, parse_flag
 
@@ -29,8 +29,7 @@ _OF_NAMESPACES = frozenset({"status", "finalize"})  # subresources of the namesp
 _LONG_RUNNING_SUBRESOURCES = frozenset({"proxy", "log", "exec", "attach", "portforward"})
 
 
-@dataclass(frozen=True, slots=True)
-class RequestInfo:
+class RequestInfo(msgspec.Struct, frozen=True):
     path: str
     verb: str
     is_resource: bool = False
@@ -44,13 +43,16 @@ class RequestInfo:
     field_selector: str = ""
     label_selector: str = ""
 
+    def but(self, **others: str) -> RequestInfo:
+        return msgspec.structs.replace(self, **others)
+
     @property
     def is_long_running(self) -> bool:
         return self.verb in ("watch", "proxy") or self.subresource in _LONG_RUNNING_SUBRESOURCES
 
 
 def request_info(method: str, path: str, query: Query) -> RequestInfo:
-    parts = [part for part in path.strip("/").split("/") if part]
+    parts = [*filter(None, path.split("/"))]
     verb = method.lower()
     if len(parts) < 3 or parts[0] not in ("api", "apis"):
         return RequestInfo(path=path, verb=verb)

@@ -29,7 +29,7 @@ class Buckets:
         self.total = 0.0
 
     def observe(self, value: float) -> None:
-        self.counts[bisect_left(self.bounds, value)] += 1
+        self.counts[0 if value <= self.bounds[0] else bisect_left(self.bounds, value)] += 1
         self.total += value
 
     def cumulative(self) -> list[tuple[str, float]]:
@@ -101,7 +101,7 @@ class Histograms(_Series):
         super().__init__(name, text, labels, registry)
 
     def observe(self, labels: Labels, value: float) -> None:
-        self.of(labels).observe(value)
+        (self.values.get(labels) or self.of(labels)).observe(value)
 
     def of(self, labels: Labels) -> Buckets:
         found = self.values.get(labels)

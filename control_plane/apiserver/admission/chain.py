@@ -107,13 +107,10 @@ class AdmissionChain:
         return [plugin.name for plugin in self._plugins]
 
     async def mutate(self, request: AdmissionRequest) -> None:
-        await self._mutate(request)
+        await self._admit.run(request)
         if request.reinvocation.wanted:
             request.reinvocation.running = True
-            await self._mutate(request)
-
-    async def _mutate(self, request: AdmissionRequest) -> None:
-        await self._admit.run(request)
+            await self._admit.run(request)
 
     async def validate(self, request: AdmissionRequest) -> None:
         await self._validate.run(request)

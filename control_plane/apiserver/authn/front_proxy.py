@@ -62,7 +62,7 @@ class FrontProxyAuthenticator:
 
 
 def first_header(request: Request, names: Sequence[str]) -> str:
-    return next((value for name in names if (value := request.headers.get(name, ""))), "")
+    return next(filter(None, map(request.headers.get, names)), "")
 
 
 def extra_headers(request: Request, prefixes: Sequence[str]) -> dict[str, tuple[str, ...]]:

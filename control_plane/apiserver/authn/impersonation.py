@@ -57,6 +57,8 @@ class Impersonation:
 def read_headers(request: Request) -> Impersonation | None:
     """What the headers ask for; None if nothing. Raises StatusError 400 for groups, uid or extra without a
     user."""
+    if "impersonate-" not in " ".join(request.headers).lower():
+        return None
     user, uid = request.headers.get(USER, ""), request.headers.get(UID, "")
     groups = tuple(request.headers_all(GROUP))
     extra = extra_headers(request, (EXTRA,))

@@ -12,7 +12,7 @@ from dataclasses import replace
 from control_plane.apiserver.authn.anonymous import AnonymousAuthenticator
 from control_plane.apiserver.authn.interface import Authenticator, Unauthenticated
 from control_plane.apiserver.authn.user import ALL_AUTHENTICATED, ALL_UNAUTHENTICATED, ANONYMOUS, UserInfo
-from control_plane.apiserver.messages import Request
+from control_plane.apiserver.messages import Connection, Request
 
 
 class UnionAuthenticator:
@@ -29,13 +29,21 @@ class UnionAuthenticator:
                 refused.append(str(error))
                 continue
             if user is not None:
-                return with_authenticated_group(user)
+                return _completed(user, request.connection)
         if refused:
             raise Unauthenticated("; ".join(refused))
         return await self._anonymous.authenticate(request)
 
     def admits_anonymous(self, request: Request) -> bool:
         return self._anonymous.config.admits(request.path)
+
+
+def _completed(user: UserInfo, connection: Connection) -> UserInfo:
+    """A connection is mostly used by the very same user as the last time."""
+    last: tuple[UserInfo, UserInfo] | None = connection.memo.get(__name__)
+    if last is None or last[0] is not user:
+        last = connection.memo[__name__] = (user, with_authenticated_group(user))
+    return last[1]
 
 
 def with_authenticated_group(user: UserInfo) -> UserInfo:

@@ -22,6 +22,7 @@ from control_plane.apiserver.authn.user import UserInfo
 from control_plane.apiserver.messages import Connection, Request
 
 CREDENTIAL_ID = "authentication.kubernetes.io/credential-id"
+_USER = "authn.x509.user"
 _SHOWN = "authn.shown"
 
 
@@ -72,8 +73,13 @@ class X509Authenticator:
             raise Unauthenticated(f"verifying the client certificate failed: {error}") from error
         if peer is None or not peer.common_name:
             return None
-        extra = {CREDENTIAL_ID: (f"X509SHA256={peer.fingerprint}",)}
-        return UserInfo(peer.common_name, peer.uid, peer.organizations, extra)
+        user: UserInfo | None = request.connection.memo.get(_USER)
+        if user is None:
+            extra = {CREDENTIAL_ID: (f"X509SHA256={peer.fingerprint}",)}
+            user = request.connection.memo[_USER] = UserInfo(
+                peer.common_name, peer.uid, peer.organizations, extra
+            )
+        return user
 
 
 def load_authorities(pem: bytes) -> list[x509.Certificate]:

@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from enum import Enum
 from typing import Protocol
+
+import msgspec
 
 from control_plane.apiserver.authn.user import UserInfo
 
 
-@dataclass(frozen=True, slots=True)
-class Attributes:
+class Attributes(msgspec.Struct, frozen=True):
     user: UserInfo
     verb: str  # get, list, watch, create, update, patch, delete, deletecollection, impersonate, bind, …
     group: str = ""

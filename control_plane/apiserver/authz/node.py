@@ -9,7 +9,8 @@ is the fixed rules of `system:node`. Admission (NodeRestriction) checks what onl
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from dataclasses import replace
+
+from msgspec.structs import replace
 
 from control_plane.api import meta, selectors
 from control_plane.apiserver.admission.interface import Object, Reader

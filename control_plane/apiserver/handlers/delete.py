@@ -139,7 +139,7 @@ async def delete_collection(ctx: Context) -> Response:
 
 async def _delete_one(ctx: Context, obj: Object, options: DeleteOptions, gate: asyncio.Semaphore) -> None:
     metadata = obj["metadata"]
-    info = replace(ctx.info, name=metadata["name"], namespace=metadata.get("namespace", ""))
+    info = ctx.info.but(name=metadata["name"], namespace=metadata.get("namespace", ""))
     single = replace(ctx, info=info)
     async with gate:
         try:

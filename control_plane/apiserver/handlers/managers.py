@@ -74,4 +74,4 @@ def _from_user_agent(ctx: Context) -> str:
     """`kubectl/v1.33.0 (linux/amd64) …` manages as `kubectl`."""
     agent = str(ctx.request.headers.get("User-Agent", ""))
     name = agent.partition("/")[0][:MAX_MANAGER_CHARS]
-    return "".join(each for each in name if each.isprintable()) or "unknown"
+    return (name if name.isprintable() else "".join(filter(str.isprintable, name))) or "unknown"

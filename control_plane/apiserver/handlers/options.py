@@ -6,6 +6,8 @@ import re
 from dataclasses import dataclass
 from typing import Any
 
+import msgspec
+
 from control_plane.api import errors
 from control_plane.api.errors import FieldError, StatusError
 from control_plane.apiserver.messages import Request, parse_flag
@@ -16,8 +18,7 @@ STRICT, WARN, IGNORE = "Strict", "Warn", "Ignore"
 ORPHAN, BACKGROUND, FOREGROUND = "Orphan", "Background", "Foreground"
 
 
-@dataclass(frozen=True, slots=True)
-class WriteOptions:
+class WriteOptions(msgspec.Struct, frozen=True):
     dry_run: bool = False
     field_manager: str = ""
     field_validation: str = WARN
@@ -63,6 +64,8 @@ _INTEGER = re.compile(r"[+-]?[0-9]{1,40}", re.ASCII)
 
 def write_options(request: Request, kind: str) -> WriteOptions:
     """`kind`: CreateOptions, UpdateOptions or PatchOptions, for the words of an error."""
+    if not request.raw_query:
+        return WriteOptions()
     problems = [
         *_dry_run_problems(request.query.get("dryRun", [])),
         *_manager_problems(request.first("fieldManager")),

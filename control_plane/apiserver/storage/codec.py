@@ -38,7 +38,7 @@ def encode(obj: Object) -> bytes:
             key: value for key, value in metadata.items() if key not in ("resourceVersion", "selfLink")
         }
     head = {"apiVersion": obj["apiVersion"], "kind": obj["kind"], "metadata": metadata}
-    return dumps_object({**head, **{key: value for key, value in obj.items() if key not in head}})
+    return dumps_object({**head, **obj, "metadata": metadata})
 
 
 def content(obj: Object) -> bytes:

@@ -9,8 +9,9 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
-from dataclasses import dataclass
 from typing import Any
+
+import msgspec
 
 from control_plane.api.registry import Resource
 from control_plane.apiserver.storage import codec, keys
@@ -26,16 +27,14 @@ LOOK_DELAY_S = 0.1
 Object = dict[str, Any]
 
 
-@dataclass(frozen=True, slots=True)
-class Also:
+class Also(msgspec.Struct, frozen=True):
     """More of a transaction: what must hold besides, and what else is done."""
 
     compares: Sequence[Compare] = ()
     operations: Sequence[Operation] = ()
 
 
-@dataclass(frozen=True, slots=True)
-class Stored:
+class Stored(msgspec.Struct, frozen=True):
     """An object as it is in the store; `object` is the caller's own."""
 
     object: Object

@@ -25,7 +25,7 @@ async def create(ctx: Context) -> Response:
     write.check_namespace(ctx, binding)
     name = binding["metadata"].get("name", "")
     if not ctx.info.name:  # a POST to `bindings` names its pod in the body only
-        ctx = replace(ctx, info=replace(ctx.info, name=name, resource="pods", subresource="binding"))
+        ctx = replace(ctx, info=ctx.info.but(name=name, resource="pods", subresource="binding"))
     elif name and name != ctx.info.name:
         raise errors.bad_request("name in URL does not match name in Binding object")
     _check_target(ctx, binding)

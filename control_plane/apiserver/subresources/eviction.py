@@ -52,7 +52,7 @@ async def create(ctx: Context) -> Response:
             await _spend(ctx, pod, budget, options.dry_run)
     if not options.dry_run:
         options = await _mark(ctx, options)
-    await delete_object(replace(ctx, info=replace(ctx.info, subresource="")), options)
+    await delete_object(replace(ctx, info=ctx.info.but(subresource="")), options)
     return respond.plain_object(ctx, errors.success() | {"code": 201}, 201)
 
 
@@ -66,7 +66,7 @@ async def _mark(ctx: Context, options: DeleteOptions) -> DeleteOptions:
         "message": "Eviction API: evicting",
         "lastTransitionTime": meta.rfc3339(ctx.core.clock()),
     }
-    other = replace(ctx, info=replace(ctx.info, subresource="status"))
+    other = replace(ctx, info=ctx.info.but(subresource="status"))
 
     async def change(current: Stored) -> write.Plan:
         check_preconditions(ctx, current, options)
@@ -121,7 +121,7 @@ async def _spend(ctx: Context, pod: Object, budget: Object, dry_run: bool) -> No
     resource = ctx.core.registry.find("policy", "poddisruptionbudgets")
     assert resource is not None
     name = budget["metadata"]["name"]
-    info = replace(ctx.info, name=name, resource=resource.resource, group="policy", subresource="status")
+    info = ctx.info.but(name=name, resource=resource.resource, group="policy", subresource="status")
     other = replace(ctx, resource=resource, info=info)
 
     async def change(current: Stored) -> write.Plan:

@@ -41,7 +41,7 @@ async def connect(ctx: Context) -> Response:
     if not path and ctx.request.method in ("GET", "HEAD"):
         return _to_root(ctx, prefix)
     scheme, name, port = split_name(ctx.info.name, resource.removesuffix("s"))
-    found = codec.decode(await read_raw(replace(ctx, info=replace(ctx.info, name=name))))
+    found = codec.decode(await read_raw(replace(ctx, info=ctx.info.but(name=name))))
     query = f"?{ctx.request.raw_query}" if ctx.request.raw_query else ""
     if resource == "nodes":
         return await _to_node(ctx, found, scheme, port, path + query, prefix)

@@ -75,7 +75,8 @@ class Policies(Generic[T]):
 
     def current(self) -> tuple[Policy[T], ...]:
         """Those that are bound."""
-        policies, bindings = (self._reader.list(GROUP, each) for each in self._resources)
+        bindings = self._reader.list(GROUP, self._resources[1])
+        policies = self._reader.list(GROUP, self._resources[0]) if bindings else ()
         if policies is not self._seen[0] or bindings is not self._seen[1]:
             self._policies = self._read(policies, bindings)
             self._seen = (policies, bindings)

@@ -18,7 +18,7 @@ from control_plane.apiserver.authz.rules import uncovered
 Object = dict[str, Any]
 
 MAX_ATTEMPTS = 5
-PARALLEL_WRITES = 8
+PARALLEL_WRITES = 128  # they share their syncs of the disk
 
 
 class Storage(Protocol):
