@@ -78,6 +78,7 @@ class SchedulerConfig:
     leader_election: Obj = field(default_factory=dict)
     kubeconfig: str = ""
     extenders: Sequence[ExtenderConfig] = ()
+    delay_cache_until_active: bool = True
 
 
 def load(path: str) -> SchedulerConfig:
@@ -111,6 +112,7 @@ def parse(document: Obj) -> SchedulerConfig:
         document.get("leaderElection") or {},
         (document.get("clientConnection") or {}).get("kubeconfig") or "",
         extenders,
+        document.get("delayCacheUntilActive") is not False,
     )
 
 

@@ -1,8 +1,8 @@
 """`balsa scheduler`: kube-scheduler's place, with its flags.
 
 `--config` is a KubeSchedulerConfiguration, as kube-scheduler's; the file of flags that other components
-read there is `--flags-file` here. Informers run before the lease is held, so that a successor starts with a
-full cache.
+read there is `--flags-file` here. One that stands by watches nothing but the lease. With
+`delayCacheUntilActive: false` it keeps a full cache, and takes over sooner in a large cluster.
 """
 
 from __future__ import annotations
@@ -76,15 +76,15 @@ async def run(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
         server = _health(args, scheduler, metrics)
         if server is not None:
             await server.start()
-        sync = asyncio.create_task(scheduler.sync(), name="sync")
+        sync = [] if config.delay_cache_until_active else [asyncio.create_task(scheduler.sync(), name="sync")]
         renewal = asyncio.create_task(keep_renewed(client, args.kubeconfig or config.kubeconfig))
         leading = asyncio.create_task(_lead(scheduler, elector), name="leading")
         try:
             await lifecycle.until_stopped(leading)
         finally:
-            for task in (leading, sync, renewal):
+            for task in (leading, *sync, renewal):
                 task.cancel()
-            await asyncio.gather(leading, sync, renewal, return_exceptions=True)
+            await asyncio.gather(leading, *sync, renewal, return_exceptions=True)
             await scheduler.informers.stop()
             if server is not None:
                 await server.stop()
@@ -147,7 +147,7 @@ def _elector(args: argparse.Namespace, client: Client) -> LeaderElector | None:
 
 
 def _health(args: argparse.Namespace, scheduler: Scheduler, metrics: Metrics) -> health.HealthServer | None:
-    """Ready when it knows the cluster, leading or not."""
+    """Ready unless it is filling its cache."""
     if not args.secure_port or not args.tls_cert_file:
         return None
     context = tls.server_context(
@@ -159,5 +159,5 @@ def _health(args: argparse.Namespace, scheduler: Scheduler, metrics: Metrics) ->
         raise FatalError(
             f"cannot listen on {args.bind_address}:{args.secure_port}: {error.strerror}"
         ) from error
-    checks = {"informer-sync": lambda: None if scheduler.informers.synced else "informers are not synced"}
+    checks = {"informer-sync": lambda: "informers are not synced" if scheduler.is_syncing else None}
     return health.HealthServer(sock, context, ready=checks, registry=metrics.registry)

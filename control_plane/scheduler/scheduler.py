@@ -81,6 +81,7 @@ class Scheduler:
         self.clock = client.clock
         self.random: Random = client.random
         self.metrics = metrics or Metrics()
+        self.is_syncing = False
         self.informers = informers or InformerFactory(client)
         self.cache = Cache()
         self.nodes: Nodes = self.cache
@@ -171,8 +172,10 @@ class Scheduler:
 
     async def sync(self) -> None:
         """Fill the cache: may be done before leading, so that taking over is quick."""
+        self.is_syncing = True
         await self.informers.start()
         await self.informers.wait_synced()
+        self.is_syncing = False
 
     async def run(self) -> None:
         """Schedule until cancelled."""
