@@ -10,13 +10,17 @@ Exit status: 0 done, 1 a ClusterError (one line on stderr), 2 wrong usage, 130 i
 
 from __future__ import annotations
 
+import gc
 import sys
 from collections.abc import Sequence
 
 from cluster.errors import EXIT_INTERRUPTED, ClusterError
 
+COLLECT_AFTER = 100_000  # new objects; imports make many, and none of them is garbage
+
 
 def main(argv: Sequence[str] | None = None) -> int:
+    gc.set_threshold(COLLECT_AFTER)
     try:
         words = list(sys.argv[1:] if argv is None else argv)
         if words[:1] == ["at"]:  # it is typed again and again, and needs little

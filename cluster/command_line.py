@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import argparse
 import sys
-from importlib import metadata
 
 from certs.errors import CertsError
 from cluster import commands, environment
@@ -47,7 +46,7 @@ def complain(text: str) -> None:
 
 def _parse(words: list[str]) -> argparse.Namespace:
     """Exits with status 2 and the usage of the command that was meant."""
-    parser, by_name = _parsers()
+    parser, by_name = _parsers(words)
     if not words:
         parser.print_help()
         parser.exit()
@@ -57,14 +56,18 @@ def _parse(words: list[str]) -> argparse.Namespace:
     return args
 
 
-def _parsers() -> tuple[argparse.ArgumentParser, dict[str, argparse.ArgumentParser]]:
+def _parsers(words: list[str]) -> tuple[argparse.ArgumentParser, dict[str, argparse.ArgumentParser]]:
+    """Only the command that `words` name gets its arguments."""
+    meant = next((word for word in words if not word.startswith("-")), "")
     parser = argparse.ArgumentParser(
         prog="balsa",
         description="Run a Kubernetes-compatible cluster as processes of this machine.",
         epilog=f"Flags of single components: balsa {{{','.join(COMPONENTS)}}} --help",
         allow_abbrev=False,
     )
-    parser.add_argument("--version", action="version", version=f"balsa {version()}")
+    parser.add_argument(
+        "--version", action="version", version=f"balsa {version()}" if "--version" in words else ""
+    )
     subparsers = parser.add_subparsers(required=True, metavar="COMMAND")
     by_name = {}
     for command in commands.COMMANDS:
@@ -74,7 +77,8 @@ def _parsers() -> tuple[argparse.ArgumentParser, dict[str, argparse.ArgumentPars
             description=f"{command.help[0].upper()}{command.help[1:]}.",
             allow_abbrev=False,
         )
-        command.arguments(sub)
+        if command.name == meant:
+            command.arguments(sub)
         sub.set_defaults(run=command.run, command_name=command.name)
         by_name[command.name] = sub
     return parser, by_name
@@ -82,6 +86,8 @@ def _parsers() -> tuple[argparse.ArgumentParser, dict[str, argparse.ArgumentPars
 
 def version() -> str:
     """Of what is installed, which is named after its distribution."""
+    from importlib import metadata  # it takes longer than most commands
+
     for name in DISTRIBUTIONS:
         try:
             return metadata.version(name)

@@ -5,15 +5,15 @@ from __future__ import annotations
 import errno
 import json
 import os
-import re
 import shutil
-import subprocess
+from argparse import Namespace
 from collections.abc import Iterator
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from cluster.finding import Finding
 from cluster.home import Home
+from cluster.kubectl_check import kubectl
 from cluster.network import HOW
 from control_plane.cloud.local.load_balancers import STEP, refusal
 from node import subordinate_ids
@@ -26,26 +26,16 @@ from node.runtime.process import limits
 from node.runtime.process.isolation import Isolation
 from node.runtime.process.shim.probe import probe
 
-OLDEST_KUBECTL = 27
-KUBECTL_TIMEOUT_S = 10.0
 LOOPBACK = "127.0.0.1"
 FIRST_PORT_SETTING = "net.ipv4.ip_unprivileged_port_start"
 FIRST_PORT = Path("/proc/sys/net/ipv4/ip_unprivileged_port_start")
 LOW_DISK_FRACTION = 0.01  # where the nodes of a cluster begin to evict (EVICTION_HARD in components/node.py)
 
 
-@dataclass(frozen=True, slots=True)
-class Finding:
-    """`but`: what does not work for it; none: all is well."""
-
-    what: str
-    how: str
-    but: tuple[str, ...] = ()
-
-    def lines(self) -> Iterator[str]:
-        yield f"{'!' if self.but else '✓'} {self.what:<9} {self.how}"
-        for each in self.but:
-            yield f"  {'':<9} {each}"
+def run(_: Namespace) -> int:
+    for finding in examine(Home.find()):
+        print(*finding.lines(), sep="\n")
+    return 0
 
 
 def examine(home: Home) -> list[Finding]:
@@ -168,35 +158,6 @@ def _limits(home: Home) -> Finding:
             ),
         ),
     )
-
-
-def kubectl() -> Finding:
-    found = shutil.which("kubectl")
-    if found is None:
-        return Finding(
-            "kubectl", "is not installed", ("to install it, see https://kubernetes.io/docs/tasks/tools/",)
-        )
-    minor = _minor_version(found)
-    if minor is None:
-        return Finding("kubectl", found, ("its version cannot be determined",))
-    if minor < OLDEST_KUBECTL:
-        return Finding(
-            "kubectl", f"{found} is 1.{minor}", (f"the oldest supported version is 1.{OLDEST_KUBECTL}",)
-        )
-    return Finding("kubectl", f"{found} is 1.{minor}")
-
-
-def _minor_version(kubectl: str) -> int | None:
-    try:
-        done = subprocess.run(
-            [kubectl, "version", "--client", "-o", "json"],
-            capture_output=True,
-            timeout=KUBECTL_TIMEOUT_S,
-            check=False,
-        )
-        return int(re.sub(r"\D", "", json.loads(done.stdout)["clientVersion"]["minor"]))
-    except (OSError, subprocess.TimeoutExpired, ValueError, KeyError):
-        return None
 
 
 def _images() -> Finding:

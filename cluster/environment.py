@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import os
+import shlex
+from argparse import Namespace
 
 from cluster import spec as specs
 from cluster.errors import ClusterError
@@ -34,3 +36,9 @@ def lead_to_own_store(words: list[str]) -> None:
         os.environ.update(variables(*specs.existing()))
     except ClusterError:
         return  # the command itself says what it needs
+
+
+def run(_: Namespace) -> int:
+    for name, value in variables(*specs.existing()).items():
+        print(f"export {name}={shlex.quote(value)}")
+    return 0

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import ctypes
 import gc
+import importlib
 import os
 import signal
 import sys
@@ -17,12 +18,13 @@ from functools import cache
 from pathlib import Path
 from typing import NoReturn
 
-from cluster import components
+from cluster import components, heap
 
 PR_SET_PDEATHSIG = 1
 PR_SET_NAME = 15
 PR_SET_CHILD_SUBREAPER = 36
 EXIT_CRASHED = 70
+CA_FILE_VARIABLE = "SSL_CERT_FILE"
 HANDLED = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGCHLD)  # by the supervisor
 
 SOURCE_ROOT = Path(__file__).resolve().parents[1]
@@ -48,10 +50,23 @@ def share(component: str) -> None:
     """Import it, then move all objects out of the collector's sight, so that it does not write to (and so copy) the
     shared pages."""
     gc.disable()  # nothing of it is garbage
+    _import_aiohttp()
     components.load(component)
-    gc.enable()
-    gc.collect()
     gc.freeze()
+    gc.enable()
+    heap.fill_holes()
+
+
+def _import_aiohttp() -> None:
+    """Its import reads all certificate authorities of this machine twice, which takes longer than all the rest of
+    it, for two TLS contexts that are never used: each of our sessions brings its own."""
+    before = os.environ.get(CA_FILE_VARIABLE)
+    os.environ[CA_FILE_VARIABLE] = os.devnull
+    importlib.import_module("aiohttp")
+    if before is None:
+        del os.environ[CA_FILE_VARIABLE]
+    else:
+        os.environ[CA_FILE_VARIABLE] = before
 
 
 def become_subreaper() -> None:

@@ -14,14 +14,15 @@ import signal
 import sys
 import time
 from collections.abc import Callable, Iterator
+from functools import cache
 
 from certs.errors import CertsError
 from cluster import (
     changes,
     contents,
     control,
-    doctor,
     instances,
+    kubectl_check,
     launch,
     network,
     pki,
@@ -52,6 +53,8 @@ TIDY_TIMEOUT_S = 5.0  # what the supervisor was about to start may end a moment 
 MIN_FREE_BYTES = 1024 * 1024
 STOPPED = "INFO supervisor stopped"  # the last words of one that was told to end, if it got so far
 NO_SPACE = os.strerror(errno.ENOSPC)  # in the last words of who wanted more than there is
+
+_kubectl = cache(kubectl_check.kubectl)
 
 
 def up(home: Home, wish: Wish, *, exec_: bool = False) -> dict[str, float]:
@@ -145,6 +148,7 @@ def _start(
         os.close(lock)
     try:
         signal.pthread_sigmask(signal.SIG_UNBLOCK, launch.ENDINGS)
+        _kubectl()  # for the advice at the end: now there is nothing to do but wait
         with _kept_unless_started(home, stored):
             reached = _wait(home, spec, lambda: launch.is_alive(supervisor), began, progress)
     except BaseException:
@@ -263,6 +267,6 @@ def _is_full(home: Home) -> bool:
 
 def advice(home: Home) -> list[str]:
     """What to type next."""
-    kubectl = doctor.kubectl()
+    kubectl = _kubectl()
     remarks = [f"# kubectl {kubectl.how}: {each}" for each in kubectl.but]
     return [f"export KUBECONFIG={shlex.quote(str(home.kubeconfig))}", *remarks, "kubectl get nodes"]

@@ -21,19 +21,29 @@ import os
 import select
 import signal
 import socket
+import sys
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from enum import StrEnum
 from pathlib import Path
 
 from node import linux, subordinate_ids
-from node.network import addresses, holder, links
+from node.network import addresses, links
 from node.network.addresses import FABRIC_ADDRESS
 from node.network.errors import HolderGone, NetworkError, NotPermitted
 from node.network.namespaces import HolderClient, run_in, socket_in
 
 FABRIC = "fabric"
 STOP_TIMEOUT_S = 5.0
+HOLDER = """\
+import os, sys
+sys.path.insert(0, sys.argv[1])
+from node.network.holder import serve
+try:
+    serve(sys.argv[2], 3, sys.argv[3] == "True")
+except OSError as error:
+    os.write(3, str(error).encode())
+"""  # a small interpreter of its own: a fork would keep a copy of all the launcher's memory
 
 
 class Mode(StrEnum):
@@ -220,7 +230,9 @@ def _become_holder(directory: Path, reader: int, writer: int, die_with_parent: b
             os.dup2(null, number)
         os.dup2(writer, 3)
         os.closerange(4, 4096)
-        holder.serve(str(directory.absolute()), 3, die_with_parent)
+        os.set_inheritable(3, True)
+        words = [str(Path(__file__).parents[2]), str(directory.absolute()), str(die_with_parent)]
+        os.execv(sys.executable, [sys.executable, "-I", "-S", "-c", HOLDER, *words])
     except BaseException as error:
         with contextlib.suppress(OSError):
             os.write(3, str(error).encode()[:1000])

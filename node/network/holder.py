@@ -10,7 +10,7 @@ It answers on a SOCK_SEQPACKET socket in its directory, one JSON object per mess
     close {name}        -> {}                     lets go of it
     list {}             -> {namespaces: {name: {fd, label}}}
 
-Standard library only: the launcher forks it before it imports anything large.
+Standard library only: it runs in an interpreter without other packages.
 """
 
 from __future__ import annotations

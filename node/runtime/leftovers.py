@@ -5,8 +5,6 @@ from __future__ import annotations
 import json
 from pathlib import Path
 
-from node.runtime.process.runtime import kill_all
-
 CONTAINERD, BUILT_IN = "containerd", "runtime"  # their directories in the node's
 
 
@@ -18,6 +16,8 @@ def end_pods(node_root: Path) -> None:
 
 def end_processes(node_root: Path, but: str = "") -> bool:
     """`but`: the handler of pods that stay. Whether there are such."""
+    from node.runtime.process.runtime import kill_all  # most commands end no pod
+
     root = node_root / BUILT_IN
     stay = [each for each in (root / "sandboxes").glob("*") if but and _handler(each) == but]
     kill_all(root, stay)

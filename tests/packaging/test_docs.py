@@ -51,6 +51,6 @@ def test_the_guides_stay_together_in_the_wheel() -> None:
 def test_every_command_and_flag_of_up_is_described() -> None:
     text = (ROOT / "docs" / "configuration.md").read_text()
     assert [each.name for each in commands.COMMANDS if f"balsa {each.name}" not in text] == []
-    _, by_name = _parsers()
+    _, by_name = _parsers(["up"])
     flags = [flag for action in by_name["up"]._actions for flag in action.option_strings if flag != "-h"]
     assert [flag for flag in flags if flag != "--help" and f"`{flag}" not in text] == []

@@ -96,8 +96,8 @@ class ProcessRuntime:
 
     async def start(self) -> None:
         (self._root / "probe").mkdir(parents=True, exist_ok=True)
-        self._spawner.start()
         isolation = Isolation(**await self._spawner.probe(self._root / "probe"))
+        await self._spawner.close()  # a node without pods needs none
         self._images.obstacle = "" if isolation.isolated else str(isolation)
         self._host = spec.Host(isolation, limits.detect(self._root), hidden_paths(self._hidden))
         await asyncio.gather(*(self._adopt(record) for record in list(self._records.load_sandboxes())))

@@ -101,6 +101,8 @@ class Spawner:
 
     def _send(self, data: bytes, fds: list[int]) -> None:
         """One that was killed is replaced."""
+        if self._socket is None:
+            self.start()
         assert self._socket is not None
         try:
             socket.send_fds(self._socket, [data], fds)

@@ -1,0 +1,20 @@
+"""One line of `balsa doctor`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+
+@dataclass(frozen=True, slots=True)
+class Finding:
+    """`but`: what does not work for it; none: all is well."""
+
+    what: str
+    how: str
+    but: tuple[str, ...] = ()
+
+    def lines(self) -> Iterator[str]:
+        yield f"{'!' if self.but else '✓'} {self.what:<9} {self.how}"
+        for each in self.but:
+            yield f"  {'':<9} {each}"
