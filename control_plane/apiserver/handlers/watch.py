@@ -13,7 +13,7 @@ from __future__ import annotations
 
 import random
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Hashable
 from dataclasses import dataclass
 from typing import Any
 
@@ -35,7 +35,7 @@ from control_plane.apiserver.messages import JSON, PROTOBUF, Response, Write
 from control_plane.apiserver.negotiation import Target
 from control_plane.apiserver.selection import Selection
 from control_plane.apiserver.storage import codec
-from control_plane.apiserver.watch_cache.cache import Lagged, TooOld
+from control_plane.apiserver.watch_cache.cache import NODE_NAME, Lagged, TooOld
 from control_plane.apiserver.watch_cache.entry import ADDED, DELETED, MODIFIED, Change, Entry, encode_frame
 
 BATCH_CHANGES = 256
@@ -133,6 +133,7 @@ class Session:
         self._position = start.position
         self._sent_revision = start.revision
         self._cache = ctx.cache
+        self._topic = _topic(ctx, chosen)
         self._alike = (
             ctx.resource.gvr,
             ctx.namespace,
@@ -168,7 +169,8 @@ class Session:
                     await self._send_bookmark(write)
                     bookmark_at = self._next_bookmark(now, ends_at)
                     continue  # a slow client may have taken long over it
-                await self._cache.wait(min(ends_at - now, bookmark_at - now, MAX_SILENCE_S))
+                silence_s = min(ends_at - now, bookmark_at - now, MAX_SILENCE_S)
+                self._position = await self._cache.wait(silence_s, self._topic)
         except Lagged:
             return
         except StatusError as error:  # a conversion webhook does not answer
@@ -235,6 +237,14 @@ class Session:
         before_end = ends_at - BOOKMARK_BEFORE_END_S
         regular = now + self._bookmark_interval_s
         return min(regular, before_end) if before_end > now else regular
+
+
+def _topic(ctx: Context, chosen: Selection) -> Hashable:
+    """The narrowest one that holds the selection."""
+    node = chosen.fields.required_value(NODE_NAME)
+    if node and not chosen.item and not ctx.resource.custom:
+        return ctx.cache.node_topic(node, chosen.fields_of)
+    return chosen.item or chosen.prefix
 
 
 def _seen_as(chosen: Selection, change: Change) -> str:

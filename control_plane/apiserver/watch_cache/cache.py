@@ -11,12 +11,13 @@ import time
 from bisect import bisect_right
 from collections import deque
 from collections.abc import Callable, Coroutine, Hashable, Iterator
+from contextlib import suppress
 from typing import Any
 
 from sortedcontainers import SortedDict
 
-from control_plane.apiserver.watch_cache.entry import Change, Entry, Normal, NormalizedEntry
-from control_plane.apiserver.watch_cache.waiters import Waiters
+from control_plane.apiserver.watch_cache.entry import Change, Entry, FieldsOf, Normal, NormalizedEntry
+from control_plane.apiserver.watch_cache.waiters import EVERYTHING, Waiters
 
 HISTORY_MAX_CHANGES = 16384  # a client that lists ten thousand objects must find its place when it has them
 HISTORY_MAX_BYTES = 32 * 1024 * 1024
@@ -24,6 +25,7 @@ HISTORY_MAX_AGE_S = 600.0  # of what there is beyond the least: the store forget
 AGE_STEP_S = 60.0
 HISTORY_MIN_CHANGES = 128
 DECODED_MAX_BYTES = 1024 * 1024  # of JSON; about five times as much as dicts
+NODE_NAME = "spec.nodeName"
 
 Object = dict[str, Any]
 
@@ -52,7 +54,8 @@ class ResourceCache:
         self._history: list[Change] = []
         self._first = 0  # the position of _history[0]
         self._history_bytes = 0
-        self._waiters = Waiters()
+        self._waiters = Waiters(lambda: self.end)
+        self._fields_of: FieldsOf | None = None  # once somebody watches the objects of one node
         self.last_batch: tuple[Hashable, int, bytes] = (
             None,
             0,
@@ -141,9 +144,24 @@ class ResourceCache:
             raise Lagged
         return self._history[at : at + limit]
 
-    def wait(self, timeout_s: float) -> Coroutine[None, None, None]:
-        """Until there are new changes, or the time is up."""
-        return self._waiters.wait(timeout_s)
+    def wait(self, timeout_s: float, topic: Hashable = EVERYTHING) -> Coroutine[None, None, int]:
+        """Until there are new changes of an item, a prefix or a `node_topic`, or the time is up. Returns the
+        position at which a reader of that topic goes on."""
+        return self._waiters.wait(timeout_s, topic)
+
+    def node_topic(self, node: str, fields_of: FieldsOf) -> Hashable:
+        self._fields_of = fields_of
+        return (node,)
+
+    def wake_all(self) -> None:
+        self._waiters.wake_all()
+
+    def _topics(self, change: Change) -> Iterator[Hashable]:
+        yield from (EVERYTHING, change.item, change.item[: change.item.find("/") + 1])
+        if self._fields_of is not None:
+            for entry in filter(None, (change.entry, change.previous)):
+                with suppress(ValueError):  # bytes that are no JSON must not stop the feed
+                    yield (entry.selectable(self._fields_of)[1].get(NODE_NAME),)
 
     # --- writing: only the feed does
 
@@ -160,6 +178,8 @@ class ResourceCache:
             self._entries[item] = entry
         self.changed_at = revision
         change = Change(item, revision, entry, previous)
+        if self._waiters.by_topic:
+            self._waiters.changed(self._topics(change), self.end)
         self._history.append(change)
         self._history_bytes += change.size_bytes()
         if len(self._history) > HISTORY_MAX_CHANGES or self._history_bytes > HISTORY_MAX_BYTES:
@@ -171,6 +191,7 @@ class ResourceCache:
 
     def reset(self, entries: dict[str, Entry], revision: int) -> None:
         """Replace all of it; every watcher is cut, since the changes between are not known."""
+        self.wake_all()
         self._entries = SortedDict(entries)
         self._first = self.end + 1
         self._history = []
@@ -180,7 +201,7 @@ class ResourceCache:
         self._decoded_bytes = 0
         self._all = None
         self.floor = self.changed_at = revision
-        self.notify()
+        self._forget_old()
 
     def wrap(self, normal: Normal) -> None:
         """Show the objects as `normal` makes them. What was decoded or derived from them is forgotten."""

@@ -103,7 +103,7 @@ class Feed:
     def wake_watchers(self) -> None:
         """Let every watch look whether it should end."""
         for cache in self._caches.values():
-            cache.notify()
+            cache.wake_all()
 
     async def refill(self) -> None:
         """Read all again: what could not be read may be readable now."""

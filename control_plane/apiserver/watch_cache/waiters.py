@@ -1,5 +1,8 @@
 """Who waits for the next change of one cache, and when they are woken.
 
+A watcher waits for a topic: one object, one namespace, the pods of one node, or everything. Other changes cost it
+nothing, and when it is woken it is told the position of the first change that concerns it.
+
 Waking a watcher costs a TLS record and a system call, however many events it gets. So a crowd that has just been
 served rests for a multiple of the time that serving it took, and then gets all that has happened meanwhile in one
 piece. Writes keep most of the processor that way. A few watchers, and the first change after a quiet time, never
@@ -10,44 +13,61 @@ from __future__ import annotations
 
 import asyncio
 import math
+from collections.abc import Callable, Hashable, Iterable
 from time import thread_time
 
 from store.component.deadlines import Alarm
 
+EVERYTHING = ""
 CROWD = 8  # watchers
 REST_FACTOR = 3.0
 MAX_REST_S = 0.1
+TIMEOUT_SLACK_S = 0.05  # waits that end this close together end at once: each look goes through all of them
+
+_Waiter = asyncio.Future[int]
 
 
 class Waiters:
-    def __init__(self) -> None:
-        self._until: dict[asyncio.Future[None], float] = {}
+    def __init__(self, end: Callable[[], int]) -> None:
+        """`end` tells the position after the last change."""
+        self._end = end
+        self.by_topic: dict[Hashable, dict[_Waiter, float]] = {}  # each with the end of its patience
+        self._due: list[tuple[int, Iterable[_Waiter]]] = []
         self._alarm = Alarm(self._wake_overdue)
         self._is_resting = False
-        self._is_due = False  # something has changed during the rest
 
-    async def wait(self, timeout_s: float) -> None:
-        """Until they are woken, or the time is up."""
+    async def wait(self, timeout_s: float, topic: Hashable = EVERYTHING) -> int:
+        """Until a change of the topic, or the time is up. Nothing between the call and the position that it returns
+        is of that topic."""
         loop = asyncio.get_running_loop()
-        woken = loop.create_future()
-        until = self._until[woken] = loop.time() + timeout_s
+        waiter: _Waiter = loop.create_future()
+        group = self.by_topic.setdefault(topic, {})
+        until = group[waiter] = loop.time() + timeout_s
         self._alarm.set(until)
         try:
-            await woken
+            return await waiter
         finally:
-            self._until.pop(woken, None)
+            del group[waiter]
+            if not group and self.by_topic.get(topic) is group:
+                del self.by_topic[topic]
+
+    def changed(self, topics: Iterable[Hashable], position: int) -> None:
+        for topic in topics:
+            if topic in self.by_topic:
+                self._due.append((position, self.by_topic.pop(topic)))
 
     def wake(self) -> None:
-        self._is_due = self._is_resting
-        if self._is_resting or not self._until:
+        """Those whose topic has changed."""
+        if self._is_resting or not self._due:
             return
-        waiting, self._until = self._until, {}
-        for woken in waiting:
-            if not woken.done():
-                woken.set_result(None)
-        if len(waiting) >= CROWD:
+        due, self._due = self._due, []
+        if sum(_wake(group, position) for position, group in due) >= CROWD:
             self._is_resting = True
             asyncio.get_running_loop().call_soon(self._rest, thread_time())  # after each has had its turn
+
+    def wake_all(self) -> None:
+        self.changed(list(self.by_topic), self._end())
+        self.wake()
 
     def _rest(self, began_s: float) -> None:
         rest_s = min((thread_time() - began_s) * REST_FACTOR, MAX_REST_S)
@@ -55,12 +75,18 @@ class Waiters:
 
     def _end_rest(self) -> None:
         self._is_resting = False
-        if self._is_due:
-            self.wake()
+        self.wake()
 
     def _wake_overdue(self, now: float) -> None:
-        for woken in [woken for woken, until in self._until.items() if until <= now]:
-            del self._until[woken]
-            if not woken.done():
-                woken.set_result(None)
-        self._alarm.set(min(self._until.values(), default=math.inf))
+        waiting = [each for group in self.by_topic.values() for each in group.items()]
+        _wake([waiter for waiter, until in waiting if until <= now], self._end())
+        next_at = min((until for _, until in waiting if until > now), default=math.inf)
+        self._alarm.set(max(next_at, now + TIMEOUT_SLACK_S))
+
+
+def _wake(waiters: Iterable[_Waiter], position: int) -> int:
+    """Says how many there were."""
+    asleep = [waiter for waiter in waiters if not waiter.done()]
+    for waiter in asleep:
+        waiter.set_result(position)
+    return len(asleep)

@@ -127,4 +127,4 @@ async def test_waiting_ends_with_a_change_or_with_the_time() -> None:
     cache.notify()
     await asyncio.wait_for(waiting, 1)
     await asyncio.wait_for(cache.wait(0.01), 1)
-    assert not cache._waiters._until, "nothing is left of those who gave up"
+    assert not cache._waiters.by_topic, "nothing is left of those who gave up"
