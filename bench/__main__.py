@@ -37,6 +37,11 @@ DRIVERS = {
     "image-pods": "bench.node.image_pods",
     "apiserver": "bench.apiserver.load",
     "apiserver-layers": "bench.apiserver.layers",
+    "growth": "bench.cluster.growth",
+    "ceilings": "bench.cluster.ceilings",
+    "former-apiserver": "bench.former.apiserver",
+    "former-store": "bench.former.store",
+    "former-start": "bench.former.start",
 }
 
 

@@ -31,10 +31,11 @@ CREATES = '{group="",operation="create",resource="configmaps"}'
 STORE_WAIT, SYNC_WAIT = "of it, the store (mean)", "of it, a sync of the store's log (mean)"
 
 ANSWER, FEED, STORE_ANSWER = (
-    "apiserver/server.py:_handle",
+    "http1/connection.py:_serve",
     "watch_cache/feed.py:run",
     "component/http_connection.py:data_received",
 )
+CHANNEL = "client/channel.py:data_received"
 STEPS = {  # what each begins with; all are called, in the end, by ANSWER
     "authentication": "apiserver/pipeline.py:_authenticate",
     "priority and fairness": "flowcontrol/fairness.py:admit",
@@ -141,9 +142,11 @@ def divided(profile: str, profiled_s: float, plain_us: float) -> dict[str, int]:
     return {
         "all": round(plain_us),
         "event loop, TLS, sockets (compiled)": round(compiled_us),
-        "HTTP server": of(total_s - spent_s[ANSWER] - spent_s[FEED] - spent_s[STORE_ANSWER]),
+        "HTTP server": of(
+            total_s - spent_s[ANSWER] - spent_s[FEED] - spent_s[STORE_ANSWER] - spent_s[CHANNEL]
+        ),
         "between the steps": of(spent_s[ANSWER] - within_s),
         **steps,
-        "store: read its answers and events": of(spent_s[STORE_ANSWER]),
+        "store: read its answers and events": of(spent_s[STORE_ANSWER] + spent_s[CHANNEL]),
         "watch cache": of(spent_s[FEED]),
     }

@@ -1,8 +1,6 @@
-"""Create, get, list and watch of 1 KiB ConfigMaps through the apiserver, with one store member and with three; and
-beside it an etcd's puts in the same run, by which the figures of Kubernetes can be scaled to this machine.
+"""Create, get, list and watch of 1 KiB ConfigMaps through the apiserver, with one store member and with three.
 
-Kubernetes' figures are of kube-apiserver 1.36 with one etcd on two shared cores, where that etcd's cluster of three
-put 5,045 values/s for 64 clients.
+`bench.former.apiserver` puts the same load on a former version and on Kubernetes.
 """
 
 from __future__ import annotations
@@ -11,7 +9,6 @@ import asyncio
 import time
 from collections.abc import Callable
 from itertools import count
-from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
@@ -23,8 +20,6 @@ from bench.apiserver.http_load import DOOR, exchange, request
 from bench.cluster.home import fresh_home, start
 from bench.cluster.load import cpu
 from bench.report import spread
-from bench.store import grpc_load
-from bench.store.clusters import both
 from bench.store.load import Load, Result
 from bench.store.load import run as run_load
 from certs.kubeconfig import KubeConfig
@@ -40,20 +35,6 @@ LISTS = 10
 WATCHERS = 100
 WATCH_S = 5.0
 COLLECTION = "/api/v1/namespaces/default/configmaps"
-DISK = Path(__file__).parents[2]
-ETCD_PUTS_PER_S = 5045
-
-KUBERNETES = {
-    "create, 1 clients": "321–337/s (p50 2.7–3.0 ms); three etcds 240/s",
-    "create, 16 clients": "993/s (p99 40 ms); three etcds 602/s",
-    "create, 64 clients": "969–1,190/s (p99 123–152 ms); three etcds 733/s",
-    "get, 1 clients": "636/s",
-    "get, 16 clients": "2,099/s",
-    "get, 64 clients": "1,983/s (p99 87 ms)",
-    f"list of {LISTED} (ms)": 61,
-    "watch, 1 writers": "21,400 events/s, p99 10 ms",
-    "memory of the apiservers (PSS, MiB)": "278 idle, 491 with 5,000 ConfigMaps",
-}
 
 
 def config_map(name: str, **data: str) -> bytes:
@@ -76,12 +57,11 @@ def get(_number: int) -> bytes:
 
 
 def run() -> dict[str, Any]:
-    figures: dict[str, Any] = {"kube-apiserver with etcd": KUBERNETES}
+    figures: dict[str, Any] = {}
     for stores in STORES:
         with fresh_home() as home:
             start(home, stores=stores, nodes=0, schedulers=0, controller_managers=0)
             figures[f"{stores} store member{'s' * (stores > 1)}"] = uvloop.run(_measure(home))
-    figures["etcd beside it, put, 64 clients"] = uvloop.run(_etcd())
     return figures
 
 
@@ -97,12 +77,17 @@ class Target:
     async def run(
         self, make: Callable[[int], bytes], clients: int, duration_s: float = DURATION_S
     ) -> dict[str, Any]:
-        self._first += 1_000_000  # names do not come twice
         spent: dict[str, float] = {}
         with cpu(self.home, spent):
-            load = Load(make, count(self._first))
-            result = await run_load(DOOR, load, [self.url], self.tls, clients, duration_s)
+            result, _ = await self.load(make, clients, duration_s)
         return {**_shown(result), "processor seconds by process": spent}
+
+    async def load(self, make: Callable[[int], bytes], clients: int, duration_s: float) -> tuple[Result, int]:
+        """Also says how many requests were sent, those of the warm-up included."""
+        first = self._first = self._first + 1_000_000  # names do not come twice
+        load = Load(make, count(first))
+        result = await run_load(DOOR, load, [self.url], self.tls, clients, duration_s)
+        return result, next(load.numbers) - first
 
     async def connect(self) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
         return await asyncio.open_connection(
@@ -122,7 +107,7 @@ class Target:
 async def _measure(home: Home) -> dict[str, Any]:
     target = Target(home)
     figures: dict[str, Any] = {"memory of the apiservers, idle (PSS, MiB)": _memory(home)}
-    await _fill(target)
+    await fill(target, range(LISTED))
     figures[f"memory of the apiservers with {LISTED} ConfigMaps (PSS, MiB)"] = _memory(home)
     figures[f"list of {LISTED} (ms)"] = spread(
         [(await target.once(request("GET", COLLECTION)))[0] * 1e3 for _ in range(LISTS)]
@@ -132,12 +117,12 @@ async def _measure(home: Home) -> dict[str, Any]:
     for clients in CREATE_CLIENTS:
         figures[f"create, {clients} clients"] = await target.run(create, clients)
     for writers in (1, 8):
-        figures[f"watch, {WATCHERS} watchers, {writers} writers"] = await _watch(target, writers)
+        figures[f"watch, {WATCHERS} watchers, {writers} writers"] = await watch(target, writers, WATCH_S)
     return figures
 
 
-async def _fill(target: Target) -> None:
-    numbers = iter(range(LISTED))
+async def fill(target: Target, wanted: range) -> None:
+    numbers = iter(wanted)
 
     async def worker() -> None:
         reader, writer = await target.connect()
@@ -148,11 +133,11 @@ async def _fill(target: Target) -> None:
     await asyncio.gather(*(worker() for _ in range(16)))
 
 
-async def _watch(target: Target, writers: int) -> dict[str, Any]:
-    path = f"{COLLECTION}?watch=true&resourceVersion={await _version(target)}"
+async def watch(target: Target, writers: int, duration_s: float) -> dict[str, Any]:
+    path = f"{COLLECTION}?watch=true&resourceVersion={await version(target)}"
     seen, watchers = await watch_load.start(target.host, target.port, target.tls, path, WATCHERS)
     began, cpu_began = time.perf_counter(), time.process_time()
-    written = await target.run(write, writers, WATCH_S)
+    written, _ = await target.load(write, writers, duration_s)
     await watch_load.drained(seen)
     elapsed_s = seen.last_at - began
     watch_load.stop(watchers)
@@ -160,26 +145,13 @@ async def _watch(target: Target, writers: int) -> dict[str, Any]:
         "events/s": round(len(seen.delays_s) / elapsed_s),
         "delay (ms)": spread([delay_s * 1e3 for delay_s in seen.delays_s]),
         "generator share": round((time.process_time() - cpu_began) / elapsed_s, 2),
-        "writes": written,
+        "writes": _shown(written),
     }
 
 
-async def _version(target: Target) -> str:
+async def version(target: Target) -> str:
     _, body = await target.once(request("GET", f"{COLLECTION}?limit=1"))
-    version: str = orjson.loads(body)["metadata"]["resourceVersion"]
-    return version
-
-
-async def _etcd() -> dict[str, Any]:
-    async with both(DISK, ("etcd",)) as clusters:
-        etcd = clusters["etcd"]
-        puts = Load(lambda number: grpc_load.put(b"/bench/%08d" % number, b"v" * 256))
-        door = grpc_load.door("/etcdserverpb.KV/Put")
-        result = await run_load(door, puts, etcd.urls, etcd.client_context(), 64, DURATION_S)
-    return {
-        "per second": round(result.per_s),
-        "to what it did beside kube-apiserver": round(result.per_s / ETCD_PUTS_PER_S, 2),
-    }
+    return str(orjson.loads(body)["metadata"]["resourceVersion"])
 
 
 def _shown(result: Result) -> dict[str, Any]:

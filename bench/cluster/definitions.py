@@ -62,7 +62,7 @@ async def _measure(home: Home, count: int) -> dict[str, Any]:
         for number in range(count):
             began_s = time.monotonic()
             await client.create(CUSTOM_RESOURCE_DEFINITIONS, definition(number))
-            await _served(client, number)
+            await served(client, number)
             times.append(time.monotonic() - began_s)
         parts = range(0, count, PART)
         return {
@@ -71,7 +71,7 @@ async def _measure(home: Home, count: int) -> dict[str, Any]:
         }
 
 
-async def _served(client: Client, number: int) -> None:
+async def served(client: Client, number: int) -> None:
     resource = GVR(_group(number), "v1", f"things{number}", namespaced=True)
     while True:
         try:
@@ -103,9 +103,9 @@ def _group(number: int) -> str:
     return f"g{number % GROUPS}.example.com"
 
 
-def definition(number: int) -> Object:
+def definition(number: int, depth: int = DEPTH) -> Object:
     names = {"plural": f"things{number}", "singular": f"thing{number}", "kind": f"Thing{number}"}
-    schema = {"type": "object", "properties": {"spec": _schema(DEPTH, number)}}
+    schema = {"type": "object", "properties": {"spec": _schema(depth, number)}}
     version = {"name": "v1", "served": True, "storage": True, "schema": {"openAPIV3Schema": schema}}
     return {
         "metadata": {"name": f"things{number}.{_group(number)}"},

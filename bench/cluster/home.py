@@ -38,7 +38,7 @@ def running() -> Iterator[Home]:
         yield home
 
 
-def start(home: Home, **chosen: int) -> None:
+def start(home: Home, **chosen: int | str) -> None:
     """As a user does, in a process of its own: this one has had an event loop, and may not fork a supervisor."""
     os.environ["BALSA_HOME"] = str(home.root)
     flags = [f"--{name.replace('_', '-')}={count}" for name, count in chosen.items()]

@@ -55,7 +55,7 @@ async def create_all(client: Client, gvr: GVR, objects: Sequence[dict[str, Any]]
     return time.monotonic() - began
 
 
-async def fake_nodes(client: Client, count: int) -> None:
+async def fake_nodes(client: Client, count: int, first: int = 0) -> None:
     """Node objects without an agent behind them, as scheduler benchmarks have them."""
     disk = Disk(2**40, 2**40)
     machine = Machine(32, 2**38, 2**38, disk, 2**22, 0, "amd64", "", "", "", "", "")
@@ -65,7 +65,7 @@ async def fake_nodes(client: Client, count: int) -> None:
         NODES,
         [
             node_object.make(Settings(f"fake-{number:04}", "172.31.0.1"), machine, Health(), now_s)
-            for number in range(count)
+            for number in range(first, count)
         ],
     )
 

@@ -10,7 +10,7 @@ import socket
 import ssl
 import sys
 import tempfile
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager
 from pathlib import Path
 
@@ -131,7 +131,9 @@ def _free_port() -> int:
 
 
 @asynccontextmanager
-async def both(parent: Path, kinds: Sequence[str] = tuple(PROGRAMS)) -> AsyncIterator[dict[str, Cluster]]:
+async def both(
+    parent: Path, kinds: Sequence[str] = tuple(PROGRAMS), programs: Mapping[str, list[str]] = PROGRAMS
+) -> AsyncIterator[dict[str, Cluster]]:
     """Balsa and etcd (or one of them), running; their state is below `parent`, which says which disk."""
     with tempfile.TemporaryDirectory(prefix=".bench-", dir=parent) as name:
         directory = Path(name)
@@ -141,7 +143,7 @@ async def both(parent: Path, kinds: Sequence[str] = tuple(PROGRAMS)) -> AsyncIte
         for each in ("server", *NAMES):
             ca.issue_peer(each, sans).write(directory / f"{each}.crt", directory / f"{each}.key")
         ca.issue_client("client").write(directory / "client.crt", directory / "client.key")
-        clusters = {kind: Cluster(PROGRAMS[kind], directory / kind, directory) for kind in kinds}
+        clusters = {kind: Cluster(programs[kind], directory / kind, directory) for kind in kinds}
         for kind in clusters:
             (directory / kind).mkdir()
         try:

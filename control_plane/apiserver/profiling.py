@@ -25,7 +25,7 @@ from control_plane.apiserver.messages import TEXT, Request, Response
 
 PREFIX = "/debug/pprof"
 DEFAULT_PROFILE_S, MAX_PROFILE_S = 30.0, 50.0  # within the time of a request
-TOP = 100
+TOP = 300
 _SORTS = ("cumulative", "tottime", "ncalls")
 _CLOCKS = {"wall": time.perf_counter, "cpu": time.thread_time}
 

@@ -1,0 +1,67 @@
+"""One kube-apiserver on one etcd, both from the PATH, with the certificates of a cluster that is stopped."""
+
+from __future__ import annotations
+
+import shutil
+import subprocess
+import time
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+
+from bench.former.code import Code
+from cluster import spec as specs
+from cluster.asking import Asker
+from cluster.home import Home
+
+START_TIMEOUT_S = 60.0
+
+
+def is_installed() -> bool:
+    return all(map(shutil.which, ("kube-apiserver", "etcd")))
+
+
+@contextmanager
+def running(today: Code) -> Iterator[Home]:
+    with today.home() as home, ExitStack() as stack:
+        today.balsa(home, "up", "--stores=1", "--nodes=0")
+        today.balsa(home, "down")
+        spec = specs.load(home)
+        assert spec is not None
+        for command in _commands(home, spec.ports):
+            process = stack.enter_context(subprocess.Popen(command, stderr=subprocess.DEVNULL))
+            stack.callback(process.kill)
+        deadline = time.monotonic() + START_TIMEOUT_S
+        while why := Asker(home, spec).not_ready(spec.ports["apiserver"]):
+            assert time.monotonic() < deadline, f"kube-apiserver is not ready: {why}"
+            time.sleep(0.2)
+        yield home
+
+
+def _commands(home: Home, ports: dict[str, int]) -> Iterator[list[str]]:
+    pki, store = home.pki, f"https://127.0.0.1:{ports['store-1/client']}"
+    yield [
+        *(
+            "etcd",
+            f"--data-dir={home.root / 'etcd'}",
+            f"--listen-peer-urls=http://127.0.0.1:{ports['store-1/peer']}",
+        ),
+        *(f"--listen-client-urls={store}", f"--advertise-client-urls={store}"),
+        *(
+            f"--cert-file={pki}/store-1.crt",
+            f"--key-file={pki}/store-1.key",
+            f"--trusted-ca-file={pki}/store-ca.crt",
+        ),
+    ]
+    yield [
+        *("kube-apiserver", "--bind-address=127.0.0.1", f"--secure-port={ports['apiserver']}"),
+        *(
+            "--advertise-address=127.0.0.1",
+            "--endpoint-reconciler-type=none",
+            "--authorization-mode=Node,RBAC",
+        ),
+        *(f"--etcd-servers={store}", f"--etcd-cafile={pki}/store-ca.crt"),
+        *(f"--etcd-certfile={pki}/store-client.crt", f"--etcd-keyfile={pki}/store-client.key"),
+        *(f"--tls-cert-file={pki}/apiserver.crt", f"--tls-private-key-file={pki}/apiserver.key"),
+        *(f"--client-ca-file={pki}/ca.crt", "--service-account-issuer=bench"),
+        *(f"--service-account-key-file={pki}/sa.pub", f"--service-account-signing-key-file={pki}/sa.key"),
+    ]
