@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import argparse
 import asyncio
-import resource
 import socket
 import time
 from collections.abc import Callable, Sequence
@@ -43,7 +42,6 @@ log = logs.get("node")
 
 DESCRIPTION = "Run the pods and the service proxy of one node."
 DEFAULT_PORT = 10250
-OPEN_FILES = 65536
 NODE_PORT_LOCK = "node-ports.lock"  # beside the nodes' directories: the agents of one cluster share it
 
 
@@ -295,17 +293,7 @@ def _network_flags(flags: Parser) -> None:
     )
 
 
-def _allow_open_files() -> None:
-    """Each connection that goes through the agent takes two, and shells often start programs with 1,024. Not more
-    than needed: pods inherit it, and some programs go through all numbers up to their limit."""
-    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    wanted = OPEN_FILES if hard == resource.RLIM_INFINITY else min(OPEN_FILES, hard)
-    if soft != resource.RLIM_INFINITY and soft < wanted:
-        resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
-
-
 async def _run(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
-    _allow_open_files()
     root = Path(args.root_dir).resolve()
     root.mkdir(parents=True, exist_ok=True)
     try:

@@ -12,6 +12,7 @@ import argparse
 import asyncio
 import gc
 import os
+import resource
 import signal
 from collections.abc import Callable, Coroutine, Sequence
 from dataclasses import dataclass, field
@@ -23,6 +24,7 @@ from store.component import faults, logs
 from store.component.flags import Parser
 
 GRACE_PERIOD_S = 20.0
+OPEN_FILES = 65536
 EXIT_FORCED = 130
 CLOSED = "the handler is closed"
 # Objects of the API are many small dicts without cycles: looking for cycles after every 700 of them, as is the
@@ -61,6 +63,7 @@ def run(component: str, parser: Parser, argv: Sequence[str], main: Main) -> int:
     args = parser.parse(argv)
     logs.setup(args.v, args.log_format)
     log = logs.get(component)
+    _allow_open_files()
     gc.set_threshold(*COLLECT_AFTER)
     try:
         uvloop.run(_supervised(args, main))
@@ -72,6 +75,15 @@ def run(component: str, parser: Parser, argv: Sequence[str], main: Main) -> int:
         return 1
     log.info("stopped")
     return 0
+
+
+def _allow_open_files() -> None:
+    """Each watch and each connection takes one or two, and shells often start programs with 1,024. Not more
+    than needed: pods inherit it, and some programs go through all numbers up to their limit."""
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    wanted = OPEN_FILES if hard == resource.RLIM_INFINITY else min(OPEN_FILES, hard)
+    if soft != resource.RLIM_INFINITY and soft < wanted:
+        resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
 
 
 async def _supervised(args: argparse.Namespace, main: Main) -> None:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import argparse
 import asyncio
 import os
-import resource
 import signal
 import socket
 import time
@@ -140,13 +139,3 @@ def test_a_file_may_say_on_and_off(flags: list[str], tmp_path: Path, value: str)
     """YAML takes them for true and false."""
     (tmp_path / "flags.yaml").write_text(f"egress: {value}\n")
     assert node.parser().parse([*flags, f"--config={tmp_path / 'flags.yaml'}"]).egress == value
-
-
-def test_more_files_may_be_open_than_a_shell_allows() -> None:
-    before = resource.getrlimit(resource.RLIMIT_NOFILE)
-    try:
-        resource.setrlimit(resource.RLIMIT_NOFILE, (min(1024, before[1]), before[1]))
-        node._allow_open_files()
-        assert resource.getrlimit(resource.RLIMIT_NOFILE) == (min(node.OPEN_FILES, before[1]), before[1])
-    finally:
-        resource.setrlimit(resource.RLIMIT_NOFILE, before)

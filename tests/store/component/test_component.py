@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import resource
 import subprocess
 import sys
 from pathlib import Path
@@ -10,7 +11,7 @@ from pathlib import Path
 import orjson
 import pytest
 
-from store.component import health, logs
+from store.component import health, logs, process
 from store.component.flags import Parser, parse_duration
 
 
@@ -114,3 +115,13 @@ raise SystemExit(process.run("thing", Parser("thing", "A thing."), [], main))
     done = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=True)
     assert "worth a look" in done.stderr
     assert "handler is closed" not in done.stderr
+
+
+def test_more_files_may_be_open_than_a_shell_allows() -> None:
+    before = resource.getrlimit(resource.RLIMIT_NOFILE)
+    try:
+        resource.setrlimit(resource.RLIMIT_NOFILE, (min(1024, before[1]), before[1]))
+        process._allow_open_files()
+        assert resource.getrlimit(resource.RLIMIT_NOFILE) == (min(process.OPEN_FILES, before[1]), before[1])
+    finally:
+        resource.setrlimit(resource.RLIMIT_NOFILE, before)
