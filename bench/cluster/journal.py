@@ -11,6 +11,7 @@ import random
 import subprocess
 import sys
 import time
+from itertools import islice
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, cast
@@ -24,7 +25,7 @@ from cluster.past import server
 from control_plane.apiserver.authn.user import UserInfo
 from control_plane.apiserver.messages import Request
 from control_plane.apiserver.recording.authors import CAUSE, WORKING, Authors
-from control_plane.apiserver.recording.backlog import Backlog
+from control_plane.apiserver.recording.backlog import BATCH, Backlog
 from control_plane.apiserver.recording.follower import recorded
 from control_plane.apiserver.routes import request_info
 from control_plane.journal import Kind
@@ -90,7 +91,8 @@ def write_day(directory: Path, changes: int) -> dict[str, Any]:
         if not writer.is_open or writer.is_full(now_ms):
             new = writer.begin(done + 1, now_ms)
             kept = (recorded(key, 1, now_ms, Kind.KEPT, value, None) for key, value in pods.values.items())
-            new.keep(filter(None, kept))
+            while batch := list(islice(filter(None, kept), BATCH)):
+                new.keep(batch)
             writer.take(new, now_ms)
         for event in events:
             WORKING.set(working)

@@ -58,25 +58,29 @@ class Encoder:
         rows: list[tuple[int, int, int, int, int, int, int, int, int]] = []
         data: list[bytes] = []
         revision = time_ms = size = 0
+        names, packer = self._names, self._packer
         for each in changes:
-            value, sealed = self._protected(each)
+            if each.value and not each.as_stored and not each.object.startswith(SECRETS):
+                value, sealed = packer.pack(each.object, each.value), 0
+            else:
+                value, sealed = self._protected(each)
             note = each.note
             rows.append(
                 (
                     each.revision - revision,
                     each.time_ms - time_ms,
-                    self._names[each.object],
-                    each.kind,
-                    self._names[note.user],
-                    self._names[note.verb],
-                    self._names[note.agent],
+                    names[each.object],
+                    +each.kind,  # a plain number is encoded faster
+                    names[note.user],
+                    names[note.verb],
+                    names[note.agent],
                     each.revision - note.cause if note.cause else 0,
                     len(value) << 2 | sealed,
                 )
             )
             data.append(value)
             revision, time_ms, size = each.revision, each.time_ms, size + len(each.value)
-            dictionary = self._packer.renewed()
+            dictionary = packer.renewed() if packer.is_due else None
             if dictionary is not None or size > MAX_FRAME_VALUES_BYTES:
                 yield self._frame(rows, data)
                 rows, data, revision, time_ms, size = [], [], 0, 0, 0
@@ -96,8 +100,6 @@ class Encoder:
             return b"", Sealed.NO
         if change.as_stored:
             return change.value, Sealed.AS_STORED
-        if not change.object.startswith(SECRETS):
-            return self._packer.pack(change.object, change.value), Sealed.NO
         if self._seal is None:
             return b"", Sealed.BY_JOURNAL
         packed = self._packer.pack(change.object, change.value, secret=True)

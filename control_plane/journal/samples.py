@@ -17,13 +17,13 @@ PACKED = 6  # a dictionary of objects is packed to about a sixth when it is writ
 
 
 class Packer:
-    """`pack` each object; then ask `renewed` whether a new dictionary is to be written before what is packed
+    """`pack` each object; when a new dictionary `is_due`, the `renewed` one is to be written before what is packed
     next."""
 
     def __init__(self) -> None:
         self._samples: OrderedDict[str, bytes] = OrderedDict()
         self._size = 0
-        self._unlike = False
+        self.is_due = False
         self._wasted = 0
         self._compressor = zstandard.ZstdCompressor(level=LEVEL)
 
@@ -33,21 +33,19 @@ class Packer:
         if len(packed) * LIKE > len(value) and not secret and len(value) <= DICTIONARY_BYTES // 4:
             self._wasted += len(packed) - len(value) // LIKE
             self._keep(name, value)
+            self.is_due = self._wasted * PACKED >= self._size
         return packed
 
     def _keep(self, name: str, value: bytes) -> None:
         self._size += len(value) - len(self._samples.pop(name, b""))
         self._samples[name] = value
-        self._unlike = True
         while self._size > DICTIONARY_BYTES:
             self._size -= len(self._samples.popitem(last=False)[1])
 
-    def renewed(self) -> bytes | None:
-        """The next dictionary, packed, if it is worth it; it counts from now on."""
-        if not self._unlike or self._wasted * PACKED < self._size:
-            return None
+    def renewed(self) -> bytes:
+        """The next dictionary, packed; it counts from now on."""
         content = b"".join(self._samples.values())
-        self._wasted, self._unlike = 0, False
+        self._wasted, self.is_due = 0, False
         self._compressor = zstandard.ZstdCompressor(level=LEVEL, dict_data=_dictionary(content))
         return zstandard.ZstdCompressor(level=3).compress(content)
 

@@ -46,16 +46,20 @@ def note(working: tuple[Request, RequestInfo, UserInfo] | None, revision: int, t
     if working is None:
         return Note(revision, time_ms, *SELF)
     request, info, user = working
-    verb = "apply" if request.headers.get("Content-Type", "").startswith(APPLY) else info.verb
-    if info.subresource:
-        verb = f"{verb} {info.subresource}"
-    agent = _program(request.headers.get("User-Agent", "")[: 2 * MAX_AGENT_CHARS])
-    cause = request.headers.get(CAUSE, "")
+    header = request.headers.get
+    verb, agent = _how(
+        info.verb,
+        info.subresource,
+        header("Content-Type", "")[: len(APPLY)],
+        header("User-Agent", "")[: 2 * MAX_AGENT_CHARS],
+    )
+    cause = header(CAUSE, "")
     known = int(cause) if cause.isascii() and cause.isdigit() and len(cause) < 19 else 0
     return Note(revision, time_ms, user.name, verb, agent, known if known < revision else 0)
 
 
 @lru_cache(maxsize=128)
-def _program(user_agent: str) -> str:
-    """Without its version. A header may hold any bytes, and a note only text."""
-    return _VERSION.sub("", user_agent)[:MAX_AGENT_CHARS].encode(errors="replace").decode()
+def _how(verb: str, subresource: str, content_type: str, user_agent: str) -> tuple[str, str]:
+    """The verb, and the program without its version. A header may hold any bytes, and a note only text."""
+    agent = _VERSION.sub("", user_agent)[:MAX_AGENT_CHARS].encode(errors="replace").decode()
+    return f"{'apply' if content_type == APPLY else verb} {subresource}".rstrip(), agent
