@@ -20,6 +20,8 @@ KEPT = tuple(
     ROOT + each
     for each in (b"leases/", b"events/", b"minions/", b"csinodes/", b"resourceslices/", b"masterleases/")
 )
+SYSTEM_ACCOUNTS = b"/registry/serviceaccounts/kube-system/"
+CONTROLLER_ROLES = b"/registry/clusterroles/system:controller:"
 MIRROR = "kubernetes.io/config.mirror"  # of a static pod: its node's matter
 ENDED = ("Succeeded", "Failed")
 
@@ -52,7 +54,8 @@ def make(before: Values, present: Set[bytes], changed: Values, now: str) -> Plan
     the time as the API writes it."""
     plan = Plan()
     for key in present - before.keys():
-        _end(plan, key, changed[key], now)
+        if not _is_of_controller(key, before):
+            _end(plan, key, changed[key], now)
     for key, value in before.items():
         current = changed.get(key) if key in present else None
         if key in present and (current is None or current == value):
@@ -81,6 +84,11 @@ def node_of(value: bytes, key: bytes) -> str:
     """Of a pod that has one; else empty."""
     pod = _decoded(value) if value and key.startswith(PODS) else None
     return str((pod or {}).get("spec", {}).get("nodeName") or "")
+
+
+def _is_of_controller(key: bytes, before: Values) -> bool:
+    """The account that a built-in controller makes at its first write. Without it, its token would be refused."""
+    return key.startswith(SYSTEM_ACCOUNTS) and CONTROLLER_ROLES + key.removeprefix(SYSTEM_ACCOUNTS) in before
 
 
 def _exists(uid: str, values: Iterable[bytes]) -> bool:

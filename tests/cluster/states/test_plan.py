@@ -119,3 +119,10 @@ def test_leftovers_are_what_has_lost_its_owner_and_what_is_missing() -> None:
 )
 def test_what_tells_of_the_machine_is_left_alone(key: bytes, kept: bool) -> None:
     assert planning.is_kept(key) is kept
+
+
+def test_the_accounts_of_built_in_controllers_stay() -> None:
+    before = {planning.CONTROLLER_ROLES + b"job-controller": b"{}"}
+    made = {planning.SYSTEM_ACCOUNTS + name: b"{}" for name in (b"job-controller", b"my-controller")}
+    found = planning.make(before, {*before, *made}, made, NOW)
+    assert found.delete == {planning.SYSTEM_ACCOUNTS + b"my-controller"}
