@@ -118,6 +118,7 @@ addEventListener("hashchange", route);
 
 async function start() {
   if (!(await login())) return askForLink();
+  document.getElementById("loading").remove();
   document.body.append(
     element("header.bar", {}, element("h1", {}, "Balsa"), nav, element("span.grow"), who, element("button.small", { onclick: showHelp, "aria-label": "Keys and signs" }, "?")),
     connection, element("div.content", {}, main, panel.node), bar.node,

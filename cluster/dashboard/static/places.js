@@ -88,7 +88,7 @@ export class Places {
     this.size = size;
     this.hasNames = hasNames;
     this.label = isSmall ? 0 : LABEL_HEIGHT;
-    this.padding = isSmall ? 2 : 5;
+    this.padding = isSmall ? 1 : 5;
     this.stepX = hasNames ? NAME_WIDTH : size + (isSmall ? 1 : GAP);
     this.stepY = hasNames ? size + 6 : this.stepX;
   }

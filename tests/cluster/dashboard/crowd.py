@@ -11,6 +11,7 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 
 from aiohttp import web
+from aiohttp.test_utils import TestServer
 
 from certs.kubeconfig import KubeConfig
 from cluster.dashboard.board import Board, Row
@@ -21,7 +22,6 @@ from cluster.home import Home
 from control_plane.client.client import Client
 
 STATES = ("Running", "Running", "Running", "ContainerCreating", "CrashLoopBackOff", "Completed")
-NOWHERE = "http://127.0.0.1:9"
 
 
 def node(number: int) -> Row:
@@ -74,8 +74,10 @@ async def change(board: Board, a_second: int) -> None:
 @asynccontextmanager
 async def served(home: Path, board: Board) -> AsyncIterator[str]:
     """The link that opens the page."""
-    config = KubeConfig(NOWHERE, b"")
-    async with Client(config) as client:
+    async with (
+        TestServer(web.Application()) as api,  # it knows no object
+        Client(config := KubeConfig(f"http://127.0.0.1:{api.port}", b"")) as client,
+    ):
         sessions = Sessions(time.monotonic)
         about = {"cluster": "balsa-crowd", "user": "kubernetes-admin"}
         server = Server(Home(home), config, client, board, sessions, about, "http")

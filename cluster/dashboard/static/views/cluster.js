@@ -122,7 +122,7 @@ function columns(kind, now) {
     title: "Name", width: "minmax(7rem, 4fr)", tone: true, text: (row) => row.name, key: (row) => sortable(row.name),
   };
   const namespace = {
-    title: "Namespace", width: "minmax(5rem, 1fr)", wide: true, text: (row) => row.ns, key: (row) => row.ns,
+    title: "Namespace", width: "minmax(6rem, 1fr)", wide: true, text: (row) => row.ns, key: (row) => row.ns,
   };
   const state = { title: "Status", width: "9.6rem", text: (row) => row.state, key: (row) => row.state };
   const age = {
@@ -138,7 +138,7 @@ function columns(kind, now) {
     title: "Restarts", width: "4.2rem", wide: true, text: (row) => row.restarts || "", key: (row) => row.restarts, descending: true,
   };
   const node = {
-    title: "Node", width: "minmax(4rem, 1fr)", wide: true, text: (row) => row.node || "–", key: (row) => sortable(row.node),
+    title: "Node", width: "minmax(5.2rem, 1fr)", wide: true, text: (row) => row.node || "–", key: (row) => sortable(row.node),
   };
   return [name, namespace, ready, state, restarts, node, age];
 }
