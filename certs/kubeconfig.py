@@ -17,6 +17,8 @@ from certs import tls
 from certs.errors import Unreadable
 from certs.files import write_atomic
 
+_LOADER = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
+
 
 @dataclass(frozen=True, slots=True)
 class KubeConfig:
@@ -36,7 +38,7 @@ class KubeConfig:
     def load(cls, path: str | os.PathLike[str]) -> KubeConfig:
         """The current context of the file. Raises Unreadable."""
         try:
-            document = yaml.safe_load(Path(path).read_bytes())
+            document = yaml.load(Path(path).read_bytes(), _LOADER)  # noqa: S506
             return _from_document(document, Path(path).parent)
         except (OSError, yaml.YAMLError, KeyError, TypeError, StopIteration, ValueError) as error:
             raise Unreadable(f"cannot read the kubeconfig {path}: {error!r}") from error

@@ -11,6 +11,7 @@ import asyncio
 import os
 import ssl
 from collections.abc import Sequence
+from contextlib import suppress
 from pathlib import Path
 
 from certs.client_certificates import request_client_certificates
@@ -20,6 +21,14 @@ from certs.key_exchange import choose_curves
 RELOAD_INTERVAL_S = 30.0
 
 StrPath = str | os.PathLike[str]
+
+
+def preload() -> None:
+    """Have OpenSSL and `ssl` make the tables that they make at their first use, so that forks share them."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    choose_curves(context)
+    with suppress(ssl.SSLWantReadError):
+        context.wrap_bio(ssl.MemoryBIO(), ssl.MemoryBIO(), server_hostname="localhost").do_handshake()
 
 
 def server_context(

@@ -14,10 +14,10 @@ import signal
 import sys
 import traceback
 from collections.abc import Callable, Sequence
-from functools import cache
 from pathlib import Path
 from typing import NoReturn
 
+from certs import tls
 from cluster import components, heap
 
 PR_SET_PDEATHSIG = 1
@@ -36,25 +36,29 @@ sys.exit(main())
 """  # with -m a user's own `cluster` could be taken for ours
 
 _libc = ctypes.CDLL(None, use_errno=True)
+_shared: set[str] = set()
 
 
 def import_all() -> None:
-    """What is started later is what was installed when the cluster started."""
-    for name, component in components.COMPONENTS.items():
-        if not component.at_first_use:
-            share(name)
-
-
-@cache
-def share(component: str) -> None:
-    """Import it, then move all objects out of the collector's sight, so that it does not write to (and so copy) the
-    shared pages."""
-    gc.disable()  # nothing of it is garbage
+    """Before the first fork: a page that the supervisor writes to afterwards is there twice. And what is started
+    later is what was installed when the cluster started."""
     _import_aiohttp()
-    components.load(component)
+    tls.preload()
+    share(*(name for name, component in components.COMPONENTS.items() if not component.at_first_use))
+
+
+def share(*names: str) -> None:
+    """Import the components, then move all objects out of the collector's sight, so that it does not write to (and
+    so copy) the shared pages."""
+    if _shared.issuperset(names):
+        return
+    gc.disable()  # hardly anything of it is garbage
+    for name in names:
+        components.preload(name)
     gc.freeze()
     gc.enable()
     heap.fill_holes()
+    _shared.update(names)
 
 
 def _import_aiohttp() -> None:

@@ -103,10 +103,10 @@ class Supervisor:
         if self.owner is not None:
             self.selector.register(self.owner, selectors.EVENT_READ)
         tidy_at = time.monotonic() + HOUSEKEEPING_S
-        for child in self.children.values():  # the first compute while the others are imported
-            self._start(child)
         if not self.exec_:
             fork.import_all()
+        for child in self.children.values():
+            self._start(child)
         while not self.stopping:
             now = time.monotonic()
             if now >= tidy_at:

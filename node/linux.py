@@ -9,7 +9,6 @@ from __future__ import annotations
 import ctypes
 import errno
 import os
-import platform
 import signal
 
 CLONE_NEWNS = 0x00020000
@@ -67,7 +66,7 @@ _NUMBERS = {  # clone, pivot_root, keyctl, seccomp, memfd_create
     "riscv64": (220, 41, 219, 277, 279),
 }
 _SYS_CLONE, _SYS_PIVOT_ROOT, _SYS_KEYCTL, _SYS_SECCOMP, _SYS_MEMFD = _NUMBERS.get(
-    platform.machine(), (-1,) * 5
+    os.uname().machine, (-1,) * 5
 )
 _SYS_OPEN_TREE, _SYS_MOVE_MOUNT = 428, 429  # Linux 5.2
 _SYS_PIDFD_OPEN = 434  # Linux 5.3

@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import importlib
 from collections.abc import Callable
+from types import ModuleType
 
 from cluster.components import (
     apiserver,
@@ -41,6 +42,16 @@ AT_FIRST_USE = {"past": "control_plane.apiserver.past.main"}
 
 def load(component: str) -> Callable[[list[str]], int]:
     """The component's `main(argv) -> exit status`."""
-    module = AT_FIRST_USE.get(component) or COMPONENTS[component].module
-    main: Callable[[list[str]], int] = importlib.import_module(module).main
+    main: Callable[[list[str]], int] = _module(component).main
     return main
+
+
+def preload(component: str) -> None:
+    """Do once what each of its processes begins with. Its module keeps what `parser()` and `preload()` make."""
+    for name in ("parser", "preload"):
+        if prepare := getattr(_module(component), name, None):
+            prepare()
+
+
+def _module(component: str) -> ModuleType:
+    return importlib.import_module(AT_FIRST_USE.get(component) or COMPONENTS[component].module)

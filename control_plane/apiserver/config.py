@@ -6,6 +6,7 @@ import argparse
 import ipaddress
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import cache
 from pathlib import Path
 
 from control_plane.api import releases
@@ -72,6 +73,7 @@ class Config:
     flags: Mapping[str, object] = field(default_factory=dict)  # as they were given, for /flagz
 
 
+@cache
 def parser() -> Parser:
     flags = Parser("balsa apiserver", "Serve the Kubernetes API from a store with etcd's v3 API.")
     add = flags.add_argument

@@ -14,6 +14,8 @@ import signal
 import socket
 
 from certs.errors import CertsError
+from control_plane.api import schema
+from control_plane.api.registry import Registry
 from control_plane.apiserver.config import Config, config, parser
 from control_plane.apiserver.server import HTTPServer
 from control_plane.apiserver.storage.compactor import Compactor
@@ -30,6 +32,12 @@ log = logs.get(COMPONENT)
 
 def main(argv: list[str]) -> int:
     return run(COMPONENT, parser(), argv, _main)
+
+
+def preload() -> None:
+    """For the supervisor, whose children share it."""
+    schema.schemas()
+    Registry.builtin()
 
 
 async def _main(args: argparse.Namespace, lifecycle: Lifecycle) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+from functools import cache
 from ipaddress import IPv4Network, IPv6Network, ip_network
 from pathlib import Path
 
@@ -24,6 +25,7 @@ CONTROLLERS = {  # upstream's names, and those that it had before
 }
 
 
+@cache
 def parser() -> Parser:
     parser = Parser(
         f"balsa {COMPONENT}", "Run the controllers that give a cluster what a cloud would, from this machine."

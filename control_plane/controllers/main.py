@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 from collections.abc import Sequence
 from dataclasses import replace
+from functools import cache
 from pathlib import Path
 
 from certs.ca import CertificateAuthority
@@ -32,6 +33,7 @@ def main(argv: list[str]) -> int:
     return process.run(COMPONENT, parser(), argv, _main)
 
 
+@cache
 def parser() -> Parser:
     parser = Parser("balsa controller-manager", "Run the controllers of a Kubernetes-compatible cluster.")
     parser.add_argument(

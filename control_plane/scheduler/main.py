@@ -11,6 +11,7 @@ import argparse
 import asyncio
 import socket
 from collections.abc import Callable, Mapping
+from functools import cache
 
 from certs import tls
 from certs.errors import CertsError
@@ -36,6 +37,7 @@ LEASE_NAME = "kube-scheduler"
 DEFAULT_PORT = 10259
 
 
+@cache
 def parser() -> Parser:
     flags = Parser("balsa scheduler", "Assign pods to nodes.", config_flag="--flags-file")
     flags.add_argument("--config", metavar="FILE", help="KubeSchedulerConfiguration file (v1)")

@@ -8,6 +8,7 @@ import socket
 import time
 from collections.abc import Callable, Sequence
 from dataclasses import replace
+from functools import cache
 from ipaddress import IPv4Network, ip_network
 from pathlib import Path
 from typing import Any
@@ -30,10 +31,15 @@ from node.dns.names import CLUSTER_DOMAIN, usual_address
 from node.dns.resolv_conf import HOST_FILE
 from node.dns.upstream import HostServers, Server
 from node.network import ipv6
+from node.network.egress.outside import Outside
+from node.network.egress.policy import Egress, Policy
 from node.network.interface import Network
+from node.network.loopback import LoopbackNetwork
+from node.network.netns import NetnsNetwork
 from node.offline import is_offline
 from node.runtime import leftovers
 from node.runtime.interface import Runtime, RuntimeError_
+from node.runtime.process.runtime import ProcessRuntime
 from store.component import logs, process
 from store.component.flags import Parser, parse_duration
 from store.component.process import FatalError, Lifecycle
@@ -49,6 +55,7 @@ def main(argv: list[str]) -> int:
     return process.run("node", parser(), argv, _run)
 
 
+@cache
 def parser() -> Parser:
     flags = Parser("balsa node", DESCRIPTION)
     add = flags.add_argument
@@ -476,9 +483,6 @@ def _network(args: argparse.Namespace, root: Path) -> Network:
                 "--network=netns needs --network-directory and --node-ip: it is for the nodes of a cluster that "
                 "`balsa up` has started"
             )
-        from node.network.egress.outside import Outside
-        from node.network.egress.policy import Egress, Policy
-        from node.network.netns import NetnsNetwork
 
         try:
             ranges = (args.cluster_cidr, args.service_cidr)
@@ -495,7 +499,6 @@ def _network(args: argparse.Namespace, root: Path) -> Network:
             Path(args.network_directory), args.node_name, ipv6.split(args.node_ip)[0],
             ipv6.split(args.pod_cidr)[0], outside, balancers, second,
         )  # fmt: skip
-    from node.network.loopback import LoopbackNetwork
 
     node_ip, pod_cidr = (ipv6.split(each)[0] for each in (args.node_ip, args.pod_cidr))
     return LoopbackNetwork(root / "network", args.node_name, node_ip, pod_cidr)
@@ -509,7 +512,6 @@ async def _runtime(args: argparse.Namespace, root: Path, network: Network) -> Ru
     if args.container_runtime_endpoint or args.container_runtime == "containerd":
         return await _cri_runtime(args, root, network, hidden)
     leftovers.end_containerd(root)
-    from node.runtime.process.runtime import ProcessRuntime
 
     return ProcessRuntime(root / leftovers.BUILT_IN, network, hidden, image_flags.images(args, root))
 
@@ -517,7 +519,6 @@ async def _runtime(args: argparse.Namespace, root: Path, network: Network) -> Ru
 def _built_in(args: argparse.Namespace, root: Path, network: Network, hidden: Sequence[Path]) -> Runtime:
     """For the pods that want it, beside another one."""
     from node.runtime.beside import PartOfNetwork
-    from node.runtime.process.runtime import ProcessRuntime
 
     none: Any = PartOfNetwork(network, lambda _: True)
     return ProcessRuntime(root / leftovers.BUILT_IN, none, hidden, image_flags.images(args, root))

@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from functools import cache
 from pathlib import Path
 from urllib.parse import urlsplit
 
@@ -23,6 +24,7 @@ the same --initial-cluster and --initial-cluster-token. The --name is the common
 Commands about stores, each with its own --help: snapshot, status, verify."""
 
 
+@cache
 def parser() -> Parser:
     parser = Parser("balsa store", _TEXT)
     _member_flags(parser)

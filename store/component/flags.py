@@ -58,6 +58,8 @@ class Parser(argparse.ArgumentParser):
     def parse(self, argv: Sequence[str]) -> argparse.Namespace:
         """Parse, with the file's values as defaults. Exits with status 2 and one line on an error, as
         argparse does."""
+        if not any(word.startswith(self._config_flag) for word in argv):
+            return self.parse_args(argv)
         finder = argparse.ArgumentParser(add_help=False, allow_abbrev=False)
         finder.add_argument(self._config_flag, dest="file")
         known, _ = finder.parse_known_args(list(argv))

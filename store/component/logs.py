@@ -58,9 +58,10 @@ def setup(verbosity: int, form: str) -> None:
     handler.setFormatter(_Json() if form == "json" else _Text())
     root = logging.getLogger()
     root.handlers[:] = [handler]
-    root.setLevel(logging.DEBUG if verbosity >= DEBUG_VERBOSITY else logging.INFO)
-    logging.getLogger("asyncio").setLevel(logging.WARNING)
-    logging.getLogger("pysyncobj").setLevel(logging.WARNING)
+    ours = logging.DEBUG if verbosity >= DEBUG_VERBOSITY else logging.INFO
+    for name, level in (("", ours), ("asyncio", logging.WARNING), ("pysyncobj", logging.WARNING)):
+        if logging.getLogger(name).level != level:  # setting it writes to every logger, which forks share
+            logging.getLogger(name).setLevel(level)
 
 
 def _timestamp(created: float) -> str:

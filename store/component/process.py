@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import argparse
 import asyncio
+import ctypes
 import gc
 import os
 import resource
@@ -24,12 +25,14 @@ from store.component import faults, logs
 from store.component.flags import Parser
 
 GRACE_PERIOD_S = 20.0
+SETTLED_S = 10.0
 OPEN_FILES = 65536
 EXIT_FORCED = 130
 CLOSED = "the handler is closed"
 # Objects of the API are many small dicts without cycles: looking for cycles after every 700 of them, as is the
 # default, takes most of the time of decoding a long list.
 COLLECT_AFTER = (10_000, 20, 50)
+_malloc_trim = getattr(ctypes.CDLL(None), "malloc_trim", None)
 
 
 class FatalError(Exception):
@@ -97,6 +100,7 @@ async def _supervised(args: argparse.Namespace, main: Main) -> None:
 
     for number in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(number, stop)
+    loop.call_later(SETTLED_S, _return_free_memory)
     loop.set_exception_handler(_unhandled)
     faults.listen()
     task = asyncio.create_task(main(args, lifecycle))
@@ -110,6 +114,12 @@ async def _supervised(args: argparse.Namespace, main: Main) -> None:
         await asyncio.wait({task}, timeout=1.0)
         raise FatalError(f"did not stop within {GRACE_PERIOD_S:.0f} s")
     task.result()
+
+
+def _return_free_memory() -> None:
+    """glibc keeps what the burst of a start has needed."""
+    if _malloc_trim is not None:
+        _malloc_trim(0)
 
 
 def _unhandled(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
+import pkgutil
 import shutil
 import subprocess
 import sys
@@ -10,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from cluster import cli, command_line, environment, typed
+from cluster import cli, command_line, commands, environment, typed
 from cluster import spec as specs
 from cluster.home import Home
 
@@ -216,3 +218,11 @@ def test_exports_survive_any_directory(
     assert subprocess.run(["sh", "-c", script], capture_output=True, text=True, check=True).stdout == str(
         home.kubeconfig
     )
+
+
+@pytest.mark.parametrize("command", commands.COMMANDS, ids=lambda each: each.name)
+def test_every_command_is_where_its_entry_says(command, capsys) -> None:
+    assert not command.main or callable(pkgutil.resolve_name(f"cluster.{command.main}"))
+    with contextlib.suppress(SystemExit):
+        cli.main([command.name, "--help"])
+    assert f"balsa {command.name}" in capsys.readouterr().out
