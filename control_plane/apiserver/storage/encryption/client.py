@@ -119,7 +119,7 @@ class DecryptingWatch(Watch):
 class EncryptingClient(StoreClient):
     watch_type = DecryptingWatch
 
-    def __init__(self, endpoints: Sequence[str], context: ssl.SSLContext, values: Values) -> None:
+    def __init__(self, endpoints: Sequence[str], context: ssl.SSLContext | None, values: Values) -> None:
         super().__init__(endpoints, context)
         self.values = values
 
