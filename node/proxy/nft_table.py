@@ -4,8 +4,9 @@
     the same, with a number which that chain draws  ─ backends ─▶ address and port that the packet is led to
 
 So a change of a service is a change of a few entries: chains are made once for each number of backends, and stay.
-With affinity, `clients` has what each client was led to, which counts as long as `members` has it as well. What has
-no door ends at this node, whose own the addresses of services are, and is refused.
+With affinity, the number leads to a backend's lasting id (`ids`), `clients` keeps each client's id, and `members`
+leads from there to the backend for as long as it exists. What has no door ends at this node, which owns the
+addresses of services, and is refused.
 
 Upstream has a chain for each service and each endpoint (pkg/proxy/nftables/proxier.go). This decides the same.
 """
@@ -14,11 +15,12 @@ from __future__ import annotations
 
 import socket
 import struct
+import zlib
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from ipaddress import IPv4Network, IPv6Network, ip_network
 
-from node.network.netfilter.batch import CHAINS, IPV4, IPV6, Batch, Hook
+from node.network.netfilter.batch import ADDRESS, CHAINS, IPV4, IPV6, NUMBER, PORT, PROTOCOL, Batch, Hook
 from node.network.netfilter.expressions import (
     LOCAL,
     WORDS,
@@ -44,6 +46,7 @@ from node.network.netfilter.expressions import (
     reset,
     source,
     source_type,
+    through_mark,
     verdict,
 )
 from node.proxy.rules import DEFAULT_AFFINITY_TIMEOUT_S, Listener, Rule, Table
@@ -51,9 +54,11 @@ from node.proxy.rules import DEFAULT_AFFINITY_TIMEOUT_S, Listener, Rule, Table
 PREFIX = "balsa-services-"  # of the table's name, which each agent chooses anew
 DNAT, SNAT = -100, 100  # the usual priorities
 NUMBERS = {"TCP": socket.IPPROTO_TCP, "UDP": socket.IPPROTO_UDP}
+DOOR = (ADDRESS, PROTOCOL, PORT)
 MAX_CLIENTS = 65_535  # that are remembered; others are led anywhere
 MAX_IDLE_CHAINS = 1000  # beyond what the listeners can use; then the table is made anew
-AT_ONCE = 2500  # backends in one batch, about 200 KiB
+AT_ONCE = 500  # backends, after which a batch ends
+MAX_BACKENDS = 1000  # of one listener; with more, its change might not fit into a batch
 
 Network = IPv4Network | IPv6Network
 Entries = dict[tuple[str, bytes], bytes | str]  # by map and key
@@ -96,15 +101,15 @@ class NftTable:
 
     def create(self, batch: Batch) -> None:
         """The table, in which nothing happens yet. The kernel sees each kind of rule that there will be."""
-        address = 4 * self._words
         batch.add_table(self.name)
-        batch.add_map(self.name, "doors", address + 8, CHAINS)
-        batch.add_map(self.name, "node-ports", 8, CHAINS)
-        batch.add_map(self.name, "backends", address + 12, address + 4)
-        batch.add_map(self.name, "members", 2 * address + 12)
-        batch.add_map(self.name, "clients", 2 * address + 8, address + 4, most_grown=MAX_CLIENTS)
-        batch.add_map(self.name, "hairpins", 2 * address)
-        batch.add_map(self.name, "sockets", address + 8)
+        batch.add_map(self.name, "doors", DOOR, CHAINS)
+        batch.add_map(self.name, "node-ports", (PROTOCOL, PORT), CHAINS)
+        batch.add_map(self.name, "backends", (*DOOR, NUMBER), (ADDRESS, PORT))
+        batch.add_map(self.name, "ids", (*DOOR, NUMBER), (NUMBER,))
+        batch.add_map(self.name, "members", (*DOOR, NUMBER), (ADDRESS, PORT))
+        batch.add_map(self.name, "clients", (ADDRESS, *DOOR), (NUMBER,), most_grown=MAX_CLIENTS)
+        batch.add_map(self.name, "hairpins", (ADDRESS, ADDRESS))
+        batch.add_map(self.name, "sockets", DOOR)
         loopback = ip_network("127.0.0.0/8" if self._family == IPV4 else "::1/128")
         batch.add_set(self.name, "own", (ip_network(self._place.node_ip), self._place.pods, loopback))
         batch.add_set(self.name, "loopback", (loopback,))
@@ -158,7 +163,7 @@ class NftTable:
             if listener in come:
                 self._prepare(batch, listener, come[listener])
                 after.update(self._entries(listener, come[listener]))
-        for name in ("node-ports", "doors", "members", "backends"):
+        for name in ("node-ports", "doors", "ids", "members", "backends"):
             old = [key for (of, key), value in before.items() if of == name and after.get((of, key)) != value]
             new = {
                 key: value
@@ -177,7 +182,9 @@ class NftTable:
             target = packed(backend.address) + _port(backend.port)
             yield ("backends", key + struct.pack("=I", number)), target
             if rule.affinity_timeout_s:
-                yield ("members", key + target), b""
+                lasting = struct.pack("=I", zlib.crc32(target))
+                yield ("ids", key + struct.pack("=I", number)), lasting
+                yield ("members", key + lasting), target
         if rule.on_every_node and listener.address == self._place.node_ip:
             yield ("node-ports", key[4 * self._words :]), _chain(*kind, of_node=True)
 
@@ -229,12 +236,12 @@ class NftTable:
         batch.add_chain(self.name, name)
         if affinity_s:
             client = source(self._family, self._client)
-            known = follow("clients", self._client, target), is_known("members", self._server)
+            known = follow("clients", self._client, target), *through_mark(target)
+            new = random_below(count, target), follow("ids", self._server, target), *through_mark(target)
             keep = remember("clients", self._client, target, affinity_s)
-            batch.add_rule(self.name, name, client, *server, *known, keep, lead)
-            batch.add_rule(
-                self.name, name, client, *drawn, forget("clients", self._client, target), keep, lead
-            )
+            member = follow("members", self._server, target)
+            for chosen in (known, (*new, forget("clients", self._client, target))):
+                batch.add_rule(self.name, name, client, *server, *chosen, keep, member, lead)
         batch.add_rule(self.name, name, *drawn, lead)
         first = load(bytes(4), target), follow("backends", self._server, target)
         batch.add_rule(self.name, name, *server, *first, lead)  # the number has become smaller just now

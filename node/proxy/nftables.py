@@ -23,7 +23,7 @@ from node.network.netfilter import flows
 from node.network.netfilter.batch import Batch, tables
 from node.network.netfilter.flows import Address, Flow
 from node.network.policy import led
-from node.proxy.nft_table import NUMBERS, PREFIX, NftTable, Place
+from node.proxy.nft_table import MAX_BACKENDS, NUMBERS, PREFIX, NftTable, Place
 from node.proxy.rules import Listener, Rule, Table, family_of
 from node.proxy.userspace import Userspace
 from store.component import logs
@@ -104,7 +104,7 @@ class Nftables:
         return changes
 
     def _is_for_kernel(self, listener: Listener, rule: Rule) -> bool:
-        if listener.on_host or listener.protocol not in NUMBERS:
+        if listener.on_host or listener.protocol not in NUMBERS or len(rule.backends) > MAX_BACKENDS:
             return False
         if listener.family not in self._kernel or is_private(listener.address):
             return False

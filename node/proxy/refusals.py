@@ -13,8 +13,8 @@ from node.network.errors import FilterError
 from node.network.interface import Network
 from node.network.namespaces import Visitor
 from node.network.netfilter import expressions as nft
-from node.network.netfilter.batch import ADDRESS_BYTES, IPV4, IPV6, Batch, Hook
-from node.proxy.nft_table import PREFIX, door, packed
+from node.network.netfilter.batch import ADDRESS, ADDRESS_BYTES, IPV4, IPV6, Batch, Hook
+from node.proxy.nft_table import DOOR, PREFIX, door, packed
 from node.proxy.rules import Table, family_of
 from store.component import logs
 
@@ -59,7 +59,7 @@ def _batch(pairs: Iterable[bytes], family: int) -> Batch:
     batch, size = Batch(family), ADDRESS_BYTES[family]
     client, server, protocol = (nft.WORDS + place * size // 4 for place in range(3))
     batch.renew_table(TABLE)
-    batch.add_map(TABLE, "pairs", 2 * size + 8)
+    batch.add_map(TABLE, "pairs", (ADDRESS, *DOOR))
     batch.add_entries(TABLE, "pairs", dict.fromkeys(pairs, b""))
     batch.add_chain(TABLE, "in", Hook.INPUT)
     addresses = nft.source(family, client), nft.destination(family, server)

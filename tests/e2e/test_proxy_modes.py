@@ -6,6 +6,7 @@ One cluster changes its mode while its pods run: ann and bob on node-1, cem on n
 from __future__ import annotations
 
 import json
+import shutil
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -163,14 +164,18 @@ def test_external_addresses_take_nothing_away(town: Town) -> None:
     town.soon("bob", tcp(PORT, OUTSIDE), "unreachable")
 
 
-def test_source_ranges_of_a_load_balancer(town: Town) -> None:
+def test_source_ranges_and_health_checks_of_a_load_balancer(town: Town) -> None:
     ranges = [f"{town.ips['cem'][0]}/32", "127.0.0.1/32"]
-    town.serve("ann", type="LoadBalancer", loadBalancerSourceRanges=ranges)
+    town.serve("ann", type="LoadBalancer", externalTrafficPolicy="Local", loadBalancerSourceRanges=ranges)
     path = "-ojsonpath={.status.loadBalancer.ingress[0].ip}"
     address = until("an address", lambda: town.kubectl("get", "service", "web", path))
     for client in ("machine", "cem"):
         town.soon(client, urls(PORT, address), "ann")
     town.soon("bob", tcp(PORT, address), "refused" if town.mode == "nftables" else "reset")
+    port = town.kubectl.json("get", "service", "web")["spec"]["healthCheckNodePort"]
+    checks = urls(port, *NODE_1, *NODE_2, schemes=("http",))
+    answers = town.kubectl("exec", "bob", "--", "curl", "-gs", "-w", "\n", *checks).splitlines()
+    assert [json.loads(each)["localEndpoints"] for each in answers] == [1, 1, 0, 0]
 
 
 def test_traffic_follows_a_node_into_another_zone(town: Town) -> None:
@@ -194,6 +199,16 @@ def test_what_policies_forbid_is_not_even_connected(town: Town) -> None:
     town.soon("cem", places, "refused")
     town.policy("cem", egress=[{"ports": [{"port": TARGET_PORT}]}])
     town.soon("cem", places, "ann")
+
+
+@pytest.mark.skipif(shutil.which("nft") is None, reason="nft is not installed")
+def test_nft_shows_the_rules(town: Town) -> None:
+    addresses, _ = town.serve("ann", sessionAffinity="ClientIP")
+    town.policy("bob", egress=[])
+    town.soon("ann", tcp(PORT, *addresses), "ann")
+    town.soon("bob", tcp(PORT, *addresses), "refused")
+    rules = town.cluster.balsa("net", "nft", "list", "ruleset")
+    assert all(f"{each} . tcp . {PORT}" in rules for each in addresses)
 
 
 def test_a_killed_agent_catches_up(town: Town) -> None:

@@ -35,14 +35,16 @@ ADDRESS_TYPES = {IPV4: 7, IPV6: 8}
 ADDRESS_BYTES = {IPV4: 4, IPV6: 16}
 INTERVALS, MAP, TIMEOUTS, GROWS = 0x4, 0x8, 0x10, 0x20  # flags of a set
 INTERVAL_END = 1  # flag of an element
-CHAINS = 0xFFFFFF00  # what a map leads to: verdicts instead of data
-ANY_TYPE = 0  # names of types are for who lists the rules
+ADDRESS, PROTOCOL, PORT, NUMBER = 7, 12, 13, 19  # the parts of keys and values, by the type numbers of `nft`
+CHAINS = (0xFFFFFF00,)  # what a map leads to: verdicts instead of data
+TYPE_BITS = 6  # of each part, in the type of the whole
 RANGES_AT_ONCE = 600  # of a message, whose attributes have at most 64 KiB
 ENTRIES_AT_ONCE = 400
 GOTO = -4
 BUFFER_BYTES = 8 * 1024 * 1024  # the kernel takes as much of it as it allows
 
 
+Parts = tuple[int, ...]
 Place = IPv4Address | IPv4Network | IPv6Address | IPv6Network
 
 
@@ -95,18 +97,14 @@ class Batch:
         )  # fmt: skip
         self.add_elements(table, name, networks)
 
-    def add_map(
-        self, table: str, name: str, key_bytes: int, value_bytes: int = 0, *, most_grown: int = 0
-    ) -> None:
-        """`value_bytes` is CHAINS, the length of data, or 0 for keys that lead to nothing. `most_grown`: packets
+    def add_map(self, table: str, name: str, key: Parts, value: Parts = (), *, most_grown: int = 0) -> None:
+        """`value` is CHAINS, the parts of data, or empty for keys that lead to nothing. `most_grown`: packets
         add entries themselves (`expressions.remember`), which have a lifetime, up to so many."""
-        flags = (MAP if value_bytes else 0) | (GROWS | TIMEOUTS if most_grown else 0)
-        kind = CHAINS if value_bytes == CHAINS else ANY_TYPE
-        value = (number(6, kind), number(7, value_bytes if kind == ANY_TYPE else 16)) if value_bytes else ()
+        flags = (MAP if value else 0) | (GROWS | TIMEOUTS if most_grown else 0)
         size = (nested(9, number(1, most_grown)),) if most_grown else ()
         self._add(
-            NEW_SET, f"map {name}", text(1, table), text(2, name), number(3, flags), number(4, ANY_TYPE),
-            number(5, key_bytes), *value, *size, number(10, len(self._messages) + 1),
+            NEW_SET, f"map {name}", text(1, table), text(2, name), number(3, flags), self._layout(4, key),
+            self._layout(6, value) if value else b"", *size, number(10, len(self._messages) + 1),
         )  # fmt: skip
 
     def add_entries(self, table: str, name: str, entries: Mapping[bytes, bytes | str]) -> None:
@@ -143,6 +141,14 @@ class Batch:
     @property
     def size_bytes(self) -> int:
         return sum(map(len, self._messages))
+
+    def _layout(self, kind: int, parts: Parts) -> bytes:
+        """Two attributes: the type, by which `nft list` shows entries, and the length. Parts fill whole words."""
+        whole = length = 0
+        for part in parts:
+            whole = whole << TYPE_BITS | (ADDRESS_TYPES[self.family] if part == ADDRESS else part)
+            length += ADDRESS_BYTES[self.family] if part == ADDRESS else 4
+        return number(kind, whole) + number(kind + 1, length)
 
     def _elements(self, kind: int, table: str, name: str, networks: Iterable[Place]) -> None:
         ranges, size = _ranges(networks), ADDRESS_BYTES[self.family]

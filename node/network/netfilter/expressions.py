@@ -19,9 +19,11 @@ VERDICT, FIRST, SECOND = 0, 1, 2  # registers of 16 bytes
 WORDS, LAST_WORD = 8, 23
 NETWORK_HEADER, TRANSPORT_HEADER = 1, 2
 META_MARK, META_INPUT, META_OUTPUT, META_PROTOCOL = 3, 4, 5, 16
-CONNECTION_STATE, CONNECTION_DIRECTION, CONNECTION_SOURCE, CONNECTION_DESTINATION = 0, 1, 8, 9
+CONNECTION_STATE, CONNECTION_DIRECTION, CONNECTION_MARK = 0, 1, 3
 CONNECTION_STATUS, LED_ELSEWHERE = 2, 0x20  # IPS_DST_NAT
 CONNECTION_SOURCE_PORT, CONNECTION_PORT = 11, 12
+CONNECTION_SOURCE: dict[int, int] = {socket.AF_INET: 19, socket.AF_INET6: 21}
+CONNECTION_DESTINATION: dict[int, int] = {socket.AF_INET: 20, socket.AF_INET6: 22}
 RELATED = 0x4  # of states: what belongs to a known connection without being part of it, such as ICMP errors
 FIB_ADDRESS_TYPE, FIB_OF_SOURCE, FIB_OF_DESTINATION = 3, 1, 2
 EQUAL, UNEQUAL, AT_MOST, AT_LEAST = 0, 1, 3, 5
@@ -201,19 +203,26 @@ def is_reply() -> tuple[bytes, ...]:
     return _of_connection(CONNECTION_DIRECTION), compare(b"\1")
 
 
-def client() -> bytes:
+def client(family: int) -> bytes:
     """Load the address of who has connected, whichever way the packet goes."""
-    return _of_connection(CONNECTION_SOURCE, attribute(3, b"\0"))
+    return _of_connection(CONNECTION_SOURCE[family], attribute(3, b"\0"))
 
 
-def server() -> bytes:
+def server(family: int) -> bytes:
     """Load the address that was connected to."""
-    return _of_connection(CONNECTION_DESTINATION, attribute(3, b"\0"))
+    return _of_connection(CONNECTION_DESTINATION[family], attribute(3, b"\0"))
 
 
-def server_reached(register: int = FIRST) -> bytes:
+def server_reached(family: int, register: int = FIRST) -> bytes:
     """Load the address of who answers: another where the connection is led elsewhere."""
-    return _of_connection(CONNECTION_SOURCE, attribute(3, b"\1"), register=register)
+    return _of_connection(CONNECTION_SOURCE[family], attribute(3, b"\1"), register=register)
+
+
+def through_mark(register: int) -> tuple[bytes, ...]:
+    """Store a word as the connection's mark, and load it again. `nft list` aborts at a rule that uses the result of
+    one look-up directly as the key of another."""
+    store = _expression("ct", number(2, CONNECTION_MARK), number(4, register))
+    return store, _of_connection(CONNECTION_MARK, register=register)
 
 
 def port_reached(first: int, last: int) -> tuple[bytes, ...]:

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from node.network.netfilter.batch import CHAINS, IPV4, IPV6, Batch, Hook
+from node.network.netfilter.batch import ADDRESS, CHAINS, IPV4, IPV6, Batch, Hook
 from node.network.netfilter.expressions import (
     WORDS,
     Verdict,
@@ -42,10 +42,10 @@ def table(walls: Mapping[Address, Openings], nodes: Network, node_ports: Ports) 
     chains = {openings: f"wall-{number}" for number, openings in enumerate(dict.fromkeys(walls.values()))}
     for openings, chain in chains.items():
         batch.add_chain(TABLE, chain)
-        rules.add_wall(batch, TABLE, chain, openings, server_reached(), port_reached)
-    batch.add_map(TABLE, "walls", size, CHAINS)
+        rules.add_wall(batch, TABLE, chain, openings, server_reached(batch.family), port_reached)
+    batch.add_map(TABLE, "walls", (ADDRESS,), CHAINS)
     batch.add_entries(TABLE, "walls", {each.packed: chains[openings] for each, openings in walls.items()})
-    batch.add_map(TABLE, "themselves", 2 * size)
+    batch.add_map(TABLE, "themselves", (ADDRESS, ADDRESS))
     batch.add_entries(TABLE, "themselves", {2 * each.packed: b"" for each in walls})
     batch.add_set(TABLE, "nodes", (nodes,))
     _add_judge(batch, size // 4)
@@ -63,8 +63,8 @@ def table(walls: Mapping[Address, Openings], nodes: Network, node_ports: Ports) 
 
 def _add_judge(batch: Batch, words: int) -> None:
     """A pod always reaches itself."""
-    both = client(), server_reached(WORDS + words)
+    both = client(batch.family), server_reached(batch.family, WORDS + words)
     batch.add_chain(TABLE, "judge")
     batch.add_rule(TABLE, "judge", *is_related(), verdict(Verdict.ACCEPT))
     batch.add_rule(TABLE, "judge", *both, is_known("themselves", WORDS), verdict(Verdict.ACCEPT))
-    batch.add_rule(TABLE, "judge", client(), follow("walls", WORDS))
+    batch.add_rule(TABLE, "judge", client(batch.family), follow("walls", WORDS))

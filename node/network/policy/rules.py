@@ -45,7 +45,7 @@ def table(walls: Walls, version: int = 4) -> Batch:
         batch.delete_table(TABLE)
         return batch
     batch.renew_table(TABLE)
-    sides = {"ingress": (walls.ingress, client()), "egress": (walls.egress, server())}
+    sides = {"ingress": (walls.ingress, client(batch.family)), "egress": (walls.egress, server(batch.family))}
     for name, (openings, other) in sides.items():
         batch.add_chain(TABLE, name)
         if openings is not None:

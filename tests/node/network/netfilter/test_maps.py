@@ -13,7 +13,7 @@ from node.network.errors import FilterError
 from node.network.fabric import Fabric
 from node.network.namespaces import run_in
 from node.network.netfilter import flows
-from node.network.netfilter.batch import CHAINS, Batch, Hook, tables
+from node.network.netfilter.batch import CHAINS, NUMBER, Batch, Hook, tables
 from node.network.netfilter.expressions import WORDS, destination, destination_port, follow, lead_to
 
 TABLE = "test"
@@ -39,8 +39,8 @@ def leading(server: socket.socket) -> Batch:
     """What is sent to WANTED goes to a server."""
     batch = Batch()
     batch.renew_table(TABLE)
-    batch.add_map(TABLE, "doors", 4, CHAINS)
-    batch.add_map(TABLE, "servers", 8, 8)
+    batch.add_map(TABLE, "doors", (NUMBER,), CHAINS)
+    batch.add_map(TABLE, "servers", (NUMBER, NUMBER), (NUMBER, NUMBER))
     batch.add_chain(TABLE, "led")
     batch.add_entries(TABLE, "doors", {socket.inet_aton(WANTED[0]): "led"})
     batch.add_entries(TABLE, "servers", {packed(*WANTED): packed(*server.getsockname())})
