@@ -6,20 +6,23 @@ import socket
 import threading
 import time
 from collections.abc import Callable
+from contextlib import closing
+from http.client import HTTPConnection
 from typing import Any
 
 from bench.report import spread
 
 STREAM_BYTES = 1 << 28
-REQUESTS, CONNECTIONS = 1000, 150  # a round
+REQUESTS, CONNECTIONS = 500, 100  # a round
 CHUNK = bytes(1 << 18)
+PAGE = b"HTTP/1.1 200 OK\r\nContent-Length: 1024\r\n\r\n" + bytes(1024)
 
 Measure = Callable[[str, int], list[float]]
 Ask = Callable[[Measure], list[float]]  # from somewhere, at some address
 
 
 def serve(listening: socket.socket) -> None:
-    """For ever. Each byte is answered with one, `s` with a stream."""
+    """For ever. Each byte is answered with one, `s` with a stream, and a GET with a page."""
     while True:
         threading.Thread(target=_answer, args=(listening.accept()[0],), daemon=True).start()
 
@@ -27,12 +30,12 @@ def serve(listening: socket.socket) -> None:
 def _answer(connection: socket.socket) -> None:
     connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     with connection:
-        while question := connection.recv(1):
+        while question := connection.recv(1024):
             if question == b"s":
                 for _ in range(STREAM_BYTES // len(CHUNK)):
                     connection.sendall(CHUNK)
                 return
-            connection.sendall(question)
+            connection.sendall(PAGE if question.startswith(b"GET") else question)
 
 
 def compare(rounds: int, **ways: Ask) -> dict[str, Any]:
@@ -42,6 +45,7 @@ def compare(rounds: int, **ways: Ask) -> dict[str, Any]:
         "one stream (MB/s)": _stream,
         "a request on an open connection (ms)": _requests,
         "a new connection with one request (ms)": _connections,
+        "a GET by http.client on an open connection (ms)": _pages,
     }
     for name, measure in measures.items():
         taken: dict[str, list[float]] = {way: [] for way in ways}
@@ -69,6 +73,17 @@ def _requests(address: str, port: int) -> list[float]:
     with socket.create_connection((address, port)) as client:
         client.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         return [_ask(client) for _ in range(REQUESTS)]
+
+
+def _pages(address: str, port: int) -> list[float]:
+    taken = []
+    with closing(HTTPConnection(address, port)) as client:
+        for _ in range(REQUESTS):
+            began = time.perf_counter()
+            client.request("GET", "/")
+            client.getresponse().read()
+            taken.append((time.perf_counter() - began) * 1e3)
+    return taken
 
 
 def _ask(client: socket.socket) -> float:
