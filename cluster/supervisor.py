@@ -68,6 +68,7 @@ class Child:
     end_at: float = 0.0  # not 0: until then it sends its clients to others
     resume_at: float = 0.0  # not 0: whoever suspended it wants it back then, whatever happens to them
     down_until: float = 0.0  # a fault keeps it from being started again before
+    killed_pid: int = 0  # killed on request, which is no crash and brings no delay
     successor: Process | None = None
 
 
@@ -215,6 +216,7 @@ class Supervisor:
                 self._died(by_pid[pid], status)
 
     def _died(self, child: Child, status: int) -> None:
+        was_killed = 0 < child.killed_pid == child.pid
         child.last_exit, child.pid = _describe(status), 0
         if self.stopping:
             child.state = State.STOPPED
@@ -227,7 +229,7 @@ class Supervisor:
             log.warning("process ended for good", process=child.process.name, how=child.last_exit)
             return
         now = time.monotonic()
-        stable = now - child.started_at >= STABLE_S or child.restarts == 0
+        stable = now - child.started_at >= STABLE_S or child.restarts == 0 or was_killed
         child.delay_s = 0.0 if stable else min(max(child.delay_s * 2, RESTART_DELAY_S), RESTART_DELAY_LIMIT_S)
         child.state, child.due = State.RESTARTING, max(now + child.delay_s, child.down_until)
         log.warning(
@@ -296,6 +298,8 @@ class Supervisor:
             child.state = State.PAUSED
         elif number is signal.SIGCONT:
             child.state = State.RUNNING
+        elif number is signal.SIGKILL:
+            child.killed_pid = child.pid
         log.info("signalled", process=name, signal=text)
         return {"pid": child.pid}
 

@@ -57,9 +57,12 @@ def test_begins_clean(balsa_cluster, web):
 
 
 @pytest.mark.balsa_fault("kill", "apiserver")
-def test_goes_on(balsa_namespace):
+def test_goes_on(balsa_cluster, balsa_namespace):
+    balsa_namespace.list("pods")
+    balsa_cluster.kill("apiserver")
     balsa_namespace.apply(WEB)
     balsa_namespace.wait("pod/web", "Ready", timeout_s=30)
+    assert balsa_cluster.balsa("logs", "supervisor").count("restart_in_s=0.0") == 2
 
 
 def test_version(balsa_cluster):

@@ -57,7 +57,7 @@ def test_the_operator_repairs_what_was_deleted(balsa_cluster: Cluster) -> None:
 # A controller in this process, while API servers are killed
 
 
-@pytest.mark.balsa_fault("kill", "apiserver", leader=False, every_s=2)
+@pytest.mark.balsa_fault("kill", "apiserver-1", every_s=2)
 def test_a_controller_goes_on_without_its_api_server(balsa_cluster: Cluster) -> None:
     with QuotaController(config.new_client_from_config(str(balsa_cluster.kubeconfig))):
         for name in ("red", "blue"):
@@ -65,6 +65,7 @@ def test_a_controller_goes_on_without_its_api_server(balsa_cluster: Cluster) -> 
             balsa_cluster.apply(
                 {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name, "labels": labels}}
             )
+            balsa_cluster.kill("apiserver-2")
             balsa_cluster.namespace(name).wait("resourcequota/team", timeout_s=30)
 
 
