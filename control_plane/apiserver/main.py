@@ -17,6 +17,7 @@ from certs.errors import CertsError
 from control_plane.api import schema
 from control_plane.api.registry import Registry
 from control_plane.apiserver.config import Config, config, parser
+from control_plane.apiserver.core import Core
 from control_plane.apiserver.server import HTTPServer
 from control_plane.apiserver.storage.compactor import Compactor
 from control_plane.apiserver.wiring import Server, build
@@ -26,6 +27,7 @@ from store.component.process import FatalError, Lifecycle, run
 
 COMPONENT = "apiserver"
 WITHDRAW_TIMEOUT_S = 1.0
+STORE_LOOKS, STORE_LOOK_INTERVAL_S, STORE_LOOK_TIMEOUT_S = 2, 1.0, 2.5
 
 log = logs.get(COMPONENT)
 
@@ -60,6 +62,8 @@ async def _main(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
         *(asyncio.create_task(reloader.run()) for reloader in server.reloaders),
         *(asyncio.create_task(reloading.run()) for reloading in server.reloading),
     ]
+    if settings.listen_fds:
+        tasks.append(asyncio.create_task(_stand_back_without_store(server.core, http)))
     if settings.compaction_interval_s:
         compactor = Compactor(server.client, settings.compaction_interval_s)
         tasks.append(asyncio.create_task(compactor.run()))
@@ -100,6 +104,31 @@ async def _bootstrap(server: Server) -> None:
     if server.flow is not None:
         background.append(server.flow.controller.run())
     await asyncio.gather(*background)
+
+
+async def _stand_back_without_store(core: Core, http: HTTPServer) -> None:
+    """Elsewhere a load balancer would take a server out that is not ready; a shared socket does not."""
+    await core.feed.synced.wait()
+    while True:
+        await _until_store(core, answers=False)
+        log.warning("the store does not answer, leaving clients to other servers")
+        async with asyncio.TaskGroup() as group:
+            await http.stand_back(until=group.create_task(_until_store(core, answers=True)))
+        log.info("the store answers again")
+
+
+async def _until_store(core: Core, answers: bool) -> None:
+    """Each look asks anew, and a failure only counts when it lasts: this process may have been frozen."""
+    in_a_row = 0
+    while in_a_row < STORE_LOOKS:
+        await asyncio.sleep(0 if in_a_row else STORE_LOOK_INTERVAL_S)
+        try:
+            async with asyncio.timeout(STORE_LOOK_TIMEOUT_S):
+                await core.freshness.store_revision()
+            has_answered = True
+        except (StoreError, TimeoutError):
+            has_answered = False
+        in_a_row = in_a_row + 1 if has_answered is answers else 0
 
 
 async def _stop(server: Server, http: HTTPServer, settings: Config) -> None:

@@ -15,6 +15,7 @@ KEEPALIVE_TIMEOUT_S = 180.0  # without a whole head of a request
 SWEEP_INTERVAL_S = 30.0
 BACKLOG = 1024
 DRAIN_TIMEOUT_S = 5.0
+STAND_BACK_S, ACCEPT_S = 0.5, 0.005  # a server that stands back takes connections for a hundredth of the time
 
 
 class HTTPServer:
@@ -25,25 +26,48 @@ class HTTPServer:
         self._sockets = sockets
         self._context = context
         self._listeners: list[asyncio.Server] = []
+        self._is_ending = self._has_parted = False
         self._sweep = Alarm(self._close_forgotten)
 
     async def start(self) -> None:
-        loop = asyncio.get_running_loop()
-        connection = partial(HttpConnection, self._serving)
-        for sock in self._sockets:
+        await self._listen()
+        self._sweep.set(asyncio.get_running_loop().time() + KEEPALIVE_TIMEOUT_S)
+
+    async def stand_back(self, until: asyncio.Future[None]) -> None:
+        """Send clients to others that accept on the same sockets. Connections that nobody else takes are still
+        taken, so that they get an error instead of silence."""
+        self._serving.draining = True
+        self._close_idle(float("inf"))
+        while not until.done():
+            self._stop_listening()
+            await asyncio.wait([until], timeout=STAND_BACK_S)
+            if self._has_parted:
+                return
+            await self._listen()
+            await asyncio.sleep(ACCEPT_S)
+        self._serving.draining = self._is_ending
+
+    async def _listen(self) -> None:
+        loop, connection = asyncio.get_running_loop(), partial(HttpConnection, self._serving)
+        for sock in [each.dup() for each in self._sockets]:
             listener = await loop.create_server(connection, sock=sock, ssl=self._context, backlog=BACKLOG)
             self._listeners.append(listener)
-        self._sweep.set(loop.time() + KEEPALIVE_TIMEOUT_S)
+
+    def _stop_listening(self) -> None:
+        while self._listeners:
+            self._listeners.pop().close()
 
     def drain(self) -> None:
         """From now on a response ends its connection, so that clients move to another replica."""
-        self._serving.draining = True
+        self._serving.draining = self._is_ending = True
 
     def part(self) -> None:
         """Leave new connections to others that accept on the same sockets, and send them the clients too."""
         self.drain()
-        for listener in self._listeners:
-            listener.close()
+        self._has_parted = True
+        self._stop_listening()
+        for sock in self._sockets:
+            sock.close()
 
     async def stop(self) -> None:
         self.part()

@@ -140,8 +140,8 @@ class Feed:
         while True:
             try:
                 if not complete:
+                    self._first = await migrate(self._client)  # first: it waits for a store that is starting
                     self._trust_progress = honest_progress((await self._client.status()).version)
-                    self._first = await migrate(self._client)
                     await self._load()
                 complete, delay_s, self._refill = True, RETRY_DELAY_S, False
                 await self._follow()

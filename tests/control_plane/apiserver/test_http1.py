@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import re
+import socket
 from functools import partial
 
 import pytest
@@ -11,6 +12,7 @@ import pytest
 from control_plane.apiserver.http1.connection import HttpConnection, Serving
 from control_plane.apiserver.http1.requests import MAX_HEAD_BYTES, RequestReader
 from control_plane.apiserver.messages import BodyTooLarge, Response
+from control_plane.apiserver.server import HTTPServer
 
 LAST = b"GET /last HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n"
 LARGE = b"x" * 700_000
@@ -115,3 +117,30 @@ def test_a_head_without_an_end_is_not_collected():
     for _ in range(MAX_HEAD_BYTES // 4096):
         requests.feed(b"a" * 4096)
     assert [each.fault for each in requests.waiting] == ["the head of the request is too long"]
+
+
+async def test_a_server_that_stands_back_takes_only_what_nobody_else_takes():
+    async def other_handler(request):
+        return Response(200, b"other")
+
+    async def answer():
+        reader, writer = await asyncio.open_connection(*address)
+        writer.write(ask(b"GET /1") + LAST)
+        received = await reader.read()
+        writer.close()
+        return outline(received)
+
+    shared = socket.create_server(("127.0.0.1", 0))
+    address, healed = shared.getsockname(), asyncio.get_running_loop().create_future()
+    cut, other = HTTPServer(handler, [shared], None), HTTPServer(other_handler, [shared.dup()], None)
+    await cut.start()
+    await other.start()
+    standing_back = asyncio.create_task(cut.stand_back(healed))
+    await asyncio.sleep(0)
+    assert [await answer() for _ in range(10)].count(b"[200]other[200]other") >= 8
+    await other.stop()
+    assert await answer() == b"[200]/1"
+    healed.set_result(None)
+    await standing_back
+    assert await answer() == b"[200]/1[200]/last"
+    await cut.stop()
