@@ -58,7 +58,9 @@ async def _http(check: Check) -> AsyncIterator[Probe]:
         return "" if wanted.encode() in body else f"the answer does not contain {wanted!r}"
 
     connector = aiohttp.TCPConnector(force_close=True, ssl=context)
-    async with aiohttp.ClientSession(connector=connector, middlewares=[_once]) as session:
+    async with aiohttp.ClientSession(
+        connector=connector, middlewares=[_once], cookie_jar=aiohttp.DummyCookieJar()
+    ) as session:
         yield probe
 
 

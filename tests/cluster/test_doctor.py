@@ -21,7 +21,7 @@ def home(tmp_path: Path) -> Home:
 
 def test_a_line_for_each_question(home: Home) -> None:
     assert [each.what for each in doctor.examine(home)] == [
-        "network", "ports", "isolation", "limits", "kubectl", "images", "disk",
+        "network", "services", "ports", "isolation", "limits", "kubectl", "images", "disk",
     ]  # fmt: skip
     assert not home.root.exists()
 
