@@ -10,6 +10,7 @@ import asyncio
 import os
 import statistics
 import subprocess
+import sys
 import tempfile
 from collections.abc import Iterator
 from contextlib import AsyncExitStack, contextmanager, suppress
@@ -55,6 +56,10 @@ def run() -> dict[str, Any]:
 def _first_release() -> Iterator[Home]:
     with tempfile.TemporaryDirectory() as source, fresh_home() as home:
         first = release.take(1, Path(source))
+        # Otherwise each of its processes compiles the schemas, which can outlast its start.
+        subprocess.run(
+            [sys.executable, "-m", "control_plane.api.build"], cwd=source, check=True, capture_output=True
+        )
         try:
             first.balsa(home.root, "up")
             yield home
