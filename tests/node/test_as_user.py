@@ -18,6 +18,7 @@ from node.runtime.process.shim.probe import INITIAL_USER_NAMESPACE
 
 ROOT = Path(__file__).resolve().parents[2]
 USER = "nobody"
+TIMEOUT_S = 900  # for 800 tests, which take three minutes on a busy machine
 HERE = "tests/node"
 UNPACKING = f"{HERE}/images/test_unpack.py"
 
@@ -42,11 +43,12 @@ def _as_user(command: list[str], prefix: Sequence[str] = ()) -> subprocess.Compl
     if os.geteuid() == 0:
         prefix = [*prefix, "runuser", "-u", USER, "--"]
     return subprocess.run(
-        [*prefix, *command], capture_output=True, text=True, cwd=ROOT, timeout=170, check=False
+        [*prefix, *command], capture_output=True, text=True, cwd=ROOT, timeout=TIMEOUT_S, check=False
     )
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(TIMEOUT_S + 30)
 @pytest.mark.parametrize(
     ("enter", "suites"),
     [

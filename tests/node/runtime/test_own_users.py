@@ -28,7 +28,9 @@ async def image(
 
 def outside(pid: int) -> int:
     """As whom a process runs on the machine."""
-    return Path(f"/proc/{pid}").stat().st_uid
+    uid = Path(f"/proc/{pid}").stat().st_uid  # in our own user namespace, which may be a cluster's
+    ranges = (map(int, line.split()) for line in Path("/proc/self/uid_map").read_text().splitlines())
+    return next(outer + uid - inner for inner, outer, count in ranges if inner <= uid < inner + count)
 
 
 async def test_files_keep_their_owners(pods: Pods, image: str, tmp_path: Path) -> None:
@@ -39,7 +41,10 @@ async def test_files_keep_their_owners(pods: Pods, image: str, tmp_path: Path) -
         "touch /data/new /made; mkdir /data/d; stat -c %u:%g /data/old /data/new /made /etc/hosts /bin/sh /"
     )
     text = await pods.output(script, sandbox, image=image, mounts=[Mount("/data", str(volume))])
-    assert text.split() == ["0:0"] * 6
+    is_foreign = (
+        image != IMAGE and outside(os.getpid()) != 0
+    )  # an ordinary user's namespace lacks the real root
+    assert text.split() == [*["0:0"] * 4, "65534:65534" if is_foreign else "0:0", "0:0"]
     assert [(volume / each).stat().st_uid for each in ("old", "new", "d")] == [os.getuid()] * 3
 
 
@@ -47,7 +52,7 @@ async def test_its_root_is_nobody_outside(pods: Pods, runtime: ProcessRuntime, i
     sandbox = await pods.sandbox(own_users=True)
     container = await pods.start("echo here > /dev/stdout; sleep 60", sandbox, image=image)
     await pods.logged(container, "here")
-    assert outside((await runtime.container_status(container)).pid) not in {0} - {os.getuid() or -1}
+    assert outside((await runtime.container_status(container)).pid) != 0
     said = await runtime.exec_sync(
         container, ["sh", "-c", "id -u; echo x > /dev/stdout; echo y > /file && cat /file"], 10
     )
