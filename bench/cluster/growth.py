@@ -125,7 +125,8 @@ async def _usual_costs(target: Target) -> dict[str, float]:
 
 def change(number: int) -> bytes:
     """Of one of the first objects, so that their number stays."""
-    return request("PUT", f"{COLLECTION}/l-{number % OBJECTS[0]}", load.config_map("", number=str(number)))
+    name = f"l-{number % OBJECTS[0]}"
+    return request("PUT", f"{COLLECTION}/{name}", load.config_map(name, number=str(number)))
 
 
 async def _event_us(target: Target, watchers: int) -> float:

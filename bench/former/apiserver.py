@@ -49,7 +49,9 @@ def _three_members(version: Code) -> Figures:
     """A new cluster each time: it is chance whether an API server asks the leader or a follower."""
     with version.home() as home:
         version.balsa(home, "up", *API_ONLY)
-        return uvloop.run(_requests("create, 64 clients, three members", load.create, 64)(Target(home)))
+        target, measure = Target(home), _requests("create, 64 clients, three members", load.create, 64)
+        uvloop.run(measure(target))  # opens the connections to the store
+        return uvloop.run(measure(target))
 
 
 def _requests(name: str, make: Callable[[int], bytes], clients: int) -> Measure:
