@@ -13,7 +13,7 @@ import time
 from pathlib import Path
 
 from cluster import control
-from cluster.errors import ClusterError, NotRunning
+from cluster.errors import ClusterError
 from cluster.home import Home
 
 TIMEOUT_S = 40.0
@@ -27,7 +27,7 @@ def stop(home: Home) -> bool:
     pid = home.supervisor_pid()
     try:
         control.call(home, {"op": "stop"})
-    except NotRunning:  # it has only begun to start, or is ending already
+    except ClusterError:  # it has only begun to start, is too busy to answer, or is ending already
         _terminate(home, pid)
     deadline = time.monotonic() + TIMEOUT_S
     while home.is_running():
