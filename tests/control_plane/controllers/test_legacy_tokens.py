@@ -12,6 +12,7 @@ import pytest
 from control_plane.api import meta
 from control_plane.api.legacy_tokens import INVALID_SINCE, LAST_USED, TRACKING, day
 from control_plane.client.gvr import CONFIGMAPS, SECRETS, SERVICE_ACCOUNTS
+from control_plane.controllers import legacy_token_cleaner
 from control_plane.controllers.context import Options
 from control_plane.controllers.legacy_token_cleaner import Fate, LegacyTokenCleaner, fate, mounted_secrets
 from control_plane.controllers.main import Manager
@@ -71,7 +72,8 @@ def test_what_pods_mount() -> None:
     assert mounted_secrets([pod("p", spec={"volumes": volumes})]) == {"default/old"}
 
 
-async def test_a_token_is_marked_and_deleted_a_year_later() -> None:
+async def test_a_token_is_marked_and_deleted_a_year_later(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(legacy_token_cleaner, "PERIOD_S", 60.0)  # the timers of a whole day take long
     clock = VirtualClock(NOW)
     api = FakeApi(now=lambda: NOW - 1000 * DAY_S)
     api.create(SERVICE_ACCOUNTS, ACCOUNT)
@@ -87,7 +89,7 @@ async def test_a_token_is_marked_and_deleted_a_year_later() -> None:
         assert found is not None
         assert meta.labels(found)[INVALID_SINCE] == day(NOW)
         api.update(SECRETS, {**found, "metadata": {**found["metadata"], "labels": {INVALID_SINCE: ago(400)}}})
-        await clock.advance(DAY_S + 1)
+        await clock.advance(61)
         await settle()
         assert api.get(SECRETS, "old", "default") is None
     finally:

@@ -132,7 +132,7 @@ spec: {limits: [{type: Container, default: {cpu: 100m}}]}
 def test_more_kinds(kubectl: Kubectl) -> None:
     kubectl("apply", "-f", "-", input=MORE)
     kubectl("create", "poddisruptionbudget", "keep", "--selector=app=web", "--max-unavailable=1")
-    kubectl("create", "ingress", "door", "--rule=example.com/a=web:80")
+    kubectl("create", "ingress", "door", "--class=none", "--rule=example.com/a=web:80")
     check(
         kubectl,
         """
@@ -215,7 +215,7 @@ Name:             door
 Labels:           <none>
 Namespace:        {namespace}
 Address:
-Ingress Class:    <none>
+Ingress Class:    none
 Default backend:  <default>
 Rules:
   Host         Path  Backends
