@@ -76,7 +76,7 @@ export class TimeBar {
     const text = world.isLive ? "now" : `${clock(world.moment)}, ${duration((end - world.moment) / 1000)} ago`;
     slider.setAttribute("aria-valuetext", text);
     if (document.activeElement !== this.label) this.label.value = localTime(world.now());
-    const isCut = document.body.dataset.connection !== "live" || world.states.processes?.state === "broken";
+    const isCut = document.body.dataset.connection === "broken" || world.states.processes?.state === "broken";
     setText(this.live, !world.isLive ? "Back to now" : isCut ? "Offline" : "Live");
     this.live.classList.toggle("cut", isCut);
     this.live.setAttribute("aria-pressed", world.isLive);
