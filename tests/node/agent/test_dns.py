@@ -116,8 +116,8 @@ def test_offline(value: str, offline: bool, monkeypatch: pytest.MonkeyPatch) -> 
     monkeypatch.setenv("BALSA_OFFLINE", value)
     flags = [f"--{name}=f" for name in REQUIRED]
     assert is_offline() is offline
-    assert parser().parse_args(flags).resolv_conf == ("" if offline else "/etc/resolv.conf")
-    assert parser().parse_args([*flags, "--resolv-conf=/x"]).resolv_conf == "/x"
+    assert parser.__wrapped__().parse_args(flags).resolv_conf == ("" if offline else "/etc/resolv.conf")
+    assert parser.__wrapped__().parse_args([*flags, "--resolv-conf=/x"]).resolv_conf == "/x"
 
 
 @pytest.mark.parametrize(

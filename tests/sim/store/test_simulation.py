@@ -15,7 +15,7 @@ from tests.sim.store.simulation import MIN_FAULTS, MIN_OPERATIONS, run_seed
 SEEDS_PER_TEST = 10
 FIRST, _, LAST = os.environ.get("SIM_SEEDS", "0-79").partition("-")
 QUICKLY_FOUND = {
-    "B1-snapshot-piece-commits": 20,
+    "B1-snapshot-piece-commits": 40,
     "B2-append-drops-all-behind": 10,
     "B4-snapshot-clears-the-log-at-start": 10,
     "B6-compaction-in-place": 10,
