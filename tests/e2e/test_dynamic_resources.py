@@ -167,5 +167,6 @@ def test_a_pod_that_knows_nothing_of_claims_gets_devices(newest: Kubectl, device
     given = claim["status"]["allocation"]["devices"]["results"]
     assert sorted(each["device"] for each in given) == ["big", "small"]
     until("the node knows", lambda: "example.com is not registered" in newest("describe", "pod", "plain"))
+    until("it reports", lambda: newest.json("get", "pod", "plain")["status"].get("containerStatuses"))
     newest("delete", "pod", "plain")
     until("its claim goes with it", lambda: not claims(newest))

@@ -70,6 +70,8 @@ def resource_claims(pod: Object) -> Iterator[str]:
     for status in (pod.get("status") or {}).get("resourceClaimStatuses") or ():
         if status.get("resourceClaimName"):
             yield status["resourceClaimName"]
+    if extended := meta.nested(pod, "status", "extendedResourceClaimStatus", "resourceClaimName"):
+        yield extended
 
 
 def volume_secrets(volume: Object) -> set[tuple[str, str]]:

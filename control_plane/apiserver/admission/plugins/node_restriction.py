@@ -206,6 +206,9 @@ def _pod_status(node: str, request: AdmissionRequest) -> None:
     claims = [meta.nested(pod, "status", "resourceClaimStatuses", default=None) or [] for pod in (old, new)]
     if claims[0] != claims[1]:
         raise forbidden(request, f'node "{node}" cannot update resource claim statues')
+    extended = [meta.nested(pod, "status", "extendedResourceClaimStatus") for pod in (old, new)]
+    if extended[0] != extended[1]:
+        raise forbidden(request, f'node "{node}" cannot update extended resource claim status')
 
 
 def _node(node: str, request: AdmissionRequest) -> None:
