@@ -16,7 +16,8 @@ from cluster import stop
 from cluster.home import Home
 
 ROOT = Path(__file__).parents[2]
-UNSET = ("BALSA_HOME", "PYTHONPATH", "MAKELEVEL", "MAKEFLAGS", "MFLAGS")  # make may run these tests itself
+# make may run these tests itself
+UNSET = ("BALSA_HOME", "PYTHONPATH", "MAKELEVEL", "MAKEFLAGS", "MFLAGS", "ARGS")
 TIMEOUT_S = 60.0
 PYTHON = """#!/bin/sh
 echo "$*" >> {log}

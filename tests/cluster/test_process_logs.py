@@ -41,8 +41,8 @@ def test_no_lines(home: Home, capsysbinary: pytest.CaptureFixture[bytes]) -> Non
 
 
 def test_an_unknown_process(home: Home, capsys: pytest.CaptureFixture[str]) -> None:
-    assert cli.main(["logs", "store"]) == 1
-    assert capsys.readouterr().err == "balsa: there is no log of 'store'; there are logs of: store-1\n"
+    assert cli.main(["logs", "store-9"]) == 1
+    assert capsys.readouterr().err == "balsa: there is no log of 'store-9'; there are logs of: store-1\n"
 
 
 def test_nothing_is_missed_when_the_log_is_rotated(home: Home, monkeypatch: pytest.MonkeyPatch) -> None:
