@@ -13,7 +13,8 @@ from tests.kubectl import Kubectl
 
 pytestmark = pytest.mark.cluster
 
-PATHS = ":".join([str(Path(__file__).parents[2]), *filter(None, sys.path)])  # of the driver's modules
+ROOT = str(Path(__file__).parents[2])  # mounted, since it may lie in /tmp, of which pods have their own
+PATHS = ":".join([ROOT, *filter(None, sys.path)])  # of the driver's modules
 DRIVER = """
 apiVersion: v1
 kind: Pod
@@ -30,7 +31,9 @@ spec:
     volumeMounts:
     - {name: kubelet, mountPath: /var/lib/kubelet, mountPropagation: Bidirectional}
     - {name: cdi, mountPath: /var/run/cdi}
+    - {name: checkout, mountPath: "ROOT", readOnly: true}
   volumes:
+  - {name: checkout, hostPath: {path: "ROOT"}}
   - {name: kubelet, hostPath: {path: /var/lib/kubelet, type: Directory}}
   - {name: cdi, hostPath: {path: /var/run/cdi, type: DirectoryOrCreate}}
 """
@@ -107,7 +110,7 @@ def apply(newest: Kubectl, node: str) -> Iterator[Run]:
     given: list[str] = []
 
     def run(manifest: str) -> None:
-        text = manifest.replace("NODE", node).replace("SPACE", newest.namespace)
+        text = manifest.replace("NODE", node).replace("SPACE", newest.namespace).replace("ROOT", ROOT)
         given.append(text.replace("PYTHON,", f"{sys.executable},").replace("PATHS", PATHS))
         newest("apply", "-f", "-", input=given[-1])
 
