@@ -167,7 +167,8 @@ class HttpConnection(DataProtocol):
         await self.wire.write(responses.LAST_CHUNK)
 
     def _head(self, incoming: Incoming, response: Response) -> bytes:
-        if self._serving.draining or not incoming.keep_alive:
+        may_skip_body = not incoming.is_complete and "Expect" in incoming.headers  # it was not asked for
+        if self._serving.draining or may_skip_body or not incoming.keep_alive:
             incoming.keep_alive, response.headers["Connection"] = False, "close"
         elif incoming.is_http_10:
             response.headers["Connection"] = "keep-alive"

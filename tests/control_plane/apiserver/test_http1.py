@@ -111,6 +111,15 @@ async def test_a_client_that_waits_is_asked_for_its_body(client):
     assert outline(await reader.read()) == b"[200]a[200]/last"
 
 
+async def test_a_client_that_is_answered_without_its_body_is_told_to_leave(client):
+    """Its next request would be taken for that body."""
+    reader, writer = client
+    writer.write(ask(b"POST /1", b"Content-Length: 1", b"Expect: 100-continue"))
+    assert b"Connection: close" in await reader.readuntil(b"\r\n\r\n")
+    writer.write(b"a")
+    assert await reader.read() == b"/1"
+
+
 def test_a_head_without_an_end_is_not_collected():
     requests = RequestReader()
     requests.feed(b"GET / HTTP/1.1\r\nX: ")
