@@ -133,13 +133,12 @@ class Candidacy:
 
     def on_pre_vote(self, peer: int, message: Message) -> None:
         now = self._clock()
-        granted = (
-            message["term"] > self._core.term
-            and not self.vouches_for_leader(now)
-            and (message["last_log_term"], message["last_log_index"]) >= self._log_end()
-        )
+        is_behind = (message["last_log_term"], message["last_log_index"]) < self._log_end()
+        granted = message["term"] > self._core.term and not self.vouches_for_leader(now) and not is_behind
         if granted:
             self._elections.agreed_to_another(now)
+        elif is_behind:
+            self._elections.another_is_behind(now)
         term = message["term"] if granted else self._core.term
         self._send(
             peer, {"type": "pre_vote_reply", "term": term, "ballot": message["ballot"], "granted": granted}

@@ -37,6 +37,7 @@ class Elections:
         self.ballot = rng.getrandbits(32)  # names one asking, so that late answers to another do not count
         self.ask_at: float | None = None  # set while the leader's connection is lost
         self._hurry_until = 0.0
+        self._waits_for_turn = False  # since the leader was lost, it has neither asked nor agreed to anybody
 
     def hurried(self, now: float) -> bool:
         return now < self._hurry_until
@@ -53,6 +54,7 @@ class Elections:
         rank = ranks.index(self._member_id) if self._member_id in ranks else len(ranks)
         self.ask_at = now + rank * RANK_STEP_S + self._rng.uniform(0, RANK_STEP_S / 5)
         self._hurry_until = now + HURRY_S
+        self._waits_for_turn = True
 
     def leader_heard(self) -> None:
         self._granted = None
@@ -60,8 +62,14 @@ class Elections:
         self._hurry_until = 0.0
 
     def agreed_to_another(self, now: float) -> None:
+        self._waits_for_turn = False
         if self.ask_at is not None:
             self.ask_at = now + YIELD_S + self._rng.uniform(0, YIELD_S / 3)
+
+    def another_is_behind(self, now: float) -> None:
+        """A member of a better rank has asked and cannot win: this one need not wait for its turn."""
+        if self._waits_for_turn and self.ask_at is not None:
+            self.ask_at = now
 
     def due(self, now: float) -> bool:
         """Whether to ask early, because the leader is gone."""
@@ -70,6 +78,7 @@ class Elections:
     def ask(self, now: float) -> int:
         """Begin an asking; returns its ballot."""
         self.ballot += 1
+        self._waits_for_turn = False
         self._granted = {self._member_id}
         if self.ask_at is not None:
             hurried = self.hurried(now)

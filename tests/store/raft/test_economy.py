@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from store.raft.prevote import RANK_STEP_S
 from store.raft.replication import SPARE_INTERVAL_S
 from tests.store.raft.simulated import SimulatedCluster, SimulatedMember
 
@@ -180,3 +181,19 @@ def test_news_of_a_commit_is_not_acknowledged_and_the_next_heartbeat_is() -> Non
         cluster.deliver()
         needed.turn()
         assert (needed.core.commit, cluster.deliver()) == (a.core.commit, answers)
+
+
+def test_a_spared_follower_of_the_first_rank_does_not_hold_up_an_election() -> None:
+    cluster, a, first, second = burst()
+    second.propose(b"x")  # now it is the one that is needed
+    for member in (second, a, second):
+        member.turn()
+        cluster.deliver()
+    assert first.log < second.log
+    cluster.kill("A")
+    for _ in range(9):
+        cluster.now += RANK_STEP_S / 10
+        for member in (first, second):
+            member.turn()
+            cluster.deliver()
+    assert second.core.is_leader
