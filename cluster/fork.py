@@ -57,6 +57,7 @@ def share(*names: str) -> None:
         components.preload(name)
     gc.freeze()
     gc.enable()
+    heap.empty_caches()
     heap.fill_holes()
     _shared.update(names)
 

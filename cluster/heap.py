@@ -3,14 +3,20 @@
 Imports leave thousands of small holes all over malloc's heap. Python does not use them, but OpenSSL in each child
 does, and for every hole the kernel copies a page: about 4 MiB a process. So the holes are filled before the fork,
 and children allocate side by side at the heap's end.
+
+The interpreter's caches, and the holes between its small objects, cost each child another MiB in the same way.
 """
 
 from __future__ import annotations
 
 import ctypes
+import gc
+import sys
 
 PLUGS_BYTES = (2024, 488, 232, 104, 56, 24)  # down to glibc's smallest chunk
 MAX_PLUGS = 50_000  # of one size
+SMALL_SIZES_BYTES = range(16, 513, 16)  # of Python's own allocator
+SMALL_HOLES_BYTES = 24 * 1024  # of one size; imports leave less
 
 _libc = ctypes.PyDLL(None)
 
@@ -21,7 +27,26 @@ class _Usage(ctypes.Structure):
     _fields_ = (("others", ctypes.c_size_t * 9), ("keepcost", ctypes.c_size_t))
 
 
+def empty_caches() -> None:
+    """A child would use the objects on the free lists again, and count down the references to each name that it
+    pushes out of the cache of attributes."""
+    gc.collect()
+    getattr(sys, "_clear_internal_caches" if sys.version_info >= (3, 13) else "_clear_type_cache")()
+
+
 def fill_holes() -> None:
+    _fill_python_holes()
+    _fill_malloc_holes()
+
+
+def _fill_python_holes() -> None:
+    for size_bytes in SMALL_SIZES_BYTES:
+        size = ctypes.c_size_t(size_bytes)
+        for _ in range(SMALL_HOLES_BYTES // size_bytes):
+            ctypes.pythonapi.PyObject_Malloc(size)
+
+
+def _fill_malloc_holes() -> None:
     """With another C library than glibc nothing happens, and processes only need more memory."""
     if not hasattr(_libc, "mallinfo2"):
         return

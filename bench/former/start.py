@@ -17,7 +17,7 @@ SETTLE_S = 20.0  # the figures of Kubernetes are taken 20 s after its start
 def run() -> dict[str, Any]:
     with code.both() as codes:
         compare(codes, start, 1)  # the very first start compiles the API's schemas
-        return compare(codes, start, ROUNDS) | compare(codes, memory, 1)
+        return compare(codes, start, ROUNDS) | compare(codes, memory, 3)
 
 
 def start(version: Code) -> Figures:

@@ -20,8 +20,6 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from cryptography.hazmat.primitives.ciphers.algorithms import AES
 from cryptography.hazmat.primitives.ciphers.modes import CBC
 from cryptography.hazmat.primitives.padding import PKCS7
-from nacl.exceptions import CryptoError
-from nacl.secret import SecretBox
 
 from control_plane.apiserver.storage.encryption.errors import CannotDecrypt
 
@@ -97,6 +95,8 @@ class AesCbc(Provider):
 
 class Secretbox(Provider):
     def __init__(self, name: str, secret: bytes) -> None:
+        from nacl.secret import SecretBox  # 1 MiB that few clusters need
+
         self.prefix = _prefix("secretbox", name)
         self._box = SecretBox(secret)
 
@@ -104,6 +104,8 @@ class Secretbox(Provider):
         return bytes(self._box.encrypt(value))
 
     def decrypt(self, value: bytes, path: bytes) -> bytes:
+        from nacl.exceptions import CryptoError
+
         try:
             return self._box.decrypt(value)
         except (CryptoError, ValueError) as error:
