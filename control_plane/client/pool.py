@@ -3,7 +3,7 @@
 A request takes an idle connection, the last used first, so that no more are open than are needed at once. When
 there is none it waits for whichever comes first: one that another request gives back, or one that is opened
 meanwhile. Only a few are opened at a time: a handshake costs as much as several requests, and a burst is over
-before a hundred of them are done.
+before a hundred of them are done. Those that a burst leaves behind are closed: each holds 100 KiB at both ends.
 
 Several servers may accept on one address, and one of them be frozen: its connections stay open and say nothing. So
 when a request has had no answer for DOUBT_S, only connections are used that were heard of since it was sent; new
@@ -27,6 +27,8 @@ CONNECT_TIMEOUT_S = 5.0
 MAX_REQUESTS_IN_FLIGHT = 128  # more wait here
 MAX_OPENING = 4
 DOUBT_S = 3.0
+KEPT_IDLE = 2
+SPARE_S = 4.0  # further idle connections are closed after once to twice this time
 
 
 class Headers(Mapping[str, str]):
@@ -54,6 +56,7 @@ class Pool:
         self._host_header = parts.netloc.rpartition("@")[2]
         self._prefix = parts.path.rstrip("/")
         self._idle: list[Connection] = []
+        self._sweep: asyncio.TimerHandle | None = None
         self._sent: dict[Connection, float] = {}  # when, of requests without an answer, the oldest first
         self._unanswered = 0.0  # when the last request was sent that was given up
         self._waiting: deque[asyncio.Future[Connection]] = deque()
@@ -103,6 +106,8 @@ class Pool:
             waiter.set_exception(NotSent(f"{self._host_header}: the client was closed"))
         while self._idle:
             self._idle.pop().close()
+        if self._sweep is not None:
+            self._sweep.cancel()
 
     # ---- connections
 
@@ -140,6 +145,17 @@ class Pool:
             waiter.set_result(connection)
         else:
             self._idle.append(connection)
+            self._sweep_later()
+
+    def _sweep_later(self) -> None:
+        if self._sweep is None and len(self._idle) > KEPT_IDLE:
+            self._sweep = asyncio.get_running_loop().call_later(SPARE_S, self._close_spare)
+
+    def _close_spare(self) -> None:
+        while len(self._idle) > KEPT_IDLE and self._time() - self._idle[0].last_heard >= SPARE_S:
+            self._idle.pop(0).close()
+        self._sweep = None
+        self._sweep_later()
 
     def _next(self) -> asyncio.Future[Connection] | None:
         while self._waiting:

@@ -317,3 +317,25 @@ async def test_a_thousand_watches_open_a_few_connections_at_a_time() -> None:
         server.close()
     assert counts["all"] >= 30
     assert counts["most"] == pool.MAX_OPENING
+
+
+async def test_connections_that_a_burst_leaves_behind_are_closed(server, monkeypatch):
+    monkeypatch.setattr(pool, "SPARE_S", 0.05)
+    together = asyncio.Barrier(8)
+
+    async def answer(request):
+        await together.wait()
+        return await server.echo(request)
+
+    def still_open():
+        return {each.transport for each in server.seen} - {None}
+
+    server.handler = answer
+    async with Client(server.config(), "test") as client, asyncio.timeout(20):
+        await asyncio.gather(*(client.get(CONFIGMAPS, "default", "a") for _ in range(8)))
+        while len(still_open()) > pool.KEPT_IDLE:  # noqa: ASYNC110 - the server tells nobody
+            await asyncio.sleep(0.01)
+        kept = still_open()
+        server.handler = server.echo
+        await client.get(CONFIGMAPS, "default", "a")
+        assert server.seen[-1].transport in kept
