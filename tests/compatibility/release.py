@@ -11,9 +11,9 @@ from io import BytesIO
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
-COMMITS = {1: "c7c3ed48a9", 2: "38d42fcd8f"}
+COMMITS = {1: "c7c3ed48a9", 2: "38d42fcd8f", 3: "949ce35209"}
 """The stored format → the release that this repository promises to open. Who changes the
-format adds the last commit of the one that was current."""
+format adds a commit that writes the new one."""
 TIMEOUT_S = 120
 
 
