@@ -112,8 +112,11 @@ async def _stand_back_without_store(core: Core, http: HTTPServer) -> None:
     while True:
         await _until_store(core, answers=False)
         log.warning("the store does not answer, leaving clients to other servers")
+        core.has_store = False
+        core.feed.wake_watchers()
         async with asyncio.TaskGroup() as group:
             await http.stand_back(until=group.create_task(_until_store(core, answers=True)))
+        core.has_store = True
         log.info("the store answers again")
 
 

@@ -7,6 +7,7 @@ import os
 import random
 import shlex
 import signal
+import socket
 import subprocess
 import sys
 import time
@@ -178,6 +179,19 @@ def test_an_apiserver_that_is_cut_off_reads_nothing(site: Site) -> None:
     with site.fault("partition apiserver-1"):
         until("reads fail", lambda: not site.answer(url, timeout_s=SILENCE_S))
     assert site.answer(url)
+
+
+def test_an_apiserver_that_is_cut_off_lets_its_watchers_go(site: Site) -> None:
+    """On a new connection they find a server that knows what happens."""
+    with (
+        socket.create_connection(("127.0.0.1", site.ask.spec.ports["apiserver"]), timeout=40) as plain,
+        site.ask.api_context.wrap_socket(plain, server_hostname="localhost") as watch,
+        watch.makefile("rb") as answer,
+    ):
+        watch.sendall(b"GET /api/v1/secrets?watch=true HTTP/1.1\r\nHost: localhost\r\n\r\n")
+        assert b" 200 " in answer.readline()
+        with site.fault("partition apiserver-1"):
+            assert answer.read().endswith(b"\r\n0\r\n\r\n")
 
 
 def test_a_slow_network_and_slow_disks_delay_writes(site: Site) -> None:

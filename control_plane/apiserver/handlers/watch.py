@@ -46,6 +46,7 @@ PREFERENCE = re.compile(r"\bbookmarks=([0-9]{1,4})\b")
 BOOKMARK_BEFORE_END_S = 2.0
 MIN_TIMEOUT_S = 1800  # when the client names none: between this and twice this, as kube-apiserver
 MAX_SILENCE_S = 30.0  # how often an idle watch looks whether it should end
+WITHOUT_STORE_S = 15.0  # a server that has lost the store ends watches of this age: another one may know more
 
 BOOKMARK, ERROR = "BOOKMARK", "ERROR"
 INITIAL_EVENTS_END = "k8s.io/initial-events-end"
@@ -145,10 +146,8 @@ class Session:
 
     async def run(self, write: Write) -> None:
         clock = self._ctx.core.monotonic
-        timeout_s = self._options.timeout_s
-        if timeout_s is None or timeout_s <= 0:
-            timeout_s = MIN_TIMEOUT_S + random.randrange(MIN_TIMEOUT_S)  # noqa: S311 - spreads reconnects
-        ends_at = clock() + timeout_s
+        began = clock()
+        ends_at = began + self._timeout_s()
         bookmark_at = self._next_bookmark(clock(), ends_at)
         await self._send_initial(write)
         self._ctx.request.begun()
@@ -159,7 +158,8 @@ class Session:
                     stops = True
                     ends_at = min(ends_at, clock() + random.random() * self._ctx.core.watch_grace_s)  # noqa: S311
                 sent, now = await self._send_changes(write), clock()
-                if now >= ends_at:
+                until = ends_at if self._ctx.core.has_store else min(ends_at, began + WITHOUT_STORE_S)
+                if now >= until:
                     if stops and not sent and self._options.allow_bookmarks:
                         await self._send_bookmark(write)  # another server goes on from here
                     return
@@ -169,12 +169,18 @@ class Session:
                     await self._send_bookmark(write)
                     bookmark_at = self._next_bookmark(now, ends_at)
                     continue  # a slow client may have taken long over it
-                silence_s = min(ends_at - now, bookmark_at - now, MAX_SILENCE_S)
+                silence_s = min(until - now, bookmark_at - now, MAX_SILENCE_S)
                 self._position = await self._cache.wait(silence_s, self._topic)
         except Lagged:
             return
         except StatusError as error:  # a conversion webhook does not answer
             await write(self._encoder.error(error))
+
+    def _timeout_s(self) -> float:
+        asked_s = self._options.timeout_s
+        if asked_s is not None and asked_s > 0:
+            return asked_s
+        return MIN_TIMEOUT_S + random.randrange(MIN_TIMEOUT_S)  # noqa: S311 - spreads reconnects
 
     async def _send_initial(self, write: Write) -> None:
         batch: list[bytes] = []

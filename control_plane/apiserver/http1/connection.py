@@ -165,6 +165,8 @@ class HttpConnection(DataProtocol):
         await self.wire.write(self._head(incoming, response))
         await stream(self.wire.write_chunk)
         await self.wire.write(responses.LAST_CHUNK)
+        if self._serving.draining:  # since the head was sent
+            incoming.keep_alive = False
 
     def _head(self, incoming: Incoming, response: Response) -> bytes:
         may_skip_body = not incoming.is_complete and "Expect" in incoming.headers  # it was not asked for
