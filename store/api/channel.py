@@ -20,7 +20,7 @@ from store.api.service import StoreService
 from store.client import channel_codec as codec
 from store.client import channel_frames as frames
 from store.component import eager, logs
-from store.component.data_protocol import DataProtocol
+from store.component.data_protocol import DataProtocol, release
 from store.mvcc import messages as kv
 from store.mvcc.errors import Code, RequestError
 
@@ -54,6 +54,7 @@ class ChannelConnection(DataProtocol):
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._server.remove(self)
+        release(self._transport)
 
     def pause_writing(self) -> None:
         """A client that reads no answers gets no more questions in."""

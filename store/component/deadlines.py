@@ -45,12 +45,16 @@ class Deadlines:
 
     def __init__(self) -> None:
         self._due: dict[asyncio.Task[Any], float] = {}
-        self._alarm = Alarm(self._expire)
+        self._alarm: Alarm | None = (
+            None  # only while it is set: it makes a cycle, which the store never collects
+        )
 
     def within(self, timeout_s: float) -> Deadlines:
         task = asyncio.current_task()
         assert task is not None
         due = self._due[task] = task.get_loop().time() + timeout_s
+        if self._alarm is None:
+            self._alarm = Alarm(self._expire)
         self._alarm.set(due)
         return self
 
@@ -70,4 +74,7 @@ class Deadlines:
         for task in [task for task, due in self._due.items() if due <= now]:
             del self._due[task]
             task.cancel()
-        self._alarm.set(min(self._due.values(), default=math.inf))
+        if self._due and self._alarm is not None:
+            self._alarm.set(min(self._due.values()))
+        else:
+            self._alarm = None

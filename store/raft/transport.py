@@ -24,7 +24,7 @@ from urllib.parse import urlsplit
 import msgpack
 
 from store.component import faults, logs
-from store.component.data_protocol import DataProtocol
+from store.component.data_protocol import DataProtocol, release
 from store.raft.codec import LENGTH, PROTOCOL_VERSION, FrameReader, Message, decode, encode
 from store.raft.errors import ProtocolError
 from store.raft.greeting import Greeter, Verdict
@@ -128,6 +128,9 @@ class _Link(DataProtocol):
     def connection_lost(self, exc: Exception | None) -> None:
         self.greeted()
         self._late.waiting.clear()
+        self._late = LateMessages(lambda _: None)  # the former one leads back here
+        if self.transport is not None:
+            release(self.transport)
         self.owner._lost(self)
         if not self.closed.done():
             self.closed.set_result(None)

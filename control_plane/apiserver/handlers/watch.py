@@ -13,7 +13,7 @@ from __future__ import annotations
 
 import random
 import re
-from collections.abc import Callable, Hashable
+from collections.abc import Hashable
 from dataclasses import dataclass
 from typing import Any
 
@@ -52,7 +52,6 @@ BOOKMARK, ERROR = "BOOKMARK", "ERROR"
 INITIAL_EVENTS_END = "k8s.io/initial-events-end"
 
 Object = dict[str, Any]
-Encode = Callable[[str, Change], bytes]
 
 
 @dataclass(slots=True)
@@ -142,7 +141,6 @@ class Session:
             options.label_selector,
             options.field_selector,
         )
-        self._shares = encoder.frame is _shared_frame
 
     async def run(self, write: Write) -> None:
         clock = self._ctx.core.monotonic
@@ -205,7 +203,7 @@ class Session:
             return False
         self._position += len(changes)
         # Watchers with the same selection are mostly at the same place too: the first works for all of them.
-        shares = self._shares and changes[0].revision > self._start.revision
+        shares = self._encoder.is_plain and changes[0].revision > self._start.revision
         batch = (self._position, len(changes), self._alike)
         last, events, sent = self._cache.last_batch
         if not shares or last != batch:
@@ -274,7 +272,10 @@ class Encoder:
             ctx.resource.api_version, ctx.resource.kind
         )
         self.content_type = f"{PROTOBUF};stream=watch" if self._as_protobuf else JSON
-        self.frame: Encode = _shared_frame if respond.is_plain(ctx, target) else self._own_frame
+        self.is_plain = respond.is_plain(ctx, target)
+
+    def frame(self, event_type: str, change: Change) -> bytes:
+        return change.frame(event_type) if self.is_plain else self._own_frame(event_type, change)
 
     def bookmark(self, revision: int, annotations: dict[str, str] | None) -> bytes:
         resource = self._ctx.resource
@@ -314,7 +315,3 @@ class Encoder:
         if self._as_protobuf:
             return protobuf.encode_watch_event(event_type, protobuf.encode(obj))
         return encode_frame(event_type, orjson.dumps(obj))
-
-
-def _shared_frame(event_type: str, change: Change) -> bytes:
-    return change.frame(event_type)

@@ -21,7 +21,7 @@ from control_plane.apiserver.http1.requests import Incoming
 from control_plane.apiserver.http1.wire import Wire
 from control_plane.apiserver.messages import Connection, Request, Response, Stream
 from store.component import logs
-from store.component.data_protocol import DataProtocol
+from store.component.data_protocol import DataProtocol, release
 
 Handler = Callable[[Request], Awaitable[Response]]
 
@@ -59,8 +59,10 @@ class HttpConnection(DataProtocol):
     def connection_lost(self, exc: Exception | None) -> None:
         self._serving.connections.discard(self)
         self.wire.lost()
+        release(self.wire.transport)
         if self.task is not None:
             self.task.cancel()
+            self.task = None  # its error leads back here
 
     def pause_writing(self) -> None:
         self.wire.writable.clear()

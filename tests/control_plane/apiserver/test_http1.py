@@ -3,12 +3,17 @@
 from __future__ import annotations
 
 import asyncio
+import gc
 import re
 import socket
+import weakref
 from functools import partial
 
 import pytest
+import uvloop
 
+from certs import tls
+from certs.ca import CertificateAuthority
 from control_plane.apiserver.http1.connection import HttpConnection, Serving
 from control_plane.apiserver.http1.requests import MAX_HEAD_BYTES, RequestReader
 from control_plane.apiserver.messages import BodyTooLarge, Response
@@ -153,3 +158,34 @@ async def test_a_server_that_stands_back_takes_only_what_nobody_else_takes():
     await standing_back
     assert await answer() == b"[200]/1[200]/last"
     await cut.stop()
+
+
+@pytest.mark.parametrize("ends", [True, False], ids=["idle", "during a watch"])
+def test_a_lost_connection_is_freed_without_the_collector(tmp_path, ends):
+    authority = CertificateAuthority.create("test")
+    authority.issue_server("server", ["127.0.0.1"]).write(tmp_path / "crt", tmp_path / "key")
+    context = tls.server_context(tmp_path / "crt", tmp_path / "key")
+
+    async def answer(request):
+        return Response(stream=lambda write: asyncio.sleep(0 if ends else 60))
+
+    async def visit():
+        serving, freed, loop = Serving(answer), asyncio.Event(), asyncio.get_running_loop()
+        async with await loop.create_server(
+            partial(HttpConnection, serving), "127.0.0.1", 0, ssl=context
+        ) as server:
+            address = server.sockets[0].getsockname()
+            reader, writer = await asyncio.open_connection(
+                *address, ssl=tls.client_context_of(authority.cert_pem)
+            )
+            writer.write(ask(b"GET /"))
+            await reader.readline()
+            weakref.finalize(*serving.connections, freed.set)
+            writer.transport.abort()
+            await asyncio.wait_for(freed.wait(), 10)
+
+    gc.disable()
+    try:
+        uvloop.run(visit())
+    finally:
+        gc.enable()
