@@ -1,4 +1,4 @@
-"""Where the time of one create goes: what the client waits for, and what the apiserver's processor does for it.
+"""Where the time of a create and of a watch event goes: what the client waits for, and what the processor does.
 
 The waiting is measured without a profile: the client's, the store's share of it by the apiserver's own metric, the
 sync's share of that by the store's. The processor time is divided by a profile of the running server. Profiling
@@ -15,7 +15,7 @@ from typing import Any
 import uvloop
 
 from bench.apiserver.http_load import request
-from bench.apiserver.load import Target, create
+from bench.apiserver.load import Target, create, watch
 from bench.cluster.home import fresh_home, start
 from bench.cluster.load import cpu
 from certs.kubeconfig import KubeConfig
@@ -48,6 +48,7 @@ STEPS = {  # what each begins with; all are called, in the end, by ANSWER
     "store: encode and send": "storage/objects.py:create",
     "answer: encode": "handlers/respond.py:stored_object",
 }
+WATCH, SEND, WRITE = "handlers/watch.py:run", "handlers/watch.py:_send_changes", "http1/wire.py:write_chunk"
 _LINE = re.compile(r"^\s*(?:\d+/)?(\d+)\s+\S+\s+\S+\s+(\S+)\s+\S+\s+(.+):\d+\((\w+)\)$", re.MULTILINE)
 _TOTAL = re.compile(r"in ([\d.]+) seconds")
 
@@ -61,7 +62,30 @@ def run() -> dict[str, Any]:
 async def _measure(home: Home) -> dict[str, Any]:
     target = Target(home)
     await target.run(create, 1)
-    return {f"{clients} clients": await _layers(target, clients) for clients in CLIENTS}
+    creates = {f"{clients} clients": await _layers(target, clients) for clients in CLIENTS}
+    return {**creates, "one event of 100 watchers (µs)": await _event_layers(target)}
+
+
+async def _event_layers(target: Target) -> dict[str, float]:
+    """The time without a profile, divided by the shares that one has."""
+    plain_s: dict[str, float] = {}
+    with cpu(target.home, plain_s):
+        events = (await watch(target, 1, DURATION_S))["delay (ms)"]["n"]
+    profiling = asyncio.create_task(_profile(target))
+    await watch(target, 1, PROFILE_S + MARGIN_S)
+    profile, profiled_s = await profiling
+    spent_s, _ = _functions(profile)
+    parts_s = {
+        "from the store into the cache": spent_s[STORE_ANSWER] + spent_s[FEED],
+        "waking the watcher": spent_s[WATCH] - spent_s[SEND],
+        "selecting, encoding, counting": spent_s[SEND] - spent_s[WRITE],
+        "TLS and the socket": spent_s[WRITE],
+    }
+    parts_s["its share of the write, and the event loop"] = profiled_s - sum(parts_s.values())
+    event_us = plain_s["apiserver-1"] / events * 1e6
+    return {
+        name: round(event_us * each / profiled_s, 1) for name, each in {"all": profiled_s, **parts_s}.items()
+    }
 
 
 async def _layers(target: Target, clients: int) -> dict[str, Any]:
@@ -124,12 +148,18 @@ def _value(text: str, series: str) -> float:
     return float(text.partition(f"\n{series} ")[2].partition("\n")[0] or 0)
 
 
-def divided(profile: str, profiled_s: float, plain_us: float) -> dict[str, int]:
-    """For one create, in µs. Raises LookupError when a step's function has another name now."""
+def _functions(profile: str) -> tuple[dict[str, float], dict[str, int]]:
+    """Seconds in each, with what it calls; and how often it was called."""
     spent_s, calls = {}, {}
     for number, seconds, path, name in _LINE.findall(profile):
         door = f"{'/'.join(path.split('/')[-2:])}:{name}"
         spent_s[door], calls[door] = float(seconds), int(number)
+    return spent_s, calls
+
+
+def divided(profile: str, profiled_s: float, plain_us: float) -> dict[str, int]:
+    """For one create, in µs. Raises LookupError when a step's function has another name now."""
+    spent_s, calls = _functions(profile)
     total_s, creates = float(_TOTAL.findall(profile)[0]), calls[STEPS["managed fields"]]
     compiled_us = (profiled_s - total_s) / creates * 1e6
     python_us = plain_us - compiled_us
