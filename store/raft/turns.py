@@ -33,6 +33,9 @@ OUTLIER_S = 2 * SLOW_SYNC_S
 """A longer sync counts as one of this length, unless it outlasts a heartbeat interval: on a busy machine every disk
 has its moments, and a thread makes the turns after them longer than they need be."""
 TIMER_SLACK_S = 0.001
+GATHER_ROUNDS = 3
+"""While each round of the loop brings several inputs, a turn waits for so many rounds at most: its messages and
+its sync cost the same for few proposals as for many."""
 
 _log = logs.get("store.raft")
 
@@ -55,6 +58,7 @@ class Turns:
         self._failed = failed
         self._loop = asyncio.get_running_loop()
         self._due = False
+        self._arrivals = 0
         self._busy = False  # from step to complete: a sync in a thread works on the log
         self._ended = False
         self._sync_average_s = 0.0
@@ -66,6 +70,7 @@ class Turns:
 
     def wake(self) -> None:
         """Something arrived: take a turn, soon."""
+        self._arrivals += 1
         if not self._due:
             self._due = True
             if not self._busy:
@@ -110,8 +115,12 @@ class Turns:
 
     # A turn
 
-    def _begin(self) -> None:
-        self._run(self._step)
+    def _begin(self, rounds: int = 0) -> None:
+        arrivals, self._arrivals = self._arrivals, 0
+        if arrivals > 1 and rounds < GATHER_ROUNDS:
+            self._loop.call_soon(self._begin, rounds + 1)
+        else:
+            self._run(self._step)
 
     def _run(self, phase: Callable[[], None]) -> None:
         if self._ended:
