@@ -21,6 +21,7 @@ from pathlib import Path
 
 import uvloop
 
+from cluster.ports import free_ports
 from node.ingress.inside import Inside
 from node.ingress.proxy.client_side import Entrance, Proxy
 from node.ingress.proxy.server_side import Pool
@@ -48,12 +49,6 @@ PROXY = """
     location / {{ proxy_pass http://web; proxy_http_version 1.1; proxy_set_header Connection "";
       proxy_set_header Host $host; proxy_set_header X-Forwarded-For $remote_addr; }} }}
 """
-
-
-def free_port() -> int:
-    with socket.create_server(("127.0.0.1", 0)) as made:
-        port: int = made.getsockname()[1]
-        return port
 
 
 @contextlib.contextmanager
@@ -129,7 +124,7 @@ def load(port: int, pid: int) -> float:
 
 
 def run() -> dict[str, float]:
-    backend, theirs_port, ours_port = free_port(), free_port(), free_port()
+    backend, theirs_port, ours_port = free_ports(3)
     found: dict[str, list[float]] = {"nginx": [], "balsa": []}
     with (
         nginx(BACKEND.format(port=backend, body="x" * 1024)),

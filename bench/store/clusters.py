@@ -6,7 +6,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
-import socket
 import ssl
 import sys
 import tempfile
@@ -16,6 +15,7 @@ from pathlib import Path
 
 from certs.ca import CertificateAuthority
 from certs.tls import client_context
+from cluster.ports import free_ports
 from store.client import StoreClient, StoreError
 
 NAMES = ("m1", "m2", "m3")
@@ -26,8 +26,8 @@ TICKS_PER_S = os.sysconf("SC_CLK_TCK")
 
 class Cluster:
     def __init__(self, program: list[str], directory: Path, pki: Path) -> None:
-        self.urls = [f"https://127.0.0.1:{_free_port()}" for _ in NAMES]
-        self._peer_urls = [f"https://127.0.0.1:{_free_port()}" for _ in NAMES]
+        self.urls: list[str] = []
+        self._peer_urls: list[str] = []
         self._program = program
         self._directory = directory
         self._pki = pki
@@ -38,6 +38,8 @@ class Cluster:
         return client_context(self._pki / "ca.crt", self._pki / "client.crt", self._pki / "client.key")
 
     async def start(self) -> None:
+        urls = [f"https://127.0.0.1:{port}" for port in free_ports(2 * len(NAMES))]
+        self.urls, self._peer_urls = urls[: len(NAMES)], urls[len(NAMES) :]
         for number in range(len(NAMES)):
             self.processes.append(await self._spawn(number))
         await self.wait_ready()
@@ -122,12 +124,6 @@ class Cluster:
 def _cpu_s(pid: int) -> float:
     fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
     return (int(fields[11]) + int(fields[12])) / TICKS_PER_S
-
-
-def _free_port() -> int:
-    with contextlib.closing(socket.socket()) as sock:
-        sock.bind(("127.0.0.1", 0))
-        return int(sock.getsockname()[1])
 
 
 @asynccontextmanager
