@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from functools import partial
 
 from control_plane.apiserver.http1.connection import Handler, HttpConnection, Serving
+from store.component import tls_layer
 from store.component.deadlines import Alarm
 
 KEEPALIVE_TIMEOUT_S = 180.0  # without a whole head of a request
@@ -48,10 +49,10 @@ class HTTPServer:
         self._serving.draining = self._is_ending
 
     async def _listen(self) -> None:
-        loop, connection = asyncio.get_running_loop(), partial(HttpConnection, self._serving)
+        loop = asyncio.get_running_loop()
+        accept = tls_layer.accepting(partial(HttpConnection, self._serving), self._context)
         for sock in [each.dup() for each in self._sockets]:
-            listener = await loop.create_server(connection, sock=sock, ssl=self._context, backlog=BACKLOG)
-            self._listeners.append(listener)
+            self._listeners.append(await loop.create_server(accept, sock=sock, backlog=BACKLOG))
 
     def _stop_listening(self) -> None:
         while self._listeners:

@@ -21,6 +21,7 @@ from urllib.parse import urlsplit
 from certs.tls import client_context_of
 from control_plane.client.errors import ConnectionFailed, NotSent
 from control_plane.client.types import Response
+from store.component import tls_layer
 from store.component.http_connection import BodyStream, Connection, ConnectionClosed, ConnectionLost
 
 CONNECT_TIMEOUT_S = 5.0
@@ -185,13 +186,8 @@ class Pool:
     async def _connect(self) -> Connection:
         try:
             async with asyncio.timeout(CONNECT_TIMEOUT_S):
-                _, connection = await asyncio.get_running_loop().create_connection(
-                    lambda: Connection(self._host_header),
-                    self._host,
-                    self._port,
-                    ssl=self._ssl,
-                    server_hostname=self._host if self._ssl else None,
-                )
+                connection = Connection(self._host_header)
+                await tls_layer.connect(connection, self._host, self._port, self._ssl)
         except (OSError, TimeoutError) as error:  # TLS errors are OSErrors
             raise NotSent(f"{self._host_header}: {str(error) or type(error).__name__}") from error
         return connection

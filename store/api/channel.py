@@ -20,7 +20,6 @@ from store.api.service import StoreService
 from store.client import channel_codec as codec
 from store.client import channel_frames as frames
 from store.component import eager, logs
-from store.component.data_protocol import DataProtocol, release
 from store.mvcc import messages as kv
 from store.mvcc.errors import Code, RequestError
 
@@ -34,7 +33,7 @@ _METHODS = {
 log = logs.get("channel")
 
 
-class ChannelConnection(DataProtocol):
+class ChannelConnection(asyncio.Protocol):
     def __init__(self, server: Server, service: StoreService, calls: Calls) -> None:
         self._server = server
         self._service = service
@@ -45,7 +44,7 @@ class ChannelConnection(DataProtocol):
         self._last_heard = self._loop.time()
         self._is_parting = False
 
-    # -- DataProtocol --
+    # -- asyncio.Protocol --
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)  # uvloop's are no subclass of it
@@ -54,7 +53,6 @@ class ChannelConnection(DataProtocol):
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._server.remove(self)
-        release(self._transport)
 
     def pause_writing(self) -> None:
         """A client that reads no answers gets no more questions in."""
@@ -88,7 +86,7 @@ class ChannelConnection(DataProtocol):
             kind, payload = frames.ERROR, codec.encode((int(Code.INTERNAL), "internal error"))
         self._in_flight -= 1
         self._server.sent_bytes += len(payload)
-        self._writer.send(number, kind, payload)
+        self._writer.send(number, kind, payload, has_company=self._in_flight > 0)
 
     def _admitted(self, kind: int, payload: bytes) -> kv.Operation:
         """Raises RequestError."""

@@ -21,7 +21,6 @@ from typing import Protocol, cast
 
 from store.api.http1_parser import BadHttp, Body, EndOfBody, Event, Request, RequestParser
 from store.client.channel_frames import PROTOCOL
-from store.component.data_protocol import DataProtocol
 
 SERVER = f"Balsa {PROTOCOL.decode()}"  # tells our own client what it may ask for
 IDLE_TIMEOUT_S = 300.0
@@ -86,7 +85,9 @@ class Server:
     application: Application
     max_connections: int
     connections: set[ServedConnection] = field(default_factory=set)
-    upgrades: dict[bytes, Callable[[], DataProtocol]] = field(default_factory=dict)  # by their names in HTTP
+    upgrades: dict[bytes, Callable[[], asyncio.Protocol]] = field(
+        default_factory=dict
+    )  # by their names in HTTP
     refused: int = 0
     received_bytes: int = 0
     sent_bytes: int = 0
@@ -122,7 +123,7 @@ class Server:
             connection.abort()
 
 
-class HttpConnection(DataProtocol):
+class HttpConnection(asyncio.Protocol):
     def __init__(self, server: Server) -> None:
         self._server = server
         self._parser = RequestParser(server.application.streams)
@@ -135,7 +136,7 @@ class HttpConnection(DataProtocol):
         self._can_write.set()
         self._loop = asyncio.get_running_loop()
 
-    # -- DataProtocol --
+    # -- asyncio.Protocol --
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)  # uvloop's are no subclass of it

@@ -14,7 +14,7 @@ import importlib
 import os
 import socket
 import ssl
-from collections.abc import Coroutine, Mapping
+from collections.abc import Callable, Coroutine, Mapping
 from functools import partial
 from typing import Any
 
@@ -37,7 +37,7 @@ from store.api.probes import Probes
 from store.api.recovery import advice
 from store.api.service import VERSION, Limits, StoreService
 from store.client import channel_frames
-from store.component import logs, process
+from store.component import logs, process, tls_layer
 from store.component.process import FatalError, Lifecycle
 from store.raft import Corrupted, Forgotten, RaftConfig, RaftNode, StorageError
 from store.raft.measured import MeasuredDisk, PeerStats
@@ -109,15 +109,8 @@ async def _serve(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
     try:
         await lifecycle.until_stopped(*tasks, asyncio.create_task(engine.begun()))
         for sock, has_tls in sockets if not lifecycle.stopping.is_set() else ():
-            kind = Door if has_tls else PlainDoor
-            door = await loop.create_server(
-                partial(kind, server, methods),
-                sock=sock,
-                ssl=client_tls if has_tls else None,
-                ssl_handshake_timeout=HANDSHAKE_TIMEOUT_S if has_tls else None,
-                backlog=BACKLOG,
-            )
-            doors.append(door)
+            accept = _door(server, methods, client_tls if has_tls else None)
+            doors.append(await loop.create_server(accept, sock=sock, backlog=BACKLOG))
             log.info("serving clients", name=args.name, urls=args.listen_client_urls, version=VERSION)
         work = _background(args, service, server, leases, reloaders, loop.time)
         tasks += [asyncio.create_task(each) for each in work]
@@ -132,6 +125,12 @@ async def _serve(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
         await asyncio.gather(*tasks, return_exceptions=True)
         # hand over first: requests in flight then end well, and the others have a leader at once
         await asyncio.gather(engine.stop(), server.stop(STOP_GRACE_S))
+
+
+def _door(server: Server, methods: GrpcMethods, tls: ssl.SSLContext | None) -> Callable[[], asyncio.Protocol]:
+    if tls is None:
+        return partial(PlainDoor, server, methods)
+    return tls_layer.accepting(partial(Door, server, methods), tls, HANDSHAKE_TIMEOUT_S)
 
 
 async def _start(engine: RaftNode, args: argparse.Namespace) -> None:

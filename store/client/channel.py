@@ -16,7 +16,6 @@ from store.client import channel_codec as codec
 from store.client import channel_frames as frames
 from store.client import types as t
 from store.client.errors import OutcomeUnknown, from_status
-from store.component.data_protocol import DataProtocol
 from store.component.deadlines import Alarm
 from store.component.http_connection import MAX_RESPONSE_BYTES
 
@@ -26,7 +25,7 @@ SLOW_S = 0.5  # an endpoint that is silent this long is avoided by new requests
 _Call = tuple[asyncio.Future[t.Response], float, float]  # its answer, when it was sent, its deadline
 
 
-class Channel(DataProtocol):
+class Channel(asyncio.Protocol):
     def __init__(self, transport: asyncio.Transport, url: str, on_slow: Callable[[float], None]) -> None:
         """Takes over a connection whose upgrade the member has accepted."""
         self.retired = False
@@ -53,7 +52,8 @@ class Channel(DataProtocol):
         answer: asyncio.Future[t.Response] = self._loop.create_future()
         self._number = (self._number + 1) & 0xFFFFFFFF
         self._calls[self._number] = (answer, now, deadline)
-        self._writer.send(self._number, frames.CALL_WITH_LEADER if needs_leader else frames.CALL, request)
+        kind = frames.CALL_WITH_LEADER if needs_leader else frames.CALL
+        self._writer.send(self._number, kind, request, has_company=len(self._calls) > 1)
         self._alarm.set(min(now + SLOW_S, deadline))
         return answer
 
@@ -66,7 +66,7 @@ class Channel(DataProtocol):
         self.retired = True
         self._transport.abort()
 
-    # -- DataProtocol --
+    # -- asyncio.Protocol --
 
     def data_received(self, data: bytes) -> None:
         try:

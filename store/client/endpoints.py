@@ -23,6 +23,7 @@ from urllib.parse import urlsplit
 
 from store.client.channel import Channel
 from store.client.channel_frames import PROTOCOL
+from store.component import tls_layer
 from store.component.http_connection import Connection, ConnectionClosed, ConnectionLost
 
 MAX_OPENING = 4  # connections being opened to one endpoint
@@ -151,13 +152,8 @@ class Endpoint:
         """A connection of its own, for a stream. Raises ConnectFailed."""
         try:
             async with asyncio.timeout(CONNECT_LIMIT_S):
-                _, connection = await asyncio.get_running_loop().create_connection(
-                    lambda: Connection(f"{self._host}:{self._port}"),
-                    self._host,
-                    self._port,
-                    ssl=self._ssl,
-                    server_hostname=self._host if self._ssl else None,
-                )
+                connection = Connection(f"{self._host}:{self._port}")
+                await tls_layer.connect(connection, self._host, self._port, self._ssl)
         except (OSError, TimeoutError) as error:
             raise ConnectFailed(f"{self.url}: {str(error) or type(error).__name__}") from error
         return connection

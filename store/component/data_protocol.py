@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import threading
-from contextlib import suppress
 
 BUFFER_BYTES = 256 * 1024
 
@@ -32,10 +31,3 @@ class DataProtocol(asyncio.BufferedProtocol):
 
     def data_received(self, data: bytes) -> None:
         raise NotImplementedError
-
-
-def release(transport: asyncio.BaseTransport) -> None:
-    """For a protocol that keeps its transport after the connection is lost. The TLS layer keeps the protocol too,
-    and such a cycle holds all buffers until the next full collection: for minutes, or for good if frozen."""
-    with suppress(AttributeError):  # asyncio's own transport may have let go already
-        transport.set_protocol(DataProtocol())

@@ -17,7 +17,6 @@ from dataclasses import dataclass
 from typing import cast
 
 from store.component import faults
-from store.component.data_protocol import DataProtocol
 from store.component.http_parser import Data, End, Head, HttpEvent, ProtocolError, ResponseParser
 
 MAX_RESPONSE_BYTES = 512 * 1024 * 1024
@@ -41,7 +40,7 @@ class Response:
     body: bytes
 
 
-class Connection(DataProtocol):
+class Connection(asyncio.Protocol):
     """`request` for one exchange; `open_stream` turns the connection into a stream for the rest of its
     life."""
 
@@ -141,7 +140,7 @@ class Connection(DataProtocol):
         if self._transport is not None:
             self._transport.resume_reading()
 
-    # -- DataProtocol --
+    # -- asyncio.Protocol --
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)  # uvloop's are no subclass of it
@@ -289,6 +288,9 @@ class LineStream(BodyStream):
         return self._pieces.popleft()
 
     def feed(self, data: bytes) -> None:
+        if not self._partial and 0 < data.find(b"\n") == len(data) - 1:  # as a rule a chunk is a line
+            super().feed(data[:-1])
+            return
         self._partial += data
         if b"\n" not in data:
             if len(self._partial) > MAX_STREAM_LINE_BYTES:

@@ -13,7 +13,6 @@ and replication begins again from what was acknowledged. What is lost with a con
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import socket
 import ssl
 from collections.abc import Mapping, Sequence
@@ -23,8 +22,7 @@ from urllib.parse import urlsplit
 
 import msgpack
 
-from store.component import faults, logs
-from store.component.data_protocol import DataProtocol, release
+from store.component import faults, logs, tls_layer
 from store.raft.codec import LENGTH, PROTOCOL_VERSION, FrameReader, Message, decode, encode
 from store.raft.errors import ProtocolError
 from store.raft.greeting import Greeter, Verdict
@@ -92,7 +90,7 @@ class PartitionFaults:
         self.dropped_from.clear()
 
 
-class _Link(DataProtocol):
+class _Link(asyncio.Protocol):
     """One connection; the peer is a stranger until it has greeted."""
 
     def __init__(self, owner: PeerTransport) -> None:
@@ -110,8 +108,8 @@ class _Link(DataProtocol):
         self._greeting: asyncio.TimerHandle | None = None
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        assert isinstance(transport, asyncio.Transport) or hasattr(transport, "write")
-        self.transport = transport  # type: ignore[assignment]  # uvloop's is no subclass
+        assert isinstance(transport, asyncio.Transport)
+        self.transport = transport
         _tune(transport.get_extra_info("socket"))
         self.owner._greet(self)
         self._greeting = asyncio.get_running_loop().call_later(GREETING_TIMEOUT_S, self.abort)
@@ -129,8 +127,6 @@ class _Link(DataProtocol):
         self.greeted()
         self._late.waiting.clear()
         self._late = LateMessages(lambda _: None)  # the former one leads back here
-        if self.transport is not None:
-            release(self.transport)
         self.owner._lost(self)
         if not self.closed.done():
             self.closed.set_result(None)
@@ -150,8 +146,7 @@ class _Link(DataProtocol):
 
     def abort(self) -> None:
         if self.transport is not None:
-            with contextlib.suppress(AttributeError):  # asyncio's own, of TLS, when it was closed twice
-                self.transport.abort()
+            self.transport.abort()
 
     def common_name(self) -> str:
         certificate = self.transport.get_extra_info("peercert") if self.transport is not None else None
@@ -236,11 +231,9 @@ class PeerTransport:
         places: list[dict[str, Any]] = [{"sock": each} for each in self._listen_sockets]
         if not places:
             places = [dict(zip(("host", "port"), address(url), strict=True)) for url in self._listen_urls]
+        accept = tls_layer.accepting(lambda: _Link(self), self._server_tls, GREETING_TIMEOUT_S)
         for place in places:
-            server = await loop.create_server(
-                lambda: _Link(self), ssl=self._server_tls, ssl_handshake_timeout=GREETING_TIMEOUT_S, **place
-            )
-            self._servers.append(server)
+            self._servers.append(await loop.create_server(accept, **place))
         self.set_members(self._members)
         self._ping()
 
@@ -344,13 +337,8 @@ class PeerTransport:
                 return
 
     async def _dial(self, url: str) -> _Link:
-        host, port = address(url)
-        loop = asyncio.get_running_loop()
         async with asyncio.timeout(DIAL_TIMEOUT_S):
-            _, link = await loop.create_connection(
-                lambda: _Link(self), host, port, ssl=self._client_tls, server_hostname=host
-            )
-        return link
+            return await tls_layer.connect(_Link(self), *address(url), self._client_tls)
 
     def _greet(self, link: _Link) -> None:
         self._strangers.add(link)

@@ -4,10 +4,9 @@
               └─────── nothing to sync ───────▲
 
 The sync of a turn runs in the loop while the disk is fast (a thread would cost more than it takes) and in a thread
-once it is slow, so that the loop goes on serving; the next turn waits for it either way. Between phases the loop
-runs once where something was sent, for a socket's writes leave at the end of its round: a leader's entries before
-its own sync, so that all disks work at the same time; answers likewise; acknowledgements before what is committed
-is applied.
+once it is slow, so that the loop goes on serving; the next turn waits for it either way. Messages leave as they
+are sent: a leader's entries before its own sync, so that all disks work at the same time, and acknowledgements
+before what is committed is applied. Answers to clients need the loop, so it runs before the sync if there are any.
 
 Who must touch the replica between turns asks `between`. An error in a turn (the disk failed, an invariant broke,
 the state machine raised) is the last thing that happens here: `failed` is told, and ends the turns; nothing is
@@ -131,7 +130,7 @@ class Turns:
             self._fail(error)
 
     def _soon(self, phase: Callable[[], None]) -> None:
-        """After what the loop has to do already; a socket's writes leave before."""
+        """After what the loop has to do already."""
         self._loop.call_soon(self._run, phase)
 
     def _step(self) -> None:
@@ -140,19 +139,13 @@ class Turns:
         replica.step()
         if not replica.must_sync:
             self._release()
-        elif replica.sent_early:
-            self._soon(self._apply_ahead)
-        else:
-            self._sync()
-
-    def _apply_ahead(self) -> None:
-        if self._replica.apply_ahead():
+        elif replica.apply_ahead():
             self._soon(self._let_answers_leave)
         else:
             self._sync()
 
     def _let_answers_leave(self) -> None:
-        """They have been written by now."""
+        """They are made by now, and connections write what they have gathered in the next round."""
         self._soon(self._sync)
 
     def _sync(self) -> None:
@@ -191,14 +184,8 @@ class Turns:
         self._release()
 
     def _release(self) -> None:
-        if self._replica.release() and self._replica.can_apply:
-            self._soon(self._finish)
-        else:
-            self._finish()
-
-    def _finish(self) -> None:
         replica = self._replica
-        replica.finish()
+        replica.complete()
         self._busy = False
         self._completed()
         if self._waiting:

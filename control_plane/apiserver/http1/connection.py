@@ -21,7 +21,6 @@ from control_plane.apiserver.http1.requests import Incoming
 from control_plane.apiserver.http1.wire import Wire
 from control_plane.apiserver.messages import Connection, Request, Response, Stream
 from store.component import logs
-from store.component.data_protocol import DataProtocol, release
 
 Handler = Callable[[Request], Awaitable[Response]]
 
@@ -40,7 +39,7 @@ class Serving:
     draining: bool = False
 
 
-class HttpConnection(DataProtocol):
+class HttpConnection(asyncio.Protocol):
     def __init__(self, serving: Serving) -> None:
         self._serving = serving
         self._loop = asyncio.get_running_loop()
@@ -48,7 +47,7 @@ class HttpConnection(DataProtocol):
         self.task: asyncio.Task[None] | None = None
         self.idle_since = self._loop.time()
 
-    # -- DataProtocol --
+    # -- asyncio.Protocol --
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self.wire = Wire(cast(asyncio.Transport, transport))  # uvloop's are no subclass of it
@@ -59,7 +58,6 @@ class HttpConnection(DataProtocol):
     def connection_lost(self, exc: Exception | None) -> None:
         self._serving.connections.discard(self)
         self.wire.lost()
-        release(self.wire.transport)
         if self.task is not None:
             self.task.cancel()
             self.task = None  # its error leads back here

@@ -26,7 +26,6 @@ from store.api.grpc.watch import watch
 from store.api.http1 import Server
 from store.api.methods import Row
 from store.api.service import StoreService
-from store.component.data_protocol import DataProtocol
 
 ALPN_PROTOCOLS = ("http/1.1", "h2")
 FIRST_BYTES_TIMEOUT_S = 10.0
@@ -110,8 +109,8 @@ class Door(asyncio.Protocol):
         tls = transport.get_extra_info("ssl_object")
         self._go_on(transport, speaks_http2=tls is not None and tls.selected_alpn_protocol() == "h2")
 
-    def _go_on(self, transport: asyncio.Transport, speaks_http2: bool) -> DataProtocol:
-        protocol: DataProtocol = self._server.protocol()
+    def _go_on(self, transport: asyncio.Transport, speaks_http2: bool) -> asyncio.Protocol:
+        protocol: asyncio.Protocol = self._server.protocol()
         if speaks_http2:
             protocol = GrpcConnection(
                 self._server, self._methods.by_path, self._methods.short, _common_name(transport)

@@ -31,7 +31,6 @@ from store.api.grpc.header_block import RESPONSE, TRAILERS_OK, Head, refusal, tr
 from store.api.grpc.keepalive import PingPolicy
 from store.api.http1 import Server
 from store.component import eager, logs
-from store.component.data_protocol import DataProtocol
 from store.mvcc.errors import Code, RequestError
 
 QUEUE_BYTES = 64 * 1024 * 1024  # answers waiting in one connection; beyond it new calls are refused
@@ -55,7 +54,7 @@ class Internal(RequestError):
     message = "internal error"
 
 
-class GrpcConnection(DataProtocol):
+class GrpcConnection(asyncio.Protocol):
     def __init__(
         self,
         server: Server,
@@ -77,7 +76,7 @@ class GrpcConnection(DataProtocol):
         self._pings = PingPolicy(server.keepalive_min_time_s)
         self.peer_name = peer_name  # the common name of the client's certificate
 
-    # -- DataProtocol --
+    # -- asyncio.Protocol --
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)  # uvloop's are no subclass of it

@@ -1,0 +1,251 @@
+"""TLS between a socket's transport and a protocol, for the connections that every request crosses.
+
+    handshake ──▶ open ──`close`, or the peer's good-bye──▶ closing ──the peer's good-bye, or its time──▶ closed
+
+The event loop's own layer ends each read with an exception, and holds each write back until the end of its round.
+Together that costs more than a small request (docs/adr/tls-layer.md). Here what arrives is decrypted and handed on
+in one call, and what is written is in the kernel when `write` returns, as far as the socket takes it. Nothing is
+buffered here but a part of one record: flow control is that of the transport below.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import ssl
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Any, TypeVar, cast
+
+HANDSHAKE_TIMEOUT_S = 60.0
+GOODBYE_TIMEOUT_S = 30.0
+RECORD_BYTES = 16 * 1024
+PIECE_BYTES = 4 * RECORD_BYTES  # encrypted at once: OpenSSL keeps a buffer of the largest size it has seen
+
+P = TypeVar("P", bound=asyncio.Protocol)
+
+
+def accepting(
+    protocol: Callable[[], asyncio.Protocol],
+    context: ssl.SSLContext,
+    handshake_timeout_s: float = HANDSHAKE_TIMEOUT_S,
+) -> Callable[[], asyncio.Protocol]:
+    """For `loop.create_server`. The protocol hears of a connection once its handshake has succeeded."""
+    return lambda: TlsLayer(protocol(), context, None, handshake_timeout_s)
+
+
+async def connect(protocol: P, host: str, port: int, context: ssl.SSLContext | None) -> P:
+    """Without a context there is no TLS. Raises OSError, of which TLS's errors are a kind."""
+    loop = asyncio.get_running_loop()
+    if context is None:
+        await loop.create_connection(lambda: protocol, host, port)
+        return protocol
+    layer = TlsLayer(protocol, context, host, HANDSHAKE_TIMEOUT_S)
+    opened = layer.opened = loop.create_future()
+    try:
+        await loop.create_connection(lambda: layer, host, port)
+        await opened
+    except BaseException:
+        if not opened.cancel() and not opened.cancelled():
+            opened.exception()  # or the loop would complain that nobody has looked
+        layer.abort()
+        raise
+    return protocol
+
+
+class TlsLayer(asyncio.Protocol, asyncio.Transport):
+    """A protocol to the socket below, and a transport to the protocol above. A server has no `server_name`."""
+
+    def __init__(
+        self,
+        protocol: asyncio.Protocol,
+        context: ssl.SSLContext,
+        server_name: str | None,
+        handshake_timeout_s: float,
+    ) -> None:
+        self.opened: asyncio.Future[None] | None = None
+        self._loop = asyncio.get_running_loop()
+        self._protocol = protocol
+        self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
+        self._tls = context.wrap_bio(self._incoming, self._outgoing, server_name is None, server_name)
+        self._handshake_timeout_s = handshake_timeout_s
+        self._below: asyncio.Transport | None = None
+        self._timer: asyncio.TimerHandle | None = None
+        self._error: Exception | None = None
+        self._has_opened = self._is_closing = False
+
+    # -- what the socket tells --
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self._below = cast(asyncio.Transport, transport)  # uvloop's are no subclass of it
+        self._descriptor: int = transport.get_extra_info("socket").fileno()
+        self._give_up_after(self._handshake_timeout_s, "the TLS handshake takes too long")
+        self.data_received(b"")
+
+    def data_received(self, data: bytes) -> None:
+        self._incoming.write(data)
+        if not (self._has_opened or self._shake_hands()):
+            return
+        pieces, has_ended = self._decrypt()
+        if pieces and not self._is_closing:
+            self._protocol.data_received(b"".join(pieces))
+        if has_ended:
+            self.eof_received()
+        elif self._outgoing.pending:  # TLS itself answers, as to a change of keys
+            self._flush()
+
+    def eof_received(self) -> None:
+        if self._has_opened and not self._is_closing and self._error is None:
+            self._protocol.eof_received()
+        self.close()
+        self._flush()
+        if self._below is not None:
+            self._below.close()
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        # Whoever keeps this transport must not keep the protocol with it: the store collects no old cycles.
+        protocol, self._protocol = self._protocol, _NOBODY
+        error, self._error = self._error or exc, None
+        self._below, self._is_closing = None, True
+        self._stop_timer()
+        if self._has_opened:
+            protocol.connection_lost(error)
+        elif self.opened is not None and not self.opened.done():
+            self.opened.set_exception(error or ConnectionResetError("closed during the TLS handshake"))
+
+    def pause_writing(self) -> None:
+        if self._has_opened:
+            self._protocol.pause_writing()
+
+    def resume_writing(self) -> None:
+        if self._has_opened:
+            self._protocol.resume_writing()
+
+    # -- what the protocol asks --
+
+    def write(self, data: bytes | bytearray | memoryview) -> None:
+        if self._is_closing:
+            return
+        if len(data) > PIECE_BYTES:
+            for start in range(0, len(data), PIECE_BYTES):
+                self.write(memoryview(data)[start : start + PIECE_BYTES])
+            return
+        try:
+            self._tls.write(data)
+        except ssl.SSLError as error:
+            self._fail(error)
+        else:
+            self._flush()
+
+    def close(self) -> None:
+        """The socket stays open until the peer has said good-bye too. To close it while data still arrives would
+        reset the connection, and the peer might lose the last answer."""
+        if not self._has_opened or self._is_closing or self._below is None:
+            self._is_closing = True
+            return
+        self._is_closing = True
+        self._give_up_after(GOODBYE_TIMEOUT_S, "the peer does not end TLS")
+        with suppress(ssl.SSLError):
+            self._tls.unwrap()
+        self._flush()
+        if not self._below.is_closing():
+            self._below.resume_reading()
+
+    def abort(self) -> None:
+        self._is_closing = True
+        if self._below is not None:
+            self._below.abort()
+
+    def is_closing(self) -> bool:
+        return self._is_closing or self._below is None or self._below.is_closing()
+
+    def pause_reading(self) -> None:
+        if self._below is not None and not self.is_closing():
+            self._below.pause_reading()
+
+    def resume_reading(self) -> None:
+        if self._below is not None and not self.is_closing():
+            self._below.resume_reading()
+
+    def get_write_buffer_size(self) -> int:
+        return self._below.get_write_buffer_size() if self._below is not None else 0
+
+    def set_protocol(self, protocol: asyncio.BaseProtocol) -> None:
+        self._protocol = cast(asyncio.Protocol, protocol)
+
+    def get_extra_info(self, name: str, default: Any = None) -> Any:
+        if name == "ssl_object":
+            return self._tls
+        if name == "peercert":
+            return self._tls.getpeercert()
+        return self._below.get_extra_info(name, default) if self._below is not None else default
+
+    # -- between them --
+
+    def _shake_hands(self) -> bool:
+        """Says whether the handshake is complete."""
+        try:
+            self._tls.do_handshake()
+        except ssl.SSLWantReadError:
+            self._flush()
+            return False
+        except ssl.SSLError as error:
+            self._fail(error)
+            return False
+        self._flush()
+        self._stop_timer()
+        self._has_opened = True
+        self._protocol.connection_made(self)
+        if self.opened is not None and not self.opened.done():
+            self.opened.set_result(None)
+        return True
+
+    def _decrypt(self) -> tuple[list[bytes], bool]:
+        """All whole records, and whether nothing will follow them."""
+        pieces: list[bytes] = []
+        try:
+            while self._incoming.pending:
+                if not (piece := self._tls.read(RECORD_BYTES)):
+                    return pieces, True
+                pieces.append(piece)
+        except ssl.SSLWantReadError:
+            pass
+        except ssl.SSLZeroReturnError:
+            return pieces, True
+        except ssl.SSLError as error:
+            self._error = error.with_traceback(None)
+            return pieces, True
+        return pieces, False
+
+    def _flush(self) -> None:
+        data, below = self._outgoing.read(), self._below
+        if not data or below is None or below.is_closing():  # its descriptor may be another's by now
+            return
+        sent = 0
+        if not below.get_write_buffer_size():
+            try:  # noqa: SIM105  # `suppress` costs a microsecond
+                sent = os.write(self._descriptor, data)
+            except OSError:
+                pass  # the transport meets it again, and knows what to do
+        if sent < len(data):
+            below.write(data[sent:])
+
+    def _fail(self, error: ssl.SSLError) -> None:
+        self._error = error.with_traceback(None)
+        self._flush()  # an alert tells the peer why
+        self.abort()
+
+    def _give_up_after(self, timeout_s: float, why: str) -> None:
+        self._timer = self._loop.call_later(timeout_s, self._give_up, why)
+
+    def _give_up(self, why: str) -> None:
+        self._error = ConnectionAbortedError(why)
+        self.abort()
+
+    def _stop_timer(self) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = None
+
+
+_NOBODY = asyncio.Protocol()
