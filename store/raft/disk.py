@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Protocol
 
 from store.component import faults as of_process
+from store.raft.segment_file import SegmentFile
 
 
 class File(Protocol):
@@ -48,7 +49,8 @@ class Disk(Protocol):
         """An empty file; what is reserved reads as zeros until it is written. Then a sync need not wait for the
         file system's own log, in which a growing file's length stands."""
 
-    def append(self, path: Path) -> File: ...
+    def append(self, path: Path, reserve_bytes: int) -> File:
+        """A file that is there, likewise; what it holds counts towards the reserved room."""
 
     def truncate(self, path: Path, size_bytes: int) -> None:
         """Cut and sync."""
@@ -64,36 +66,20 @@ BULK_BYTES = 1024 * 1024
 """What is synced in such portions is a stream that nobody reads soon. The system need not keep it in memory, and
 its next portion goes into the pages that the last one left, which are in the processor's caches: to copy it takes
 a fraction of the time."""
-ZEROS = bytes(256 * 1024)
-SMALL_WRITE_BYTES = 32 * 1024
-"""Reserved room is only marked as unwritten, and the first sync of each block has to change that mark on the disk
-too. So small writes have zeros written ahead of them, which changes the marks of many blocks at once."""
 
 
 class OsFile:
-    __slots__ = ("_descriptor", "_end", "_reserved_bytes", "_unsynced_bytes", "_zeros_end")
+    __slots__ = ("_descriptor", "_unsynced_bytes")
 
-    def __init__(self, path: Path, flags: int) -> None:
-        self._descriptor = os.open(path, flags | os.O_CREAT | os.O_CLOEXEC, 0o600)
-        self._unsynced_bytes = self._reserved_bytes = 0
-        self._end = self._zeros_end = 0  # of a file with reserved room
-
-    def reserve(self, size_bytes: int) -> None:
-        self._reserved_bytes = size_bytes
-        try:
-            os.posix_fallocate(self._descriptor, 0, size_bytes)
-        except OSError as error:
-            if error.errno not in (errno.EOPNOTSUPP, errno.EINVAL):  # this file system cannot, and need not
-                raise
+    def __init__(self, path: Path) -> None:
+        self._descriptor = os.open(path, os.O_WRONLY | os.O_TRUNC | os.O_CREAT | os.O_CLOEXEC, 0o600)
+        self._unsynced_bytes = 0
 
     def write(self, data: bytes) -> None:
         written = os.write(self._descriptor, data)
         while written < len(data):
             written += os.write(self._descriptor, memoryview(data)[written:])
         self._unsynced_bytes += written
-        self._end += written
-        if self._zeros_end < self._end <= self._reserved_bytes - len(ZEROS) and written < SMALL_WRITE_BYTES:
-            self._zeros_end = self._end + os.pwrite(self._descriptor, ZEROS, self._end)
 
     def sync(self) -> None:
         os.fdatasync(self._descriptor)
@@ -127,13 +113,10 @@ class OsDisk:
         return path.open("rb")
 
     def create(self, path: Path, reserve_bytes: int = 0) -> File:
-        file = OsFile(path, os.O_WRONLY | os.O_TRUNC)
-        if reserve_bytes:
-            file.reserve(reserve_bytes)
-        return file
+        return SegmentFile(path, os.O_TRUNC, reserve_bytes) if reserve_bytes else OsFile(path)
 
-    def append(self, path: Path) -> File:
-        return OsFile(path, os.O_WRONLY | os.O_APPEND)
+    def append(self, path: Path, reserve_bytes: int) -> File:
+        return SegmentFile(path, 0, reserve_bytes)
 
     def truncate(self, path: Path, size_bytes: int) -> None:
         with path.open("r+b") as file:
@@ -212,5 +195,5 @@ class FaultyDisk(OsDisk):
         self.faults.check()
         return _FaultyFile(super().create(path, reserve_bytes), self.faults)
 
-    def append(self, path: Path) -> File:
-        return _FaultyFile(super().append(path), self.faults)
+    def append(self, path: Path, reserve_bytes: int) -> File:
+        return _FaultyFile(super().append(path, reserve_bytes), self.faults)

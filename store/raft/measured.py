@@ -55,8 +55,8 @@ class MeasuredDisk(FaultyDisk):
     def create(self, path: Path, reserve_bytes: int = 0) -> File:
         return self._measured(super().create(path, reserve_bytes), path)
 
-    def append(self, path: Path) -> File:
-        return self._measured(super().append(path), path)
+    def append(self, path: Path, reserve_bytes: int) -> File:
+        return self._measured(super().append(path, reserve_bytes), path)
 
     def _measured(self, file: File, path: Path) -> File:
         return _MeasuredFile(file, self, path.parent.name == "wal")

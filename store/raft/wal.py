@@ -100,7 +100,7 @@ class Wal:
         wal = cls(disk, directory, loaded.state, segment_bytes)
         wal._segments = loaded.segments
         wal._batch = loaded.last_batch + 1
-        wal._file = disk.append(loaded.segments[-1].path)
+        wal._file = disk.append(loaded.segments[-1].path, segment_bytes)
         wal._file.sync()
         disk.sync_dir(directory)
         return wal, loaded.state

@@ -119,7 +119,8 @@ class SimDisk:
         content = self._names[str(path)] = _Content(reserve_bytes)
         return SimFile(self, content)
 
-    def append(self, path: Path) -> File:
+    def append(self, path: Path, reserve_bytes: int) -> File:
+        self._content(path).reserved = min(reserve_bytes, RESERVED_BYTES)
         return SimFile(self, self._content(path))
 
     def truncate(self, path: Path, size_bytes: int) -> None:

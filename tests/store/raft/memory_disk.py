@@ -95,7 +95,8 @@ class MemoryDisk:
         self._names[path] = _Content(reserve_bytes)
         return MemoryFile(self, self._names[path])
 
-    def append(self, path: Path) -> File:
+    def append(self, path: Path, reserve_bytes: int) -> File:
+        self._content(path).reserved = min(reserve_bytes, RESERVED_BYTES)
         return MemoryFile(self, self._content(path))
 
     def truncate(self, path: Path, size_bytes: int) -> None:

@@ -1,0 +1,89 @@
+"""What was synced is in the file, whatever the sizes, with and without the page cache."""
+
+import errno
+import fcntl
+import os
+
+import pytest
+from hypothesis import HealthCheck, example, given, settings
+from hypothesis import strategies as st
+
+from store.raft.disk import OsDisk
+from store.raft.segment_file import BLOCK_BYTES, BUFFER_BYTES, ZEROS_BYTES
+
+RESERVED_BYTES = 3 * ZEROS_BYTES
+REOPEN = None
+SIZES = st.integers(1, 3 * BLOCK_BYTES) | st.sampled_from(
+    [BLOCK_BYTES, BUFFER_BYTES, BUFFER_BYTES + 1, REOPEN]
+)
+
+
+def failing(number):
+    def fail(*_):
+        raise OSError(number, os.strerror(number))
+
+    return fail
+
+
+@pytest.fixture(params=["as it is", "no O_DIRECT", "larger blocks", "no reserving", "short writes"])
+def file_system(request, monkeypatch):
+    pwrite = os.pwrite
+
+    def refuse_direct(descriptor, data, position):
+        is_direct = fcntl.fcntl(descriptor, fcntl.F_GETFL) & os.O_DIRECT
+        return (failing(errno.EINVAL) if is_direct else pwrite)(descriptor, data, position)
+
+    match request.param:
+        case "no O_DIRECT":
+            monkeypatch.setattr(fcntl, "fcntl", failing(errno.EINVAL))
+        case "larger blocks":
+            monkeypatch.setattr(os, "pwrite", refuse_direct)
+        case "no reserving":
+            monkeypatch.setattr(os, "posix_fallocate", failing(errno.EOPNOTSUPP))
+        case "short writes":
+            monkeypatch.setattr(os, "pwrite", lambda fd, data, at: pwrite(fd, data[: 8 * BLOCK_BYTES], at))
+
+
+@given(st.lists(SIZES, max_size=12))
+@example([1, REOPEN, BLOCK_BYTES - 1, REOPEN, 1, RESERVED_BYTES, 5, REOPEN, 5])
+@settings(max_examples=15, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
+def test_the_file_holds_what_was_synced_and_then_zeros(file_system, tmp_path, sizes):
+    disk, path, written = OsDisk(), tmp_path / "0.wal", b""
+    file = disk.create(path, RESERVED_BYTES)
+    for number, size in enumerate(sizes, 1):
+        if size is REOPEN:
+            file.close()
+            disk.truncate(path, len(written))
+            file = disk.append(path, RESERVED_BYTES)
+        else:
+            written += bytes([number]) * size
+            file.write(written[-size:])
+        file.sync()
+        assert path.read_bytes().rstrip(b"\0") == written
+    file.close()
+
+
+def test_a_log_that_is_opened_again_has_its_room_again(tmp_path):
+    path = tmp_path / "0.wal"
+    path.write_bytes(b"old")
+    OsDisk().append(path, RESERVED_BYTES).close()
+    assert path.read_bytes() == b"old".ljust(RESERVED_BYTES, b"\0")
+
+
+def test_a_full_disk_refuses_a_new_segment_and_opens_an_old_one(tmp_path, monkeypatch):
+    monkeypatch.setattr(os, "posix_fallocate", failing(errno.ENOSPC))
+    with pytest.raises(OSError, match="No space"):
+        OsDisk().create(tmp_path / "1.wal", RESERVED_BYTES)
+    (tmp_path / "0.wal").write_bytes(b"old")
+    OsDisk().append(tmp_path / "0.wal", RESERVED_BYTES).close()
+
+
+def test_the_disk_is_synced_after_the_last_write(tmp_path, monkeypatch):
+    path, seen = tmp_path / "0.wal", []
+    monkeypatch.setattr(os, "fdatasync", lambda _: seen.append(path.read_bytes().rstrip(b"\0")))
+    file = OsDisk().create(path, RESERVED_BYTES)
+    file.write(b"one")
+    file.write(b"two")
+    file.sync()
+    file.close()
+    assert seen == [b"onetwo"]
