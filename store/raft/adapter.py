@@ -15,6 +15,7 @@ from __future__ import annotations
 import socket
 from _socket import inet_ntop
 from collections.abc import Callable, Iterable, Mapping
+from operator import attrgetter
 from typing import Any
 
 import pysyncobj.syncobj as stock
@@ -26,7 +27,7 @@ from store.raft.codec import Message
 from store.raft.interface import Role
 from store.raft.log import RaftLog
 from store.raft.safety import retry_from, trim_append
-from store.raft.stock import Journal, NoPoller, Transport
+from store.raft.stock import Journal, NoPoller, Peer, Transport
 
 socket.inet_ntop = inet_ntop  # pysyncobj puts one in its place that works on Windows only
 
@@ -69,6 +70,11 @@ class _Consensus(stock.SyncObj):  # type: ignore[misc]  # the package has no typ
 
     def _applyCommand(self, *_: Any) -> None:
         raise AssertionError("nothing is proposed through pysyncobj's own queue")
+
+
+def _of_stock(name: str) -> Any:
+    """An attribute of pysyncobj's. A turn asks for them fifty times, and this property runs no Python."""
+    return property(attrgetter(f"_raft._SyncObj__{name}"))
 
 
 class Core:
@@ -122,7 +128,7 @@ class Core:
         stock.createJournal = lambda _: Journal(self.log)
         try:
             return self._run(
-                _Consensus, self, Node(member_id), [], conf, nodeClass=Node, transport=self._transport
+                _Consensus, self, Peer(member_id), [], conf, nodeClass=Peer, transport=self._transport
             )
         finally:
             stock.createJournal = create_journal
@@ -136,6 +142,12 @@ class Core:
             stock.monotonicTime = clock
 
     # What it knows
+
+    term: int = _of_stock("raftCurrentTerm")
+    commit: int = _of_stock("raftCommitIndex")
+    applied: int = _of_stock("raftLastApplied")
+    election_at: float = _of_stock("raftElectionDeadline")
+    heartbeat_at: float = _of_stock("newAppendEntriesTime")
 
     @property
     def role(self) -> Role:
@@ -153,26 +165,6 @@ class Core:
         return 0 if node is None else node.id
 
     @property
-    def term(self) -> int:
-        term: int = self._raft._SyncObj__raftCurrentTerm
-        return term
-
-    @property
-    def commit(self) -> int:
-        commit: int = self._raft._SyncObj__raftCommitIndex
-        return commit
-
-    @property
-    def applied(self) -> int:
-        applied: int = self._raft._SyncObj__raftLastApplied
-        return applied
-
-    @applied.setter
-    def applied(self, index: int) -> None:
-        assert self.applied <= index <= self.commit, f"applied {index}, after {self.applied} of {self.commit}"
-        self._raft._SyncObj__raftLastApplied = index
-
-    @property
     def noop_index(self) -> int:
         """The entry with which this leader began its term; until it is committed the commit index may be behind."""
         return self._raft._SyncObj__noopIDx or 0
@@ -181,10 +173,6 @@ class Core:
     def peers(self) -> Mapping[int, Node]:
         """Every other member, learners included."""
         return self._nodes
-
-    @property
-    def election_at(self) -> float:
-        return float(self._raft._SyncObj__raftElectionDeadline)
 
     @property
     def asked_to_lead(self) -> bool:
@@ -209,8 +197,8 @@ class Core:
     def set_members(self, other_voters: Iterable[int], learners: Iterable[int]) -> None:
         raft, now = self._raft, self._clock()
         before = self._nodes
-        voters = {each: before.get(each) or Node(each) for each in other_voters}
-        others = {each: before.get(each) or Node(each) for each in learners}
+        voters = {each: before.get(each) or Peer(each) for each in other_voters}
+        others = {each: before.get(each) or Peer(each) for each in learners}
         self._nodes = {**voters, **others}
         for identifier, node in before.items():
             if identifier not in self._nodes:
@@ -223,6 +211,10 @@ class Core:
             raft._SyncObj__raftNextIndex.setdefault(node, self.log.last_index + 1)
             raft._SyncObj__raftMatchIndex.setdefault(node, 0)
             raft._SyncObj__lastResponseTime.setdefault(node, now)
+
+    def set_applied(self, index: int) -> None:
+        assert self.applied <= index <= self.commit, f"applied {index}, after {self.applied} of {self.commit}"
+        self._raft._SyncObj__raftLastApplied = index
 
     def connected(self, peer: int) -> None:
         self._raft._SyncObj__connectedNodes.add(self._nodes[peer])
@@ -338,10 +330,6 @@ class Core:
     def heartbeat_sent(self) -> None:
         self.broadcast_due = False
         self._raft._SyncObj__newAppendEntriesTime = self._clock() + self._heartbeat_s
-
-    @property
-    def heartbeat_at(self) -> float:
-        return float(self._raft._SyncObj__newAppendEntriesTime)
 
     def hand_over(self, peer: int) -> None:
         """Ask a follower to stand for election at once."""

@@ -46,7 +46,7 @@ class Applier:
                 break
             self._proposals.applied_entry(term)
             self._apply_entry(index, data)
-            core.applied = index
+            core.set_applied(index)
             if self._clock() > until:
                 break
 

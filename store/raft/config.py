@@ -40,6 +40,8 @@ class Limits:
     """Entries gathered into one message (a single larger entry travels alone)."""
     window_bytes: int = 8 * MIB
     """Entries sent to a follower and not acknowledged. At the bound it gets heartbeats only."""
+    burst_turns: int = 16
+    """Turns with new entries in quick succession. From then on followers get fewer messages (`replication`)."""
     outbox_bytes: int = 64 * MIB
     """Bytes waiting on one connection. More: the connection is dropped, and begins again."""
     inbox_messages: int = 512

@@ -29,19 +29,13 @@ class Electorate:
 
     def __init__(self, member_id: int, voters: frozenset[int]) -> None:
         self.member_id = member_id
+        self.adopt(voters)
+
+    def adopt(self, voters: frozenset[int]) -> None:
         self.voters = voters
-
-    @property
-    def quorum(self) -> int:
-        return len(self.voters) // 2 + 1
-
-    @property
-    def others(self) -> frozenset[int]:
-        return self.voters - {self.member_id}
-
-    @property
-    def is_voter(self) -> bool:
-        return self.member_id in self.voters
+        self.quorum = len(voters) // 2 + 1
+        self.others = voters - {self.member_id}
+        self.is_voter = self.member_id in voters
 
 
 class Candidacy:

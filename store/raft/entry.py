@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from enum import IntEnum
-from typing import NamedTuple
 
 import msgpack
+import msgspec
 
 from store.raft.codec import pack
 from store.raft.membership import Change
@@ -22,12 +22,15 @@ class Kind(IntEnum):
     CHANGE = 4
 
 
-class Group(NamedTuple):
+class Group(msgspec.Struct, array_like=True, gc=False):
     """Commands of one member, in the order in which it was given them."""
 
     session: int
-    numbers: Sequence[int]
-    commands: Sequence[bytes]
+    numbers: tuple[int, ...]
+    commands: tuple[bytes, ...]
+
+
+_decode_groups = msgspec.msgpack.Decoder(list[Group]).decode
 
 
 def pack_commands(groups: Sequence[Group]) -> bytes:
@@ -35,7 +38,7 @@ def pack_commands(groups: Sequence[Group]) -> bytes:
 
 
 def unpack_commands(data: bytes) -> list[Group]:
-    return [Group(*each) for each in msgpack.unpackb(memoryview(data)[1:], use_list=False)]
+    return _decode_groups(memoryview(data)[1:])
 
 
 def pack_change(session: int, number: int, change: Change) -> bytes:

@@ -17,19 +17,15 @@ class Outbox:
     def send(self, peer: int, message: Message) -> None:
         self._messages.append((peer, message))
 
-    def flush_early(self) -> bool:
-        """Says whether anything left."""
+    def flush_early(self) -> None:
         messages, self._messages = self._messages, []
         for peer, message in messages:
             if message["type"] in EARLY:
                 self.transmit(peer, message)
             else:
                 self._messages.append((peer, message))
-        return len(self._messages) < len(messages)
 
-    def flush(self) -> bool:
-        """Says whether anything left."""
+    def flush(self) -> None:
         messages, self._messages = self._messages, []
         for peer, message in messages:
             self.transmit(peer, message)
-        return bool(messages)

@@ -21,8 +21,9 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass
 from typing import Any
+
+import msgspec
 
 from store.raft.config import Limits
 from store.raft.interface import NotLeader, OutcomeUnknown, ProposalDropped, RaftError, TooManyRequests
@@ -32,8 +33,7 @@ Done = Callable[[Any, RaftError | None], None]
 """Told the result, or the error."""
 
 
-@dataclass(slots=True)
-class Proposal:
+class Proposal(msgspec.Struct):
     number: int
     command: bytes
     change: Change | None  # a change of members instead of a command
@@ -74,20 +74,18 @@ class Proposals:
     def take(self, term: int) -> list[Proposal]:
         """The next proposals to send in `term`, as many as fit one entry; a change of members travels alone."""
         taken: list[Proposal] = []
-        size = 0
-        while self._queued:
-            proposal = self._queued[0]
+        queued, room_bytes = self._queued, self._limits.batch_bytes
+        while queued:
+            proposal = queued.popleft()
             if not self._may_be_sent(proposal, term):
-                self._queued.popleft()
                 continue
-            alone = proposal.change is not None
-            if taken and (alone or size + len(proposal.command) > self._limits.batch_bytes):
+            room_bytes -= len(proposal.command)
+            if taken and (proposal.change or room_bytes < 0):
+                queued.appendleft(proposal)
                 break
-            self._queued.popleft()
             proposal.sent_term = term
             taken.append(proposal)
-            size += len(proposal.command)
-            if alone:
+            if proposal.change:
                 break
         return taken
 

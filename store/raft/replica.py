@@ -3,7 +3,7 @@
     step         take inputs (connections, messages, proposals, time) and let the core act
     apply_ahead  if there is something to sync: apply what earlier turns made durable, answer
     sync         make new log entries and hard state durable: one fdatasync for all of it
-    release      send what promised them
+    release      send what promised them; a leader counts its own disk
     finish       apply what is committed, answer
 
 `Turns` drives it from asyncio; a simulation drives it from a seed. It reads no clock but the injected one, draws
@@ -68,7 +68,6 @@ class Replica:
         self.membership = storage.membership
         self.on_members: Callable[[Membership], None] = lambda _: None
         self.removed = False
-        self.sent_early = False  # in this turn's step, ahead of its sync
         self._config = config
         self._storage = storage
         self._machine = machine
@@ -189,12 +188,11 @@ class Replica:
         self.leadership.continue_transfer(now, self._connected)
         leader_connected = self.core.leader in self._connected
         self.requests.propose(leader_connected, self.membership, self._connected)
-        begun = self.requests.read(now, leader_connected)
-        self.sent_early = False
+        begun = self.requests.read(now, leader_connected, self._replication.vouched)
         if self.core.is_leader:
             self._replicate(begun)
             if not self._log.promised:
-                self.sent_early = self.outbox.flush_early()
+                self.outbox.flush_early()
 
     def heartbeat(self) -> None:
         """May be called while a sync runs, and nothing else: the followers hear their leader, and get what they
@@ -213,22 +211,21 @@ class Replica:
 
     def apply_ahead(self) -> bool:
         """May be called before the sync: what is committed and was made durable by earlier turns need not wait for
-        it. Says whether there was any."""
+        it. Says whether there was any. On a follower without proposals it would only delay the acknowledgement."""
         before = self.core.applied
-        self._apply(self._log.synced_index)
+        if self.core.is_leader or self.requests.proposals:
+            self._apply(self._log.synced_index)
         return self.core.applied > before
 
     def complete(self) -> None:
         self.release()
         self.finish()
 
-    def release(self) -> bool:
-        """Send what waited for the sync; says whether there was any."""
-        return self.outbox.flush()
-
-    @property
-    def can_apply(self) -> bool:
-        return self.core.applied < self.core.commit
+    def release(self) -> None:
+        """Send what waited for the sync."""
+        if self.core.is_leader and self.core.commit < self._log.synced_index:
+            self._count_own_disk()
+        self.outbox.flush()
 
     def finish(self) -> None:
         now = self._clock()
@@ -244,16 +241,14 @@ class Replica:
     def has_more(self) -> bool:
         """Whether another turn should follow at once."""
         core = self.core
-        alone = core.is_leader and self._electorate.quorum == 1 and core.commit < self._log.last_index
+        alone = core.is_leader and core.commit < self._log.last_index and self._electorate.quorum == 1
         return bool(self._inbox) or core.applied < core.commit or alone
 
     @property
     def wake_at(self) -> float:
         """When time itself is the next input."""
         if self.core.is_leader:
-            at = min(
-                self.core.heartbeat_at, self._replication.commit_due_at, self._replication.entries_due_at
-            )
+            at = min(self.core.heartbeat_at, self._replication.due_at)
         else:
             at = self._candidacy.wake_at
         return min(at, self._clock() + self._config.heartbeat_interval_s)
@@ -371,6 +366,15 @@ class Replica:
         if everyone:
             self.core.heartbeat_sent()
 
+    def _count_own_disk(self) -> None:
+        """The leader's sync is a majority, or half of one."""
+        quorum = self._electorate.quorum
+        if quorum == 1:
+            self.core.tick(may_campaign=False)
+            self._replicate(round_begun=False)
+        elif quorum == 2 and self.requests.has_settled_members:
+            self._replication.vouch(self.requests.rounds.number, self._log.synced_index)
+
     def _change_members(self, change: Change) -> None:
         """Raises MembershipError, on every member alike."""
         self._adopt(self.membership.apply(change))
@@ -379,7 +383,7 @@ class Replica:
     def _adopt(self, membership: Membership) -> None:
         self.membership = membership
         me = self._electorate.member_id
-        self._electorate.voters = membership.voters
+        self._electorate.adopt(membership.voters)
         self.greeter.adopt(membership)
         self.core.set_members(membership.voters - {me}, membership.learners - {me})
         for peer in [each for each in self._connected if each not in membership.members]:

@@ -5,13 +5,16 @@ that follower; then it gets heartbeats, which also find out what was lost. A fol
 gets the newest snapshot's file in pieces, a few on the way at once, each acknowledged; while it loads, heartbeats
 keep it from standing for election and its answers keep counting for check-quorum and read rounds.
 
-That entries are committed travels with the next message. Without one, a follower that waits for an entry which it
-handed to the leader hears of the commit at once, the others `COMMIT_DELAY_S` later: under load that message is
-hardly ever needed, and it would cost as much as the entries themselves.
+In a burst of writes, a message that nobody waits for costs as much as one that is needed. So a follower gets such
+messages once in `HOLD_S` only: the news of a commit, which otherwise travels with the next entries; and, if it is
+beyond the majority, the entries themselves. Those that are furthest make up the majority, so a follower that slows
+down is replaced in it within that time. Outside a burst nothing is held back, nor ever from a follower that waits
+for an entry which it handed to the leader.
 
-A commit needs a majority only. In a burst of writes, followers beyond that get their entries together, once in
-`SPARE_INTERVAL_S`, unless they wait for one: that saves them most messages and syncs. Those that are furthest make
-up the majority, so a follower that slows down is replaced in it within that time.
+Where two voters are a majority, such a follower need not even wait for its acknowledgement to go there and back. As
+soon as the leader has synced the entry, it vouches: it names the entry as committed to that follower alone. A
+follower takes a commit index only for entries that it holds from this leader, and applies them only after its own
+sync, and then the entry is on two disks. So reads have to wait for what is vouched for, as for what is committed.
 """
 
 from __future__ import annotations
@@ -31,10 +34,9 @@ from store.raft.election import Electorate
 SNAPSHOT_RETRY_S = 2.0
 """A snapshot whose pieces nobody acknowledges for so long begins again."""
 
-COMMIT_DELAY_S = 0.002
-"""How long followers may not know what is committed, when nothing else is sent to them."""
-SPARE_INTERVAL_S = 0.005
-"""How long entries may be held back from a follower that no commit needs."""
+BURST_S = 0.2
+"""`Limits.burst_turns` turns with new entries within this time are a burst."""
+HOLD_S = 0.015
 _NEVER = math.inf
 
 Send = Callable[[int, Message], None]
@@ -60,7 +62,7 @@ class _Progress:
     window: deque[tuple[int, int]] = field(default_factory=deque)  # last index of a message, its bytes
     window_bytes: int = 0
     commit_sent: int = 0
-    spared_until: float = -_NEVER
+    held_until: float = -_NEVER
     snapshot: _Outgoing | None = None
 
     def sent(self, last_index: int, size: int) -> None:
@@ -73,7 +75,7 @@ class _Progress:
 
     def clear(self) -> None:
         self.window.clear()
-        self.window_bytes = 0
+        self.window_bytes = self.commit_sent = 0
 
 
 class Replication:
@@ -86,10 +88,10 @@ class Replication:
         send: Send,
         awaited: Mapping[int, int],
     ) -> None:
-        self.commit_due_at = _NEVER
-        """When followers are to be told of a commit, if nothing is sent to them before."""
-        self.entries_due_at = _NEVER
-        """When entries that are held back have to be sent."""
+        self.due_at = _NEVER
+        """When something that is held back has to be sent."""
+        self.vouched = 0
+        """The last entry of this leadership that a follower may know to be committed before the leader does."""
         self._electorate = electorate
         self._awaited = awaited  # follower → the last entry that it waits for
         self._core = core
@@ -97,9 +99,13 @@ class Replication:
         self._limits = limits
         self._send = send
         self._progress: dict[int, _Progress] = {}
+        self._last_index = 0
+        self._grown_at = deque([-_NEVER], maxlen=limits.burst_turns)
 
     def reset(self, peer: int | None = None) -> None:
         """Forget what is on the way: to this peer (its connection closed), or to all (leadership changed)."""
+        if peer is None:
+            self.vouched = 0
         for each in list(self._progress) if peer is None else [peer]:
             progress = self._progress.pop(each, None)
             if progress is not None and progress.snapshot is not None:
@@ -122,66 +128,81 @@ class Replication:
         core = self._core
         commit = min(core.commit, synced)
         shared: Message | None = None
-        untold = False
-        self.entries_due_at = _NEVER
+        last_index = core.log.last_index
+        hold_s = HOLD_S if self._is_burst(last_index, now) else 0.0
+        self.due_at = _NEVER
         for peer in core.peers:
             if peer not in connected:
                 continue
             progress = self._progress.get(peer) or self._progress.setdefault(peer, _Progress())
-            first = min(max(core.next(peer), 1), core.log.last_index + 1)
+            first = min(max(core.next(peer), 1), last_index + 1)
             if first <= core.log.base_index:
                 self._offer_snapshot(peer, progress, everyone, read_round)
                 continue
-            may_wait = first <= core.log.last_index and not everyone and now < progress.spared_until
-            if may_wait and self._is_spare(peer, connected):
-                self.entries_due_at = min(self.entries_due_at, progress.spared_until)
+            has_entries = first <= last_index and progress.window_bytes < self._limits.window_bytes
+            if not (has_entries or everyone or commit > progress.commit_sent):
                 continue
-            nothing_sent = True
-            while first <= core.log.last_index and progress.window_bytes < self._limits.window_bytes:
-                message = self._append(first, read_round, commit, shared)
-                shared = message
-                size = sum([len(entry[0]) for entry in message["entries"]])
-                first = message["entries"][-1][1] + 1
-                core.set_next(peer, first)
-                progress.sent(first - 1, size)
-                progress.commit_sent = commit
-                self._send(peer, message)
-                nothing_sent = False
-            if not nothing_sent:
-                progress.spared_until = now + SPARE_INTERVAL_S
+            may_wait = not everyone and now < progress.held_until and not self._waits(peer)
+            if may_wait and (not has_entries or self._is_spare(peer, connected)):
+                self.due_at = min(self.due_at, progress.held_until)
                 continue
-            news = commit > progress.commit_sent
-            if everyone or (news and self._is_urgent(peer, progress, now)):
-                progress.commit_sent = commit
+            if has_entries:
+                shared = self._send_entries(peer, first, read_round, commit, shared)
+                progress.held_until = now + hold_s
+            else:
                 shared = self._empty(first, read_round, commit, shared)
                 self._send(peer, shared)
-            elif news:
-                untold = True
-        if not untold:
-            self.commit_due_at = _NEVER
-        elif self.commit_due_at == _NEVER:
-            self.commit_due_at = now + COMMIT_DELAY_S
+            progress.commit_sent = max(progress.commit_sent, commit)
+
+    def vouch(self, read_round: int, synced: int) -> None:
+        """Only where two voters are a majority, this leader has committed an entry of its own, and no change of
+        members is under way."""
+        core = self._core
+        for peer, index in self._awaited.items():
+            progress = self._progress.get(peer)
+            if progress is None or peer not in self._electorate.voters:
+                continue
+            if max(progress.commit_sent, core.commit) < index <= synced and index < core.next(peer):
+                progress.commit_sent = index
+                self.vouched = max(self.vouched, index)
+                self._send(peer, self._message(index + 1, (), read_round, index))
+
+    def _is_burst(self, last_index: int, now: float) -> bool:
+        if last_index != self._last_index:
+            self._last_index = last_index
+            self._grown_at.append(now)
+        return now - self._grown_at[0] < BURST_S
 
     def _is_spare(self, peer: int, connected: Container[int]) -> bool:
-        """Whether it waits for nothing, and a majority of better placed voters is in reach. Of equals the one with
-        the lower id is needed, since it is the first to stand for election."""
+        """Whether a majority of better placed voters is in reach. Of equals the one with the lower id is needed,
+        since it is the first to stand for election."""
         own = self._place(peer)
-        if own[0]:
-            return False
         better = [
             each
-            for each in self._electorate.voters
+            for each in self._electorate.others
             if each != peer and each in connected and self._place(each) > own
         ]
         return len(better) + 1 >= self._electorate.quorum
 
     def _place(self, peer: int) -> tuple[bool, int, int]:
-        progress = self._progress.get(peer)
-        waits = progress is not None and self._awaited.get(peer, 0) > progress.commit_sent
-        return waits, self._core.match(peer), -peer
+        return self._waits(peer), self._core.match(peer), -peer
 
-    def _is_urgent(self, peer: int, progress: _Progress, now: float) -> bool:
-        return now >= self.commit_due_at or self._awaited.get(peer, 0) > progress.commit_sent
+    def _waits(self, peer: int) -> bool:
+        progress = self._progress.get(peer)
+        return progress is not None and self._awaited.get(peer, 0) > progress.commit_sent
+
+    def _send_entries(
+        self, peer: int, first: int, read_round: int, commit: int, shared: Message | None
+    ) -> Message | None:
+        """As many as its window takes; returns the last message."""
+        progress = self._progress[peer]
+        while first <= self._core.log.last_index and progress.window_bytes < self._limits.window_bytes:
+            shared = self._append(first, read_round, commit, shared)
+            first = shared["entries"][-1][1] + 1
+            progress.sent(first - 1, sum([len(entry[0]) for entry in shared["entries"]]))
+            self._send(peer, shared)
+        self._core.set_next(peer, first)
+        return shared
 
     def _append(self, first: int, read_round: int, commit: int, shared: Message | None) -> Message:
         """Followers that are equally far get the same message, which is encoded once."""

@@ -67,6 +67,12 @@ class Requests:
         self.rounds.abandon()
         self._forget_forwarded()
 
+    @property
+    def has_settled_members(self) -> bool:
+        """Whether this leader has applied every change of members in its log. A new one has to commit an entry of
+        its own first: only then does it know whether an earlier change holds."""
+        return self._core.applied >= max(self._change_index, self._core.noop_index)
+
     def _forget_forwarded(self) -> None:
         self._forwarded.clear()
         self._proposers.clear()
@@ -154,9 +160,8 @@ class Requests:
             self._proposers.update(self._core.peers)  # a leader that removes itself has one chance to tell
 
     def _must_wait(self, change: Change, membership: Membership, connected: set[int]) -> bool:
-        """Whether it would be too early to append or refuse it. A new leader has to commit an entry of its own
-        first: only then does it know whether an earlier change holds."""
-        if self._core.applied < max(self._change_index, self._core.noop_index):
+        """Whether it would be too early to append or refuse it."""
+        if not self.has_settled_members:
             return True
         peer = change.member.id
         known = membership.members.get(peer)
@@ -200,8 +205,9 @@ class Requests:
 
     # Reads
 
-    def read(self, now: float, leader_connected: bool) -> bool:
-        """Ask for the index of the reads that wait; says whether messages must go out for a round."""
+    def read(self, now: float, leader_connected: bool, vouched: int) -> bool:
+        """Ask for the index of the reads that wait; says whether messages must go out for a round. Up to `vouched`
+        a follower may have answered its clients already."""
         core = self._core
         if core.is_leader:
             number = self.reads.ask(now)
@@ -209,7 +215,7 @@ class Requests:
                 self._confirm_with_round(number)
             if self.rounds.idle:
                 return False
-            begun = core.commit >= core.noop_index and self.rounds.begin(core.commit)
+            begun = core.commit >= core.noop_index and self.rounds.begin(max(core.commit, vouched))
             self.rounds.settle(self._electorate.others, self._electorate.quorum)
             return begun
         if core.leader and leader_connected:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from operator import attrgetter
 from typing import Any
 
 from pysyncobj.journal import Journal as StockJournal
@@ -11,6 +12,14 @@ from pysyncobj.transport import Transport as StockTransport
 
 from store.raft.codec import Message
 from store.raft.log import RaftLog
+
+
+class Peer(Node):  # type: ignore[misc]  # the package has no types
+    """One object for each member, so that its identity can be its hash: pysyncobj looks members up a dozen times
+    in a turn, and the hash of its own `Node` takes two calls of Python."""
+
+    __hash__, __eq__, __ne__ = object.__hash__, object.__eq__, object.__ne__
+    id = property(attrgetter("_id"))
 
 
 class Journal(StockJournal):  # type: ignore[misc]  # the package has no types

@@ -15,6 +15,7 @@ LIMITS = Limits(
     append_bytes=2048,
     batch_bytes=4096,
     window_bytes=16_384,
+    burst_turns=3,
     snapshot_chunk_bytes=2048,
     segment_bytes=8192,
     snapshot_wal_bytes=64 * 1024,

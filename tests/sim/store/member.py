@@ -231,9 +231,8 @@ class SimMember:
         replica = self.replica
         replica.step()
         if replica.must_sync:
-            if replica.sent_early:
-                self.cluster.invariants.turned(self)
-                replica.apply_ahead()
+            self.cluster.invariants.turned(self)
+            replica.apply_ahead()
             self._syncing = True
             took_s = self.world.rng.uniform(*self.sync_s)
             self.world.after(took_s, self._synced, self.boots, took_s)
@@ -266,8 +265,9 @@ class SimMember:
 
     def _complete(self) -> None:
         replica = self.replica
+        replica.release()
         self.cluster.invariants.turned(self)  # before a change of members is applied
-        replica.complete()
+        replica.finish()
         self._between_turns()
         self.machine.store.release_some(RELEASE_CHANGES)
         if replica.has_more:

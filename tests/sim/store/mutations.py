@@ -371,7 +371,7 @@ def _read_unapplied(right: Any) -> Any:
 
 @mutation("read-before-the-term-began", Requests, "read")
 def _read_before_noop(right: Any) -> Any:
-    def read(self: Requests, now: float, leader_connected: bool) -> bool:
+    def read(self: Requests, now: float, leader_connected: bool, vouched: int) -> bool:
         if self._core.is_leader and self._core.commit < self._core.noop_index:
             number = self.reads.ask(now)
             if number is not None:
@@ -379,9 +379,35 @@ def _read_before_noop(right: Any) -> Any:
             begun = self.rounds.begin(self._core.commit)
             self.rounds.settle(self._electorate.others, self._electorate.quorum)
             return begun
-        return bool(right(self, now, leader_connected))
+        return bool(right(self, now, leader_connected, vouched))
 
     return read
+
+
+@mutation("read-ignores-what-is-vouched-for", Requests, "read")
+def _read_before_vouched(right: Any) -> Any:
+    return lambda self, now, leader_connected, vouched: right(self, now, leader_connected, 0)
+
+
+@mutation("vouched-before-the-sync", Replica, "step")
+def _vouch_before_sync(right: Any) -> Any:
+    def step(self: Replica) -> None:
+        right(self)
+        if self.core.is_leader and self._electorate.quorum == 2 and self.requests.has_settled_members:
+            self._replication.vouch(self.requests.rounds.number, self.core.log.last_index)
+            self.outbox.flush_early()
+
+    return step
+
+
+@mutation("vouched-among-five", Replica, "_count_own_disk")
+def _vouch_among_five(right: Any) -> Any:
+    def count(self: Replica) -> None:
+        right(self)
+        if self.requests.has_settled_members:
+            self._replication.vouch(self.requests.rounds.number, self.core.log.synced_index)
+
+    return count
 
 
 @mutation("duplicate-proposal-applied-twice", Requests, "_taken")

@@ -2,18 +2,24 @@
 
 from __future__ import annotations
 
+from store.raft.config import Limits
+from store.raft.membership import Change, Operation
 from store.raft.prevote import RANK_STEP_S
-from store.raft.replication import SPARE_INTERVAL_S
+from store.raft.replication import BURST_S, HOLD_S
 from tests.store.raft.simulated import SimulatedCluster, SimulatedMember
 
-DELAY_S = 0.002
 
-
-def three() -> tuple[SimulatedCluster, SimulatedMember]:
-    cluster = SimulatedCluster("ABC")
+def three(names: str = "ABC") -> tuple[SimulatedCluster, SimulatedMember]:
+    cluster = SimulatedCluster(names)
     leader = cluster.elect("A")
     cluster.settle()
     return cluster, leader
+
+
+def turns(cluster: SimulatedCluster, names: str) -> None:
+    for name in names:
+        cluster.members[name].turn()
+        cluster.deliver()
 
 
 def commit_one(cluster: SimulatedCluster, leader: SimulatedMember) -> int:
@@ -29,37 +35,104 @@ def commit_one(cluster: SimulatedCluster, leader: SimulatedMember) -> int:
     return leader.core.commit
 
 
-def test_a_commit_travels_with_the_next_entries() -> None:
-    cluster, a = three()
-    first = commit_one(cluster, a)
-    assert not cluster.deliver(), "no message for it alone"
-    cluster.now += SPARE_INTERVAL_S
-    commit_one(cluster, a)
-    assert [cluster.members[name].core.commit for name in "BC"] == [first, first]
-
-
-def test_without_further_entries_a_commit_is_told_a_moment_later() -> None:
+def test_everybody_hears_of_a_lone_commit_at_once() -> None:
     cluster, a = three()
     index = commit_one(cluster, a)
-    assert a.replica.wake_at <= cluster.now + DELAY_S
-    cluster.now += DELAY_S
-    a.turn()
     cluster.deliver()
-    for name in "BC":
-        cluster.members[name].turn()
-        assert cluster.members[name].core.applied == index
-    assert a.replica.wake_at > cluster.now + DELAY_S
+    turns(cluster, "BC")
+    assert [cluster.members[name].core.applied for name in "BC"] == [index, index]
 
 
-def test_a_follower_that_waits_for_its_proposal_hears_of_the_commit_at_once() -> None:
+def test_in_a_burst_a_commit_travels_with_the_next_entries() -> None:
+    cluster, a, needed, _ = burst()
+    before = a.core.commit
+    assert not cluster.deliver(), "no message for it alone"
+    assert needed.core.commit < before
+    commit_one(cluster, a)
+    assert needed.core.commit == before
+
+
+def test_the_last_commit_of_a_burst_is_told_a_moment_later() -> None:
+    cluster, a, needed, spare = burst()
+    assert cluster.now < a.replica.wake_at <= cluster.now + HOLD_S
+    cluster.now += HOLD_S
+    turns(cluster, "ABC")
+    assert needed.core.applied == spare.core.applied == a.core.commit
+    assert a.replica.wake_at > cluster.now + HOLD_S
+
+
+def test_a_burst_ends() -> None:
+    cluster, a, _, spare = burst()
+    cluster.run(BURST_S)
+    for _ in range(2):
+        commit_one(cluster, a)
+        assert spare.log == a.log
+
+
+def test_a_follower_answers_its_client_before_the_leader_hears_from_it() -> None:
     cluster, a = three()
-    b = cluster.members["B"]
-    outcome = b.propose(b"x")
-    for name in ("B", "A", "B", "A", "B"):  # forwarded, appended, acknowledged, committed, told
-        cluster.members[name].turn()
-        cluster.deliver()
+    outcome = cluster.members["B"].propose(b"x")
+    turns(cluster, "BAB")  # forwarded; appended, synced and vouched for; synced and applied
     assert outcome.succeeded
-    assert cluster.members["C"].core.commit < a.core.commit, "the other one can wait"
+    assert a.core.commit < cluster.members["B"].core.applied
+
+
+def test_the_leader_vouches_only_for_what_it_has_synced() -> None:
+    cluster, a = three()
+    outcome = cluster.members["B"].propose(b"x")
+    turns(cluster, "B")
+    a.replica.step()
+    cluster.deliver()
+    turns(cluster, "B")
+    assert cluster.members["B"].log == a.log
+    assert not outcome.done
+
+
+def test_a_read_at_the_leader_waits_for_what_a_follower_has_answered() -> None:
+    cluster, a = three()
+    cluster.cut |= {("A", "C")}
+    outcome = cluster.members["B"].propose(b"x")
+    turns(cluster, "BA")
+    cluster.heal()
+    cluster.held = {("B", "A")}
+    turns(cluster, "B")
+    assert outcome.succeeded
+    read = a.read()
+    turns(cluster, "ACA")  # C confirms the leader, and asks for the entry
+    assert not read.done
+    turns(cluster, "CA")
+    assert read.succeeded
+    assert a.core.applied == cluster.members["B"].core.applied
+
+
+def test_two_of_five_are_no_majority() -> None:
+    cluster, _ = three("ABCDE")
+    outcome = cluster.members["B"].propose(b"x")
+    turns(cluster, "BABAB")
+    assert not outcome.done
+    turns(cluster, "CAB")
+    assert outcome.succeeded
+
+
+def test_nothing_is_vouched_for_while_members_change() -> None:
+    cluster, a = three()
+    a.change(Change(Operation.REMOVE, a.replica.membership.members[cluster.members["C"].id]))
+    outcome = cluster.members["B"].propose(b"x")
+    turns(cluster, "BABB")
+    assert not outcome.done
+    cluster.run(0.5)
+    assert outcome.succeeded
+
+
+def test_a_member_alone_answers_in_the_turn_of_the_proposal() -> None:
+    _, a = three("A")
+    outcome = a.propose(b"x")
+    a.replica.step()
+    assert not a.replica.apply_ahead()
+    a.replica.sync()
+    a.replica.complete()
+    assert outcome.succeeded
+    assert not a.replica.has_more
 
 
 def test_a_late_acknowledgement_takes_no_turn_of_its_own() -> None:
@@ -103,7 +176,6 @@ def test_what_is_committed_is_answered_ahead_of_the_next_sync_and_what_is_not_is
     second = a.propose(b"2")
     a.replica.step()
     assert a.replica.must_sync
-    assert a.replica.sent_early
     assert a.replica.apply_ahead()
     assert first.succeeded
     assert not second.done
@@ -129,10 +201,10 @@ def test_nothing_is_applied_ahead_that_is_not_durable_here() -> None:
 
 
 def burst() -> tuple[SimulatedCluster, SimulatedMember, SimulatedMember, SimulatedMember]:
-    """After three writes in a row: the leader, the follower that it needs, and the spare one."""
+    """Three writes into a burst: the leader, the follower that it needs, and the spare one."""
     cluster, a = three()
-    cluster.run(0.02)  # past a heartbeat, which goes to everybody
-    for _ in range(3):
+    cluster.run(BURST_S + 0.02)  # past a heartbeat, which goes to everybody
+    for _ in range(Limits().burst_turns + 2):
         commit_one(cluster, a)
     needed, spare = sorted((cluster.members[name] for name in "BC"), key=lambda member: member.id)
     return cluster, a, needed, spare
@@ -141,20 +213,16 @@ def burst() -> tuple[SimulatedCluster, SimulatedMember, SimulatedMember, Simulat
 def test_a_follower_beyond_the_majority_gets_a_burst_in_one_message() -> None:
     cluster, a, needed, spare = burst()
     assert (needed.log, spare.log) == (a.log, a.log[:-2])
-    cluster.now += DELAY_S
+    cluster.now += HOLD_S
     a.turn()
-    cluster.deliver()
-    assert cluster.now < a.replica.wake_at < cluster.now + SPARE_INTERVAL_S
-    cluster.now = a.replica.wake_at
-    a.turn()
-    assert cluster.deliver() == 1
+    assert cluster.deliver([("A", spare.name)]) == 1
     spare.turn()
     assert spare.core.applied == a.log[-1][1]
 
 
 def test_the_spare_follower_takes_the_place_of_a_silent_one() -> None:
     cluster, a, _, spare = burst()
-    cluster.now += SPARE_INTERVAL_S
+    cluster.now += HOLD_S
     for _ in range(3):
         outcome = a.propose(b"x")
         for member in (a, spare, a):
@@ -175,7 +243,7 @@ def test_clients_of_the_spare_follower_do_not_wait() -> None:
 
 def test_news_of_a_commit_is_not_acknowledged_and_the_next_heartbeat_is() -> None:
     cluster, a, needed, _ = burst()
-    for wait_s, answers in ((DELAY_S, 0), (0.2, 1)):
+    for wait_s, answers in ((HOLD_S, 0), (0.2, 1)):
         cluster.now += wait_s
         a.turn()
         cluster.deliver()
