@@ -132,6 +132,10 @@ class StoreMachine:
                 command = self._authorized(command)
             if self.alarms:
                 self._refuse_under_alarm(command)
+            if isinstance(command, PutRequest):  # nearly all are one of these two, and `match` is slow
+                return self.store.put(command)
+            if isinstance(command, TxnRequest):
+                return self.store.txn(command)
             return self._execute(command)
         except RequestError as error:
             return error
@@ -159,10 +163,6 @@ class StoreMachine:
                 self.auth.check_admin(user)
 
     def _execute(self, command: c.Command) -> Result:
-        if isinstance(command, PutRequest):  # nearly all are one of these two, and `match` is slow
-            return self.store.put(command)
-        if isinstance(command, TxnRequest):
-            return self.store.txn(command)
         match command:
             case DeleteRangeRequest():
                 return self.store.delete_range(command)

@@ -65,7 +65,7 @@ class KeyIndex:
 
     def current(self, key: bytes) -> Record | None:
         """The live record of a key, or None."""
-        entry = self._shard(key).get(key)
+        entry = self._shards[hash(key) >> _SHIFT & _MASK].get(key)  # `_shard`, without the call
         if entry is None:
             return None
         record = entry if isinstance(entry, Record) else entry.records[-1]
@@ -125,7 +125,7 @@ class KeyIndex:
     def insert(self, record: Record) -> None:
         """Add a newer record of its key."""
         key = record.key
-        shard = self._shard(key)
+        shard = self._shards[hash(key) >> _SHIFT & _MASK]
         entry = shard.get(key)
         if entry is None:
             assert record.version, "a deletion of a key that never was"

@@ -23,7 +23,7 @@ class RevisionLog:
     def __init__(self, base_hash: int = 0) -> None:
         self._records: list[Record] = []
         self._hashes = array("I")
-        self._base_hash = base_hash
+        self._base_hash = self.last_hash = base_hash
 
     def __len__(self) -> int:
         return len(self._records)
@@ -33,13 +33,10 @@ class RevisionLog:
         """The hash before the first kept change."""
         return self._base_hash
 
-    @property
-    def last_hash(self) -> int:
-        return self._hashes[-1] if self._hashes else self._base_hash
-
     def append(self, record: Record) -> None:
         numbers = _numbers.pack(record.mod_revision, record.create_revision, record.version, record.lease)
-        self._hashes.append(crc32(record.value, crc32(record.key, crc32(numbers, self.last_hash))))
+        self.last_hash = crc32(record.value, crc32(numbers + record.key, self.last_hash))
+        self._hashes.append(self.last_hash)
         self._records.append(record)
 
     def position(self, revision: int) -> int:

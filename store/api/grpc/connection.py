@@ -17,6 +17,8 @@ that a client makes us queue (pings, settings, resets) are bounded by who writes
 
 from __future__ import annotations
 
+import msgspec
+
 from store.api.grpc import frames as f
 from store.api.grpc.events import (
     ConnectionFailed,
@@ -43,13 +45,10 @@ class _Fault(Exception):
         self.code = code
 
 
-class _Stream:
-    __slots__ = ("consumed", "remote_ended", "window")
-
-    def __init__(self, remote_ended: bool) -> None:
-        self.window = STREAM_WINDOW_BYTES
-        self.consumed = 0
-        self.remote_ended = remote_ended
+class _Stream(msgspec.Struct, gc=False):
+    remote_ended: bool
+    window: int = STREAM_WINDOW_BYTES
+    consumed: int = 0
 
 
 class Connection:
@@ -102,7 +101,8 @@ class Connection:
         return self._take_events()
 
     def _take_events(self) -> list[Event]:
-        self._settle()
+        if self.sender.drained or self.sender.ended:
+            self._settle()
         events, self._events = self._events, []
         return events
 
@@ -115,16 +115,20 @@ class Connection:
     def _parse(self, data: bytes) -> None:
         position = self._take_preface(data) if self._preface else 0
         size = len(data)
-        while size - position >= f.HEAD_BYTES:
+        while (start := position + f.HEAD_BYTES) <= size:
             high, low, kind, flags, stream_id = f.unpack_head(data, position)
             length = high << 8 | low
             if length > f.MAX_FRAME_BYTES:
                 raise _Fault(ErrorCode.FRAME_SIZE_ERROR, "frame too large")
-            start = position + f.HEAD_BYTES
             if start + length > size:
                 break
             position = start + length
-            self._on_frame(kind, flags, stream_id & 0x7FFFFFFF, data[start:position])
+            if self._block is not None and kind != f.CONTINUATION:
+                raise _Fault(ErrorCode.PROTOCOL_ERROR, "a header block was not continued")
+            if not self._settled and kind != f.SETTINGS:
+                raise _Fault(ErrorCode.PROTOCOL_ERROR, "settings come first")
+            if handler := _HANDLERS.get(kind):
+                handler(self, stream_id & 0x7FFFFFFF, flags, data[start:position])
         self._buffer = data[position:]
 
     def _take_preface(self, data: bytes) -> int:
@@ -134,37 +138,16 @@ class Connection:
         self._preface = self._preface[taken:]
         return taken
 
-    def _on_frame(self, kind: int, flags: int, stream_id: int, payload: bytes) -> None:
-        if self._block is not None and kind != f.CONTINUATION:
-            raise _Fault(ErrorCode.PROTOCOL_ERROR, "a header block was not continued")
-        if not self._settled and kind != f.SETTINGS:
-            raise _Fault(ErrorCode.PROTOCOL_ERROR, "settings come first")
-        match kind:
-            case f.DATA:
-                self._on_data(stream_id, flags, payload)
-            case f.HEADERS:
-                self._on_headers(stream_id, flags, payload)
-            case f.CONTINUATION:
-                self._on_continuation(stream_id, flags, payload)
-            case f.WINDOW_UPDATE:
-                self._on_window_update(stream_id, payload)
-            case f.RST_STREAM:
-                self._on_reset(stream_id, payload)
-            case f.SETTINGS:
-                self._on_settings(stream_id, flags, payload)
-            case f.PING:
-                self._on_ping(stream_id, flags, payload)
-            case f.PUSH_PROMISE:
-                raise _Fault(ErrorCode.PROTOCOL_ERROR, "a client does not push")
-            case _:
-                pass  # PRIORITY, GOAWAY (its streams go on) and unknown kinds are ignored
+    def _on_push(self, stream_id: int, flags: int, payload: bytes) -> None:
+        raise _Fault(ErrorCode.PROTOCOL_ERROR, "a client does not push")
 
     # -- requests --
 
     def _on_headers(self, stream_id: int, flags: int, payload: bytes) -> None:
         if stream_id % 2 == 0:
             raise _Fault(ErrorCode.PROTOCOL_ERROR, "a client's streams are odd")
-        payload = _unpadded(flags, payload)
+        if flags & f.PADDED:
+            payload = _unpadded(payload)
         if flags & f.HAS_PRIORITY:
             if len(payload) < 5:
                 raise _Fault(ErrorCode.FRAME_SIZE_ERROR, "bad priority")
@@ -189,23 +172,21 @@ class Connection:
 
     def _on_block(self, stream_id: int, ended: bool, block: bytes) -> None:
         try:
-            self._on_request(stream_id, ended, block)
+            if stream_id <= self._last_id:
+                self._decoder.skip(block)
+                self._on_trailers(stream_id, ended)
+                return
+            self._last_id = stream_id
+            if self._stopping or len(self._streams) >= self._max_streams or self.running >= self._max_streams:
+                self._decoder.skip(block)
+                self._write(f.reset(stream_id, ErrorCode.REFUSED_STREAM))
+                return
+            head = self._decoder.decode(block)
         except BadHeaders as error:
             raise _Fault(ErrorCode.COMPRESSION_ERROR, "bad header block") from error
         except MalformedRequest:
             self._write(f.reset(stream_id, ErrorCode.PROTOCOL_ERROR))
-
-    def _on_request(self, stream_id: int, ended: bool, block: bytes) -> None:
-        if stream_id <= self._last_id:
-            self._decoder.skip(block)
-            self._on_trailers(stream_id, ended)
             return
-        self._last_id = stream_id
-        if self._stopping or max(len(self._streams), self.running) >= self._max_streams:
-            self._decoder.skip(block)
-            self._write(f.reset(stream_id, ErrorCode.REFUSED_STREAM))
-            return
-        head = self._decoder.decode(block)
         self._streams[stream_id] = _Stream(ended)
         self.sender.open(stream_id)
         self._events.append(RequestStarted(stream_id, head, ended))
@@ -220,20 +201,19 @@ class Connection:
         self._events.append(DataReceived(stream_id, b"", True))
 
     def _on_data(self, stream_id: int, flags: int, payload: bytes) -> None:
-        self._refuse_idle(stream_id)
+        stream = self._streams.get(stream_id)
+        if stream is None:
+            self._refuse_idle(stream_id)
         size = len(payload)  # padding counts
         self._window -= size
-        if self._window < 0:
-            raise _Fault(ErrorCode.FLOW_CONTROL_ERROR, "more data than the connection's window")
-        if self._window < CONNECTION_WINDOW_BYTES // 2:
+        if self._window < CONNECTION_WINDOW_BYTES // 2:  # no frame is so large that it could leave the window
             self._write(f.window_update(0, CONNECTION_WINDOW_BYTES - self._window))
             self._window = CONNECTION_WINDOW_BYTES
-        stream = self._streams.get(stream_id)
         if stream is None:
             return  # closed by us; what was on its way is dropped
         if stream.remote_ended:
             raise _Fault(ErrorCode.STREAM_CLOSED, "data after the end of a stream")
-        data = _unpadded(flags, payload)
+        data = _unpadded(payload) if flags & f.PADDED else payload
         stream.window -= size
         if stream.window < 0:
             raise _Fault(ErrorCode.FLOW_CONTROL_ERROR, "more data than the stream's window")
@@ -242,7 +222,7 @@ class Connection:
         if len(data) < size:
             self.consume(stream_id, size - len(data))
 
-    def _on_reset(self, stream_id: int, payload: bytes) -> None:
+    def _on_reset(self, stream_id: int, flags: int, payload: bytes) -> None:
         if len(payload) != 4:
             raise _Fault(ErrorCode.FRAME_SIZE_ERROR, "bad reset frame")
         self._refuse_idle(stream_id)
@@ -288,7 +268,7 @@ class Connection:
             self._write(f.frame(f.PING, f.ACK, 0, payload))
             self._events.append(PingReceived())
 
-    def _on_window_update(self, stream_id: int, payload: bytes) -> None:
+    def _on_window_update(self, stream_id: int, flags: int, payload: bytes) -> None:
         if len(payload) != 4:
             raise _Fault(ErrorCode.FRAME_SIZE_ERROR, "bad window frame")
         if stream_id:
@@ -377,9 +357,19 @@ class Connection:
             self._write(f.goaway(self._last_id, ErrorCode.NO_ERROR))
 
 
-def _unpadded(flags: int, payload: bytes) -> bytes:
-    if not flags & f.PADDED:
-        return payload
+_HANDLERS = {  # PRIORITY, GOAWAY (its streams go on) and unknown kinds are ignored
+    f.DATA: Connection._on_data,
+    f.HEADERS: Connection._on_headers,
+    f.CONTINUATION: Connection._on_continuation,
+    f.WINDOW_UPDATE: Connection._on_window_update,
+    f.RST_STREAM: Connection._on_reset,
+    f.SETTINGS: Connection._on_settings,
+    f.PING: Connection._on_ping,
+    f.PUSH_PROMISE: Connection._on_push,
+}
+
+
+def _unpadded(payload: bytes) -> bytes:
     if not payload or payload[0] >= len(payload):
         raise _Fault(ErrorCode.PROTOCOL_ERROR, "bad padding")
     return payload[1 : len(payload) - payload[0]]

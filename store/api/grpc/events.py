@@ -2,49 +2,42 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+import msgspec
 
 from store.api.grpc.header_block import Head
 
 
-@dataclass(slots=True)
-class RequestStarted:
+class RequestStarted(msgspec.Struct, gc=False):
     stream_id: int
     head: Head
     ended: bool
 
 
-@dataclass(slots=True)
-class DataReceived:
+class DataReceived(msgspec.Struct, gc=False):
     stream_id: int
     data: bytes
     ended: bool
 
 
-@dataclass(slots=True)
-class StreamReset:
+class StreamReset(msgspec.Struct, gc=False):
     stream_id: int
 
 
-@dataclass(slots=True)
-class Drained:
+class Drained(msgspec.Struct, gc=False):
     """What was queued of a stream is in the output; more may be sent."""
 
     stream_id: int
 
 
-@dataclass(slots=True)
-class PongReceived:
+class PongReceived(msgspec.Struct, gc=False):
     pass
 
 
-@dataclass(slots=True)
-class PingReceived:
+class PingReceived(msgspec.Struct, gc=False):
     """It is answered already."""
 
 
-@dataclass(slots=True)
-class ConnectionFailed:
+class ConnectionFailed(msgspec.Struct, gc=False):
     why: str
 
 

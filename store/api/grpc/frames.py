@@ -42,6 +42,7 @@ class ErrorCode(IntEnum):
 
 
 _HEAD = struct.Struct(">HBBBL")
+_SHORT_HEAD = struct.Struct(">xHBBL")
 _SETTING = struct.Struct(">HL")
 _WORD = struct.Struct(">L")
 
@@ -53,6 +54,19 @@ iter_settings = _SETTING.iter_unpack
 def frame(kind: int, flags: int, stream_id: int, payload: bytes) -> bytes:
     size = len(payload)
     return _HEAD.pack(size >> 8, size & 0xFF, kind, flags, stream_id) + payload
+
+
+def whole_answer(stream_id: int, block: bytes, data: bytes, trailers: bytes) -> tuple[bytes, ...]:
+    """Its three frames, in pieces. None is longer than `MAX_FRAME_BYTES`."""
+    head = _SHORT_HEAD.pack
+    return (
+        head(len(block), HEADERS, END_HEADERS, stream_id),
+        block,
+        head(len(data), DATA, 0, stream_id),
+        data,
+        head(len(trailers), HEADERS, END_HEADERS | END_STREAM, stream_id),
+        trailers,
+    )
 
 
 def settings(values: dict[int, int]) -> bytes:

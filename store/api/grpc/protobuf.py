@@ -27,6 +27,10 @@ def varint(number: int) -> bytes:
     """A number as its two's complement in 64 bits, seven bits per byte."""
     if 0 <= number < 0x80:
         return _SHORT[number]
+    if 0 < number < 0x4000:  # lengths and revisions have mostly two or three bytes
+        return (number & 0x7F | number >> 7 << 8 | 0x80).to_bytes(2, "little")
+    if 0 < number < 0x200000:
+        return (number & 0x7F | (number & 0x3F80) << 1 | number >> 14 << 16 | 0x8080).to_bytes(3, "little")
     number &= 0xFFFFFFFFFFFFFFFF
     encoded = bytearray()
     while number >= 0x80:
@@ -63,25 +67,28 @@ Reader = Callable[[Any, int], Any]  # (wire value, depth) → value
 
 
 class Field:
-    __slots__ = ("name", "read", "repeated", "wire")
+    __slots__ = ("name", "plain_wire", "read", "repeated", "wire")
 
     def __init__(self, name: str, hint: Any) -> None:
         self.name = name
         self.repeated = get_origin(hint) is list
         self.wire, self.read = _reader(get_args(hint)[0] if self.repeated else hint)
+        self.plain_wire = (
+            self.wire if self.read is _as_it_is and not self.repeated else None
+        )  # needs no reading
 
 
 def _reader(hint: Any) -> tuple[int, Reader]:
     options = [each for each in get_args(hint) if each is not type(None)]
     if get_origin(hint) is Annotated:
         unsigned = any(isinstance(each, msgspec.Meta) and each.ge == 0 for each in options)
-        return (VARINT, _unsigned) if unsigned else (VARINT, _signed)
+        return (VARINT, _as_it_is) if unsigned else (VARINT, _signed)
     if get_origin(hint) is Literal:
         return VARINT, _enumeration(options)
     if options and type(None) in get_args(hint):
         hint = options[0]
     if hint is bytes:
-        return BYTES, lambda value, depth: value
+        return BYTES, _as_it_is
     if hint is str:
         return BYTES, _text
     if hint is bool:
@@ -97,7 +104,7 @@ def _signed(value: int, depth: int) -> int:
     return value - 2**64 if value >= 2**63 else value
 
 
-def _unsigned(value: int, depth: int) -> int:
+def _as_it_is(value: Any, depth: int) -> Any:
     return value
 
 
@@ -150,7 +157,9 @@ def read(kind: type[T], data: bytes, depth: int = 0) -> T:
             if wire == BYTES:
                 size = data[position]
                 position += 1
-                if size >= 0x80:
+                if size >= 0x80 and data[position] < 0x80:  # most values are shorter than 16 KiB
+                    size, position = size & 0x7F | data[position] << 7, position + 1
+                elif size >= 0x80:
                     size, position = _varint(data, position - 1)
                 value: Any = data[position : position + size]
                 position += size
@@ -167,7 +176,11 @@ def read(kind: type[T], data: bytes, depth: int = 0) -> T:
             else:
                 raise Malformed("unknown wire type")
             field = table.get(tag >> 3)
-            if field is not None:
+            if field is None:
+                continue
+            if wire == field.plain_wire:
+                values[field.name] = value
+            else:
                 _store(values, field, wire, value, depth)
     except IndexError:
         raise Malformed("the message is cut off") from None

@@ -8,7 +8,8 @@ follow the last byte of their stream.
 from __future__ import annotations
 
 from collections import deque
-from dataclasses import dataclass, field
+
+import msgspec
 
 from store.api.grpc import frames as f
 
@@ -19,11 +20,10 @@ class WindowOverflow(Exception):
     """The peer made a window larger than the protocol allows, or by nothing."""
 
 
-@dataclass(slots=True)
-class Outgoing:
+class Outgoing(msgspec.Struct, gc=False):
     id: int
     window: int
-    queue: deque[memoryview] = field(default_factory=deque)
+    queue: deque[memoryview] = msgspec.field(default_factory=deque)
     queued_bytes: int = 0
     trailers: bytes | None = None
 
@@ -95,11 +95,7 @@ class Sender:
         del self._streams[stream_id]
         self._window -= size
         self.spoke = True
-        self.output += (
-            f.frame(f.HEADERS, f.END_HEADERS, stream_id, block),
-            f.frame(f.DATA, 0, stream_id, data),
-            f.frame(f.HEADERS, f.END_HEADERS | f.END_STREAM, stream_id, trailers),
-        )
+        self.output += f.whole_answer(stream_id, block, data, trailers)
         return True
 
     def _end(self, stream: Outgoing, trailers: bytes) -> None:

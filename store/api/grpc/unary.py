@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from typing import Any, TypeVar
+from typing import TypeVar
 
 from store.api import messages as m
 from store.api.grpc import requests as _requests  # noqa: F401  (declares the field numbers)
@@ -84,15 +84,11 @@ async def answer_to(service: StoreService, row: Row, head: Head, message: bytes)
     if wants_leader(head):
         service.require_leader()
     response = await handler(service, request)
-    header = encode.header_field(service.header(_revision(response)))
+    revision = 0 if isinstance(response, m.MembersResponse) else getattr(response, "revision", None)
+    header = encode.header_field(service.header(revision))  # None is the current one; membership has none
     if isinstance(response, kv.RangeResponse) and len(response.kvs) > YIELD_RECORDS:
         return await _encode_long_range(header, response)
     return encoder(header, response)
-
-
-def _revision(response: Any) -> int | None:
-    """The one that a response speaks of, else the current one; membership has none."""
-    return 0 if isinstance(response, m.MembersResponse) else getattr(response, "revision", None)
 
 
 async def _encode_long_range(header: bytes, response: kv.RangeResponse) -> bytes:
