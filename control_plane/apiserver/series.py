@@ -29,7 +29,7 @@ class Buckets:
         self.total = 0.0
 
     def observe(self, value: float) -> None:
-        self.counts[0 if value <= self.bounds[0] else bisect_left(self.bounds, value)] += 1
+        self.counts[bisect_left(self.bounds, value)] += 1
         self.total += value
 
     def cumulative(self) -> list[tuple[str, float]]:

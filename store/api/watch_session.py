@@ -14,7 +14,6 @@ from collections.abc import Iterable
 from store.api import messages as m
 from store.api.errors import NoLeader
 from store.api.service import StoreService
-from store.component.deadlines import Deadlines
 from store.watch.stream import Spec, WatchResponse, WatchStream
 
 MAX_WATCH_STREAMS = 10_000  # at one member, through both doors; more are refused
@@ -28,11 +27,12 @@ class WatchSession(ABC):
         """`wake` is set by the door too, when a message has come or the client has gone."""
         self._service = service
         self._wake = wake
-        self._deadlines = Deadlines()
         self._hub = service.machine.hub
         self._watch: WatchStream = self._hub.open_stream(wake.set)
         self._wants_leader = wants_leader
         self._leaderless_since: float | None = None
+        self._timer: asyncio.TimerHandle | None = None
+        self._is_leaderless = False
 
     # -- the door's part --
 
@@ -58,14 +58,19 @@ class WatchSession(ABC):
         try:
             if self._wants_leader:
                 self._service.require_leader()
+                self._check_leader()
             while not self.ended():
+                if self._is_leaderless:
+                    raise NoLeader
                 self._wake.clear()
                 while (message := self.take()) is not None:
                     self._on_message(message)
                 await self._drain()
-                if not self._wake.is_set() and not self.ended():
-                    await self._sleep()
+                if not self.ended():
+                    await self._wake.wait()
         finally:
+            if self._timer is not None:
+                self._timer.cancel()
             self._hub.close_stream(self._watch)
 
     async def _drain(self) -> None:
@@ -87,24 +92,16 @@ class WatchSession(ABC):
             if more:
                 await asyncio.sleep(0)
 
-    async def _sleep(self) -> None:
-        if not self._wants_leader:
-            await self._wake.wait()
-            return
-        try:
-            with self._deadlines.within(LEADERLESS_S / 3):
-                await self._wake.wait()
-        except TimeoutError:
-            self._check_leader()
-
     def _check_leader(self) -> None:
-        now = asyncio.get_running_loop().time()
+        loop = asyncio.get_running_loop()
+        self._timer = loop.call_later(LEADERLESS_S / 3, self._check_leader)
         if self._service.has_leader:
             self._leaderless_since = None
         elif self._leaderless_since is None:
-            self._leaderless_since = now
-        elif now - self._leaderless_since >= LEADERLESS_S:
-            raise NoLeader
+            self._leaderless_since = loop.time()
+        elif loop.time() - self._leaderless_since >= LEADERLESS_S:
+            self._is_leaderless = True
+            self._wake.set()
 
     def _on_message(self, message: m.WatchRequest) -> None:
         if message.create_request is not None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+import msgspec
 
 MAX_HEAD_BYTES = 64 * 1024
 MAX_CHUNK_LINE_BYTES = 256
@@ -12,19 +12,16 @@ class ProtocolError(Exception):
     """The peer does not speak HTTP/1.1 as we need it."""
 
 
-@dataclass(slots=True)
-class Head:
+class Head(msgspec.Struct):
     status: int
     headers: dict[bytes, bytes]  # names in lower case
 
 
-@dataclass(slots=True)
-class Data:
+class Data(msgspec.Struct):
     data: bytes
 
 
-@dataclass(slots=True)
-class End:
+class End(msgspec.Struct):
     """The message is complete."""
 
 
@@ -43,6 +40,8 @@ class ResponseParser:
         self._remaining = 0
 
     def feed(self, data: bytes) -> list[HttpEvent]:
+        if self._state == "chunk_line" and not self._buffer and (whole := _one_chunk(data)):
+            return [Data(whole)]
         self._buffer += data
         events: list[HttpEvent] = []
         while self._step(events):
@@ -149,6 +148,12 @@ class ResponseParser:
     def _finish(self, events: list[HttpEvent]) -> None:
         events.append(End())
         self._state = "head"
+
+
+def _one_chunk(data: bytes) -> bytes:
+    """What the chunk holds, if the data is one and no more, as most reads of a stream are; else nothing."""
+    line, _, rest = data.partition(b"\r\n")
+    return rest[:-2] if line == b"%x" % (len(rest) - 2) else b""
 
 
 def _parse_head(raw: bytes) -> Head:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from itertools import combinations
+
 import pytest
 
 from store.component.http_parser import Data, End, Head, HttpEvent, ProtocolError, ResponseParser
@@ -51,6 +53,14 @@ def test_every_framing_in_any_pieces(raw: bytes, statuses: list[int], body: byte
         events: list[HttpEvent] = []
         for start in range(0, len(raw), size):
             events += parser.feed(raw[start : start + size])
+        assert _summary(events) == (statuses, body, ends)
+
+
+@pytest.mark.parametrize(("raw", "statuses", "body", "ends"), CASES.values(), ids=CASES)
+def test_a_read_may_be_exactly_any_part(raw: bytes, statuses: list[int], body: bytes, ends: int) -> None:
+    for start, end in combinations(range(len(raw)), 2):
+        parser = ResponseParser()
+        events = [event for piece in (raw[:start], raw[start:end], raw[end:]) for event in parser.feed(piece)]
         assert _summary(events) == (statuses, body, ends)
 
 

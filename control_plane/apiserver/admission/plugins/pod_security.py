@@ -12,7 +12,7 @@ from dataclasses import dataclass
 
 from control_plane.api import errors, meta
 from control_plane.apiserver.admission.interface import AdmissionRequest, Object, Operation
-from control_plane.apiserver.admission.plugin import Dependencies, Plugin, forbidden
+from control_plane.apiserver.admission.plugin import PODS, Dependencies, Plugin, forbidden
 from control_plane.apiserver.admission.pod_security_standards import levels, wording
 
 PREFIX = "pod-security.kubernetes.io/"
@@ -51,6 +51,7 @@ class Policy:
 
 class PodSecurity(Plugin):
     name = "PodSecurity"
+    concerns = CONTROLLERS | {PODS, ("", "namespaces")}
 
     def __init__(self, dependencies: Dependencies) -> None:
         self._reader = dependencies.reader

@@ -13,6 +13,7 @@ from control_plane.apiserver.authz.rbac import GROUP
 
 class RBACEscalation(Plugin):
     name = "RBACEscalation"
+    concerns = frozenset((GROUP, resource) for resource in (*ROLES, *BINDINGS))
 
     def __init__(self, dependencies: Dependencies) -> None:
         self._check = dependencies.escalation

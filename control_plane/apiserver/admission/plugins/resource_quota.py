@@ -49,7 +49,7 @@ class ResourceQuota(Plugin):
 
     def _quotas(self, namespace: str) -> list[Object]:
         found = self._reader.list("", "resourcequotas", namespace)
-        return sorted((self._newest(quota) for quota in found), key=meta.name_of)
+        return sorted(map(self._newest, found), key=meta.name_of)
 
     def _newest(self, cached: Object) -> Object:
         """What this replica wrote last, while the cache has not caught up with it."""

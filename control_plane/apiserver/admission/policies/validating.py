@@ -188,8 +188,11 @@ class ValidatingAdmissionPolicy(Plugin):
             if request.operation in (Operation.CREATE, Operation.UPDATE) and not request.subresource:
                 checking.check(request)
             return
+        policies = self._policies.current()
+        if not policies:
+            return
         outcome = _Outcome()
-        for policy in self._policies.current():
+        for policy in policies:
             await self._apply(policy, request, outcome)
         if outcome.failures:
             shown = orjson.dumps(outcome.failures[:MAX_AUDITED_FAILURES]).decode()
