@@ -10,8 +10,7 @@ A client asks a member of Balsa's store for one by an HTTP upgrade. Then both si
     ERROR                         member   [gRPC code, message]
     GOODBYE                       member   nothing: it stops, and the client closes once it has its answers
 
-Answers come in any order. While several calls are under way, the frames of one round of the event loop leave in one
-TLS record.
+Answers come in any order. All frames of one round of the event loop leave in one TLS record.
 """
 
 from __future__ import annotations
@@ -65,15 +64,10 @@ class FrameWriter:
         self._loop = asyncio.get_running_loop()
         self._pieces: list[bytes] = []
 
-    def send(self, call: int, kind: int, payload: bytes = b"", has_company: bool = True) -> None:
-        """Without the company of other calls that are under way, a frame has nothing to wait for."""
-        self._pieces.append(pack(call, kind, payload))
-        if len(self._pieces) > 1:
-            return
-        if has_company:
+    def send(self, call: int, kind: int, payload: bytes = b"") -> None:
+        if not self._pieces:
             self._loop.call_soon(self._flush)
-        else:
-            self._flush()
+        self._pieces.append(pack(call, kind, payload))
 
     def _flush(self) -> None:
         pieces, self._pieces = self._pieces, []

@@ -28,13 +28,13 @@ from store.raft.replica import Replica
 SLOW_SYNC_S = 0.004
 """A disk whose syncs take longer on average gets a thread."""
 SYNC_AVERAGE_WEIGHT = 0.1
-OUTLIER_S = 2 * SLOW_SYNC_S
-"""A longer sync counts as one of this length, unless it outlasts a heartbeat interval: on a busy machine every disk
-has its moments, and a thread makes the turns after them longer than they need be."""
+OUTLIER_S = 1.25 * SLOW_SYNC_S
+"""A longer sync counts as one of this length, unless it outlasts a heartbeat interval: on a busy machine many syncs
+wait for a processor, not for the disk, and a thread would only make the turns longer."""
 TIMER_SLACK_S = 0.001
-GATHER_ROUNDS = 3
-"""While each round of the loop brings several inputs, a turn waits for so many rounds at most: its messages and
-its sync cost the same for few proposals as for many."""
+GATHER_ROUNDS = 8
+"""After several inputs at once, a turn waits while each round of the loop brings another one, for so many rounds at
+most: its messages and its sync cost the same for few proposals as for many."""
 
 _log = logs.get("store.raft")
 
@@ -116,7 +116,7 @@ class Turns:
 
     def _begin(self, rounds: int = 0) -> None:
         arrivals, self._arrivals = self._arrivals, 0
-        if arrivals > 1 and rounds < GATHER_ROUNDS:
+        if arrivals > (0 if rounds else 1) and rounds < GATHER_ROUNDS:
             self._loop.call_soon(self._begin, rounds + 1)
         else:
             self._run(self._step)
@@ -150,28 +150,30 @@ class Turns:
 
     def _sync(self) -> None:
         if self._sync_average_s < SLOW_SYNC_S:
-            began = time.monotonic()
-            self._replica.sync()
-            self._synced(time.monotonic() - began)
+            self._synced(self._timed_sync())
         else:
             self._syncing = self._loop.create_task(self._sync_aside())
 
     async def _sync_aside(self) -> None:
         """In a thread, with heartbeats meanwhile: a disk that is merely slow costs no election. They end early
         enough for the others to miss this leader soon after it gives up itself (see `_synced`)."""
-        began = time.monotonic()
         try:
-            sync = self._loop.run_in_executor(None, self._replica.sync)
+            sync = self._loop.run_in_executor(None, self._timed_sync)
             interval_s = self._config.heartbeat_interval_s
             for _ in range(int(self._config.election_timeout_s / 2 / interval_s)):
                 done, _ = await asyncio.wait([sync], timeout=interval_s)
                 if done:
                     break
                 self._replica.heartbeat()
-            await sync
-            self._synced(time.monotonic() - began)
+            self._synced(await sync)
         except Exception as error:
             self._fail(error)
+
+    def _timed_sync(self) -> float:
+        """Timed where it runs: the way back from a thread is long under load, and would keep every sync there."""
+        began = time.monotonic()
+        self._replica.sync()
+        return time.monotonic() - began
 
     def _synced(self, took_s: float) -> None:
         if self._ended:
