@@ -86,7 +86,7 @@ class ChannelConnection(asyncio.Protocol):
             kind, payload = frames.ERROR, codec.encode((int(Code.INTERNAL), "internal error"))
         self._in_flight -= 1
         self._server.sent_bytes += len(payload)
-        self._writer.send(number, kind, payload, has_company=self._in_flight > 0)
+        self._writer.send(number, kind, payload)
 
     def _admitted(self, kind: int, payload: bytes) -> kv.Operation:
         """Raises RequestError."""

@@ -186,17 +186,15 @@ class StoreService:
             self._authorize(request)
         return self.machine.store.range(request)
 
-    async def put(self, request: PutRequest) -> PutResponse:
+    def put(self, request: PutRequest) -> Awaitable[PutResponse]:
         check_put(request)
         self.counters.put += 1
-        response: PutResponse = await self._write(request)
-        return response
+        return self._write(request)
 
-    async def delete_range(self, request: DeleteRangeRequest) -> DeleteRangeResponse:
+    def delete_range(self, request: DeleteRangeRequest) -> Awaitable[DeleteRangeResponse]:
         check_delete(request)
         self.counters.delete += 1
-        response: DeleteRangeResponse = await self._write(request)
-        return response
+        return self._write(request)
 
     async def txn(self, request: TxnRequest) -> TxnResponse:
         check_txn(request, self.limits.txn_ops)

@@ -52,8 +52,7 @@ class Channel(asyncio.Protocol):
         answer: asyncio.Future[t.Response] = self._loop.create_future()
         self._number = (self._number + 1) & 0xFFFFFFFF
         self._calls[self._number] = (answer, now, deadline)
-        kind = frames.CALL_WITH_LEADER if needs_leader else frames.CALL
-        self._writer.send(self._number, kind, request, has_company=len(self._calls) > 1)
+        self._writer.send(self._number, frames.CALL_WITH_LEADER if needs_leader else frames.CALL, request)
         self._alarm.set(min(now + SLOW_S, deadline))
         return answer
 

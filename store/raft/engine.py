@@ -177,8 +177,16 @@ class RaftNode:
 
     # Requests
 
-    async def propose(self, command: bytes, timeout_s: float = 5.0) -> Any:
-        return await self._submit(command, None, timeout_s)
+    def propose(
+        self, command: bytes, timeout_s: float = 5.0, change: Change | None = None
+    ) -> asyncio.Future[Any]:
+        self._check_running()
+        future = self._loop.create_future()
+        self._replica.requests.proposals.submit(
+            command, self._clock() + timeout_s, partial(_answer, future), change
+        )
+        self._turns.wake()
+        return future
 
     async def read_index(self, timeout_s: float = 5.0) -> int:
         self._check_running()
@@ -211,25 +219,16 @@ class RaftNode:
             raise MembershipError("the member did not take over in time")
 
     async def add_member(self, member: Member) -> None:
-        await self._submit(b"", Change(Operation.ADD, member))
+        await self.propose(b"", change=Change(Operation.ADD, member))
 
     async def promote_member(self, member_id: int) -> None:
-        await self._submit(b"", Change(Operation.PROMOTE, self._known(member_id)))
+        await self.propose(b"", change=Change(Operation.PROMOTE, self._known(member_id)))
 
     async def remove_member(self, member_id: int) -> None:
-        await self._submit(b"", Change(Operation.REMOVE, self._known(member_id)))
+        await self.propose(b"", change=Change(Operation.REMOVE, self._known(member_id)))
 
     async def update_member(self, member: Member) -> None:
-        await self._submit(b"", Change(Operation.UPDATE, member))
-
-    def _submit(self, command: bytes, change: Change | None, timeout_s: float = 5.0) -> asyncio.Future[Any]:
-        self._check_running()
-        future = self._loop.create_future()
-        self._replica.requests.proposals.submit(
-            command, self._clock() + timeout_s, partial(_answer, future), change
-        )
-        self._turns.wake()
-        return future
+        await self.propose(b"", change=Change(Operation.UPDATE, member))
 
     def _known(self, member_id: int) -> Member:
         member = self._replica.membership.members.get(member_id)
@@ -295,7 +294,7 @@ class RaftNode:
             if member == published:
                 return
             try:
-                await self._submit(b"", Change(Operation.PUBLISH, published))
+                await self.propose(b"", change=Change(Operation.PUBLISH, published))
             except RaftError as error:
                 _log.debug("cannot publish the client URLs yet", why=str(error))
                 await asyncio.sleep(self._config.heartbeat_interval_s)

@@ -19,7 +19,7 @@ Contract of the pair:
 
 from __future__ import annotations
 
-from collections.abc import Callable, Generator, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Generator, Iterable, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 from typing import Any, Protocol
@@ -133,7 +133,7 @@ class Engine(Protocol):
     async def stop(self) -> None:
         """Hand leadership over if held, finish what is in flight, close the log."""
 
-    async def propose(self, command: bytes, timeout_s: float = 5.0) -> Any:
+    def propose(self, command: bytes, timeout_s: float = 5.0) -> Awaitable[Any]:
         """Replicate `command`; return the local state machine's result. Raises RaftError (see its tree)."""
 
     async def read_index(self, timeout_s: float = 5.0) -> int:
