@@ -31,7 +31,7 @@ CEILINGS_MIB = {
     "scheduler": 48,
     "cloud-controller-manager": 48,
 }
-PARTS, PART_S, PODS = 8, 45.0, 30
+PARTS, PART_S, PODS = 26, 45.0, 30
 
 
 def run() -> dict[str, Any]:

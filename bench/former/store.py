@@ -19,7 +19,7 @@ from bench.store import clusters, load
 from bench.store.clusters import Cluster
 from bench.store.throughput import WORK
 
-ROUNDS = 3
+ROUNDS = 9
 CLIENTS = (1, 64)
 DURATION_S = 0.8
 

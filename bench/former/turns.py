@@ -1,25 +1,65 @@
-"""A B A B: what is compared takes turns, so that a slow minute of the machine meets all of them."""
+"""A B A B: what is compared takes turns, so that a slow minute of the machine meets all of them.
+
+On a virtual machine the host may give the processors to somebody else. A round in which that happened measures the
+host, so it is taken again. What the round has measured plays no part in that choice.
+"""
 
 from __future__ import annotations
 
 import statistics
+import sys
 from collections.abc import Callable, Mapping
+from pathlib import Path
 from typing import TypeVar
 
 from bench.former.code import TODAY
 
 T = TypeVar("T")
+R = TypeVar("R")
 Figures = dict[str, float]
+
+MAX_STOLEN_SHARE = 0.05
+REPEATS_PER_ROUND = 2  # at most; then the least disturbed rounds count
 
 
 def compare(subjects: Mapping[str, T], measure: Callable[[T], Figures], rounds: int) -> dict[str, Figures]:
     """For each figure the median of each subject, and today's as a multiple of each other's."""
     taken: dict[str, dict[str, list[float]]] = {}
-    for _ in range(rounds):
-        for name, subject in subjects.items():
-            for figure, value in measure(subject).items():
+    for each in _quietest(lambda: _round(subjects, measure), rounds):
+        for name, figures in each.items():
+            for figure, value in figures.items():
                 taken.setdefault(figure, {}).setdefault(name, []).append(value)
     return {figure: _medians(values) for figure, values in taken.items()}
+
+
+def _quietest(take: Callable[[], tuple[float, R]], rounds: int) -> list[R]:
+    taken: list[tuple[float, R]] = []
+    for _ in range(rounds * (1 + REPEATS_PER_ROUND)):
+        taken = sorted([*taken, take()], key=lambda each: each[0])[:rounds]
+        if len(taken) == rounds and taken[-1][0] <= MAX_STOLEN_SHARE:
+            break
+    else:
+        print(
+            f"the host took up to {taken[-1][0]:.0%} of the processors in rounds that count", file=sys.stderr
+        )
+    return [figures for _, figures in taken]
+
+
+def _round(subjects: Mapping[str, T], measure: Callable[[T], Figures]) -> tuple[float, dict[str, Figures]]:
+    """The largest share of the processors' time that a subject lost to the host, and the figures of each."""
+    shares, figures = [], {}
+    for name, subject in subjects.items():
+        stolen_before, all_before = _ticks()
+        figures[name] = measure(subject)
+        stolen, all_ = _ticks()
+        shares.append((stolen - stolen_before) / max(1, all_ - all_before))
+    return max(shares), figures
+
+
+def _ticks() -> tuple[int, int]:
+    """Stolen, and all."""
+    ticks = [int(each) for each in Path("/proc/stat").read_text().split()[1:9]]
+    return ticks[-1], sum(ticks)
 
 
 def _medians(values: dict[str, list[float]]) -> Figures:
