@@ -84,7 +84,7 @@ class StoreMachine:
     # -- StateMachine --
 
     def apply(self, index: int, commands: Sequence[bytes]) -> Sequence[Result]:
-        results = [self._apply(c.decode(command)) for command in commands]
+        results = [*map(self._apply, map(c.decode, commands))]
         self.hub.notify(self.store.take_events())
         return results
 

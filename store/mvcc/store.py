@@ -68,8 +68,11 @@ class MvccStore:
         return self._range(request, self.revision)
 
     def put(self, request: PutRequest) -> PutResponse:
-        check_put(request)
-        check_put_possible(self.index, self.leases, request)
+        if (
+            request.lease or request.ignore_value or request.ignore_lease or not request.key
+        ):  # else none can fail
+            check_put(request)
+            check_put_possible(self.index, self.leases, request)
         response = self._put(request, self.revision + 1)
         self.revision += 1
         return response

@@ -127,8 +127,12 @@ class Connection:
                 raise _Fault(ErrorCode.PROTOCOL_ERROR, "a header block was not continued")
             if not self._settled and kind != f.SETTINGS:
                 raise _Fault(ErrorCode.PROTOCOL_ERROR, "settings come first")
-            if handler := _HANDLERS.get(kind):
-                handler(self, stream_id & 0x7FFFFFFF, flags, data[start:position])
+            is_head = kind == f.HEADERS and flags == f.END_HEADERS
+            if is_head and (body := self._whole_body(stream_id, data, position)):
+                self._on_block(stream_id, True, data[start:position], body)
+                position += f.HEAD_BYTES + len(body)
+            elif handler := _HANDLERS.get(kind):
+                handler(self, stream_id & f.MAX_STREAM_ID, flags, data[start:position])
         self._buffer = data[position:]
 
     def _take_preface(self, data: bytes) -> int:
@@ -142,6 +146,20 @@ class Connection:
         raise _Fault(ErrorCode.PROTOCOL_ERROR, "a client does not push")
 
     # -- requests --
+
+    def _whole_body(self, stream_id: int, data: bytes, position: int) -> bytes:
+        """Of a new request, if it is the next frame and has come: so clients send nearly all calls."""
+        start = position + f.HEAD_BYTES
+        if start > len(data) or stream_id % 2 == 0 or not self._last_id < stream_id <= f.MAX_STREAM_ID:
+            return b""
+        high, low, kind, flags, its_stream = f.unpack_head(data, position)
+        size = high << 8 | low
+        if kind != f.DATA or flags != f.END_STREAM or its_stream != stream_id:
+            return b""
+        if not 0 < size <= f.MAX_FRAME_BYTES or start + size > len(data):
+            return b""
+        self._take_window(size)
+        return data[start : start + size]
 
     def _on_headers(self, stream_id: int, flags: int, payload: bytes) -> None:
         if stream_id % 2 == 0:
@@ -170,7 +188,7 @@ class Connection:
             self._block = None
             self._on_block(stream_id, ended, block)
 
-    def _on_block(self, stream_id: int, ended: bool, block: bytes) -> None:
+    def _on_block(self, stream_id: int, ended: bool, block: bytes, body: bytes = b"") -> None:
         try:
             if stream_id <= self._last_id:
                 self._decoder.skip(block)
@@ -189,7 +207,7 @@ class Connection:
             return
         self._streams[stream_id] = _Stream(ended)
         self.sender.open(stream_id)
-        self._events.append(RequestStarted(stream_id, head, ended))
+        self._events.append(RequestStarted(stream_id, head, ended, body))
 
     def _on_trailers(self, stream_id: int, ended: bool) -> None:
         stream = self._streams.get(stream_id)
@@ -205,10 +223,7 @@ class Connection:
         if stream is None:
             self._refuse_idle(stream_id)
         size = len(payload)  # padding counts
-        self._window -= size
-        if self._window < CONNECTION_WINDOW_BYTES // 2:  # no frame is so large that it could leave the window
-            self._write(f.window_update(0, CONNECTION_WINDOW_BYTES - self._window))
-            self._window = CONNECTION_WINDOW_BYTES
+        self._take_window(size)
         if stream is None:
             return  # closed by us; what was on its way is dropped
         if stream.remote_ended:
@@ -221,6 +236,13 @@ class Connection:
         self._events.append(DataReceived(stream_id, data, stream.remote_ended))
         if len(data) < size:
             self.consume(stream_id, size - len(data))
+
+    def _take_window(self, size_bytes: int) -> None:
+        """The connection's is given back at half, so no frame is large enough to leave it."""
+        self._window -= size_bytes
+        if self._window < CONNECTION_WINDOW_BYTES // 2:
+            self._write(f.window_update(0, CONNECTION_WINDOW_BYTES - self._window))
+            self._window = CONNECTION_WINDOW_BYTES
 
     def _on_reset(self, stream_id: int, flags: int, payload: bytes) -> None:
         if len(payload) != 4:

@@ -67,15 +67,12 @@ Reader = Callable[[Any, int], Any]  # (wire value, depth) → value
 
 
 class Field:
-    __slots__ = ("name", "plain_wire", "read", "repeated", "wire")
+    __slots__ = ("name", "read", "repeated", "wire")
 
     def __init__(self, name: str, hint: Any) -> None:
         self.name = name
         self.repeated = get_origin(hint) is list
         self.wire, self.read = _reader(get_args(hint)[0] if self.repeated else hint)
-        self.plain_wire = (
-            self.wire if self.read is _as_it_is and not self.repeated else None
-        )  # needs no reading
 
 
 def _reader(hint: Any) -> tuple[int, Reader]:
@@ -125,6 +122,7 @@ def _text(value: bytes, depth: int) -> str:
 
 
 _tables: dict[type[msgspec.Struct], dict[int, Field]] = {}
+_of_bytes: dict[type[msgspec.Struct], dict[int, str]] = {}  # names, by tags of one byte
 _numbers: dict[type[msgspec.Struct], Mapping[str, int]] = {}
 
 
@@ -137,6 +135,8 @@ def _table(kind: type[msgspec.Struct]) -> dict[int, Field]:
     hints = get_type_hints(kind, include_extras=True)
     table = {number: Field(name, hints[name]) for name, number in _numbers[kind].items()}
     _tables[kind] = table
+    plain = {number: field.name for number, field in table.items() if hints[field.name] is bytes}
+    _of_bytes[kind] = {number << 3 | BYTES: name for number, name in plain.items() if number < 16}
     return table
 
 
@@ -145,11 +145,19 @@ def read(kind: type[T], data: bytes, depth: int = 0) -> T:
     if depth > MAX_DEPTH:
         raise Malformed("nested too deeply")
     table = _tables.get(kind) or _table(kind)
+    names = _of_bytes[kind]
     values: dict[str, Any] = {}
     position, end = 0, len(data)
     try:
         while position < end:
             tag = data[position]
+            if tag in names:  # keys and values, which are most of all fields
+                size, start = data[position + 1], position + 2
+                if size >= 0x80:
+                    size, start = _varint(data, position + 1)
+                position = start + size
+                values[names[tag]] = data[start:position]
+                continue
             position += 1
             if tag >= 0x80:
                 tag, position = _varint(data, position - 1)
@@ -157,9 +165,7 @@ def read(kind: type[T], data: bytes, depth: int = 0) -> T:
             if wire == BYTES:
                 size = data[position]
                 position += 1
-                if size >= 0x80 and data[position] < 0x80:  # most values are shorter than 16 KiB
-                    size, position = size & 0x7F | data[position] << 7, position + 1
-                elif size >= 0x80:
+                if size >= 0x80:
                     size, position = _varint(data, position - 1)
                 value: Any = data[position : position + size]
                 position += size
@@ -176,11 +182,7 @@ def read(kind: type[T], data: bytes, depth: int = 0) -> T:
             else:
                 raise Malformed("unknown wire type")
             field = table.get(tag >> 3)
-            if field is None:
-                continue
-            if wire == field.plain_wire:
-                values[field.name] = value
-            else:
+            if field is not None:
                 _store(values, field, wire, value, depth)
     except IndexError:
         raise Malformed("the message is cut off") from None
@@ -210,6 +212,8 @@ def _packed(data: bytes) -> list[int]:
 
 
 def _varint(data: bytes, position: int) -> tuple[int, int]:
+    if data[position] >= 0x80 and data[position + 1] < 0x80:  # most lengths are below 16 KiB
+        return data[position] & 0x7F | data[position + 1] << 7, position + 2
     number = shift = 0
     while True:
         byte = data[position]

@@ -113,15 +113,10 @@ class GrpcConnection(asyncio.Protocol):
     # -- events --
 
     def _dispatch(self, events: list[Event]) -> None:
-        events.reverse()
-        while events:
-            event = events.pop()
-            if events and self._took_short_call(event, events[-1]):
-                events.pop()
-                continue
+        for event in events:
             match event:
                 case RequestStarted():
-                    self._on_request(event.stream_id, event.head, event.ended)
+                    self._on_request(event)
                 case DataReceived():
                     self._on_data(event)
                 case StreamReset():
@@ -139,22 +134,21 @@ class GrpcConnection(asyncio.Protocol):
                 case PongReceived():
                     pass
 
-    def _took_short_call(self, start: Event, rest: Event) -> bool:
-        if not (isinstance(start, RequestStarted) and isinstance(rest, DataReceived)):
-            return False
-        head = start.head
+    def _on_request(self, event: RequestStarted) -> None:
+        head, body = event.head, event.body
         is_short = (
             head.path in self._short
             and head.method == b"POST"
             and head.headers.get(b"content-type") == b"application/grpc"
-            and rest.ended
-            and rest.stream_id == start.stream_id
-            and is_one_message(rest.data)
+            and is_one_message(body)
             and self._http.sender.queued_bytes <= QUEUE_BYTES
         )
         if is_short:
-            eager.run(self._run_short(start.stream_id, head, rest.data[PREFIX_BYTES:]))
-        return is_short
+            eager.run(self._run_short(event.stream_id, head, body[PREFIX_BYTES:]))
+            return
+        self._begin_call(event.stream_id, head)
+        if event.ended:
+            self._on_data(DataReceived(event.stream_id, body, True))
 
     async def _run_short(self, stream_id: int, head: Head, message: bytes) -> None:
         self._http.running += 1
@@ -171,7 +165,7 @@ class GrpcConnection(asyncio.Protocol):
         if self._server.stopping:
             self._schedule()
 
-    def _on_request(self, stream_id: int, head: Head, ended: bool) -> None:
+    def _begin_call(self, stream_id: int, head: Head) -> None:
         if head.method != b"POST":
             self._http.end(stream_id, refusal(405))
             return
@@ -187,8 +181,6 @@ class GrpcConnection(asyncio.Protocol):
         else:
             self._calls[stream_id] = call
             self._http.running += 1
-            if ended:
-                call.feed(b"", True)
             call.task = self._loop.create_task(self._run(call, method))
 
     def _on_data(self, event: DataReceived) -> None:

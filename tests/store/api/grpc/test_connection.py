@@ -64,14 +64,34 @@ def pair() -> Pair:
     return pair
 
 
+def test_a_body_arrives_once_wherever_the_bytes_are_cut() -> None:
+    call = f.frame(f.HEADERS, f.END_HEADERS, 1, BLOCK) + f.frame(f.DATA, f.END_STREAM, 1, b"question")
+    for cut in range(len(call)):
+        server = Connection()
+        started, *rest = server.receive(PREFACE + call[:cut]) + server.receive(call[cut:])
+        assert isinstance(started, RequestStarted)
+        assert (started.body, started.ended, rest) in (
+            (b"question", True, []),
+            (b"", False, [DataReceived(1, b"question", True)]),
+        )
+
+
+def test_bodies_that_come_with_their_heads_use_the_window_of_the_connection(pair: Pair) -> None:
+    for _ in range(c.CONNECTION_WINDOW_BYTES // f.MAX_FRAME_BYTES + 1):
+        stream_id = pair.request(bytes(f.MAX_FRAME_BYTES))  # h2 refuses to send beyond the window
+        pair.exchange()
+        pair.server.answer(stream_id, RESPONSE, b"", TRAILERS_OK)
+    assert not pair.server.failed
+
+
 def test_a_call_from_head_to_trailers(pair: Pair) -> None:
     stream_id = pair.request(b"question")
     events, _ = pair.exchange()
-    started, data = events
+    [started] = events
     assert isinstance(started, RequestStarted)
     assert started.head.path == b"/etcdserverpb.KV/Range"
     assert started.head.headers[b"content-type"] == b"application/grpc"
-    assert data == DataReceived(stream_id, b"question", True)
+    assert (started.body, started.ended) == (b"question", True)
     pair.server.sender.headers(stream_id, RESPONSE)
     pair.server.sender.data(stream_id, b"answer")
     pair.server.end(stream_id, TRAILERS_OK)
