@@ -1,6 +1,7 @@
 """Puts by gRPC into three members of either version, and of etcd where it is installed.
 
-Each measure goes round the members, so that one client is at the leader for a third of the time.
+A single client goes round the members, so that it is at the leader for a third of the time. The turns are short and
+many, because the speed of a shared processor changes within seconds.
 """
 
 from __future__ import annotations
@@ -19,9 +20,8 @@ from bench.store import clusters, load
 from bench.store.clusters import Cluster
 from bench.store.throughput import WORK
 
-ROUNDS = 9
-CLIENTS = (1, 64)
-DURATION_S = 0.8
+ROUNDS = {1: 15, 64: 31}  # by the number of clients
+DURATION_S = 0.4
 
 
 def run() -> dict[str, Any]:
@@ -32,22 +32,18 @@ def run() -> dict[str, Any]:
         stack = AsyncExitStack()
         running = runner.run(stack.enter_async_context(clusters.both(code.ROOT, list(programs), programs)))
         try:
-            return compare(running, lambda cluster: runner.run(_puts(cluster)), ROUNDS)
+            figures: dict[str, Figures] = {}
+            for clients, rounds in ROUNDS.items():
+                figures |= compare(running, lambda each, n=clients: runner.run(_puts(each, n)), rounds)
+            return figures
         finally:
             runner.run(stack.aclose())
 
 
-async def _puts(cluster: Cluster) -> Figures:
+async def _puts(cluster: Cluster, clients: int) -> Figures:
     door, request = WORK["gRPC"]["put"]
-    figures = {}
-    for clients in CLIENTS:
-        rates, puts, before_s = [], 0, cluster.cpu_s()
-        for first in range(len(cluster.urls)):
-            urls, work = cluster.urls[first:] + cluster.urls[:first], load.Load(request)
-            rates.append(
-                (await load.run(door, work, urls, cluster.client_context(), clients, DURATION_S)).per_s
-            )
-            puts += next(work.numbers)
-        figures[f"put, {clients} clients (per s)"] = mean(rates)
-        figures[f"put, {clients} clients (processor, µs)"] = (cluster.cpu_s() - before_s) / puts * 1e6
-    return figures
+    rates = []
+    for first in range(len(cluster.urls) if clients == 1 else 1):
+        urls, work = cluster.urls[first:] + cluster.urls[:first], load.Load(request)
+        rates.append((await load.run(door, work, urls, cluster.client_context(), clients, DURATION_S)).per_s)
+    return {f"put, {clients} clients (per s)": mean(rates)}

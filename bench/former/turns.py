@@ -9,6 +9,7 @@ from __future__ import annotations
 import statistics
 import sys
 from collections.abc import Callable, Mapping
+from operator import truediv
 from pathlib import Path
 from typing import TypeVar
 
@@ -23,7 +24,7 @@ REPEATS_PER_ROUND = 2  # at most; then the least disturbed rounds count
 
 
 def compare(subjects: Mapping[str, T], measure: Callable[[T], Figures], rounds: int) -> dict[str, Figures]:
-    """For each figure the median of each subject, and today's as a multiple of each other's."""
+    """For each figure the median of each subject, and of today's as a multiple of each other's in its round."""
     taken: dict[str, dict[str, list[float]]] = {}
     for each in _quietest(lambda: _round(subjects, measure), rounds):
         for name, figures in each.items():
@@ -64,6 +65,8 @@ def _ticks() -> tuple[int, int]:
 
 def _medians(values: dict[str, list[float]]) -> Figures:
     medians = {name: statistics.median(each) for name, each in values.items()}
-    others = [name for name in medians if name != TODAY and medians[name]] if TODAY in medians else []
-    ratios = {f"{TODAY} / {name}": medians[TODAY] / medians[name] for name in others}
+    others = [name for name in values if name != TODAY and all(values[name])] if TODAY in values else []
+    ratios = {
+        f"{TODAY} / {name}": statistics.median(map(truediv, values[TODAY], values[name])) for name in others
+    }
     return {name: round(value, 2) for name, value in {**medians, **ratios}.items()}
