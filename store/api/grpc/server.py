@@ -73,6 +73,7 @@ class GrpcConnection(asyncio.Protocol):
         self._last_heard = 0.0
         self._pinged_at: float | None = None
         self._buffered_bytes = 0
+        self._unread_bytes = 0  # written since the socket is full; answers wait in the sender then
         self._pings = PingPolicy(server.keepalive_min_time_s)
         self.peer_name = peer_name  # the common name of the client's certificate
 
@@ -251,12 +252,13 @@ class GrpcConnection(asyncio.Protocol):
             self._dispatch(http.flush())
         output = http.take_output()
         if output:
+            self._unread_bytes = 0 if http.sender.writable else self._unread_bytes + len(output)
             transport.write(output)
             if http.sender.spoke:
                 http.sender.spoke = False
                 self._pings.forgiven = True
             self._server.sent_bytes += len(output)
-            if not http.sender.writable and transport.get_write_buffer_size() > UNREAD_BYTES:
+            if self._unread_bytes > UNREAD_BYTES:
                 transport.abort()
                 return
         if http.failed:

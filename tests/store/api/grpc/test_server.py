@@ -14,6 +14,7 @@ from aetcd.rpc import rpc_pb2 as pb
 from aetcd.rpc import rpc_pb2_grpc
 
 from store.api.grpc import frames as f
+from store.api.grpc.call import framed
 from store.api.grpc.header_block import literal
 
 from ...conftest import BalsaCluster, TlsFiles, balsa_cluster, eventually
@@ -221,6 +222,30 @@ async def test_a_ping_for_each_answer_is_welcome(cluster: BalsaCluster) -> None:
         writer.write(f.frame(f.PING, 0, 0, bytes((number,)) * 8))
         assert f.GOAWAY not in [kind for kind, _ in await _frames(reader, until=f.PING)]
     writer.close()
+
+
+async def test_many_large_answers_at_once_are_no_reason_to_cut_a_client_off(
+    cluster: BalsaCluster, channel: grpc.aio.Channel
+) -> None:
+    """They are made in one round of the loop, and are more than the socket takes."""
+    await rpc_pb2_grpc.KVStub(channel).Put(pb.PutRequest(key=b"large", value=bytes(200_000)))
+    reader, writer = await _connect(cluster)
+    message = framed(pb.RangeRequest(key=b"large").SerializeToString())
+    streams = range(1, 200, 2)
+    writer.write(f.PREFACE + f.settings({f.SETTING_INITIAL_WINDOW_SIZE: 2**20}) + f.window_update(0, 2**30))
+    writer.write(
+        b"".join(
+            f.frame(f.HEADERS, f.END_HEADERS, each, _head(b"/etcdserverpb.KV/Range"))
+            + f.frame(f.DATA, f.END_STREAM, each, message)
+            for each in streams
+        )
+    )
+    answered = 0
+    while answered < len(streams):
+        high, low, kind, flags, _ = f.unpack_head(await reader.readexactly(f.HEAD_BYTES))
+        await reader.readexactly(high << 8 | low)
+        answered += kind == f.HEADERS and bool(flags & f.END_STREAM)
+    writer.transport.abort()
 
 
 async def test_a_client_that_never_reads_is_cut_off(cluster: BalsaCluster) -> None:
