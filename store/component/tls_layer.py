@@ -2,10 +2,10 @@
 
     handshake ──▶ open ──`close`, or the peer's good-bye──▶ closing ──the peer's good-bye, or its time──▶ closed
 
-The event loop's own layer ends each read with an exception, and holds each write back until the end of its round.
-Together that costs more than a small request (docs/adr/tls-layer.md). Here what arrives is decrypted and handed on
-in one call, and what is written is in the kernel when `write` returns, as far as the socket takes it. Nothing is
-buffered here but a part of one record: flow control is that of the transport below.
+The event loop's own layer holds each write back until the end of its round, which may be after a sync of the disk
+(docs/adr/tls-layer.md). Here what is written is in the kernel when `write` returns, as far as the socket takes it,
+and what arrives is decrypted and handed on in one call. Nothing is buffered here but a part of one record: flow
+control is that of the transport below. Handshakes, certificates and ciphers are left to `ssl`.
 """
 
 from __future__ import annotations
@@ -27,10 +27,13 @@ P = TypeVar("P", bound=asyncio.Protocol)
 
 def accepting(
     protocol: Callable[[], asyncio.Protocol],
-    context: ssl.SSLContext,
+    context: ssl.SSLContext | None,
     handshake_timeout_s: float = HANDSHAKE_TIMEOUT_S,
 ) -> Callable[[], asyncio.Protocol]:
-    """For `loop.create_server`. The protocol hears of a connection once its handshake has succeeded."""
+    """For `loop.create_server`. The protocol hears of a connection once its handshake has succeeded. Without a
+    context there is no TLS."""
+    if context is None:
+        return protocol
     return lambda: TlsLayer(protocol(), context, None, handshake_timeout_s)
 
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from operator import attrgetter
 from typing import Any
 
 from pysyncobj.journal import Journal as StockJournal
@@ -14,12 +13,11 @@ from store.raft.codec import Message
 from store.raft.log import RaftLog
 
 
-class Peer(Node):  # type: ignore[misc]  # the package has no types
-    """One object for each member, so that its identity can be its hash: pysyncobj looks members up a dozen times
-    in a turn, and the hash of its own `Node` takes two calls of Python."""
+class Peer(int, Node):  # type: ignore[misc]  # the package has no types
+    """A member, hashed and compared as its id: pysyncobj looks members up a dozen times in a turn, and the hash of
+    its own `Node` takes two calls of Python."""
 
-    __hash__, __eq__, __ne__ = object.__hash__, object.__eq__, object.__ne__
-    id = property(attrgetter("_id"))
+    id = property(int)
 
 
 class Journal(StockJournal):  # type: ignore[misc]  # the package has no types

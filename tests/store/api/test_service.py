@@ -115,12 +115,12 @@ async def test_a_large_request_is_refused_before_it_is_proposed(fixture: Fixture
 
 async def test_malformed_requests_cost_no_log_entry(fixture: Fixture) -> None:
     for refused in (
-        fixture.service.put(PutRequest(b"", b"v")),
-        fixture.service.delete_range(DeleteRangeRequest()),
-        fixture.service.txn(TxnRequest(success=[RequestOp()])),
+        lambda: fixture.service.put(PutRequest(b"", b"v")),
+        lambda: fixture.service.delete_range(DeleteRangeRequest()),
+        lambda: fixture.service.txn(TxnRequest(success=[RequestOp()])),
     ):
         with pytest.raises(RequestError):
-            await refused
+            await refused()
     assert fixture.engine.index == 0
 
 
