@@ -122,8 +122,12 @@ async def _watch(client: StoreClient, seen: list[bytes]) -> None:
 async def test_a_change_of_members_is_not_refused_for_one_that_has_ended(
     tmp_path: Path, tls: TlsFiles
 ) -> None:
-    """Right after an election, and right after a join: nobody else changes the members."""
-    async with balsa_cluster(tmp_path, tls, size=3) as cluster, cluster.client() as client:
+    """Right after an election, and right after a join: nobody else changes the members. The election may have to
+    wait for a member that is still starting."""
+    async with (
+        balsa_cluster(tmp_path, tls, size=3) as cluster,
+        cluster.client(request_timeout_s=30) as client,
+    ):
         for round_ in range(3):
             await (await cluster.leader()).kill()
             added = await client.member_add([f"https://127.0.0.1:{free_port()}"], is_learner=True)
