@@ -37,13 +37,13 @@ class Calls:
         self._handled = {name: dict.fromkeys(Code, 0) for name in TYPES}  # every series from the start
         self._times = {name: Histogram(BOUNDS_S) for name in TYPES} if timed else None
 
-    async def count(self, name: str, serve: Callable[[], Awaitable[T]]) -> T:
+    async def count(self, name: str, serve: Callable[..., Awaitable[T]], *arguments: object) -> T:
         """Serve a call of this method; what it raises goes on."""
         self._started[name] += 1
         began = time.perf_counter() if self._times is not None else 0.0
         code = _INTERNAL
         try:
-            result = await serve()
+            result = await serve(*arguments)
             code = _OK
             return result
         except RequestError as error:

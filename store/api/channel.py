@@ -7,7 +7,6 @@ the JSON gateway without a token, a call is made in nobody's name.
 from __future__ import annotations
 
 import asyncio
-from functools import partial
 from typing import cast
 
 import msgspec
@@ -77,7 +76,7 @@ class ChannelConnection(asyncio.Protocol):
         try:
             request = self._admitted(kind, payload)
             name, handler = _METHODS[type(request)]
-            response = await self._calls.count(name, partial(handler, self._service, request))
+            response = await self._calls.count(name, handler, self._service, request)
             kind, payload = frames.RESULT, codec.encode(codec.result(response))
         except RequestError as error:
             kind, payload = frames.ERROR, codec.encode((int(error.code), str(error)))

@@ -12,7 +12,6 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping
-from functools import partial
 
 import orjson
 
@@ -124,7 +123,7 @@ class JsonGateway:
                 return await self._probe(request)
             if request.method != b"POST":
                 return self.error(405, "Method Not Allowed")
-            return await self._calls.count(NAMES[request.path], partial(self._unary, request, row))
+            return await self._calls.count(NAMES[request.path], self._unary, request, row)
         except RequestError as error:
             return error_response(error)
         except Exception:
@@ -137,7 +136,7 @@ class JsonGateway:
             return
         try:
             handler = self._stream_handlers[request.path]
-            await self._calls.count(NAMES[request.path], partial(handler, request, stream))
+            await self._calls.count(NAMES[request.path], handler, request, stream)
         except RequestError as error:
             await stream.refuse(error_response(error))
         except (ConnectionResetError, asyncio.CancelledError):

@@ -71,6 +71,8 @@ class TlsLayer(asyncio.Protocol, asyncio.Transport):
         self._protocol = protocol
         self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         self._tls = context.wrap_bio(self._incoming, self._outgoing, server_name is None, server_name)
+        native = getattr(self._tls, "_sslobj", self._tls)  # the public methods only pass each call on
+        self._read, self._write = native.read, native.write
         self._handshake_timeout_s = handshake_timeout_s
         self._below: asyncio.Transport | None = None
         self._timer: asyncio.TimerHandle | None = None
@@ -134,7 +136,7 @@ class TlsLayer(asyncio.Protocol, asyncio.Transport):
                 self.write(memoryview(data)[start : start + PIECE_BYTES])
             return
         try:
-            self._tls.write(data)
+            self._write(data)
         except ssl.SSLError as error:
             self._fail(error)
         else:
@@ -208,7 +210,7 @@ class TlsLayer(asyncio.Protocol, asyncio.Transport):
         pieces: list[bytes] = []
         try:
             while self._incoming.pending:
-                if not (piece := self._tls.read(RECORD_BYTES)):
+                if not (piece := self._read(RECORD_BYTES)):
                     return pieces, True
                 pieces.append(piece)
         except ssl.SSLWantReadError:

@@ -15,7 +15,7 @@ memory in small steps, whenever the shell finds time; it changes nothing that ca
 from __future__ import annotations
 
 from store.mvcc.errors import Compacted, FutureRevision
-from store.mvcc.index import KeyIndex, record_size_bytes
+from store.mvcc.index import RECORD_OVERHEAD_BYTES, KeyIndex
 from store.mvcc.log import RevisionLog
 from store.mvcc.messages import (
     CompactionRequest,
@@ -218,5 +218,5 @@ class MvccStore:
         assert record.create_revision <= record.mod_revision
         self.index.insert(record)
         self.log.append(record)
-        self.size_bytes += record_size_bytes(record)
+        self.size_bytes += len(record.key) + len(record.value) + RECORD_OVERHEAD_BYTES  # `record_size_bytes`
         self._events.append(Event(record, before))

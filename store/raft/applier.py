@@ -10,6 +10,7 @@ here, and no replica goes on with a state of its own (stock defect B7).
 from __future__ import annotations
 
 from collections.abc import Callable
+from itertools import chain
 from typing import Any
 
 from store.raft.adapter import Clock, Core
@@ -61,7 +62,7 @@ class Applier:
 
     def _apply_commands(self, index: int, data: bytes) -> None:
         groups = unpack_commands(data)
-        commands = [command for group in groups for command in group.commands]
+        commands = [*chain.from_iterable([group.commands for group in groups])]
         results = self._machine.apply(index, commands)
         assert len(results) == len(commands), f"{len(results)} results of {len(commands)} commands"
         start = 0

@@ -77,8 +77,8 @@ class Proposals:
         queued, room_bytes = self._queued, self._limits.batch_bytes
         while queued:
             proposal = queued.popleft()
-            if not self._may_be_sent(proposal, term):
-                continue
+            if proposal.number not in self._waiting or proposal.sent_term not in (None, term):
+                continue  # it has expired; and what was sent once is never sent in another term
             room_bytes -= len(proposal.command)
             if taken and (proposal.change or room_bytes < 0):
                 queued.appendleft(proposal)
@@ -135,10 +135,6 @@ class Proposals:
         self._next_number += 1
         self._waiting[proposal.number] = proposal
         self._queued.append(proposal)
-
-    def _may_be_sent(self, proposal: Proposal, term: int) -> bool:
-        """Not if it expired; and what was sent once is never sent in another term."""
-        return proposal.number in self._waiting and proposal.sent_term in (None, term)
 
     def _sent(self) -> Iterable[Proposal]:
         return [each for each in self._waiting.values() if each.sent_term is not None]

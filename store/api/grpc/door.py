@@ -55,26 +55,20 @@ class GrpcMethods:
     def __init__(self, service: StoreService, tokens: TokenKeeper, calls: Calls) -> None:
         self._service = service
         self._tokens = tokens
-        self._calls = calls
         methods: dict[bytes, Method] = {path: partial(self._unary, row) for path, row in UNARY.items()}
         for path in MAY_BLOCK:
             methods[path] = partial(self._blocking_unary, UNARY[path])
         for path, stream in STREAMS.items():
             methods[path] = partial(self._stream, stream)
         self.by_path: dict[bytes, Method] = {
-            path: partial(self._counted, path[1:].decode(), method) for path, method in methods.items()
+            path: partial(calls.count, path[1:].decode(), method) for path, method in methods.items()
         }
         self.short: dict[bytes, ShortMethod] = {
-            path: partial(self._short, path[1:].decode(), UNARY[path]) for path in SHORT
+            path: partial(calls.count, path[1:].decode(), self._short, UNARY[path]) for path in SHORT
         }
 
-    def _short(self, name: str, row: Row, head: Head, peer_name: str, message: bytes) -> Awaitable[bytes]:
-        return self._calls.count(
-            name, lambda: answer_to(self._for_caller(head, peer_name), row, head, message)
-        )
-
-    async def _counted(self, name: str, method: Method, call: Call) -> None:
-        await self._calls.count(name, partial(method, call))
+    def _short(self, row: Row, head: Head, peer_name: str, message: bytes) -> Awaitable[bytes]:
+        return answer_to(self._for_caller(head, peer_name), row, head, message)
 
     async def _unary(self, row: Row, call: Call) -> None:
         await serve_unary(self._for_caller(call.head, call.peer_name), row, call)
