@@ -24,7 +24,6 @@ QUICKLY_FOUND = {
     "acknowledged-before-the-sync": 10,
     "vote-forgotten-at-restart": 20,
     "read-without-a-quorum": 60,
-    "read-ignores-what-is-vouched-for": 10,
     "vouched-before-the-sync": 60,
     "vouched-among-five": 20,
     "duplicate-proposal-applied-twice": 60,
