@@ -85,9 +85,7 @@ class Server:
     application: Application
     max_connections: int
     connections: set[ServedConnection] = field(default_factory=set)
-    upgrades: dict[bytes, Callable[[], asyncio.Protocol]] = field(
-        default_factory=dict
-    )  # by their names in HTTP
+    upgrades: dict[bytes, Callable[[], asyncio.Protocol]] = field(default_factory=dict)  # by HTTP's names
     refused: int = 0
     received_bytes: int = 0
     sent_bytes: int = 0

@@ -68,9 +68,8 @@ class MvccStore:
         return self._range(request, self.revision)
 
     def put(self, request: PutRequest) -> PutResponse:
-        if (
-            request.lease or request.ignore_value or request.ignore_lease or not request.key
-        ):  # else none can fail
+        # A plain put passes both checks, and every member would pay for the calls.
+        if request.lease or request.ignore_value or request.ignore_lease or not request.key:
             check_put(request)
             check_put_possible(self.index, self.leases, request)
         response = self._put(request, self.revision + 1)
