@@ -20,13 +20,20 @@ LONG = b"x" * MAX_LINE_BYTES
         pytest.param([b"rest"], [("P", b"rest")], id="unfinished"),
         pytest.param([LONG + b"y\n"], [("P", LONG), ("F", b"y")], id="long"),
         pytest.param([LONG, b"y\n"], [("P", LONG), ("F", b"y")], id="long-in-pieces"),
+        pytest.param(
+            [b"a\n" + LONG + b"y\nb\n"], [("F", b"a"), ("P", LONG), ("F", b"y"), ("F", b"b")], id="mixed"
+        ),
         pytest.param([], [], id="nothing"),
     ],
 )
-def test_lines(chunks: list[bytes], expected: list[tuple[str, bytes]]) -> None:
-    splitter = LineSplitter()
-    found = [line for chunk in chunks for line in splitter.feed(chunk)]
-    assert found + splitter.flush() == expected
+def test_lines(chunks: list[bytes], expected: list[tuple[str, bytes]], tmp_path: Path) -> None:
+    splitter, log = LineSplitter(), LogFile(str(tmp_path / "0.log"))
+    for chunk in chunks:
+        log.write("stdout", splitter.feed(chunk), 0)
+    log.write("stdout", splitter.flush(), 0)
+    log.close()
+    records = [f"{timestamp(0)} stdout {tag} ".encode() + line + b"\n" for tag, line in expected]
+    assert (tmp_path / "0.log").read_bytes() == b"".join(records)
 
 
 def test_the_time_has_nanoseconds() -> None:

@@ -156,38 +156,39 @@ async def test_attach_joins_input_and_output(runtime: ProcessRuntime, pods: Pods
     assert "a line" in log_text(await runtime.container_status(container))
 
 
-async def test_input_outlives_an_attach_unless_it_is_for_one(runtime: ProcessRuntime, pods: Pods) -> None:
-    container = await pods.start("read a; read b; echo $a$b", stdin=True)
+async def hang_up_after(runtime: ProcessRuntime, container: str, line: bytes) -> None:
+    """Attaches, and leaves when the container has echoed the line."""
     out = Taken()
-    for line in (b"one\n", b"two\n"):
-        task = asyncio.create_task(runtime.attach(container, Streams(Given(line), out)))
-        if line == b"one\n":
-            await asyncio.sleep(0.2)
-            task.cancel()
-            await asyncio.gather(task, return_exceptions=True)
-        else:
-            await asyncio.wait_for(task, DEADLINE_S)
+    task = asyncio.create_task(runtime.attach(container, Streams(Given(line, ends=False), out)))
+    await eventually(lambda: _true(out.data == line))
+    task.cancel()
+    await asyncio.gather(task, return_exceptions=True)
+
+
+async def test_input_outlives_an_attach_unless_it_is_for_one(runtime: ProcessRuntime, pods: Pods) -> None:
+    container = await pods.start("read a; echo $a; read b; echo $a$b", stdin=True)
+    await hang_up_after(runtime, container, b"one\n")
+    out = Taken()
+    async with asyncio.timeout(DEADLINE_S):
+        await runtime.attach(container, Streams(Given(b"two\n"), out))
     assert bytes(out.data) == b"onetwo\n"
 
 
 async def test_hanging_up_ends_input_for_one(runtime: ProcessRuntime, pods: Pods) -> None:
     container = await pods.start("cat; exit 6", stdin=True, stdin_once=True)
-    task = asyncio.create_task(runtime.attach(container, Streams(Given(ends=False), Taken())))
-    await asyncio.sleep(0.2)
-    task.cancel()
-    await asyncio.gather(task, return_exceptions=True)
+    await hang_up_after(runtime, container, b"a line\n")
     assert (await pods.ended(container)).exit_code == 6
 
 
 async def test_two_are_attached_and_one_is_slow(runtime: ProcessRuntime, pods: Pods) -> None:
-    container = await pods.start("read go; head -c 3000000 /dev/zero | tr '\\0' '\\n'", stdin=True)
-    quick, slow, go = Taken(), Taken(delay_s=0.005), Given(ends=False)
-    tasks = [
-        asyncio.create_task(runtime.attach(container, Streams(go, quick))),
-        asyncio.create_task(runtime.attach(container, Streams(None, slow))),
-    ]
-    await asyncio.sleep(0.3)
-    go.add(b"\n")
+    container = await pods.start(
+        "echo ready; read go; head -c 3000000 /dev/zero | tr '\\0' '\\n'", stdin=True
+    )
+    quick, slow = Taken(), Taken(delay_s=0.005)
+    tasks = [asyncio.create_task(runtime.attach(container, Streams(None, slow)))]
+    await eventually(lambda: _true(slow.data == b"ready\n"))
+    slow.data.clear()
+    tasks.append(asyncio.create_task(runtime.attach(container, Streams(Given(b"\n"), quick))))
     async with asyncio.timeout(DEADLINE_S):
         await asyncio.gather(*tasks)
     assert (len(quick.data), len(slow.data)) == (3_000_000, 3_000_000)

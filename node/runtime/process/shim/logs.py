@@ -22,21 +22,19 @@ def timestamp(now_ns: int) -> str:
     return time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(seconds)) + f".{fraction:09d}Z"
 
 
-def record(now_ns: int, stream: str, tag: str, line: bytes) -> bytes:
-    return f"{timestamp(now_ns)} {stream} {tag} ".encode() + line + b"\n"
-
-
 class LineSplitter:
-    """Bytes in, (tag, line) out; holds at most one unfinished line of MAX_LINE_BYTES."""
+    """Bytes in, (tag, lines) out; holds at most one unfinished line of MAX_LINE_BYTES.
+
+    Lines that need no cutting stay together, with the line feeds between them: a step of Python for each line
+    would hold up a program that writes many.
+    """
 
     def __init__(self) -> None:
         self._rest = b""
 
     def feed(self, data: bytes) -> list[tuple[str, bytes]]:
-        *lines, self._rest = (self._rest + data).split(b"\n")
-        found: list[tuple[str, bytes]] = []
-        for line in lines:
-            found += _pieces(line)
+        finished, line_feed, self._rest = (self._rest + data).rpartition(b"\n")
+        found = _tagged(finished) if line_feed else []
         while len(self._rest) >= MAX_LINE_BYTES:
             found.append(("P", self._rest[:MAX_LINE_BYTES]))
             self._rest = self._rest[MAX_LINE_BYTES:]
@@ -45,6 +43,13 @@ class LineSplitter:
     def flush(self) -> list[tuple[str, bytes]]:
         rest, self._rest = self._rest, b""
         return [("P", rest)] if rest else []
+
+
+def _tagged(finished: bytes) -> list[tuple[str, bytes]]:
+    lines = finished.split(b"\n")
+    if max(map(len, lines)) <= MAX_LINE_BYTES:
+        return [("F", finished)]
+    return [piece for line in lines for piece in _pieces(line)]
 
 
 def _pieces(line: bytes) -> list[tuple[str, bytes]]:
@@ -67,7 +72,7 @@ class LogFile:
     def write(self, stream: str, lines: list[tuple[str, bytes]], now_ns: int) -> None:
         head = f"{timestamp(now_ns)} {stream} "
         heads = {"F": (head + "F ").encode(), "P": (head + "P ").encode()}
-        data = b"".join(heads[tag] + line + b"\n" for tag, line in lines)
+        data = b"".join(heads[tag] + text.replace(b"\n", b"\n" + heads[tag]) + b"\n" for tag, text in lines)
         if self._fd < 0 or not data:
             return
         with contextlib.suppress(OSError):
