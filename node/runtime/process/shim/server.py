@@ -144,14 +144,18 @@ class Shim:
         return {"status": container.status}
 
     def _refuse_change_of_user(self, container: Container) -> None:
-        if container.change_of_user >= 0 and one_user.is_waiting(container.change_of_user):
+        """The descriptor stays open until the container has ended: closing it lets the waiting program go on."""
+        if container.change_of_user < 0:  # closed by an event of the same turn, its exit
+            return
+        self.selector.unregister(container.change_of_user)
+        if one_user.is_waiting(container.change_of_user):
             container.status["message"] = one_user.WHY
             processes.kill_everything(container)
-        self._forget_change_of_user(container)
 
     def _forget_change_of_user(self, container: Container) -> None:
         if container.change_of_user >= 0:
-            self.selector.unregister(container.change_of_user)
+            if container.change_of_user in self.selector.get_map():
+                self.selector.unregister(container.change_of_user)
             os.close(container.change_of_user)
             container.change_of_user = -1
 
