@@ -14,7 +14,11 @@ ROOT = Path(__file__).resolve().parents[2]
 COMMITS = {1: "c7c3ed48a9", 2: "38d42fcd8f", 3: "949ce35209"}
 """The stored format → the release that this repository promises to open. Who changes the
 format adds a commit that writes the new one."""
-TIMEOUT_S = 120
+TIMEOUT_S = 240
+# The first releases gave up a start after 60 s, which is too soon on a machine that runs other tests.
+PATIENT = (
+    "import sys, cluster.up, cluster.cli; cluster.up.START_TIMEOUT_S = 180.0; sys.exit(cluster.cli.main())"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,7 +32,7 @@ class Release:
         """One command of that release. Its processes import nothing of today's code."""
         environment = {**os.environ, "BALSA_HOME": str(home), "PYTHONPATH": str(self.source)}
         done = subprocess.run(
-            [sys.executable, "-m", "cluster.cli", *words],
+            [sys.executable, "-c", PATIENT, *words],
             cwd=self.source,
             env=environment,
             stdin=subprocess.DEVNULL,

@@ -42,8 +42,8 @@ def make(release: Release, directory: Path) -> State:
     """Leaves the cluster stopped."""
     home, snapshot = directory / "home", directory / "snapshot.db"
     encryption = _encryption(directory / "encryption.yaml")
-    release.balsa(home, "up", *SIZE, f"--flag=apiserver=--encryption-provider-config={encryption}")
     try:
+        release.balsa(home, "up", *SIZE, f"--flag=apiserver=--encryption-provider-config={encryption}")
         release.balsa(home, "image", "set", "shop:1", "--", "sleep", "3600")
         _fill(Kubectl(kubectls.found()[-1], home / "kubeconfig", directory / "cache", "shop"))
         _save(release, home, snapshot)
