@@ -115,7 +115,7 @@ def decode(data: bytes) -> Command:
     if decoder is None:
         raise UnknownCommand(f"command kind {data[:1]!r}: this member is older than the one that proposed it")
     try:
-        command: Command = decoder.decode(memoryview(data)[1:])
+        command: Command = decoder.decode(data[1:])  # a view would cost more than the copy
     except msgspec.MsgspecError as error:
         raise UnknownCommand(f"a command cannot be read: {error}") from error
     return command

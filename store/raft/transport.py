@@ -303,10 +303,6 @@ class PeerTransport:
         link.stats.sent_bytes += len(frame)
         return True
 
-    def sent(self) -> None:
-        """A turn's messages are out: keep no reference to the last one."""
-        self._last_frame = None
-
     def _dials_anew(self, peer: int, before: Mapping[int, Member]) -> bool:
         known, now = before.get(peer), self._members.get(peer)
         return known is None or now is None or known.peer_urls != now.peer_urls

@@ -6,6 +6,7 @@ message = compressed:u8 length:u32 bytes
 from __future__ import annotations
 
 import asyncio
+from struct import Struct
 from typing import TYPE_CHECKING
 
 from store.api.errors import MessageTooLarge, TextError
@@ -15,17 +16,18 @@ from store.mvcc.errors import Code, RequestError
 if TYPE_CHECKING:
     from store.api.grpc.server import GrpcConnection
 
-PREFIX_BYTES = 5
+_PREFIX = Struct(">BI")
+PREFIX_BYTES = _PREFIX.size
 MAX_MESSAGE_BYTES = 2 * 1024 * 1024  # etcd's: its largest request and 512 KiB of overhead
 SEND_QUEUE_BYTES = 64 * 1024  # waiting in a stream before its sender waits too
 
 
 def framed(message: bytes) -> bytes:
-    return b"\0" + len(message).to_bytes(4, "big") + message
+    return _PREFIX.pack(0, len(message)) + message
 
 
 def is_one_message(data: bytes) -> bool:
-    return len(data) >= PREFIX_BYTES and int.from_bytes(data[:PREFIX_BYTES]) == len(data) - PREFIX_BYTES
+    return len(data) >= PREFIX_BYTES and _PREFIX.unpack_from(data) == (0, len(data) - PREFIX_BYTES)
 
 
 def wants_leader(head: Head) -> bool:

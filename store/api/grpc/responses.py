@@ -39,8 +39,8 @@ ALARMS = {"NONE": 0, "NOSPACE": 1, "CORRUPT": 2}
 def header_field(header: Header) -> bytes:
     """Every response's field 1."""
     before, after = _around_revision(header.cluster_id, header.member_id, header.raft_term)
-    body = b"%b\x18%b%b" % (before, varint(header.revision), after) if header.revision else before + after
-    return b"\x0a%c%b" % (len(body), body)  # four numbers are shorter than 128 bytes
+    body = before + b"\x18" + varint(header.revision) + after if header.revision else before + after
+    return b"\x0a" + varint(len(body)) + body
 
 
 @lru_cache(MEMBERS_KEPT)

@@ -7,8 +7,6 @@ follow the last byte of their stream.
 
 from __future__ import annotations
 
-from collections import deque
-
 import msgspec
 
 from store.api.grpc import frames as f
@@ -23,7 +21,7 @@ class WindowOverflow(Exception):
 class Outgoing(msgspec.Struct, gc=False):
     id: int
     window: int
-    queue: deque[memoryview] = msgspec.field(default_factory=deque)
+    queue: list[memoryview] = []  # mostly stays empty, and a deque costs a kilobyte to make
     queued_bytes: int = 0
     trailers: bytes | None = None
 
@@ -141,10 +139,12 @@ class Sender:
         room = min(stream.window, self._window, f.MAX_FRAME_BYTES)
         if room <= 0:
             return 0
-        first = stream.queue.popleft()
+        first = stream.queue[0]
         piece = first[:room]
         if len(first) > room:
-            stream.queue.appendleft(first[room:])
+            stream.queue[0] = first[room:]
+        else:
+            del stream.queue[0]
         size = len(piece)
         stream.window -= size
         self._window -= size
