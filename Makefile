@@ -63,8 +63,9 @@ check: .venv/.dev ## check style, types and the direction of imports
 	@$(BIN)/mypy
 	@$(BIN)/lint-imports
 
+# Folder by folder, so that a folder's cluster starts once in each worker and ends with the folder.
 test: .venv/.dev ## run all tests (some of them: ARGS="-k name")
-	@$(BIN)/pytest -n $(WORKERS) --dist loadfile $(ARGS)
+	@$(BIN)/pytest -n $(WORKERS) --dist loadfile --no-loadscope-reorder $(ARGS)
 
 sim: .venv/.dev ## simulate stores with faults, from seeds (ARGS="--minutes 30", "--seed N --trace")
 	@$(BIN)/python -m tests.sim.store $(ARGS)

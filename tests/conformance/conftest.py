@@ -12,7 +12,7 @@ from tests.e2e.conftest import Cluster, cluster, until
 __all__ = ["cluster"]
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="package")
 def client(cluster: Cluster) -> Iterator[Client]:
     """The administrator's typed client: protobuf."""
     made = Client(cluster.kubeconfig)
@@ -20,7 +20,7 @@ def client(cluster: Cluster) -> Iterator[Client]:
     made.close()
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="package")
 def dynamic(cluster: Cluster) -> Iterator[Client]:
     """The administrator's dynamic client: JSON."""
     made = Client(cluster.kubeconfig, dynamic=True)

@@ -79,8 +79,9 @@ def until(what: str, check: Callable[[], T], timeout_s: float = 30.0) -> T:
         time.sleep(POLL_S)
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="package")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+    """Not for the whole session: an idle cluster takes processor time from the tests that follow."""
     if not kubectls.found():
         pytest.skip("kubectl is not installed")
     made = Cluster(tmp_path_factory.mktemp("cluster"))
