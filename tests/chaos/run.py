@@ -24,6 +24,7 @@ from tests.chaos.cluster import ChaosCluster, ChaosMember
 from tests.chaos.members import MemberFaults
 
 TICK_S = 0.01
+MIN_FAULTS = 3  # however long they take
 FLAGS = ["--snapshot-count=2000", "--rejoin"]
 HANGING_S = 12.0
 """An operation has 5 s; whoever hears nothing for so much longer was left hanging."""
@@ -132,7 +133,7 @@ class Chaos:
         loop = asyncio.get_running_loop()
         order: list[Callable[[], Awaitable[str]]] = []
         await asyncio.sleep(self._rest_s)
-        while loop.time() < end:
+        while loop.time() < end or len(self.report.episodes) < MIN_FAULTS:
             if not order:  # all of them, in another order each time
                 order = self.rng.sample(self._faults, len(self._faults))
             episode = Episode("", loop.time())

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import compileall
 import os
 import subprocess
 import sys
@@ -14,6 +15,7 @@ ROOT = Path(__file__).resolve().parents[2]
 COMMITS = {1: "c7c3ed48a9", 2: "38d42fcd8f", 3: "949ce35209"}
 """The stored format → the release that this repository promises to open. Who changes the
 format adds a commit that writes the new one."""
+PACKAGES = ("certs", "store", "control_plane", "node", "cluster")
 TIMEOUT_S = 240
 # The first releases gave up a start after 60 s, which is too soon on a machine that runs other tests.
 PATIENT = (
@@ -57,4 +59,6 @@ def take(format_: int, directory: Path) -> Release:
     packed = subprocess.run(archive, capture_output=True, check=True).stdout
     with tarfile.open(fileobj=BytesIO(packed)) as files:
         files.extractall(directory, filter="data")
+    for package in PACKAGES:  # or a dozen processes would each do it, at the same time
+        compileall.compile_dir(directory / package, quiet=1)
     return Release(directory, format_)

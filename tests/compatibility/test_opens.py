@@ -27,12 +27,12 @@ pytestmark = [
 ]
 
 
-@pytest.fixture(params=COMMITS, ids=lambda number: f"format {number}")
-def release(request: pytest.FixtureRequest, tmp_path: Path) -> Release:
+@pytest.fixture(scope="module", params=COMMITS, ids=lambda number: f"format {number}")
+def release(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Release:
     commit = COMMITS[request.param]
     if not is_known(commit):
         pytest.skip(f"the git history here does not reach {commit}")
-    return take(request.param, tmp_path / "source")
+    return take(request.param, tmp_path_factory.mktemp("source"))
 
 
 @pytest.fixture

@@ -21,6 +21,7 @@ from tests.control_plane.apiserver.harness import Harness, stop
 from tests.control_plane.controllers.test_through_kubectl import get, until
 
 BETWEEN_KILLS_S = 1.0
+SLOWING = 1.1  # with each kill, or on a slow machine no leader would live to fill its caches
 ELECTION = ("--leader-elect-lease-duration=1500ms", "--leader-elect-renew-deadline=1s")
 LEASES = {"controller-manager": "kube-controller-manager", "scheduler": "kube-scheduler"}
 WORKLOADS = """
@@ -132,7 +133,7 @@ def killing(both: list[Candidates]) -> Iterator[list[int]]:
 
     def go_on() -> None:
         turn = 0
-        while not done.wait(BETWEEN_KILLS_S):
+        while not done.wait(BETWEEN_KILLS_S * SLOWING**turn):
             turn += 1
             killed[turn % 2] += both[turn % 2].kill_leader()
 
