@@ -19,3 +19,4 @@ async def test_faults_under_load(tmp_path: Path) -> None:
     report = await Chaos(tmp_path, seed=7, seconds=SECONDS, rest_s=REST_S, workers=WORKERS).run()
     print(report.text())
     assert report.operations > 500
+    assert len(report.episodes) >= 3

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from node.runtime.process.shim.logs import MAX_LINE_BYTES, LineSplitter, LogFile, timestamp
+from node.runtime.process.shim.logs import MAX_LINE_BYTES, LineSplitter, LogFile, record, timestamp
 
 LONG = b"x" * MAX_LINE_BYTES
 
@@ -32,7 +32,7 @@ def test_lines(chunks: list[bytes], expected: list[tuple[str, bytes]], tmp_path:
         log.write("stdout", splitter.feed(chunk), 0)
     log.write("stdout", splitter.flush(), 0)
     log.close()
-    records = [f"{timestamp(0)} stdout {tag} ".encode() + line + b"\n" for tag, line in expected]
+    records = [record(0, "stdout", tag, line) for tag, line in expected]
     assert (tmp_path / "0.log").read_bytes() == b"".join(records)
 
 

@@ -156,10 +156,10 @@ async def test_attach_joins_input_and_output(runtime: ProcessRuntime, pods: Pods
     assert "a line" in log_text(await runtime.container_status(container))
 
 
-async def hang_up_after(runtime: ProcessRuntime, container: str, line: bytes) -> None:
+async def hang_up_after(runtime: ProcessRuntime, container: str, line: bytes, *, ends: bool) -> None:
     """Attaches, and leaves when the container has echoed the line."""
     out = Taken()
-    task = asyncio.create_task(runtime.attach(container, Streams(Given(line, ends=False), out)))
+    task = asyncio.create_task(runtime.attach(container, Streams(Given(line, ends=ends), out)))
     await eventually(lambda: _true(out.data == line))
     task.cancel()
     await asyncio.gather(task, return_exceptions=True)
@@ -167,7 +167,7 @@ async def hang_up_after(runtime: ProcessRuntime, container: str, line: bytes) ->
 
 async def test_input_outlives_an_attach_unless_it_is_for_one(runtime: ProcessRuntime, pods: Pods) -> None:
     container = await pods.start("read a; echo $a; read b; echo $a$b", stdin=True)
-    await hang_up_after(runtime, container, b"one\n")
+    await hang_up_after(runtime, container, b"one\n", ends=True)
     out = Taken()
     async with asyncio.timeout(DEADLINE_S):
         await runtime.attach(container, Streams(Given(b"two\n"), out))
@@ -176,7 +176,7 @@ async def test_input_outlives_an_attach_unless_it_is_for_one(runtime: ProcessRun
 
 async def test_hanging_up_ends_input_for_one(runtime: ProcessRuntime, pods: Pods) -> None:
     container = await pods.start("cat; exit 6", stdin=True, stdin_once=True)
-    await hang_up_after(runtime, container, b"a line\n")
+    await hang_up_after(runtime, container, b"a line\n", ends=False)
     assert (await pods.ended(container)).exit_code == 6
 
 

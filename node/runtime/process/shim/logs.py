@@ -22,6 +22,10 @@ def timestamp(now_ns: int) -> str:
     return time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(seconds)) + f".{fraction:09d}Z"
 
 
+def record(now_ns: int, stream: str, tag: str, line: bytes) -> bytes:
+    return f"{timestamp(now_ns)} {stream} {tag} ".encode() + line + b"\n"
+
+
 class LineSplitter:
     """Bytes in, (tag, lines) out; holds at most one unfinished line of MAX_LINE_BYTES.
 
