@@ -16,7 +16,8 @@ from cluster import spec as specs
 from cluster.errors import StateDamaged, StateNewer
 from cluster.home import Home
 from tests.cluster import clock
-from tests.e2e.conftest import Cluster, until
+from tests.e2e.conftest import Cluster
+from tests.waiting import until
 
 SMALL = (
     "--stores=1",
@@ -153,7 +154,7 @@ def test_an_older_cluster_starts_with_a_new_component(tmp_path: Path) -> None:
             now = json.loads(running.clock_balsa("status", "-o", "json"))["processes"]
             return any(each["name"] == "clock-1" and each["pid"] not in (0, row["pid"]) for each in now)
 
-        until("the clock is started again", is_back)
+        until(is_back, "the clock is started again")
         running.balsa("down")
         running.balsa("up")  # by a Balsa that has no clocks
     finally:

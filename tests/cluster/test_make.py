@@ -14,6 +14,7 @@ import pytest
 
 from cluster import stop
 from cluster.home import Home
+from tests.waiting import until
 
 ROOT = Path(__file__).parents[2]
 # make may run these tests itself
@@ -113,11 +114,8 @@ def test_down_without_an_installation_ends_what_runs(tmp_path: Path) -> None:
     home.create()
     supervisor = subprocess.Popen([sys.executable, "-c", SUPERVISOR, str(home.root)], cwd=ROOT)
     try:
-        deadline = time.monotonic() + TIMEOUT_S
-        while not home.control.exists():
-            assert time.monotonic() < deadline
-            assert supervisor.poll() is None
-            time.sleep(0.01)
+        until(lambda: home.control.exists() or supervisor.poll() is not None, timeout_s=TIMEOUT_S)
+        assert supervisor.poll() is None
         environment = {key: value for key, value in os.environ.items() if key not in UNSET}
         command = ["make", "down", f"PYTHON={sys.executable} -S"]
         done = subprocess.run(

@@ -18,7 +18,8 @@ from cluster.home import Home
 from cluster.supervisor import Child, State, Supervisor
 from store.client import StoreClient
 from store.component.exits import EXIT_FORGOTTEN, EXIT_REMOVED
-from tests.e2e.conftest import Cluster, until
+from tests.e2e.conftest import Cluster
+from tests.waiting import until
 
 
 def cluster(
@@ -129,7 +130,7 @@ def test_a_lost_directory_is_mended_and_the_loss_of_most_is_said(tmp_path: Path)
             identifier, is_learner = members(running.home).get("store-2", before["store-2"])
             return identifier != before["store-2"][0] and not is_learner
 
-        until("store-2 is another member, and counts", is_back, timeout_s=60)
+        until(is_back, "store-2 is another member, and counts", timeout_s=60)
         running.balsa("down")
 
         for name in ("store-1", "store-3"):

@@ -17,8 +17,9 @@ from tests.compatibility import contents
 from tests.compatibility.contents import Objects
 from tests.compatibility.release import COMMITS, Release, is_known, take
 from tests.compatibility.state import State, make
-from tests.e2e.conftest import Cluster, until
+from tests.e2e.conftest import Cluster
 from tests.kubectl import Kubectl
+from tests.waiting import until
 
 pytestmark = [
     pytest.mark.cluster,
@@ -60,7 +61,7 @@ def test_a_killed_cluster_opens_whole(release: Release, state: State) -> None:
     """Its logs end where they were cut off, and its pods were running."""
     release.balsa(state.home, "up")
     os.kill(int((state.home / "lock").read_text()), signal.SIGKILL)
-    until("its processes are gone", lambda: leftovers.of_cluster(state.home) == [])
+    until(lambda: leftovers.of_cluster(state.home) == [], "its processes are gone")
     cluster = Cluster(state.home)
     cluster.balsa("up")
     assert _lost(state.before, state.home) == {}
@@ -93,8 +94,8 @@ def _check_workloads(kubectl: Kubectl, starts: int) -> None:
         kubectl("rollout", "status", workload, "--timeout=60s")
     assert kubectl("exec", "deploy/web", "--", "sh", "-c", "echo $PASSWORD") == "correct horse\n"
     until(
-        "the volume has what earlier starts wrote, and this one",
         lambda: kubectl("exec", "db-0", "--", "cat", "/data/starts").count("started\n") >= starts,
+        "the volume has what earlier starts wrote, and this one",
     )
 
 

@@ -7,7 +7,8 @@ from collections.abc import Callable, Iterator
 import pytest
 
 from tests.conformance.client import Client
-from tests.e2e.conftest import Cluster, cluster, until
+from tests.e2e.conftest import Cluster, cluster
+from tests.waiting import until
 
 __all__ = ["cluster"]
 
@@ -40,9 +41,9 @@ def new_namespace(client: Client) -> Iterator[Callable[..., str]]:
         ]
         made.append(name)
         accounts = client.of("v1", "serviceaccounts", "ServiceAccount", name)
-        until("the default service account", lambda: accounts.exists("default"))
+        until(lambda: accounts.exists("default"), "the default service account")
         roots = client.of("v1", "configmaps", "ConfigMap", name)
-        until("the root certificate", lambda: roots.exists("kube-root-ca.crt"))
+        until(lambda: roots.exists("kube-root-ca.crt"), "the root certificate")
         return name
 
     yield make

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from tests.conformance.client import ApiError, Client, Resource
-from tests.e2e.conftest import until
+from tests.waiting import until
 
 Object = dict[str, Any]
 
@@ -63,15 +63,15 @@ def defined(client: Client, wanted: Object) -> Iterator[Object]:
     made = of.create(wanted)
     name = made["metadata"]["name"]
     try:
-        until(f"{name} is established", lambda: is_true(of.get(name), "Established"))
+        until(lambda: is_true(of.get(name), "Established"), f"{name} is established")
         for version in made["spec"]["versions"]:
             if version["served"]:
-                until(f"{name} in discovery", lambda version=version: _served(client, made, version["name"]))
+                until(lambda version=version: _served(client, made, version["name"]), f"{name} in discovery")
         yield of.get(name)
     finally:
         with contextlib.suppress(ApiError):
             of.delete(name)
-        until(f"{name} is gone", lambda: not of.exists(name))
+        until(lambda: not of.exists(name), f"{name} is gone")
 
 
 def instances(dynamic: Client, made: Object, version: str = "", namespace: str = "") -> Resource:

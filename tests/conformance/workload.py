@@ -7,7 +7,8 @@ from typing import Any
 
 from tests import kubectl
 from tests.conformance.client import Client, Resource
-from tests.e2e.conftest import Cluster, until
+from tests.e2e.conftest import Cluster
+from tests.waiting import until
 
 Object = dict[str, Any]
 
@@ -52,7 +53,7 @@ def running(
         found = pods_of(client, namespace, selector)
         return found if len(found) == count and all(map(is_ready, found)) else None
 
-    return until(f"{count} ready pods of {selector}", check, timeout_s) or []
+    return until(check, f"{count} ready pods of {selector}", timeout_s) or []
 
 
 def settled(of: Resource, name: str, check: Callable[[Object], Any], timeout_s: float = 60.0) -> Object:
@@ -65,7 +66,7 @@ def settled(of: Resource, name: str, check: Callable[[Object], Any], timeout_s: 
         return bool(check(seen))
 
     try:
-        until(f"{of.plural} {name}", look, timeout_s)
+        until(look, f"{of.plural} {name}", timeout_s)
     except AssertionError as error:
         raise AssertionError(f"{error}; status {seen.get('status')}") from None
     return seen

@@ -7,20 +7,18 @@ import json
 import os
 import subprocess
 import sys
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import pytest
 
 from tests import kubectl as kubectls
 from tests import leftovers
 from tests.kubectl import Kubectl
+from tests.waiting import until
 
 UP_TIMEOUT_S = 120
-POLL_S = 0.05
-T = TypeVar("T")
 
 
 class Cluster:
@@ -68,17 +66,6 @@ def _tail(path: Path, lines: int = 15) -> str:
     return "\n".join(path.read_text(errors="replace").splitlines()[-lines:])
 
 
-def until(what: str, check: Callable[[], T], timeout_s: float = 30.0) -> T:
-    """The first true answer of `check`; the last false one is in the failure."""
-    deadline = time.monotonic() + timeout_s
-    while True:
-        answer = check()
-        if answer:
-            return answer
-        assert time.monotonic() < deadline, f"not within {timeout_s:.0f} s: {what}; last answer {answer!r}"
-        time.sleep(POLL_S)
-
-
 @pytest.fixture(scope="package")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     """Not for the whole session: an idle cluster takes processor time from the tests that follow."""
@@ -112,7 +99,7 @@ def namespace_for(cluster: Cluster, tmp_path: Path, binary: Path) -> Iterator[Ku
     namespace = f"test-{next(_numbers)}"
     made = Kubectl(binary, cluster.kubeconfig, tmp_path / "cache", namespace)
     made("create", "namespace", namespace)
-    until("default service account", lambda: made.run("get", "serviceaccount", "default").returncode == 0)
+    until(lambda: made.run("get", "serviceaccount", "default").returncode == 0, "default service account")
     try:
         yield made
     finally:

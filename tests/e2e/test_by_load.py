@@ -17,7 +17,8 @@ import pytest
 from cluster import spec as specs
 from cluster.asking import FAILURES, Asker
 from cluster.home import Home
-from tests.e2e.conftest import UP_TIMEOUT_S, Cluster, until
+from tests.e2e.conftest import UP_TIMEOUT_S, Cluster
+from tests.waiting import until
 
 # In a hurry, and content with the little that a busy machine leaves to the tests.
 UP = """
@@ -86,9 +87,9 @@ def test_nobody_notices_when_apiservers_come_and_go(tmp_path: Path) -> None:
         for thread in threads:
             thread.start()
         try:
-            until("another apiserver", lambda: apiservers(cluster) == ["running", "running"], 60)
+            until(lambda: apiservers(cluster) == ["running", "running"], "another apiserver", 60)
             client.pause_s = 1.0
-            until("one is enough", lambda: apiservers(cluster) == ["running"], 60)
+            until(lambda: apiservers(cluster) == ["running"], "one is enough", 60)
         finally:
             client.ended = True
             for thread in threads:

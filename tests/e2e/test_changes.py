@@ -17,8 +17,9 @@ from cluster.asking import FAILURES, Asker, get
 from cluster.home import Home
 from tests import kubectl as kubectls
 from tests import leftovers
-from tests.e2e.conftest import Cluster, until
+from tests.e2e.conftest import Cluster
 from tests.kubectl import Kubectl
+from tests.waiting import until
 
 SMALL = ("--stores=1", "--apiservers=1", "--schedulers=1", "--controller-managers=1", "--nodes=1")
 WORKLOADS = """
@@ -153,7 +154,7 @@ def test_a_running_cluster_takes_another_shape(small: Cluster, tmp_path: Path) -
         pods = json.loads(kubectl("get", "pods", "-o", "json"))["items"]
         return {each["spec"].get("nodeName", "node-1") for each in pods} == {"node-1"}
 
-    until("no pod is left on the node that is gone", only_here)
+    until(only_here, "no pod is left on the node that is gone")
 
 
 def test_what_does_not_work_is_undone(small: Cluster) -> None:

@@ -27,7 +27,7 @@ from cluster.asking import Asker
 from cluster.chaos import plan, schedule, steady, strikes
 from cluster.home import Home
 from tests import leftovers
-from tests.e2e.conftest import until
+from tests.waiting import until
 
 pytestmark = [pytest.mark.cluster, pytest.mark.slow]
 
@@ -83,7 +83,7 @@ class Site:
             yield
         finally:
             control.call(self.home, {"op": "heal", "ids": [lease]})
-        until("all is well", lambda: not steady.unwell(self.ask, struck))
+        until(lambda: not steady.unwell(self.ask, struck), "all is well")
 
     def answer(self, url: str, body: bytes | None = None, timeout_s: float = 20.0) -> bytes:
         """Empty when there is no good one."""
@@ -131,7 +131,7 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
             pytest.skip("there are no network namespaces")
         cluster.apply(WEB, SERVICE)
         made = Site(cluster)
-        until("the pod answers", made.pod_says, 60)
+        until(made.pod_says, "the pod answers", 60)
         yield made
         cluster.balsa(
             "chaos", "inject", "slow-network", "all", "for=1h"
@@ -149,7 +149,7 @@ def seconds_for(ask: Any) -> float:
 def test_a_partition_cuts_off_the_pods_of_a_node(site: Site, direction: str) -> None:
     with site.fault(f"partition node-2 direction={direction}"):
         assert not site.pod_says(timeout_s=SILENCE_S)
-    until("the pod answers", site.pod_says)
+    until(site.pod_says, "the pod answers")
 
 
 def test_a_marker_slows_the_packets_of_pods_and_loses_nothing(site: Site) -> None:
@@ -163,21 +163,21 @@ def test_a_marker_slows_the_packets_of_pods_and_loses_nothing(site: Site) -> Non
 def test_names_fail(site: Site) -> None:
     assert site.pod_says("name")
     with site.fault("dns node-2"):
-        until("the name is not found", lambda: not site.pod_says("name"))
+        until(lambda: not site.pod_says("name"), "the name is not found")
         assert site.pod_says()
-    until("the name is found", lambda: site.pod_says("name"))
+    until(lambda: site.pod_says("name"), "the name is found")
 
 
 def test_a_member_that_is_cut_off_takes_no_write(site: Site) -> None:
     with site.fault("partition store-3"):
-        until("writes fail", lambda: not site.writes(SILENCE_S))
-    until("writes work", site.writes)
+        until(lambda: not site.writes(SILENCE_S), "writes fail")
+    until(site.writes, "writes work")
 
 
 def test_an_apiserver_that_is_cut_off_reads_nothing(site: Site) -> None:
     url = f"{site.ask.spec.server()}/api/v1/namespaces/default"
     with site.fault("partition apiserver-1"):
-        until("reads fail", lambda: not site.answer(url, timeout_s=SILENCE_S))
+        until(lambda: not site.answer(url, timeout_s=SILENCE_S), "reads fail")
     assert site.answer(url)
 
 
@@ -196,18 +196,18 @@ def test_an_apiserver_that_is_cut_off_lets_its_watchers_go(site: Site) -> None:
 
 def test_a_slow_network_and_slow_disks_delay_writes(site: Site) -> None:
     with site.fault("slow-network store-3 delay=200ms"):
-        until("writes are slow", lambda: all(seconds_for(site.writes) >= 0.19 for _ in range(3)))
+        until(lambda: all(seconds_for(site.writes) >= 0.19 for _ in range(3)), "writes are slow")
     with (
         site.fault("slow-disk store-1 delay=200ms"),
         site.cluster.fault("slow-disk", "store-2", delay="200ms"),
     ):
-        until("writes are slow", lambda: all(seconds_for(site.writes) >= 0.19 for _ in range(3)))
+        until(lambda: all(seconds_for(site.writes) >= 0.19 for _ in range(3)), "writes are slow")
 
 
 def test_a_disk_stays_full_over_restarts(site: Site) -> None:
     before = site.process("store-1")["restarts"]
     with site.fault("full-disk store-1"):
-        until("it ends twice", lambda: site.writes() and site.process("store-1")["restarts"] >= before + 2)
+        until(lambda: site.writes() and site.process("store-1")["restarts"] >= before + 2, "it ends twice")
     assert "No space left" in site.home.log_of("store-1").read_text()
 
 
@@ -219,7 +219,7 @@ def test_a_clock_jumps_and_comes_back(site: Site) -> None:
         return round((datetime.fromisoformat(created).timestamp() - time.time()) / 86_400)
 
     with site.fault("clock apiserver-1 offset=48h"):
-        until("it is ahead", lambda: days_ahead() == 2)
+        until(lambda: days_ahead() == 2, "it is ahead")
     assert days_ahead() == 0
 
 
@@ -264,10 +264,10 @@ def test_nothing_is_broken_without_a_steady_state(site: Site, tmp_path: Path) ->
 def test_faults_end_with_their_run(site: Site, tmp_path: Path, how: signal.Signals, status: int) -> None:
     with site.chaos(tmp_path, "--fault 'pause scheduler for=1h'") as process:
         try:
-            until("it is paused", lambda: site.process("scheduler-1")["state"] == "paused", 60)
+            until(lambda: site.process("scheduler-1")["state"] == "paused", "it is paused", 60)
         finally:
             process.send_signal(how)
             process.communicate()
     assert process.returncode == status
     assert (tmp_path / "report.html").exists() == (how is signal.SIGINT)
-    until("all is well", lambda: not steady.unwell(site.ask, ["scheduler-1"]))
+    until(lambda: not steady.unwell(site.ask, ["scheduler-1"]), "all is well")

@@ -7,8 +7,9 @@ from typing import Any
 
 import pytest
 
-from tests.e2e.conftest import Cluster, until
+from tests.e2e.conftest import Cluster
 from tests.kubectl import Kubectl
+from tests.waiting import until
 
 pytestmark = pytest.mark.cluster
 
@@ -48,11 +49,11 @@ def place(kubectl: Kubectl) -> str:
 
 def test_a_machine_vanishes(cluster: Cluster, newest: Kubectl) -> None:
     newest("apply", "-f", "-", input=DATABASE)
-    node = until("the pod runs", lambda: place(newest), timeout_s=60)
+    node = until(lambda: place(newest), "the pod runs", timeout_s=60)
     try:
         assert f"{node} is gone, and so is its Node" in cluster.balsa("cloud", "rm", node)
         assert node not in newest("get", "nodes")
-        other = until("it runs elsewhere", lambda: place(newest), timeout_s=60)
+        other = until(lambda: place(newest), "it runs elsewhere", timeout_s=60)
         assert other != node
         assert newest("exec", "db-0", "--", "cat", "/data/log").split() == ["db-0", "db-0"]
         assert "deleted" in cluster.balsa("cloud", "ls")
@@ -62,4 +63,4 @@ def test_a_machine_vanishes(cluster: Cluster, newest: Kubectl) -> None:
     newest("wait", "--for=condition=Ready", f"node/{node}", "--timeout=30s")
     newest("delete", "statefulset", "db")
     newest("delete", "pvc", "data-db-0", "--timeout=30s")
-    until("its disk is gone", lambda: not list((cluster.home / "cloud" / "disks").glob("pvc-*")))
+    until(lambda: not list((cluster.home / "cloud" / "disks").glob("pvc-*")), "its disk is gone")

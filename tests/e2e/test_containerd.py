@@ -11,10 +11,11 @@ import pytest
 from node.runtime.cri.containerd import local
 from tests import kubectl as kubectls
 from tests import leftovers
-from tests.e2e.conftest import Cluster, until
+from tests.e2e.conftest import Cluster
 from tests.e2e.test_nodes import container_statuses
 from tests.kubectl import Kubectl
 from tests.node.runtime.cri import archive
+from tests.waiting import until
 
 pytestmark = pytest.mark.cluster
 
@@ -50,7 +51,7 @@ def _use(cluster: Cluster, kubectl: Kubectl) -> None:
     assert before["containerID"].startswith("containerd://")
 
     os.kill(cluster.process("node-1")["pid"], signal.SIGKILL)
-    until("another agent", lambda: kubectl.run("exec", "one", "--", "true").returncode == 0)
+    until(lambda: kubectl.run("exec", "one", "--", "true").returncode == 0, "another agent")
     assert [each["containerID"] for each in container_statuses(kubectl)] == [before["containerID"]]
 
 

@@ -11,8 +11,8 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
-from tests.e2e.conftest import until
 from tests.kubectl import Kubectl
+from tests.waiting import until
 
 pytestmark = pytest.mark.cluster
 
@@ -23,18 +23,18 @@ def names(kubectl: Kubectl, kind: str, *more: str) -> list[str]:
 
 def test_a_cron_job_runs_on_schedule_and_can_be_suspended(newest: Kubectl) -> None:
     newest("create", "cronjob", "tick", "--image=x", "--schedule=@every 2s", "--", "sh", "-c", "echo tock")
-    until("a job", lambda: names(newest, "jobs"))
+    until(lambda: names(newest, "jobs"), "a job")
     job = names(newest, "jobs")[0]
     newest("wait", "--for=condition=Complete", f"job/{job}", "--timeout=30s")
     assert newest("logs", f"job/{job}") == "tock\n"
     until(
-        "its success is noted",
         lambda: newest.json("get", "cronjob", "tick")["status"].get("lastSuccessfulTime"),
+        "its success is noted",
     )
     assert "SuccessfulCreate" in newest("describe", "cronjob", "tick")
     newest("patch", "cronjob", "tick", "-p", '{"spec": {"suspend": true}}')
     newest("delete", "cronjob", "tick")
-    until("its jobs are collected", lambda: not names(newest, "jobs"))
+    until(lambda: not names(newest, "jobs"), "its jobs are collected")
 
 
 STATEFUL = """
@@ -70,16 +70,16 @@ def test_a_stateful_set_keeps_its_data_and_its_volumes_go_with_their_claims(newe
     assert {each["status"]["capacity"]["storage"] for each in claims} == {"1Mi"}
     newest("delete", "pod", "db-0")
     newest("wait", "--for=condition=Ready", "pod/db-0", "--timeout=40s")
-    until("what it wrote before", lambda: newest("logs", "db-0") == "db-0\ndb-0\n")
+    until(lambda: newest("logs", "db-0") == "db-0\ndb-0\n", "what it wrote before")
     newest("delete", "pvc", "data-db-1", "--wait=false")
     assert newest.json("get", "pvc", "data-db-1")["status"]["phase"] == "Bound"  # it is in use
     newest("delete", "statefulset", "db")
     volumes = [each["spec"]["volumeName"] for each in claims]
-    until("only the claim that was not deleted", lambda: names(newest, "pvc") == ["data-db-0"])
-    until("its volume goes", lambda: newest.run("get", "pv", volumes[1]).returncode == 1)
+    until(lambda: names(newest, "pvc") == ["data-db-0"], "only the claim that was not deleted")
+    until(lambda: newest.run("get", "pv", volumes[1]).returncode == 1, "its volume goes")
     newest("patch", "pv", volumes[0], "-p", '{"spec": {"persistentVolumeReclaimPolicy": "Retain"}}')
     newest("delete", "pvc", "data-db-0")
-    until("its volume stays", lambda: newest.json("get", "pv", volumes[0])["status"]["phase"] == "Released")
+    until(lambda: newest.json("get", "pv", volumes[0])["status"]["phase"] == "Released", "its volume stays")
     newest("delete", "pv", volumes[0])
 
 
@@ -134,10 +134,10 @@ spec:
 
 def test_an_ephemeral_volume_comes_and_goes_with_its_pod(newest: Kubectl) -> None:
     newest("apply", "-f", "-", input=EPHEMERAL)
-    until("it has run", lambda: newest.json("get", "pod", "scratchy")["status"]["phase"] == "Succeeded")
+    until(lambda: newest.json("get", "pod", "scratchy")["status"]["phase"] == "Succeeded", "it has run")
     assert names(newest, "pvc") == ["scratchy-s"]
     newest("delete", "pod", "scratchy")
-    until("its claim is collected", lambda: not names(newest, "pvc"))
+    until(lambda: not names(newest, "pvc"), "its claim is collected")
 
 
 def test_claims_go_with_pods_that_are_scaled_away_if_the_set_says_so(newest: Kubectl) -> None:
@@ -147,9 +147,9 @@ def test_claims_go_with_pods_that_are_scaled_away_if_the_set_says_so(newest: Kub
     newest("apply", "-f", "-", input=STATEFUL.replace("  replicas: 2", policy))
     newest("rollout", "status", "statefulset/db", "--timeout=40s")
     newest("scale", "statefulset", "db", "--replicas=1")
-    until("one claim is left", lambda: names(newest, "pvc") == ["data-db-0"])
+    until(lambda: names(newest, "pvc") == ["data-db-0"], "one claim is left")
     newest("delete", "statefulset", "db")
-    until("no claim is left", lambda: not names(newest, "pvc"))
+    until(lambda: not names(newest, "pvc"), "no claim is left")
 
 
 BY_HAND = """
@@ -168,11 +168,11 @@ subsets: [{addresses: [{ip: 192.0.2.7}], ports: [{name: p, port: 8080}]}]
 def test_endpoints_written_by_hand_are_mirrored(newest: Kubectl) -> None:
     newest("apply", "-f", "-", input=BY_HAND)
     of_service = ("-l", "kubernetes.io/service-name=outside")
-    until("a slice", lambda: names(newest, "endpointslices", *of_service))
+    until(lambda: names(newest, "endpointslices", *of_service), "a slice")
     slice_ = newest.json("get", "endpointslices", *of_service)["items"][0]
     assert slice_["endpoints"][0]["addresses"] == ["192.0.2.7"]
     newest("delete", "service", "outside")
-    until("it is gone", lambda: not names(newest, "endpointslices", *of_service))
+    until(lambda: not names(newest, "endpointslices", *of_service), "it is gone")
 
 
 def certificate_request(name: str, user: str) -> str:
@@ -195,7 +195,7 @@ def test_an_approved_certificate_request_is_signed(newest: Kubectl) -> None:
     newest("create", "-f", "-", input=certificate_request(name, "jane"))
     newest("certificate", "approve", name)
     signed = until(
-        "a certificate", lambda: newest.json("get", "csr", name).get("status", {}).get("certificate")
+        lambda: newest.json("get", "csr", name).get("status", {}).get("certificate"), "a certificate"
     )
     certificate = x509.load_pem_x509_certificate(base64.b64decode(signed))
     assert certificate.subject.rfc4514_string() == "CN=jane"
@@ -213,7 +213,7 @@ type: kubernetes.io/service-account-token
 
 def test_a_secret_gets_the_token_of_its_service_account(newest: Kubectl) -> None:
     newest("apply", "-f", "-", input=ROBOT)
-    token = until("a token", lambda: newest.json("get", "secret", "robot").get("data", {}).get("token"))
+    token = until(lambda: newest.json("get", "secret", "robot").get("data", {}).get("token"), "a token")
     claims = base64.b64decode(token).decode().split(".")[1]
     subject = json.loads(base64.urlsafe_b64decode(claims + "=="))["sub"]
     assert subject == f"system:serviceaccount:{newest.namespace}:default"
@@ -288,8 +288,8 @@ spec:
 def test_top_shows_what_nodes_and_pods_use(newest: Kubectl) -> None:
     newest("apply", "-f", "-", input=BUSY)
     newest("rollout", "status", "deployment/busy", "--timeout=30s")
-    until("the nodes' usage", lambda: newest.run("top", "nodes").stdout.count("node-") == 3)
-    shown = until("the pod's usage", lambda: newest.run("top", "pods", "--no-headers").stdout.split())
+    until(lambda: newest.run("top", "nodes").stdout.count("node-") == 3, "the nodes' usage")
+    shown = until(lambda: newest.run("top", "pods", "--no-headers").stdout.split(), "the pod's usage")
     assert shown[0].startswith("busy-")
     assert int(shown[1].removesuffix("m")) > 50
 
@@ -312,8 +312,8 @@ def test_a_deployment_grows_with_what_its_pods_use(newest: Kubectl) -> None:
     newest("apply", "-f", "-", input=BUSY.replace("while :; do :; done", "sleep 1000"))
     newest("rollout", "status", "deployment/busy", "--timeout=30s")
     newest("apply", "-f", "-", input=AUTOSCALER)
-    until("three replicas", lambda: newest.json("get", "deployment", "busy")["spec"]["replicas"] == 3, 60)
-    until("its status", lambda: newest.json("get", "hpa", "busy")["status"].get("desiredReplicas") == 3)
+    until(lambda: newest.json("get", "deployment", "busy")["spec"]["replicas"] == 3, "three replicas", 60)
+    until(lambda: newest.json("get", "hpa", "busy")["status"].get("desiredReplicas") == 3, "its status")
     said = {each["type"]: each for each in newest.json("get", "hpa", "busy")["status"]["conditions"]}
     assert (said["ScalingActive"]["status"], said["ScalingLimited"]["reason"]) == ("True", "TooManyReplicas")
     assert "SuccessfulRescale" in newest("describe", "hpa", "busy")

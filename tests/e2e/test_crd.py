@@ -11,8 +11,9 @@ from kubernetes import client as kubernetes
 from kubernetes import config
 
 from tests.control_plane.apiserver.crd.samples import cron_tab, definition
-from tests.e2e.conftest import Cluster, until
+from tests.e2e.conftest import Cluster
 from tests.kubectl import Kubectl
+from tests.waiting import until
 
 pytestmark = pytest.mark.cluster
 
@@ -76,7 +77,7 @@ def test_what_is_refused(kubectl: Kubectl, crd: Object) -> None:
 def test_explain(kubectl: Kubectl, crd: Object) -> None:
     kubectl("apply", "-f", "-", input=text(crd))
     kubectl("wait", "--for=condition=established", f"crd/{crd['metadata']['name']}", "--timeout=10s")
-    told = until("explained", lambda: kubectl.run("explain", f"crontabs.{crd['spec']['group']}.spec").stdout)
+    told = until(lambda: kubectl.run("explain", f"crontabs.{crd['spec']['group']}.spec").stdout, "explained")
     assert "What is run." in told
     assert "cronSpec\t<string>" in told
     kubectl("delete", "crd", crd["metadata"]["name"])
@@ -105,7 +106,7 @@ def test_namespaces_and_owners_take_instances_along(newest: Kubectl, crd: Object
     newest("apply", "-f", "-", input=text(owned))
     newest("apply", "-f", "-", input=text(cron_tab(crd, "free")))
     newest("delete", "configmap", "owner")
-    until("the owned instance goes", lambda: newest.run("get", plural, "owned").returncode != 0, 60)
+    until(lambda: newest.run("get", plural, "owned").returncode != 0, "the owned instance goes", 60)
     assert newest.run("get", plural, "free").returncode == 0
     newest("create", "namespace", f"{newest.namespace}-x")
     newest("apply", f"--namespace={newest.namespace}-x", "-f", "-", input=text(cron_tab(crd)))
@@ -129,7 +130,7 @@ def test_the_python_client(cluster: Cluster, newest: Kubectl, crd: Object) -> No
             found = extensions.read_custom_resource_definition(name).status.conditions or []
             return any(each.type == "Established" and each.status == "True" for each in found)
 
-        until("established", established)
+        until(established, "established")
         where = (group, "v1", namespace, "crontabs")
         made = custom.create_namespaced_custom_object(*where, cron_tab(crd, replicas=2))
         assert made["spec"]["image"] == "busybox"

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.conftest import until
 from tests.kubectl import Kubectl
+from tests.waiting import until
 
 pytestmark = pytest.mark.cluster
 
@@ -129,7 +129,7 @@ def output(kubectl: Kubectl, pod: str) -> str:
         assert phase != "Failed", kubectl("describe", "pod", pod) + kubectl("logs", pod)
         return bool(phase == "Succeeded")
 
-    until(f"{pod} has ended", ended)
+    until(ended, f"{pod} has ended")
     return kubectl("logs", pod)
 
 
@@ -146,7 +146,7 @@ def test_storage(newest: Kubectl, apply: Run, node: str) -> None:
     (driver,) = newest.json("get", "csinode", node)["spec"]["drivers"]
     assert driver["name"] == "disk.example.com"
     newest("delete", "pod", "writer", "reader")
-    until("the volume is let go", lambda: "NodeUnstageVolume" in newest("logs", "storage"))
+    until(lambda: "NodeUnstageVolume" in newest("logs", "storage"), "the volume is let go")
 
 
 def test_devices(newest: Kubectl, apply: Run) -> None:

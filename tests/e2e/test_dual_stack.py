@@ -10,9 +10,10 @@ import pytest
 from node.network import ipv6
 from tests import kubectl as kubectls
 from tests import leftovers
-from tests.e2e.conftest import Cluster, until
+from tests.e2e.conftest import Cluster
 from tests.e2e.test_changes import SMALL
 from tests.kubectl import Kubectl
+from tests.waiting import until
 
 pytestmark = [
     pytest.mark.cluster,
@@ -83,17 +84,17 @@ def test_a_service_gets_a_second_address_and_loses_it(dual: Kubectl) -> None:
     slices = "jsonpath={.items[*].addressType}"
     chosen = ("-l", "kubernetes.io/service-name=web", "-o", slices)
     until(
-        "slices of both", lambda: sorted(dual("get", "endpointslices", *chosen).split()) == ["IPv4", "IPv6"]
+        lambda: sorted(dual("get", "endpointslices", *chosen).split()) == ["IPv4", "IPv6"], "slices of both"
     )
     port = dual("get", "service", "web", "-o", "jsonpath={.spec.ports[0].nodePort}")
     places = (f"http://{four}/", f"http://[{six}]/", f"http://[fd00:172:30::11]:{port}/")
-    until("the service answers at both", lambda: reaches(dual, *places) == [True] * 3)
+    until(lambda: reaches(dual, *places) == [True] * 3, "the service answers at both")
     named = dual("exec", "client", "--", "getent", "ahosts", "web.default.svc.cluster.local")
     assert {four, six} <= set(named.split())
 
     dual("patch", "service", "web", policy.format("SingleStack"))
     assert addresses() == [four]
-    until("the second address is gone", lambda: reaches(dual, *places[:2]) == [True, False])
+    until(lambda: reaches(dual, *places[:2]) == [True, False], "the second address is gone")
     dual("delete", "service", "web")
 
 
@@ -104,6 +105,6 @@ def test_policies_hold_for_both(dual: Kubectl) -> None:
     ]
     assert reaches(dual, *urls) == [True, True]
     dual("apply", "-f", "-", input=DENY_ALL)
-    until("both are closed", lambda: reaches(dual, *urls) == [False, False])
+    until(lambda: reaches(dual, *urls) == [False, False], "both are closed")
     dual("delete", "networkpolicy", "closed")
-    until("both are open", lambda: reaches(dual, *urls) == [True, True])
+    until(lambda: reaches(dual, *urls) == [True, True], "both are open")

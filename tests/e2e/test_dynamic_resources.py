@@ -8,8 +8,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.e2e.conftest import until
 from tests.kubectl import Kubectl
+from tests.waiting import until
 
 pytestmark = pytest.mark.cluster
 
@@ -88,24 +88,24 @@ def claims(kubectl: Kubectl) -> list[dict[str, object]]:
 
 def test_pods_take_turns_at_a_device(newest: Kubectl, devices: str) -> None:
     newest("apply", "-f", "-", input=POD.replace("NAME", "first"))
-    until("the first pod has the node", lambda: node_of(newest, "first") == devices)
+    until(lambda: node_of(newest, "first") == devices, "the first pod has the node")
     (claim,) = newest.json("get", "resourceclaims")["items"]
     (result,) = claim["status"]["allocation"]["devices"]["results"]
     assert (result["request"], result["device"]) == ("gpu", "big")
     assert [each["name"] for each in claim["status"]["reservedFor"]] == ["first"]
     assert "allocated,reserved" in newest("get", "resourceclaims")
     until(
-        "the node says that it has no driver",
         lambda: "example.com is not registered" in newest("describe", "pod", "first"),
+        "the node says that it has no driver",
     )
 
     newest("apply", "-f", "-", input=POD.replace("NAME", "second"))
-    until("the second waits", lambda: "cannot allocate all claims" in newest("describe", "pod", "second"))
+    until(lambda: "cannot allocate all claims" in newest("describe", "pod", "second"), "the second waits")
     newest("delete", "pod", "first")
-    until("its device goes to the second", lambda: node_of(newest, "second") == devices)
-    until("its claim is gone", lambda: len(claims(newest)) == 1)
+    until(lambda: node_of(newest, "second") == devices, "its device goes to the second")
+    until(lambda: len(claims(newest)) == 1, "its claim is gone")
     newest("delete", "pod", "second")
-    until("nothing is left", lambda: not claims(newest))
+    until(lambda: not claims(newest), "nothing is left")
 
 
 def test_a_claim_outlives_its_pods(newest: Kubectl, devices: str) -> None:
@@ -121,28 +121,28 @@ def test_a_claim_outlives_its_pods(newest: Kubectl, devices: str) -> None:
     for name in ("one", "two"):
         newest("apply", "-f", "-", input=pod.replace("NAME", name))
     for name in ("one", "two"):
-        until("they share it", lambda name=name: node_of(newest, name) == devices)  # type: ignore[misc]
+        until(lambda name=name: node_of(newest, name) == devices, "they share it")  # type: ignore[misc]
     until(
-        "both are its users",
         lambda: len(newest.json("get", "resourceclaim", "mine")["status"]["reservedFor"]) == 2,
+        "both are its users",
     )
     newest("delete", "resourceclaim", "mine", "--wait=false")
     newest("delete", "pod", "one")
     assert newest.json("get", "resourceclaim", "mine")["status"]["reservedFor"], "it is still used"
     newest("delete", "pod", "two")
-    until("nobody uses it", lambda: not claims(newest))
+    until(lambda: not claims(newest), "nobody uses it")
 
 
 def test_who_asks_for_what_is_not_there_is_told(newest: Kubectl) -> None:
     newest("apply", "-f", "-", input=POD.replace("NAME", "p"))
     until(
-        "an event names the template",
         lambda: 'resourceclaimtemplates.resource.k8s.io "huge" not found' in newest("describe", "pod", "p"),
+        "an event names the template",
     )
     newest("apply", "-f", "-", input=TEMPLATE.replace("NAME", "nope"))
     until(
-        "an event names the class",
         lambda: "device class nope does not exist" in newest("describe", "pod", "p"),
+        "an event names the class",
     )
 
 
@@ -162,11 +162,11 @@ spec:
 
 def test_a_pod_that_knows_nothing_of_claims_gets_devices(newest: Kubectl, devices: str) -> None:
     newest("apply", "-f", "-", input=EXTENDED.replace("NAME", newest.namespace))
-    until("it has the node", lambda: node_of(newest, "plain") == devices)
+    until(lambda: node_of(newest, "plain") == devices, "it has the node")
     (claim,) = newest.json("get", "resourceclaims")["items"]
     given = claim["status"]["allocation"]["devices"]["results"]
     assert sorted(each["device"] for each in given) == ["big", "small"]
-    until("the node knows", lambda: "example.com is not registered" in newest("describe", "pod", "plain"))
-    until("it reports", lambda: newest.json("get", "pod", "plain")["status"].get("containerStatuses"))
+    until(lambda: "example.com is not registered" in newest("describe", "pod", "plain"), "the node knows")
+    until(lambda: newest.json("get", "pod", "plain")["status"].get("containerStatuses"), "it reports")
     newest("delete", "pod", "plain")
-    until("its claim goes with it", lambda: not claims(newest))
+    until(lambda: not claims(newest), "its claim goes with it")

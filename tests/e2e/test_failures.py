@@ -8,8 +8,9 @@ from dataclasses import dataclass, field
 
 import pytest
 
-from tests.e2e.conftest import Cluster, until
+from tests.e2e.conftest import Cluster
 from tests.kubectl import Kubectl
+from tests.waiting import until
 
 pytestmark = pytest.mark.cluster
 
@@ -47,7 +48,7 @@ class Writer:
 
     def wait_for(self, count: int) -> None:
         target = len(self.acknowledged) + count
-        until(f"{count} more writes", lambda: len(self.acknowledged) >= target)
+        until(lambda: len(self.acknowledged) >= target, f"{count} more writes")
 
     def check(self) -> None:
         """Every acknowledged object is there, once, with its own data."""
@@ -58,8 +59,8 @@ class Writer:
 
 
 def until_running_again(cluster: Cluster, name: str, before: int) -> None:
-    until(f"{name} runs again", lambda: cluster.process(name)["restarts"] > before)
-    until(f"{name} is up", lambda: cluster.process(name)["state"] == "running")
+    until(lambda: cluster.process(name)["restarts"] > before, f"{name} runs again")
+    until(lambda: cluster.process(name)["state"] == "running", f"{name} is up")
 
 
 @pytest.mark.parametrize("victim", ["store", "apiserver-1", "apiserver-2"])
@@ -80,8 +81,8 @@ def test_the_killed_leader_comes_back_and_catches_up(cluster: Cluster, newest: K
     output = cluster.balsa("kill", "store", "--leader")
     assert output.startswith(f"killed {name} ")
     newest("create", "configmap", "after", "--from-literal=a=b")
-    until("another leader", lambda: cluster.leader("store") != name)
-    until("it runs again", lambda: cluster.process(name)["state"] == "running")
+    until(lambda: cluster.leader("store") != name, "another leader")
+    until(lambda: cluster.process(name)["state"] == "running", "it runs again")
 
 
 @pytest.mark.parametrize("component", ["scheduler", "controller-manager"])
@@ -110,7 +111,7 @@ def test_a_restarted_node_agent_adopts_its_pods(cluster: Cluster, newest: Kubect
     cluster.balsa("kill", node)
     until_running_again(cluster, node, before)
     ticks = newest("logs", "steady").count("tick")
-    until("it ticks on", lambda: newest.run("logs", "steady").stdout.count("tick") > ticks + 5)
+    until(lambda: newest.run("logs", "steady").stdout.count("tick") > ticks + 5, "it ticks on")
     status = newest.json("get", "pod", "steady")["status"]["containerStatuses"][0]
     assert (status["restartCount"], "running" in status["state"]) == (0, True)
 
@@ -119,7 +120,7 @@ def test_everything_dies_at_once_and_all_data_is_there_again(cluster: Cluster, n
     with Writer(newest) as writer:
         writer.wait_for(10)
         cluster.balsa("kill", "all")
-        until("the cluster answers again", lambda: newest.run("get", "nodes").returncode == 0)
+        until(lambda: newest.run("get", "nodes").returncode == 0, "the cluster answers again")
         writer.wait_for(5)
     writer.check()
 
@@ -131,7 +132,7 @@ def test_down_and_up_again_keep_everything(cluster: Cluster, newest: Kubectl) ->
     assert "no cluster is running" in cluster.balsa("status", check=False)
     cluster.balsa("up")
     newest("rollout", "status", "deployment/kept", "--timeout=30s")
-    until("its pod runs", lambda: newest.json("get", "pods")["items"][0]["status"]["phase"] == "Running")
+    until(lambda: newest.json("get", "pods")["items"][0]["status"]["phase"] == "Running", "its pod runs")
 
 
 def test_a_second_up_says_that_it_runs_and_what_to_type(cluster: Cluster) -> None:

@@ -10,9 +10,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.conftest import Kubectl, until
+from tests.e2e.conftest import Kubectl
 from tests.node.images.build import Entry, Image, layer
 from tests.node.images.registry import Registry
+from tests.waiting import until
 
 pytestmark = pytest.mark.cluster
 
@@ -50,7 +51,7 @@ def test_a_private_image(newest: Kubectl, registry: Registry) -> None:
     config = {"Cmd": [SHELL, "-c", 'read text < /greeting; echo "$text $WHO"'], "Env": ["WHO=you"]}
     image = f"--image={registry.push('team/hello:1', Image(files, config))}"
     newest("run", "stranger", image, "--restart=Never")
-    until("a refusal", lambda: "no basic auth credentials" in newest("get", "events"))
+    until(lambda: "no basic auth credentials" in newest("get", "events"), "a refusal")
     secret = (f"--docker-server={registry.host}", "--docker-username=me", "--docker-password=secret")
     newest("create", "secret", "docker-registry", "mine", *secret)
     newest("patch", "serviceaccount", "default", "-p", '{"imagePullSecrets": [{"name": "mine"}]}')

@@ -9,8 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.conftest import Cluster, until
+from tests.e2e.conftest import Cluster
 from tests.kubectl import Kubectl
+from tests.waiting import until
 
 pytestmark = pytest.mark.cluster
 
@@ -34,9 +35,9 @@ def test_a_service_in_the_browser(cluster: Cluster, newest: Kubectl, tmp_path: P
         found = newest("get", "ingress", "web", "--no-headers").split()
         return next((each for each in found if each.startswith("127.0.0.1:")), "").partition(",")[0]
 
-    port = until("an address", address).partition(":")[2]
+    port = until(address, "an address").partition(":")[2]
     url = f"http://shop.localhost:{port}/"
-    until("it answers", lambda: "Directory listing" in fetch(url))
+    until(lambda: "Directory listing" in fetch(url), "it answers")
     assert url in newest("describe", "ingress", "web")
     assert url in cluster.balsa("why", "ingress/web", "-n", newest.namespace)
     assert f"http://HOST:{port}/" in cluster.balsa("status")
@@ -51,5 +52,5 @@ def test_a_service_in_the_browser(cluster: Cluster, newest: Kubectl, tmp_path: P
     assert "Directory listing" in fetch("--cacert", str(authority), f"https://shop.localhost:{number}/")
 
     newest("scale", "deployment", "web", "--replicas=0")
-    until("no pods", lambda: "has no ready endpoints" in fetch(url))
+    until(lambda: "has no ready endpoints" in fetch(url), "no pods")
     assert "service/web" in cluster.balsa("why", "ingress/web", "-n", newest.namespace, check=False)

@@ -13,7 +13,7 @@ import pytest
 from cluster import run_command
 from control_plane.journal import Journal
 from tests import leftovers
-from tests.e2e.conftest import until
+from tests.waiting import until
 
 ROOT = Path(__file__).parents[2]
 SMALL = ("--stores=1", "--apiservers=1", "--schedulers=1", "--controller-managers=1", "--nodes=1")
@@ -122,14 +122,14 @@ def test_a_cluster_ends_with_the_command_that_it_was_for(tmp_path: Path) -> None
     command = [sys.executable, "-m", "cluster.cli", "run", *SMALL, "--", "sh", "-c", script]
     with subprocess.Popen(command, cwd=ROOT, start_new_session=True) as running:
         until(
-            "the command runs", lambda: (tmp_path / "home").exists() and (tmp_path / "home").read_text(), 60
+            lambda: (tmp_path / "home").exists() and (tmp_path / "home").read_text(), "the command runs", 60
         )
         home = Path((tmp_path / "home").read_text().strip())
         assert (home / "kubeconfig").exists()
         running.kill()
-    until("the cluster is gone", lambda: not home.exists(), 30)
+    until(lambda: not home.exists(), "the cluster is gone", 30)
     os.killpg(running.pid, signal.SIGTERM)
-    until("nothing is left", lambda: leftovers.of_cluster(home) == [], 10)
+    until(lambda: leftovers.of_cluster(home) == [], "nothing is left", 10)
 
 
 @pytest.mark.parametrize(("script", "status"), [("exit 7", 7), ("kill -TERM $$", 128 + signal.SIGTERM)])

@@ -8,8 +8,9 @@ from typing import Any
 
 import pytest
 
-from tests.e2e.conftest import Cluster, until
+from tests.e2e.conftest import Cluster
 from tests.kubectl import Kubectl
+from tests.waiting import until
 
 pytestmark = pytest.mark.cluster
 
@@ -40,16 +41,16 @@ def test_a_service_with_an_address_of_its_own(cluster: Cluster, newest: Kubectl)
         points = service(name)["status"]["loadBalancer"].get("ingress") or [{}]
         return str(points[0].get("ip", ""))
 
-    first = until("an address", lambda: address("web"))
-    second = until("an address", lambda: address("other"))
+    first = until(lambda: address("web"), "an address")
+    second = until(lambda: address("other"), "an address")
     assert first != second
     newest("wait", "--for=condition=Available", "deployment/web", "--timeout=60s")
     for each in (first, second):
-        until("it answers", lambda each=each: "Directory listing" in fetch(f"http://{each}:{PORT}/"))
+        until(lambda each=each: "Directory listing" in fetch(f"http://{each}:{PORT}/"), "it answers")
     assert first in newest("get", "service", "web")
 
     cluster.balsa("kill", "cloud-controller-manager")
     newest("patch", "service", "web", "-p", '{"spec": {"type": "ClusterIP"}}')
-    until("the address is given back", lambda: not address("web") and not fetch(f"http://{first}:{PORT}/"))
+    until(lambda: not address("web") and not fetch(f"http://{first}:{PORT}/"), "the address is given back")
     assert address("other") == second
     newest("delete", "service", "other", "--timeout=30s")

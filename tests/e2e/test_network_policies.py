@@ -7,8 +7,9 @@ from typing import Any
 import orjson
 import pytest
 
-from tests.e2e.conftest import Cluster, until
+from tests.e2e.conftest import Cluster
 from tests.kubectl import Kubectl
+from tests.waiting import until
 
 pytestmark = pytest.mark.cluster
 
@@ -57,7 +58,7 @@ class Town:
         return [code == "0" for code in self.kubectl("exec", client, "--", "sh", "-c", ask).split()]
 
     def soon(self, client: str, places: tuple[str, ...], expected: list[bool]) -> None:
-        until(f"{client} reaches {places}: {expected}", lambda: self.reaches(client, *places) == expected)
+        until(lambda: self.reaches(client, *places) == expected, f"{client} reaches {places}: {expected}")
 
 
 @pytest.fixture

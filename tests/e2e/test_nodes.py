@@ -9,8 +9,9 @@ import pytest
 
 from tests import kubectl as kubectls
 from tests import leftovers
-from tests.e2e.conftest import Cluster, until
+from tests.e2e.conftest import Cluster
 from tests.kubectl import Kubectl
+from tests.waiting import until
 
 pytestmark = pytest.mark.cluster
 
@@ -47,7 +48,7 @@ def test_a_release_that_ends_at_once_replaces_nothing(newest: Kubectl) -> None:
     newest("rollout", "status", "deployment/shop", "--timeout=60s")
     good = newest.json("get", "pods")["items"][0]["metadata"]["name"]
     newest("apply", "-f", "-", input=deployment("shop", "sh", "-c", "sleep 0.2; exit 1"))
-    until("a restart", lambda: any(each["restartCount"] for each in container_statuses(newest)))
+    until(lambda: any(each["restartCount"] for each in container_statuses(newest)), "a restart")
     assert newest.run("rollout", "status", "deployment/shop", "--timeout=3s").returncode != 0
     assert newest.json("get", "deployment", "shop")["status"]["availableReplicas"] == 1
     assert newest.json("get", "pod", good)["status"]["phase"] == "Running"
@@ -64,7 +65,7 @@ def test_stopping_and_starting_the_cluster_crashes_no_pod(cluster: Cluster, newe
             found = container_statuses(newest)
             return [(each["restartCount"], each["ready"]) for each in found] == [(count, True)] * 3
 
-        until("the pods run again, without a back-off", are_back, timeout_s=9)
+        until(are_back, "the pods run again, without a back-off", timeout_s=9)
         ended = [each["lastState"]["terminated"] for each in container_statuses(newest)]
         assert {(each["exitCode"], each["reason"]) for each in ended} == {(255, "Unknown")}
 
@@ -78,7 +79,7 @@ def test_a_node_that_was_called_unknown_is_ready_within_its_period(newest: Kubec
         conditions = newest.json("get", "node", "node-1")["status"]["conditions"]
         return any((each["type"], each["status"]) == ("Ready", "True") for each in conditions)
 
-    until("the node is ready", is_ready, timeout_s=11)
+    until(is_ready, "the node is ready", timeout_s=11)
 
 
 def test_a_taint_sends_pods_away_that_do_not_tolerate_it(newest: Kubectl) -> None:
@@ -89,7 +90,7 @@ def test_a_taint_sends_pods_away_that_do_not_tolerate_it(newest: Kubectl) -> Non
     newest("wait", "pod", "--all", "--for=condition=Ready", "--timeout=30s")
     newest("taint", "node", "node-1", "broken=disk:NoExecute")
     try:
-        until("one has gone", lambda: "goes" not in newest("get", "pods"), timeout_s=15)
+        until(lambda: "goes" not in newest("get", "pods"), "one has gone", timeout_s=15)
         assert newest.json("get", "pod", "stays")["status"]["phase"] == "Running"
     finally:
         newest("taint", "node", "node-1", "broken-")
@@ -111,7 +112,7 @@ def test_all_containers_begin_anew_when_one_asks_for_it(newest: Kubectl) -> None
     volumes = [{"name": "work", "emptyDir": {}}]
     body = pod("anew", [main], initContainers=[init], volumes=volumes, restartPolicy="Never")
     newest("apply", "-f", "-", input=body)
-    until("the second start", lambda: newest.run("logs", "anew", "-c", "main").stdout == "start 2\n")
+    until(lambda: newest.run("logs", "anew", "-c", "main").stdout == "start 2\n", "the second start")
     assert newest("logs", "anew", "-c", "main", "--previous") == "start 1\n"
     assert newest.json("get", "pod", "anew")["status"]["phase"] == "Running"
 
@@ -133,19 +134,19 @@ def test_a_scraper_reads_a_nodes_metrics_with_its_token(newest: Kubectl) -> None
         for name in ("scraper", "default"):
             body = pod(name, containers, serviceAccountName=name, restartPolicy="Never")
             newest("apply", "-f", "-", input=body)
-        until("an answer", lambda: "node_cpu_usage_seconds_total" in newest.run("logs", "scraper").stdout)
-        until("a refusal", lambda: "Forbidden (user=system:service" in newest.run("logs", "default").stdout)
+        until(lambda: "node_cpu_usage_seconds_total" in newest.run("logs", "scraper").stdout, "an answer")
+        until(lambda: "Forbidden (user=system:service" in newest.run("logs", "default").stdout, "a refusal")
     finally:
         newest("delete", "clusterrole,clusterrolebinding", role)
 
 
 def test_a_pod_goes_on_as_soon_as_its_image_is_set(cluster: Cluster, newest: Kubectl) -> None:
     newest("run", "waits", "--image=shop/waits:1")
-    until("it waits", lambda: "ImagePullBackOff" in newest("get", "pods"))
+    until(lambda: "ImagePullBackOff" in newest("get", "pods"), "it waits")
     cluster.balsa("image", "set", "shop/waits", "--", "sleep", "3600")
     try:
         phase = lambda: newest.json("get", "pod", "waits")["status"]["phase"]  # noqa: E731
-        until("it runs", lambda: phase() == "Running", timeout_s=5)
+        until(lambda: phase() == "Running", "it runs", timeout_s=5)
     finally:
         cluster.balsa("image", "rm", "shop/waits")
 
@@ -171,10 +172,10 @@ def test_a_node_whose_agent_hangs_is_called_unknown_and_comes_back(
             )
 
         one.balsa("pause", "node-1")
-        until("node-1 is called unknown", lambda: readiness("node-1") == "Unknown", 60)
+        until(lambda: readiness("node-1") == "Unknown", "node-1 is called unknown", 60)
         assert readiness("node-2") == "True"
         one.balsa("resume", "node-1")
-        until("node-1 is ready again", lambda: readiness("node-1") == "True", 30)
+        until(lambda: readiness("node-1") == "True", "node-1 is ready again", 30)
     finally:
         one.balsa("down", check=False)
     assert leftovers.of_cluster(one.home) == []

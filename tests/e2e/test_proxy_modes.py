@@ -17,9 +17,10 @@ from node.network import ipv6
 from tests import kubectl as kubectls
 from tests import leftovers
 from tests.e2e import peer
-from tests.e2e.conftest import Cluster, until
+from tests.e2e.conftest import Cluster
 from tests.e2e.test_changes import SMALL
 from tests.kubectl import Kubectl
+from tests.waiting import until
 
 pytestmark = [
     pytest.mark.cluster,
@@ -85,7 +86,7 @@ class Town:
 
     def soon(self, client: str, places: list[str], *expected: str) -> None:
         try:
-            until("the expected answers", lambda: self.who(client, places) == set(expected))
+            until(lambda: self.who(client, places) == set(expected), "the expected answers")
         except AssertionError:
             pytest.fail(f"{client} expects {expected}, and gets {self.ask(client, places)} at {places}")
 
@@ -142,7 +143,7 @@ def test_affinity_is_switched_on_and_off(town: Town) -> None:
     often = 40 * tcp(PORT, addresses[1])
     town.soon("bob", often, *PODS)
     town.serve("all", sessionAffinity="ClientIP")
-    until("one pod answers", lambda: town.who("bob", often) in [{each} for each in PODS])
+    until(lambda: town.who("bob", often) in [{each} for each in PODS], "one pod answers")
     town.serve("all", sessionAffinity="None")
     town.soon("bob", often, *PODS)
 
@@ -168,7 +169,7 @@ def test_source_ranges_and_health_checks_of_a_load_balancer(town: Town) -> None:
     ranges = [f"{town.ips['cem'][0]}/32", "127.0.0.1/32"]
     town.serve("ann", type="LoadBalancer", externalTrafficPolicy="Local", loadBalancerSourceRanges=ranges)
     path = "-ojsonpath={.status.loadBalancer.ingress[0].ip}"
-    address = until("an address", lambda: town.kubectl("get", "service", "web", path))
+    address = until(lambda: town.kubectl("get", "service", "web", path), "an address")
     for client in ("machine", "cem"):
         town.soon(client, urls(PORT, address), "ann")
     town.soon("bob", tcp(PORT, address), "refused" if town.mode == "nftables" else "reset")

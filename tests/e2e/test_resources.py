@@ -7,8 +7,9 @@ from typing import Any
 
 import pytest
 
-from tests.e2e.conftest import Cluster, skip_without_control_groups, until
+from tests.e2e.conftest import Cluster, skip_without_control_groups
 from tests.kubectl import Kubectl
+from tests.waiting import until
 
 pytestmark = pytest.mark.cluster
 
@@ -33,7 +34,7 @@ def test_one_that_takes_too_much_memory_is_killed(cluster: Cluster, newest: Kube
     skip_without_control_groups(cluster)
     command = ["python3", "-c", TAKES_400_MIB]
     newest("apply", "-f", "-", input=pod("greedy", command, {"limits": {"memory": "32Mi"}}))
-    until("it is killed", lambda: "OOMKilled" in newest("get", "pod", "greedy"))
+    until(lambda: "OOMKilled" in newest("get", "pod", "greedy"), "it is killed")
     ended = newest.json("get", "pod", "greedy")["status"]["containerStatuses"][0]["state"]["terminated"]
     assert (ended["exitCode"], ended["reason"]) == (137, "OOMKilled")
 
@@ -45,7 +46,7 @@ def test_a_pod_grows_in_place(cluster: Cluster, newest: Kubectl) -> None:
     command = ["python3", "-c", HOLDS_40_MIB]
     made = pod("sized", command, {"requests": amounts, "limits": amounts}, resizePolicy=policy)
     newest("apply", "-f", "-", input=made)
-    until("it holds its memory", lambda: newest.run("logs", "sized").stdout == "holds\n")
+    until(lambda: newest.run("logs", "sized").stdout == "holds\n", "it holds its memory")
 
     def resize(cpu: str, memory: str) -> None:
         wanted = {"cpu": cpu, "memory": memory}
@@ -61,25 +62,25 @@ def test_a_pod_grows_in_place(cluster: Cluster, newest: Kubectl) -> None:
         return next((each for each in status()["conditions"] if each["type"] == kind), {})
 
     resize("200m", "96Mi")
-    until("it has more", lambda: status()["containerStatuses"][0]["resources"]["limits"]["memory"] == "96Mi")
+    until(lambda: status()["containerStatuses"][0]["resources"]["limits"]["memory"] == "96Mi", "it has more")
     assert status()["containerStatuses"][0]["restartCount"] == 0
     resize("200m", "16Mi")
-    until("less than it uses is refused", lambda: condition("PodResizeInProgress").get("reason") == "Error")
+    until(lambda: condition("PodResizeInProgress").get("reason") == "Error", "less than it uses is refused")
     resize("3000", "96Mi")
-    until("more than the node has", lambda: condition("PodResizePending").get("reason") == "Infeasible")
+    until(lambda: condition("PodResizePending").get("reason") == "Infeasible", "more than the node has")
     events = newest("events", "--for", "pod/sized")
     assert all(
         reason in events for reason in ("ResizeStarted", "ResizeCompleted", "ResizeError", "ResizeInfeasible")
     )
     resize("200m", "96Mi")
-    until("all is well", lambda: not condition("PodResizePending") and not condition("PodResizeInProgress"))
+    until(lambda: not condition("PodResizePending") and not condition("PodResizeInProgress"), "all is well")
 
 
 def test_a_volume_beyond_its_limit_ends_the_pod(newest: Kubectl) -> None:
     command = ["sh", "-c", "head -c 3000000 /dev/zero > /cache/a; sleep 1000"]
     mounts = [{"name": "cache", "mountPath": "/cache"}]
     newest("apply", "-f", "-", input=pod("filler", command, {}, volumeMounts=mounts))
-    until("it is evicted", lambda: newest.json("get", "pod", "filler")["status"].get("reason") == "Evicted")
+    until(lambda: newest.json("get", "pod", "filler")["status"].get("reason") == "Evicted", "it is evicted")
     shown = newest("describe", "pod", "filler")
     assert 'Usage of EmptyDir volume "cache" exceeds the limit "1Mi".' in shown
 
@@ -97,7 +98,7 @@ def test_a_pod_is_resized_as_a_whole(cluster: Cluster, newest: Kubectl) -> None:
         found: dict[str, Any] = newest.json("get", "pod", "whole")["status"]
         return found
 
-    until("both hold their memory", lambda: newest.run("logs", "whole", "-c", "b").stdout == "holds\n")
+    until(lambda: newest.run("logs", "whole", "-c", "b").stdout == "holds\n", "both hold their memory")
     assert (status()["qosClass"], status()["resources"]) == ("Burstable", whole)
 
     def resize(memory: str) -> None:
@@ -112,14 +113,14 @@ def test_a_pod_is_resized_as_a_whole(cluster: Cluster, newest: Kubectl) -> None:
         )
 
     resize("192Mi")
-    until("it has more", lambda: status()["resources"]["limits"]["memory"] == "192Mi")
+    until(lambda: status()["resources"]["limits"]["memory"] == "192Mi", "it has more")
     assert status()["allocatedResources"] == {"cpu": "100m", "memory": "192Mi"}
     assert [each["restartCount"] for each in status()["containerStatuses"]] == [0, 0]
     resize("3000Gi")
     pending = ("PodResizePending", "Infeasible")
     until(
-        "more than the node has",
         lambda: pending in {(each["type"], each.get("reason")) for each in status()["conditions"]},
+        "more than the node has",
     )
     less = {"requests": {"memory": "64Mi"}}
     refused = newest.run("patch", "pod", "whole", "--subresource=resize", "-p", json.dumps(

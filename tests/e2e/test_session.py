@@ -6,8 +6,9 @@ import urllib.request
 
 import pytest
 
-from tests.e2e.conftest import Cluster, until
+from tests.e2e.conftest import Cluster
 from tests.kubectl import Kubectl
+from tests.waiting import until
 
 pytestmark = pytest.mark.cluster
 
@@ -51,7 +52,7 @@ def test_a_deployment_is_spread_exposed_and_answers(cluster: Cluster, kubectl: K
     kubectl("expose", "deployment", "web", "--port=80", "--target-port=8080", "--type=NodePort")
     service = kubectl.json("get", "service", "web")["spec"]
     url = f"http://127.0.0.1:{service['ports'][0]['nodePort']}/"
-    until("the node port answers", lambda: reachable(url))
+    until(lambda: reachable(url), "the node port answers")
     assert {fetch(url) for _ in range(60)} == set(pods(kubectl))
     inside = cluster.balsa("net", "curl", "-sS", "-m", "5", f"http://{service['clusterIP']}/")
     assert inside in pods(kubectl)
@@ -84,16 +85,16 @@ def test_a_deleted_pod_is_replaced_and_a_deleted_deployment_leaves_nothing(kubec
     create_web(kubectl, 2)
     victim = pods(kubectl)[0]
     kubectl("delete", "pod", victim, "--grace-period=1")
-    until("a replacement", lambda: len(pods(kubectl)) == 2 and victim not in pods(kubectl))
+    until(lambda: len(pods(kubectl)) == 2 and victim not in pods(kubectl), "a replacement")
     kubectl("delete", "deployment", "web")
-    until("pods and replica sets are collected", lambda: not kubectl.json("get", "pods,replicasets")["items"])
+    until(lambda: not kubectl.json("get", "pods,replicasets")["items"], "pods and replica sets are collected")
 
 
 def test_logs_describe_and_events(kubectl: Kubectl) -> None:
     script = "echo first; echo second; sleep 1000"
     kubectl("run", "talker", "--image=busybox", "--restart=Never", "--command", "--", "sh", "-c", script)
     kubectl("wait", "--for=condition=Ready", "pod/talker", "--timeout=30s")
-    until("its log", lambda: kubectl("logs", "talker") == "first\nsecond\n")
+    until(lambda: kubectl("logs", "talker") == "first\nsecond\n", "its log")
     assert kubectl("logs", "talker", "--tail=1") == "second\n"
     description = kubectl("describe", "pod", "talker")
     assert "Successfully assigned" in description
@@ -103,7 +104,7 @@ def test_logs_describe_and_events(kubectl: Kubectl) -> None:
 
 def test_a_crashing_pod_backs_off_and_keeps_its_last_log(kubectl: Kubectl) -> None:
     kubectl("run", "crasher", "--image=busybox", "--command", "--", "sh", "-c", "echo going; exit 3")
-    until("CrashLoopBackOff", lambda: "CrashLoopBackOff" in kubectl("get", "pod", "crasher"))
+    until(lambda: "CrashLoopBackOff" in kubectl("get", "pod", "crasher"), "CrashLoopBackOff")
     assert kubectl("logs", "crasher", "--previous") == "going\n"
     state = kubectl.json("get", "pod", "crasher")["status"]["containerStatuses"][0]["lastState"]
     assert state["terminated"]["exitCode"] == 3
@@ -111,7 +112,7 @@ def test_a_crashing_pod_backs_off_and_keeps_its_last_log(kubectl: Kubectl) -> No
 
 def test_an_image_without_a_command_cannot_be_pulled(kubectl: Kubectl) -> None:
     kubectl("run", "stranger", "--image=registry.invalid/none:1")
-    until("ErrImagePull", lambda: "ImagePull" in kubectl("get", "pod", "stranger"))
+    until(lambda: "ImagePull" in kubectl("get", "pod", "stranger"), "ErrImagePull")
 
 
 def test_a_job_runs_to_completion(kubectl: Kubectl) -> None:
@@ -179,7 +180,7 @@ spec:
 
 def test_configuration_reaches_the_container(kubectl: Kubectl) -> None:
     kubectl("apply", "-f", "-", input=CONFIGURED)
-    until("it has run", lambda: kubectl.json("get", "pod", "configured")["status"]["phase"] == "Succeeded")
+    until(lambda: kubectl.json("get", "pod", "configured")["status"]["phase"] == "Succeeded", "it has run")
     assert kubectl("logs", "configured", "-c", "c").split() == [
         "green", "hunter2", "configured", "back", "answer", "=", "42", "prepared",
     ]  # fmt: skip
@@ -210,8 +211,8 @@ def test_a_pod_reaches_the_apiserver_with_its_token(kubectl: Kubectl) -> None:
         ASKS_THE_API,
     )
     until(
-        "it has run",
         lambda: kubectl.json("get", "pod", "asker")["status"]["phase"] in ("Succeeded", "Failed"),
+        "it has run",
     )
     assert kubectl("logs", "asker") == f"system:serviceaccount:{kubectl.namespace}:default\n"
 
@@ -221,7 +222,7 @@ def test_what_does_not_fit_stays_pending_and_says_why(kubectl: Kubectl) -> None:
         '{"spec": {"containers": [{"name": "big", "image": "x", "resources": {"requests": {"cpu": "999"}}}]}}'
     )
     kubectl("run", "big", "--image=x", f"--overrides={overrides}")
-    until("the reason", lambda: "Insufficient cpu" in kubectl("describe", "pod", "big"))
+    until(lambda: "Insufficient cpu" in kubectl("describe", "pod", "big"), "the reason")
     assert "0/3 nodes are available: 3 Insufficient cpu." in kubectl("describe", "pod", "big")
 
 

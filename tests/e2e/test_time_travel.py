@@ -10,8 +10,9 @@ import pytest
 
 from certs.kubeconfig import KubeConfig
 from cluster.past import server
-from tests.e2e.conftest import Cluster, until
+from tests.e2e.conftest import Cluster
 from tests.kubectl import Kubectl
+from tests.waiting import until
 
 pytestmark = pytest.mark.cluster
 
@@ -102,7 +103,7 @@ def test_logs_of_ended_pods_are_merged_with_those_of_components(cluster: Cluster
         newest("run", name, *words, "sh", "-c", f"echo {name} speaks; seq 200")
         newest("wait", "--for=jsonpath={.status.phase}=Succeeded", f"pod/{name}")
     newest("delete", "pod", "second")
-    until("its log is put away", lambda: any(cluster.home.glob("nodes/*/logs/ended/*_second_*")))
+    until(lambda: any(cluster.home.glob("nodes/*/logs/ended/*_second_*")), "its log is put away")
     lines = cluster.balsa("logs", "-l", "app=talk", "-n", newest.namespace, "--grep", "speaks").splitlines()
     assert lines == ["[second/second] second speaks", "[first/first] first speaks"]
     merged = cluster.balsa("logs", "scheduler", "-l", "app=talk", "-A", "--since", "24h")

@@ -10,8 +10,8 @@ from typing import Any
 import pytest
 
 from certs.ca import CertificateAuthority
-from tests.e2e.conftest import until
 from tests.kubectl import Kubectl
+from tests.waiting import until
 
 pytestmark = pytest.mark.cluster
 
@@ -50,8 +50,8 @@ def test_a_webhook_in_a_pod(newest: Kubectl) -> None:
     newest("apply", "-f", "-", input=json.dumps(configuration(namespace, authority.cert_pem)))
     try:
         answer = until(
-            "the webhook is asked",
             lambda: newest.run("create", "configmap", "x", "--dry-run=server").stderr,
+            "the webhook is asked",
         )
         assert 'admission webhook "hook.test.dev" denied the request: said the pod' in answer
     finally:

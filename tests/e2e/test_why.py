@@ -6,8 +6,9 @@ import json
 
 import pytest
 
-from tests.e2e.conftest import Cluster, until
+from tests.e2e.conftest import Cluster
 from tests.kubectl import Kubectl
+from tests.waiting import until
 
 pytestmark = pytest.mark.cluster
 
@@ -41,7 +42,7 @@ def test_the_chain_of_causes(cluster: Cluster, newest: Kubectl) -> None:
         return cluster.balsa("why", target, "-n", newest.namespace, check=False)
 
     text = until(
-        "the scheduler's answer", lambda: said if "it requests" in (said := why("deployment/large")) else ""
+        lambda: said if "it requests" in (said := why("deployment/large")) else "", "the scheduler's answer"
     )
     assert "deployment/large has 0 of 1 pod available" in text
     assert "fits on no node of 3" in text
@@ -55,7 +56,7 @@ def test_the_chain_of_causes(cluster: Cluster, newest: Kubectl) -> None:
 
 def test_what_is_well_and_what_is_not_there(cluster: Cluster, newest: Kubectl) -> None:
     newest("create", "job", "j", "--image=x", "--", "true")
-    until("the job is done", lambda: newest.run("wait", "job/j", "--for=condition=complete").returncode == 0)
+    until(lambda: newest.run("wait", "job/j", "--for=condition=complete").returncode == 0, "the job is done")
     assert "job/j is complete" in cluster.balsa("why", "job/j", "-n", newest.namespace)
     assert "has been ready" in cluster.balsa("why", "node/node-1")
     assert "there is no pod 'x'" in cluster.balsa("why", "pod/x", "-n", newest.namespace, check=False)
@@ -74,7 +75,7 @@ def test_the_last_hops_of_a_service(cluster: Cluster, newest: Kubectl) -> None:
         pytest.skip("pods share the host's loopback here")
 
     def says(target: str, text: str) -> None:
-        until(text, lambda: text in cluster.balsa("why", target, "-n", newest.namespace, check=False))
+        until(lambda: text in cluster.balsa("why", target, "-n", newest.namespace, check=False), text)
 
     servers = "python3 -m http.server 8080 & exec python3 -m http.server 9090 --bind 127.0.0.1"
     newest("run", "web", "--image=python:3", "--", "sh", "-c", servers)

@@ -7,7 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from .conftest import BalsaMember, TlsFiles, balsa_cluster, eventually, free_port
+from tests.waiting import eventually
+
+from .conftest import BalsaMember, TlsFiles, balsa_cluster, free_port
 from .test_membership import _promoted
 
 

@@ -16,8 +16,9 @@ from pathlib import Path
 import pytest
 
 from store.client import Event, OutcomeUnknown, StoreClient, StoreError, Unavailable, prefix_end
+from tests.waiting import eventually
 
-from .conftest import BalsaCluster, TlsFiles, balsa_cluster, eventually
+from .conftest import BalsaCluster, TlsFiles, balsa_cluster
 
 PREFIX = b"/kills/"
 WRITERS = 6
@@ -69,7 +70,7 @@ async def _kill_in_turn(cluster: BalsaCluster, writes: Writes, rng: random.Rando
 async def _progress(writes: Writes) -> None:
     """Until another fifty writes are acknowledged."""
     wanted = len(writes.acknowledged) + 50
-    await eventually(lambda: len(writes.acknowledged) >= wanted, SETTLE_TIMEOUT_S)
+    await eventually(lambda: len(writes.acknowledged) >= wanted, timeout_s=SETTLE_TIMEOUT_S)
 
 
 async def _hashes_agree(cluster: BalsaCluster, revision: int) -> bool:
@@ -111,7 +112,7 @@ async def _check(cluster: BalsaCluster, client: StoreClient, writes: Writes, see
     assert not writes.refused & found.keys(), "a write that was refused for certain was applied"
     assert set(found) <= writes.acknowledged.keys() | writes.unknown
 
-    await eventually(lambda: len(seen) >= len(found), SETTLE_TIMEOUT_S)
-    await eventually(lambda: _hashes_agree(cluster, final.revision), SETTLE_TIMEOUT_S)
+    await eventually(lambda: len(seen) >= len(found), timeout_s=SETTLE_TIMEOUT_S)
+    await eventually(lambda: _hashes_agree(cluster, final.revision), timeout_s=SETTLE_TIMEOUT_S)
     delivered = [(event.kv.mod_revision, event.kv.key) for event in seen]
     assert delivered == sorted((kv.mod_revision, kv.key) for kv in found.values())

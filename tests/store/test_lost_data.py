@@ -12,8 +12,9 @@ import pytest
 
 from store.client import StoreClient, StoreError
 from store.component.exits import EXIT_FORGOTTEN
+from tests.waiting import eventually
 
-from .conftest import BalsaCluster, BalsaMember, TlsFiles, balsa_cluster, eventually, free_port, wait_ready
+from .conftest import BalsaCluster, BalsaMember, TlsFiles, balsa_cluster, free_port, wait_ready
 
 UNDECIDED_S = 3.0
 """Longer than an election takes."""

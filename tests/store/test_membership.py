@@ -9,8 +9,9 @@ import pytest
 
 from store.client import OutcomeUnknown, StoreClient, StoreError
 from store.component.exits import EXIT_REMOVED
+from tests.waiting import eventually
 
-from .conftest import BalsaMember, TlsFiles, balsa_cluster, eventually, free_port
+from .conftest import BalsaMember, TlsFiles, balsa_cluster, free_port
 
 
 @pytest.mark.cluster

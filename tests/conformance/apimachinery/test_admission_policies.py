@@ -13,7 +13,7 @@ import pytest
 from tests.conformance import crds, operations
 from tests.conformance.client import ApiError, Client, Resource
 from tests.conformance.workload import template
-from tests.e2e.conftest import until
+from tests.waiting import until
 
 Object = dict[str, Any]
 GROUP = "admissionregistration.k8s.io"
@@ -69,7 +69,7 @@ def refusal(of: Resource, obj: Object) -> ApiError:
         of.delete(made["metadata"]["name"])
         return None
 
-    error = until("it is refused", attempt)
+    error = until(attempt, "it is refused")
     assert error is not None
     return error
 
@@ -129,7 +129,7 @@ def test_type_checking(client: Client) -> None:
         spec = {"matchConstraints": constraints("nobody"), "validations": [validation]}
         policies.create({"metadata": {"name": name}, "spec": spec})
         try:
-            until("it is checked", lambda: "typeChecking" in (policies.get(name).get("status") or {}))
+            until(lambda: "typeChecking" in (policies.get(name).get("status") or {}), "it is checked")
             return policies.get(name)["status"]
         finally:
             policies.delete(name)
@@ -178,7 +178,7 @@ def test_mutate_a_deployment(
                 found = (found or {}).get(step)
             return bool(found == value)
 
-        until("it is mutated", mutated)
+        until(mutated, "it is mutated")
 
 
 MUTATION = {

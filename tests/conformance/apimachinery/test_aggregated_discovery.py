@@ -8,7 +8,7 @@ import pytest
 
 from tests.conformance import crds
 from tests.conformance.client import Client
-from tests.e2e.conftest import until
+from tests.waiting import until
 
 ACCEPT = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList"
 GO_ACCEPT = (
@@ -69,5 +69,5 @@ def test_custom_resources(client: Client, accept: str) -> None:
     with crds.defined(client, crds.definition(scope="Namespaced")) as made:
         version = f"{made['spec']['group']}/v1"
         plural = made["spec"]["names"]["plural"]
-        until("in discovery", lambda: plural in discovered(client, "/apis", accept).get(version, ()))
-    until("out of discovery", lambda: version not in discovered(client, "/apis", accept))
+        until(lambda: plural in discovered(client, "/apis", accept).get(version, ()), "in discovery")
+    until(lambda: version not in discovered(client, "/apis", accept), "out of discovery")

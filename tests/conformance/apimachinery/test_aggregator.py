@@ -10,7 +10,7 @@ from typing import Any
 from certs.ca import CertificateAuthority
 from tests.conformance.client import ApiError, Client, Resource
 from tests.conformance.workload import condition, settled, workload
-from tests.e2e.conftest import until
+from tests.waiting import until
 
 Object = dict[str, Any]
 GROUP, VERSION = "wardle.example.com", "v1alpha1"
@@ -110,8 +110,8 @@ def test_sample_server(client: Client, dynamic: Client, namespace: str, tmp_path
         by_clients(dynamic, flunders)
         by_administrators(of)
         of.delete_collection(labelSelector=f"{NAME}=updated")
-        until("it is gone", lambda: of.list(labelSelector=f"{NAME}=updated") == [])
-        until("its group is gone", lambda: GROUP not in groups(dynamic))
+        until(lambda: of.list(labelSelector=f"{NAME}=updated") == [], "it is gone")
+        until(lambda: GROUP not in groups(dynamic), "its group is gone")
     finally:
         with contextlib.suppress(ApiError):
             of.delete(NAME)
@@ -122,7 +122,7 @@ def groups(dynamic: Client) -> list[str]:
 
 
 def by_clients(dynamic: Client, of: Resource) -> None:
-    until("its group is there", lambda: GROUP in groups(dynamic))
+    until(lambda: GROUP in groups(dynamic), "its group is there")
     of.create({"metadata": {"name": "rest-flunder", "labels": {"sample-label": "true"}}})
     assert [each["metadata"]["name"] for each in of.list()] == ["rest-flunder"]
     of.delete("rest-flunder")

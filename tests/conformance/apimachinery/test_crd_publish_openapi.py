@@ -14,8 +14,9 @@ import pytest
 
 from tests.conformance import crds
 from tests.conformance.client import Client
-from tests.e2e.conftest import Cluster, until
+from tests.e2e.conftest import Cluster
 from tests.kubectl import Kubectl, found
+from tests.waiting import until
 
 Object = dict[str, Any]
 
@@ -133,7 +134,7 @@ def publishes(client: Client, made: Object, version: str, schema: Object | None)
             assert found["properties"].pop(name)
         return bool(found == schema)
 
-    until(f"{key(made, version)} is published", check)
+    until(check, f"{key(made, version)} is published")
 
 
 def accepts(kubectl: Kubectl, made: Object, name: str, **fields: Any) -> None:
@@ -150,7 +151,7 @@ def accepts(kubectl: Kubectl, made: Object, name: str, **fields: Any) -> None:
 
 
 def explains(kubectl: Kubectl, what: str, pattern: str) -> None:
-    until(f"explain {what}", lambda: re.search(pattern, kubectl.run("explain", what).stdout, re.S))
+    until(lambda: re.search(pattern, kubectl.run("explain", what).stdout, re.S), f"explain {what}")
 
 
 def test_with_a_schema(client: Client, kubectl: Kubectl) -> None:
@@ -267,7 +268,7 @@ def test_a_version_is_renamed(client: Client) -> None:
         ]
         crds.definitions(client).patch(made["metadata"]["name"], patch, "json")
         publishes(client, made, "v4", FOO)
-        until("the old name is gone", lambda: published(client, made, "v3") is None)
+        until(lambda: published(client, made, "v3") is None, "the old name is gone")
         publishes(client, made, "v2", FOO)
 
 
@@ -282,5 +283,5 @@ def test_a_version_is_not_served_any_more(client: Client) -> None:
             obj["spec"]["versions"][1]["served"] = False
 
         crds.definitions(client).change(made["metadata"]["name"], edit)
-        until("it is gone", lambda: published(client, made, "v6alpha1") is None)
+        until(lambda: published(client, made, "v6alpha1") is None, "it is gone")
         publishes(client, made, "v5", FOO)

@@ -8,7 +8,7 @@ import pytest
 
 from tests.conformance import crds
 from tests.conformance.client import ApiError, Client
-from tests.e2e.conftest import until
+from tests.waiting import until
 
 Object = dict[str, Any]
 
@@ -148,7 +148,7 @@ def test_ratcheting(client: Client, dynamic: Client, namespace: str) -> None:
                 return error.code == 422
             return False
 
-        until("the stricter schema is in force", refused)
+        until(refused, "the stricter schema is in force")
         assert of.patch("cr", {"spec": {"other": "changed"}})["spec"]["other"] == "changed"
         with pytest.raises(ApiError, match="should match"):
             of.patch("cr", {"spec": {"host": "still no host"}})

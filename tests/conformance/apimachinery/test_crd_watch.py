@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from tests.conformance import crds, operations
 from tests.conformance.client import Client
-from tests.e2e.conftest import until
+from tests.waiting import until
 
 
 def test_watch_on_custom_resources(client: Client, dynamic: Client) -> None:
@@ -50,7 +50,7 @@ def test_list_and_delete_collection(client: Client) -> None:
             name: each["spec"] for name, each in made.items()
         }
         of.delete_collection(labelSelector=f"e2e-list-test-uuid={label}")
-        until("all are gone", lambda: of.list(labelSelector=f"e2e-list-test-uuid={label}") == [])
+        until(lambda: of.list(labelSelector=f"e2e-list-test-uuid={label}") == [], "all are gone")
         assert of.exists(other["metadata"]["name"])
 
 
@@ -89,7 +89,7 @@ def test_defaulting(client: Client, dynamic: Client) -> None:
         definitions = crds.definitions(client)
         of.create({"metadata": {"name": "cr-1"}})
         definitions.patch(name, [{"op": "add", "path": f"{path}/a/default", "value": "A"}], "json")
-        assert until("defaulted on read", lambda: of.get("cr-1").get("a")) == "A"
+        assert until(lambda: of.get("cr-1").get("a"), "defaulted on read") == "A"
         assert of.create({"metadata": {"name": "cr-2"}})["a"] == "A"
         definitions.patch(
             name,
@@ -99,7 +99,7 @@ def test_defaulting(client: Client, dynamic: Client) -> None:
             ],
             "json",
         )
-        assert until("the new default", lambda: of.get("cr-2").get("b")) == "B"
+        assert until(lambda: of.get("cr-2").get("b"), "the new default") == "B"
         assert of.get("cr-2")["a"] == "A"
         assert "a" not in of.get("cr-1")
         assert of.get("cr-1")["b"] == "B"

@@ -9,7 +9,7 @@ import pytest
 from tests.conformance import crds
 from tests.conformance.client import Client, Resource
 from tests.conformance.workload import pod_spec, template, workload
-from tests.e2e.conftest import until
+from tests.waiting import until
 
 Object = dict[str, Any]
 
@@ -30,8 +30,8 @@ def pods(client: Client, namespace: str) -> Resource:
 
 def has_pods(client: Client, namespace: str, count: int) -> None:
     of = controllers(client, namespace)
-    until(f"{count} pods", lambda: len(pods(client, namespace).list()) == count)
-    until("counted", lambda: of.list()[0]["status"].get("replicas") == count)
+    until(lambda: len(pods(client, namespace).list()) == count, f"{count} pods")
+    until(lambda: of.list()[0]["status"].get("replicas") == count, "counted")
 
 
 def test_pods_of_a_controller(client: Client, namespace: str) -> None:
@@ -40,7 +40,7 @@ def test_pods_of_a_controller(client: Client, namespace: str) -> None:
     uid = of.create(controller("simpletest.rc", 2))["metadata"]["uid"]
     has_pods(client, namespace, 2)
     of.delete("simpletest.rc", propagationPolicy="Background", preconditions={"uid": uid})
-    until("no pods", lambda: pods(client, namespace).list() == [])
+    until(lambda: pods(client, namespace).list() == [], "no pods")
 
 
 def test_orphans(client: Client, namespace: str) -> None:
@@ -49,7 +49,7 @@ def test_orphans(client: Client, namespace: str) -> None:
     uid = of.create(controller("simpletest.rc", 6))["metadata"]["uid"]
     has_pods(client, namespace, 6)
     of.delete("simpletest.rc", propagationPolicy="Orphan", preconditions={"uid": uid})
-    until("the controller is gone", lambda: not of.exists("simpletest.rc"))
+    until(lambda: not of.exists("simpletest.rc"), "the controller is gone")
     left = pods(client, namespace).list()
     assert len(left) == 6
     assert all("ownerReferences" not in pod["metadata"] for pod in left)
@@ -62,7 +62,7 @@ def test_orphans_by_the_old_option(client: Client, namespace: str) -> None:
     of.create(controller("simpletest.rc", 2))
     has_pods(client, namespace, 2)
     of.delete("simpletest.rc", orphanDependents=True)
-    until("the controller is gone", lambda: not of.exists("simpletest.rc"))
+    until(lambda: not of.exists("simpletest.rc"), "the controller is gone")
     assert len(pods(client, namespace).list()) == 2
 
 
@@ -73,11 +73,11 @@ def test_replica_set_of_a_deployment(client: Client, namespace: str, policy: str
     deployments = client.of("apps/v1", "deployments", "Deployment", namespace)
     sets = client.of("apps/v1", "replicasets", "ReplicaSet", namespace)
     deployments.create(workload("simpletest.deployment", 2))
-    until("a replica set", lambda: len(sets.list()) == 1)
+    until(lambda: len(sets.list()) == 1, "a replica set")
     deployments.delete("simpletest.deployment", propagationPolicy=policy)
-    until("the deployment is gone", lambda: not deployments.exists("simpletest.deployment"))
+    until(lambda: not deployments.exists("simpletest.deployment"), "the deployment is gone")
     if policy == "Background":
-        until("all is gone", lambda: sets.list() == [] and pods(client, namespace).list() == [])
+        until(lambda: sets.list() == [] and pods(client, namespace).list() == [], "all is gone")
         return
     [left] = sets.list()
     assert "ownerReferences" not in left["metadata"]
@@ -97,7 +97,7 @@ def test_foreground(client: Client, namespace: str) -> None:
         assert pods(client, namespace).list() == []
         return True
 
-    until("the controller is gone, after its pods", gone)
+    until(gone, "the controller is gone, after its pods")
 
 
 def test_two_owners(client: Client, namespace: str) -> None:
@@ -105,7 +105,7 @@ def test_two_owners(client: Client, namespace: str) -> None:
     that's waiting for dependents to be deleted"""
     of = controllers(client, namespace)
     first = of.create(controller("simpletest-rc-to-be-deleted", 4))
-    until("4 pods", lambda: len(pods(client, namespace).list()) == 4)
+    until(lambda: len(pods(client, namespace).list()) == 4, "4 pods")
     second = of.create(controller("simpletest-rc-to-stay", 0))
     owner = {
         "apiVersion": "v1",
@@ -122,7 +122,7 @@ def test_two_owners(client: Client, namespace: str) -> None:
         propagationPolicy="Foreground",
         preconditions={"uid": first["metadata"]["uid"]},
     )
-    until("the first is gone", lambda: not of.exists(first["metadata"]["name"]))
+    until(lambda: not of.exists(first["metadata"]["name"]), "the first is gone")
     left = pods(client, namespace).list()
     assert sorted(pod["metadata"]["name"] for pod in left) == sorted(shared)
     assert all("deletionTimestamp" not in pod["metadata"] for pod in left)
@@ -147,7 +147,7 @@ def test_circle(client: Client, namespace: str) -> None:
         }
         of.patch(pod["metadata"]["name"], {"metadata": {"ownerReferences": [reference]}}, "strategic")
     of.delete("pod1", propagationPolicy="Foreground", preconditions={"uid": made[0]["metadata"]["uid"]})
-    until("all are gone", lambda: of.list() == [])
+    until(lambda: of.list() == [], "all are gone")
 
 
 @pytest.mark.parametrize("policy", ["Background", "Orphan"])
@@ -165,10 +165,10 @@ def test_custom_resources(client: Client, dynamic: Client, policy: str) -> None:
         of.create({"metadata": {"name": "dependent", "ownerReferences": [reference]}})
         canary = {**reference, "name": "gone", "uid": "8d8c1e42-0f3a-4b54-9a57-0123456789ab"}
         of.create({"metadata": {"name": "canary", "ownerReferences": [canary]}})
-        until("the collector knows the kind", lambda: not of.exists("canary"))
+        until(lambda: not of.exists("canary"), "the collector knows the kind")
         of.delete("owner", propagationPolicy=policy)
-        until("the owner is gone", lambda: not of.exists("owner"))
+        until(lambda: not of.exists("owner"), "the owner is gone")
         if policy == "Background":
-            until("the dependent is gone", lambda: not of.exists("dependent"))
+            until(lambda: not of.exists("dependent"), "the dependent is gone")
         else:
             assert "ownerReferences" not in of.get("dependent")["metadata"]

@@ -7,7 +7,7 @@ from typing import Any
 
 from tests.conformance.client import Client, Resource
 from tests.conformance.workload import pod_spec
-from tests.e2e.conftest import until
+from tests.waiting import until
 
 Object = dict[str, Any]
 
@@ -84,7 +84,7 @@ def test_pods_go_with_their_namespace(client: Client, new_namespace: Callable[..
     name = new_namespace()
     pods = client.of("v1", "pods", "Pod", name)
     pods.create({"metadata": {"name": "test-pod"}, "spec": pod_spec()})
-    until("the pod runs", lambda: pods.get("test-pod")["status"].get("phase") == "Running")
+    until(lambda: pods.get("test-pod")["status"].get("phase") == "Running", "the pod runs")
     recreated(client, new_namespace, name)
     assert client.of("v1", "pods", "Pod", name).list() == []
 
@@ -113,17 +113,17 @@ def test_pods_go_first(client: Client, new_namespace: Callable[..., str]) -> Non
         found = {each["type"]: each for each in conditions}
         return found.get("NamespaceFinalizersRemaining", {}).get("status") == "True"
 
-    until("the namespace waits for the pod", remaining)
+    until(remaining, "the namespace waits for the pod")
     assert "deletionTimestamp" not in maps.get("test-configmap")["metadata"]
     pods.patch("test-pod", {"metadata": {"finalizers": None}})
-    until("the pod is gone", lambda: not pods.exists("test-pod"))
-    until("the map's turn", lambda: "deletionTimestamp" in maps.get("test-configmap")["metadata"])
+    until(lambda: not pods.exists("test-pod"), "the pod is gone")
+    until(lambda: "deletionTimestamp" in maps.get("test-configmap")["metadata"], "the map's turn")
     maps.patch("test-configmap", {"metadata": {"finalizers": None}})
-    until("the namespace is gone", lambda: not namespaces(client).exists(name))
+    until(lambda: not namespaces(client).exists(name), "the namespace is gone")
     namespaces(client).create({"metadata": {"name": name}})
 
 
 def recreated(client: Client, new_namespace: Callable[..., str], name: str) -> None:
     namespaces(client).delete(name)
-    until("the namespace is gone", lambda: not namespaces(client).exists(name), 60)
+    until(lambda: not namespaces(client).exists(name), "the namespace is gone", 60)
     namespaces(client).create({"metadata": {"name": name}})

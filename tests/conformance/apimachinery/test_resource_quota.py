@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from tests.conformance.client import ApiError, Client, Resource
-from tests.e2e.conftest import until
+from tests.waiting import until
 
 Object = dict[str, Any]
 
@@ -54,7 +54,7 @@ def used(of: Resource, name: str = "test-quota", **wanted: str) -> None:
         complete = set(found) == set(of.get(name)["spec"]["hard"])
         return status if complete and all(found.get(k) == v for k, v in expected.items()) else None
 
-    until(f"{name} has used {expected}", check, 60)
+    until(check, f"{name} has used {expected}", 60)
 
 
 def pod(
@@ -275,7 +275,7 @@ def test_changes_of_the_status(client: Client, dynamic: Client, namespace: str) 
     of = quotas(client, namespace)
     with of.watch() as events:
         of.create({"metadata": {"name": "quota"}, "spec": {"hard": {"cpu": "500m", "memory": "500Mi"}}})
-        until("the first status", lambda: (of.get("quota").get("status") or {}).get("hard"))
+        until(lambda: (of.get("quota").get("status") or {}).get("hard"), "the first status")
 
         def edit(obj: Object) -> None:
             obj["status"]["hard"] = {"cpu": "250m", "memory": "250Mi"}

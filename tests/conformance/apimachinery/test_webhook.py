@@ -14,8 +14,9 @@ from tests.conformance.client import ApiError, Client
 from tests.conformance.hooks import Hooks, allowed, config_map, rule
 from tests.conformance.workload import pod_spec
 from tests.control_plane.apiserver.webhook_server import patch
-from tests.e2e.conftest import Cluster, until
+from tests.e2e.conftest import Cluster
 from tests.kubectl import Kubectl, found
+from tests.waiting import until
 
 Object = dict[str, Any]
 DENY = {"allowed": False, "status": {"message": "the object contains unwanted data"}}
@@ -42,7 +43,7 @@ def test_deny_pods_and_config_maps(hooks: Hooks, new_namespace: Callable[..., st
     )
     maps = hooks.maps()
     bad = config_map(**{"webhook-e2e-test": "webhook-disallow"})
-    until("the webhook is asked", lambda: allowed(maps, bad) is None)
+    until(lambda: allowed(maps, bad) is None, "the webhook is asked")
     pods = hooks.client.of("v1", "pods", "Pod", hooks.namespace)
 
     def pod(value: str) -> Object:
@@ -73,7 +74,7 @@ def test_deny_attaching(hooks: Hooks, cluster: Cluster, tmp_path: Path) -> None:
     hooks.register(False, hooks.hook(rule("", "v1", "pods/attach", "CONNECT")))
     pods = hooks.client.of("v1", "pods", "Pod", hooks.namespace)
     pods.create({"metadata": {"name": "to-be-attached-pod"}, "spec": pod_spec()})
-    until("it runs", lambda: pods.get("to-be-attached-pod")["status"].get("phase") == "Running")
+    until(lambda: pods.get("to-be-attached-pod")["status"].get("phase") == "Running", "it runs")
     kubectl = Kubectl(found()[-1], cluster.kubeconfig, tmp_path / "cache", hooks.namespace)
     told = kubectl.run("attach", "to-be-attached-pod", "-i", "-c=main", input="").stderr
     assert "attaching to pod 'to-be-attached-pod' is not allowed" in told
@@ -87,7 +88,7 @@ def test_deny_custom_resources(hooks: Hooks, dynamic: Client) -> None:
         group, plural = made["spec"]["group"], made["spec"]["names"]["plural"]
         hooks.register(False, hooks.hook(rule(group, "v1", plural, "CREATE", "UPDATE", "DELETE")))
         bad = {"metadata": {"generateName": "cr-"}, "data": {"webhook-e2e-test": "webhook-disallow"}}
-        until("the webhook is asked", lambda: allowed(of, bad) is None)
+        until(lambda: allowed(of, bad) is None, "the webhook is asked")
         of.create({"metadata": {"name": "cr"}, "data": {"key": "value"}})
         with pytest.raises(ApiError, match="the object contains unwanted data"):
             of.patch("cr", {"data": bad["data"]})
@@ -114,7 +115,7 @@ def test_deny_definitions(hooks: Hooks) -> None:
         bad["metadata"]["labels"] = {"deny-me": "yes"}
         return allowed(of, bad) is None
 
-    until("it is refused", attempt)
+    until(attempt, "it is refused")
 
 
 def test_configurations_are_not_sent_to_webhooks(hooks: Hooks) -> None:
@@ -130,7 +131,7 @@ def test_configurations_are_not_sent_to_webhooks(hooks: Hooks) -> None:
     canary = rule("", "v1", "configmaps")
     hooks.register(False, hooks.hook(*kinds, everywhere=True), hooks.hook(canary, name="canary.example.com"))
     hooks.register(True, hooks.hook(*kinds, everywhere=True))
-    until("it is in force", lambda: allowed(hooks.maps(), config_map()) is None)
+    until(lambda: allowed(hooks.maps(), config_map()) is None, "it is in force")
     for mutating in (False, True):
         made = hooks.register(mutating, hooks.hook(rule("", "v1", "nothing")))
         assert "labels" not in made["metadata"]
@@ -167,7 +168,7 @@ def test_mutate_config_maps(hooks: Hooks) -> None:
         made = allowed(hooks.maps(), config_map(**{"mutation-start": "yes"}))
         return made is not None and made["data"] == STAGED
 
-    until("both stages", mutated)
+    until(mutated, "both stages")
 
 
 def test_mutate_and_then_default(hooks: Hooks) -> None:
@@ -183,7 +184,7 @@ def test_mutate_and_then_default(hooks: Hooks) -> None:
         made = allowed(pods, {"metadata": {"generateName": "p-"}, "spec": pod_spec()})
         return made if made and made["spec"].get("initContainers") else None
 
-    made = until("a container is added", mutated)
+    made = until(mutated, "a container is added")
     assert made is not None
     [added] = made["spec"]["initContainers"]
     assert added["name"] == "webhook-added-init-container"
@@ -206,7 +207,7 @@ def test_mutate_custom_resources(hooks: Hooks, dynamic: Client, pruning: bool) -
             return cr["data"] if cr and len(cr["data"]) > 1 else None
 
         expected = dict.fromkeys(known, "yes") if pruning else STAGED
-        assert until("it is mutated", mutated) == expected
+        assert until(mutated, "it is mutated") == expected
 
 
 def test_mutate_with_another_stored_version(hooks: Hooks, dynamic: Client) -> None:
@@ -229,7 +230,7 @@ def test_mutate_with_another_stored_version(hooks: Hooks, dynamic: Client) -> No
             of.patch("cr", {"dummy": crds.unique("x")})
             return bool(of.get("cr")["data"] == STAGED)
 
-        until("the old object is mutated", patched)
+        until(patched, "the old object is mutated")
         assert crds.instances(dynamic, made, "v2", hooks.namespace).get("cr")["data"] == STAGED
 
 
@@ -244,12 +245,12 @@ def test_patching_and_updating(hooks: Hooks, mutating: bool) -> None:
         found = allowed(hooks.maps(), config_map(a="b"))
         return found is None or "seen" in found["data"]
 
-    until("it is in force", effective)
+    until(effective, "it is in force")
     of.change(name, lambda obj: obj["webhooks"][0]["rules"][0].update(operations=["UPDATE"]))
-    until("it is not any more", lambda: not effective())
+    until(lambda: not effective(), "it is not any more")
     operations = [{"op": "replace", "path": "/webhooks/0/rules/0/operations", "value": ["CREATE"]}]
     of.patch(name, operations, "json")
-    until("it is again", effective)
+    until(effective, "it is again")
 
 
 @pytest.mark.parametrize("mutating", [False, True], ids=["validating", "mutating"])
@@ -266,10 +267,10 @@ def test_listing(hooks: Hooks, mutating: bool) -> None:
         found = allowed(hooks.maps(), config_map(a="b"))
         return found is None or "seen" in found["data"]
 
-    until("it is in force", effective)
+    until(effective, "it is in force")
     of.delete_collection(labelSelector=selector)
     assert of.list(labelSelector=selector) == []
-    until("it is not any more", lambda: not effective())
+    until(lambda: not effective(), "it is not any more")
 
 
 def test_everything_but_skip_me(hooks: Hooks) -> None:
@@ -283,7 +284,7 @@ def test_everything_but_skip_me(hooks: Hooks) -> None:
         made = allowed(maps, {"metadata": {"name": "not-me"}, "data": {"a": "b"}})
         return made is not None and "seen" in made["data"]
 
-    until("others are mutated", mutated)
+    until(mutated, "others are mutated")
     assert maps.create({"metadata": {"name": "skip-me"}, "data": {"a": "b"}})["data"] == {"a": "b"}
 
 
@@ -319,7 +320,7 @@ def test_timeouts(hooks: Hooks, timeout_s: int, policy: str, succeeds: bool) -> 
             return error
         return bool(hooks.server.reviews)
 
-    result = until("the webhook is asked", asked)
+    result = until(asked, "the webhook is asked")
     if succeeds:
         assert result is True
     else:

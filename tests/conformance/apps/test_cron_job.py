@@ -13,7 +13,7 @@ import pytest
 
 from tests.conformance.client import Client, Resource
 from tests.conformance.workload import SLEEP, template
-from tests.e2e.conftest import until
+from tests.waiting import until
 
 Object = dict[str, Any]
 MINUTE_S = 60.0
@@ -57,7 +57,7 @@ def test_suspended(client: Client, namespace: str) -> None:
     assert active(client, namespace, "suspended") == set()
     assert client.of("batch/v1", "jobs", "Job", namespace).list() == []
     cron_jobs(client, namespace).patch("suspended", {"spec": {"suspend": False}})
-    until("it is due", lambda: len(active(client, namespace, "suspended")) == 1)
+    until(lambda: len(active(client, namespace, "suspended")) == 1, "it is due")
 
 
 @pytest.mark.slow
@@ -65,22 +65,22 @@ def test_concurrency(client: Client, namespace: str) -> None:
     """[sig-apps] CronJob should schedule multiple jobs concurrently · should not schedule new jobs when
     ForbidConcurrent · should replace jobs when ReplaceConcurrent
     """
-    until("a minute that is young", lambda: time.time() % MINUTE_S < MINUTE_S - 2 * SOON_S)
+    until(lambda: time.time() % MINUTE_S < MINUTE_S - 2 * SOON_S, "a minute that is young")
     first: dict[str, str] = {}
     for policy in ("Allow", "Forbid", "Replace"):
         name = policy.lower()
         make(client, namespace, name, policy)
-        until("its first job", lambda name=name: len(active(client, namespace, name)) == 1)
+        until(lambda name=name: len(active(client, namespace, name)) == 1, "its first job")
         (first[policy],) = active(client, namespace, name)
 
     def now(policy: str) -> set[str]:
         return active(client, namespace, policy.lower())
 
-    until("two at once", lambda: len(now("Allow")) == 2, MINUTE_S + 10)
+    until(lambda: len(now("Allow")) == 2, "two at once", MINUTE_S + 10)
     assert first["Allow"] in now("Allow")
-    until("a replacement", lambda: len(now("Replace")) == 1 and first["Replace"] not in now("Replace"))
+    until(lambda: len(now("Replace")) == 1 and first["Replace"] not in now("Replace"), "a replacement")
     jobs = client.of("batch/v1", "jobs", "Job", namespace)
-    until("the replaced is gone", lambda: not jobs.exists(first["Replace"]))
+    until(lambda: not jobs.exists(first["Replace"]), "the replaced is gone")
     time.sleep(SOON_S)
     assert now("Forbid") == {first["Forbid"]}
     assert {each for each in unfinished(client, namespace) if each.startswith("forbid")} == {first["Forbid"]}

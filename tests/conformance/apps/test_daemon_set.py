@@ -9,7 +9,7 @@ import pytest
 
 from tests.conformance.client import Client, Resource
 from tests.conformance.workload import is_ready, pods_of, settled, template
-from tests.e2e.conftest import until
+from tests.waiting import until
 
 Object = dict[str, Any]
 LABEL = {"daemonset-name": "daemon-set"}
@@ -37,7 +37,7 @@ def on(client: Client, namespace: str, *wanted: str) -> list[Object]:
             map(is_ready, found)
         )
 
-    until(f"daemons on {wanted}", check)
+    until(check, f"daemons on {wanted}")
     return pods_of(client, namespace, SELECTOR)
 
 
@@ -55,7 +55,7 @@ def test_simple(client: Client, namespace: str) -> None:
     make(client, namespace)
     first = on(client, namespace, *nodes(client))[0]["metadata"]
     client.of("v1", "pods", "Pod", namespace).delete(first["name"])
-    until("it is replaced", lambda: first["uid"] not in uids(client, namespace))
+    until(lambda: first["uid"] not in uids(client, namespace), "it is replaced")
     on(client, namespace, *nodes(client))
 
 
@@ -91,7 +91,7 @@ def test_failed_pod(client: Client, namespace: str) -> None:
     pods = client.of("v1", "pods", "Pod", namespace)
     name = on(client, namespace, *nodes(client))[0]["metadata"]["name"]
     pods.change(name, lambda obj: obj["status"].update(phase="Failed"), "status")
-    until("the failed one is gone", lambda: not pods.exists(name))
+    until(lambda: not pods.exists(name), "the failed one is gone")
     on(client, namespace, *nodes(client))
 
 
@@ -115,7 +115,7 @@ def test_rolling_update(client: Client, namespace: str) -> None:
             pod["spec"]["containers"][0]["image"] == "agnhost" and is_ready(pod) for pod in found
         )
 
-    until("the update", updated)
+    until(updated, "the update")
     assert sorted(each["revision"] for each in revisions.list(labelSelector=SELECTOR)) == [1, 2]
 
 
@@ -136,7 +136,7 @@ def test_roll_back(client: Client, namespace: str) -> None:
         of.change("daemon-set", edit)
 
     set_image("foo:non-existent")
-    until("one is changed", lambda: len(uids(client, namespace) & before) == len(before) - 1)
+    until(lambda: len(uids(client, namespace) & before) == len(before) - 1, "one is changed")
     kept = uids(client, namespace) & before
     set_image("busybox")
     on(client, namespace, *nodes(client))

@@ -17,7 +17,7 @@ from tests.conformance.workload import (
     template,
     workload,
 )
-from tests.e2e.conftest import until
+from tests.waiting import until
 
 Object = dict[str, Any]
 REVISION = "deployment.kubernetes.io/revision"
@@ -145,7 +145,7 @@ def test_deletes_old_replica_sets(client: Client, namespace: str) -> None:
     made["spec"]["template"]["spec"]["containers"][0]["image"] = "new"
     deployments.create(made)
     complete(deployments, "test-cleanup")
-    until("no old set", lambda: len(sets.list(labelSelector="name=cleanup-pod")) == 1)
+    until(lambda: len(sets.list(labelSelector="name=cleanup-pod")) == 1, "no old set")
 
 
 def test_rollover(client: Client, namespace: str) -> None:
@@ -192,9 +192,9 @@ def test_proportional_scaling(client: Client, namespace: str) -> None:
             for each in sets.list()
         }
 
-    until("8 old, 5 new", lambda: shares() == {True: 8, False: 5})
+    until(lambda: shares() == {True: 8, False: 5}, "8 old, 5 new")
     deployments.patch("web", {"spec": {"replicas": 30}}, "merge", "scale")
-    until("20 old, 13 new", lambda: shares() == {True: 20, False: 13})
+    until(lambda: shares() == {True: 20, False: 13}, "20 old, 13 new")
 
 
 @pytest.mark.parametrize(("plural", "kind"), [("replicasets", "ReplicaSet"), ("replicationcontrollers", "")])
@@ -217,11 +217,11 @@ def test_adopts_and_releases(client: Client, namespace: str, plural: str, kind: 
         found = [each["uid"] for each in pod["metadata"].get("ownerReferences", ()) if each.get("controller")]
         return found[0] if found else None
 
-    until("the adoption", lambda: owner(pods.get("pod-adoption")) == uid)
+    until(lambda: owner(pods.get("pod-adoption")) == uid, "the adoption")
     pods.patch("pod-adoption", {"metadata": {"labels": {"name": "not-matching"}}}, "strategic")
-    until("the release", lambda: owner(pods.get("pod-adoption")) is None)
+    until(lambda: owner(pods.get("pod-adoption")) is None, "the release")
     running(client, namespace, "name=pod-adoption", 1)
-    until("the one that was released is ready", lambda: is_ready(pods.get("pod-adoption")))
+    until(lambda: is_ready(pods.get("pod-adoption")), "the one that was released is ready")
 
 
 def test_quota_failure(client: Client, namespace: str) -> None:

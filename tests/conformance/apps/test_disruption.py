@@ -10,7 +10,7 @@ import pytest
 from tests.conformance import operations
 from tests.conformance.client import ApiError, Client, Resource
 from tests.conformance.workload import is_ready, pod_spec, settled
-from tests.e2e.conftest import until
+from tests.waiting import until
 
 Object = dict[str, Any]
 LABEL = {"foo": "bar"}
@@ -72,7 +72,7 @@ def test_collection(client: Client, new_namespace: Callable[..., str]) -> None:
     assert len(everywhere.list(labelSelector=f"run={one}")) == 3
     assert len(budgets(client, one).list()) == 2
     budgets(client, one).delete_collection()
-    until("none", lambda: budgets(client, one).list() == [])
+    until(lambda: budgets(client, one).list() == [], "none")
     assert len(everywhere.list(labelSelector=f"run={one}")) == 1
 
 
@@ -123,5 +123,5 @@ def test_blocked_eviction(client: Client, namespace: str) -> None:
         evict(client, namespace, names[1])
     assert refused.value.code == 429
     of.delete("foo")
-    until("it is gone", lambda: not of.exists("foo"))
+    until(lambda: not of.exists("foo"), "it is gone")
     evict(client, namespace, names[1])

@@ -7,7 +7,7 @@ from typing import Any
 
 from tests.conformance.client import Client, Resource
 from tests.conformance.workload import SLEEP, condition, is_ready, pods_of, settled, template
-from tests.e2e.conftest import until
+from tests.waiting import until
 
 Object = dict[str, Any]
 
@@ -42,7 +42,7 @@ def active(client: Client, namespace: str, name: str, count: int) -> list[Object
         ]
         return found if len(found) == count else None
 
-    return until(f"{count} active pods of {name}", check) or []
+    return until(check, f"{count} active pods of {name}") or []
 
 
 def test_indexed(client: Client, namespace: str) -> None:
@@ -102,10 +102,10 @@ def test_disruption_is_ignored(client: Client, namespace: str, tmp_path: Path) -
     pod["volumes"] = [{"name": "host", "hostPath": {"path": str(tmp_path)}}]
     of.create(made)
     pods = client.of("v1", "pods", "Pod", namespace)
-    until("the marks", lambda: {each.name for each in tmp_path.iterdir()} == {"0", "1"})
+    until(lambda: {each.name for each in tmp_path.iterdir()} == {"0", "1"}, "the marks")
     found = until(
-        "two running pods",
         lambda: found if len(found := [p for p in pods.list() if is_ready(p)]) == 2 else None,
+        "two running pods",
     )
     for each in found or []:
         name = each["metadata"]["name"]
@@ -133,9 +133,9 @@ def test_adoption(client: Client, namespace: str) -> None:
         obj["metadata"]["ownerReferences"] = None
 
     pods.change(name, orphan)
-    until("the adoption", lambda: owners() == [uid])
+    until(lambda: owners() == [uid], "the adoption")
     pods.change(name, lambda obj: obj["metadata"].update(labels=None))
-    until("the release", lambda: owners() == [])
+    until(lambda: owners() == [], "the release")
     pods.delete(name)
 
 
@@ -145,7 +145,7 @@ def test_delete(client: Client, namespace: str) -> None:
     of.create(job("foo", SLEEP))
     active(client, namespace, "foo", 2)
     of.delete("foo", propagationPolicy="Foreground")
-    until("it is gone", lambda: not of.exists("foo"))
+    until(lambda: not of.exists("foo"), "it is gone")
     assert pods_of(client, namespace, "job=foo") == []
 
 

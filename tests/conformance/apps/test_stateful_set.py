@@ -6,7 +6,8 @@ from typing import Any
 
 from tests.conformance.client import Client, Resource
 from tests.conformance.workload import execute, is_ready, pod_spec, pods_of, running, settled, workload
-from tests.e2e.conftest import Cluster, until
+from tests.e2e.conftest import Cluster
+from tests.waiting import until
 
 Object = dict[str, Any]
 LABEL = {"foo": "bar"}
@@ -79,7 +80,7 @@ def revisions_of(client: Client, namespace: str) -> dict[str, str]:
 
 
 def rolled(client: Client, namespace: str, wanted: dict[str, str]) -> dict[str, Object]:
-    until(f"revisions {wanted}", lambda: revisions_of(client, namespace) == wanted)
+    until(lambda: revisions_of(client, namespace) == wanted, f"revisions {wanted}")
     return up(client, namespace, len(wanted))
 
 
@@ -160,7 +161,7 @@ def test_ordered_scaling_halts(client: Client, cluster: Cluster, namespace: str)
     assert len(pods_of(client, namespace, SELECTOR)) == 3
     # The last first: the lowest that is unhealthy need not become healthy to be taken away.
     mend_probe(cluster, namespace, "ss-2", "ss-1", "ss-0")
-    until("none", lambda: pods.list(labelSelector=SELECTOR) == [])
+    until(lambda: pods.list(labelSelector=SELECTOR) == [], "none")
     with pods.watch(resourceVersion=version, labelSelector=SELECTOR) as events:
         for number in (2, 1, 0):
             events.until("DELETED", lambda obj, number=number: obj["metadata"]["name"] == f"ss-{number}")
@@ -172,12 +173,12 @@ def test_burst_scaling(client: Client, cluster: Cluster, namespace: str) -> None
     up(client, namespace, 1)
     break_probe(client, cluster, namespace, "ss-0")
     of.change("ss", lambda obj: obj["spec"].update(replicas=3))
-    until("three pods", lambda: len(pods_of(client, namespace, SELECTOR)) == 3)
+    until(lambda: len(pods_of(client, namespace, SELECTOR)) == 3, "three pods")
     mend_probe(cluster, namespace, "ss-0")
     up(client, namespace, 3)
     break_probe(client, cluster, namespace, "ss-0", "ss-1", "ss-2")
     of.change("ss", lambda obj: obj["spec"].update(replicas=0))
-    until("none", lambda: pods_of(client, namespace, SELECTOR) == [])
+    until(lambda: pods_of(client, namespace, SELECTOR) == [], "none")
 
 
 def test_recreates_failed_pod(client: Client, namespace: str) -> None:
@@ -202,4 +203,4 @@ def test_recreates_failed_pod(client: Client, namespace: str) -> None:
         found = pods.list(fieldSelector="metadata.name=ss-0,status.phase=Running")
         return [pod["metadata"]["uid"] for pod in found] not in ([], [uid])
 
-    until("another ss-0 runs", runs_again)
+    until(runs_again, "another ss-0 runs")

@@ -11,7 +11,7 @@ import pytest
 from tests.conformance import operations
 from tests.conformance.client import Client, Resource
 from tests.conformance.workload import condition, running, settled, template, workload
-from tests.e2e.conftest import until
+from tests.waiting import until
 
 Object = dict[str, Any]
 KINDS = {
@@ -112,7 +112,7 @@ def test_collection(client: Client, namespace: str, plural: str) -> None:
         assert patched["spec"]["template"]["spec"]["containers"][0]["image"] == "other"
         running(client, namespace, f"collection={namespace}", 2)
     of.delete_collection(**selector)
-    until("none is left", lambda: of.everywhere().list(**selector) == [])
+    until(lambda: of.everywhere().list(**selector) == [], "none is left")
 
 
 def test_replica_set_replaced_and_patched(client: Client, namespace: str) -> None:
@@ -179,7 +179,7 @@ def test_controller_revision_lifecycle(client: Client, namespace: str) -> None:
     made = daemon_sets.create(make("daemonsets", "e2e", label))
     assert [each["metadata"]["name"] for each in daemon_sets.list(**selector)] == ["e2e"]
     settled(daemon_sets, "e2e", is_up)
-    (first,) = until("the first", lambda: revisions.list(**selector))
+    (first,) = until(lambda: revisions.list(**selector), "the first")
     name = first["metadata"]["name"]
     patched = revisions.patch(name, {"metadata": {"labels": {name: "patched"}}}, "strategic")
     assert patched["metadata"]["labels"][name] == "patched"
@@ -203,9 +203,9 @@ def test_controller_revision_lifecycle(client: Client, namespace: str) -> None:
         "revision": 2,
     }
     revisions.create(second)
-    until("two", lambda: len(revisions.list(**selector)) == 2)
+    until(lambda: len(revisions.list(**selector)) == 2, "two")
     revisions.delete(name)
-    until("one", lambda: len(revisions.list(**selector)) == 1)
+    until(lambda: len(revisions.list(**selector)) == 1, "one")
     (left,) = revisions.list(**selector)
     name = left["metadata"]["name"]
     updated = revisions.change(name, lambda obj: obj["metadata"]["labels"].update({name: "updated"}))
@@ -213,9 +213,9 @@ def test_controller_revision_lifecycle(client: Client, namespace: str) -> None:
     container = {"name": "main", "image": "registry.k8s.io/pause:3.10"}
     patch = {"spec": {"template": {"spec": {"terminationGracePeriodSeconds": 1, "containers": [container]}}}}
     daemon_sets.patch("e2e", patch, "strategic")
-    until("two again", lambda: len(revisions.list(**selector)) == 2)
+    until(lambda: len(revisions.list(**selector)) == 2, "two again")
     revisions.delete_collection(labelSelector=f"{name}=updated")
-    until("one again", lambda: len(revisions.list(**selector)) == 1)
+    until(lambda: len(revisions.list(**selector)) == 1, "one again")
     (last,) = revisions.list(**selector)
     assert last["revision"] == 3
 

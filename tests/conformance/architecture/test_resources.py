@@ -10,7 +10,7 @@ import pytest
 
 from tests.conformance import operations
 from tests.conformance.client import ApiError, Client, Resource
-from tests.e2e.conftest import until
+from tests.waiting import until
 
 Object = dict[str, Any]
 
@@ -291,7 +291,7 @@ def walk(client: Client, dynamic: Client, of: Resource, body: Object) -> None:
             )
         of.patch(name, {"metadata": {"finalizers": None}})
         of.delete(name, gracePeriodSeconds=0)
-        until("it is gone", lambda: not of.exists(name))
+        until(lambda: not of.exists(name), "it is gone")
         events.until("DELETED")
 
 

@@ -15,7 +15,7 @@ from cryptography.x509.oid import NameOID
 from tests.conformance import crds, operations
 from tests.conformance.client import Client, Resource
 from tests.conformance.workload import pod_spec
-from tests.e2e.conftest import until
+from tests.waiting import until
 
 Object = dict[str, Any]
 
@@ -141,9 +141,9 @@ def test_root_certificates(client: Client, namespace: str) -> None:
     of = client.of("v1", "configmaps", "ConfigMap", namespace)
     name = "kube-root-ca.crt"
     of.delete(name, gracePeriodSeconds=0)
-    until("it is made again", lambda: of.exists(name))
+    until(lambda: of.exists(name), "it is made again")
     of.update({"metadata": {"name": name}, "data": {"ca.crt": ""}})
-    until("it is mended", lambda: of.get(name)["data"]["ca.crt"])
+    until(lambda: of.get(name)["data"]["ca.crt"], "it is mended")
 
 
 @pytest.mark.parametrize("account", [None, True, False], ids=lambda value: f"account-{value}")
@@ -213,7 +213,7 @@ def test_subject_reviews(client: Client, namespace: str, bound: bool) -> None:
     def allowed() -> bool:
         return bool(reviews.create({"spec": spec})["status"]["allowed"])
 
-    until("the binding counts", lambda: allowed() is bound)
+    until(lambda: allowed() is bound, "the binding counts")
     path = f"/api/v1/namespaces/{namespace}/configmaps"
     code, _, _ = client.raw("GET", path, headers=impersonating(user, uid, groups))
     assert code == (200 if bound else 403)

@@ -16,8 +16,9 @@ import pytest
 
 from tests.conformance.client import Client
 from tests.conformance.workload import SERVE, pod_spec, template
-from tests.e2e.conftest import Cluster, until
+from tests.e2e.conftest import Cluster
 from tests.kubectl import Kubectl, found, oldest_and_newest
+from tests.waiting import until
 
 Object = dict[str, Any]
 LABELS = {"app": "agnhost", "role": "primary"}
@@ -53,7 +54,7 @@ def runs(kubectl: Kubectl, selector: str, count: int = 1) -> list[Object]:
         running = [each for each in items if each["status"].get("phase") == "Running"]
         return running if len(running) == count else None
 
-    return until(f"{count} running pods", check, 60) or []
+    return until(check, f"{count} running pods", 60) or []
 
 
 def test_api_versions(kubectl: Kubectl) -> None:
@@ -131,8 +132,8 @@ def test_describe(kubectl: Kubectl) -> None:
     ):
         assert re.search(line, told), told
     until(
-        "the service has its endpoint",
         lambda: re.search(r"Endpoints:\s+\S+:8080", kubectl("describe", "service", "agnhost-primary")),
+        "the service has its endpoint",
     )
     told = kubectl("describe", "service", "agnhost-primary")
     for line in (
@@ -206,7 +207,7 @@ def reaches(client: Client, namespace: str, service: str, port: int) -> None:
         subsets = of.get(service).get("subsets") or () if of.exists(service) else ()
         return [each["port"] for subset in subsets for each in subset["ports"]]
 
-    until(f"{service} has endpoints", lambda: ports() == [port])
+    until(lambda: ports() == [port], f"{service} has endpoints")
 
 
 def test_label(kubectl: Kubectl) -> None:
@@ -262,7 +263,7 @@ def test_logs(kubectl: Kubectl) -> None:
         "run", "logs-generator", "--image=busybox", "--labels=run=logs", "--command", "--", "sh", "-c", script
     )
     runs(kubectl, "run=logs")
-    until("all lines", lambda: len(kubectl("logs", "logs-generator", "logs-generator").splitlines()) == 20)
+    until(lambda: len(kubectl("logs", "logs-generator", "logs-generator").splitlines()) == 20, "all lines")
     assert kubectl("logs", "logs-generator", "--tail=1") == "line 20\n"
     assert kubectl("logs", "logs-generator", "--limit-bytes=1") == "l"
     stamped = kubectl("logs", "logs-generator", "--tail=1", "--timestamps").split(" ", 1)
@@ -279,7 +280,7 @@ def test_update_demo(newest: Kubectl) -> None:
         newest("scale", "rc", "agnhost-primary", f"--replicas={count}", "--timeout=5m")
         runs(newest, "app=agnhost", count)
     newest("delete", "--grace-period=0", "--force", "-f", "-", input=controller(2))
-    until("all pods are gone", lambda: newest.json("get", "pods", "-l", "app=agnhost")["items"] == [])
+    until(lambda: newest.json("get", "pods", "-l", "app=agnhost")["items"] == [], "all pods are gone")
 
 
 @contextlib.contextmanager

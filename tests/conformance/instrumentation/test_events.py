@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from tests.conformance.client import Client
-from tests.e2e.conftest import until
+from tests.waiting import until
 
 Object = dict[str, Any]
 
@@ -64,7 +64,7 @@ def test_collection_of_events(client: Client, namespace: str) -> None:
         of.create(core_event(f"test-event-{number}", namespace))
     assert len(of.list(labelSelector="testevent-constant=true")) == 3
     of.delete_collection(labelSelector="testevent-constant=true")
-    until("they are gone", lambda: of.list(labelSelector="testevent-constant=true") == [])
+    until(lambda: of.list(labelSelector="testevent-constant=true") == [], "they are gone")
 
 
 def test_life_of_an_event_of_the_new_group(client: Client, dynamic: Client, namespace: str) -> None:
@@ -101,4 +101,4 @@ def test_collection_of_events_of_the_new_group(client: Client, namespace: str) -
         of.create(new_event(f"test-event-{number}", namespace))
     assert len(of.list(labelSelector="testevent-set=true")) == 3
     of.delete_collection(labelSelector="testevent-set=true")
-    until("they are gone", lambda: of.list(labelSelector="testevent-set=true") == [])
+    until(lambda: of.list(labelSelector="testevent-set=true") == [], "they are gone")

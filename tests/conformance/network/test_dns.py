@@ -10,7 +10,8 @@ import pytest
 from tests.conformance.client import Client
 from tests.conformance.network.test_services import address_of, make_service
 from tests.conformance.workload import execute, is_ready, pod_spec, settled
-from tests.e2e.conftest import Cluster, until
+from tests.e2e.conftest import Cluster
+from tests.waiting import until
 
 Object = dict[str, Any]
 FIND = """
@@ -47,7 +48,7 @@ def find(cluster: Cluster, namespace: str, pod: str, wanted: dict[str, list[str]
         seen: Object = json.loads(execute(cluster, namespace, pod, "python3", "-c", FIND, *wanted))
         return seen == wanted
 
-    until(f"{pod} finds {wanted}", found)
+    until(found, f"{pod} finds {wanted}")
 
 
 def test_services(client: Client, cluster: Cluster, names: str) -> None:
@@ -85,7 +86,7 @@ def test_external_names(client: Client, cluster: Cluster, names: str) -> None:
     find(cluster, names, "querier", {"out": ["10.96.0.1"]})
     services = client.of("v1", "services", "Service", names)
     services.change("out", lambda obj: obj["spec"].update(externalName="foo.example.com"))
-    until("it is nobody's", lambda: _lacks(cluster, names, "out"))
+    until(lambda: _lacks(cluster, names, "out"), "it is nobody's")
     services.change(
         "out", lambda obj: obj["spec"].update(type="ClusterIP", externalName=None, ports=[{"port": 80}])
     )

@@ -14,7 +14,8 @@ from tests.conformance.network.test_services import (
     make_service,
     serve,
 )
-from tests.e2e.conftest import Cluster, until
+from tests.e2e.conftest import Cluster
+from tests.waiting import until
 
 
 def test_slices_come_and_go(client: Client, namespace: str) -> None:
@@ -27,16 +28,16 @@ def test_slices_come_and_go(client: Client, namespace: str) -> None:
     ports = [{"name": "example", "port": 80, "protocol": "TCP"}]
     make_service(client, namespace, "empty-selector", selector={"does-not-match": "x"}, ports=ports)
     selector = "kubernetes.io/service-name=empty-selector"
-    until("the endpoints", lambda: endpoints.exists("empty-selector"))
-    (made,) = until("the slice", lambda: slices(client, namespace).list(labelSelector=selector)) or []
+    until(lambda: endpoints.exists("empty-selector"), "the endpoints")
+    (made,) = until(lambda: slices(client, namespace).list(labelSelector=selector), "the slice") or []
     assert (
         made["metadata"]["labels"]["endpointslice.kubernetes.io/managed-by"]
         == "endpointslice-controller.k8s.io"
     )
     assert made.get("endpoints") in (None, [])
     services.delete("empty-selector")
-    until("no endpoints", lambda: not endpoints.exists("empty-selector"))
-    until("no slice", lambda: slices(client, namespace).list(labelSelector=selector) == [])
+    until(lambda: not endpoints.exists("empty-selector"), "no endpoints")
+    until(lambda: slices(client, namespace).list(labelSelector=selector) == [], "no slice")
 
 
 def test_slices_of_pods(client: Client, namespace: str) -> None:
@@ -61,9 +62,9 @@ def test_slices_of_pods(client: Client, namespace: str) -> None:
         make_service(client, namespace, name, **spec)
     wanted = {ip: {number} for ip, number in numbers.items()}
     one = {ip: number for ip, number in wanted.items() if number == {3000}}
-    until("one pod", lambda: endpoints_of(client, namespace, "int") == one)
+    until(lambda: endpoints_of(client, namespace, "int") == one, "one pod")
     for _ in range(2):  # as it was after its slices are deleted
-        until("both by the port's name", lambda: endpoints_of(client, namespace, "named") == wanted)
+        until(lambda: endpoints_of(client, namespace, "named") == wanted, "both by the port's name")
         found = slices(client, namespace).list(labelSelector="kubernetes.io/service-name=named")
         assert len(found) == 2
         for each in found:
@@ -107,4 +108,4 @@ def test_slices_by_hand(client: Client, cluster: Cluster, namespace: str, replic
         except AssertionError:  # the proxy has not seen them yet
             return False
 
-    until("each port's server", answered)
+    until(answered, "each port's server")

@@ -6,7 +6,7 @@ from typing import Any
 
 from tests.conformance import operations
 from tests.conformance.client import Client, Resource
-from tests.e2e.conftest import until
+from tests.waiting import until
 
 Object = dict[str, Any]
 GROUP = "discovery.k8s.io/v1"
@@ -73,13 +73,13 @@ def test_mirroring(client: Client, namespace: str) -> None:
         same_port = [each["port"] for each in one["ports"]] == [port]
         return same_port and [each["addresses"] for each in one["endpoints"]] == [[address]]
 
-    until("the slice", lambda: shows(80, "10.1.2.3"))
+    until(lambda: shows(80, "10.1.2.3"), "the slice")
 
     def edit(obj: Object) -> None:
         obj["subsets"][0]["ports"] = [{"name": "example", "port": 90, "protocol": "TCP"}]
         obj["subsets"][0]["addresses"] = [{"ip": "10.2.3.4"}]
 
     endpoints.change("example-custom-endpoints", edit)
-    until("the changed slice", lambda: shows(90, "10.2.3.4"))
+    until(lambda: shows(90, "10.2.3.4"), "the changed slice")
     endpoints.delete("example-custom-endpoints")
-    until("no slice", lambda: mirrored() == [])
+    until(lambda: mirrored() == [], "no slice")

@@ -8,7 +8,8 @@ import pytest
 
 from tests.conformance.client import Client
 from tests.conformance.workload import execute, is_ready, pod_spec, settled
-from tests.e2e.conftest import Cluster, until
+from tests.e2e.conftest import Cluster
+from tests.waiting import until
 
 Object = dict[str, Any]
 SERVE = """
@@ -56,4 +57,4 @@ def test_pods_talk(client: Client, cluster: Cluster, namespace: str, protocol: s
 
     for asker in nodes:
         for asked in nodes:
-            until(f"{asked} answers {asker}", lambda asker=asker, asked=asked: answered(asker, asked))
+            until(lambda asker=asker, asked=asked: answered(asker, asked), f"{asked} answers {asker}")

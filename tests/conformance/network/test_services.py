@@ -9,7 +9,8 @@ import pytest
 from tests.conformance.client import Client, Resource
 from tests.conformance.network.test_endpointslice_api import slices
 from tests.conformance.workload import execute, is_ready, pod_spec, running, settled, workload
-from tests.e2e.conftest import Cluster, until
+from tests.e2e.conftest import Cluster
+from tests.waiting import until
 
 Object = dict[str, Any]
 SERVER = """
@@ -45,7 +46,7 @@ def endpoints_of(client: Client, namespace: str, name: str) -> dict[str, set[int
     """Address → ports, by the Endpoints; the slices must say the same."""
 
     endpoints = client.of("v1", "endpoints", "Endpoints", namespace)
-    until("they are there", lambda: endpoints.exists(name))
+    until(lambda: endpoints.exists(name), "they are there")
 
     def by_endpoints() -> dict[str, set[int]]:
         found: dict[str, set[int]] = {}
@@ -63,7 +64,7 @@ def endpoints_of(client: Client, namespace: str, name: str) -> dict[str, set[int
                         found.setdefault(address, set()).update(port["port"] for port in each["ports"])
         return found
 
-    until("they agree", lambda: by_endpoints() == by_slices())
+    until(lambda: by_endpoints() == by_slices(), "they agree")
     return by_endpoints()
 
 
@@ -75,16 +76,16 @@ def test_basic_endpoints(client: Client, namespace: str) -> None:
     """[sig-network] Services should serve a basic endpoint from pods"""
     labels = {"testid": "endpoint-test2"}
     make_service(client, namespace, "endpoint-test2", selector=labels, ports=[{"port": 80, "targetPort": 80}])
-    until("it is there", lambda: endpoints_of(client, namespace, "endpoint-test2") == {})
+    until(lambda: endpoints_of(client, namespace, "endpoint-test2") == {}, "it is there")
     wanted: dict[str, set[int]] = {}
     for name in ("pod1", "pod2"):
         of = make_pod(client, namespace, name, labels, [{"containerPort": 80}])
         wanted[address_of(client, namespace, name)] = {80}
-        until(name, lambda: endpoints_of(client, namespace, "endpoint-test2") == wanted)
+        until(lambda: endpoints_of(client, namespace, "endpoint-test2") == wanted, name)
     for name in ("pod1", "pod2"):
         wanted.pop(address_of(client, namespace, name))
         of.delete(name)
-        until(f"no {name}", lambda: endpoints_of(client, namespace, "endpoint-test2") == wanted)
+        until(lambda: endpoints_of(client, namespace, "endpoint-test2") == wanted, f"no {name}")
 
 
 def test_several_ports(client: Client, namespace: str) -> None:
@@ -100,12 +101,12 @@ def test_several_ports(client: Client, namespace: str) -> None:
     for name, port, number in (("pod1", "svc1", 100), ("pod2", "svc2", 101)):
         of = make_pod(client, namespace, name, labels, [{"name": port, "containerPort": number}])
         wanted[address_of(client, namespace, name)] = {number}
-        until(name, lambda: endpoints_of(client, namespace, "multi-endpoint-test") == wanted)
+        until(lambda: endpoints_of(client, namespace, "multi-endpoint-test") == wanted, name)
     assert of is not None
     for name in ("pod1", "pod2"):
         wanted.pop(address_of(client, namespace, name))
         of.delete(name)
-        until(f"no {name}", lambda: endpoints_of(client, namespace, "multi-endpoint-test") == wanted)
+        until(lambda: endpoints_of(client, namespace, "multi-endpoint-test") == wanted, f"no {name}")
 
 
 def serve(client: Client, namespace: str, replicas: int) -> list[Object]:
@@ -153,16 +154,16 @@ def test_node_port_and_affinity(client: Client, cluster: Cluster, namespace: str
     nodes = client.of("v1", "nodes", "Node").list()
     node = next(each["address"] for each in nodes[0]["status"]["addresses"] if each["type"] == "InternalIP")
     urls = [f"http://{made['clusterIP']}/", f"http://{node}:{made['ports'][0]['nodePort']}/"]
-    until("three endpoints", lambda: len(endpoints_of(client, namespace, "exposed")) == 3)
+    until(lambda: len(endpoints_of(client, namespace, "exposed")) == 3, "three endpoints")
     names = {pod["metadata"]["name"] for pod in pods}
     for url in urls:
-        until("one of them for all", lambda url=url: len(set(ask(cluster, namespace, *[url] * 8))) == 1)
+        until(lambda url=url: len(set(ask(cluster, namespace, *[url] * 8))) == 1, "one of them for all")
         assert set(ask(cluster, namespace, url)) <= names
     services.change(
         "exposed", lambda obj: obj["spec"].update(sessionAffinity="None", sessionAffinityConfig=None)
     )
     for url in urls:
-        until("all of them", lambda url=url: set(ask(cluster, namespace, *[url] * 12)) == names)
+        until(lambda url=url: set(ask(cluster, namespace, *[url] * 12)) == names, "all of them")
 
 
 def test_same_port_of_two_protocols(client: Client, cluster: Cluster, namespace: str) -> None:
@@ -184,10 +185,10 @@ def test_same_port_of_two_protocols(client: Client, cluster: Cluster, namespace:
             for port in each["ports"]
         }
 
-    until("both", lambda: protocols() == {("TCP", 8080), ("UDP", 8080)})
+    until(lambda: protocols() == {("TCP", 8080), ("UDP", 8080)}, "both")
     for kept in both:
         services.change("multiprotocol-test", lambda obj, kept=kept: obj["spec"].update(ports=[kept]))
-        until(kept["name"], lambda kept=kept: protocols() == {(kept["protocol"], 8080)})
+        until(lambda kept=kept: protocols() == {(kept["protocol"], 8080)}, kept["name"])
 
 
 METHODS = ["DELETE", "GET", "OPTIONS", "PATCH", "POST", "PUT", "HEAD"]
@@ -201,7 +202,7 @@ def test_proxy(client: Client, namespace: str, path: str) -> None:
     ports = [{"name": "portname1", "port": 80, "targetPort": 8080}]
     make_service(client, namespace, "test-service", selector={"name": "served"}, ports=ports)
     (pod,) = serve(client, namespace, 1)
-    until("an endpoint", lambda: endpoints_of(client, namespace, "test-service"))
+    until(lambda: endpoints_of(client, namespace, "test-service"), "an endpoint")
     root = f"/api/v1/namespaces/{namespace}"
     targets = [
         f"{root}/pods/{pod['metadata']['name']}:8080/proxy",

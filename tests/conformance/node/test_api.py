@@ -11,7 +11,7 @@ import pytest
 
 from tests.conformance import operations
 from tests.conformance.client import ApiError, Client
-from tests.e2e.conftest import until
+from tests.waiting import until
 
 Object = dict[str, Any]
 
@@ -238,7 +238,7 @@ def test_runtime_class_overhead(client: Client, namespace: str, overhead: Object
     classes.create({**made, "overhead": {"podFixed": overhead}} if overhead else made)
     spec = {"runtimeClassName": name, "containers": [{"name": "test", "image": "pause"}]}
     pods.create({"metadata": {"name": "overhead"}, "spec": spec})
-    until("it is scheduled", lambda: pods.get("overhead")["spec"].get("nodeName"))
+    until(lambda: pods.get("overhead")["spec"].get("nodeName"), "it is scheduled")
     assert (pods.get("overhead")["spec"].get("overhead") or None) == overhead
     pods.delete("overhead", gracePeriodSeconds=0)
     classes.delete(name)

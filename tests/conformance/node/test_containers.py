@@ -10,7 +10,7 @@ import pytest
 
 from tests.conformance.client import Client
 from tests.conformance.workload import condition, finished, logs, pod_spec, settled
-from tests.e2e.conftest import until
+from tests.waiting import until
 
 Object = dict[str, Any]
 
@@ -305,7 +305,7 @@ def test_failing_command(client: Client, namespace: str) -> None:
 
     settled(of, "bin-false", terminated)
     of.delete("bin-false")
-    until("it is gone", lambda: not of.exists("bin-false"))
+    until(lambda: not of.exists("bin-false"), "it is gone")
 
 
 def test_host_aliases(client: Client, namespace: str) -> None:

@@ -12,7 +12,8 @@ import pytest
 from tests.conformance.client import Client
 from tests.conformance.node.test_containers import Object, field, run
 from tests.conformance.workload import execute, is_ready, pod_spec, settled
-from tests.e2e.conftest import Cluster, until
+from tests.e2e.conftest import Cluster
+from tests.waiting import until
 
 PREFIXES = ("", "1-", "$_-", "a.b", "p_")
 
@@ -70,7 +71,7 @@ def test_written_subpath(client: Client, cluster: Cluster, namespace: str) -> No
     of.patch("expands", {"metadata": {"annotations": {"mysubpath": "mynewpath"}}})
     settled(of, "expands", is_ready)
     of.delete("expands")
-    until("it is gone", lambda: not of.exists("expands"))
+    until(lambda: not of.exists("expands"), "it is gone")
 
 
 def test_mended_subpath(client: Client, namespace: str) -> None:
@@ -88,4 +89,4 @@ def test_mended_subpath(client: Client, namespace: str) -> None:
     of.patch("expands", {"metadata": {"annotations": {"mysubpath": "mypath"}}})
     settled(of, "expands", is_ready)
     of.delete("expands")
-    until("it is gone", lambda: not of.exists("expands"))
+    until(lambda: not of.exists("expands"), "it is gone")

@@ -9,7 +9,8 @@ import pytest
 from tests.conformance.client import Client, Resource
 from tests.conformance.node.test_pods import Object, pods_in
 from tests.conformance.workload import SLEEP, is_ready, settled
-from tests.e2e.conftest import Cluster, skip_without_control_groups, until
+from tests.e2e.conftest import Cluster, skip_without_control_groups
+from tests.waiting import until
 
 Amounts = dict[str, str]
 """`cpu`, `memory` as requests, `cpu.limit`, `memory.limit` as limits."""
@@ -113,4 +114,4 @@ def test_replace(client: Client, dynamic: Client, namespace: str) -> None:
     assert of.get("resized")["metadata"]["generation"] == 2
     resized(of, after)
     plain = pods_in(dynamic, namespace)
-    until("the same by both ways", lambda: plain.get("resized") == plain.get("resized", "resize"))
+    until(lambda: plain.get("resized") == plain.get("resized", "resize"), "the same by both ways")

@@ -6,7 +6,7 @@ from typing import Any
 
 from tests.conformance.client import Client, Resource
 from tests.conformance.workload import condition, finished, is_ready, logs, pod_spec, settled
-from tests.e2e.conftest import until
+from tests.waiting import until
 
 Object = dict[str, Any]
 ONE_S = {"gracePeriodSeconds": 1}
@@ -102,7 +102,7 @@ def test_collection(client: Client, namespace: str) -> None:
         settled(of, f"test-pod-{number}", is_ready)
     body = {"apiVersion": "v1", "kind": "DeleteOptions", **ONE_S}
     client.call("DELETE", of.path, body, query={"labelSelector": "type=Testing"})
-    until("none is left", lambda: of.list(labelSelector="type=Testing") == [])
+    until(lambda: of.list(labelSelector="type=Testing") == [], "none is left")
 
 
 def test_lifecycle_and_status(client: Client, dynamic: Client, namespace: str) -> None:
@@ -196,7 +196,7 @@ def test_ephemeral_containers(client: Client, namespace: str) -> None:
 
     settled(of, "ephemeral-containers-target", runs("debugger"))
     path = f"{of.path}/ephemeral-containers-target/log?container=debugger"
-    until("its output", lambda: b"polo" in client.raw("GET", path)[2])
+    until(lambda: b"polo" in client.raw("GET", path)[2], "its output")
 
     def add(obj: Object) -> None:
         obj["spec"]["ephemeralContainers"].append({**first, "name": "debugger2"})
@@ -217,7 +217,7 @@ def test_logs_over_websockets(client: Client, namespace: str) -> None:
     def read() -> bytes:
         return b"".join(client.websocket(path, "binary.k8s.io"))
 
-    until("the log", lambda: read() == b"container is alive\n")
+    until(lambda: read() == b"container is alive\n", "the log")
 
 
 def test_exec_over_websockets(client: Client, namespace: str) -> None:

@@ -10,7 +10,8 @@ import pytest
 
 from tests.conformance.client import Client, Resource
 from tests.conformance.workload import condition, logs, pod_spec, settled
-from tests.e2e.conftest import Cluster, until
+from tests.e2e.conftest import Cluster
+from tests.waiting import until
 
 Object = dict[str, Any]
 
@@ -81,7 +82,7 @@ def serving(client: Client, namespace: str, name: str) -> str:
     of: Resource = client.of("v1", "pods", "Pod", namespace)
     of.create({"metadata": {"name": name}, "spec": pod_spec(["python3", "-u", "-m", "http.server", "8080"])})
     found = settled(of, name, lambda obj: condition(obj, "Ready").get("status") == "True")
-    until("it listens", lambda: "Serving HTTP" in logs(client, namespace, name))
+    until(lambda: "Serving HTTP" in logs(client, namespace, name), "it listens")
     return str(found["status"]["podIP"])
 
 
@@ -106,5 +107,5 @@ def test_lifecycle_hooks(client: Client, cluster: Cluster, namespace: str, momen
     settled(of, "hooked", lambda obj: condition(obj, "Ready").get("status") == "True")
     if moment == "preStop":
         of.delete("hooked", gracePeriodSeconds=15)
-        until("it is gone", lambda: not of.exists("hooked"))
-    until(url, lambda: f"msg={moment}" in logs(client, namespace, "handler"))
+        until(lambda: not of.exists("hooked"), "it is gone")
+    until(lambda: f"msg={moment}" in logs(client, namespace, "handler"), url)

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from tests.conformance.client import ApiError, Client
-from tests.e2e.conftest import until
+from tests.waiting import until
 
 Object = dict[str, Any]
 
@@ -80,7 +80,7 @@ def test_limit_range_defaults(client: Client, namespace: str) -> None:
         events.until("ADDED")
     found = ranges.get("limit-range")["spec"]["limits"][0]
     assert (found["min"], found["max"], found["defaultRequest"]) == (MIN, MAX, DEFAULT_REQUEST)
-    until("it counts", lambda: _resources(pods.create(_pod("pod-no-resources", {}, {}))) is not None)
+    until(lambda: _resources(pods.create(_pod("pod-no-resources", {}, {}))) is not None, "it counts")
     assert _resources(pods.get("pod-no-resources")) == (DEFAULT_REQUEST, DEFAULT)
     requests = {"memory": "150Mi", "ephemeral-storage": "150Gi"}
     pods.create(_pod("pod-partial-resources", requests, {"cpu": "300m"}))
@@ -108,11 +108,11 @@ def test_limit_range_defaults(client: Client, namespace: str) -> None:
             return True
         return False
 
-    until("the changed range counts", lambda: not small_is_refused())
+    until(lambda: not small_is_refused(), "the changed range counts")
     with pytest.raises(ApiError, match="maximum"):
         pods.create(_pod("pod-too-great", great, great))
     ranges.delete("limit-range", gracePeriodSeconds=30)
-    until("it is gone", lambda: not ranges.exists("limit-range"))
+    until(lambda: not ranges.exists("limit-range"), "it is gone")
     pods.create(_pod("pod-great", great, {}))
     pods.delete_collection()
 

@@ -9,7 +9,7 @@ import pytest
 
 from tests.conformance.client import Client, Resource
 from tests.conformance.workload import condition, is_ready, pod_spec, running, settled, workload
-from tests.e2e.conftest import until
+from tests.waiting import until
 
 Object = dict[str, Any]
 SCARCE = "scheduling.k8s.io/foo"
@@ -22,7 +22,7 @@ def node(client: Client) -> Iterator[Object]:
     name = nodes.list()[0]["metadata"]["name"]
     pieces = {"capacity": {SCARCE: "5"}, "allocatable": {SCARCE: "5"}}
     nodes.patch(name, {"status": pieces}, "strategic", "status")
-    until("its resource", lambda: nodes.get(name)["status"]["allocatable"].get(SCARCE) == "5")
+    until(lambda: nodes.get(name)["status"]["allocatable"].get(SCARCE) == "5", "its resource")
     yield nodes.get(name)
     nodes.patch(name, [{"op": "remove", "path": "/status/capacity/scheduling.k8s.io~1foo"}], "json", "status")
     clean = {"metadata": {"labels": {"e2e": None}}, "spec": {"taints": None}}
@@ -62,8 +62,8 @@ def test_resource_limits(client: Client, namespace: str, node: Object) -> None:
     assert f"Insufficient {SCARCE}" in condition(found, "PodScheduled")["message"]
     events = client.of("v1", "events", "Event", namespace)
     until(
-        "the event",
         lambda: events.list(fieldSelector="reason=FailedScheduling,involvedObject.name=additional-pod"),
+        "the event",
     )
 
 
@@ -168,6 +168,6 @@ def test_no_execute_taints(client: Client, namespace: str, node: Object) -> None
         settled(pods, pod, is_ready)
     nodes = client.of("v1", "nodes", "Node")
     nodes.change(name, lambda obj: obj["spec"].setdefault("taints", []).append(taint))
-    until("short and none go", lambda: not pods.exists("short") and not pods.exists("none"))
+    until(lambda: not pods.exists("short") and not pods.exists("none"), "short and none go")
     nodes.change(name, lambda obj: obj["spec"].update(taints=[]))
     assert is_ready(pods.get("long"))

@@ -8,7 +8,7 @@ from typing import Any
 
 from tests.conformance import operations
 from tests.conformance.client import Client, Resource
-from tests.e2e.conftest import until
+from tests.waiting import until
 
 Object = dict[str, Any]
 STORAGE = "storage.k8s.io/v1"
@@ -23,7 +23,7 @@ def lifecycle(of: Resource, make: Any) -> None:
     assert patched["metadata"]["labels"][name] == "patched"
     assert len(of.list(labelSelector=f"{name}=patched")) == 1
     of.delete(name)
-    until("it is gone", lambda: of.list(labelSelector=f"{name}=patched") == [])
+    until(lambda: of.list(labelSelector=f"{name}=patched") == [], "it is gone")
     of.create(make(again))
     updated = of.change(
         again, lambda obj: obj["metadata"].setdefault("labels", {}).update({again: "updated"})
@@ -31,7 +31,7 @@ def lifecycle(of: Resource, make: Any) -> None:
     assert updated["metadata"]["labels"][again] == "updated"
     assert len(of.list(labelSelector=f"{again}=updated")) == 1
     of.delete_collection(labelSelector=f"{again}=updated")
-    until("they are gone", lambda: of.list(labelSelector=f"{again}=updated") == [])
+    until(lambda: of.list(labelSelector=f"{again}=updated") == [], "they are gone")
 
 
 def test_csi_driver(client: Client) -> None:
@@ -132,7 +132,7 @@ def test_volume_attachment_status(client: Client) -> None:
     updated = attachments.change("va-e2e-status", lambda obj: obj["status"].update(attached=False), "status")
     assert updated["status"]["attached"] is False
     attachments.delete("va-e2e-status")
-    until("it is gone", lambda: not attachments.exists("va-e2e-status"))
+    until(lambda: not attachments.exists("va-e2e-status"), "it is gone")
 
 
 def _volume(name: str, namespace: str) -> Object:
@@ -171,7 +171,7 @@ def test_volume_and_claim_lifecycle(client: Client, namespace: str) -> None:
         assert of.get(name)["metadata"]["uid"] == patched["metadata"]["uid"]
     for of, name in ((claims, claim), (volumes, volume)):
         of.delete(name)
-        until(f"{name} is gone", lambda of=of, name=name: not of.exists(name))
+        until(lambda of=of, name=name: not of.exists(name), f"{name} is gone")
     volumes.create(_volume(volume, namespace))
     claims.create(_claim(claim, namespace))
     for of, name in ((volumes, volume), (claims, claim)):
@@ -180,7 +180,7 @@ def test_volume_and_claim_lifecycle(client: Client, namespace: str) -> None:
     for of, name in ((claims, claim), (volumes, volume)):
         assert len(of.list(labelSelector=f"{name}=updated")) == 1
         of.delete_collection(labelSelector=f"{name}=updated")
-        until(f"{name} is gone", lambda of=of, name=name: of.list(labelSelector=f"{name}=updated") == [])
+        until(lambda of=of, name=name: of.list(labelSelector=f"{name}=updated") == [], f"{name} is gone")
 
 
 def test_volume_and_claim_status(client: Client, namespace: str) -> None:

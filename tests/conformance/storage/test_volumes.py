@@ -12,7 +12,8 @@ import pytest
 
 from tests.conformance.client import Client
 from tests.conformance.workload import execute, finished, is_ready, logs, pod_spec, settled
-from tests.e2e.conftest import Cluster, until
+from tests.e2e.conftest import Cluster
+from tests.waiting import until
 
 Object = dict[str, Any]
 MODE = "stat -L -c %a "
@@ -170,10 +171,10 @@ def test_shared_empty_dir(client: Client, cluster: Cluster, namespace: str) -> N
     of.create({"metadata": {"name": "shares"}, "spec": made})
     settled(of, "shares", is_ready)
     until(
-        "the file",
         lambda: (
             "hello" in execute(cluster, namespace, "shares", "sh", "-c", "cat /v/f || true", container="main")
         ),
+        "the file",
     )
 
 
@@ -228,7 +229,7 @@ def test_updates_are_seen(client: Client, cluster: Cluster, namespace: str) -> N
     )
     of.patch("watches", {"metadata": {"labels": {"a": "changed"}}})
     for text, name in (("value-9", "data-1"), ("value-3", "created"), ('a="changed"', "labels")):
-        until(f"{text} in {name}", lambda text=text, name=name: shows(text, name), timeout_s=90)
+        until(lambda text=text, name=name: shows(text, name), f"{text} in {name}", timeout_s=90)
     assert not shows("value-2", "data-2")
 
 

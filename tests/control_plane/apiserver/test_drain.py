@@ -8,16 +8,15 @@ import signal
 import socket
 import subprocess
 import threading
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
-from typing import Any
 
 import kubernetes
 import pytest
 
 from tests.control_plane.apiserver.harness import STOP_TIMEOUT_S, Harness, kubectls, stop
+from tests.waiting import until
 
 PATH = "/api/v1/namespaces/default/configmaps"
 DEADLINE_S = 15.0
@@ -48,14 +47,6 @@ class Shared(Harness):
 def shared(tmp_path: Path) -> Iterator[Shared]:
     with Shared(tmp_path) as harness:
         yield harness
-
-
-def until(condition: Callable[[], Any]) -> Any:
-    ends = time.monotonic() + DEADLINE_S
-    while not (found := condition()):
-        assert time.monotonic() < ends, "in vain"
-        time.sleep(0.02)
-    return found
 
 
 def create(api: Harness, name: str) -> None:

@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from tests.control_plane.apiserver.harness import Harness
+from tests.waiting import until
 
 
 def raw_exchange(api: Harness, sent: bytes, timeout_s: float = 5.0) -> bytes:
@@ -124,10 +125,7 @@ def test_a_client_that_hangs_up_leaves_nothing_behind(api: Harness) -> None:
         with connected(api) as sock:
             sock.sendall(b"GET " + path + b" HTTP/1.1\r\n" + HOST + b"\r\n")
             assert sock.recv(1000).startswith(b"HTTP/1.1 200")
-    deadline = time.monotonic() + 5
-    while open_connections(api) > 2:
-        assert time.monotonic() < deadline, "the watches of clients that are gone are still served"
-        time.sleep(0.05)
+    until(lambda: open_connections(api) <= 2, "the watches of clients that are gone have ended")
     assert "Traceback" not in (api.directory / "apiserver.log").read_text()
 
 

@@ -10,14 +10,14 @@ from control_plane.journal import Journal, Kind, Moment, Reference
 from control_plane.journal.catch_up import catch_up
 from control_plane.journal.notes import Note
 from tests.control_plane.apiserver.harness import Harness, stop
-from tests.e2e.conftest import until
+from tests.waiting import until
 
 MAPS = "/api/v1/namespaces/default/configmaps"
 KEY = b"/registry/configmaps/default/a"
 
 
 def names(journal: Journal, moment: Moment) -> list[str]:
-    until("the recorder answers", lambda: catch_up(journal.directory))
+    until(lambda: catch_up(journal.directory), "the recorder answers")
     there = map(Reference.parse, journal.state(moment).objects)
     return sorted(each.name for each in there if each[1:3] == ("configmaps", "default"))
 

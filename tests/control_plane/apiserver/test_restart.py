@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 
 from tests.control_plane.apiserver.harness import STOP_TIMEOUT_S, Harness, stop
+from tests.waiting import until
 
 PATH = "/api/v1/namespaces/default/configmaps"
 
@@ -84,10 +85,7 @@ def test_without_the_store_requests_fail_and_then_go_on(own: Harness) -> None:
         assert own.request("GET", PATH + "?resourceVersion=0").status == 200
     finally:
         own.resume_store()
-    deadline = time.monotonic() + 20
-    while own.request("GET", PATH).status != 200:
-        assert time.monotonic() < deadline
-        time.sleep(0.1)
+    until(lambda: own.request("GET", PATH).status == 200)
 
 
 def test_two_replicas_agree(own: Harness, tmp_path: Path) -> None:

@@ -19,6 +19,7 @@ from control_plane.client.client import Client
 from control_plane.client.errors import ConnectionFailed, NotSent
 from control_plane.client.gvr import CONFIGMAPS
 from control_plane.client.transport import HttpTransport, TokenSource
+from tests.waiting import eventually
 
 Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
@@ -333,8 +334,7 @@ async def test_connections_that_a_burst_leaves_behind_are_closed(server, monkeyp
     server.handler = answer
     async with Client(server.config(), "test") as client, asyncio.timeout(20):
         await asyncio.gather(*(client.get(CONFIGMAPS, "default", "a") for _ in range(8)))
-        while len(still_open()) > pool.KEPT_IDLE:  # noqa: ASYNC110 - the server tells nobody
-            await asyncio.sleep(0.01)
+        await eventually(lambda: len(still_open()) <= pool.KEPT_IDLE)
         kept = still_open()
         server.handler = server.echo
         await client.get(CONFIGMAPS, "default", "a")

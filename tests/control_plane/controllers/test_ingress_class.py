@@ -16,6 +16,7 @@ from control_plane.controllers.context import Options
 from control_plane.controllers.ingress_class import GATEWAYS, IngressClassController
 from control_plane.controllers.manager import Manager
 from tests.control_plane.fakeapi import FakeApi
+from tests.waiting import eventually
 
 PATIENCE_S = 10.0
 
@@ -56,9 +57,7 @@ async def world(tmp_path: Path) -> AsyncIterator[World]:
 
 async def test_the_first_ingress(world: World) -> None:
     """One of our class starts the controller, once; those of others do not."""
-    async with asyncio.timeout(PATIENCE_S):
-        while (found := world.api.get(INGRESS_CLASSES, "balsa")) is None:  # noqa: ASYNC110
-            await asyncio.sleep(0.01)
+    found = await eventually(lambda: world.api.get(INGRESS_CLASSES, "balsa"))
     assert ingress_classes.is_default(found)
     world.ingress("theirs", "nginx")
     world.ingress("ours", "balsa")

@@ -18,7 +18,8 @@ import pytest
 
 from control_plane.api import meta
 from tests.control_plane.apiserver.harness import Harness, stop
-from tests.control_plane.controllers.test_through_kubectl import get, until
+from tests.control_plane.controllers.test_through_kubectl import get
+from tests.waiting import until
 
 BETWEEN_KILLS_S = 1.0
 SLOWING = 1.1  # with each kill, or on a slow machine no leader would live to fill its caches
@@ -159,16 +160,16 @@ def test_kills_change_nothing_in_the_outcome(candidates: tuple[Harness, list[Can
 
     with killing(both) as killed:
         api.kubectl("apply", "-f", "-", stdin=WORKLOADS)
-        until("all of the deployment", lambda: ready(api, "web", 4), 60)
-        until("all of the set", lambda: ready(api, "db", 3), 60)
+        until(lambda: ready(api, "web", 4), "all of the deployment", 60)
+        until(lambda: ready(api, "db", 3), "all of the set", 60)
         api.kubectl("scale", "deployment/web", "--replicas=2")
         api.kubectl("set", "env", "deployment/web", "A=b")
         api.kubectl("scale", "statefulset/db", "--replicas=1")
-        until("the new revision", lambda: status("deployment", "web").get("updatedReplicas") == 2, 60)
-        until("the job's end", lambda: status("job", "batch").get("completionTime"), 60)
+        until(lambda: status("deployment", "web").get("updatedReplicas") == 2, "the new revision", 60)
+        until(lambda: status("job", "batch").get("completionTime"), "the job's end", 60)
     assert all(killed), killed
-    until("two of the deployment", lambda: ready(api, "web", 2), 60)
-    until("one of the set", lambda: ready(api, "db", 1), 60)
+    until(lambda: ready(api, "web", 2), "two of the deployment", 60)
+    until(lambda: ready(api, "db", 1), "one of the set", 60)
     assert [meta.name_of(each) for each in get(api, "pods", "-l", "app=db")["items"]] == ["db-0"]
     sets = get(api, "replicasets", "-l", "app=web")["items"]
     assert sorted(each["spec"]["replicas"] for each in sets) == [0, 2]

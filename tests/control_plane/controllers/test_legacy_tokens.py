@@ -20,9 +20,10 @@ from control_plane.controllers.serviceaccount_token import NAME, TOKEN_TYPE
 from tests.control_plane.apiserver.harness import Harness
 from tests.control_plane.controllers.objects import NOW, Obj, pod
 from tests.control_plane.controllers.process import controller_manager
-from tests.control_plane.controllers.test_through_kubectl import get, until
+from tests.control_plane.controllers.test_through_kubectl import get
 from tests.control_plane.fakeapi import FakeApi
 from tests.control_plane.virtual_clock import VirtualClock, settle
+from tests.waiting import until
 
 DAY_S = 24 * 3600.0
 YEAR_S = 365 * DAY_S
@@ -105,7 +106,7 @@ def test_a_use_is_noted_and_a_marked_token_refused(tmp_path: Path) -> None:
         metadata = {"name": "old", "annotations": {NAME: "robot"}}
         api.create("/api/v1/namespaces/default/secrets", {"metadata": metadata, "type": TOKEN_TYPE})
         with controller_manager(api, "serviceaccount-token", key):
-            token = until("it is filled", lambda: get(api, "secret", "old").get("data", {}).get("token"))
+            token = until(lambda: get(api, "secret", "old").get("data", {}).get("token"), "it is filled")
         text = base64.b64decode(token).decode()
 
         def ask() -> str:
@@ -118,7 +119,7 @@ def test_a_use_is_noted_and_a_marked_token_refused(tmp_path: Path) -> None:
             return get(api, "secret", "old")["metadata"].get("labels") or {}
 
         assert "system:serviceaccount:default:robot" in ask()
-        until("its use is noted", lambda: LAST_USED in labels())
+        until(lambda: LAST_USED in labels(), "its use is noted")
         assert "since" in get(api, "configmap", "-n", "kube-system", TRACKING)["data"]
         api.kubectl("label", "secret", "old", f"{INVALID_SINCE}=2026-01-01")
         assert "Unauthorized" in ask() or "must be logged in" in ask()

@@ -19,17 +19,12 @@ from control_plane.controllers.discovery import Served
 from control_plane.controllers.main import Manager
 from control_plane.controllers.storage_version_migrator import StorageVersionMigrator
 from tests.control_plane.apiserver.harness import Harness
-from tests.control_plane.apiserver.storage.encryption.test_http import (
-    SECRETS,
-    key,
-    stored,
-    until,
-    write_config,
-)
+from tests.control_plane.apiserver.storage.encryption.test_http import SECRETS, key, stored, write_config
 from tests.control_plane.controllers.objects import NOW, Obj
 from tests.control_plane.controllers.process import controller_manager
 from tests.control_plane.fakeapi import FakeApi
 from tests.control_plane.virtual_clock import VirtualClock, settle
+from tests.waiting import until
 
 
 def migration(resource: str = "configmaps", group: str = "", **status: Any) -> Obj:

@@ -5,7 +5,7 @@ from __future__ import annotations
 
 import json
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from typing import Any
 
 import pytest
@@ -13,9 +13,8 @@ import pytest
 from control_plane.api import meta
 from tests.control_plane.apiserver.harness import Harness
 from tests.control_plane.controllers.process import controller_manager
+from tests.waiting import until
 
-DEADLINE_S = 20.0
-POLL_S = 0.1
 ZONE = "topology.kubernetes.io/zone"
 MANAGED = "volumes.kubernetes.io/controller-managed-attach-detach"
 
@@ -32,14 +31,6 @@ def cleared(api: Harness) -> Iterator[None]:
     yield
     api.kubectl("delete", "pods", "--all", "--force", "--grace-period=0")
     api.kubectl("delete", "nodes,services", "--all")
-
-
-def until(what: str, check: Callable[[], Any], timeout_s: float = DEADLINE_S) -> Any:
-    ends = time.monotonic() + timeout_s
-    while not (found := check()):
-        assert time.monotonic() < ends, f"not within {timeout_s:.0f} s: {what}"
-        time.sleep(POLL_S)
-    return found
 
 
 def apply(api: Harness, *objects: dict[str, Any]) -> None:
@@ -100,24 +91,24 @@ def test_a_volume_is_attached_and_detached(api: Harness) -> None:
         pod("p", "n1", volumes=[{"name": "data", "persistentVolumeClaim": {"claimName": "c"}}]),
     )
     with controller_manager(api, "persistentvolume-attach-detach"):
-        found = until("it is asked for", lambda: get(api, "volumeattachments")["items"])[0]
+        found = until(lambda: get(api, "volumeattachments")["items"], "it is asked for")[0]
         assert found["spec"]["nodeName"] == "n1"
         assert found["spec"]["source"] == {"persistentVolumeName": "v"}
         status(api, f"volumeattachment/{meta.name_of(found)}", {"attached": True})
-        told = until("the node is told", lambda: get(api, "node", "n1")["status"].get("volumesAttached"))
+        told = until(lambda: get(api, "node", "n1")["status"].get("volumesAttached"), "the node is told")
         assert [each["name"] for each in told] == ["kubernetes.io/csi/d.io^h"]
         assert "SuccessfulAttachVolume" in until(
-            "an event", lambda: api.kubectl("describe", "pod", "p").stdout
+            lambda: api.kubectl("describe", "pod", "p").stdout, "an event"
         )
         status(api, "node/n1", {"volumesInUse": ["kubernetes.io/csi/d.io^h"]})
         api.kubectl("delete", "pod", "p", "--force", "--grace-period=0")
         node(api, "n2")
         apply(api, pod("q", "n2", volumes=[{"name": "data", "persistentVolumeClaim": {"claimName": "c"}}]))
-        until("the second waits", lambda: "Multi-Attach error" in api.kubectl("describe", "pod", "q").stdout)
+        until(lambda: "Multi-Attach error" in api.kubectl("describe", "pod", "q").stdout, "the second waits")
         status(api, "node/n1", {"volumesInUse": []})
         until(
-            "it is moved",
             lambda: [a["spec"]["nodeName"] for a in get(api, "volumeattachments")["items"]] == ["n2"],
+            "it is moved",
         )
 
 
@@ -145,14 +136,14 @@ def test_dead_nodes_are_marked_at_the_rate_of_their_zone(api: Harness) -> None:
         ]
 
     with controller_manager(api, "node-lifecycle,taint-eviction", *flags):
-        first = until("one is marked", marked)
+        first = until(marked, "one is marked")
         assert len(first) == 1
         assert first[0].startswith("dead")
         began = time.monotonic()
-        assert until("both are marked", lambda: len(marked()) == 2)
+        assert until(lambda: len(marked()) == 2, "both are marked")
         assert time.monotonic() - began > 1, "not both at once"
         left = {meta.name_of(each) for each in get(api, "pods")["items"] if not meta.is_deleting(each)}
-        until("their pods go", lambda: "on-dead1" not in _alive(api) and "on-dead2" not in _alive(api))
+        until(lambda: "on-dead1" not in _alive(api) and "on-dead2" not in _alive(api), "their pods go")
         assert {"on-alive", "on-other"} <= left
 
 
@@ -186,8 +177,8 @@ def test_endpoints_follow_the_sizes_of_zones(api: Harness) -> None:
         return sorted(each["hints"]["forZones"][0]["name"] for each in endpoints if each.get("hints"))
 
     with controller_manager(api, "endpointslice"):
-        until("three of four are for the large zone", lambda: zones() == ["a", "a", "a", "b"])
+        until(lambda: zones() == ["a", "a", "a", "b"], "three of four are for the large zone")
         node(api, "n2", "b", "12")
-        until("half and half", lambda: zones() == ["a", "a", "b", "b"])
+        until(lambda: zones() == ["a", "a", "b", "b"], "half and half")
         api.kubectl("annotate", "service", "web", "service.kubernetes.io/topology-mode-")
-        until("none", lambda: zones() == [])
+        until(lambda: zones() == [], "none")

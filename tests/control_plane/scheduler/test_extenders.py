@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import base64
 import ssl
 from collections.abc import AsyncIterator, Callable
@@ -25,8 +24,8 @@ from control_plane.scheduler.scheduler import Scheduler
 from tests.control_plane.scheduler.build import node, pod
 from tests.control_plane.scheduler.test_scheduler import Cluster
 from tests.control_plane.virtual_clock import settle
+from tests.waiting import eventually
 
-DEADLINE_S = 10.0
 Answer = Callable[[Obj], Any]
 
 
@@ -78,13 +77,14 @@ async def cluster(server: Server, scheme: str = "http", **fields: Any) -> AsyncI
         await made.stop()
 
 
-async def until(check: Callable[[], Any]) -> Any:
-    """The network takes real time."""
-    async with asyncio.timeout(DEADLINE_S):
-        while not (found := check()):
-            await asyncio.sleep(0.01)
-            await settle()
-    return found
+async def settled(check: Callable[[], Any]) -> Any:
+    """Wait in real time, which the network takes, and let the scheduler finish its work before each look."""
+
+    async def look() -> Any:
+        await settle()
+        return check()
+
+    return await eventually(look)
 
 
 def only(*names: str) -> Answer:
@@ -97,7 +97,7 @@ FILTER = {"filterVerb": "filter", "nodeCacheCapable": True}
 async def test_only_nodes_that_it_lets_through() -> None:
     async with Server({"filter": only("n2")}).running() as server, cluster(server, **FILTER) as made:
         made.add(pod("p", cpu="1"))
-        assert await until(lambda: made.node_of("p")) == "n2"
+        assert await settled(lambda: made.node_of("p")) == "n2"
         ((_, asked),) = server.asked
         assert asked["Pod"]["metadata"]["name"] == "p"
         assert sorted(asked["NodeNames"]) == ["n1", "n2", "n3"]
@@ -110,7 +110,7 @@ async def test_whole_nodes_for_who_keeps_none() -> None:
 
     async with Server({"filter": first}).running() as server, cluster(server, filterVerb="filter") as made:
         made.add(pod("p"))
-        assert await until(lambda: made.node_of("p")) == "n3"
+        assert await settled(lambda: made.node_of("p")) == "n3"
         assert server.asked[0][1]["Nodes"]["items"][0]["status"]["allocatable"]
 
 
@@ -122,7 +122,7 @@ async def test_its_scores_decide() -> None:
     async with Server({"prioritize": scores}).running() as server, cluster(server, **fields) as made:
         for number in range(4):
             made.add(pod(f"p{number}", cpu="1"))
-        await until(lambda: all(made.node_of(f"p{number}") for number in range(4)))
+        await settled(lambda: all(made.node_of(f"p{number}") for number in range(4)))
         assert {made.node_of(f"p{number}") for number in range(4)} == {"n1"}
 
 
@@ -130,7 +130,7 @@ async def test_why_it_refused_is_told() -> None:
     refused = {"NodeNames": [], "FailedNodes": {"n1": "no GPU", "n2": "no GPU", "n3": "too hot"}}
     async with Server({"filter": lambda _: refused}).running() as server, cluster(server, **FILTER) as made:
         made.add(pod("p"))
-        condition = await until(lambda: found if (found := made.condition("p"))["message"] else None)
+        condition = await settled(lambda: found if (found := made.condition("p"))["message"] else None)
         assert condition["message"].startswith("0/3 nodes are available: 1 too hot, 2 no GPU.")
 
 
@@ -140,9 +140,9 @@ async def test_one_that_fails(ignorable: bool) -> None:
     async with failing.running() as server, cluster(server, ignorable=ignorable, **FILTER) as made:
         made.add(pod("p"))
         if ignorable:
-            assert await until(lambda: made.node_of("p"))
+            assert await settled(lambda: made.node_of("p"))
         else:
-            await until(lambda: "out of order" in str(made.condition("p")["message"]))
+            await settled(lambda: "out of order" in str(made.condition("p")["message"]))
             assert made.node_of("p") == ""
 
 
@@ -168,7 +168,7 @@ async def test_it_has_a_say_in_preemption(node_cache_capable: bool) -> None:
     async with server.running(), cluster(server, **fields) as made:
         made.add(low("a", "n1", priority=0), low("b", "n2", priority=1), low("c", "n3", priority=2))
         made.add(pod("vip", cpu="4", priority=10))
-        await until(lambda: made.pod("c")["metadata"].get("deletionTimestamp"))
+        await settled(lambda: made.pod("c")["metadata"].get("deletionTimestamp"))
         assert made.pod("vip")["status"]["nominatedNodeName"] == "n3", "n1 would be better, but is not left"
         assert not any(made.pod(name)["metadata"].get("deletionTimestamp") for name in ("a", "b"))
         ((_, asked),) = server.asked
@@ -194,7 +194,7 @@ async def test_what_it_says_of_preemption(answer: Obj, ignorable: bool, said: st
     fields = {"preemptVerb": "preempt", "ignorable": ignorable}
     async with server.running(), cluster(server, **fields) as made:
         made.add(*(low(f"low-{name}", name) for name in ("n1", "n2", "n3")), pod("vip", cpu="4", priority=10))
-        await until(lambda: said in str(made.condition("vip")["message"]))
+        await settled(lambda: said in str(made.condition("vip")["message"]))
         assert not any(each["metadata"].get("deletionTimestamp") for each in made.api.list(PODS))
 
 
@@ -202,7 +202,7 @@ async def test_it_binds() -> None:
     server = Server({"bind": lambda _: {"Error": ""}})
     async with server.running(), cluster(server, bindVerb="bind") as made:
         made.add(pod("p"))
-        await until(lambda: server.asked)
+        await settled(lambda: server.asked)
         assert (server.asked[0][1]["PodName"], server.asked[0][1]["PodNamespace"]) == ("p", "default")
         assert made.api.requests("POST", "/binding") == []
 
@@ -219,7 +219,7 @@ async def test_its_binding_that_was_written_counts_whatever_it_answers() -> None
     server = Server({"bind": bind})
     async with server.running(), cluster(server, bindVerb="bind") as made:
         made.add(pod("p"))
-        await until(lambda: made.events("Scheduled"))
+        await settled(lambda: made.events("Scheduled"))
         assert made.events("FailedScheduling") == []
         assert len(server.asked) == 1
 
@@ -231,10 +231,10 @@ async def test_only_pods_that_ask_for_its_resources() -> None:
         cluster(server, managedResources=managed, **FILTER) as made,
     ):
         made.add(pod("plain"), pod("gpu", requests={"x/gpu": "1"}))
-        assert await until(lambda: made.node_of("gpu")) == "n2", (
+        assert await settled(lambda: made.node_of("gpu")) == "n2", (
             "no node has x/gpu: that is its business alone"
         )
-        await until(lambda: made.node_of("plain"))
+        await settled(lambda: made.node_of("plain"))
         assert len(server.asked) == 1
 
 
@@ -268,7 +268,7 @@ async def test_over_tls(tmp_path: Path, fields: Obj) -> None:
         cluster(server, "https", **FILTER, enableHTTPS=True, tlsConfig=fields) as made,
     ):
         made.add(pod("p"))
-        assert await until(lambda: made.node_of("p")) == "n1"
+        assert await settled(lambda: made.node_of("p")) == "n1"
 
 
 @pytest.mark.parametrize(

@@ -12,7 +12,8 @@ from pathlib import Path
 import pytest
 
 from tests.control_plane.apiserver.harness import Harness, stop
-from tests.control_plane.controllers.test_through_kubectl import apply, get, node, until
+from tests.control_plane.controllers.test_through_kubectl import apply, get, node
+from tests.waiting import until
 
 DEVICES = """
 apiVersion: resource.k8s.io/v1
@@ -111,11 +112,11 @@ def test_devices_are_given_out(api: Harness) -> None:
     for number in range(3):
         api.kubectl("apply", "-f", "-", stdin=CLAIM.replace("NAME", f"c{number}"))
         pod(api, f"p{number}", f"c{number}")
-    until("two have their slots", lambda: sum(on(api, f"p{n}") == "n2" for n in range(3)) == 2)
+    until(lambda: sum(on(api, f"p{n}") == "n2" for n in range(3)) == 2, "two have their slots")
     (waiting,) = [f"p{n}" for n in range(3) if not on(api, f"p{n}")]
     until(
-        "the third waits",
         lambda: "cannot allocate all claims" in api.kubectl("describe", "pod", waiting).stdout,
+        "the third waits",
     )
     given = [
         result
@@ -130,7 +131,7 @@ def test_devices_are_given_out(api: Harness) -> None:
 def test_devices_stand_for_a_resource(api: Harness) -> None:
     api.kubectl("apply", "-f", "-", stdin=DEVICES)
     pod(api, "plain", limits={"example.com/gpu": "2"})
-    until("it is on the node that has them", lambda: on(api, "plain") == "n2")
+    until(lambda: on(api, "plain") == "n2", "it is on the node that has them")
     named = get(api, "pod", "plain")["status"]["extendedResourceClaimStatus"]
     results = get(api, "resourceclaim", named["resourceClaimName"])["status"]["allocation"]["devices"][
         "results"

@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.conftest import until
 from tests.e2e.kubectl.transcript import check
 from tests.kubectl import COPY, Kubectl
+from tests.waiting import until
 
 pytestmark = pytest.mark.cluster
 
@@ -36,7 +36,7 @@ def pod(kubectl: Kubectl) -> str:
 def make_pod(kubectl: Kubectl) -> str:
     kubectl("run", "web", "--image=python:3", "--port=8080", "--command", "--", "python3", "-c", SERVER)
     kubectl("wait", "--for=condition=Ready", "pod/web", "--timeout=30s")
-    until("its log", lambda: kubectl.run("logs", "web").stdout == "first\nsecond\n")
+    until(lambda: kubectl.run("logs", "web").stdout == "first\nsecond\n", "its log")
     return "web"
 
 
@@ -158,7 +158,7 @@ def fetch(url: str) -> str:
 def test_debug(kubectl: Kubectl, pod: str) -> None:
     shown = kubectl.run("debug", "web", "--image=busybox", "--container=look", "--", "sh", "-c", "echo seen")
     assert shown.returncode == 0, shown.stderr
-    until("the debugger's log", lambda: kubectl.run("logs", "web", "-c", "look").stdout == "seen\n")
+    until(lambda: kubectl.run("logs", "web", "-c", "look").stdout == "seen\n", "the debugger's log")
     check(
         kubectl,
         """

@@ -7,9 +7,10 @@ from pathlib import Path
 import pytest
 
 from tests import kubectl as kubectls
-from tests.e2e.conftest import Cluster, namespace_for, until
+from tests.e2e.conftest import Cluster, namespace_for
 from tests.e2e.tunnels.box import BOX
 from tests.kubectl import Kubectl
+from tests.waiting import until
 
 GENERATIONS = ("kubectl.1.27", "kubectl.1.29", "kubectl.1.30")  # and the newest: each speaks differently
 
@@ -30,5 +31,5 @@ def box(
         made("run", "box", "--image=python:3", "--port=8080", "--command", "--", "python3", "-c", BOX)
         made("wait", "--for=condition=Ready", "pod/box", "--timeout=30s")
         script = "import socket; socket.create_connection(('127.0.0.1', 8080))"
-        until("it serves", lambda: made.run("exec", "box", "--", "python3", "-c", script).returncode == 0)
+        until(lambda: made.run("exec", "box", "--", "python3", "-c", script).returncode == 0, "it serves")
         yield made

@@ -7,8 +7,8 @@ import re
 
 import pytest
 
-from tests.e2e.conftest import until
 from tests.kubectl import Kubectl
+from tests.waiting import until
 
 pytestmark = pytest.mark.cluster
 
@@ -60,7 +60,7 @@ def test_attach_joins_a_running_container(box: Kubectl) -> None:
     box("wait", "--for=condition=Ready", "pod/listener", "--timeout=30s")
     done = box.run("attach", "-i", "listener", input="a line\n")
     assert "heard a line" in done.stdout
-    until("it has ended", lambda: "Failed" in box("get", "pod", "listener", "-o", "jsonpath={.status.phase}"))
+    until(lambda: "Failed" in box("get", "pod", "listener", "-o", "jsonpath={.status.phase}"), "it has ended")
     box("delete", "pod", "listener", "--now")
 
 
@@ -72,10 +72,10 @@ def test_debug_adds_a_container_to_a_running_pod(box: Kubectl) -> None:
     statuses = box.json("get", "pod", "box")["status"]["ephemeralContainerStatuses"]
     assert [each["name"] for each in statuses] == ["dbg"]
     until(
-        "it has ended",
         lambda: (
             "terminated" in box.json("get", "pod", "box")["status"]["ephemeralContainerStatuses"][0]["state"]
         ),
+        "it has ended",
     )
 
 

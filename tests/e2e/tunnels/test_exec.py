@@ -12,9 +12,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.conftest import until
 from tests.e2e.tunnels.box import DEADLINE_S, PAYLOAD
 from tests.kubectl import COPY, Kubectl
+from tests.waiting import until
 
 pytestmark = pytest.mark.cluster
 
@@ -136,11 +136,11 @@ def test_a_killed_kubectl_takes_its_command_along(box: Kubectl) -> None:
     )
     find = ("exec", "box", "--", "sh", "-c", "grep -l 471[1] /proc/[0-9]*/cmdline 2>/dev/null | wc -l")
     try:
-        until("the command runs", lambda: box(*find).strip() == "1")
+        until(lambda: box(*find).strip() == "1", "the command runs")
     finally:
         running.kill()
         running.communicate()
-    until("the command is gone", lambda: box(*find).strip() == "0")
+    until(lambda: box(*find).strip() == "0", "the command is gone")
 
 
 def test_cp_both_ways(box: Kubectl, tmp_path: Path) -> None:

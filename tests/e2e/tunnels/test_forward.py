@@ -14,9 +14,9 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.e2e.conftest import until
 from tests.e2e.tunnels.box import BOX, DEADLINE_S, PAYLOAD
 from tests.kubectl import Kubectl
+from tests.waiting import until
 
 pytestmark = pytest.mark.cluster
 
@@ -57,12 +57,12 @@ def test_port_forward_to(box: Kubectl, target: str) -> None:
         box("expose", "deployment", "web", "--port=80", "--target-port=8080")
     try:
         with forwarded(box, target, 80 if target == "service/web" else 8080) as port:
-            until("the page is there", lambda: answers(f"http://127.0.0.1:{port}/x"))
+            until(lambda: answers(f"http://127.0.0.1:{port}/x"), "the page is there")
             assert fetch(f"http://127.0.0.1:{port}/hello") == "page /hello"
     finally:
         if target != "pod/box":
             box("delete", "deployment,service", "web", "--now")
-            until("its pods are gone", lambda: not box("get", "pods", "--selector=app=web", "--output=name"))
+            until(lambda: not box("get", "pods", "--selector=app=web", "--output=name"), "its pods are gone")
 
 
 def answers(url: str) -> bool:
@@ -108,7 +108,7 @@ def test_proxy_to_pod_service_and_node(box: Kubectl) -> None:
         assert box("get", "--raw", f"{base}/pods/box:8080/proxy/a//b?c=d") == "page /a//b?c=d"
         assert box("get", "--raw", f"{base}/pods/box/proxy/first-port") == "page /first-port"
         path = f"{base}/services/box:80/proxy/svc"
-        until("the endpoint is there", lambda: box.run("get", "--raw", path).stdout == "page /svc")
+        until(lambda: box.run("get", "--raw", path).stdout == "page /svc", "the endpoint is there")
         node = box("get", "pod", "box", "-o", "jsonpath={.spec.nodeName}")
         assert box("get", "--raw", f"/api/v1/nodes/{node}/proxy/healthz") == "ok"
         refused = box.run("get", "--raw", f"{base}/pods/box:81/proxy/")

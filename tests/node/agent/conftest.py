@@ -1,22 +1,12 @@
 from __future__ import annotations
 
-import asyncio
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 Obj = dict[str, Any]
-
-
-async def eventually(condition: Callable[[], Any], timeout_s: float = 5.0) -> Any:
-    """Wait until `condition()` is true, or fail with what it last was."""
-    deadline = asyncio.get_running_loop().time() + timeout_s
-    while not (value := condition()):
-        assert asyncio.get_running_loop().time() < deadline, f"never came true: {condition}, last {value!r}"
-        await asyncio.sleep(0.005)
-    return value
 
 
 def make_pod(name: str = "web", **spec: Any) -> Obj:

@@ -11,8 +11,8 @@ import pytest
 from certs import tls
 from control_plane.client import gvr
 from node.runtime.interface import ContainerState
-from tests.node.agent.conftest import eventually
 from tests.node.agent.whole_agent import Node, wanted
+from tests.waiting import eventually
 
 Obj = dict[str, Any]
 

@@ -11,8 +11,9 @@ import pytest
 from node.agent import env_file
 from node.agent.errors import ConfigError
 from node.agent.volumes import empty_dir
-from tests.node.agent.conftest import eventually, make_pod
+from tests.node.agent.conftest import make_pod
 from tests.node.agent.test_pod_worker import World, world
+from tests.waiting import eventually
 
 __all__ = ["world"]  # the fixture
 

@@ -14,8 +14,9 @@ from node.agent import image_pulls, run_as
 from node.agent.errors import ConfigError
 from node.runtime.interface import ImageStatus
 from tests.control_plane.virtual_clock import VirtualClock
-from tests.node.agent.conftest import eventually, make_pod
+from tests.node.agent.conftest import make_pod
 from tests.node.agent.test_pod_worker import World, world
+from tests.waiting import eventually
 
 __all__ = ["world"]  # the fixture
 

@@ -11,7 +11,7 @@ import pytest
 from node.agent import cri_log, log_reader, log_request
 from node.agent.errors import LogError
 from node.agent.log_request import LogOptions
-from tests.node.agent.conftest import eventually
+from tests.waiting import eventually
 
 Obj = dict[str, Any]
 

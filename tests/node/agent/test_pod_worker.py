@@ -17,8 +17,9 @@ from node.agent.downward import NodeFacts
 from node.agent.parts import Parts
 from node.agent.pod_worker import PodWorker
 from node.agent.view import Host, Outcome
-from tests.node.agent.conftest import eventually, make_pod, sidecar
+from tests.node.agent.conftest import make_pod, sidecar
 from tests.node.agent.doubles import FakeEvents, FakeObjects, FakeProber, FakeRuntime, FakeStatus, FakeVolumes
+from tests.waiting import eventually
 
 Obj = dict[str, Any]
 

@@ -14,9 +14,10 @@ from node.agent.resize import NO_RESIZE, Pending, Resizing, Trouble
 from node.agent.settling import SETTLED_AFTER_S
 from node.agent.view import ResizeContainer, StopContainer
 from node.runtime.interface import BelowUsage, PodResources, Resources
-from tests.node.agent.conftest import eventually, make_pod
+from tests.node.agent.conftest import make_pod
 from tests.node.agent.whole_agent import Node
 from tests.node.agent.world import PodWorld
+from tests.waiting import eventually
 
 Obj = dict[str, Any]
 NODE = {

@@ -13,9 +13,9 @@ from node.agent import static_pods
 from node.agent.agent import Agent, Options
 from node.agent.node_object import Settings
 from node.agent.static_pods import decode
-from tests.node.agent.conftest import eventually
 from tests.node.agent.doubles import HostNetwork
 from tests.node.agent.test_agent import Node
+from tests.waiting import eventually
 
 MANIFEST = """
 apiVersion: v1

@@ -12,7 +12,8 @@ from control_plane.client import gvr
 from control_plane.client.errors import ConnectionFailed
 from node.agent.status_manager import StatusManager
 from tests.control_plane.fakeapi import FakeApi
-from tests.node.agent.conftest import eventually, make_pod
+from tests.node.agent.conftest import make_pod
+from tests.waiting import eventually
 
 Obj = dict[str, Any]
 RUNNING: Obj = {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]}

@@ -21,7 +21,7 @@ from node.proxy.service_proxy import ServiceProxy
 from tests.control_plane.fakeapi import FakeApi
 from tests.node.dns.cluster import endpoint, lines, port, service, slice_of
 from tests.node.dns.test_forwarder import NAME, NameServer
-from tests.node.runtime.pods import eventually
+from tests.waiting import eventually
 
 CIDR, USUAL, GATEWAY = "10.96.0.0/16", "10.96.0.10", "10.244.1.1"
 WEB = "web.shop.svc.cluster.local."

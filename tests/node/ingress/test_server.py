@@ -28,8 +28,8 @@ from control_plane.client.gvr import (
 )
 from node.ingress.server import IngressServer, Settings
 from tests.control_plane.fakeapi import FakeApi
-from tests.node.agent.conftest import eventually
 from tests.node.ingress.rig import echo
+from tests.waiting import eventually
 
 GROUP = "gateway.networking.k8s.io"
 GATEWAY_CLASSES = GVR(GROUP, "v1", "gatewayclasses", namespaced=False)
@@ -125,14 +125,11 @@ class World:
         return {each["reason"]: each["message"] for each in self.api.list(EVENTS)}
 
 
-async def until(ask: Callable[[], Awaitable[Collection[str]]], expected: str) -> None:
+async def answered(ask: Callable[[], Awaitable[Collection[str]]], expected: str) -> None:
     """Ask until that is in the answer; empty: until nobody answers."""
-    for _ in range(500):
-        answer = await ask()
-        if expected in answer if expected else not answer:
-            return
-        await asyncio.sleep(0.02)
-    raise AssertionError(f"{expected!r} is not in {answer!r}")
+    await eventually(
+        ask, repr(expected), wanted=lambda answer: expected in answer if expected else not answer
+    )
 
 
 async def _polite_echo(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -169,7 +166,7 @@ async def test_from_an_ingress_to_an_answer(world: World) -> None:
         ],
     }
     world.api.delete(INGRESSES, "web", "default")
-    await until(world.ask, "")
+    await answered(world.ask, "")
 
 
 async def test_what_is_missing_is_told(world: World) -> None:
@@ -178,7 +175,7 @@ async def test_what_is_missing_is_told(world: World) -> None:
     assert "there is no service default/gone" in await world.ask()
     assert world.api.get(INGRESSES, "web", "default") is not None
     world.service("gone", 1)
-    await until(world.ask, "does not answer")
+    await answered(world.ask, "does not answer")
 
 
 async def test_ingresses_of_others(world: World) -> None:
@@ -198,24 +195,24 @@ async def test_certificates(world: World) -> None:
     assert await world.names("shop.localhost") == ["shop.localhost", "balsa-ingress"]
     assert "shop.localhost" not in await world.names("unknown")
     first = world.api.create(SECRETS, world.secret(world.authority.issue_server("shop.localhost", ["other"])))
-    await until(lambda: world.names("shop.localhost"), "test")
+    await answered(lambda: world.names("shop.localhost"), "test")
     damaged = {**first, "data": {**first["data"], "tls.key": base64.b64encode(b"none").decode()}}
     world.api.update(SECRETS, damaged)
-    await until(lambda: world.names("shop.localhost"), "balsa-ingress")
+    await answered(lambda: world.names("shop.localhost"), "balsa-ingress")
 
 
 async def test_policies_hold(world: World) -> None:
     """For the client, whose address is this machine's, also when they come later."""
     world.ingress()
-    await until(world.ask, "GET /")
+    await answered(world.ask, "GET /")
     world.api.create(NAMESPACES, {"metadata": {"name": "default"}})
     metadata = {"namespace": "default", "name": "web"}
     world.api.create(PODS, {"metadata": metadata, "spec": {"containers": []}, "status": {"podIP": world.pod}})
     policy = world.api.create(NETWORK_POLICIES, {"metadata": metadata, "spec": {"podSelector": {}}})
-    await until(world.ask, "a NetworkPolicy closes service default/web to 127.0.0.1")
+    await answered(world.ask, "a NetworkPolicy closes service default/web to 127.0.0.1")
     admitted = {"podSelector": {}, "ingress": [{"from": [{"ipBlock": {"cidr": "127.0.0.1/32"}}]}]}
     world.api.update(NETWORK_POLICIES, {**policy, "spec": admitted})
-    await until(world.ask, "GET /")
+    await answered(world.ask, "GET /")
 
 
 def definition(resource: str) -> Object:
@@ -263,4 +260,4 @@ async def test_the_gateway_api_comes_and_goes(world: World) -> None:
     assert "404" in await world.ask("other", world.address, 18080)
     for resource in ("gatewayclasses", "gateways", "httproutes"):
         world.api.delete(CUSTOM_RESOURCE_DEFINITIONS, f"{resource}.{GROUP}")
-    await until(lambda: world.ask(address=world.address, port=18080), "")
+    await answered(lambda: world.ask(address=world.address, port=18080), "")

@@ -23,7 +23,8 @@ from node.network.namespaces import HolderClient, run_in, socket_in, unbound_soc
 from node.network.netns import NetnsNetwork
 from node.network.rtnetlink import SCOPE_HOST, TABLE_LOCAL
 from tests.node.network.iproute import netlink
-from tests.node.runtime.pods import eventually, is_alive
+from tests.node.runtime.pods import is_alive
+from tests.waiting import eventually
 
 ROOT = Path(__file__).resolve().parents[3]
 

@@ -18,7 +18,7 @@ from control_plane.client.informer import InformerFactory
 from node.network.loopback import LoopbackNetwork
 from node.proxy.service_proxy import ServiceProxy
 from tests.control_plane.fakeapi import FakeApi
-from tests.node.runtime.pods import eventually
+from tests.waiting import eventually
 
 PORT = 18080
 NETWORK = (

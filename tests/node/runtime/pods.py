@@ -2,9 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
-import time
-from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -12,8 +9,7 @@ from typing import Any
 from node.network.interface import PodNetwork
 from node.runtime.interface import ContainerConfig, ContainerState, ContainerStatus, SandboxConfig
 from node.runtime.process.runtime import ProcessRuntime
-
-DEADLINE_S = 20.0
+from tests.waiting import eventually
 
 
 class NoNetwork:
@@ -109,13 +105,6 @@ def log_records(status: ContainerStatus) -> list[tuple[str, str, str, str]]:
 
 def log_text(status: ContainerStatus) -> str:
     return "".join(line + ("\n" if tag == "F" else "") for _, _, tag, line in log_records(status))
-
-
-async def eventually(condition: Callable[[], Any], deadline_s: float = DEADLINE_S) -> None:
-    end = time.monotonic() + deadline_s
-    while not await condition():
-        assert time.monotonic() < end, "the condition did not come true in time"
-        await asyncio.sleep(0.01)
 
 
 def is_alive(pid: int) -> bool:

@@ -23,7 +23,8 @@ from node.runtime.interface import (
     SandboxState,
     StartError,
 )
-from tests.node.runtime.pods import Pods, eventually, is_alive, log_records, log_text
+from tests.node.runtime.pods import Pods, is_alive, log_records, log_text
+from tests.waiting import eventually
 
 TIME = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d{1,9})?Z")
 

@@ -14,7 +14,8 @@ from node.network.namespaces import HolderClient
 from node.network.netns import NetnsNetwork
 from node.runtime.interface import CreateError
 from node.runtime.process.runtime import ProcessRuntime
-from tests.node.runtime.pods import Pods, eventually, is_alive
+from tests.node.runtime.pods import Pods, is_alive
+from tests.waiting import eventually
 
 
 @pytest.fixture

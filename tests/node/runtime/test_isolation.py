@@ -15,7 +15,8 @@ import pytest
 from node.runtime.interface import CreateError, Mount, Resources, SecurityContext
 from node.runtime.process import spec
 from node.runtime.process.runtime import ProcessRuntime
-from tests.node.runtime.pods import NoNetwork, Pods, eventually, is_alive, log_text
+from tests.node.runtime.pods import NoNetwork, Pods, is_alive, log_text
+from tests.waiting import eventually
 
 pytestmark = pytest.mark.usefixtures("isolated")
 # of the host, and not in /tmp, as this checkout may be: that is hidden anyway

@@ -22,7 +22,8 @@ from node.runtime.process.runtime import ProcessRuntime
 from node.runtime.process.shim import cgroups
 from node.runtime.process.shim import processes as processes_of_shim
 from node.runtime.process.shim.container import Container
-from tests.node.runtime.pods import Pods, eventually
+from tests.node.runtime.pods import Pods
+from tests.waiting import eventually
 
 MIB = 2**20
 PYTHON = "/usr/bin/python3"

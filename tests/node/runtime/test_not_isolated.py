@@ -11,7 +11,8 @@ import pytest
 from node.runtime.interface import Mount
 from node.runtime.process.runtime import ProcessRuntime
 from node.runtime.process.shim_client import Spawner
-from tests.node.runtime.pods import NoNetwork, Pods, eventually, is_alive, log_text
+from tests.node.runtime.pods import NoNetwork, Pods, is_alive, log_text
+from tests.waiting import eventually
 
 
 @pytest.fixture

@@ -10,7 +10,8 @@ import pytest
 
 from node.runtime.interface import NotRunning, StartError, Streams, TerminalSize
 from node.runtime.process.runtime import ProcessRuntime
-from tests.node.runtime.pods import Pods, eventually, log_text
+from tests.node.runtime.pods import Pods, log_text
+from tests.waiting import eventually
 
 DEADLINE_S = 20
 

@@ -10,7 +10,9 @@ from typing import Any
 import orjson
 import pytest
 
-from ..conftest import BalsaCluster, TlsFiles, balsa_cluster, eventually
+from tests.waiting import eventually
+
+from ..conftest import BalsaCluster, TlsFiles, balsa_cluster
 
 TIMEOUT_S = 10.0
 

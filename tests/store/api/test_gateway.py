@@ -18,8 +18,9 @@ import pytest
 from store.client import NoSpace, StoreClient, StoreError, Unavailable
 from store.client.endpoints import Endpoint
 from store.component.http_connection import Connection, LineStream, Response
+from tests.waiting import eventually
 
-from ..conftest import BalsaCluster, TlsFiles, balsa_cluster, eventually, wait_ready
+from ..conftest import BalsaCluster, TlsFiles, balsa_cluster, wait_ready
 
 DEADLINE_S = 10.0
 

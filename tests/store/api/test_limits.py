@@ -24,8 +24,9 @@ from store.api.machine import StoreMachine
 from store.api.service import StoreService
 from store.watch import hub as watch_hub
 from store.watch.stream import Spec
+from tests.waiting import eventually
 
-from ..conftest import TlsFiles, balsa_cluster, eventually
+from ..conftest import TlsFiles, balsa_cluster
 from .doubles import InstantEngine
 
 

@@ -11,8 +11,9 @@ import pytest_asyncio
 from prometheus_client.parser import text_string_to_metric_families
 
 from store.client import StoreClient
+from tests.waiting import eventually
 
-from ..conftest import TlsFiles, balsa_cluster, eventually
+from ..conftest import TlsFiles, balsa_cluster
 
 UNARY = {"grpc_type": "unary"}
 BIDI = {"grpc_type": "bidi_stream"}

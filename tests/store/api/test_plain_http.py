@@ -13,8 +13,9 @@ import pytest
 
 from store.api import flags
 from store.component.process import FatalError
+from tests.waiting import eventually
 
-from ..conftest import eventually, free_port, stop_process
+from ..conftest import free_port, stop_process
 
 
 @pytest.fixture

@@ -11,8 +11,9 @@ import pytest
 
 from store.api import main
 from store.api.status_command import size
+from tests.waiting import eventually
 
-from ..conftest import TlsFiles, balsa_cluster, eventually
+from ..conftest import TlsFiles, balsa_cluster
 from .grpc.etcdctl import Etcdctl
 
 needs_etcdctl = pytest.mark.skipif(shutil.which("etcdctl") is None, reason="no etcdctl on this machine")

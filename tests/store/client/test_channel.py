@@ -12,8 +12,9 @@ from hypothesis import strategies as st
 from store.client import Compare, InvalidArgument, Op, OutcomeUnknown, StoreError, channel_codec
 from store.client import channel_frames as frames
 from store.mvcc import messages as kv
+from tests.waiting import eventually
 
-from ..conftest import balsa_cluster, eventually
+from ..conftest import balsa_cluster
 
 OPERATIONS = [
     Op.put(b"a", b"\xff\0"),

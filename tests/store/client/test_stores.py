@@ -20,8 +20,9 @@ from store.client import (
     WatchResponse,
     prefix_end,
 )
+from tests.waiting import eventually
 
-from ..conftest import TlsFiles, balsa_cluster, eventually, needs_etcd, real_etcd
+from ..conftest import TlsFiles, balsa_cluster, needs_etcd, real_etcd
 
 DEADLINE_S = 10.0
 

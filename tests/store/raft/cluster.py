@@ -2,10 +2,7 @@
 
 from __future__ import annotations
 
-import asyncio
 import socket
-import time
-from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -14,18 +11,9 @@ from certs.ca import CertificateAuthority
 from certs.tls import client_context, server_context
 from store.raft import RaftConfig, RaftNode
 from tests.store.raft.toy import Toy
+from tests.waiting import eventually
 
 DEADLINE_S = 15.0
-
-
-async def eventually(condition: Callable[[], Any], what: str = "", deadline_s: float = DEADLINE_S) -> Any:
-    end = time.monotonic() + deadline_s
-    while True:
-        value = condition()
-        if value:
-            return value
-        assert time.monotonic() < end, f"not in {deadline_s} s: {what or condition}"
-        await asyncio.sleep(0.005)
 
 
 def free_port() -> int:

@@ -6,8 +6,9 @@ import asyncio
 from contextlib import suppress
 
 from store.raft import FaultyDisk, RaftError, RaftNode
-from tests.store.raft.cluster import Cluster, eventually
+from tests.store.raft.cluster import Cluster
 from tests.store.raft.simulated import SimulatedCluster
+from tests.waiting import eventually
 
 
 def slow(node: RaftNode, delay_s: float) -> None:

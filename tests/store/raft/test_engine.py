@@ -8,7 +8,8 @@ import time
 import pytest
 
 from store.raft import Member, NotLeader, RaftNode, ReadTimeout
-from tests.store.raft.cluster import Cluster, eventually, free_port
+from tests.store.raft.cluster import Cluster, free_port
+from tests.waiting import eventually
 
 
 async def test_every_member_takes_proposals_and_answers_from_its_own_state(cluster: Cluster) -> None:

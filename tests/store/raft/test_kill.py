@@ -14,8 +14,9 @@ from pathlib import Path
 import pytest
 
 from certs.ca import CertificateAuthority
-from tests.store.raft.cluster import DEADLINE_S, eventually
+from tests.store.raft.cluster import DEADLINE_S
 from tests.store.raft.processes import Failed, Processes, Writer
+from tests.waiting import eventually
 
 WRITERS = 8
 KILLS = 6

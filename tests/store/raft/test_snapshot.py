@@ -14,10 +14,11 @@ from store.raft.errors import Corrupted
 from store.raft.interface import Loading
 from store.raft.membership import Membership
 from store.raft.snapshot import IncomingSnapshot, SnapshotMeta, SnapshotStore
-from tests.store.raft.cluster import Cluster, eventually
+from tests.store.raft.cluster import Cluster
 from tests.store.raft.memory_disk import MemoryDisk, PowerLoss
 from tests.store.raft.simulated import SimulatedCluster, ident, small
 from tests.store.raft.toy import Toy
+from tests.waiting import eventually
 
 DIRECTORY = Path("/snap")
 META = SnapshotMeta(42, 3, Membership.initial({"a": ["https://a:1"]}, "token"))

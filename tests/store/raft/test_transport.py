@@ -16,7 +16,8 @@ from store.raft import transport
 from store.raft.codec import encode
 from store.raft.interface import Role
 from store.raft.transport import PROTOCOL_VERSION
-from tests.store.raft.cluster import Cluster, eventually, write_identity
+from tests.store.raft.cluster import Cluster, write_identity
+from tests.waiting import eventually
 
 ANSWER_S = 5.0
 

@@ -5,8 +5,7 @@ from __future__ import annotations
 import json
 import socket
 import ssl
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -14,6 +13,7 @@ import pytest
 
 from tests.control_plane.apiserver.harness import Harness, kubectls
 from tests.control_plane.apiserver.sample_server import DEFINITION, GROUP, ROOT, VERSION, SampleServer
+from tests.waiting import until
 
 Object = dict[str, Any]
 SERVICES = "/apis/apiregistration.k8s.io/v1/apiservices"
@@ -48,7 +48,7 @@ def registered(api: Harness, server: SampleServer) -> Iterator[SampleServer]:
         "caBundle": server.ca_bundle,
     }
     api.create(SERVICES, {"metadata": {"name": NAME}, "spec": spec})
-    wait_for(lambda: available(api)["status"] == "True", lambda: available(api))
+    until(lambda: available(api)["status"] == "True")
     yield server
     api.request("DELETE", f"{SERVICES}/{NAME}")
 
@@ -66,13 +66,6 @@ def available(api: Harness) -> Object:
     conditions = api.get(f"{SERVICES}/{NAME}").get("status", {}).get("conditions") or [{"status": ""}]
     found: Object = conditions[0]
     return found
-
-
-def wait_for(check: Callable[[], bool], shown: Callable[[], Any] = lambda: "") -> None:
-    until = time.monotonic() + DEADLINE_S
-    while not check():
-        assert time.monotonic() < until, json.dumps(shown())
-        time.sleep(0.05)
 
 
 def test_local_services(api: Harness) -> None:
@@ -226,7 +219,7 @@ def test_discovery(api: Harness, registered: SampleServer) -> None:
     def listed() -> list[str]:
         return [group["name"] for group in api.get("/apis")["groups"]]
 
-    wait_for(lambda: GROUP in listed(), listed)
+    until(lambda: GROUP in listed())
     group = api.get(f"/apis/{GROUP}")
     assert group["preferredVersion"] == {"groupVersion": f"{GROUP}/{VERSION}", "version": VERSION}
     accept = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList"
@@ -239,7 +232,7 @@ def test_discovery(api: Harness, registered: SampleServer) -> None:
 @pytest.mark.parametrize("binary", kubectls(), ids=lambda path: path.name)
 def test_kubectl_applies_and_changes(api: Harness, registered: SampleServer, binary: Path) -> None:
     """It reads in the other server's documents, which come through this one, how that is done."""
-    wait_for(lambda: f"apis/{GROUP}/{VERSION}" in api.get("/openapi/v3")["paths"])
+    until(lambda: f"apis/{GROUP}/{VERSION}" in api.get("/openapi/v3")["paths"])
     name = binary.name.replace(".", "-")
     for hosts, done in ((["a"], "created"), (["a"], "unchanged"), (["a", "b"], "configured")):
         flunder = {
@@ -255,7 +248,7 @@ def test_kubectl_applies_and_changes(api: Harness, registered: SampleServer, bin
 
 def test_openapi(api: Harness, registered: SampleServer) -> None:
     key = f"apis/{GROUP}/{VERSION}"
-    wait_for(lambda: key in api.get("/openapi/v3")["paths"])
+    until(lambda: key in api.get("/openapi/v3")["paths"])
     url = api.get("/openapi/v3")["paths"][key]["serverRelativeURL"]
     assert DEFINITION in api.get(url)["components"]["schemas"]
     v2 = api.get("/openapi/v2")
@@ -271,7 +264,7 @@ def test_kubectl(api: Harness, registered: SampleServer, kubectl: Path) -> None:
         "apiVersion": f"{GROUP}/{VERSION}",
         "metadata": {"name": "k", "namespace": "default"},
     }
-    wait_for(lambda: GROUP in [group["name"] for group in api.get("/apis")["groups"]])
+    until(lambda: GROUP in [group["name"] for group in api.get("/apis")["groups"]])
     shown = api.kubectl("get", "flunders", "k", "-o", "name", binary=kubectl).stdout
     assert shown == "flunder.wardle.example.com/k\n"
     assert "wardle/api" in api.kubectl("get", "apiservices", NAME, binary=kubectl).stdout
@@ -280,7 +273,7 @@ def test_kubectl(api: Harness, registered: SampleServer, kubectl: Path) -> None:
 def test_it_goes_away_and_comes_back(api: Harness, registered: SampleServer) -> None:
     path = "/apis/discovery.k8s.io/v1/namespaces/wardle/endpointslices"
     api.request("DELETE", f"{path}/api-1")
-    wait_for(lambda: available(api)["status"] == "False", lambda: available(api))
+    until(lambda: available(api)["status"] == "False")
     condition = available(api)
     assert condition["reason"] == "EndpointsNotFound"
     assert condition["message"] == 'cannot find endpointslices for service/api in "wardle"'
@@ -289,7 +282,7 @@ def test_it_goes_away_and_comes_back(api: Harness, registered: SampleServer) -> 
         answer = api.request("GET", f"{ROOT}/flunders")
         return (answer.status, answer.raw) == (503, b"service unavailable\n")
 
-    wait_for(refused)
+    until(refused)
     accept = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList"
 
     def freshness() -> str:
@@ -297,10 +290,10 @@ def test_it_goes_away_and_comes_back(api: Harness, registered: SampleServer) -> 
         found = next(item for item in items if item["metadata"]["name"] == GROUP)
         return str(found["versions"][0]["freshness"])
 
-    wait_for(lambda: freshness() == "Stale", freshness)
+    until(lambda: freshness() == "Stale")
     api.create(path, endpoints(registered.port))
-    wait_for(lambda: available(api)["status"] == "True", lambda: available(api))
-    wait_for(lambda: api.request("GET", f"{ROOT}/flunders").status == 200)
+    until(lambda: available(api)["status"] == "True")
+    until(lambda: api.request("GET", f"{ROOT}/flunders").status == 200)
 
 
 def test_a_sick_server(api: Harness, registered: SampleServer) -> None:
@@ -309,11 +302,11 @@ def test_a_sick_server(api: Harness, registered: SampleServer) -> None:
     service["spec"]["insecureSkipTLSVerify"] = True
     del service["spec"]["caBundle"]
     assert api.request("PUT", f"{SERVICES}/{NAME}", service).status == 200
-    wait_for(lambda: available(api)["status"] == "False", lambda: available(api))
+    until(lambda: available(api)["status"] == "False")
     assert available(api)["reason"] == "FailedDiscoveryCheck"
     assert "bad status from https://api.wardle.svc:443" in available(api)["message"]
     registered.healthy = True
-    wait_for(lambda: available(api)["status"] == "True", lambda: available(api))
+    until(lambda: available(api)["status"] == "True")
 
 
 def test_groups_of_custom_resources(api: Harness) -> None:
@@ -336,9 +329,9 @@ def test_groups_of_custom_resources(api: Harness) -> None:
     definitions = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
     api.create(definitions, crd)
     path = f"{SERVICES}/v1.aggregated.test.dev"
-    wait_for(lambda: api.request("GET", path).status == 200)
+    until(lambda: api.request("GET", path).status == 200)
     made = api.get(path)
     assert made["spec"]["groupPriorityMinimum"] == 1000
     assert made["metadata"]["labels"] == {"kube-aggregator.kubernetes.io/automanaged": "true"}
     api.request("DELETE", f"{definitions}/things.aggregated.test.dev")
-    wait_for(lambda: api.request("GET", path).status == 404)
+    until(lambda: api.request("GET", path).status == 404)

@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import json
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
 from typing import Any
@@ -15,6 +14,7 @@ import yaml
 from certs.kubeconfig import KubeConfig
 from tests.control_plane.apiserver.harness import Harness
 from tests.control_plane.apiserver.webhook_server import WebhookServer
+from tests.waiting import until
 
 Object = dict[str, Any]
 
@@ -37,7 +37,6 @@ POLICY: Object = {
         {"level": "Metadata", "omitStages": ["RequestReceived"]},
     ],
 }
-DEADLINE_S = 10.0
 
 
 @pytest.fixture(scope="module")
@@ -76,14 +75,6 @@ def complete(api: Harness, audit_id: str) -> list[Object]:
         return found if found and found[-1]["stage"] == "ResponseComplete" else []
 
     return until(ended)
-
-
-def until(condition: Callable[[], Any]) -> Any:
-    ends = time.monotonic() + DEADLINE_S
-    while not (found := condition()):
-        assert time.monotonic() < ends, "in vain"
-        time.sleep(0.01)
-    return found
 
 
 CONFIG_MAPS = "/api/v1/namespaces/default/configmaps"

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -18,9 +17,9 @@ from control_plane.apiserver.authn.user import UserInfo
 from tests.control_plane.apiserver.authn.test_outside import CLIENT, Issuer
 from tests.control_plane.apiserver.harness import Answer, Harness
 from tests.control_plane.apiserver.webhook_server import WebhookServer
+from tests.waiting import until
 
 Object = dict[str, Any]
-DEADLINE_S = 15.0
 
 
 def claims(text: str) -> cel.Program:
@@ -147,13 +146,6 @@ def test_bad_configurations(raw: bytes, why: str) -> None:
 def server() -> Iterator[WebhookServer]:
     with WebhookServer() as made:
         yield made
-
-
-def until(condition: Callable[[], bool]) -> None:
-    ends = time.monotonic() + DEADLINE_S
-    while not condition():
-        assert time.monotonic() < ends, "in vain"
-        time.sleep(0.05)
 
 
 def test_over_http(server: WebhookServer, tmp_path: Path) -> None:

@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import json
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -20,9 +19,9 @@ from control_plane.apiserver.authz.interface import Attributes
 from control_plane.apiserver.authz.webhook import ConditionsFailed, review_of
 from tests.control_plane.apiserver.harness import Harness
 from tests.control_plane.apiserver.webhook_server import WebhookServer
+from tests.waiting import until
 
 Object = dict[str, Any]
-DEADLINE_S = 15.0
 JANE = UserInfo("jane", "", ("devs",), {"scopes": ("read",)})
 PODS = Attributes(JANE, "list", resource="pods", namespace="a", version="v1")
 PATH = Attributes(JANE, "get", path="/metrics")
@@ -145,13 +144,6 @@ def test_bad_configurations(raw: bytes, why: str) -> None:
 def outside() -> Iterator[WebhookServer]:
     with WebhookServer() as server:
         yield server
-
-
-def until(condition: Callable[[], bool]) -> None:
-    ends = time.monotonic() + DEADLINE_S
-    while not condition():
-        assert time.monotonic() < ends, "in vain"
-        time.sleep(0.05)
 
 
 def test_over_http(outside: WebhookServer, tmp_path: Path) -> None:

@@ -1,6 +1,5 @@
 from __future__ import annotations
 
-import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
@@ -10,8 +9,8 @@ import pytest
 from tests.control_plane.apiserver.crd.converter import HOST_AND_PORT, HOST_PORT, Converter, plain
 from tests.control_plane.apiserver.crd.samples import definition
 from tests.control_plane.apiserver.harness import Harness
+from tests.waiting import until
 
-TIMEOUT_S = 10.0
 DEFINITIONS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 
 Object = dict[str, Any]
@@ -29,7 +28,7 @@ class Custom:
         self.api.create(DEFINITIONS, crd)
         name = crd["metadata"]["name"]
         self._made.append(name)
-        self.until("established", lambda: self.condition(name, "Established") == "True")
+        until(lambda: self.condition(name, "Established") == "True", "established")
         return f"/apis/{crd['spec']['group']}/{crd['spec']['versions'][0]['name']}"
 
     def condition(self, name: str, type_: str) -> str:
@@ -43,13 +42,6 @@ class Custom:
         answer = self.api.request("PUT", f"{DEFINITIONS}/{name}", crd)
         assert answer.status == 200, answer.raw
         return answer.body
-
-    def until(self, what: str, check: Callable[[], Any]) -> Any:
-        deadline = time.monotonic() + TIMEOUT_S
-        while not (found := check()):
-            assert time.monotonic() < deadline, f"not in time: {what}"
-            time.sleep(0.02)
-        return found
 
     def clean(self) -> None:
         for name in self._made:

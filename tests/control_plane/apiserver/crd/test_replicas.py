@@ -10,6 +10,7 @@ import pytest
 from tests.control_plane.apiserver.crd.conftest import DEFINITIONS, Custom
 from tests.control_plane.apiserver.crd.samples import cron_tab, definition
 from tests.control_plane.apiserver.harness import Harness
+from tests.waiting import until
 
 VISIBLE_WITHIN_S = 1.0
 
@@ -42,9 +43,9 @@ def test_a_definition_is_deleted_by_all_at_once(
     for number in range(20):
         api.create(url, cron_tab(crd, f"c{number}"))
     other.request("DELETE", f"{DEFINITIONS}/{crd['metadata']['name']}")
-    custom.until("gone", lambda: api.request("GET", f"{DEFINITIONS}/{crd['metadata']['name']}").status == 404)
+    until(lambda: api.request("GET", f"{DEFINITIONS}/{crd['metadata']['name']}").status == 404, "gone")
     for server in (api, other):
-        custom.until("not served", lambda server=server: server.request("GET", url).status == 404)
+        until(lambda server=server: server.request("GET", url).status == 404, "not served")
 
 
 def test_what_a_restarted_server_serves(api: Harness, custom: Custom, namespace: str) -> None:

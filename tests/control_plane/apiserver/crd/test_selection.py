@@ -11,6 +11,7 @@ from tests.control_plane.apiserver.crd.conftest import Custom
 from tests.control_plane.apiserver.crd.converter import HOST_AND_PORT, HOST_PORT, Converter, obj, paths, plain
 from tests.control_plane.apiserver.crd.samples import definition, spec_schema
 from tests.control_plane.apiserver.harness import Harness
+from tests.waiting import until
 
 Object = dict[str, Any]
 MERGE = {"Content-Type": "application/merge-patch+json"}
@@ -139,7 +140,7 @@ def test_a_policy_takes_its_parameters_in_the_version_it_names(
     def answer(host: str) -> int:
         return api.request("POST", maps, {"metadata": {"name": "m"}, "data": {"host": host}}).status
 
-    custom.until("refused", lambda: answer("x") == 422)
+    until(lambda: answer("x") == 422, "refused")
     assert answer("y") == 201
     api.request("DELETE", f"{admission}ybindings/{namespace}")
     api.request("DELETE", f"{admission}ies/{namespace}")

@@ -11,6 +11,7 @@ import pytest
 from tests.control_plane.apiserver.crd.conftest import DEFINITIONS, Custom
 from tests.control_plane.apiserver.crd.samples import SCHEMA, cron_tab, definition, version
 from tests.control_plane.apiserver.harness import Harness
+from tests.waiting import until
 
 MERGE = {"Content-Type": "application/merge-patch+json"}
 JSON_PATCH = {"Content-Type": "application/json-patch+json"}
@@ -75,14 +76,14 @@ def test_a_name_that_is_taken_waits_until_it_is_free(custom: Custom, crd: dict[s
     other["spec"]["names"] = {"plural": "tabs", "kind": "CronTab"}
     custom.api.create(DEFINITIONS, other)
     name = other["metadata"]["name"]
-    custom.until("refused", lambda: custom.condition(name, "NamesAccepted") == "False")
+    until(lambda: custom.condition(name, "NamesAccepted") == "False", "refused")
     found = custom.api.get(f"{DEFINITIONS}/{name}")["status"]["conditions"]
     told = {each["type"]: (each["reason"], each["message"]) for each in found}
     assert told["NamesAccepted"] == ("ListKindConflict", '"CronTabList" is already in use')
     assert told["Established"] == ("NotAccepted", "not all names are accepted")
     assert custom.api.request("GET", f"/apis/{group}/v1/tabs").status == 404
     custom.api.request("DELETE", f"{DEFINITIONS}/{crd['metadata']['name']}")
-    custom.until("accepted", lambda: custom.condition(name, "Established") == "True")
+    until(lambda: custom.condition(name, "Established") == "True", "accepted")
     assert custom.api.request("GET", f"/apis/{group}/v1/tabs").status == 200
     custom.api.request("DELETE", f"{DEFINITIONS}/{name}")
 
@@ -292,15 +293,15 @@ def test_instances_go_before_their_definition(
     api.create(crontabs, cron_tab(crd, "free"))
     name = crd["metadata"]["name"]
     api.request("DELETE", f"{DEFINITIONS}/{name}")
-    custom.until("free goes", lambda: api.request("GET", f"{crontabs}/free").status == 404)
+    until(lambda: api.request("GET", f"{crontabs}/free").status == 404, "free goes")
     marked = api.get(f"{DEFINITIONS}/{name}")
     assert marked["metadata"]["finalizers"] == ["customresourcecleanup.apiextensions.k8s.io"]
     assert custom.condition(name, "Terminating") == "True"
     assert api.request("POST", crontabs, cron_tab(crd, "new")).status == 405
     assert api.get(f"{crontabs}/held")["metadata"]["deletionTimestamp"]
     api.request("PATCH", f"{crontabs}/held", json.dumps({"metadata": {"finalizers": None}}), MERGE)
-    custom.until("definition goes", lambda: api.request("GET", f"{DEFINITIONS}/{name}").status == 404)
-    custom.until("no longer served", lambda: api.request("GET", crontabs).status == 404)
+    until(lambda: api.request("GET", f"{DEFINITIONS}/{name}").status == 404, "definition goes")
+    until(lambda: api.request("GET", crontabs).status == 404, "no longer served")
     assert crd["spec"]["group"] not in [each["name"] for each in api.get("/apis")["groups"]]
 
 
@@ -315,9 +316,9 @@ def test_who_refuses_deletions_keeps_no_definition(
     binding = {"metadata": {"name": name}, "spec": {"policyName": name, "validationActions": ["Deny"]}}
     api.create(f"{policies[:-3]}ybindings", binding)
     api.create(crontabs, cron_tab(crd, "kept"))
-    custom.until("refused", lambda: api.request("DELETE", f"{crontabs}/kept?dryRun=All").status == 422)
+    until(lambda: api.request("DELETE", f"{crontabs}/kept?dryRun=All").status == 422, "refused")
     api.request("DELETE", f"{DEFINITIONS}/{name}")
-    custom.until("definition goes", lambda: api.request("GET", f"{DEFINITIONS}/{name}").status == 404)
+    until(lambda: api.request("GET", f"{DEFINITIONS}/{name}").status == 404, "definition goes")
     api.request("DELETE", f"{policies[:-3]}ybindings/{name}")
     api.request("DELETE", f"{policies}/{name}")
 
@@ -335,7 +336,7 @@ def test_a_changed_schema_is_applied_to_what_is_there(
         found["spec"]["versions"][0]["schema"]["openAPIV3Schema"] = schema
 
     custom.update(crd["metadata"]["name"], change)
-    custom.until("defaulted", lambda: api.get(f"{crontabs}/a")["spec"].get("added") == "new")
+    until(lambda: api.get(f"{crontabs}/a")["spec"].get("added") == "new", "defaulted")
     assert "free" not in api.get(f"{crontabs}/a")["spec"]
     assert api.get(crontabs)["items"][0]["spec"]["added"] == "new"
 
@@ -352,9 +353,9 @@ def test_what_was_accepted_before_a_rule_is_warned_of(
         found["spec"]["versions"][0]["schema"]["openAPIV3Schema"] = schema
 
     custom.update(crd["metadata"]["name"], change)
-    custom.until(
-        "the rule holds",
+    until(
         lambda: api.request("POST", f"{crontabs}?dryRun=All", cron_tab(crd, "b", replicas=3)).status == 422,
+        "the rule holds",
     )
     made["metadata"]["labels"] = {"a": "b"}
     relabelled = api.request("PUT", f"{crontabs}/a", made)

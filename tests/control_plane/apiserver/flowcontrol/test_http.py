@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from pathlib import Path
@@ -12,19 +11,11 @@ from typing import Any
 import pytest
 
 from tests.control_plane.apiserver.harness import Answer, Harness
+from tests.waiting import until
 
 GROUP = "/apis/flowcontrol.apiserver.k8s.io/v1"
 LEVELS, SCHEMAS = f"{GROUP}/prioritylevelconfigurations", f"{GROUP}/flowschemas"
 LEVEL_HEADER, SCHEMA_HEADER = "x-kubernetes-pf-prioritylevel-uid", "x-kubernetes-pf-flowschema-uid"
-DEADLINE_S = 10.0
-
-
-def until(condition: Callable[[], Any]) -> Any:
-    ends = time.monotonic() + DEADLINE_S
-    while not (found := condition()):
-        assert time.monotonic() < ends, "in vain"
-        time.sleep(0.02)
-    return found
 
 
 def impersonated(api: Harness, user: str, path: str = "/version", **more: Any) -> Answer:

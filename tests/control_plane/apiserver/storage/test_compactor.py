@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
@@ -13,6 +12,7 @@ from control_plane.apiserver.storage.compactor import KEY, Compactor, Seen
 from store.client.errors import Compacted
 from store.client.types import Compare, KeyValue, Operation, PutResponse, RangeResponse, TxnResponse
 from tests.control_plane.apiserver.harness import Harness
+from tests.waiting import until
 
 PATH = "/api/v1/namespaces/default/configmaps"
 
@@ -74,10 +74,11 @@ def test_a_list_can_be_continued_for_an_interval(tmp_path: Path, changes: bool) 
         token = api.get(f"{PATH}?limit=1")["metadata"]["continue"]
         if changes:
             api.create(PATH, {"metadata": {"name": "c"}})
-        deadline = time.monotonic() + 20
-        while (answer := api.request("GET", f"{PATH}?continue={token}")).status == 200:
-            assert time.monotonic() < deadline, "nothing was compacted"
-            time.sleep(0.05)
+        answer = until(
+            lambda: api.request("GET", f"{PATH}?continue={token}"),
+            "a compaction",
+            wanted=lambda answer: answer.status != 200,
+        )
         assert (answer.status, answer.body["reason"]) == (410, "Expired")
         rest = api.get(f"{PATH}?continue={answer.body['metadata']['continue']}")["items"]
         assert [each["metadata"]["name"] for each in rest][:1] == ["b"]

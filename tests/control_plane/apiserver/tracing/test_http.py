@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from concurrent import futures
 from pathlib import Path
 from typing import Any
@@ -21,10 +20,10 @@ from control_plane.apiserver.tracing.configuration import BadTracing, TracingCon
 from control_plane.apiserver.tracing.export import span_name
 from tests.control_plane.apiserver.harness import Harness
 from tests.control_plane.apiserver.webhook_server import WebhookServer
+from tests.waiting import until
 
 Object = dict[str, Any]
 TRACE, PARENT = "4bf92f3577b34da6a3ce929d0e0e4736", "00f067aa0ba902b7"
-DEADLINE_S = 15.0
 
 
 class Collector:
@@ -76,14 +75,6 @@ def traced(tmp_path_factory: pytest.TempPathFactory, collector: Collector) -> It
     (directory / "tracing.yaml").write_text(yaml.safe_dump(document))
     with Harness(directory, f"--tracing-config-file={directory}/tracing.yaml") as harness:
         yield harness
-
-
-def until(condition: Callable[[], Any]) -> Any:
-    ends = time.monotonic() + DEADLINE_S
-    while not (found := condition()):
-        assert time.monotonic() < ends, "in vain"
-        time.sleep(0.05)
-    return found
 
 
 def test_a_trace_goes_on_through_the_server(traced: Harness, collector: Collector) -> None:

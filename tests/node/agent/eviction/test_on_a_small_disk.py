@@ -15,9 +15,10 @@ from node import linux
 from node.agent.eviction.manager import EvictionSettings
 from node.agent.eviction.thresholds import parse_thresholds
 from node.runtime.process.runtime import ProcessRuntime, kill_all
-from tests.node.agent.conftest import eventually, make_pod
+from tests.node.agent.conftest import make_pod
 from tests.node.agent.whole_agent import Node
 from tests.node.runtime.pods import NoNetwork
+from tests.waiting import eventually
 
 Obj = dict[str, Any]
 DISK = "96m"
@@ -78,7 +79,7 @@ def status(node: Node, name: str) -> Obj:
 
 async def ended(node: Node, name: str) -> Obj:
     return await eventually(
-        lambda: status(node, name).get("phase") == "Failed" and status(node, name), DEADLINE_S
+        lambda: status(node, name).get("phase") == "Failed" and status(node, name), timeout_s=DEADLINE_S
     )
 
 
@@ -95,7 +96,7 @@ async def test_the_one_that_fills_the_disk_is_evicted(start: Callable[..., Any])
     node = await start("nodefs.available<40Mi", transition_s=1.0)
     for name in ("modest", "moderate"):
         node.api.create(gvr.PODS, writes(name, mebibytes(1, "/cache/a")))
-        await eventually(partial(is_running, node, name), DEADLINE_S)
+        await eventually(partial(is_running, node, name), timeout_s=DEADLINE_S)
     node.api.create(gvr.PODS, writes("greedy", mebibytes(70, "/cache/a")))
     found = await ended(node, "greedy")
     assert found["reason"] == "Evicted"
@@ -106,7 +107,7 @@ async def test_the_one_that_fills_the_disk_is_evicted(start: Callable[..., Any])
     assert (target["status"], target["reason"], target["message"]) == (
         "True", "TerminationByKubelet", found["message"],
     )  # fmt: skip
-    await eventually(lambda: condition(node, "DiskPressure") == "False", DEADLINE_S)
+    await eventually(lambda: condition(node, "DiskPressure") == "False", timeout_s=DEADLINE_S)
     assert is_running(node, "modest")
     assert is_running(node, "moderate")
     own = re.search(r"Container main was using (\d+)Ki", found["message"])
@@ -160,12 +161,12 @@ async def test_a_volume_in_memory_ends_where_its_limit_is(start: Callable[..., A
         pytest.skip(node.runtime.isolation())
     script = f"{mebibytes(3, '/cache/a')} || echo full; grep ' /cache ' /proc/mounts"
     node.api.create(gvr.PODS, writes("web", script, {"medium": "Memory", "sizeLimit": "2Mi"}))
-    await eventually(lambda: node.phase("web") == "Running", DEADLINE_S)
+    await eventually(lambda: node.phase("web") == "Running", timeout_s=DEADLINE_S)
 
     def log() -> str:
         return "".join(path.read_text() for path in node.root.glob("logs/pods/default_web_*/main/0.log"))
 
-    await eventually(lambda: "tmpfs" in log(), DEADLINE_S)
+    await eventually(lambda: "tmpfs" in log(), timeout_s=DEADLINE_S)
     assert "full" in log()
     assert "size=2048k" in log()
     assert node.phase("web") == "Running"

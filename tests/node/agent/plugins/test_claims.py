@@ -9,9 +9,9 @@ import pytest
 
 from control_plane.client import gvr
 from node.agent.plugins.places import Places
-from tests.node.agent.conftest import eventually
 from tests.node.agent.plugins.claim_driver import NAME, ClaimDriver
 from tests.node.agent.whole_agent import Node, wanted
+from tests.waiting import eventually
 
 Obj = dict[str, Any]
 

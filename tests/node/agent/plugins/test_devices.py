@@ -10,9 +10,9 @@ import pytest
 from control_plane.client import gvr
 from node.agent.plugins.places import Places
 from node.rpc import CallFailed
-from tests.node.agent.conftest import eventually
 from tests.node.agent.plugins.device_plugin import RESOURCE, DevicePlugin
 from tests.node.agent.whole_agent import Node, wanted
+from tests.waiting import eventually
 
 Obj = dict[str, Any]
 

@@ -14,10 +14,10 @@ from control_plane.client import gvr
 from node.agent.plugins.places import Places
 from node.agent.volumes import csi
 from node.runtime.interface import Device
-from tests.node.agent.conftest import eventually
 from tests.node.agent.plugins.driver import Registrar
 from tests.node.agent.plugins.storage_driver import NAME, StorageDriver
 from tests.node.agent.whole_agent import Node, wanted
+from tests.waiting import eventually
 
 Obj = dict[str, Any]
 UNIQUE = f"kubernetes.io/csi/{NAME}^disk-1"

@@ -32,7 +32,7 @@ from tests.node.network.egress.conftest import (
     greet,
     greeted,
 )
-from tests.node.runtime.pods import eventually
+from tests.waiting import eventually
 
 
 async def test_a_pod_and_its_node_reach_the_outside_as_their_machine(world: World) -> None:

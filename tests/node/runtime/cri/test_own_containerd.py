@@ -30,7 +30,8 @@ from node.runtime.interface import (
     SandboxState,
 )
 from tests.node.runtime.cri.conftest import Node, running
-from tests.node.runtime.pods import Pods, eventually, is_alive
+from tests.node.runtime.pods import Pods, is_alive
+from tests.waiting import eventually
 
 CGROUPS = Path("/sys/fs/cgroup")
 

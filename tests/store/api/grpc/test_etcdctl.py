@@ -15,7 +15,9 @@ from pathlib import Path
 import pytest
 import pytest_asyncio
 
-from ...conftest import BalsaCluster, TlsFiles, balsa_cluster, eventually, needs_etcd, real_etcd
+from tests.waiting import eventually
+
+from ...conftest import BalsaCluster, TlsFiles, balsa_cluster, needs_etcd, real_etcd
 from .etcdctl import COMMAND_TIMEOUT_S, Etcdctl, kill, masked, transcript
 from .etcdctl_scripts import AUTH_SCRIPTS, SCRIPTS
 

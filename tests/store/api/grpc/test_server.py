@@ -16,8 +16,9 @@ from aetcd.rpc import rpc_pb2_grpc
 from store.api.grpc import frames as f
 from store.api.grpc.call import framed
 from store.api.grpc.header_block import literal
+from tests.waiting import eventually
 
-from ...conftest import BalsaCluster, TlsFiles, balsa_cluster, eventually
+from ...conftest import BalsaCluster, TlsFiles, balsa_cluster
 
 TIMEOUT_S = 10.0
 

@@ -2,17 +2,16 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable, Iterator
 from typing import Any
 
 import pytest
 
 from tests.control_plane.apiserver.harness import Answer, Harness
+from tests.waiting import until
 
 Object = dict[str, Any]
 BASE = "/apis/admissionregistration.k8s.io/v1"
-DEADLINE_S = 5.0
 
 
 @pytest.fixture
@@ -57,15 +56,6 @@ def try_to_create(api: Harness, namespace: str, data: Object | None = None, **mo
     return api.request("POST", path, obj, user=more.get("user", "admin"))
 
 
-def eventually(ask: Callable[[], Answer], wanted: Callable[[Answer], bool]) -> Answer:
-    until = time.monotonic() + DEADLINE_S
-    while True:
-        answer = ask()
-        if wanted(answer) or time.monotonic() > until:
-            return answer
-        time.sleep(0.02)
-
-
 def refused(answer: Answer) -> bool:
     return answer.status >= 400
 
@@ -76,7 +66,7 @@ def test_a_denial(api: Harness, namespace: str, apply: Any) -> None:
         {"expression": "!has(object.data) || size(object.data) <= 1", "message": "too much data"},
     ]
     apply("validating", {"validations": validations})
-    answer = eventually(lambda: try_to_create(api, namespace, {"a": "1", "b": "2"}), refused)
+    answer = until(lambda: try_to_create(api, namespace, {"a": "1", "b": "2"}), wanted=refused)
     message = (
         f"configmaps \"a\" is forbidden: ValidatingAdmissionPolicy '{namespace}' with binding '{namespace}' "
         "denied request: too much data"
@@ -127,7 +117,7 @@ def test_words(
     message: str,
 ) -> None:
     apply("validating", {"validations": [validation]})
-    answer = eventually(lambda: try_to_create(api, namespace, {"k": "w"}), refused)
+    answer = until(lambda: try_to_create(api, namespace, {"k": "w"}), wanted=refused)
     assert (answer.status, answer.body["reason"]) == (code, reason)
     assert answer.body["message"].endswith(f"denied request: {message}")
 
@@ -135,7 +125,7 @@ def test_words(
 def test_failures_may_be_ignored(api: Harness, namespace: str, apply: Any) -> None:
     validations = [{"expression": "object.spec.x == 1"}, {"expression": "object.data.k == 'v'"}]
     apply("validating", {"validations": validations, "failurePolicy": "Ignore"})
-    answer = eventually(lambda: try_to_create(api, namespace, {"k": "w"}), refused)
+    answer = until(lambda: try_to_create(api, namespace, {"k": "w"}), wanted=refused)
     assert answer.body["message"].endswith("denied request: failed expression: object.data.k == 'v'")
     assert try_to_create(api, namespace, {"k": "v"}).status == 201
 
@@ -152,7 +142,7 @@ def test_variables_and_the_request(api: Harness, namespace: str, apply: Any) -> 
         "request.resource.resource == 'configmaps'"
     )
     apply("validating", {"variables": variables, "validations": [{"expression": expression}]})
-    eventually(lambda: try_to_create(api, namespace, {"a": "1", "b": "2"}), refused)
+    until(lambda: try_to_create(api, namespace, {"a": "1", "b": "2"}), wanted=refused)
     assert try_to_create(api, namespace, {"a": "1"}).status == 201
 
 
@@ -162,7 +152,7 @@ def test_warnings_instead(api: Harness, namespace: str, apply: Any) -> None:
         {"validations": [{"expression": "false", "message": "mind this"}]},
         {"validationActions": ["Warn", "Audit"]},
     )
-    answer = eventually(lambda: try_to_create(api, namespace), lambda answer: bool(answer.warnings))
+    answer = until(lambda: try_to_create(api, namespace), wanted=lambda answer: bool(answer.warnings))
     assert answer.status == 201
     assert answer.warnings == [
         f"299 - \"Validation failed for ValidatingAdmissionPolicy '{namespace}' with binding '{namespace}': "
@@ -182,9 +172,9 @@ def test_match_conditions(api: Harness, namespace: str, apply: Any) -> None:
         f"/apis/rbac.authorization.k8s.io/v1/namespaces/{namespace}/rolebindings",
         {"metadata": {"name": "jane"}, "roleRef": role, "subjects": [subject]},
     )
-    answer = eventually(
+    answer = until(
         lambda: try_to_create(api, namespace, user="jane"),
-        lambda answer: "cannot create" not in answer.body.get("message", "cannot create"),
+        wanted=lambda answer: "cannot create" not in answer.body.get("message", "cannot create"),
     )
     assert answer.body["message"].endswith("no such key: labels")
     assert try_to_create(api, namespace, metadata={"labels": {"x": "z"}}, user="jane").status == 201
@@ -207,15 +197,15 @@ def test_params(api: Harness, namespace: str, apply: Any) -> None:
         },
         {"paramRef": {"selector": {"matchLabels": {"limit": "yes"}}, "parameterNotFoundAction": "Deny"}},
     )
-    missing = eventually(lambda: try_to_create(api, namespace, {"a": "1"}), refused)
+    missing = until(lambda: try_to_create(api, namespace, {"a": "1"}), wanted=refused)
     assert missing.body["message"].endswith(
         "failed to configure binding: no params found for policy binding with `Deny` parameterNotFoundAction"
     )
     labels = {"limit": "yes"}
     for name, most in (("one", "3"), ("two", "1")):
         api.create(secrets, {"metadata": {"name": name, "labels": labels, "annotations": {"max": most}}})
-    eventually(lambda: try_to_create(api, namespace, {"a": "1"}), lambda answer: answer.status == 201)
-    answer = eventually(lambda: try_to_create(api, namespace, {"a": "1", "b": "2"}), refused)
+    until(lambda: try_to_create(api, namespace, {"a": "1"}), wanted=lambda answer: answer.status == 201)
+    answer = until(lambda: try_to_create(api, namespace, {"a": "1", "b": "2"}), wanted=refused)
     assert answer.body["message"].endswith("denied request: more than 1")
 
 
@@ -233,7 +223,7 @@ def test_the_authorizer(api: Harness, namespace: str, apply: Any) -> None:
         },
     ]
     apply("validating", {"validations": validations})
-    answer = eventually(lambda: try_to_create(api, namespace), refused)
+    answer = until(lambda: try_to_create(api, namespace), wanted=refused)
     assert answer.body["message"].endswith("denied request: nobody may not")
 
 
@@ -307,9 +297,9 @@ def test_json_patches(api: Harness, namespace: str, apply: Any) -> None:
             "failurePolicy": "Fail",
         },
     )
-    answer = eventually(
+    answer = until(
         lambda: try_to_create(api, namespace, {"k": "v"}),
-        lambda answer: "labels" in answer.body.get("metadata", {}),
+        wanted=lambda answer: "labels" in answer.body.get("metadata", {}),
     )
     assert answer.body["metadata"]["labels"] == {"seen/by": "admin"}
     assert answer.body["data"] == {"k": "v", "a.b": "1"}
@@ -348,9 +338,9 @@ def test_apply_configurations(api: Harness, namespace: str, apply: Any) -> None:
     first = [{"name": "first", "image": "i"}]
     pod = {"metadata": {"name": "p"}, "spec": {"containers": containers, "initContainers": first}}
     path = f"/api/v1/namespaces/{namespace}/pods?dryRun=All"
-    answer = eventually(
+    answer = until(
         lambda: api.request("POST", path, pod),
-        lambda answer: len(answer.body.get("spec", {}).get("initContainers", [])) == 2,
+        wanted=lambda answer: len(answer.body.get("spec", {}).get("initContainers", [])) == 2,
     )
     assert answer.status == 201, answer.raw
     found = {each["name"]: each for each in answer.body["spec"]["initContainers"]}
@@ -362,7 +352,7 @@ def test_a_mutation_that_fails(api: Harness, namespace: str, apply: Any) -> None
     expression = "Object{data: Object.data{x: object.data.missing}}"
     mutation = {"patchType": "ApplyConfiguration", "applyConfiguration": {"expression": expression}}
     apply("mutating", {"mutations": [mutation], "reinvocationPolicy": "Never"})
-    answer = eventually(lambda: try_to_create(api, namespace, {"k": "v"}), refused)
+    answer = until(lambda: try_to_create(api, namespace, {"k": "v"}), wanted=refused)
     assert answer.status == 403
     assert answer.body["message"] == (
         f"policy '{namespace}' with binding '{namespace}' denied request: expression '{expression}' resulted "
@@ -384,7 +374,7 @@ def test_conditions_of_webhooks(api: Harness, namespace: str) -> None:
     }
     api.create(path, {"metadata": {"name": namespace}, "webhooks": [webhook]})
     try:
-        eventually(lambda: try_to_create(api, namespace, {"a": "1", "b": "2"}), refused)
+        until(lambda: try_to_create(api, namespace, {"a": "1", "b": "2"}), wanted=refused)
         assert try_to_create(api, namespace, {"a": "1"}).status == 201
         failing = try_to_create(api, namespace)
         assert failing.status == 403

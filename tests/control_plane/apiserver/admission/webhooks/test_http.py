@@ -10,10 +10,10 @@ import pytest
 
 from tests.control_plane.apiserver.harness import Answer, Harness, free_port
 from tests.control_plane.apiserver.webhook_server import WebhookServer, patch
+from tests.waiting import until
 
 Object = dict[str, Any]
 BASE = "/apis/admissionregistration.k8s.io/v1"
-DEADLINE_S = 5.0
 
 
 @pytest.fixture
@@ -67,16 +67,6 @@ def create(api: Harness, namespace: str, obj: Object, query: str = "") -> Answer
     return api.request("POST", f"/api/v1/namespaces/{namespace}/configmaps{query}", obj)
 
 
-def eventually(ask: Callable[[], Answer], wanted: Callable[[Answer], bool]) -> Answer:
-    """The first answer as wanted: another write of the configuration takes its moment to reach the cache."""
-    until = time.monotonic() + DEADLINE_S
-    while True:
-        answer = ask()
-        if wanted(answer) or time.monotonic() > until:
-            return answer
-        time.sleep(0.02)
-
-
 def refused(answer: Answer) -> bool:
     return answer.status >= 400
 
@@ -88,7 +78,7 @@ def test_a_refusal(api: Harness, namespace: str, server: WebhookServer, configur
         "warnings": ["this is your last warning"],
     }
     configure("validating", {"clientConfig": server.client("/validate")})
-    answer = eventually(lambda: create(api, namespace, config_map("a"), "?dryRun=All"), refused)
+    answer = until(lambda: create(api, namespace, config_map("a"), "?dryRun=All"), wanted=refused)
     assert answer.status == 403
     assert answer.body["message"] == (
         'admission webhook "w0.test.dev" denied the request: no config maps here'
@@ -118,9 +108,9 @@ def test_changes(api: Harness, namespace: str, server: WebhookServer, configure:
         {"op": "add", "path": "/notAField", "value": 1},
     )
     configure("mutating", {"clientConfig": server.client()})
-    answer = eventually(
+    answer = until(
         lambda: create(api, namespace, {"metadata": {"generateName": "a-"}, "data": {"k": "v"}}),
-        lambda answer: len(answer.body.get("data", {})) == 2,
+        wanted=lambda answer: len(answer.body.get("data", {})) == 2,
     )
     made = answer.body
     assert made["data"] == {"k": "v", "added": "yes"}
@@ -145,7 +135,7 @@ def test_deletion(api: Harness, namespace: str, server: WebhookServer, configure
         {"clientConfig": server.client(), "rules": [rule("configmaps", operations=("DELETE",))]},
     )
     path = f"/api/v1/namespaces/{namespace}/configmaps/a"
-    answer = eventually(lambda: api.request("DELETE", f"{path}?dryRun=All"), refused)
+    answer = until(lambda: api.request("DELETE", f"{path}?dryRun=All"), wanted=refused)
     assert answer.status == 400
     assert answer.body["message"] == (
         'admission webhook "w0.test.dev" denied the request without explanation'
@@ -167,7 +157,7 @@ def test_nobody_listens(api: Harness, namespace: str, configure: Any, policy: st
         {"clientConfig": client, "rules": [rule("secrets")]},
     )
     secrets = f"/api/v1/namespaces/{namespace}/secrets"
-    eventually(lambda: api.request("POST", secrets, {"metadata": {"name": "s"}}), refused)
+    until(lambda: api.request("POST", secrets, {"metadata": {"name": "s"}}), wanted=refused)
     answer = create(api, namespace, config_map("a"))
     assert answer.status == status
     if status == 500:
@@ -200,7 +190,7 @@ def test_bad_answers(
 ) -> None:
     server.whole = lambda review: whole
     configure("validating", {"clientConfig": server.client()})
-    answer = eventually(lambda: create(api, namespace, config_map("a"), "?dryRun=All"), refused)
+    answer = until(lambda: create(api, namespace, config_map("a"), "?dryRun=All"), wanted=refused)
     assert answer.status == 500
     assert 'failed calling webhook "w0.test.dev": ' in answer.body["message"]
     assert why in answer.body["message"]
@@ -209,7 +199,7 @@ def test_bad_answers(
 def test_a_stranger_answers(api: Harness, namespace: str, server: WebhookServer, configure: Any) -> None:
     with WebhookServer() as other:
         configure("validating", {"clientConfig": {**server.client(), "caBundle": other.ca_bundle}})
-        answer = eventually(lambda: create(api, namespace, config_map("a"), "?dryRun=All"), refused)
+        answer = until(lambda: create(api, namespace, config_map("a"), "?dryRun=All"), wanted=refused)
     assert "x509: certificate signed by unknown authority" in answer.body["message"]
     assert server.reviews == []
 
@@ -221,7 +211,7 @@ def test_it_takes_too_long(api: Harness, namespace: str, server: WebhookServer, 
 
     server.answer = slow
     configure("validating", {"clientConfig": server.client(), "timeoutSeconds": 1})
-    answer = eventually(lambda: create(api, namespace, config_map("a"), "?dryRun=All"), refused)
+    answer = until(lambda: create(api, namespace, config_map("a"), "?dryRun=All"), wanted=refused)
     assert answer.status == 500
     assert answer.body["message"].endswith('/?timeout=1s": context deadline exceeded')
 
@@ -231,7 +221,7 @@ def test_by_service(api: Harness, namespace: str, server: WebhookServer, configu
     server.answer = lambda request: {"allowed": False, "status": {"message": "reached"}}
     service = {"namespace": namespace, "name": "hook", "port": 8443, "path": "/by-service"}
     configure("validating", {"clientConfig": {"service": service, "caBundle": server.ca_bundle}})
-    missing = eventually(lambda: create(api, namespace, config_map("a"), "?dryRun=All"), refused)
+    missing = until(lambda: create(api, namespace, config_map("a"), "?dryRun=All"), wanted=refused)
     assert missing.body["message"] == (
         'Internal error occurred: failed calling webhook "w0.test.dev": failed to call webhook: Post '
         f'"https://hook.{namespace}.svc:8443/by-service?timeout=10s": service "hook" not found'
@@ -239,9 +229,9 @@ def test_by_service(api: Harness, namespace: str, server: WebhookServer, configu
     services = f"/api/v1/namespaces/{namespace}/services"
     ports = [{"name": "https", "port": 8443, "targetPort": 1}]
     api.create(services, {"metadata": {"name": "hook"}, "spec": {"ports": ports}})
-    empty = eventually(
+    empty = until(
         lambda: create(api, namespace, config_map("a"), "?dryRun=All"),
-        lambda answer: "not found" not in answer.body["message"],
+        wanted=lambda answer: "not found" not in answer.body["message"],
     )
     assert 'no endpoints available for service "hook"' in empty.body["message"]
     api.create(
@@ -253,9 +243,9 @@ def test_by_service(api: Harness, namespace: str, server: WebhookServer, configu
             "ports": [{"name": "https", "port": server.port}],
         },
     )
-    answer = eventually(
+    answer = until(
         lambda: create(api, namespace, config_map("a"), "?dryRun=All"),
-        lambda answer: "no endpoints" not in answer.body["message"],
+        wanted=lambda answer: "no endpoints" not in answer.body["message"],
     )
     assert answer.body["message"] == 'admission webhook "w0.test.dev" denied the request: reached'
     assert server.paths == ["/by-service?timeout=10s"]
@@ -266,7 +256,9 @@ def test_side_effects_and_dry_run(
     api: Harness, namespace: str, server: WebhookServer, configure: Any
 ) -> None:
     configure("mutating", {"clientConfig": server.client(), "sideEffects": "NoneOnDryRun"})
-    eventually(lambda: create(api, namespace, config_map("a"), "?dryRun=All"), lambda _: bool(server.reviews))
+    until(
+        lambda: create(api, namespace, config_map("a"), "?dryRun=All"), wanted=lambda _: bool(server.reviews)
+    )
     assert server.reviews[-1]["request"]["dryRun"] is True
 
 
@@ -286,9 +278,9 @@ def test_order_and_reinvocation(api: Harness, namespace: str, server: WebhookSer
         {"clientConfig": server.client("/first"), "reinvocationPolicy": "IfNeeded"},
         name=f"{namespace}-a",
     )
-    made = eventually(
+    made = until(
         lambda: create(api, namespace, config_map("a"), "?dryRun=All"),
-        lambda answer: len(answer.body["data"]) == 3,
+        wanted=lambda answer: len(answer.body["data"]) == 3,
     ).body
     assert [path[1:].partition("?")[0] for path in server.paths[-3:]] == ["first", "second", "first"]
     assert made["data"] == {"k": "v", "first": "13", "second": "2"}
@@ -315,9 +307,9 @@ def test_another_version(api: Harness, namespace: str, server: WebhookServer, co
         ],
     }
     path = f"/apis/autoscaling/v2/namespaces/{namespace}/horizontalpodautoscalers"
-    answer = eventually(
+    answer = until(
         lambda: api.request("POST", f"{path}?dryRun=All", {"metadata": {"name": "web"}, "spec": spec}),
-        lambda _: bool(server.reviews),
+        wanted=lambda _: bool(server.reviews),
     )
     assert answer.status == 201, answer.raw
     target = answer.body["spec"]["metrics"][0]["resource"]["target"]
@@ -346,14 +338,14 @@ def test_scale(api: Harness, namespace: str, server: WebhookServer, configure: A
     configure(
         "mutating", {"clientConfig": server.client(), "rules": [rule("deployments/scale", group="apps")]}
     )
-    scaled = eventually(
+    scaled = until(
         lambda: api.request(
             "PATCH",
             f"{path}/web/scale",
             {"spec": {"replicas": 5}},
             {"Content-Type": "application/merge-patch+json"},
         ),
-        lambda _: bool(server.reviews),
+        wanted=lambda _: bool(server.reviews),
     )
     assert scaled.body["spec"]["replicas"] == 2
     request = server.reviews[-1]["request"]
@@ -371,7 +363,7 @@ def test_objects_that_are_not_selected(
         {"clientConfig": server.client(), "objectSelector": {"matchLabels": {"strict": "yes"}}},
     )
     strict = config_map("strict", metadata={"labels": {"strict": "yes"}})
-    eventually(lambda: create(api, namespace, strict, "?dryRun=All"), refused)
+    until(lambda: create(api, namespace, strict, "?dryRun=All"), wanted=refused)
     assert create(api, namespace, config_map("lax")).status == 201
 
 

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import base64
 import json
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import closing
 from http.client import HTTPSConnection
 from pathlib import Path
@@ -16,9 +15,9 @@ import yaml
 
 from certs import tls
 from tests.control_plane.apiserver.harness import Harness, stop
+from tests.waiting import until
 
 SECRETS = "/api/v1/namespaces/default/secrets"
-DEADLINE_S = 15.0
 
 
 def key(name: str, byte: int) -> dict[str, Any]:
@@ -57,14 +56,6 @@ def stored(api: Harness, path: str) -> bytes:
         wanted = base64.b64encode(f"/registry/{path}".encode()).decode()
         asked.request("POST", "/v3/kv/range", json.dumps({"key": wanted}))
         return base64.b64decode(json.loads(asked.getresponse().read())["kvs"][0]["value"])
-
-
-def until(condition: Callable[[], Any]) -> Any:
-    ends = time.monotonic() + DEADLINE_S
-    while not (found := condition()):
-        assert time.monotonic() < ends, "in vain"
-        time.sleep(0.05)
-    return found
 
 
 def test_no_plaintext_reaches_the_store(encrypted: Harness) -> None:

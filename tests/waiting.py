@@ -1,0 +1,60 @@
+"""How tests wait: ask until the answer is the wanted one, and fail with the last answer at a deadline.
+
+`until` blocks, and `eventually` is the same for a test that runs in an event loop. The deadline only ends a test
+that has failed, so it is generous; it never states how quick something must be.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+import time
+from collections.abc import Callable
+from typing import Any
+
+TIMEOUT_S = 30.0
+SHORTEST_PAUSE_S = 0.005
+LONGEST_PAUSE_S = 0.1
+
+
+def until(
+    check: Callable[[], Any],
+    what: str = "",
+    timeout_s: float = TIMEOUT_S,
+    *,
+    wanted: Callable[[Any], Any] = bool,
+) -> Any:
+    """Return the first answer of `check` that is `wanted`, by default the first true one."""
+    __tracebackhide__ = True
+    began = time.monotonic()
+    while not wanted(answer := check()):
+        time.sleep(_pause_s(began, timeout_s, what, answer))
+    return answer
+
+
+async def eventually(
+    check: Callable[[], Any],
+    what: str = "",
+    timeout_s: float = TIMEOUT_S,
+    *,
+    wanted: Callable[[Any], Any] = bool,
+) -> Any:
+    """Do as `until` does, while the event loop goes on; `check` may be a coroutine function."""
+    __tracebackhide__ = True
+    began = time.monotonic()
+    while True:
+        answer = check()
+        if inspect.isawaitable(answer):
+            answer = await answer
+        if wanted(answer):
+            return answer
+        await asyncio.sleep(_pause_s(began, timeout_s, what, answer))
+
+
+def _pause_s(began: float, timeout_s: float, what: str, answer: Any) -> float:
+    """Grow with the time waited, so that a long wait leaves the CPU to what it waits for."""
+    __tracebackhide__ = True
+    waited_s = time.monotonic() - began
+    if waited_s > timeout_s:
+        raise AssertionError(f"not within {timeout_s:g} s: {what or 'the condition'}; last answer {answer!r}")
+    return min(max(waited_s / 20, SHORTEST_PAUSE_S), LONGEST_PAUSE_S)
