@@ -6,17 +6,18 @@ database has not changed.
 
 from __future__ import annotations
 
+import os
 import shutil
 import subprocess
 from pathlib import Path
 
-from node.images.errors import PullFailed
+from node.images.errors import EngineFailed, PullFailed
 from node.images.manifest import architecture
 
 SOCKET = Path("/run/containerd/containerd.sock")
 DATABASE = Path("/var/lib/containerd/io.containerd.metadata.v1.bolt/meta.db")
 NAMESPACES = ("default", "k8s.io")  # of nerdctl and ctr; of Kubernetes
-TIMEOUT_S = 5.0
+TIMEOUT_S = 60.0
 EXPORT_TIMEOUT_S = 600.0
 
 
@@ -29,12 +30,12 @@ class Containerd:
         ] = {}  # by name: when the database was changed, and the answer
 
     def identify(self, reference: str) -> str:
-        """The digest that it has for the name; empty when it has no such image, or cannot be asked."""
-        try:
-            changed = self._database.stat().st_mtime if self.path.exists() and shutil.which("ctr") else None
-        except OSError:  # it is not for us
+        """Return its digest for the name; empty if it has no such image, or does not run. Raises EngineFailed."""
+        if not os.access(self.path, os.W_OK) or not shutil.which("ctr"):
             return ""
-        if changed is None:
+        try:
+            changed = self._database.stat().st_mtime
+        except OSError:  # it is not for us
             return ""
         known = self._known.get(reference)
         if known is None or known[0] != changed:
@@ -59,7 +60,11 @@ class Containerd:
         """Its namespace and digest."""
         for namespace in NAMESPACES:
             try:
-                _, *rows = self._run(namespace, "ls", f"name=={reference}").splitlines()
+                _, *rows = self._run(namespace, "ls", f"name=={reference}", timeout_s=TIMEOUT_S).splitlines()
+            except subprocess.TimeoutExpired as error:
+                raise EngineFailed(
+                    f"the engine at {self.path} did not answer within {TIMEOUT_S:g} s"
+                ) from error
             except (OSError, subprocess.SubprocessError, ValueError):
                 return None
             for name, _, digest, *_ in map(str.split, rows):
@@ -67,7 +72,7 @@ class Containerd:
                     return namespace, digest
         return None
 
-    def _run(self, namespace: str, *words: str, timeout_s: float = TIMEOUT_S) -> str:
+    def _run(self, namespace: str, *words: str, timeout_s: float) -> str:
         command = ["ctr", "--address", str(self.path), "--namespace", namespace, "images", *words]
         done = subprocess.run(command, capture_output=True, text=True, timeout=timeout_s, check=True)
         return done.stdout

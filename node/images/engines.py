@@ -6,42 +6,80 @@ Docker and Podman speak the Engine API on a unix socket, of which two calls are 
     GET /images/NAME/json     what the name stands for now
     GET /images/NAME/get      the image as an archive
 
-`identify` is asked whenever a container is made, so it has to be quick: an engine that does not answer is left
-alone for a while.
+`identify` is asked whenever a container is made. A socket that takes no connection is no engine. One that does is
+waited for, and if it stays silent the container does not start: an older image, or a stranger's of the same name,
+would run in place of what the user has built.
 """
 
 from __future__ import annotations
 
+import asyncio
 import http.client
 import json
 import os
 import socket
+import threading
 import time
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import closing
+from concurrent.futures import Future
+from contextlib import closing, contextmanager
+from http import HTTPStatus
 from pathlib import Path
 from typing import Any, Protocol
 from urllib.parse import quote
 
+from node.images import docker_context
 from node.images.containerd import SOCKET, Containerd
-from node.images.errors import PullFailed
+from node.images.errors import EngineFailed, PullFailed
 from node.images.reference import DOCKER
 
-TIMEOUT_S = 2.0
+TIMEOUT_S = 60.0  # systemd starts Podman's service, and often Docker's, at the first connection
 EXPORT_TIMEOUT_S = 600.0  # without a byte of an archive: a large one is collected before it is sent
-SILENCE_S = 30.0
+SILENCE_S = 5.0  # after a timeout, those who queued meanwhile get the same error without waiting again
+MAX_ANSWER_BYTES = 1 << 20
+MAX_REASON_BYTES = 512
 CHUNK_BYTES = 1 << 20
 UNIX = "unix://"
+SWITCH = "BALSA_ENGINES"
 
 
 class Engine(Protocol):
     path: Path  # of its socket
 
     def identify(self, reference: str) -> str:
-        """The id that it has for the name; empty when it has no such image, or does not answer."""
+        """Return its id for the name; empty if it has no such image, or does not run. Raises EngineFailed."""
 
     def export(self, reference: str, target: Path) -> None:
-        """As an archive. Raises PullFailed."""
+        """Write the image as an archive. Raises PullFailed."""
+
+
+class Finder:
+    """Asks engines in their order, one question at a time, so that a silent one holds a single thread."""
+
+    def __init__(self, engines: Sequence[Engine]) -> None:
+        self._engines = engines
+        self._asking = asyncio.Lock()
+
+    async def find(self, reference: str) -> tuple[str, Engine | None]:
+        """Return the image's id and the first engine that has it, or ("", None). Raises EngineFailed."""
+        if not self._engines:
+            return "", None
+        async with self._asking:
+            answer: Future[tuple[str, Engine | None]] = Future()
+            answer.set_running_or_notify_cancel()
+            # Not the loop's executor: the agent would wait for that when it stops.
+            threading.Thread(target=self._ask, args=(reference, answer), daemon=True).start()
+            return await asyncio.wrap_future(answer)
+
+    def _ask(self, reference: str, answer: Future[tuple[str, Engine | None]]) -> None:
+        having = ((found, each) for each in self._engines if (found := each.identify(reference)))
+        try:
+            answer.set_result(next(having, ("", None)))
+        except EngineFailed as error:
+            advice = f"it may have this image, so repair or stop it, or start the cluster with {SWITCH}=off"
+            answer.set_exception(EngineFailed(f"{error}; {advice}"))
+        except Exception as error:
+            answer.set_exception(error)
 
 
 class Docker:
@@ -52,37 +90,49 @@ class Docker:
         self._again_s = 0.0
 
     def identify(self, reference: str) -> str:
-        """The id that it has for the name; empty when it has no such image, or does not answer."""
+        """Return its id for the name; empty if it has no such image, or does not run. Raises EngineFailed."""
+        silence = f"the engine at {self.path} did not answer"
         if time.monotonic() < self._again_s:
-            return ""
+            raise EngineFailed(f"{silence} within {TIMEOUT_S:g} s")
         try:
-            document = json.loads(b"".join(self._get(reference, "json", TIMEOUT_S)))
-            return str(document["Id"])
-        except (PullFailed, FileNotFoundError):
+            with self._get(reference, "json", TIMEOUT_S) as answer:
+                return str(json.loads(answer.read(MAX_ANSWER_BYTES))["Id"])
+        except _Absent:
             return ""
-        except (OSError, http.client.HTTPException, ValueError, KeyError, TypeError):
+        except TimeoutError as error:
             self._again_s = time.monotonic() + SILENCE_S
-            return ""
+            raise EngineFailed(f"{silence} within {TIMEOUT_S:g} s") from error
+        except (OSError, http.client.HTTPException) as error:
+            raise EngineFailed(f"{silence}: {error}") from error
+        except (ValueError, KeyError, TypeError, RecursionError) as error:
+            raise EngineFailed(f"the answer at {self.path} is not that of Docker or Podman") from error
 
     def export(self, reference: str, target: Path) -> None:
-        """As an archive. Raises PullFailed."""
+        """Write the image as an archive. Raises PullFailed."""
         try:
-            with target.open("wb") as file:
-                for piece in self._get(reference, "get", EXPORT_TIMEOUT_S):
+            with self._get(reference, "get", EXPORT_TIMEOUT_S) as answer, target.open("wb") as file:
+                while piece := answer.read(CHUNK_BYTES):
                     file.write(piece)
-        except (OSError, http.client.HTTPException) as error:
+        except (OSError, http.client.HTTPException, _Absent) as error:
             raise PullFailed(f"the engine at {self.path} does not give the image: {error}") from error
 
-    def _get(self, reference: str, what: str, timeout_s: float) -> Iterator[bytes]:
+    @contextmanager
+    def _get(self, reference: str, what: str, timeout_s: float) -> Iterator[http.client.HTTPResponse]:
         for name in _names(reference):
             with closing(_Connection(self.path, timeout_s)) as connection:
                 connection.request("GET", f"/images/{quote(name)}/{what}")
-                answer = connection.getresponse()
-                if answer.status == http.client.OK:
-                    while data := answer.read(CHUNK_BYTES):
-                        yield data
-                    return
-        raise PullFailed(f"the engine at {self.path} has no such image ({answer.status})")
+                with connection.getresponse() as answer:
+                    if answer.status == HTTPStatus.OK:
+                        yield answer
+                        return
+                    if answer.status >= HTTPStatus.INTERNAL_SERVER_ERROR:
+                        reason = answer.read(MAX_REASON_BYTES).decode(errors="replace").strip()
+                        raise EngineFailed(f"the engine at {self.path} answered {answer.status}: {reason}")
+        raise _Absent(f"it has no such image ({answer.status})")
+
+
+class _Absent(Exception):
+    """No engine listens for this user, or it has no such image."""
 
 
 def _names(reference: str) -> list[str]:
@@ -99,7 +149,12 @@ class _Connection(http.client.HTTPConnection):
     def connect(self) -> None:
         self.sock = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
         self.sock.settimeout(self.timeout)
-        self.sock.connect(str(self._path))
+        try:
+            self.sock.connect(str(self._path))
+        except (BlockingIOError, TimeoutError):  # it listens, and its backlog is full
+            raise
+        except OSError as error:
+            raise _Absent(str(error)) from error
 
 
 def at(path: Path) -> Engine:
@@ -108,7 +163,31 @@ def at(path: Path) -> Engine:
 
 
 def of_machine(environment: Mapping[str, Any] = os.environ) -> Sequence[Engine]:
-    """Where their sockets usually are; `$DOCKER_HOST` comes first. None of them need exist."""
+    """Return the engine that `docker` talks to, then those at the usual sockets. None of them need exist."""
+    return () if environment.get(SWITCH) == "off" else _OfMachine(environment)
+
+
+class _OfMachine(Sequence[Engine]):
+    """Reads Docker's context at each use: `docker context use` may come after `balsa up`."""
+
+    def __init__(self, environment: Mapping[str, Any]) -> None:
+        self._environment = environment
+        self._known: dict[Path, Engine] = {}
+
+    def __iter__(self) -> Iterator[Engine]:
+        return (self._known.setdefault(each, at(each)) for each in _sockets(self._environment))
+
+    def __getitem__(self, index: Any) -> Any:
+        return list(iter(self))[index]
+
+    def __len__(self) -> int:
+        return len(_sockets(self._environment))
+
+    def __bool__(self) -> bool:
+        return True
+
+
+def _sockets(environment: Mapping[str, Any]) -> list[Path]:
     home, runtime = Path(environment.get("HOME") or "/"), environment.get("XDG_RUNTIME_DIR")
     places = [
         Path("/var/run/docker.sock"),
@@ -118,7 +197,7 @@ def of_machine(environment: Mapping[str, Any] = os.environ) -> Sequence[Engine]:
     if runtime:
         places += [Path(runtime, "docker.sock"), Path(runtime, "podman/podman.sock")]
     places.append(Path("/run/podman/podman.sock"))
-    chosen = str(environment.get("DOCKER_HOST") or "")
+    chosen = docker_context.host(environment)
     if chosen.startswith(UNIX):
         places.insert(0, Path(chosen.removeprefix(UNIX)))
-    return [at(each) for each in dict.fromkeys([*places, SOCKET])]
+    return list(dict.fromkeys([*places, SOCKET]))

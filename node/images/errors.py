@@ -3,6 +3,7 @@
 ImagesError
 ├── PullFailed            the image cannot be had
 │   ├── Unreachable       nobody answered: no name, no route, refused, or silent
+│   ├── EngineFailed      an engine of this machine is there, but does not say whether it has the image
 │   ├── NotFound          there is no such image there
 │   └── Damaged           what came is not what its digest says, or is no image at all
 ├── InvalidName           this is no name of an image
@@ -23,6 +24,9 @@ class PullFailed(ImagesError):
 
 
 class Unreachable(PullFailed): ...
+
+
+class EngineFailed(PullFailed): ...
 
 
 class NotFound(PullFailed):

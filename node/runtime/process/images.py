@@ -15,7 +15,7 @@ from pathlib import Path
 
 from node.images import hosts
 from node.images.client import PullClient
-from node.images.engines import Engine
+from node.images.engines import Engine, Finder
 from node.images.errors import ImagesError, InUse, PullFailed, Unreachable
 from node.images.interface import NOBODY, HeldImage, PullMode, PullRequest
 from node.images.reference import repository, split
@@ -27,9 +27,6 @@ from node.runtime.process.decisions import HOST, REGISTRY, Decision, Decisions
 from node.runtime.process.known_images import KNOWN
 from node.runtime.process.records import ContainerRecord
 from node.runtime.process.set_images import Image, normalise, on_host_files
-from store.component import logs
-
-log = logs.get("node.images")
 
 HINT = "choose the command that runs for this image with `balsa image set`"
 
@@ -50,12 +47,12 @@ class ImageStore:
         self._store = store
         self._mode = mode
         self._is_offline = is_offline
-        self._engines = engines
+        self._engines = Finder(engines)
         self._decisions = Decisions(directory)
         self._client = PullClient(store.root, is_offline) if store else None
         self._uses = Uses(store.root, owner or directory) if store else None
         self._names: set[str] = set()  # of images that containers with a command ran as
-        self._damaged: set[str] = set()  # loaded images that cannot be unpacked for the users of now
+        self._damaged: dict[str, str] = {}  # why loaded images cannot be unpacked for the users of now
         self.obstacle = ""  # why no container can have files of its own here
 
     async def close(self) -> None:
@@ -143,7 +140,7 @@ class ImageStore:
 
     async def look(self, image: str) -> None:
         """Take what this machine's engines have under the name, if that is new, and unpack what was loaded for
-        other users than now. A fault of these is none of the image's: it may be elsewhere too."""
+        other users than now. Raises ImageError if either fails, so that no other image runs under the name."""
         reference = normalise(image)
         if self._store is None or self.obstacle or set_images.find(self._directory, reference):
             return
@@ -153,25 +150,28 @@ class ImageStore:
             if self._store.find(reference) is None and self._store.is_packed(known.id):
                 await self._restore(reference, known.id)
             return
-        for engine in self._engines:
-            found = await asyncio.to_thread(engine.identify, reference)
-            if found and (known is None or known.engine_id != found or self._store.find(reference) is None):
-                try:
-                    await self._client.take(reference, engine.path, found)
-                except ImagesError as error:
-                    log.warning("an engine does not give its image", image=reference, error=str(error))
-            if found:
-                return
+        try:
+            await self._take(reference, known.engine_id if known else "")
+        except ImagesError as error:
+            raise _error(error) from error
+
+    async def _take(self, reference: str, known_id: str) -> None:
+        assert self._client is not None
+        assert self._store is not None
+        found, engine = await self._engines.find(reference)
+        if engine is not None and (found != known_id or self._store.find(reference) is None):
+            await self._client.take(reference, engine.path, found)
 
     async def _restore(self, reference: str, image_id: str) -> None:
         assert self._client is not None
-        if image_id in self._damaged:
-            return
         try:
-            await self._client.restore(image_id)
+            if image_id not in self._damaged:
+                await self._client.restore(image_id)
+                return
         except ImagesError as error:
-            self._damaged.add(image_id)
-            log.warning("a loaded image cannot be unpacked", image=reference, error=str(error))
+            self._damaged[image_id] = str(error)
+        why = self._damaged[image_id]
+        raise ImageError("ErrImagePull", f'image "{reference}" cannot be unpacked; load it again: {why}')
 
     async def pull(self, image: str, has_command: bool, request: PullRequest = NOBODY) -> Image:
         """The newest that there is. Raises ImageError."""

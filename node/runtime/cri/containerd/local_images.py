@@ -18,8 +18,8 @@ from pathlib import Path
 from node.images import manifest
 from node.images.archive import Archive, Found, image_id_of
 from node.images.concurrency import locked
-from node.images.engines import Engine
-from node.images.errors import Damaged, ImagesError
+from node.images.engines import Engine, Finder
+from node.images.errors import Damaged, EngineFailed, ImagesError
 from node.images.store import LOADED, Store
 from node.images.unpacker import Part
 from node.runtime.interface import ImageError, RuntimeError_
@@ -33,7 +33,7 @@ class LocalImages:
     ) -> None:
         """`load` gives an archive to containerd."""
         self._store = store
-        self._engines = engines
+        self._engines = Finder(engines)
         self._load = load
         self._ids: dict[str, tuple[str, str]] = {}  # by name: its id at the source, and in containerd
         self._giving = asyncio.Lock()
@@ -41,7 +41,7 @@ class LocalImages:
     async def supply(self, reference: str, present_id: Callable[[], Awaitable[str]]) -> bool:
         """Whether this machine has the image; if so, containerd has the same now. `present_id` asks what containerd
         has under the name. Raises ImageError."""
-        source_id, engine = await asyncio.to_thread(self._source_of, reference)
+        source_id, engine = await self._source_of(reference)
         if not source_id:
             return False
         async with self._giving:
@@ -56,13 +56,14 @@ class LocalImages:
                     ) from error
         return True
 
-    def _source_of(self, reference: str) -> tuple[str, Engine | None]:
+    async def _source_of(self, reference: str) -> tuple[str, Engine | None]:
         name = self._store.name_of(reference)
         if name is not None and name.source == LOADED:
             return name.id, None
-        return next(
-            ((found, each) for each in self._engines if (found := each.identify(reference))), ("", None)
-        )
+        try:
+            return await self._engines.find(reference)
+        except EngineFailed as error:
+            raise ImageError("ErrImagePull", str(error)) from error
 
     async def _give(self, reference: str, source_id: str, engine: Engine | None) -> str:
         self._store.create()

@@ -1,0 +1,193 @@
+"""An engine that is slow or broken never lets an old or a public image run in place of the one that it has."""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+import json
+import os
+import socket
+from collections.abc import AsyncIterator, Iterator
+from pathlib import Path
+
+import pytest
+from aiohttp import web
+
+from node.images import containerd, engines
+from node.images.errors import EngineFailed
+from node.images.interface import PullMode
+from node.images.store import Store
+from node.runtime.cri.containerd.local_images import LocalImages
+from node.runtime.interface import ImageError
+from node.runtime.process.images import ImageStore
+from tests.node.images.build import Image, layer
+from tests.node.images.test_engines import FakeDocker
+
+NAME = "docker.io/library/shop:dev"
+
+
+class TroubledDocker(FakeDocker):
+    def __init__(self, path: Path) -> None:
+        super().__init__(path)
+        self.description: web.Response | None = None
+        self.archive: web.Response | None = None
+
+    async def _describe(self, request: web.Request) -> web.Response:
+        return self.description if self.description is not None else await super()._describe(request)
+
+    async def _save(self, request: web.Request) -> web.Response:
+        return self.archive if self.archive is not None else await super()._save(request)
+
+
+@pytest.fixture
+async def docker(tmp_path: Path) -> AsyncIterator[TroubledDocker]:
+    made = TroubledDocker(tmp_path / "docker.sock")
+    await made.start()
+    try:
+        yield made
+    finally:
+        await made.stop()
+
+
+@pytest.fixture
+def silent(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[socket.socket]:
+    """A socket as systemd holds it for a service that does not come up."""
+    monkeypatch.setattr(engines, "TIMEOUT_S", 0.02)
+    with socket.socket(socket.AF_UNIX) as made:
+        made.bind(str(tmp_path / "podman.sock"))
+        made.listen()
+        made.setblocking(False)
+        yield made
+
+
+def node(tmp_path: Path, store: Store, path: Path | str) -> ImageStore:
+    return ImageStore(tmp_path / "cluster", store, PullMode.AUTO, engines=[engines.at(Path(path))])
+
+
+async def test_a_silent_engine_is_named(tmp_path: Path, store: Store, silent: socket.socket) -> None:
+    images = node(tmp_path, store, silent.getsockname())
+    failures = await asyncio.gather(*(images.look("shop:dev") for _ in range(3)), return_exceptions=True)
+    for failure in failures:
+        assert isinstance(failure, ImageError)
+        assert failure.reason == "ErrImagePull"
+        assert f"the engine at {silent.getsockname()} did not answer" in str(failure)
+    silent.accept()[0].close()
+    with pytest.raises(BlockingIOError):  # the three containers have waited for one question, not for three
+        silent.accept()
+
+
+async def test_a_silent_engine_is_named_with_containerd_too(store: Store, silent: socket.socket) -> None:
+    async def unused(*_: object) -> str:
+        raise AssertionError
+
+    images = LocalImages(store, [engines.at(Path(silent.getsockname()))], unused)
+    with pytest.raises(ImageError, match="did not answer"):
+        await images.supply(NAME, unused)
+
+
+@pytest.mark.parametrize(
+    ("status", "body", "said"),
+    [
+        (503, '{"message": "Docker Desktop is manually paused"}', "503.*manually paused"),
+        (200, "<html>", "is not that of Docker or Podman"),
+        (200, "[" * 100_000, "is not that of Docker or Podman"),
+        (200, " " * (engines.MAX_ANSWER_BYTES + 1) + '{"Id": "a"}', "is not that of Docker or Podman"),
+    ],
+    ids=["paused", "no JSON", "deep", "long"],
+)
+async def test_an_answer_that_says_nothing_of_the_image(
+    tmp_path: Path, store: Store, docker: TroubledDocker, status: int, body: str, said: str
+) -> None:
+    docker.description = web.Response(status=status, text=body)
+    images = node(tmp_path, store, docker.path)
+    with pytest.raises(ImageError, match=said):
+        await images.look("shop:dev")
+    docker.description = None
+    await images.look("shop:dev")
+
+
+async def test_the_old_image_does_not_run_when_the_new_one_cannot_be_exported(
+    tmp_path: Path, store: Store, docker: TroubledDocker
+) -> None:
+    images = node(tmp_path, store, docker.path)
+    try:
+        docker.images[NAME] = Image([layer(("version", b"old"))])
+        await images.look("shop:dev")
+        docker.images[NAME] = Image([layer(("version", b"new"))])
+        docker.archive = web.json_response({"message": "no space left on device"}, status=500)
+        with pytest.raises(ImageError, match=f"{docker.path}.*no space left on device"):
+            await images.look("shop:dev")
+    finally:
+        await images.close()
+
+
+def test_a_socket_that_takes_no_connection_is_no_engine(tmp_path: Path) -> None:
+    closed = tmp_path / "podman"
+    closed.mkdir(mode=0)
+    with socket.socket(socket.AF_UNIX) as stale:
+        stale.bind(str(tmp_path / "stale.sock"))
+    paths = [
+        closed / "podman.sock",
+        closed / "containerd.sock",
+        tmp_path / "stale.sock",
+        tmp_path / ("x" * 200),
+    ]
+    try:
+        assert [engines.at(each).identify(NAME) for each in paths] == ["", "", "", ""]
+    finally:
+        closed.chmod(0o700)
+
+
+def test_a_silent_containerd(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    (tmp_path / "ctr").write_text("#!/bin/sh\nexec sleep 600\n")
+    (tmp_path / "ctr").chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=os.pathsep)
+    monkeypatch.setattr(containerd, "TIMEOUT_S", 0.02)
+    with pytest.raises(EngineFailed, match="did not answer"):
+        containerd.Containerd(tmp_path / "ctr", tmp_path / "ctr").identify(NAME)
+
+
+# ---- Docker's contexts
+
+
+def add_context(directory: Path, name: str, host: str) -> None:
+    place = directory / "contexts/meta" / hashlib.sha256(name.encode()).hexdigest()
+    place.mkdir(parents=True)
+    (place / "meta.json").write_text(json.dumps({"Name": name, "Endpoints": {"docker": {"Host": host}}}))
+
+
+@pytest.mark.parametrize(
+    ("config", "variables", "first"),
+    [
+        ('{"currentContext": "colima"}', {}, "/colima.sock"),
+        ('{"currentContext": "colima"}', {"DOCKER_CONTEXT": "rootless"}, "/rootless.sock"),
+        ('{"currentContext": "colima"}', {"DOCKER_CONTEXT": "default"}, "/var/run/docker.sock"),
+        ("{}", {"DOCKER_CONTEXT": "rootless", "DOCKER_HOST": "unix:///host.sock"}, "/host.sock"),
+        ('{"currentContext": "colima"}', {"DOCKER_HOST": "tcp://127.0.0.1:2375"}, "/var/run/docker.sock"),
+        ('{"currentContext": "colima"}', {"DOCKER_CONFIG": "/nowhere"}, "/var/run/docker.sock"),
+        ('{"currentContext": "remote"}', {}, "/var/run/docker.sock"),
+        ('{"currentContext": "removed"}', {}, "/var/run/docker.sock"),
+        ('{"currentContext": 7}', {}, "/var/run/docker.sock"),
+        ("[", {}, "/var/run/docker.sock"),
+    ],
+)
+def test_which_socket_comes_first(tmp_path: Path, config: str, variables: dict[str, str], first: str) -> None:
+    directory = tmp_path / ".docker"
+    add_context(directory, "colima", "unix:///colima.sock")
+    add_context(directory, "rootless", "unix:///rootless.sock")
+    add_context(directory, "remote", "ssh://me@build.example")
+    (directory / "config.json").write_text(config)
+    assert engines.of_machine({"HOME": str(tmp_path), **variables})[0].path == Path(first)
+
+
+def test_a_change_of_context_is_followed(tmp_path: Path) -> None:
+    found = engines.of_machine({"DOCKER_CONFIG": str(tmp_path)})
+    system = found[0]
+    add_context(tmp_path, "colima", "unix:///colima.sock")
+    (tmp_path / "config.json").write_text('{"currentContext": "colima"}')
+    assert found[0].path == Path("/colima.sock")
+    assert found[1] is system
+
+
+def test_engines_can_be_turned_off() -> None:
+    assert list(engines.of_machine({"BALSA_ENGINES": "off"})) == []
