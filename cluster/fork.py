@@ -9,16 +9,18 @@ from __future__ import annotations
 import ctypes
 import gc
 import importlib
+import json
 import os
 import signal
 import sys
 import traceback
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import NoReturn
+from typing import Any, NoReturn
 
 from certs import tls
 from cluster import components, heap
+from cluster.errors import ClusterError
 
 PR_SET_PDEATHSIG = 1
 PR_SET_NAME = 15
@@ -155,6 +157,26 @@ def _redirect(log: Path) -> None:
     os.dup2(null, 0)
     os.dup2(out, 1)
     os.dup2(out, 2)
+
+
+def call_in_child(work: Callable[[], Any]) -> Any:
+    """Return, as JSON carries it, the result of something that changes the process. Raises ClusterError."""
+    reader, writer = os.pipe()
+    pid = os.fork()
+    if pid == 0:
+        try:
+            os.write(writer, json.dumps({"result": work()}).encode())
+        except Exception as error:
+            os.write(writer, json.dumps({"error": str(error) or type(error).__name__}).encode())
+        finally:
+            os._exit(0)
+    os.close(writer)
+    with os.fdopen(reader, "rb") as file:
+        answer = json.loads(file.read() or b"{}")
+    os.waitpid(pid, 0)
+    if "result" not in answer:
+        raise ClusterError(answer.get("error", "the process that tried it was killed"))
+    return answer["result"]
 
 
 def close_others(keep: Sequence[int]) -> None:

@@ -16,6 +16,10 @@ from node.runtime.interface import RUNTIME_DEFAULT, SecurityContext
 
 UNCONFINED, LOCALHOST = "Unconfined", "Localhost"
 APPARMOR = Path("/sys/module/apparmor/parameters/enabled")
+NO_DEFAULT_PROFILE = (
+    "Container runs unconfined: it asks for the AppArmor profile RuntimeDefault, and that profile, "
+    "cri-containerd.apparmor.d, is not loaded on the host"
+)
 
 
 @dataclass(frozen=True, slots=True)

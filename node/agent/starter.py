@@ -77,6 +77,8 @@ class Starter:
                 await self.parts.runtime.remove_container(old.id)
             container_id = await self._create(pod, spec, sandbox, config)
             await self._start(pod, spec, container_id)
+            if config.security.apparmor:
+                await self._check_confinement(pod, spec, container_id)
             await self._post_start(pod, spec, container_id, sandbox)
         except Failed as failed:
             return self._problem(spec["name"], failed, before)
@@ -181,6 +183,10 @@ class Starter:
             self._warn(pod, spec, "Failed", f"Error: {error}")
             raise Failed("RunContainerError", str(error)) from error
         self._tell(pod, spec, "Started", "Container started")
+
+    async def _check_confinement(self, pod: Obj, spec: Obj, container_id: str) -> None:
+        if (await self.parts.runtime.container_status(container_id)).unconfined:
+            self._warn(pod, spec, "AppArmorUnconfined", confinement.NO_DEFAULT_PROFILE)
 
     async def _post_start(self, pod: Obj, spec: Obj, container_id: str, sandbox: SandboxStatus) -> None:
         hook = (spec.get("lifecycle") or {}).get("postStart")

@@ -226,6 +226,7 @@ class ContainerStatus:
     log_path: str = ""  # absolute
     pid: int = 0
     user: ContainerUser | None = None  # None: the runtime does not tell
+    unconfined: bool = False  # it asked for AppArmor's RuntimeDefault, and no such profile is loaded
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,6 +9,7 @@ from pathlib import Path
 
 from node.runtime.interface import PodResources
 from node.runtime.process.limits import CGROUP_ROOT, Limiter
+from node.runtime.process.shim import cgroups
 
 
 class PodGroups:
@@ -28,7 +29,8 @@ class PodGroups:
         """Raises OSError."""
         for path, value in self._limiter.of_pod(pod_uid, amounts):
             path.parent.mkdir(parents=True, exist_ok=True)
-            path.write_text(str(value))
+            with contextlib.suppress(FileNotFoundError):  # a controller or a file that this kernel lacks
+                cgroups.write(str(path), str(value))
 
     def first_process(self, pod_uid: str, container_id: str) -> int:
         """Of a running container, as it is numbered here; 0 when there is none."""

@@ -27,6 +27,14 @@ class Isolation:
     ids: int = 1  # users and groups, from 0 on, that a pod's processes can become
     overlay_options: str = ""  # of mount(2), after the directories
     layers_on_disk: bool = False  # else what a container writes has to be kept in memory
+    without_overlays: str = ""  # why no overlay can be mounted, not even in memory
+
+    @property
+    def obstacle_to_images(self) -> str:
+        """Say why no container can run on the files of an image; empty if they can."""
+        if not self.isolated:
+            return str(self)
+        return self.without_overlays and f"overlays cannot be mounted: {self.without_overlays}"
 
     def __str__(self) -> str:
         if not self.isolated:

@@ -1,8 +1,7 @@
-"""Resources of a container as control-group settings where groups can be made, else as rlimits.
+"""The resources of a container as settings of its cgroup, in which it also sees its own limits.
 
-Every container has a group, in which it sees its own limits. With rlimits, memory is RLIMIT_DATA (private
-writable memory; not RLIMIT_AS, which runtimes that reserve address space would trip over): the program sees a
-failed allocation instead of being killed.
+What is enforced follows from the controllers that this process can hand down. Without `cpu`, CPU time is not
+limited. Without `memory`, the shim watches resident memory instead (shim/memory_watch.py).
 """
 
 from __future__ import annotations
@@ -10,11 +9,13 @@ from __future__ import annotations
 import contextlib
 import hashlib
 import math
-from dataclasses import dataclass
+import os
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
 from node.runtime.interface import PodResources, Resources
+from node.runtime.process.shim import cgroups
 
 CGROUP_ROOT = Path("/sys/fs/cgroup")
 MIN_SHARES = 2  # what the kubelet sets for a container without a CPU request
@@ -44,18 +45,33 @@ class Limiter:
     cpu: Path = CGROUP_ROOT
     accounts: Path | None = None  # version 1, where the processor time is counted in a hierarchy of its own
     cpuset: Cpuset | None = None
+    controllers: tuple[str, ...] = ("memory", "cpu")  # version 2 may lack one of them
+
+    def enforces(self, controller: str) -> bool:
+        return bool(self.version) and controller in self.controllers
 
     @property
     def explanation(self) -> str:
-        return f"cgroup v{self.version}" if self.version else "rlimits (control groups are not writable)"
+        if not self.version:
+            return "a watch on resident memory (no cgroup can be made)"
+        missing = [f" without the {each} controller" for each in ("memory", "cpu") if not self.enforces(each)]
+        return f"cgroup v{self.version}{''.join(missing)}"
 
     def plan(self, container_id: str, resources: Resources, pod_uid: str = "") -> dict[str, Any]:
-        return self._plan(container_id, resources, pod_uid, set_all=False) if self.version else NO_PLAN
+        plan = self._plan(container_id, resources, pod_uid, set_all=False) if self.version else NO_PLAN
+        return plan | self._watch(resources)
 
-    def change(self, container_id: str, resources: Resources, pod_uid: str = "") -> dict[str, Any] | None:
-        """For a container that runs: every setting, since any may have been another. None: rlimits cannot be
-        raised without privileges, so that only a restart changes them."""
-        return self._plan(container_id, resources, pod_uid, set_all=True) if self.version else None
+    def change(self, container_id: str, resources: Resources, pod_uid: str = "") -> dict[str, Any]:
+        """Plan for a running container: every setting is written, since any may have had another value."""
+        plan = self._plan(container_id, resources, pod_uid, set_all=True) if self.version else NO_PLAN
+        return plan | self._watch(resources)
+
+    def _watch(self, resources: Resources) -> dict[str, Any]:
+        if self.enforces("memory"):
+            return {}
+        return {
+            "watch": [resources.memory_limit_bytes, resources.pod.memory_limit_bytes if resources.pod else 0]
+        }
 
     def of_pod(self, pod_uid: str, amounts: PodResources) -> Settings:
         """What a pod may have as a whole, for a runtime that makes the groups of containers itself."""
@@ -75,7 +91,7 @@ class Limiter:
             bounds = [pod._bound("pod", resources.pod), own._bound("", resources)]
             parents = [pod, self]
         settings += own._own_cpuset() + own._settings(resources, set_all)
-        if self.version == 2 and (resources.memory_limit_bytes or set_all):
+        if self.version == 2 and self.enforces("memory") and (resources.memory_limit_bytes or set_all):
             settings.append((own.memory / "memory.oom.group", 1))
         oom = "memory.events" if self.version == 2 else "memory.oom_control"
         return {
@@ -88,17 +104,15 @@ class Limiter:
         }
 
     def rlimits(self, resources: Resources) -> dict[str, int]:
-        limits = {"RLIMIT_CORE": 0}
-        if not self.version and resources.memory_limit_bytes:
-            limits["RLIMIT_DATA"] = resources.memory_limit_bytes
-        return limits
+        """Return the rlimits of a container. None stands for memory: they count address space, not its use."""
+        return {"RLIMIT_CORE": 0}
 
     # ---- one group, or with version 1 one of each kind
 
     def _within(self, name: str) -> Limiter:
         accounts = self.accounts / name if self.accounts else None
         cpuset = Cpuset(self.cpuset.group / name, self.cpuset.values) if self.cpuset else None
-        return Limiter(self.version, self.memory / name, self.cpu / name, accounts, cpuset)
+        return replace(self, memory=self.memory / name, cpu=self.cpu / name, accounts=accounts, cpuset=cpuset)
 
     def _directories(self) -> list[Path]:
         if self.version == 2:
@@ -110,7 +124,7 @@ class Limiter:
         """What hands the controllers to the groups below: each by itself, since one that is not ours to hand on
         would keep the others back."""
         if self.version == 2:
-            return [(self.memory / SUBTREE_CONTROL, each) for each in CONTROLLERS]
+            return [(self.memory / SUBTREE_CONTROL, f"+{each}") for each in self.controllers]
         return self._own_cpuset()
 
     def _own_cpuset(self) -> Settings:
@@ -141,9 +155,11 @@ def _settings_v1(group: Limiter, amounts: Amounts, set_all: bool) -> Settings:
 
 def _settings_v2(group: Limiter, amounts: Amounts, set_all: bool) -> Settings:
     settings: Settings = []
-    if amounts.memory_limit_bytes or set_all:
+    if group.enforces("memory") and (amounts.memory_limit_bytes or set_all):
         settings.append((group.memory / "memory.max", amounts.memory_limit_bytes or "max"))
         settings.append((group.memory / "memory.swap.max", 0))
+    if not group.enforces("cpu"):
+        return settings
     settings.append((group.memory / "cpu.weight", weight_of(amounts.cpu_shares)))
     if amounts.cpu_quota_us > 0 or set_all:
         quota = f"{amounts.cpu_quota_us or 'max'} {amounts.cpu_period_us}"
@@ -161,11 +177,28 @@ def weight_of(shares: int) -> int:
 def detect(owner: Path) -> Limiter:
     """What this process may do; `owner` (the runtime's directory) names its groups."""
     name = _name(owner)
-    with contextlib.suppress(OSError):
-        if (CGROUP_ROOT / "cgroup.controllers").exists():
-            return _detect_v2(name)
-        return _detect_v1(name)
+    with contextlib.suppress(OSError, KeyError):  # KeyError: a kernel without that controller
+        return _detect_v2(name) if is_unified() else _detect_v1(name)
     return Limiter(0)
+
+
+def is_unified() -> bool:
+    """Say whether the machine has cgroup v2 alone."""
+    return (CGROUP_ROOT / "cgroup.controllers").exists()
+
+
+def own_group() -> Path:
+    """Return this process's cgroup of version 2."""
+    return CGROUP_ROOT / _own_groups()[""].lstrip("/")
+
+
+def hand_down(group: Path) -> tuple[str, ...]:
+    """Enable what `group` has of CONTROLLERS for its children, and return the names of those that are enabled."""
+    for each in CONTROLLERS:
+        with contextlib.suppress(OSError):  # it was not delegated, or the kernel lacks it
+            cgroups.write(str(group / SUBTREE_CONTROL), each)
+    enabled = (group / SUBTREE_CONTROL).read_text().split()
+    return tuple(name for each in CONTROLLERS if (name := each.removeprefix("+")) in enabled)
 
 
 def sweep(owner: Path) -> None:
@@ -179,7 +212,7 @@ def sweep(owner: Path) -> None:
 
 
 def _groups(name: str) -> list[Path]:
-    if (CGROUP_ROOT / "cgroup.controllers").exists():
+    if is_unified():
         return [_parent_v2() / name]
     own = _own_groups()
     return [_group_v1(each, name) for each in ("memory", "cpu", "cpuacct", "cpuset") if each in own]
@@ -226,19 +259,20 @@ def _try(group: Path) -> None:
 
 
 def _detect_v2(name: str) -> Limiter:
-    """A sibling of our own group: a group that has processes cannot hand controllers to its children. Without
-    the memory's it is of no use; the processor's may be missing."""
+    """Try a sibling of our own cgroup, since one that has processes cannot hand controllers to its children."""
     (group,) = _groups(name)
+    if not os.access(group.parent / "cgroup.procs", os.W_OK):  # moving a process between siblings needs this
+        return Limiter(0)
     group.mkdir(exist_ok=True)
     try:
-        (group / SUBTREE_CONTROL).write_text(CONTROLLERS[0])
+        controllers = hand_down(group)
     finally:
         _try(group)
-    return Limiter(2, group, group)
+    return Limiter(2, group, group, controllers=controllers) if controllers else Limiter(0)
 
 
 def _parent_v2() -> Path:
-    own = CGROUP_ROOT / _own_groups()[""].lstrip("/")
+    own = own_group()
     return own.parent if own != CGROUP_ROOT else own
 
 

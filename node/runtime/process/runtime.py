@@ -98,7 +98,7 @@ class ProcessRuntime:
         (self._root / "probe").mkdir(parents=True, exist_ok=True)
         isolation = Isolation(**await self._spawner.probe(self._root / "probe"))
         await self._spawner.close()  # a node without pods needs none
-        self._images.obstacle = "" if isolation.isolated else str(isolation)
+        self._images.obstacle = isolation.obstacle_to_images
         self._host = spec.Host(isolation, limits.detect(self._root), hidden_paths(self._hidden))
         await asyncio.gather(*(self._adopt(record) for record in list(self._records.load_sandboxes())))
         limits.sweep(self._root)
@@ -322,13 +322,10 @@ class ProcessRuntime:
     async def _change_limits(self, container_id: str, old: Resources, new: Resources) -> None:
         sandbox = self._sandbox(self._container(container_id).record.sandbox_id)
         plan = self._host.limiter.change(container_id, new, sandbox.record.config.uid)
-        if plan is not None:
-            await self._running(container_id).request("update", cid=container_id, cgroups=plan)
-        elif old.memory_limit_bytes != new.memory_limit_bytes:
-            raise UpdateError(
-                "memory limits change only when the container is restarted, because control groups are "
-                "not writable"
-            )
+        answer = await self._running(container_id).request("update", cid=container_id, cgroups=plan)
+        is_unwatched = "watch" in plan and not answer.get("watched")  # by the shim of an earlier release
+        if is_unwatched and old.memory_limit_bytes != new.memory_limit_bytes:
+            raise UpdateError("the memory limit of this pod changes only when the pod is created again")
 
     def _new_sandbox(self, record: SandboxRecord) -> Sandbox:
         def changed() -> None:

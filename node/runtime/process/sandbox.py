@@ -87,6 +87,7 @@ class Container:
             log_path=self.log_path,
             pid=status.get("pid", 0),
             user=self.record.user,
+            unconfined=status.get("unconfined", False),
         )
 
 

@@ -51,6 +51,8 @@ def build(
     Raises CreateError."""
     if image.layers and not host.isolation.isolated:
         raise CreateError(f"image {image.reference!r} needs namespaces: {host.isolation.reason}")
+    if image.layers and host.isolation.without_overlays:
+        raise CreateError(f"image {image.reference!r} cannot run: {host.isolation.obstacle_to_images}")
     identity = identity_of(config, image)
     plan = host.limiter.plan(container_id, config.resources, sandbox.uid)
     return {

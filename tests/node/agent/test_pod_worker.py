@@ -121,6 +121,22 @@ async def test_the_handler_of_a_runtime_class(
     assert [text for kind, _, text in world.events.events if kind == "Warning"] == said
 
 
+@pytest.mark.parametrize("unconfined", [True, False])
+async def test_a_container_without_its_apparmor_profile_gets_an_event(
+    world: World, unconfined: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    real = world.runtime.container_status
+
+    async def container_status(container_id: str) -> Any:
+        return replace(await real(container_id), unconfined=unconfined)
+
+    monkeypatch.setattr(world.runtime, "container_status", container_status)
+    pod = make_pod(securityContext={"appArmorProfile": {"type": "RuntimeDefault"}})
+    world.run(pod)
+    await eventually(lambda: world.condition(pod, "Ready") == "True")
+    assert world.events.reasons() == ["Pulled", "Created", "Started", *["AppArmorUnconfined"] * unconfined]
+
+
 async def test_init_containers_run_in_order_before_the_main_ones(world: World) -> None:
     pod = make_pod(init=[{"name": "one", "image": "exit:0"}, {"name": "two", "image": "exit:0"}])
     world.run(pod)

@@ -268,12 +268,22 @@ async def test_an_adopted_container_remembers_its_change(
     assert (found.resources, found.annotations) == (wanted, {"note": "grown"})
 
 
-async def test_rlimits_change_with_a_restart_only(pods: Pods, runtime: ProcessRuntime) -> None:
+async def test_a_shim_without_the_memory_watch_keeps_its_memory_limits(
+    pods: Pods, runtime: ProcessRuntime, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """An earlier release's shim has set an rlimit, and answers a change with nothing."""
     runtime._host = dataclasses.replace(
         runtime._host, limiter=dataclasses.replace(runtime._host.limiter, version=0)
     )
     container = await pods.start("sleep 100", resources=Resources(memory_limit_bytes=64 * MIB))
-    with pytest.raises(UpdateError, match="only when the container is restarted"):
+    shim = runtime._running(container)
+    real = shim.request
+
+    async def request(operation: str, **fields: Any) -> Any:
+        return {} if operation == "update" else await real(operation, **fields)
+
+    monkeypatch.setattr(shim, "request", request)
+    with pytest.raises(UpdateError, match="only when the pod is created again"):
         await runtime.update_container(container, Resources(memory_limit_bytes=96 * MIB), {})
     shares = Resources(cpu_shares=512, memory_limit_bytes=64 * MIB)
     await runtime.update_container(container, shares, {})

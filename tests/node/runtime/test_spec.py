@@ -165,7 +165,7 @@ def test_a_change_sets_what_is_not_limited_any_more(version: int, expected: dict
     change = Limiter(version, *map(Path, names)).change("c", Resources())
     assert change is not None
     assert dict(change["settings"]) == expected
-    assert Limiter(0).change("c", Resources()) is None
+    assert Limiter(0).change("c", Resources()) == NO_PLAN | {"watch": [0, 0]}
 
 
 @pytest.mark.parametrize(
@@ -219,8 +219,8 @@ def test_the_groups_of_a_pod_that_has_limits(
 
 
 def test_without_control_groups() -> None:
-    assert Limiter(0).plan("c", LIMITED) == NO_PLAN
-    assert Limiter(0).rlimits(LIMITED)["RLIMIT_DATA"] == 64 * MIB
+    assert Limiter(0).plan("c", LIMITED) == NO_PLAN | {"watch": [64 * MIB, 0]}
+    assert "RLIMIT_DATA" not in Limiter(0).rlimits(LIMITED)
 
 
 def test_what_runtimes_of_version_1_look_for_besides() -> None:

@@ -1,9 +1,10 @@
-"""Limits by control groups, version 1 or 2, and what they tell afterwards.
+"""Limits by cgroups, version 1 or 2, and what they tell afterwards.
 
 A plan is made by the agent's side (see node/runtime/process/limits.py) and carried out here:
 `{"directories": the container's, "parents": what goes with the last one in it, "settings": [[file, value], ...],
 "oom": file with an oom_kill counter or "", "procs": files that take a process in,
 "bounds": [["pod" or "", memory limit in bytes, file with what is used, file with inactive_file], ...]}`.
+Where no cgroup limits memory, it also has `"watch": [the container's limit, the pod's]` for memory_watch.py.
 """
 
 from __future__ import annotations
@@ -37,16 +38,27 @@ def refuse_below_usage(plan: dict[str, Any]) -> None:
 
 def enter(plan: dict[str, Any], pid: int) -> None:
     for path in plan["procs"]:
-        with contextlib.suppress(ProcessLookupError), open(path, "w") as file:
-            file.write(str(pid))
+        with contextlib.suppress(ProcessLookupError):
+            write(path, str(pid))
 
 
 def create(plan: dict[str, Any]) -> None:
     for directory in plan["directories"]:
         os.makedirs(directory, exist_ok=True)
     for path, value in plan["settings"]:
-        with contextlib.suppress(FileNotFoundError), open(path, "w") as file:  # not in every kernel
-            file.write(value)
+        with contextlib.suppress(FileNotFoundError):  # not in every kernel
+            write(path, value)
+
+
+def write(path: str, value: str) -> None:
+    """Write to a file of a cgroup. With O_CREAT, cgroupfs would report a missing file as EACCES."""
+    descriptor = os.open(path, os.O_WRONLY | os.O_CLOEXEC)
+    try:
+        os.write(descriptor, value.encode())
+    except OSError as error:
+        raise OSError(error.errno, error.strerror, path) from None
+    finally:
+        os.close(descriptor)
 
 
 def oom_killed(plan: dict[str, Any]) -> bool:

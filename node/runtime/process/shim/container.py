@@ -18,7 +18,7 @@ from typing import Any
 
 from node.runtime.process.shim import one_user
 from node.runtime.process.shim.attachment import Attachment, Backlog
-from node.runtime.process.shim.launch import EXIT_START_ERROR
+from node.runtime.process.shim.launch import EXIT_START_ERROR, lacks_default_profile
 from node.runtime.process.shim.logs import LineSplitter, LogFile
 
 READ_BYTES = 64 * 1024
@@ -61,6 +61,7 @@ class Container:
         self.change_of_user = -1  # can be read when the program does that where it cannot be (one_user.py)
         self._last_output = b""  # only where there is one user
         self.killed_for = 0  # the signal whose default action we carried out
+        self.is_over_limit = False  # the memory watch has killed it
         self.status: dict[str, Any] = {
             "id": self.id,
             "state": "created",
@@ -104,6 +105,8 @@ class Container:
     def started(self, pid: int) -> None:
         self.pid = pid
         self.status |= {"state": "running", "pid": pid, "started_at_ns": time.time_ns()}
+        if lacks_default_profile(self.spec, pid):
+            self.status["unconfined"] = True
         self.save(durable=False)
 
     def failed_to_start(self, message: str) -> None:
@@ -127,12 +130,14 @@ class Container:
                 if not self.read(fd):
                     break
         code = os.waitstatus_to_exitcode(wait_status)
-        if code == -signal.SIGKILL and self.killed_for:
+        if code == -signal.SIGKILL and self.killed_for and not self.is_over_limit:
             code = -self.killed_for
         exit_code = 128 - code if code < 0 else code
         if code > 0 and any(map(one_user.is_refused_chown, self._last_output.splitlines())):
             self.status["message"] = one_user.WHY_NO_OWNER
-        reason = "OOMKilled" if oom_killed and code else "Error" if code else "Completed"
+        reason = (
+            "OOMKilled" if (oom_killed or self.is_over_limit) and code else "Error" if code else "Completed"
+        )
         self.status |= {
             "state": "exited",
             "pid": 0,

@@ -21,7 +21,7 @@ from collections.abc import Callable
 from typing import Any
 
 from node import linux
-from node.runtime.process.shim import capabilities, kernel_files, one_user, own_users
+from node.runtime.process.shim import capabilities, cgroups, kernel_files, one_user, own_users
 from node.runtime.process.shim.rootfs import Tree
 
 APPARMOR_FILES = ("/proc/self/attr/apparmor/exec", "/proc/self/attr/exec")
@@ -117,8 +117,8 @@ def terminal(spec: dict[str, Any], console: socket.socket) -> Stdio:
 
 def join_cgroups(spec: dict[str, Any]) -> None:
     for path in spec["cgroup_files"]:
-        with contextlib.suppress(OSError), open(path, "w") as file:
-            file.write("0")
+        with contextlib.suppress(OSError):
+            cgroups.write(path, "0")
 
 
 def enter_namespaces(pid: int, names: tuple[str, ...]) -> None:
@@ -266,6 +266,16 @@ def _choose_apparmor_profile(wanted: str) -> None:
     except OSError as error:
         if name == wanted:
             raise LaunchError("CreateError", f"apparmor profile not found {name}") from error
+
+
+def lacks_default_profile(spec: dict[str, Any], pid: int) -> bool:
+    """Say whether a program that was started with AppArmor's RuntimeDefault runs without that profile."""
+    if spec["apparmor"] != "RuntimeDefault":
+        return False
+    for name in ("apparmor/current", "current"):
+        with contextlib.suppress(OSError), open(f"/proc/{pid}/attr/{name}") as file:
+            return not file.read().startswith(CONTAINERDS_PROFILE)
+    return True
 
 
 def _reset_signals() -> None:

@@ -71,18 +71,26 @@ def _overlays(place: str, options: str) -> dict[str, Any]:
     """With which options an overlay can be made whose changes lie in `place`; if with none, they have to be kept in
     memory, as when `place` itself is on an overlay."""
     for number, more in enumerate((options + VOLATILE, options)):
-        lower, upper, work, target = (
-            f"{place}/{number}-{each}" for each in ("lower", "upper", "work", "all")
+        if not _overlay_problem(f"{place}/{number}", more):
+            return {"overlay_options": more, "layers_on_disk": True}
+    linux.mount("tmpfs", place, "tmpfs", linux.MS_NODEV)
+    problem = _overlay_problem(
+        f"{place}/memory", options
+    )  # in a user namespace, any kernel before 5.11 refuses
+    return {"overlay_options": options, "layers_on_disk": False, "without_overlays": problem}
+
+
+def _overlay_problem(prefix: str, options: str) -> str:
+    """Mount an overlay of new directories and write to it. Return what went wrong, if anything did."""
+    lower, upper, work, target = (f"{prefix}-{each}" for each in ("lower", "upper", "work", "all"))
+    for path in (lower, upper, work, target):
+        os.mkdir(path)
+    try:
+        linux.mount(
+            "overlay", target, "overlay", 0, f"lowerdir={lower},upperdir={upper},workdir={work}{options}"
         )
-        for path in (lower, upper, work, target):
-            os.mkdir(path)
-        try:
-            linux.mount(
-                "overlay", target, "overlay", 0, f"lowerdir={lower},upperdir={upper},workdir={work}{more}"
-            )
-        except OSError:
-            continue
-        os.close(os.open(target + "/file", os.O_CREAT | os.O_WRONLY))
-        linux.umount(target)
-        return {"overlay_options": more, "layers_on_disk": True}
-    return {"overlay_options": options, "layers_on_disk": False}
+    except OSError as error:
+        return os.strerror(error.errno or 0)
+    os.close(os.open(target + "/file", os.O_CREAT | os.O_WRONLY))
+    linux.umount(target)
+    return ""

@@ -5,7 +5,7 @@ Requests and answers are one JSON object per message of a SOCK_SEQPACKET connect
     start {cid}                          -> {status}                  when the program runs (exec succeeded)
     stop {cid, signal, timeout_s}        -> {status}                  when the container has ended
     signal {cid, signal}                 -> {}
-    update {cid, cgroups}                -> {}                        other limits, while it runs
+    update {cid, cgroups}                -> {watched}                 other limits, while it runs
     exec {cid, argv, tty} + 3 fds        -> {exit_code}               when it has ended; hanging up kills it
          with tty, without fds           -> {started} + the terminal's master, then {exit_code}
     attach {cid, stdin, outputs} + fds   -> {attached} + where to write input, then {ended} with the container
@@ -34,6 +34,7 @@ from node.runtime.process.shim.attachment import Attachment
 from node.runtime.process.shim.clients import Clients, Refused
 from node.runtime.process.shim.container import Container
 from node.runtime.process.shim.launch import LaunchError
+from node.runtime.process.shim.memory_watch import MemoryWatch
 from node.runtime.process.shim.output_watch import OutputWatch
 
 STALL_CHECK_S = 1.0  # whether somebody attached takes output at all
@@ -58,6 +59,7 @@ class Shim:
         self.selector = selectors.DefaultSelector()
         self.clients = Clients(listener, self.selector, self._dispatch, self._client_gone)
         self.output = OutputWatch(self.selector)
+        self.memory = MemoryWatch(self._roots)
         self.stopping = False
         self.wake_reader = -1  # a byte for each signal
 
@@ -81,6 +83,7 @@ class Shim:
             for container in self.containers.values():
                 self.output.drop_stalled(container)
             self._kill_overdue()
+            self._kill_over_limit()
         self._shut_down()
 
     def _handle(self, key: selectors.SelectorKey) -> None:
@@ -135,6 +138,7 @@ class Shim:
             self._publish(container)
             raise Refused(getattr(error, "kind", "CreateError"), message) from error
         container.started(pid)
+        self.memory.limit(cid, container.spec["cgroups"].get("watch", ()))
         self.output.start(container)
         if container.change_of_user >= 0:
             self.selector.register(
@@ -192,13 +196,16 @@ class Shim:
         container = self._container(request)
         if not container.running:
             raise Refused("NotRunning", "the container is not running")
+        watched = request["cgroups"].get("watch", ())
         try:
+            self.memory.refuse_below_usage(container.id, watched)
             processes.change_limits(container, request["cgroups"])
         except cgroups.BelowUsage as error:
             raise Refused("BelowUsage", str(error)) from error
         except OSError as error:
             raise Refused("UpdateError", f"cannot change its limits: {error}") from error
-        return {}
+        self.memory.limit(container.id, watched)
+        return {"watched": bool(watched)}
 
     def _signal(self, container: Container, number: int) -> None:
         if processes.signal_or_default(container, number):
@@ -289,6 +296,7 @@ class Shim:
         self._forget_change_of_user(container)
         container.exited(status, cgroups.oom_killed(container.spec["cgroups"]))
         cgroups.remove(container.spec["cgroups"])
+        self.memory.limit(container.id, ())
         self.deadlines.pop(container.id, None)
         for attachment in container.attachments:
             self.clients.answer(attachment.client, {"ended": True})
@@ -310,11 +318,11 @@ class Shim:
     def _next_deadline_s(self) -> float | None:
         if self.blocked:
             return RECHECK_S
+        now = time.monotonic()
+        due = [each for each in (*self.deadlines.values(), self.memory.due) if each is not None]
         if any(container.is_held for container in self.containers.values()):
-            return STALL_CHECK_S
-        if not self.deadlines:
-            return None
-        return max(min(self.deadlines.values()) - time.monotonic(), 0.0)
+            due.append(now + STALL_CHECK_S)
+        return max(min(due) - now, 0.0) if due else None
 
     def _look_again(self) -> None:
         for cid, number in list(self.blocked.items()):
@@ -329,6 +337,22 @@ class Shim:
                 del self.deadlines[cid]
                 if self.containers[cid].running:
                     processes.kill_everything(self.containers[cid])
+
+    def _kill_over_limit(self) -> None:
+        for cid in self.memory.poll():
+            container = self.containers[cid]
+            container.is_over_limit = True
+            processes.kill_everything(container)
+            for pid in self._execs_in(cid):
+                processes.kill_tree(pid)
+
+    def _roots(self) -> dict[str, list[int]]:
+        return {
+            cid: [each.pid, *self._execs_in(cid)] for cid, each in self.containers.items() if each.running
+        }
+
+    def _execs_in(self, cid: str) -> list[int]:
+        return [pid for pid, (_, inside) in self.execs.items() if inside == cid]
 
     def _lose_lifeline(self) -> None:
         """The cluster is being ended: how its containers end then says nothing about them."""

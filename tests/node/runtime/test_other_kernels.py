@@ -1,0 +1,92 @@
+"""Kernels that offer less: cgroups without some controllers, no overlays, no profile of AppArmor."""
+
+from __future__ import annotations
+
+import errno
+import os
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from cluster import fork
+from node import linux
+from node.runtime.interface import Resources, SecurityContext
+from node.runtime.process import limits
+from node.runtime.process.isolation import Isolation
+from node.runtime.process.limits import Limiter
+from node.runtime.process.shim import cgroups, launch
+from node.runtime.process.shim.probe import probe
+from tests.node.runtime.pods import Pods
+
+LIMITED = Resources(cpu_quota_us=50_000, memory_limit_bytes=2**26)
+
+
+@pytest.fixture
+def cgroup2() -> Path:
+    """Return a real mount: an ordinary directory would let the missing files be created."""
+    found = [point for point, kind in linux.mounts() if kind == "cgroup2"]
+    if not found:
+        pytest.skip("cgroup2 is not mounted")
+    return Path(found[0])
+
+
+def test_a_setting_that_the_kernel_lacks_is_left_out(cgroup2: Path) -> None:
+    cgroups.create({"directories": [], "settings": [[str(cgroup2 / "absent.weight"), "1"]]})
+
+
+def test_what_is_enforced_is_what_the_parent_hands_down(
+    cgroup2: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(limits, "CGROUP_ROOT", cgroup2)
+    parent = limits._parent_v2()
+    offered = (parent / "cgroup.subtree_control").read_text().split() if os.access(parent, os.W_OK) else []
+    limiter = limits.detect(tmp_path)
+    for each in ("memory", "cpu"):
+        assert limiter.enforces(each) == (each in offered)
+    assert not (parent / limits._name(tmp_path)).exists()
+
+
+@pytest.mark.parametrize(
+    ("controller", "files", "watch"),
+    [
+        ("memory", {"memory.max", "memory.swap.max", "memory.oom.group"}, None),
+        ("cpu", {"cpu.weight", "cpu.max"}, [2**26, 0]),
+    ],
+)
+def test_a_plan_uses_only_the_controllers_that_exist(controller: str, files: set[str], watch: Any) -> None:
+    plan = Limiter(2, Path("all"), Path("all"), controllers=(controller,)).plan("c", LIMITED)
+    settings = {Path(path).name: value for path, value in plan["settings"]}
+    assert settings.pop("cgroup.subtree_control") == f"+{controller}"
+    assert (set(settings), plan.get("watch")) == (files, watch)
+
+
+@pytest.mark.usefixtures("isolated")
+@pytest.mark.parametrize(
+    ("refused", "obstacle"),
+    [
+        pytest.param(2, "", id="on the disk"),
+        pytest.param(3, "overlays cannot be mounted: Operation not permitted", id="anywhere"),
+    ],
+)
+def test_overlays_are_refused(
+    refused: int, obstacle: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    real, refusals = linux.mount, [OSError(errno.EPERM, "mount")] * refused
+
+    def mount(source: str | None, *more: Any) -> None:
+        if source == "overlay" and refusals:
+            raise refusals.pop()
+        real(source, *more)
+
+    monkeypatch.setattr(linux, "mount", mount)
+    found = Isolation(**fork.call_in_child(lambda: probe(str(tmp_path))))
+    assert (found.isolated, found.layers_on_disk, found.obstacle_to_images) == (True, False, obstacle)
+
+
+async def test_a_container_that_lacks_the_default_profile_says_so(pods: Pods) -> None:
+    script = "cat /proc/self/attr/current 2>/dev/null; true"
+    asking = await pods.run(script, security=SecurityContext(apparmor="RuntimeDefault"))
+    log = Path(asking.log_path)
+    assert asking.unconfined == (not log.exists() or launch.CONTAINERDS_PROFILE not in log.read_text())
+    assert not (await pods.run(script)).unconfined
