@@ -7,7 +7,7 @@ import sys
 import time
 from functools import partial
 
-from cluster import fork, instances, plan, ports, store_members
+from cluster import fork, instances, plan, ports, scope, store_members
 from cluster import spec as specs
 from cluster.by_load import Numbers
 from cluster.errors import ClusterError
@@ -33,7 +33,9 @@ def main(home: Home, spec: ClusterSpec, lock: int, exec_: bool) -> int:
     try:
         if loss := store_members.loss(home, spec):
             raise ClusterError(loss)
+        unit = scope.settle(f"Balsa cluster in {home.root}")  # before anything is forked
         network = ClusterNetwork.create(home, spec)
+        log.info("systemd scope", unit=unit)
         _supervise(home, spec, network, exec_, lock, owner)
     except ClusterError as error:
         log.error("cannot start", reason=error)

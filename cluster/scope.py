@@ -1,0 +1,131 @@
+"""Move the supervisor into a transient systemd scope of its own, with `Delegate=yes`.
+
+A delegated unit is the only place where systemd lets another program make cgroups (its CGROUP_DELEGATION.md), and
+the scope outlives that of the terminal. Root asks the system's manager, an ordinary user their own. A cgroup that
+hands controllers down may hold no process, so the processes go into a leaf:
+
+    balsa-<PID>.scope/
+        supervisor/                 the supervisor, the components and the pods' shims
+        balsa-<node>/<container>/   made by the nodes, beside their own cgroup (node/runtime/process/limits.py)
+
+systemd removes the unit and all cgroups in it when its last process has ended, in whatever way.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import re
+import subprocess
+import time
+from pathlib import Path
+
+from node.runtime.process import limits
+from node.runtime.process.shim import cgroups
+
+SYSTEMD_BOOTED = Path("/run/systemd/system")  # sd_booted(3)
+RUNTIME_DIRECTORIES = Path("/run/user")
+MANAGER = ("org.freedesktop.systemd1", "/org/freedesktop/systemd1", "org.freedesktop.systemd1.Manager")
+LEAF = "supervisor"
+LOGIN_SCOPE = re.compile(r"session-\w+\.scope")
+UNLIMITED = str(2**64 - 1)
+MOVE_TIMEOUT_S = 60.0  # for a manager that keeps the job and does not run it
+POLL_INTERVAL_S = 0.002
+ASK_INTERVAL_S = 0.5
+
+
+class NoScope(Exception):
+    """The process stays in the cgroup where it was started; the message says why."""
+
+
+def enter(description: str) -> str:
+    """Move this process, which has no children yet, into a new scope. Return the unit's name; raise NoScope."""
+    if not SYSTEMD_BOOTED.is_dir():
+        raise NoScope("this machine does not run systemd")
+    if not limits.is_unified():
+        raise NoScope("this machine uses cgroup v1")
+    unit = f"balsa-{os.getpid()}.scope"
+    _call("StartTransientUnit", "ssa(sv)a(sa(sv))", unit, "fail", *_properties(description), "0")
+    _await_move(unit)
+    try:
+        _delegate(limits.own_group())
+    except OSError as error:
+        raise NoScope(f"systemd did not delegate {unit}: {error}") from error
+    return unit
+
+
+def settle(description: str) -> str:
+    """Give the supervisor a scope where one can be had. Return the unit's name, or why there is none."""
+    held = _hold_login()
+    try:
+        return enter(description)
+    except NoScope as error:
+        if held is not None:
+            os.close(held)
+        return f"none: {error}"
+
+
+def is_in_login_scope() -> bool:
+    """Say whether this process belongs to a login by SSH or on a console, and not to the user's manager."""
+    return limits.is_unified() and LOGIN_SCOPE.fullmatch(limits.own_group().name) is not None
+
+
+def _hold_login() -> int | None:
+    """Leave a process in the login's scope, which ends when the returned descriptor is closed.
+
+    logind stops the user's manager, and our scope with it, when the user's last session has no process left. With
+    this one, a cluster outlives a logout on exactly those machines on which `nohup` and tmux do.
+    """
+    if os.geteuid() == 0 or not is_in_login_scope():
+        return None
+    reader, writer = os.pipe()
+    with contextlib.suppress(OSError):
+        os.posix_spawnp("cat", ["balsa-login"], {}, file_actions=[(os.POSIX_SPAWN_DUP2, reader, 0)])
+    os.close(reader)
+    return writer
+
+
+def _properties(description: str) -> list[str]:
+    properties = (
+        ("Description", "s", description),
+        ("PIDs", "au", "1", str(os.getpid())),
+        ("Delegate", "b", "true"),
+        ("TasksMax", "t", UNLIMITED),  # the default is meant for one program
+        ("CollectMode", "s", "inactive-or-failed"),
+    )
+    return [str(len(properties)), *(word for each in properties for word in each)]
+
+
+def _call(method: str, *arguments: str) -> None:
+    """Call a method of the manager by busctl, which comes with systemd and has a time-out of its own."""
+    uid = os.geteuid()
+    command = ["busctl", "--user" if uid else "--system", "call", "--", *MANAGER, method, *arguments]
+    # `su` and cron set no XDG_RUNTIME_DIR or keep another user's, and a desktop may have a bus without systemd.
+    environment = {**os.environ, "DBUS_SESSION_BUS_ADDRESS": f"unix:path={RUNTIME_DIRECTORIES}/{uid}/bus"}
+    try:
+        done = subprocess.run(
+            command, env=environment, stdin=subprocess.DEVNULL, capture_output=True, errors="replace"
+        )
+    except OSError as error:
+        raise NoScope(f"cannot run busctl: {error.strerror}") from error
+    if done.returncode:
+        raise NoScope(f"systemd gives no scope: {done.stderr.strip()}")
+
+
+def _await_move(unit: str) -> None:
+    """Wait for the manager's job. A unit whose job has failed is collected, so that asking for it fails."""
+    began = asked = time.monotonic()
+    while limits.own_group().name != unit:
+        now = time.monotonic()
+        if now - began > MOVE_TIMEOUT_S:
+            raise NoScope(f"systemd did not start {unit} within {MOVE_TIMEOUT_S:.0f} s")
+        if now - asked > ASK_INTERVAL_S:
+            _call("GetUnit", "s", unit)
+            asked = time.monotonic()
+        time.sleep(POLL_INTERVAL_S)
+
+
+def _delegate(group: Path) -> None:
+    (group / LEAF).mkdir()
+    cgroups.write(str(group / LEAF / "cgroup.procs"), "0")
+    limits.hand_down(group)
