@@ -18,3 +18,8 @@ class Finding:
         yield f"{'!' if self.but else '✓'} {self.what:<9} {self.how}"
         for each in self.but:
             yield f"  {'':<9} {each}"
+
+
+def remedy(command: str) -> str:
+    """Word the line that tells how a "no" becomes a "yes"."""
+    return f"to change that: {command}"
