@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 
 from cluster.why import claims, images, nodes, scheduling
@@ -16,13 +17,14 @@ CONFIG_REASONS = (
     "RunContainerError",
     "PostStartHookError",
 )
-SETUP_EVENTS = (
-    "FailedMount",
-    "FailedAttachVolume",
-    "FailedMapVolume",
-    "FailedCreatePodSandBox",
-    "NetworkNotReady",
+SANDBOX_EVENTS = ("FailedCreatePodSandBox", "NetworkNotReady")
+SETUP_EVENTS = ("FailedMount", "FailedAttachVolume", "FailedMapVolume", *SANDBOX_EVENTS)
+# What a runtime says when the kernel has refused or delayed its own work, before the container's program ran.
+OF_THE_MACHINE = re.compile(
+    r"\[Errno \d+\]|cgroup|needs namespaces|overlays cannot be mounted|not started after|no space left on device"
 )
+OF_THE_POD = re.compile(r'exec: "|working directory|seccomp profile|Not a directory|Is a directory')
+OF_A_RUNTIME_CLASS = re.compile("runtimeclass|no runtime for")
 NEVER_RAN = "StartError"
 FORCE = "--force --grace-period=0"
 GRACE_SLACK_S = 10.0
@@ -115,8 +117,17 @@ def _ended_step(pod: Obj, reason: str) -> str:
 def _log_step(pod: Obj, container: str, ended: Obj, flags: str = "") -> str:
     """The log says why a program ended; one that could not be started has none."""
     if ended.get("reason") == NEVER_RAN:
-        return f"correct the command of the container {container}, or its image"
+        of_command = f"correct the command of the container {container}, or its image"
+        return _machine_step(pod) if _is_of_machine(ended.get("message") or "") else of_command
     return f"kubectl -n {meta.namespace_of(pod)} logs {meta.name_of(pod)} -c {container}{flags}"
+
+
+def _is_of_machine(message: str) -> bool:
+    return bool(OF_THE_MACHINE.search(message)) and not OF_THE_POD.search(message)
+
+
+def _machine_step(pod: Obj) -> str:
+    return f"see what this machine refuses: balsa doctor, and balsa logs {pod['spec'].get('nodeName')}"
 
 
 def _exit(ended: Obj) -> str:
@@ -182,6 +193,8 @@ def _of_this_machine(world: World, container: Obj) -> tuple[str, ...]:
 def _config(world: World, pod: Obj, container: Obj, reason: str, message: str) -> Cause:
     says = f"cannot start its container {container['name']} ({reason})"
     step = "correct the container's command or configuration"
+    if reason in ("CreateContainerError", "RunContainerError") and _is_of_machine(message):
+        step = _machine_step(pod)
     for kind in ("configmap", "secret"):
         if message.startswith(f'{kind} "') and "not found" in message:
             step = f"create the {kind} {message.split(chr(34))[1]}, or correct the reference to it"
@@ -290,6 +303,8 @@ def _setting_up(world: World, pod: Obj) -> Cause:
         return Cause(about, "waits for its volumes", because=because)
     if said := world.last_message(pod, *SETUP_EVENTS):
         step = "create the object that the message names, or correct the pod's volumes"
+        if said == world.last_message(pod, *SANDBOX_EVENTS) and not OF_A_RUNTIME_CLASS.search(said):
+            step = _machine_step(pod)
         return Cause(about, f"cannot be set up on {node}", (said,), do=(step,))
     if not (pod.get("status") or {}).get("startTime"):
         return Cause(

@@ -38,6 +38,8 @@ UNBOUND = "0/1 nodes are available: pod has unbound immediate PersistentVolumeCl
 PULLING = pod(status={"phase": "Pending", "startTime": ago(5)})
 
 NO_PROGRAM = {"exitCode": 128, "reason": "StartError", "message": 'exec: "shop": not found'}
+NO_CGROUP = {**NO_PROGRAM, "message": "[Errno 13] Permission denied: '/sys/fs/cgroup/c/cpu.weight'"}
+NO_DIRECTORY = "cannot enter the working directory '/x': [Errno 13] Permission denied: '/x'"
 
 
 def initializing(container: dict[str, Any], **fields: Any) -> dict[str, Any]:
@@ -253,6 +255,33 @@ PODS = [
         'exit code 128 (StartError): exec: "shop": not found',
         "correct the command of the container c, or its image",
         id="restarted without a program",
+    ),
+    pytest.param(
+        {"pods": [pod(status=containers({**CRASHED, "lastState": {"terminated": NO_CGROUP}}))]},
+        "cpu.weight",
+        "balsa doctor, and balsa logs node-1",
+        id="restarted because the machine refuses",
+    ),
+    pytest.param(
+        {"pods": [pod(status=waiting("RunContainerError", NO_CGROUP["message"]))]},
+        "cpu.weight",
+        "balsa doctor",
+        id="not started because the machine refuses",
+    ),
+    pytest.param(
+        {"pods": [pod(status=waiting("RunContainerError", NO_DIRECTORY))]},
+        "working directory",
+        "correct the container's command or configuration",
+        id="not started because of its working directory",
+    ),
+    pytest.param(
+        {
+            "pods": [(refused := pod(status={"phase": "Pending", "startTime": ago(9)}))],
+            "events": [event(refused, "FailedCreatePodSandBox", "[Errno 28] unshare")],
+        },
+        "cannot be set up on node-1",
+        "balsa doctor",
+        id="no sandbox",
     ),
     pytest.param(
         {
