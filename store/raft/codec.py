@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Sequence
+from operator import ge
 from types import GenericAlias
 from typing import Annotated, Any
 
@@ -156,8 +157,12 @@ def _check_whole(message: Message) -> None:
             index, term = entry_index, entry_term
         if term > message["term"]:
             raise ProtocolError("append_entries with an entry of a later term")
-    elif message["type"] == "propose" and len(message["numbers"]) != len(message["commands"]):
-        raise ProtocolError("propose with commands that have no number")
+    elif message["type"] == "propose":
+        numbers = message["numbers"]
+        if len(numbers) != len(message["commands"]):
+            raise ProtocolError("propose with commands that have no number")
+        if any(map(ge, numbers, numbers[1:])):  # the leader knows a resent proposal by that order alone
+            raise ProtocolError("propose with numbers that do not rise")
 
 
 class FrameReader:

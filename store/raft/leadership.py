@@ -25,7 +25,7 @@ class Leadership:
         self._requests = requests
         self._replication = replication
         self._transfer: tuple[int, float, bool] | None = None  # to whom, until when, whether it was told
-        self._leading = False
+        self._led_term = 0  # 0 while it does not lead
         self._announced = False
         self._leader = 0
 
@@ -38,16 +38,19 @@ class Leadership:
             self._requests.reads.reset()
             self._requests.connected_anew()
             _log.info("leader", term=core.term, leader=f"{core.leader:x}" if core.leader else "none")
-        if core.is_leader == self._leading:
+        # By term, not by role: a lone voter steps down and is elected again between two looks, and what waited in
+        # the term before is proposed again by whoever sent it.
+        led_term = core.term if core.is_leader else 0
+        if led_term == self._led_term:
             return
-        self._leading = core.is_leader
+        has_led, self._led_term = self._led_term != 0, led_term
         self._replication.reset()
         self._end_transfer()
-        if core.is_leader:
-            self._requests.lead()
-        else:
+        if has_led:
             self._requests.follow()
             self.announce(False)
+        if core.is_leader:
+            self._requests.lead()
 
     def disconnected(self, peer: int) -> None:
         if peer == self._leader:

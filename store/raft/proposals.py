@@ -1,20 +1,23 @@
 """Proposals that wait for their result, and what happens to each when leaders change.
 
-A proposal is named by (session, number): the session is this process's, the number counts up. It stays queued until
-a leader is known, is sent in one term, and is answered by the *local* state machine when an entry that carries its
-name is applied here. What was sent in term T stands in the log as an entry of term T or not at all (a leader takes
-only proposals of its own term), and terms never fall along the log; so when the first entry of a later term is
-applied and no result came, it is certain that it never will be: the proposal is queued again, under a new number,
-and nothing can be applied twice. Only a snapshot that jumps over entries, or the caller's patience, ends in
-OutcomeUnknown.
+A proposal stays queued until a leader is known. Then it is sent in one term under a name, (session, number): the
+session is this process's, the number counts up. It is answered by the *local* state machine when an entry that
+carries its name is applied here. What was sent in term T stands in the log as an entry of term T or not at all (a
+leader takes only proposals of its own term), and terms never fall along the log; so when the first entry of a later
+term is applied and no result came, it is certain that it never will be: the proposal loses its name and is queued
+again. Only a snapshot that jumps over entries, or the caller's deadline, ends in OutcomeUnknown.
 
     ┌▶ queued ──leader known──▶ sent(term) ──entry applied──▶ result
     │    │ deadline: NotLeader     │   │ deadline, or snapshot installed: OutcomeUnknown
     │    ▼                         │   ▼
     └──entry of a later term───────┘
 
+A proposal is either in the queue, without a name, or in the table of sent ones under its only name; each arrow
+takes it out of one before it enters the other. So it never has two names that can both commit.
+
 A proposal whose connection breaks is sent again to the same leader in the same term, which knows its number; that
-is no second proposal.
+is no second proposal. It stays in the table meanwhile: only its number is noted for resending, and a number whose
+proposal has left the table names nothing any more.
 """
 
 from __future__ import annotations
@@ -34,7 +37,7 @@ Done = Callable[[Any, RaftError | None], None]
 
 
 class Proposal(msgspec.Struct):
-    number: int
+    number: int  # 0 while it is queued
     command: bytes
     change: Change | None  # a change of members instead of a command
     deadline: float
@@ -48,16 +51,18 @@ class Proposals:
         self._limits = limits
         self._next_number = 1
         self._queued: deque[Proposal] = deque()
-        self._waiting: dict[int, Proposal] = {}  # queued and sent, by number
+        self._sent: dict[int, Proposal] = {}  # by number, rising
+        self._to_resend: deque[int] = deque()
         self._bytes = 0
         self._applied_term = 0
 
     def __len__(self) -> int:
-        return len(self._waiting)
+        return len(self._queued) + len(self._sent)
 
     @property
     def queued(self) -> bool:
-        return bool(self._queued)
+        """Whether `take` may have something."""
+        return bool(self._queued or self._to_resend)
 
     def submit(self, command: bytes, deadline: float, done: Done, change: Change | None = None) -> None:
         """Raises ProposalDropped, TooManyRequests."""
@@ -65,82 +70,93 @@ class Proposals:
             raise ProposalDropped(
                 f"the command has {len(command)} bytes, the limit is {self._limits.request_bytes}"
             )
-        in_flight, size = len(self._waiting), self._bytes + len(command)
-        if in_flight >= self._limits.in_flight or size > self._limits.in_flight_bytes:
+        size = self._bytes + len(command)
+        if len(self) >= self._limits.in_flight or size > self._limits.in_flight_bytes:
             raise TooManyRequests("too many requests")
         self._bytes = size
-        self._enqueue(Proposal(0, command, change, deadline, done))
+        self._queued.append(Proposal(0, command, change, deadline, done))
 
     def take(self, term: int) -> list[Proposal]:
-        """The next proposals to send in `term`, as many as fit one entry; a change of members travels alone."""
-        taken: list[Proposal] = []
-        queued, room_bytes = self._queued, self._limits.batch_bytes
-        while queued:
-            proposal = queued.popleft()
-            if proposal.number not in self._waiting or proposal.sent_term not in (None, term):
-                continue  # it has expired; and what was sent once is never sent in another term
-            room_bytes -= len(proposal.command)
-            if taken and (proposal.change or room_bytes < 0):
-                queued.appendleft(proposal)
-                break
-            proposal.sent_term = term
-            taken.append(proposal)
-            if proposal.change:
-                break
+        """Return the next proposals to send in `term`, as many as fit one entry, with rising numbers. A change of
+        members travels alone."""
+        if self._to_resend and (again := self._take_again(term)):
+            return again
+        taken = self._batch(self._queued)
+        for proposal in taken:
+            self._queued.popleft()
+            assert proposal.sent_term is None, f"proposal {proposal.number} is queued and sent"
+            proposal.number, proposal.sent_term = self._next_number, term
+            self._next_number += 1
+            self._sent[proposal.number] = proposal
         return taken
 
     def send_again(self, term: int) -> None:
-        """The connection to the leader of `term` is new: what was sent may be lost with the old one. The leader
-        tells by the numbers what it has already."""
-        self._queued.extendleft(reversed([each for each in self._sent() if each.sent_term == term]))
+        """Note that the connection to the leader of `term` is new: what was sent may be lost with the old one. The
+        leader tells by the numbers what it has already."""
+        self._to_resend = deque(number for number, each in self._sent.items() if each.sent_term == term)
 
     def resolve(self, session: int, numbers: Sequence[int], results: Sequence[Any]) -> None:
-        """An entry with these proposals was applied here."""
+        """Answer the proposals of an entry that was applied here."""
         if session == self.session:
             for number, result in zip(numbers, results, strict=True):
-                error = result if isinstance(result, RaftError) else None
-                self._finish(number, None if error else result, error)
+                proposal = self._sent.pop(number, None)
+                if proposal is not None:  # else it expired
+                    error = result if isinstance(result, RaftError) else None
+                    self._finish(proposal, None if error else result, error)
 
     def applied_entry(self, term: int) -> None:
-        """Call before the entry's own proposals are resolved: what was sent in an earlier term is lost."""
+        """Queue again what was sent in an earlier term. Call before the entry's own proposals are resolved."""
         if term > self._applied_term:
             self._applied_term = term
-            lost = [each for each in self._sent() if each.sent_term is not None and each.sent_term < term]
-            for proposal in lost:
-                del self._waiting[proposal.number]
-                proposal.sent_term = None
-                self._enqueue(proposal)
+            for proposal in self._pop_sent(lambda each: (each.sent_term or 0) < term):
+                proposal.number, proposal.sent_term = 0, None
+                self._queued.append(proposal)
 
     def snapshot_installed(self) -> None:
-        """Entries were skipped: whether they held a proposal of ours is not known here."""
-        for proposal in self._sent():
-            self._finish(
-                proposal.number, None, OutcomeUnknown("a snapshot from the leader took the entry's place")
-            )
+        """Give up what was sent: entries were skipped, and whether they held it is not known here."""
+        for proposal in self._pop_sent(lambda _: True):
+            self._finish(proposal, None, OutcomeUnknown("a snapshot from the leader took the entry's place"))
 
     def expire(self, now: float) -> None:
-        for proposal in [each for each in self._waiting.values() if each.deadline <= now]:
-            if proposal.sent_term is None:
-                error: RaftError = NotLeader("no leader was known in time")
-            else:
-                error = OutcomeUnknown("sent to the leader, but no result arrived in time")
-            self._finish(proposal.number, None, error)
+        for proposal in self._pop_queued(lambda each: each.deadline <= now):
+            self._finish(proposal, None, NotLeader("no leader was known in time"))
+        for proposal in self._pop_sent(lambda each: each.deadline <= now):
+            self._finish(proposal, None, OutcomeUnknown("sent to the leader, but no result arrived in time"))
 
     def abandon(self, unsent: RaftError, sent: RaftError) -> None:
-        for proposal in list(self._waiting.values()):
-            self._finish(proposal.number, None, unsent if proposal.sent_term is None else sent)
+        for proposal in self._pop_sent(lambda _: True) + self._pop_queued(lambda _: True):
+            self._finish(proposal, None, unsent if proposal.sent_term is None else sent)
 
-    def _enqueue(self, proposal: Proposal) -> None:
-        proposal.number = self._next_number
-        self._next_number += 1
-        self._waiting[proposal.number] = proposal
-        self._queued.append(proposal)
+    def _take_again(self, term: int) -> list[Proposal]:
+        """What was sent in one term is never resent in another."""
+        waiting = (self._sent[number] for number in self._to_resend if number in self._sent)
+        taken = self._batch(each for each in waiting if each.sent_term == term)
+        while self._to_resend and (not taken or self._to_resend[0] <= taken[-1].number):
+            self._to_resend.popleft()
+        return taken
 
-    def _sent(self) -> Iterable[Proposal]:
-        return [each for each in self._waiting.values() if each.sent_term is not None]
+    def _batch(self, proposals: Iterable[Proposal]) -> list[Proposal]:
+        """Return the first of these that fit one entry."""
+        batch: list[Proposal] = []
+        room_bytes = self._limits.batch_bytes
+        for proposal in proposals:
+            room_bytes -= len(proposal.command)
+            if batch and (proposal.change or room_bytes < 0):
+                break
+            batch.append(proposal)
+            if proposal.change:
+                break
+        return batch
 
-    def _finish(self, number: int, result: Any, error: RaftError | None) -> None:
-        proposal = self._waiting.pop(number, None)
-        if proposal is not None:  # else it expired
-            self._bytes -= len(proposal.command)
-            proposal.done(result, error)
+    def _pop_queued(self, chosen: Callable[[Proposal], bool]) -> list[Proposal]:
+        popped = [each for each in self._queued if chosen(each)]
+        if popped:
+            self._queued = deque(each for each in self._queued if not chosen(each))
+        return popped
+
+    def _pop_sent(self, chosen: Callable[[Proposal], bool]) -> list[Proposal]:
+        return [self._sent.pop(number) for number, each in list(self._sent.items()) if chosen(each)]
+
+    def _finish(self, proposal: Proposal, result: Any, error: RaftError | None) -> None:
+        self._bytes -= len(proposal.command)
+        proposal.done(result, error)

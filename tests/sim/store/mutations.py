@@ -418,11 +418,9 @@ def _duplicate(right: Any) -> Any:
 @mutation("proposed-again-in-a-later-term", Proposals, "send_again")
 def _again(right: Any) -> Any:
     def send_again(self: Proposals, term: int) -> None:
-        for proposal in self._sent():
+        for proposal in reversed(self._pop_sent(lambda _: True)):
             proposal.sent_term = None
-        self._queued.extendleft(
-            reversed([each for each in self._waiting.values() if each not in self._queued])
-        )
+            self._queued.appendleft(proposal)
 
     return send_again
 

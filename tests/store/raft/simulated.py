@@ -56,15 +56,13 @@ class SimulatedMember:
         self.id = ident(name)
         self.disk = disk
         self.machine = Toy()
-        config = RaftConfig(
-            name=name,
-            data_dir=Path("/") / name,
-            initial_members={each: url(each) for each in cluster.names},
-            cluster_token=TOKEN,
-            heartbeat_interval_s=0.1,
-            election_timeout_s=1.0,
-        )
-        self.config = replace(config, **{**cluster.settings, **settings})
+        usual = {
+            "initial_members": {each: url(each) for each in cluster.names},
+            "cluster_token": TOKEN,
+            "heartbeat_interval_s": 0.1,
+            "election_timeout_s": 1.0,
+        }
+        self.config = RaftConfig(name, Path("/") / name, **{**usual, **cluster.settings, **settings})
         self.storage = open_storage(self.config, disk, cluster.rng.getrandbits)
         if self.storage.snapshot is not None:
             self.machine.restore(self.storage.snapshots.chunks(self.storage.snapshot))
