@@ -1,0 +1,42 @@
+"""Timeouts that follow the peer's speed, as TCP's retransmission timeout does (RFC 6298).
+
+A fixed timeout on a wait that is tried again is too short for ever once the machine is slow enough: every attempt
+is given up just before its answer, and the next one adds to the load. So the timeout doubles whenever it expires,
+and comes back as answers get quick again. While all is well it has its least value, and a failover is as quick as
+that.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+
+HEADROOM = 3.0  # over the time of the last answer
+DECAY = 0.75  # for each quick answer: a few among slow ones do not take the headroom away
+
+
+class AdaptiveTimeout:
+    def __init__(self, least_s: float, most_s: float) -> None:
+        self.least_s = self.seconds = least_s
+        self._most_s = max(least_s, most_s)
+
+    def expired(self, waited_s: float) -> None:
+        """Grow from what that wait was given, so that many waits that expire together count as one."""
+        self.seconds = min(max(self.seconds, 2 * waited_s), self._most_s)
+
+    def answered(self, took_s: float) -> None:
+        self.seconds = min(max(self.least_s, HEADROOM * took_s, DECAY * self.seconds), self._most_s)
+
+    @asynccontextmanager
+    async def applied(self) -> AsyncIterator[None]:
+        """Do as `asyncio.timeout` does, and learn from the outcome. Any other error says nothing about speed."""
+        loop = asyncio.get_running_loop()
+        began, limit_s = loop.time(), self.seconds
+        try:
+            async with asyncio.timeout(limit_s):
+                yield
+        except TimeoutError:
+            self.expired(limit_s)
+            raise
+        self.answered(loop.time() - began)
