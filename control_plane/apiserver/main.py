@@ -19,6 +19,7 @@ from control_plane.api.registry import Registry
 from control_plane.apiserver.config import Config, config, parser
 from control_plane.apiserver.core import Core
 from control_plane.apiserver.server import HTTPServer
+from control_plane.apiserver.siblings import Siblings, StoreMonitor
 from control_plane.apiserver.storage.compactor import Compactor
 from control_plane.apiserver.wiring import Server, build
 from store.client.errors import StoreError
@@ -27,7 +28,6 @@ from store.component.process import FatalError, Lifecycle, run
 
 COMPONENT = "apiserver"
 WITHDRAW_TIMEOUT_S = 1.0
-STORE_LOOKS, STORE_LOOK_INTERVAL_S, STORE_LOOK_TIMEOUT_S = 2, 1.0, 2.5
 
 log = logs.get(COMPONENT)
 
@@ -48,7 +48,8 @@ async def _main(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
         server = build(settings)
     except CertsError as error:
         raise FatalError(str(error)) from error
-    http = HTTPServer(server.pipeline, _sockets(settings), server.tls_context)
+    sockets = _sockets(settings)
+    http = HTTPServer(server.pipeline, sockets, server.tls_context)
     await http.start()
     if settings.listen_fds:
         asyncio.get_running_loop().add_signal_handler(signal.SIGUSR1, http.part)
@@ -63,7 +64,7 @@ async def _main(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
         *(asyncio.create_task(reloading.run()) for reloading in server.reloading),
     ]
     if settings.listen_fds:
-        tasks.append(asyncio.create_task(_stand_back_without_store(server.core, http)))
+        tasks.append(asyncio.create_task(_stand_back_without_store(server.core, http, sockets[0])))
     if settings.compaction_interval_s:
         compactor = Compactor(server.client, settings.compaction_interval_s)
         tasks.append(asyncio.create_task(compactor.run()))
@@ -106,32 +107,13 @@ async def _bootstrap(server: Server) -> None:
     await asyncio.gather(*background)
 
 
-async def _stand_back_without_store(core: Core, http: HTTPServer) -> None:
-    """Elsewhere a load balancer would take a server out that is not ready; a shared socket does not."""
-    await core.feed.synced.wait()
-    while True:
-        await _until_store(core, answers=False)
-        log.warning("the store does not answer, leaving clients to other servers")
-        core.has_store = False
+async def _stand_back_without_store(core: Core, http: HTTPServer, shared: socket.socket) -> None:
+    def send_watchers_away(is_standing_back: bool) -> None:
+        core.has_store = not is_standing_back
         core.feed.wake_watchers()
-        async with asyncio.TaskGroup() as group:
-            await http.stand_back(until=group.create_task(_until_store(core, answers=True)))
-        core.has_store = True
-        log.info("the store answers again")
 
-
-async def _until_store(core: Core, answers: bool) -> None:
-    """Each look asks anew, and a failure only counts when it lasts: this process may have been frozen."""
-    in_a_row = 0
-    while in_a_row < STORE_LOOKS:
-        await asyncio.sleep(0 if in_a_row else STORE_LOOK_INTERVAL_S)
-        try:
-            async with asyncio.timeout(STORE_LOOK_TIMEOUT_S):
-                await core.freshness.store_revision()
-            has_answered = True
-        except (StoreError, TimeoutError):
-            has_answered = False
-        in_a_row = in_a_row + 1 if has_answered is answers else 0
+    await core.feed.synced.wait()
+    await StoreMonitor(Siblings(shared), http, core.freshness.store_revision, send_watchers_away).run()
 
 
 async def _stop(server: Server, http: HTTPServer, settings: Config) -> None:

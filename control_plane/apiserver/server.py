@@ -7,6 +7,7 @@ import socket
 import ssl
 from collections.abc import Sequence
 from functools import partial
+from typing import Any
 
 from control_plane.apiserver.http1.connection import Handler, HttpConnection, Serving
 from store.component import tls_layer
@@ -34,7 +35,7 @@ class HTTPServer:
         await self._listen()
         self._sweep.set(asyncio.get_running_loop().time() + KEEPALIVE_TIMEOUT_S)
 
-    async def stand_back(self, until: asyncio.Future[None]) -> None:
+    async def stand_back(self, until: asyncio.Future[Any]) -> None:
         """Send clients to others that accept on the same sockets. Connections that nobody else takes are still
         taken, so that they get an error instead of silence."""
         self._serving.draining = True

@@ -1,0 +1,104 @@
+"""API servers that accept on one socket: one that has lost the store leaves its clients to one that has not.
+
+Elsewhere a load balancer would take a server out that is not ready; a shared socket does not. A server that reaches
+the store says so by a POSIX lock on the socket, on the byte at its own PID. The kernel takes the lock away when the
+process ends. So the only server never stands back, and neither do all of them when the store is slow for all.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import fcntl
+import os
+import socket
+from collections.abc import Awaitable, Callable
+
+from control_plane.apiserver.server import HTTPServer
+from store.client.errors import StoreError
+from store.component import logs
+from store.component.timeouts import AdaptiveTimeout
+
+STORE_LOOKS, STORE_LOOK_INTERVAL_S, STORE_LOOK_TIMEOUT_S = 2, 1.0, 2.5
+LONGEST_STORE_LOOK_S = 30.0
+SIBLING_LOOK_INTERVAL_S = 0.25
+
+log = logs.get("apiserver")
+
+
+class Siblings:
+    """The other processes that accept on a socket."""
+
+    def __init__(self, shared: socket.socket) -> None:
+        self._shared = shared
+
+    def tell(self, has_store: bool) -> None:
+        """Say it again and again: closing any duplicate of the socket drops the lock."""
+        operation = fcntl.LOCK_EX | fcntl.LOCK_NB if has_store else fcntl.LOCK_UN
+        with contextlib.suppress(OSError, ValueError):  # closed, since this server is leaving
+            fcntl.lockf(self._shared, operation, 1, os.getpid())
+
+    def any_has_store(self) -> bool:
+        try:
+            os.lockf(self._shared.fileno(), os.F_TEST, 0)
+        except OSError as error:
+            return isinstance(error, BlockingIOError | PermissionError)
+        return False
+
+
+class StoreMonitor:
+    """Looks at the store, and has the server stand back while that is of use to its clients."""
+
+    def __init__(
+        self,
+        siblings: Siblings,
+        http: HTTPServer,
+        ask_store: Callable[[], Awaitable[object]],
+        on_standing_back: Callable[[bool], None],
+    ) -> None:
+        self._siblings = siblings
+        self._http = http
+        self._ask_store = ask_store
+        self._on_standing_back = on_standing_back
+        self._timeout = AdaptiveTimeout(STORE_LOOK_TIMEOUT_S, LONGEST_STORE_LOOK_S)
+
+    async def run(self) -> None:
+        self._siblings.tell(has_store=True)
+        while True:
+            await self._until_store(answers=False)
+            log.warning("the store does not answer")
+            async with asyncio.TaskGroup() as group:
+                answers = group.create_task(self._until_store(answers=True))
+                while await self._until_sibling(True, answers):
+                    await self._stand_back(group.create_task(self._until_sibling(False, answers)))
+            log.info("the store answers again")
+
+    async def _stand_back(self, until: asyncio.Future[bool]) -> None:
+        log.warning("leaving clients to another server, which reaches the store")
+        self._on_standing_back(True)
+        await self._http.stand_back(until)
+        await until  # a server that is leaving has returned at once
+        self._on_standing_back(False)
+
+    async def _until_sibling(self, has_store: bool, store_answers: asyncio.Future[None]) -> bool:
+        """Return False when the store answers first."""
+        while not store_answers.done() and self._siblings.any_has_store() is not has_store:
+            await asyncio.wait([store_answers], timeout=SIBLING_LOOK_INTERVAL_S)
+        return not store_answers.done()
+
+    async def _until_store(self, answers: bool) -> None:
+        """Each look asks anew, and a failure only counts when it lasts: this process may have been frozen."""
+        in_a_row = 0
+        while in_a_row < STORE_LOOKS:
+            await asyncio.sleep(0 if in_a_row else STORE_LOOK_INTERVAL_S)
+            has_answered = await self._look()
+            self._siblings.tell(has_answered)
+            in_a_row = in_a_row + 1 if has_answered is answers else 0
+
+    async def _look(self) -> bool:
+        try:
+            async with self._timeout.applied():
+                await self._ask_store()
+        except (StoreError, TimeoutError):
+            return False
+        return True
