@@ -15,6 +15,7 @@ from certs import tls
 from certs.kubeconfig import KubeConfig
 from cluster.cluster_spec import ClusterSpec
 from cluster.home import Home
+from store.component.overload import stretched
 
 REQUEST_TIMEOUT_S = 5.0
 FAILURES = (OSError, http.client.HTTPException)
@@ -89,7 +90,7 @@ def request(
     """Raises OSError, http.client.HTTPException."""
     parts = urlsplit(url)
     connection = http.client.HTTPSConnection(
-        parts.hostname or "", parts.port, timeout=REQUEST_TIMEOUT_S, context=context
+        parts.hostname or "", parts.port, timeout=stretched(REQUEST_TIMEOUT_S), context=context
     )
     try:
         connection.request(method, f"{parts.path}?{parts.query}", body=body, headers=headers or {})

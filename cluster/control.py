@@ -18,10 +18,12 @@ from typing import Any
 
 from cluster.errors import ClusterError, NotRunning
 from cluster.home import Home
+from store.component.overload import stretched
 
 REQUEST_SIZE_LIMIT_BYTES = 64 * 1024
 ANSWER_SIZE_LIMIT_BYTES = 64 * 1024 * 1024  # each process has its line in it, with all flags
 TIMEOUT_S = 10.0
+REQUEST_TIMEOUT_S = 1.0
 
 Message = dict[str, Any]
 
@@ -29,7 +31,7 @@ Message = dict[str, Any]
 def call(home: Home, request: Message) -> Message:
     """Raises NotRunning when there is no supervisor, ClusterError with its words when it refuses."""
     with socket.socket(socket.AF_UNIX) as connection:
-        connection.settimeout(TIMEOUT_S)
+        connection.settimeout(stretched(TIMEOUT_S))
         try:
             connection.connect(str(home.control))
             connection.sendall(json.dumps(request).encode() + b"\n")
@@ -59,13 +61,13 @@ def listen(home: Home) -> socket.socket:
 
 
 def serve_one(listener: socket.socket, handle: Any) -> None:
-    """Accept a connection, answer its request. A client that sends nothing costs a second at most."""
+    """Accept a connection, answer its request. A client that sends nothing costs about a second."""
     try:
         connection, _ = listener.accept()
     except (BlockingIOError, ConnectionError):
         return
     with connection:
-        connection.settimeout(1.0)
+        connection.settimeout(stretched(REQUEST_TIMEOUT_S))
         try:
             request = json.loads(_read_line(connection, REQUEST_SIZE_LIMIT_BYTES))
             connection.sendall(json.dumps(_answer(handle, request)).encode() + b"\n")

@@ -17,6 +17,7 @@ from cluster.progress import Progress
 from control_plane.cloud.local import state as states
 from control_plane.cloud.local.state import State
 from node.runtime.leftovers import end_pods
+from store.component.overload import Deadline
 
 POLL_INTERVAL_S = 0.05
 STOP_TIMEOUT_S = 30.0
@@ -68,9 +69,9 @@ def stop(home: Home, name: str) -> None:
     if name not in state.instances:
         save(home, state.with_instance(name, states.STOPPED))
     control.call(home, {"op": "change", "process": name})
-    deadline = time.monotonic() + STOP_TIMEOUT_S
+    deadline = Deadline(STOP_TIMEOUT_S)
     while any(row["name"] == name for row in control.call(home, {"op": "status"})["processes"]):
-        if time.monotonic() > deadline:
+        if deadline.has_passed():
             raise ClusterError(f"{name} does not end; its log is {home.log_of(name)}")
         time.sleep(POLL_INTERVAL_S)
     end_pods(home.nodes / name)
@@ -87,8 +88,8 @@ def delete(home: Home, spec: ClusterSpec, name: str) -> bool:
     """Whether its Node is gone too. Its disk stays: trying out failures loses no data. Raises ClusterError."""
     stop(home, name)
     save(home, load(home).with_instance(name, states.DELETED))
-    ask, deadline = Asker(home, spec), time.monotonic() + DELETION_TIMEOUT_S
-    while time.monotonic() < deadline:
+    ask, deadline = Asker(home, spec), Deadline(DELETION_TIMEOUT_S)
+    while not deadline.has_passed():
         nodes, _ = ask.api(f"/api/v1/nodes?fieldSelector=metadata.name%3D{name}")
         if nodes is not None and not nodes["items"]:
             return True

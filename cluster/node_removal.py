@@ -22,6 +22,7 @@ from cluster.progress import Progress
 from node.agent.errors import VolumeError
 from node.agent.volumes import cleanup
 from node.runtime.leftovers import end_pods
+from store.component.overload import Deadline
 
 DRAIN_TIMEOUT_S = 120.0
 VOLUME_TIMEOUT_S = 20.0
@@ -66,11 +67,11 @@ def _drain(ask: Asker, name: str, progress: Progress) -> bool:
     status, message = ask.change("PATCH", f"/api/v1/nodes/{name}", {"spec": {"unschedulable": True}})
     if status == http.HTTPStatus.NOT_FOUND:
         return False
-    deadline = time.monotonic() + DRAIN_TIMEOUT_S
+    deadline = Deadline(DRAIN_TIMEOUT_S)
     while pods := list(_movable(ask, name)):
         for pod in pods:
             message = _evict(ask, pod) or message
-        if time.monotonic() > deadline:
+        if deadline.has_passed():
             ask.change("PATCH", f"/api/v1/nodes/{name}", {"spec": {"unschedulable": None}})
             named = ", ".join(f"{each['metadata']['namespace']}/{each['metadata']['name']}" for each in pods)
             raise ClusterError(
@@ -114,8 +115,8 @@ def _delete_volumes(ask: Asker, node: str) -> None:
                 "DELETE", f"/api/v1/namespaces/{claim['namespace']}/persistentvolumeclaims/{claim['name']}"
             )
         ask.change("DELETE", f"/api/v1/persistentvolumes/{volume['metadata']['name']}")
-    deadline = time.monotonic() + VOLUME_TIMEOUT_S
-    while time.monotonic() < deadline:
+    deadline = Deadline(VOLUME_TIMEOUT_S)
+    while not deadline.has_passed():
         if not any(_hostname(each) == node for each in _items(ask, "/api/v1/persistentvolumes")):
             return
         time.sleep(POLL_INTERVAL_S)

@@ -5,8 +5,9 @@ from __future__ import annotations
 import contextlib
 import os
 import signal
-import time
 from pathlib import Path
+
+from store.component.overload import Deadline
 
 KILL_TIMEOUT_S = 20.0
 
@@ -46,8 +47,8 @@ def descendants(root: int) -> list[int]:
 def kill_descendants(root: int) -> None:
     """Kill and reap everything below `root`, which must be this process. Orphans come to it one generation at
     a time, hence the rounds."""
-    deadline = time.monotonic() + KILL_TIMEOUT_S
-    while (left := descendants(root)) and time.monotonic() < deadline:
+    deadline = Deadline(KILL_TIMEOUT_S)
+    while (left := descendants(root)) and not deadline.has_passed():
         for pid in left:
             with contextlib.suppress(ProcessLookupError):
                 os.kill(pid, signal.SIGKILL)

@@ -13,8 +13,9 @@ from cluster.asking import Asker
 from cluster.cluster_spec import ClusterSpec
 from cluster.components import COMPONENTS
 from cluster.home import Home
+from store.component.overload import Deadline
 
-POLL_INTERVAL_S = 0.03
+POLL_INTERVAL_S, LONGEST_POLL_INTERVAL_S = 0.03, 2.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,18 +27,25 @@ class Reached:
 def stages(
     home: Home, spec: ClusterSpec, timeout_s: float, waiting: Callable[[str], bool]
 ) -> Iterator[Reached]:
-    """Yield each stage when it is reached. Raises TimeoutError with what was missing last, ConnectionError when
-    `waiting`, called again and again, says that there is nothing to wait for."""
+    """Yield each stage when it is reached. Each has `timeout_s`, and more on a busy machine.
+
+    Raises TimeoutError with what was missing last, ConnectionError when `waiting`, called again and again, says
+    that there is nothing to wait for."""
     began = time.monotonic()
     ask = Asker(home, spec)
     for component in COMPONENTS.values():
         if component.ready is None or not component.processes(spec):
             continue
-        stage = component.ready(ask)
+        stage, deadline = component.ready(ask), Deadline(timeout_s)
         while missing := stage.missing():
             if not waiting(stage.name):
                 raise ConnectionError(missing)
-            if time.monotonic() - began > timeout_s:
+            if deadline.has_passed():
                 raise TimeoutError(f"{stage.name}: {missing}")
-            time.sleep(POLL_INTERVAL_S)
+            time.sleep(_pause_s(time.monotonic() - began))
         yield Reached(stage.name, time.monotonic() - began)
+
+
+def _pause_s(waited_s: float) -> float:
+    """Each look costs a TLS handshake, which a slow machine takes away from the start."""
+    return min(max(POLL_INTERVAL_S, waited_s / 100), LONGEST_POLL_INTERVAL_S)

@@ -17,6 +17,7 @@ from cluster.components import COMPONENTS
 from cluster.errors import ClusterError, NotRunning, StartFailed
 from cluster.home import Home
 from cluster.progress import Progress
+from store.component.overload import Deadline
 
 POLL_INTERVAL_S = 0.05
 TIMEOUT_S = 60.0
@@ -50,7 +51,7 @@ def roll(home: Home, spec: ClusterSpec, began: float, progress: Progress) -> Non
 
 def wait(home: Home, ask: Asker, name: str, progress: Progress) -> str:
     """What has become of it."""
-    deadline = time.monotonic() + TIMEOUT_S
+    deadline = Deadline(TIMEOUT_S)
     while True:
         row = _row(home, name)
         if row is None:
@@ -60,7 +61,7 @@ def wait(home: Home, ask: Asker, name: str, progress: Progress) -> str:
                 raise StartFailed(f"{name} cannot start: {trouble.last_words(home, name)}")
             if not (missing := COMPONENTS[row["component"]].not_back(ask, name)):
                 return "started"
-            if time.monotonic() > deadline:
+            if deadline.has_passed():
                 raise StartFailed(f"{name} is not ready after {TIMEOUT_S:.0f} s: {missing}")
         progress.waiting(name)
         time.sleep(POLL_INTERVAL_S)

@@ -15,6 +15,7 @@ from pathlib import Path
 from cluster import control
 from cluster.errors import ClusterError
 from cluster.home import Home
+from store.component.overload import Deadline
 
 TIMEOUT_S = 40.0
 POLL_INTERVAL_S = 0.02
@@ -29,9 +30,9 @@ def stop(home: Home) -> bool:
         control.call(home, {"op": "stop"})
     except ClusterError:  # it has only begun to start, is too busy to answer, or is ending already
         _terminate(home, pid)
-    deadline = time.monotonic() + TIMEOUT_S
+    deadline = Deadline(TIMEOUT_S)
     while home.is_running():
-        if time.monotonic() > deadline:
+        if deadline.has_passed():
             raise ClusterError(f"the supervisor (pid {pid}) does not stop; see {home.log_of('supervisor')}")
         time.sleep(POLL_INTERVAL_S)
     return True

@@ -23,6 +23,7 @@ from cluster.home import Home
 from cluster.progress import Progress
 from node.agent.errors import VolumeError
 from node.agent.volumes import cleanup
+from store.component.overload import Deadline
 
 TIMEOUT_S = 60.0
 POLL_INTERVAL_S = 0.1
@@ -64,9 +65,9 @@ def _add(home: Home, spec: ClusterSpec, began: float, progress: Progress) -> Clu
 
 def _join(home: Home, spec: ClusterSpec, name: str, began: float, progress: Progress) -> ClusterSpec:
     """Until the member counts."""
-    ask, deadline = Asker(home, spec), time.monotonic() + TIMEOUT_S
+    ask, deadline = Asker(home, spec), Deadline(TIMEOUT_S)
     while missing := _not_joined(ask, name):
-        if time.monotonic() > deadline:
+        if deadline.has_passed():
             raise ClusterError(f"{name} does not join the store: {missing}; its log is {home.log_of(name)}")
         progress.waiting(f"{name} joins the store")
         time.sleep(POLL_INTERVAL_S)

@@ -9,6 +9,7 @@ from cluster import control
 from cluster.asking import FAILURES, REQUEST_TIMEOUT_S, Asker
 from cluster.cluster_spec import ClusterSpec
 from cluster.components.component import LOCAL, Component, Count, Leaf, Place, Stage, StopPhase
+from store.component.overload import stretched
 
 API_NAMES = (
     "kubernetes",
@@ -72,7 +73,7 @@ def _not_back(ask: Asker, process: str) -> str:
     uptime_s = next(row["uptime_s"] for row in rows if row["name"] == process)
     port = ask.spec.ports["apiserver"]
     connection = http.client.HTTPSConnection(
-        "127.0.0.1", port, timeout=REQUEST_TIMEOUT_S, context=ask.api_context
+        "127.0.0.1", port, timeout=stretched(REQUEST_TIMEOUT_S), context=ask.api_context
     )
     try:
         connection.request("GET", "/statusz")

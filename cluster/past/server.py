@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Any
 
 from cluster.errors import ClusterError
+from store.component.overload import Deadline
 
 PROGRAM = "past"
 CONTROL = "control.sock"
@@ -63,12 +64,12 @@ def own_kubeconfig() -> str:
 
 def ask_new(directory: Path, pid: int, log: Path, wanted: Message) -> Message:
     """As `ask`, of a process that has only just been started. Raises ClusterError."""
-    deadline = time.monotonic() + START_TIMEOUT_S
+    deadline = Deadline(START_TIMEOUT_S)
     while True:
         try:
             return ask(directory, wanted)
         except NoServer:
-            if not _is_alive(pid) or time.monotonic() > deadline:
+            if not _is_alive(pid) or deadline.has_passed():
                 raise ClusterError(f"cannot serve the state: {_last_line(log)}") from None
         time.sleep(POLL_INTERVAL_S)
 

@@ -20,6 +20,7 @@ from cluster.home import Home
 from control_plane.apiserver.storage import keys
 from control_plane.client import reconcile_metrics
 from control_plane.client.informer_metrics import NAME
+from store.component.overload import stretched
 
 COMPONENTS = ("controller-manager", "scheduler", "cloud-controller-manager", "node")
 TIMEOUT_S = 10.0
@@ -63,7 +64,7 @@ class Informers:
             self._session = aiohttp.ClientSession(
                 cookie_jar=aiohttp.DummyCookieJar(),
                 connector=aiohttp.TCPConnector(ssl=self._ask.api_context),
-                timeout=aiohttp.ClientTimeout(total=TIMEOUT_S),
+                timeout=aiohttp.ClientTimeout(total=stretched(TIMEOUT_S)),
             )
         await asyncio.gather(
             *(
@@ -74,7 +75,7 @@ class Informers:
         )
 
     async def _wait(self, name: str, port: int, news: News) -> None:
-        deadline = time.monotonic() + TIMEOUT_S
+        deadline = time.monotonic() + stretched(TIMEOUT_S)
         while missing := await self._behind(port, news):
             if time.monotonic() > deadline:
                 raise ClusterError(

@@ -13,6 +13,7 @@ import aiohttp
 from control_plane.api import errors
 from control_plane.apiserver.messages import Write
 from control_plane.client.streams.duplex import Duplex, SocketDuplex
+from store.component.overload import stretched
 
 DEFAULT_ADDRESS_TYPES = ("ExternalIP", "InternalIP", "Hostname")
 DEFAULT_PORT = 10250
@@ -57,7 +58,7 @@ class KubeletClient:
         context = self._tls()
         url = urlsplit(self.base_url(node))
         try:
-            async with asyncio.timeout(CONNECT_TIMEOUT_S):
+            async with asyncio.timeout(stretched(CONNECT_TIMEOUT_S)):
                 reader, writer = await asyncio.open_connection(url.hostname, url.port, ssl=context)
         except (OSError, TimeoutError) as error:
             raise errors.internal(f"error dialing backend: {error or 'i/o timeout'}") from error

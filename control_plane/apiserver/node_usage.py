@@ -17,6 +17,7 @@ import orjson
 
 from control_plane.api.errors import StatusError
 from control_plane.apiserver.kubelet import KubeletClient
+from store.component.overload import stretched
 
 MAX_AGE_S = 15.0
 FIRST_INTERVAL_S = 1.0
@@ -136,7 +137,7 @@ class NodeUsages:
 
 
 async def _ask(node: Object, kubelet: KubeletClient) -> Reading:
-    async with asyncio.timeout(ANSWER_TIMEOUT_S):
+    async with asyncio.timeout(stretched(ANSWER_TIMEOUT_S)):
         answer = await kubelet.open(node, ("stats", "summary"), {})
         async with answer:
             answer.raise_for_status()

@@ -69,6 +69,8 @@ from store.component.process import FatalError
 if TYPE_CHECKING:
     from control_plane.apiserver.authz.structured import StructuredAuthorizer
 
+LONGEST_STORE_TIMEOUT_S = 25.0  # on an overloaded machine; clients wait 30 s for a write
+
 log = logs.get("apiserver")
 
 
@@ -222,7 +224,7 @@ def _store_reloaders(config: Config, context: ssl.SSLContext | None) -> list[tls
 
 def _store(config: Config, context: ssl.SSLContext | None) -> tuple[Encryption | None, StoreClient]:
     if config.encryption_config_file is None:
-        return None, StoreClient(config.store_endpoints, context)
+        return None, StoreClient(config.store_endpoints, context, longest_timeout_s=LONGEST_STORE_TIMEOUT_S)
     try:
         encryption = Encryption(config.encryption_config_file, reloads=config.encryption_reload)
     except BadConfiguration as error:

@@ -9,6 +9,9 @@ duration, `may_write` says so: the holder's writes stop (`fence`) before another
 the lease can be renewed again, which proves that nobody else had it; it ends when somebody has. So neither a busy
 machine nor an API that is away for a minute costs a process its caches.
 
+Where the API is so slow that no renewal would come within the deadline, the holder writes a longer duration into
+the record, and stretches its deadline in proportion. Candidates go by the record's duration, client-go's too.
+
 `run` returns after a cancelled or finished work has ended and the lease has been given back; waiting
 candidates watch the Lease, so a clean release is taken up at once. A killed process that is started again under its
 old identity goes on at once as well. It raises LeadershipLost when another holds the lease.
@@ -32,6 +35,7 @@ from control_plane.client.errors import ConnectionFailed, LeadershipLost
 from control_plane.client.gvr import LEASES
 from control_plane.client.types import BOOKMARK, DELETED, Obj
 from store.component import logs
+from store.component.timeouts import AdaptiveTimeout
 
 LEASE_DURATION_S = 15.0
 RENEW_DEADLINE_S = 10.0
@@ -43,6 +47,7 @@ LONGEST_LOOK_PERIODS = 3  # between two looks at a record; what is more was a pa
 LONGEST_LOOK_S = 1.5  # likewise, where periods are short
 RELEASE_TRIES = 5
 TRY_S = 5.0  # without an answer: two of them fit into the deadline that is the default
+LONGEST_TRY_S = 30.0
 
 OnStarted = Callable[[], Coroutine[Any, Any, None]]
 
@@ -106,16 +111,18 @@ class LeaderElector:
         self._looked_at_s = 0.0
         self._unchanged_s = 0.0  # so long the record has been looked at
         self._renewed_at_s = float("-inf")
+        self._try_timeout = AdaptiveTimeout(TRY_S, LONGEST_TRY_S)
+        self._granted_s = self._duration_s  # the shortest duration that the stored record may have by now
         self._holding = False  # from taking the lease until the work has ended
 
     @property
     def is_leader(self) -> bool:
         """We hold the last record seen, and it has not run out by our own clock."""
-        return self._holds_for(self._observed.duration_s)
+        return self._holds_for(self._granted_s)
 
     def may_write(self) -> bool:
         """We hold the lease, and have renewed it lately."""
-        return self._holds_for(self._renew_deadline_s)
+        return self._holds_for(self._renew_deadline_s * self._granted_s / self._duration_s)
 
     @property
     def holder(self) -> str:
@@ -204,12 +211,17 @@ class LeaderElector:
 
     async def _try_acquire_or_renew(self) -> bool:
         """What gets no answer gives way to another try, over another connection: the server may be frozen."""
+        began_s, timeout_s = self._clock.monotonic(), self._try_timeout.seconds
         try:
-            async with asyncio.timeout(TRY_S):
-                return await self._attempt()
+            async with asyncio.timeout(timeout_s):
+                is_ours = await self._attempt()
         except (StatusError, ConnectionFailed, TimeoutError) as error:
+            if isinstance(error, TimeoutError):
+                self._try_timeout.expired(timeout_s)
             log.debug("lease not obtained", lease=self._name, error=str(error))
             return False
+        self._try_timeout.answered(self._clock.monotonic() - began_s)
+        return is_ours
 
     async def _attempt(self) -> bool:
         if self._lease is not None and self._observed.holder == self.identity and await self._fast_renewal():
@@ -248,7 +260,9 @@ class LeaderElector:
 
     def _claim(self, old: Record | None) -> Record:
         now = meta.rfc3339_micro(self._clock.wall())
-        claim = Record(self.identity, self._duration_s, now, now, 0)
+        duration_s = math.ceil(self._duration_s * self._try_timeout.seconds / TRY_S)
+        self._granted_s = min(self._granted_s, duration_s)  # it may be written, and its answer be lost
+        claim = Record(self.identity, duration_s, now, now, 0)
         if old is None:
             return claim
         if old.holder == self.identity:
@@ -266,7 +280,7 @@ class LeaderElector:
     def _wrote(self, lease: Obj, started_s: float) -> None:
         """A renewal counts from before it was sent: others may have seen it no earlier."""
         self._saw(lease)
-        self._renewed_at_s = started_s
+        self._renewed_at_s, self._granted_s = started_s, self._observed.duration_s
 
     def _saw(self, lease: Obj) -> None:
         record, now_s = Record.of(lease), self._clock.monotonic()

@@ -7,7 +7,8 @@ before a hundred of them are done. Those that a burst leaves behind are closed: 
 
 Several servers may accept on one address, and one of them be frozen: its connections stay open and say nothing. So
 when a request has had no answer for DOUBT_S, only connections are used that were heard of since it was sent; new
-ones are made by servers that live.
+ones are made by servers that live. Where answers do come, but late, that time grows: new connections would only
+add to the server's load.
 """
 
 from __future__ import annotations
@@ -23,11 +24,12 @@ from control_plane.client.errors import ConnectionFailed, NotSent
 from control_plane.client.types import Response
 from store.component import tls_layer
 from store.component.http_connection import BodyStream, Connection, ConnectionClosed, ConnectionLost
+from store.component.timeouts import AdaptiveTimeout
 
-CONNECT_TIMEOUT_S = 5.0
+CONNECT_TIMEOUT_S, LONGEST_CONNECT_S = 5.0, 60.0
 MAX_REQUESTS_IN_FLIGHT = 128  # more wait here
 MAX_OPENING = 4
-DOUBT_S = 3.0
+DOUBT_S, LONGEST_DOUBT_S = 3.0, 30.0
 KEPT_IDLE = 2
 SPARE_S = 4.0  # further idle connections are closed after once to twice this time
 
@@ -56,6 +58,8 @@ class Pool:
         self._ssl = (ssl_context or client_context_of()) if parts.scheme == "https" else None
         self._host_header = parts.netloc.rpartition("@")[2]
         self._prefix = parts.path.rstrip("/")
+        self._connect_timeout = AdaptiveTimeout(CONNECT_TIMEOUT_S, LONGEST_CONNECT_S)
+        self._doubt = AdaptiveTimeout(DOUBT_S, LONGEST_DOUBT_S)
         self._idle: list[Connection] = []
         self._sweep: asyncio.TimerHandle | None = None
         self._sent: dict[Connection, float] = {}  # when, of requests without an answer, the oldest first
@@ -77,6 +81,7 @@ class Pool:
                     answer = await connection.request(
                         method, self._prefix + target, body or b"", _encoded(headers)
                     )
+                    self._doubt.answered(self._time() - self._sent[connection])
                 finally:
                     sent = self._sent.pop(connection)
                     if not connection.usable and self._is_late(sent):
@@ -134,7 +139,7 @@ class Pool:
         return max(late, self._unanswered)
 
     def _is_late(self, sent: float) -> bool:
-        return self._time() - sent >= DOUBT_S
+        return self._time() - sent >= self._doubt.seconds
 
     def _time(self) -> float:
         return asyncio.get_running_loop().time()
@@ -185,7 +190,7 @@ class Pool:
 
     async def _connect(self) -> Connection:
         try:
-            async with asyncio.timeout(CONNECT_TIMEOUT_S):
+            async with self._connect_timeout.applied():
                 connection = Connection(self._host_header)
                 await tls_layer.connect(connection, self._host, self._port, self._ssl)
         except (OSError, TimeoutError) as error:  # TLS errors are OSErrors

@@ -17,6 +17,7 @@ from control_plane.client.gvr import CUSTOM_RESOURCE_DEFINITIONS, INGRESS_CLASSE
 from control_plane.controllers.context import Context
 from control_plane.controllers.controller import Controller
 from store.component import logs
+from store.component.overload import stretched
 
 GATEWAYS = "gateways.gateway.networking.k8s.io"
 CLASS, ALL = "class", "all"  # keys
@@ -77,7 +78,7 @@ class IngressClassController(Controller):
 
 async def use(supervisor: str, component: str) -> None:
     """Have the cluster's supervisor start what it starts at its first use. Raises OSError."""
-    async with asyncio.timeout(ANSWER_TIMEOUT_S):
+    async with asyncio.timeout(stretched(ANSWER_TIMEOUT_S)):
         reader, writer = await asyncio.open_unix_connection(supervisor)
         try:
             writer.write(orjson.dumps({"op": "use", "component": component}) + b"\n")

@@ -23,6 +23,7 @@ from control_plane.controllers import pods
 from control_plane.controllers.context import NORMAL, WARNING, Context
 from control_plane.controllers.controller import Controller, named
 from control_plane.controllers.node_zones import Zones
+from store.component.timeouts import AdaptiveTimeout
 
 LEASE_NAMESPACE = "kube-node-lease"
 NOT_READY = "node.kubernetes.io/not-ready"
@@ -37,7 +38,7 @@ CONDITION_TAINTS: Mapping[str, Mapping[str, str]] = {
 }
 WATCHED_CONDITIONS = ("Ready", "MemoryPressure", "DiskPressure", "PIDPressure")
 OURS = frozenset(taint for taints in CONDITION_TAINTS.values() for taint in taints.values()) | {UNSCHEDULABLE}
-ASKING_TIMEOUT_S = 5.0
+ASKING_TIMEOUT_S, LONGEST_ASKING_S = 5.0, 30.0
 SILENT = ("NodeStatusUnknown", "Kubelet stopped posting node status.")
 NEVER_SPOKE = ("NodeStatusNeverUpdated", "Kubelet never posted node status.")
 
@@ -127,6 +128,7 @@ class NodeLifecycleController(Controller):
         pods.index_by_node(self.pods)
         self.heartbeats: dict[str, Heartbeat] = {}
         self.zones = Zones(context.options)
+        self._asking_timeout = AdaptiveTimeout(ASKING_TIMEOUT_S, LONGEST_ASKING_S)
         self.nodes.add_handler(self._node_seen, lambda _, new: self._node_seen(new), self._node_gone)
         self.leases.add_handler(self._heard, lambda _, new: self._heard(new))
 
@@ -160,7 +162,7 @@ class NodeLifecycleController(Controller):
         awake_s = self.context.attention.awake_s()
         again_since = awake_s - self.context.options.node_monitor_grace_period_s / 2
         try:
-            async with asyncio.timeout(ASKING_TIMEOUT_S):
+            async with self._asking_timeout.applied():
                 lease = await self._lease(meta.name_of(node))
         except (StatusError, ConnectionFailed, TimeoutError):
             heartbeat.since, heartbeat.answered = again_since, False

@@ -24,6 +24,7 @@ from node.agent.parts import Recorder
 from node.agent.pod_spec import Obj, version
 from node.agent.times import rfc3339_micro
 from store.component import logs
+from store.component.timeouts import AdaptiveTimeout
 
 REPORT_INTERVAL_S = 300.0
 LEASE_NAMESPACE = "kube-node-lease"
@@ -161,20 +162,22 @@ class NodeStatus:
     # ---- Lease
 
     async def _keep_lease(self) -> None:
-        """A server that does not answer is given up before the next renewal is due: another one may."""
+        """A server that does not answer is given up before the next renewal is due: another one may. Where
+        all are that slow, the next try waits longer."""
         lease: Obj | None = None
         interval_s = self._settings.lease_duration_s / RENEWALS_PER_LEASE
         backoff = Backoff(self._client.random, FIRST_RETRY_S * 5, interval_s)
+        timeout = AdaptiveTimeout(interval_s, self._settings.lease_duration_s)
         while True:
             try:
-                async with asyncio.timeout(interval_s):
+                async with timeout.applied():
                     lease = await self._renew(lease)
                 backoff.reset()
                 await self._client.clock.sleep(interval_s * (0.96 + 0.08 * self._client.random()))
             except (StatusError, ClientError, TimeoutError) as error:
                 if isinstance(error, StatusError) and (is_conflict(error) or is_not_found(error)):
                     lease = None
-                log.warning("lease not renewed", error=str(error) or f"no answer within {interval_s:g} s")
+                log.warning("lease not renewed", error=str(error) or "no answer in time")
                 await self._client.clock.sleep(backoff.next_s())
 
     async def _renew(self, lease: Obj | None) -> Obj:

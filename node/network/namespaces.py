@@ -22,6 +22,7 @@ from typing import Any, TypeVar, cast
 from node import linux
 from node.network.errors import HolderGone, NetworkError
 from node.network.holder import MAX_MESSAGE_BYTES, SOCKET_NAME
+from store.component.overload import stretched
 
 T = TypeVar("T")
 
@@ -167,7 +168,7 @@ class HolderClient:
     @contextlib.contextmanager
     def _connect(self) -> Iterator[socket.socket]:
         connection = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
-        connection.settimeout(HOLDER_TIMEOUT_S)
+        connection.settimeout(stretched(HOLDER_TIMEOUT_S))
         try:
             fd = os.open(self.directory, os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)
             try:

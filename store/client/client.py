@@ -34,8 +34,10 @@ class StoreClient:
         endpoints: Sequence[str],
         ssl_context: ssl.SSLContext | None = None,
         request_timeout_s: float = REQUEST_TIMEOUT_S,
+        longest_timeout_s: float = 0.0,
     ) -> None:
-        self._transport = Transport(endpoints, ssl_context, request_timeout_s)
+        """While calls get no answer within `request_timeout_s`, later ones wait up to `longest_timeout_s`."""
+        self._transport = Transport(endpoints, ssl_context, request_timeout_s, longest_timeout_s)
         self._watches: set[Watch] = set()
 
     async def __aenter__(self) -> StoreClient:

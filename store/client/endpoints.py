@@ -25,11 +25,13 @@ from store.client.channel import Channel
 from store.client.channel_frames import PROTOCOL
 from store.component import tls_layer
 from store.component.http_connection import Connection, ConnectionClosed, ConnectionLost
+from store.component.timeouts import AdaptiveTimeout
 
 MAX_OPENING = 4  # connections being opened to one endpoint
 MAX_IDLE = 128  # per endpoint
 CONNECT_PATIENCE_S = (0.08, 0.3, 1.0, 2.0)  # per round of the endpoints; the last one repeats
-CONNECT_LIMIT_S = 5.0
+CONNECT_LIMIT_S, LONGEST_CONNECT_S = 5.0, 60.0
+PROBE_TIMEOUT_S, LONGEST_PROBE_S = 1.0, 30.0
 PENALTY_S = 1.0
 CHANNEL_RETRY_S = 1.0
 CHANNEL_REFUSED_RETRY_S = 60.0  # a proxy before the member does not let it through
@@ -54,6 +56,8 @@ class Endpoint:
         self._idle: list[Connection] = []
         self._waiting: deque[asyncio.Future[Connection]] = deque()
         self._opening: set[asyncio.Task[None]] = set()
+        self._connect_timeout = AdaptiveTimeout(CONNECT_LIMIT_S, LONGEST_CONNECT_S)
+        self.probe_timeout = AdaptiveTimeout(PROBE_TIMEOUT_S, LONGEST_PROBE_S)  # for a sign of life
         self.avoid_until = 0.0
         self.last_heard = 0.0
         self.duplex: bool | None = None  # may a watch send more messages on its open request?
@@ -74,7 +78,7 @@ class Endpoint:
     async def _upgrade(self) -> None:
         with contextlib.suppress(ConnectFailed, ConnectionClosed, ConnectionLost, TimeoutError):
             connection = await self.open()
-            async with asyncio.timeout(CONNECT_LIMIT_S):
+            async with self._connect_timeout.applied():
                 transport = await connection.upgrade("/version", PROTOCOL)
             if transport is None:
                 self._upgrade_at += CHANNEL_REFUSED_RETRY_S
@@ -102,7 +106,7 @@ class Endpoint:
     async def _wait(self, waiter: asyncio.Future[Connection], patience_s: float) -> None:
         """A member that answers others is only busy."""
         loop = asyncio.get_running_loop()
-        limit = loop.time() + max(patience_s, CONNECT_LIMIT_S)
+        limit = loop.time() + max(patience_s, self._connect_timeout.seconds)
         while not (await asyncio.wait({waiter}, timeout=patience_s))[0]:
             if self.last_heard < loop.time() - patience_s or loop.time() > limit:
                 waiter.cancel()
@@ -151,7 +155,7 @@ class Endpoint:
     async def open(self) -> Connection:
         """A connection of its own, for a stream. Raises ConnectFailed."""
         try:
-            async with asyncio.timeout(CONNECT_LIMIT_S):
+            async with self._connect_timeout.applied():
                 connection = Connection(f"{self._host}:{self._port}")
                 await tls_layer.connect(connection, self._host, self._port, self._ssl)
         except (OSError, TimeoutError) as error:

@@ -7,6 +7,8 @@
     the deadline passed before anything was sent      Unavailable                     Unavailable
 
 So a write is never sent a second time unless the first was certainly not applied.
+
+When a call meets silence until its deadline, later calls get more time, and each attempt of a read in proportion.
 """
 
 from __future__ import annotations
@@ -28,7 +30,9 @@ from store.client.endpoints import ConnectFailed, Endpoint, Endpoints
 from store.client.errors import OutcomeUnknown, StoreError, TooManyRequests, Unavailable
 from store.client.refusals import error_of
 from store.component import faults
+from store.component.deadlines import TIMER_RESOLUTION_S
 from store.component.http_connection import ConnectionClosed, ConnectionLost, Response
+from store.component.timeouts import AdaptiveTimeout
 
 HEADERS = b"Content-Type: application/json\r\n"
 # etcd then refuses at once on a member that knows no leader, instead of letting the request wait
@@ -51,10 +55,14 @@ when nothing can have been applied."""
 
 class Transport:
     def __init__(
-        self, urls: Sequence[str], ssl_context: ssl.SSLContext | None, request_timeout_s: float
+        self,
+        urls: Sequence[str],
+        ssl_context: ssl.SSLContext | None,
+        request_timeout_s: float,
+        longest_timeout_s: float = 0.0,
     ) -> None:
         self.endpoints = Endpoints(urls, ssl_context)
-        self._request_timeout_s = request_timeout_s
+        self._timeout = AdaptiveTimeout(request_timeout_s, longest_timeout_s)
         self._slots = asyncio.Semaphore(MAX_IN_FLIGHT)
 
     async def call(self, path: str, body: bytes, *, idempotent: bool, needs_leader: bool = True) -> bytes:
@@ -67,13 +75,16 @@ class Transport:
 
     async def _call(self, attempt: Attempt[T], idempotent: bool) -> T:
         loop = asyncio.get_running_loop()
-        now = loop.time()
-        deadline = now + self._request_timeout_s
+        now = began = loop.time()
+        timeout = self._timeout
+        timeout_s = timeout.seconds
+        deadline = now + timeout_s
+        read_s = READ_ATTEMPT_S * timeout_s / timeout.least_s
         may_ask_another = idempotent and len(self.endpoints.all) > 1
         failure: StoreError
         for number in count():
             endpoint = self.endpoints.pick(now)
-            limit = min(deadline, now + READ_ATTEMPT_S) if may_ask_another else deadline
+            limit = min(deadline, now + read_s) if may_ask_another else deadline
             try:
                 answer = await attempt(endpoint, number, now, limit)
             except TooManyRequests:
@@ -81,12 +92,18 @@ class Transport:
             except Unavailable as error:
                 failure = error
             except OutcomeUnknown as error:
-                if not idempotent:
-                    raise
                 failure = error
             else:
                 self.endpoints.worked(endpoint, now)
+                if timeout_s > timeout.least_s:
+                    timeout.answered(loop.time() - began)
                 return answer
+            if (
+                failure.code is None and loop.time() >= deadline - TIMER_RESOLUTION_S
+            ):  # silence, not a refusal
+                timeout.expired(timeout_s)
+            if isinstance(failure, OutcomeUnknown) and not idempotent:
+                raise failure
             self._failed(endpoint, failure)
             await self._pause(number + 1, deadline)
             if (now := loop.time()) >= deadline:

@@ -28,10 +28,9 @@ from store.client.refusals import error_of, stream_error
 from store.client.transport import LEADER_HEADERS, Transport, is_duplex
 from store.client.types import Event, WatchResponse
 from store.component.deadlines import Deadlines
-from store.component.http_connection import ConnectionClosed, LineStream
+from store.component.http_connection import ConnectionClosed, LineStream, Response
 
 SILENCE_S = 2.0
-PROBE_TIMEOUT_S = 1.0
 CREATE_TIMEOUT_S = 5.0
 RETRY_FIRST_S = 0.01
 RETRY_LIMIT_S = 1.0
@@ -103,8 +102,7 @@ class Watch:
         loop = asyncio.get_running_loop()
         endpoint = self._endpoint = self._transport.endpoints.pick(loop.time())
         if endpoint.duplex is None:
-            answer = await self._transport.ask(endpoint, "GET", "/version", b"", CREATE_TIMEOUT_S)
-            endpoint.duplex = is_duplex(answer)
+            endpoint.duplex = is_duplex(await self._ask_version(endpoint, CREATE_TIMEOUT_S))
         connection = await endpoint.open()
         if self._closed:
             connection.close()
@@ -164,8 +162,20 @@ class Watch:
     async def _probe(self) -> None:
         if self._endpoint is None:
             return
-        await self._transport.ask(self._endpoint, "GET", "/version", b"", PROBE_TIMEOUT_S)
+        await self._ask_version(self._endpoint)
         self._endpoint.last_heard = asyncio.get_running_loop().time()
+
+    async def _ask_version(self, endpoint: Endpoint, least_s: float = 0.0) -> Response:
+        """A member that was too slow for this gets more time when its turn comes again."""
+        clock = asyncio.get_running_loop().time
+        began, timeout_s = clock(), max(least_s, endpoint.probe_timeout.seconds)
+        try:
+            answer = await self._transport.ask(endpoint, "GET", "/version", b"", timeout_s)
+        except Unavailable:
+            endpoint.probe_timeout.expired(min(timeout_s, clock() - began))
+            raise
+        endpoint.probe_timeout.answered(clock() - began)
+        return answer
 
     # -- responses --
 

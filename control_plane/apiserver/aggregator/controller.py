@@ -34,6 +34,7 @@ from control_plane.apiserver.watch_cache.cache import ResourceCache
 from control_plane.apiserver.watch_cache.derived import Derived
 from store.client.errors import StoreError
 from store.component import logs
+from store.component.overload import stretched
 
 RESYNC_S = 30.0
 COALESCE_S = 0.1
@@ -194,7 +195,7 @@ class Controller:
         url = remote.base_url + remote.path
         for _ in range(CHECK_ATTEMPTS):
             try:
-                async with asyncio.timeout(CHECK_TIMEOUT_S):
+                async with asyncio.timeout(stretched(CHECK_TIMEOUT_S)):
                     answer = await self.client.open(remote, "GET", remote.path, user_headers(AGGREGATOR))
                     answer.close()
             except TimeoutError:
@@ -228,7 +229,7 @@ class Controller:
 
     async def _fetch(self, remote: Remote, state: _State) -> None:
         try:
-            async with asyncio.timeout(CHECK_TIMEOUT_S):
+            async with asyncio.timeout(stretched(CHECK_TIMEOUT_S)):
                 self._known[remote.name] = await Fetcher(self.client).fetch(remote)
         except (NoDocument, TimeoutError) as error:
             log.warning("no discovery of an aggregated server", apiservice=remote.name, reason=error)

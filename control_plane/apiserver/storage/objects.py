@@ -20,6 +20,7 @@ from control_plane.apiserver.storage.measuring import measured
 from store.client.client import StoreClient
 from store.client.errors import OutcomeUnknown, StoreError, Unavailable
 from store.client.types import Compare, KeyValue, Op, Operation, RangeResponse, TxnResponse
+from store.component.overload import stretched
 
 LOOK_TIMEOUT_S = 5.0
 LOOK_DELAY_S = 0.1
@@ -162,7 +163,7 @@ class Objects:
         """What is there after a write whose answer was lost, once the store answers again. Raises `unknown` when it
         does not: an error that invites to repeat the write would be a lie."""
         try:
-            async with asyncio.timeout(LOOK_TIMEOUT_S):
+            async with asyncio.timeout(stretched(LOOK_TIMEOUT_S)):
                 while True:
                     try:
                         return await self._client.range(key)

@@ -238,3 +238,60 @@ async def test_failing_work_is_reported() -> None:
 def test_durations_must_fit(durations: tuple[float, float, float]) -> None:
     with pytest.raises(ValueError, match="must hold"):
         LeaderElector(FakeApi().client(), "x", "y", "z", *durations)
+
+
+class Slow:
+    """An API that takes its time for every request, and may lose the answer."""
+
+    def __init__(self, candidate: Candidate, delay_s: float) -> None:
+        client = candidate.elector._client
+        self.delay_s, self.loses_answers = delay_s, False
+        self._clock, self._transport = candidate.world.clock, client.transport
+        client.transport = self
+
+    async def request(self, *request):
+        await self._clock.sleep(self.delay_s)
+        answer = await self._transport.request(*request)
+        if self.loses_answers:
+            raise ConnectionFailed("lost")
+        return answer
+
+
+async def test_a_holder_with_a_slow_api_takes_a_longer_lease_and_goes_on_writing() -> None:
+    world = World()
+    a = Candidate(world, "a")
+    await world.clock.advance(1)
+    b, api = Candidate(world, "b"), Slow(a, 7)
+    await world.clock.advance(20)
+    api.delay_s = 20
+    for _ in range(200):
+        await world.clock.advance(1)
+        assert a.elector.may_write()
+        assert not b.working
+    assert world.lease()["leaseDurationSeconds"] == 90
+    api.delay_s = 0
+    await world.clock.advance(60)
+    assert world.lease()["leaseDurationSeconds"] == DURATION_S
+    await a.stop()
+    await b.stop()
+
+
+async def test_a_shorter_lease_counts_although_its_answer_was_lost() -> None:
+    world = World()
+    a = Candidate(world, "a")
+    await world.clock.advance(1)
+    b, api = Candidate(world, "b"), Slow(a, 10)
+    await world.clock.advance(60)
+    api.delay_s = 0
+    while a.elector._try_timeout.seconds == 30:
+        await world.clock.advance(0.5)
+    assert world.lease()["leaseDurationSeconds"] == 90
+    a.elector._try_timeout.seconds, api.loses_answers = 5, True
+    await world.clock.advance(RETRY_S)
+    assert world.lease()["leaseDurationSeconds"] == DURATION_S
+    a.cut_off()
+    while not b.working:
+        await world.clock.advance(0.5)
+    assert not a.elector.may_write()
+    await a.stop()
+    await b.stop()

@@ -339,3 +339,27 @@ async def test_connections_that_a_burst_leaves_behind_are_closed(server, monkeyp
         server.handler = server.echo
         await client.get(CONFIGMAPS, "default", "a")
         assert server.seen[-1].transport in kept
+
+
+async def test_a_server_that_is_only_slow_keeps_its_connections(
+    server: Server, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(pool, "DOUBT_S", 0.01)
+    release = asyncio.Event()
+
+    async def answer(request: web.Request) -> web.StreamResponse:
+        await (
+            release.wait() if request.path == "/held" else asyncio.sleep(1 if request.path == "/slow" else 0)
+        )
+        return web.json_response({})
+
+    server.handler = answer
+    async with Client(server.config()) as client:
+        await asyncio.gather(client.request("GET", "/slow"), client.request("GET", "/slow"))
+        held = asyncio.ensure_future(client.request("GET", "/held"))
+        await eventually(lambda: len(server.seen) == 3)
+        await asyncio.sleep(2 * pool.DOUBT_S)
+        await client.request("GET", "/quick")
+        release.set()
+        await held
+    assert len({each.transport for each in server.seen}) == 2

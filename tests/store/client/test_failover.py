@@ -4,12 +4,21 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Callable, Coroutine
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 
 import pytest
 
-from store.client import Compacted, OutcomeUnknown, StoreClient, TooManyRequests, Unavailable
+from store.client import (
+    Compacted,
+    OutcomeUnknown,
+    StoreClient,
+    TooManyRequests,
+    Unavailable,
+    endpoints,
+    transport,
+)
 from store.client.errors import from_status
+from tests.waiting import eventually
 
 Handler = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Coroutine[None, None, None]]
 
@@ -32,6 +41,7 @@ class Member:
         self.script = list(script)
         self.requests: list[bytes] = []
         self.url = ""
+        self.delay_s = 0.0
 
     async def handle(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         try:
@@ -42,6 +52,7 @@ class Member:
                     await reader.readexactly(int(length.split(b"\r\n")[0]))
                 self.requests.append(head.split(b" ")[1])
                 reply = self.script.pop(0) if len(self.script) > 1 else self.script[0]
+                await asyncio.sleep(self.delay_s)
                 if reply is None:
                     await asyncio.sleep(60)
                 elif reply == b"":
@@ -170,3 +181,42 @@ async def test_members_come_and_go() -> None:
             assert client.endpoints == [second.url, first.url]
             assert (await client.range(b"a")).revision == 7
     assert len(second.requests) == 2
+
+
+@pytest.mark.parametrize("members", [1, 3])
+async def test_a_store_that_is_always_too_slow_is_waited_for_in_the_end(
+    members: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(transport, "READ_ATTEMPT_S", 0.02)
+    slow = [Member(answer(200, RANGE)) for _ in range(members)]
+    for member in slow:
+        member.delay_s = 0.2
+
+    async def read() -> int:
+        with suppress(Unavailable):
+            return (await client.range(b"k")).revision
+        return 0
+
+    async with serving(*slow) as urls, StoreClient(urls, None, 0.05, longest_timeout_s=20) as client:
+        assert await read() == 0
+        assert await eventually(read) == 7
+
+
+async def test_a_watch_stays_with_a_member_that_is_slow_to_give_a_sign_of_life(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(endpoints, "PROBE_TIMEOUT_S", 0.02)
+    member = Member(answer(200, b"{}"))
+    member.delay_s = 0.1
+
+    async def is_alive() -> bool:
+        with suppress(Unavailable):
+            await watch._probe()
+            return True
+        return False
+
+    async with serving(member) as urls, StoreClient(urls) as client:
+        watch = client.watch(b"k")
+        watch._endpoint = client._transport.endpoints.all[0]
+        assert not await is_alive()
+        await eventually(is_alive)
