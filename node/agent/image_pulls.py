@@ -132,7 +132,7 @@ def _named(pod: Obj) -> list[Obj]:
 
 def _documents(secret: Obj) -> Iterator[Mapping[str, Any]]:
     key, is_whole = _SECRET_KEYS.get(secret.get("type", ""), ("", False))
-    with suppress(ValueError):
+    with suppress(ValueError, RecursionError):
         document = json.loads(base64.b64decode((secret.get("data") or {}).get(key, "")))
         if isinstance(document, dict):
             yield document if is_whole else {"auths": document}

@@ -11,15 +11,14 @@ import fcntl
 import hashlib
 import json
 import posixpath
-import tarfile
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
+from typing import Any, BinaryIO
 
 from certs.files import write_atomic
-from node.images import manifest, packed, stream
+from node.images import disk, manifest, packed, stream, tar
 from node.images.concurrency import all_or_none, locked
 from node.images.errors import Damaged, ImagesError
 from node.images.manifest import Descriptor, Manifest
@@ -29,6 +28,9 @@ from node.images.unpacker import Part, Unpacker
 
 MAX_ARCHIVE_BYTES = 256 << 30
 MAX_DOCUMENT_BYTES = 8 << 20
+MAX_DOCUMENTS_BYTES = 64 << 20  # all that are read together: many images may name the same large one
+MAX_MEMBERS = 50_000
+NO_ARCHIVE = "this is no archive of images"
 NAMES = ("io.containerd.image.name", "org.opencontainers.image.ref.name")  # annotations of an OCI layout
 Report = Callable[[str, int, int], None]  # what happens, how much of it, of how much
 
@@ -54,14 +56,14 @@ class Archive:
 
     def __init__(self, file: Path) -> None:
         self._file = file
+        self._read_bytes = 0
         try:
-            self._tar = tarfile.open(file, "r:")  # noqa: SIM115 closed by `close`
-            self._members = {posixpath.normpath(each.name): each for each in self._tar}
-        except (tarfile.TarError, EOFError) as error:
-            raise Damaged(f"this is no archive of images: {error}") from error
+            self._members = dict(_members(file))
+        except Damaged as error:
+            raise Damaged(f"{NO_ARCHIVE}: {error}") from error
 
     def close(self) -> None:
-        self._tar.close()
+        self._members.clear()
 
     def images(self) -> list[Found]:
         try:
@@ -71,7 +73,7 @@ class Archive:
                 return list(self._of_layout(self._document("index.json").get("manifests") or []))
         except (AttributeError, TypeError) as error:
             raise Damaged(f"the archive's list of images is not valid: {error}") from error
-        raise Damaged("this is no archive of images: it has neither manifest.json nor index.json")
+        raise Damaged(f"{NO_ARCHIVE}: it has neither manifest.json nor index.json")
 
     def _of_docker(self, entry: dict[str, Any]) -> Found:
         try:
@@ -100,13 +102,18 @@ class Archive:
     def _document(self, name: str) -> Any:
         try:
             return json.loads(self._read(name))
-        except ValueError as error:
+        except (ValueError, RecursionError) as error:
             raise Damaged(f"{name} in the archive is not valid: {error}") from error
 
     def _read(self, name: str) -> bytes:
         part = self._part(name)
         if part.size_bytes > MAX_DOCUMENT_BYTES:
             raise Damaged(f"{name} in the archive has {part.size_bytes} bytes")
+        self._read_bytes += part.size_bytes
+        if self._read_bytes > MAX_DOCUMENTS_BYTES:
+            raise Damaged(
+                f"the archive's manifests and configurations have more than {MAX_DOCUMENTS_BYTES} bytes"
+            )
         with self._file.open("rb") as file:
             file.seek(part.offset)
             return file.read(part.size_bytes)
@@ -118,11 +125,27 @@ class Archive:
             member = self._members.get(path)
             if member is None:
                 break
-            if member.isreg():
-                return Part(self._file, member.offset_data, member.size)
-            inside = posixpath.dirname(path) if member.issym() else ""
-            path = posixpath.normpath(posixpath.join(inside, member.linkname))
+            if isinstance(member, Part):
+                return member
+            path = member
         raise Damaged(f"the archive has no {name}")
+
+
+def _members(file: Path) -> Iterator[tuple[str, Part | str]]:
+    """Yield the name of each member, with its place in the archive or with the name that it links to."""
+    size_bytes = file.stat().st_size
+    with file.open("rb") as source:
+        for count, entry in enumerate(tar.entries(source)):
+            if count >= MAX_MEMBERS:
+                raise Damaged(f"it has more than {MAX_MEMBERS} files")
+            if source.tell() + tar.stored_bytes(entry) > size_bytes:
+                raise Damaged("unexpected end of data")
+            name = posixpath.normpath(entry.name)
+            if entry.isreg():
+                yield name, Part(file, entry.offset_data, entry.size)
+            else:
+                inside = posixpath.dirname(name) if entry.issym() else ""
+                yield name, posixpath.normpath(posixpath.join(inside, entry.linkname))
 
 
 def _path(part: Descriptor) -> str:
@@ -220,9 +243,37 @@ def _plain(store: Store, file: Path) -> Iterator[Path]:
         copy = store.spool()
         try:
             with copy.open("wb") as target:
-                unpacked = stream.LayerStream(source, MAX_ARCHIVE_BYTES)
-                while piece := unpacked.piece(stream.CHUNK_BYTES):
-                    target.write(piece)
+                _spool(source, target, copy.parent)
             yield copy
         finally:
             copy.unlink(missing_ok=True)
+
+
+def _spool(source: BinaryIO, target: BinaryIO, directory: Path) -> None:
+    """Copy the archive member by member, so that one which cannot fit is refused at its header."""
+    unpacked = stream.LayerStream(source, MAX_ARCHIVE_BYTES)
+    try:
+        for entry in tar.entries(_Tee(unpacked, target)):
+            disk.check_room(directory, entry.name, tar.stored_bytes(entry))
+    except Damaged as error:
+        raise Damaged(f"{NO_ARCHIVE}: {error}") from error
+    unpacked.digest()  # whoever writes into the pipe expects that all is read
+
+
+class _Tee:
+    """A stream that writes to a file whatever is read or skipped."""
+
+    def __init__(self, source: stream.LayerStream, target: BinaryIO) -> None:
+        self._source, self._target = source, target
+
+    def tell(self) -> int:
+        return self._source.tell()
+
+    def read(self, size: int) -> bytes:
+        data = self._source.read(size)
+        self._target.write(data)
+        return data
+
+    def seek(self, position: int) -> None:
+        while piece := self._source.piece(position - self.tell()):
+            self._target.write(piece)

@@ -76,7 +76,7 @@ def _read(file: Path) -> Document:
     """A file that cannot be read has nothing to say: most images need none."""
     try:
         document = json.loads(file.read_bytes())
-    except (OSError, ValueError):
+    except (OSError, ValueError, RecursionError):
         return {}
     return document if isinstance(document, dict) else {}
 

@@ -72,7 +72,7 @@ def parse(data: bytes, media_type: str = "", wanted: str = "") -> Manifest | Des
     try:
         layers = tuple(_descriptor(each) for each in document["layers"])
         made = Manifest(_descriptor(document["config"]), layers)
-    except (KeyError, TypeError, ValueError) as error:
+    except (KeyError, TypeError, ValueError, OverflowError) as error:
         raise Damaged(f"the manifest is not one of an image ({kind or 'unknown media type'})") from error
     if len(layers) > MAX_LAYERS:
         raise Damaged(f"the image has {len(layers)} layers, which is more than {MAX_LAYERS}")
@@ -82,7 +82,7 @@ def parse(data: bytes, media_type: str = "", wanted: str = "") -> Manifest | Des
 def document_of(data: bytes) -> dict[str, Any]:
     try:
         document = json.loads(data)
-    except ValueError as error:
+    except (ValueError, RecursionError) as error:
         raise Damaged(f"invalid JSON: {error}") from error
     if not isinstance(document, dict):
         raise Damaged("invalid JSON: not an object")
@@ -123,7 +123,7 @@ def _choose(manifests: Any, wanted: str) -> Descriptor:
     """What says nothing of its platform will do where there is no better one."""
     try:
         rated = [(_fit(each.get("platform"), wanted), _descriptor(each)) for each in manifests]
-    except (AttributeError, KeyError, TypeError, ValueError) as error:
+    except (AttributeError, KeyError, TypeError, ValueError, OverflowError) as error:
         raise Damaged("the index of the image is not valid") from error
     fitting = [each for each in rated if each[0]]
     if not fitting:

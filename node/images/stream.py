@@ -16,6 +16,9 @@ from node.images.errors import Damaged
 CHUNK_BYTES = 1 << 20
 GZIP = b"\x1f\x8b"
 ZSTD = b"\x28\xb5\x2f\xfd"
+_SKIPPABLE = (
+    b"\x2a\x4d\x18"  # behind a byte from 0x50 to 0x5F: a frame of zstd with other data (RFC 8878 §3.1.2)
+)
 _ANY_HEADER = 32 + zlib.MAX_WBITS  # gzip's, found by zlib
 
 
@@ -40,7 +43,11 @@ def is_packed(file: BinaryIO) -> bool:
     """What begins here."""
     head = file.read(len(ZSTD))
     file.seek(-len(head), os.SEEK_CUR)
-    return head.startswith(GZIP) or head == ZSTD
+    return head.startswith(GZIP) or _is_zstd(head)
+
+
+def _is_zstd(head: bytes) -> bool:
+    return head == ZSTD or (head[1:] == _SKIPPABLE and head[0] >> 4 == 5)
 
 
 class LayerStream:
@@ -107,7 +114,7 @@ def _decoder(file: Source) -> Callable[[], bytes]:
     head = file.read(len(ZSTD))
     if head.startswith(GZIP):
         return _Gzip(file, head).next
-    if head == ZSTD:
+    if _is_zstd(head):
         return _zstd(file, head)
     return _Plain(file, head).next
 

@@ -49,7 +49,7 @@ class Tree:
             raise Damaged(f"the layer has more than {MAX_ENTRIES} files")
         parts = _parts(entry.name)
         if not parts:
-            self._directories[self._root] = entry
+            self._defer(self._root, entry)
             return
         name = parts.pop()
         parent = self._directory("/".join(parts))
@@ -105,7 +105,13 @@ class Tree:
                 os.mkdir(place, _WRITABLE)
                 if stat.S_ISCHR(mode):  # removed and made anew: nothing of the layers below is in it
                     self._mark_opaque(place)
-        self._directories[place] = entry
+        self._defer(place, entry)
+
+    def _defer(self, place: str, entry: tarfile.TarInfo) -> None:
+        """Keep for `finish` only what it needs: the PAX headers of all directories might not fit in memory."""
+        _set_attributes(place, entry)
+        kept = self._directories[place] = tarfile.TarInfo()
+        kept.mode, kept.uid, kept.gid, kept.mtime = entry.mode, entry.uid, entry.gid, entry.mtime
 
     def _create(self, place: str) -> int:
         try:

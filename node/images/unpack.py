@@ -12,17 +12,14 @@ from __future__ import annotations
 import json
 import signal
 import sys
-import tarfile
-from collections.abc import Iterator
 from typing import Any
 
 from node import linux
-from node.images import powers
+from node.images import disk, powers, tar
 from node.images.errors import Damaged
 from node.images.stream import LayerStream, Piece, Source
 from node.images.tree import Tree
 
-_END = (getattr(tarfile, "EOFHeaderError"), getattr(tarfile, "EmptyHeaderError"))  # noqa: B009 typeshed has neither
 MAX_LAYER_BYTES = 64 << 30  # unpacked; more is taken for an attack on the disk
 
 
@@ -30,24 +27,17 @@ def unpack(file: Source, directory: str, limit_bytes: int = MAX_LAYER_BYTES) -> 
     """Into a directory that is empty. Raises Damaged, OSError."""
     stream = LayerStream(file, limit_bytes)
     tree = Tree(directory, powers.current())
-    for entry in _entries(stream):
-        tree.add(entry, stream)
-    tree.finish()
+    try:
+        for entry in tar.entries(stream):
+            size_bytes = tar.stored_bytes(entry)
+            if stream.tell() + size_bytes > limit_bytes:
+                raise Damaged(f"the layer unpacks to more than {limit_bytes} bytes")
+            disk.check_room(directory, entry.name, size_bytes)
+            tree.add(entry, stream)
+        tree.finish()
+    except (ValueError, OverflowError) as error:  # a name, an owner or a time that the kernel cannot take
+        raise Damaged(f"archive/tar: invalid tar header: {error}") from error
     return {"diff_id": stream.digest(), "size_bytes": tree.size_bytes, "implied": tree.implied}
-
-
-def _entries(stream: LayerStream) -> Iterator[tarfile.TarInfo]:
-    """`tarfile` itself takes a header that it cannot read for the end of the archive."""
-    archive = tarfile.TarFile(fileobj=stream, mode="w", errors="surrogateescape")  # type: ignore[arg-type]
-    archive.offset = 0
-    while True:
-        stream.seek(archive.offset)
-        try:
-            yield tarfile.TarInfo.fromtarfile(archive)
-        except _END:
-            return
-        except (tarfile.HeaderError, ValueError, OverflowError) as error:
-            raise Damaged(f"archive/tar: invalid tar header: {error}") from error
 
 
 def main() -> None:
@@ -58,6 +48,8 @@ def main() -> None:
         with open(blob, "rb") as file:  # noqa: PTH123 pathlib is not needed here
             source = file if size_bytes < 0 else Piece(file, offset, size_bytes)
             answer = unpack(source, directory, limit)
-    except (Damaged, OSError) as error:
-        answer = {"error": str(error), "is_damaged": isinstance(error, Damaged)}
+    except Damaged as error:
+        answer = {"error": str(error), "is_damaged": True}
+    except OSError as error:
+        answer = {"error": str(error) if error.filename else f"{error}: {directory!r}"}
     print(json.dumps(answer))

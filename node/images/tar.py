@@ -1,0 +1,81 @@
+"""Read the headers of a tar archive that nobody vouches for, in bounded memory.
+
+`tarfile` reads PAX headers, long names and maps of sparse files whole, whatever size they declare; keeps every
+header; and takes one that it cannot read for the end of the archive.
+"""
+
+from __future__ import annotations
+
+import tarfile
+from collections.abc import Iterator
+from typing import Protocol
+
+from node.images.errors import Damaged
+
+MAX_HEADER_BYTES = 1 << 20  # of a PAX header or a long name, as in Go's archive/tar
+MAX_METADATA_BYTES = 3 << 20  # of all headers before one file
+MAX_NAME_CHARACTERS = 4096  # PATH_MAX
+_END = (getattr(tarfile, "EOFHeaderError"), getattr(tarfile, "EmptyHeaderError"))  # noqa: B009 typeshed has neither
+_INVALID = (tarfile.TarError, ValueError, OverflowError, IndexError, RecursionError)
+
+
+class Stream(Protocol):
+    def read(self, size: int, /) -> bytes: ...
+    def seek(self, position: int, /) -> object: ...
+    def tell(self) -> int: ...
+
+
+def entries(stream: Stream) -> Iterator[tarfile.TarInfo]:
+    """Yield each header while the stream stands at its data. Raises Damaged."""
+    metered = _Metered(stream)
+    archive = tarfile.TarFile(fileobj=metered, mode="w", errors="surrogateescape")  # type: ignore[arg-type]
+    archive.offset = 0
+    while True:
+        stream.seek(archive.offset)
+        metered.left_bytes = MAX_METADATA_BYTES
+        archive.pax_headers = {}  # global ones would pile up, and containerd ignores them
+        try:
+            entry = tarfile.TarInfo.fromtarfile(archive)
+        except _END:
+            return
+        except _INVALID as error:
+            raise Damaged(f"archive/tar: invalid tar header: {error}") from error
+        _check(entry)
+        if archive.offset < stream.tell():
+            raise Damaged("archive/tar: invalid tar header: a size is negative")
+        yield entry
+
+
+def stored_bytes(entry: tarfile.TarInfo) -> int:
+    """Return how much data the entry brings, without the holes of a sparse file."""
+    if not entry.isreg():
+        return 0
+    return sum(size for _, size in _pieces(entry)) if entry.issparse() else entry.size
+
+
+def _pieces(entry: tarfile.TarInfo) -> list[tuple[int, int]]:
+    return getattr(entry, "sparse", None) or []
+
+
+def _check(entry: tarfile.TarInfo) -> None:
+    if max(len(entry.name), len(entry.linkname)) > MAX_NAME_CHARACTERS:
+        raise Damaged(f"archive/tar: a name has more than {MAX_NAME_CHARACTERS} characters")
+    if entry.size < 0 or any(min(each) < 0 for each in _pieces(entry)):
+        raise Damaged("archive/tar: invalid tar header: a size is negative")
+
+
+class _Metered:
+    """Refuses a read that is too long before any of it is in memory."""
+
+    def __init__(self, stream: Stream) -> None:
+        self._stream = stream
+        self.left_bytes = 0
+
+    def tell(self) -> int:
+        return self._stream.tell()
+
+    def read(self, size: int) -> bytes:
+        if not 0 <= size <= min(MAX_HEADER_BYTES, self.left_bytes):
+            raise Damaged(f"archive/tar: header field too long: the limit is {MAX_HEADER_BYTES} bytes")
+        self.left_bytes -= size
+        return self._stream.read(size)
