@@ -1,58 +1,98 @@
-"""How a registry wants to be shown who asks: it says so with its first 401 (RFC 7235, and the specification of
-tokens of the distribution project)."""
+"""Answer a registry's 401 (RFC 9110 §11, and the specification of tokens of the distribution project).
+
+A redirect may lead to another registry, which has a challenge of its own. So tokens are kept by the server that
+asked for them, and a password goes only to the host that it is for, or to the token server that this host names.
+"""
 
 from __future__ import annotations
 
 import json
 import re
+from collections.abc import Awaitable, Callable
 from http import HTTPStatus
-from urllib.parse import urlencode
+from urllib.parse import urlencode, urlsplit
 
 import aiohttp
 
+from node.images import answers, challenges
 from node.images.credentials import Credentials
 from node.images.errors import PullFailed, Unreachable
 from node.images.hosts import Endpoint
-from node.images.web import Web, broken_off
+from node.images.web import Web, authority, broken_off, is_downgrade, is_same_server
 
 MAX_ANSWER_BYTES = 1 << 20
 DENIED = "pull access denied, repository does not exist or may require authorization"
-_PARAMETER = re.compile(r'(\w+)="((?:[^"\\]|\\.)*)"|(\w+)=([^\s,"]+)')
+_REPOSITORY = re.compile(r"/v2/(.+)/(?:manifests|blobs)/[^/]+")
+Keyring = Callable[[str], Awaitable[Credentials | None]]  # by repository: `host/path`
+
+
+async def no_keyring(_repository: str) -> Credentials | None:
+    return None
 
 
 class Authenticator:
-    """Of one repository at one endpoint."""
+    """Authorizes the requests for one repository at one endpoint, and at the servers that it redirects to.
+    `credentials` are the endpoint's own; `keyring` has those of other hosts."""
 
-    def __init__(self, web: Web, endpoint: Endpoint, credentials: Credentials | None) -> None:
+    def __init__(
+        self, web: Web, endpoint: Endpoint, credentials: Credentials | None, keyring: Keyring = no_keyring
+    ) -> None:
         self._web = web
         self._endpoint = endpoint
         self._credentials = credentials
-        self._header = ""
+        self._keyring = keyring
+        self._authorizations: dict[str, str] = {}  # by origin
 
     @property
     def headers(self) -> dict[str, str]:
-        return {"Authorization": self._header} if self._header else {}
+        return self.headers_for(self._endpoint.url)
 
-    async def answer(self, challenge: str, is_repeated: bool) -> None:
-        """To a 401; `is_repeated`: the same request got one before, so no expired token is to blame. Raises
-        PullFailed when there is no answer, or none that is left."""
-        scheme, _, rest = challenge.partition(" ")
-        said = {a or c: b or d for a, b, c, d in _PARAMETER.findall(rest)}
+    def headers_for(self, url: str) -> dict[str, str]:
+        """Return what the server of this URL may see: its token, and the headers that are configured for it."""
+        found = dict(self._endpoint.headers) if is_same_server(self._endpoint.url, url) else {}
+        if authorization := self._authorizations.get(origin(url)):
+            found["Authorization"] = authorization
+        return found
+
+    async def answer(self, challenge: str, is_repeated: bool, url: str = "") -> None:
+        """Answer the 401 that came from `url`, by a token if one is offered. `challenge` has one line for each
+        header; `is_repeated`: this server has refused the same request before, so no expired token is to blame.
+        Raises PullFailed when there is no answer, or none that is left."""
+        url = url or self._endpoint.url
+        offered = challenges.parse(challenge.splitlines())
+        where = "" if is_same_server(self._endpoint.url, url) else f" (redirected to {origin(url)})"
         if is_repeated:
-            message = f"server message: {said['error']}: " if "error" in said else ""
-            raise PullFailed(f"{DENIED}: {message}authorization failed")
-        if scheme.lower() == "bearer" and said.get("realm"):
-            self._header = f"Bearer {await self._token(said)}"
-        elif scheme.lower() == "basic" and self._credentials is not None:
-            self._header = self._credentials.basic
+            said = [each.parameters["error"] for each in offered if "error" in each.parameters]
+            message = f"server message: {said[0]}: " if said else ""
+            raise PullFailed(f"{DENIED}: {message}authorization failed{where}")
+        known = await self._credentials_for(url)
+        bearers = [each for each in offered if each.scheme == "bearer" and each.parameters.get("realm")]
+        if bearers:
+            token = await self._token(bearers[0].parameters, self._path(url), known)
+            self._authorizations[origin(url)] = f"Bearer {token}"
+        elif known is not None and any(each.scheme == "basic" for each in offered):
+            self._authorizations[origin(url)] = known.basic
         else:
-            raise PullFailed(f"{DENIED}: authorization failed: no basic auth credentials")
+            raise PullFailed(f"{DENIED}: authorization failed: no basic auth credentials{where}")
 
-    async def _token(self, said: dict[str, str]) -> str:
-        """By GET, or with an identity token by POST, as OAuth has it."""
-        query = {"scope": said.get("scope") or f"repository:{self._endpoint.path}:pull"}
+    async def _credentials_for(self, url: str) -> Credentials | None:
+        if is_downgrade(self._endpoint.url, url):
+            return None
+        if self._credentials is not None and is_same_server(self._endpoint.url, url):
+            return self._credentials
+        return await self._keyring(f"{authority(url)}/{self._path(url)}")
+
+    def _path(self, url: str) -> str:
+        """Return the repository's name at this server: a redirect may have changed it."""
+        found = _REPOSITORY.fullmatch(urlsplit(url).path)
+        is_own = is_same_server(self._endpoint.url, url)
+        return self._endpoint.path if is_own or found is None else found[1]
+
+    async def _token(self, said: dict[str, str], path: str, known: Credentials | None) -> str:
+        """Fetch a token by GET, or with an identity token by POST, as OAuth has it."""
+        query = {"scope": said.get("scope") or f"repository:{path}:pull"}
         query |= {"service": said["service"]} if "service" in said else {}
-        known, url = self._credentials, said["realm"]
+        url = said["realm"]
         if known is not None and known.identity_token:
             form = {**query, "grant_type": "refresh_token", "client_id": "balsa"}
             form["refresh_token"] = known.identity_token
@@ -63,22 +103,24 @@ class Authenticator:
     async def _fetch(
         self, method: str, url: str, headers: dict[str, str], form: dict[str, str] | None
     ) -> str:
-        kind = "oauth" if self._credentials else "anonymous"
+        kind = "oauth" if headers or form else "anonymous"
         what = f"failed to authorize: failed to fetch {kind} token"
         try:
-            async with await self._web.send(self._endpoint, method, url, headers, form) as answer:
+            sending = answers.with_retries(lambda: self._web.send(self._endpoint, method, url, headers, form))
+            async with await sending as answer:
                 if answer.status != HTTPStatus.OK:
-                    status = f"{answer.status} {answer.reason}"
-                    raise PullFailed(f"{what}: unexpected status from {method} request to {url}: {status}")
-                data = b""
-                while len(data) < MAX_ANSWER_BYTES and (more := await answer.content.read(MAX_ANSWER_BYTES)):
-                    data += more
-        except (aiohttp.ClientError, OSError, Unreachable) as error:
+                    raise PullFailed(f"{what}: {await answers.refusal(answer, method)}")
+                data = await answers.read(answer, MAX_ANSWER_BYTES)
+        except (aiohttp.ClientError, OSError, ValueError, Unreachable) as error:
             raise PullFailed(f"{what}: {broken_off(error)}") from error
         try:
             document = json.loads(data)
             return str(document.get("token") or document["access_token"])
-        except (ValueError, KeyError, AttributeError) as error:
+        except (ValueError, KeyError, AttributeError, RecursionError) as error:
             raise PullFailed(
                 f"{what}: authorization server did not include a token in the response"
             ) from error
+
+
+def origin(url: str) -> str:
+    return f"{urlsplit(url).scheme}://{authority(url)}"

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import fcntl
 from collections.abc import Callable, Sequence
+from functools import partial
 
 from node.images import credentials as credentials_
 from node.images import hosts, manifest
@@ -50,12 +51,11 @@ class Puller:
         try:
             domain, path, tag = split(reference)
             endpoints = hosts.endpoints(domain, path)
-            users = await asyncio.to_thread(credentials_.of_user, domain, not self._web.is_offline)
-            known = credentials_.lookup([*secrets, *users], repository(reference))
+            known = await self._credentials(secrets, repository(reference))
             tries: Sequence[Credentials | None] = known or [None]
             failures = []
             for each in tries:
-                registry = Registry(self._web, endpoints, each, reference)
+                registry = Registry(self._web, endpoints, each, reference, partial(self._best, secrets))
                 try:
                     return await self._pull(registry, reference, tag, report)
                 except PullFailed as error:
@@ -63,6 +63,15 @@ class Puller:
             raise failures[0]
         except PullFailed as error:
             raise type(error)(f'failed to pull and unpack image "{reference}": {error}') from error
+
+    async def _credentials(self, secrets: Sequence[Document], name: str) -> list[Credentials]:
+        """Return those that fit the repository `host/path`, the best first."""
+        domain = name.partition("/")[0]
+        users = await asyncio.to_thread(credentials_.of_user, domain, not self._web.is_offline)
+        return credentials_.lookup([*secrets, *users], name)
+
+    async def _best(self, secrets: Sequence[Document], name: str) -> Credentials | None:
+        return next(iter(await self._credentials(secrets, name)), None)
 
     async def _pull(self, registry: Registry, reference: str, tag: str, report: Report) -> UnpackedImage:
         digest = tag if "@" in reference else await self._resolve(registry, reference, tag)

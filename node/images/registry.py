@@ -6,7 +6,6 @@ the one that came furthest.
 
 from __future__ import annotations
 
-import asyncio
 import hashlib
 from collections.abc import Callable
 from contextlib import suppress
@@ -16,19 +15,18 @@ from pathlib import Path
 
 import aiohttp
 
-from node.images.authentication import Authenticator
+from node.images import answers, disk
+from node.images.authentication import Authenticator, Keyring, no_keyring, origin
 from node.images.credentials import Credentials
 from node.images.errors import Damaged, NotFound, PullFailed, Unreachable
-from node.images.hosts import Endpoint
+from node.images.hosts import DOCKERS_SERVER, Endpoint
 from node.images.manifest import ACCEPT, Descriptor, is_digest
-from node.images.web import Web, broken_off
+from node.images.reference import DOCKER
+from node.images.web import MAX_REDIRECTS, Web, authority, broken_off
 
 MAX_MANIFEST_BYTES = 4 << 20
 MAX_CONFIG_BYTES = 8 << 20
 MAX_RESUMES = 5  # of one layer, without a byte in between
-MAX_RETRIES = 5  # of one request, as in containerd
-RETRY_DELAY_S = 0.05  # times the number of the retry
-PASSING = (408, 429, 500, 503, 504)  # answers after which a request is sent again
 DIGEST = "Docker-Content-Digest"
 Progress = Callable[[int], None]  # bytes of a layer that are here
 
@@ -41,10 +39,22 @@ class Resolved:
 
 class Registry:
     def __init__(
-        self, web: Web, endpoints: list[Endpoint], credentials: Credentials | None, reference: str
+        self,
+        web: Web,
+        endpoints: list[Endpoint],
+        credentials: Credentials | None,
+        reference: str,
+        keyring: Keyring = no_keyring,
     ) -> None:
+        """`credentials` are for the registry itself, which is the last endpoint. Its mirrors, and the servers
+        that any of them redirect to, get their own from `keyring`."""
         self._reference = reference
-        self._places = [_Place(web, each, credentials) for each in endpoints]
+        domain = reference.partition("/")[0].lower()
+        host = DOCKERS_SERVER if domain == DOCKER else domain
+        self._places = []
+        for each in endpoints:
+            is_registry = each is endpoints[-1] or authority(each.url) == host
+            self._places.append(_Place(web, each, credentials if is_registry else None, keyring))
 
     async def resolve(self, tag: str) -> Resolved:
         """What the tag stands for now. Raises PullFailed."""
@@ -93,49 +103,50 @@ class Registry:
 class _Place:
     """The repository at one endpoint."""
 
-    def __init__(self, web: Web, endpoint: Endpoint, credentials: Credentials | None) -> None:
+    def __init__(
+        self, web: Web, endpoint: Endpoint, credentials: Credentials | None, keyring: Keyring
+    ) -> None:
         self.endpoint = endpoint
         self._web = web
-        self._authenticator = Authenticator(web, endpoint, credentials)
+        self._authenticator = Authenticator(web, endpoint, credentials, keyring)
 
     async def resolve(self, tag: str, reference: str) -> Resolved:
         async with await self.ask("HEAD", f"manifests/{tag}", {"Accept": ACCEPT}) as answer:
+            if answer.status in (HTTPStatus.FORBIDDEN, HTTPStatus.TOO_MANY_REQUESTS):
+                await self._ask_why(answer.status, f"manifests/{tag}")
             if answer.status != HTTPStatus.METHOD_NOT_ALLOWED:
-                self._check(answer, "HEAD", reference)
+                await self._check(answer, "HEAD", reference)
             digest, media_type = answer.headers.get(DIGEST, ""), answer.content_type
         if not is_digest(digest):  # a registry that says so only with the manifest itself, or not at all
             data, media_type = await self.document(f"manifests/{tag}", MAX_MANIFEST_BYTES)
             digest = f"sha256:{hashlib.sha256(data).hexdigest()}"
         return Resolved(digest, media_type)
 
+    async def _ask_why(self, status: int, path: str) -> None:
+        """Raise PullFailed with the reason for a refusal, if GET brings one: the answer to HEAD has no body."""
+        async with await self._send("GET", path, {"Accept": ACCEPT}) as answer:
+            if answer.status == status:
+                raise PullFailed(await answers.refusal(answer, "HEAD"))
+
     async def document(self, path: str, limit_bytes: int) -> tuple[bytes, str]:
-        data = b""
         async with await self.ask("GET", path, {"Accept": ACCEPT}) as answer:
-            self._check(answer, "GET", f"content at {answer.url}")
+            await self._check(answer, "GET", f"content at {answer.url}")
             try:
-                async for piece in answer.content.iter_any():
-                    data += piece
-                    if len(data) > limit_bytes:
-                        raise PullFailed(f"rejecting a document of more than {limit_bytes} bytes: not found")
+                return await answers.read(answer, limit_bytes), answer.content_type
             except (aiohttp.ClientError, TimeoutError, OSError) as error:
                 raise PullFailed(f'failed to do request: Get "{answer.url}": {broken_off(error)}') from error
-            return data, answer.content_type
 
     async def ask(self, method: str, path: str, headers: dict[str, str]) -> aiohttp.ClientResponse:
-        """Raises PullFailed."""
-        was_challenged = False
-        answer = await self._send(method, path, headers)
-        for retry in range(1, MAX_RETRIES + 1):
-            if answer.status not in (HTTPStatus.UNAUTHORIZED, *PASSING):
-                break
+        """Send a request, and answer the challenge of each server on its way once. Raises PullFailed."""
+        challengers: set[str] = set()
+        while True:
+            answer = await answers.with_retries(lambda: self._send(method, path, headers))
+            if answer.status != HTTPStatus.UNAUTHORIZED or len(challengers) > MAX_REDIRECTS:
+                return answer
             answer.release()
-            if answer.status == HTTPStatus.UNAUTHORIZED:
-                await self._authenticator.answer(answer.headers.get("WWW-Authenticate", ""), was_challenged)
-                was_challenged = True
-            else:
-                await asyncio.sleep(retry * RETRY_DELAY_S)
-            answer = await self._send(method, path, headers)
-        return answer
+            url, challenge = str(answer.url), "\n".join(answer.headers.getall("WWW-Authenticate", ()))
+            await self._authenticator.answer(challenge, origin(url) in challengers, url)
+            challengers.add(origin(url))
 
     async def _send(self, method: str, path: str, headers: dict[str, str]) -> aiohttp.ClientResponse:
         """A server that wants TLS hangs up on plain HTTP, or calls it a bad request."""
@@ -145,8 +156,8 @@ class _Place:
         try:
             answer = await self._send_to(endpoint, method, path, headers)
             if answer.status == HTTPStatus.BAD_REQUEST:
-                answer.release()
-                self._check(answer, method, path)
+                async with answer:
+                    await self._check(answer, method, path)
         except PullFailed:
             with suppress(PullFailed):
                 return await self._change_to_tls(method, path, headers)
@@ -164,15 +175,13 @@ class _Place:
     ) -> aiohttp.ClientResponse:
         url = f"{endpoint.url}/{endpoint.path}/{path}"
         url += f"?ns={endpoint.namespace}" if endpoint.namespace else ""
-        sent = {**dict(endpoint.headers), **headers, **self._authenticator.headers}
-        return await self._web.send(endpoint, method, url, sent)
+        return await self._web.send(endpoint, method, url, headers, secrets=self._authenticator.headers_for)
 
-    def _check(self, answer: aiohttp.ClientResponse, method: str, what: str) -> None:
+    async def _check(self, answer: aiohttp.ClientResponse, method: str, what: str) -> None:
         if answer.status == HTTPStatus.NOT_FOUND:
             raise NotFound(f"{what}: not found")
         if answer.status != HTTPStatus.OK:
-            status = f"{answer.status} {answer.reason}"
-            raise PullFailed(f"unexpected status from {method} request to {answer.url}: {status}")
+            raise PullFailed(await answers.refusal(answer, method))
 
 
 class _Download:
@@ -185,8 +194,21 @@ class _Download:
         self._progress = progress
         self._hash = hashlib.sha256()
         self._size_bytes = 0
+        self._was_compressed = False
+        self._decodes = False
 
     async def run(self) -> None:
+        """Take the bytes as they come first: object stores call a layer's own gzip a content encoding."""
+        try:
+            await self._run()
+        except Damaged:
+            if not self._was_compressed:
+                raise
+            self._begin_anew()
+            self._decodes = True
+            await self._run()
+
+    async def _run(self) -> None:
         self._take_up()
         idle = 0
         while self._size_bytes < self._wanted.size_bytes:
@@ -196,29 +218,37 @@ class _Download:
                 break
             except (aiohttp.ClientError, TimeoutError, OSError) as error:
                 idle = idle + 1 if self._size_bytes == before else 0
-                if idle >= MAX_RESUMES or isinstance(error, TimeoutError) or _is_of_disk(error):
+                if _is_of_disk(error):
+                    self._file.unlink(missing_ok=True)  # the room is worth more than the beginning
+                    raise PullFailed(f"failed to copy: write {self._file}: {error}") from error
+                if idle >= MAX_RESUMES or isinstance(error, TimeoutError) or self._decodes:
                     raise PullFailed(
                         f"failed to copy: httpReadSeeker: failed open: {broken_off(error)}"
                     ) from error
         self._finish()
 
     def _take_up(self) -> None:
-        if self._file.exists():
-            with self._file.open("rb") as file:
-                while data := file.read(1 << 20):
-                    self._hash.update(data)
-                    self._size_bytes += len(data)
+        if not self._wanted.size_bytes:
+            self._file.touch()  # an empty layer is never fetched
+        if not self._file.exists():
+            return
+        with self._file.open("rb") as file:
+            while data := file.read(1 << 20):
+                self._hash.update(data)
+                self._size_bytes += len(data)
 
     async def _fetch(self) -> None:
-        headers = {"Accept": f"{self._wanted.media_type}, */*", "Accept-Encoding": "identity"}
+        disk.check_room(self._file.parent, "the layer", self._wanted.size_bytes - self._size_bytes)
+        headers = {"Accept": f"{self._wanted.media_type}, */*"}
         if self._size_bytes:
             headers["Range"] = f"bytes={self._size_bytes}-"
         async with await self._place.ask("GET", f"blobs/{self._wanted.digest}", headers) as answer:
-            self._check(answer)
+            await self._check(answer)
+            self._was_compressed = answers.is_compressed(answer)
             if answer.status == HTTPStatus.OK and self._size_bytes:
                 self._begin_anew()
             with self._file.open("ab") as file:
-                async for piece in answer.content.iter_any():
+                async for piece in answers.decoded(answer) if self._decodes else answer.content.iter_any():
                     file.write(piece)
                     self._hash.update(piece)
                     self._size_bytes += len(piece)
@@ -226,7 +256,7 @@ class _Download:
                     if self._size_bytes > self._wanted.size_bytes:
                         break
 
-    def _check(self, answer: aiohttp.ClientResponse) -> None:
+    async def _check(self, answer: aiohttp.ClientResponse) -> None:
         if answer.status == HTTPStatus.NOT_FOUND:
             what = f"{self._wanted.digest} ({self._wanted.media_type})"
             raise NotFound(
@@ -234,10 +264,8 @@ class _Download:
                 f"could not fetch content descriptor {what} from remote: not found"
             )
         if answer.status not in (HTTPStatus.OK, HTTPStatus.PARTIAL_CONTENT):
-            raise PullFailed(
-                "failed to copy: httpReadSeeker: failed open: "
-                f"unexpected status from GET request to {answer.url}: {answer.status} {answer.reason}"
-            )
+            refusal = await answers.refusal(answer, "GET")
+            raise PullFailed(f"failed to copy: httpReadSeeker: failed open: {refusal}")
 
     def _begin_anew(self) -> None:
         self._file.unlink(missing_ok=True)
@@ -274,4 +302,6 @@ def _furthest(failures: list[PullFailed]) -> PullFailed | None:
 
 
 def _is_of_disk(error: BaseException) -> bool:
-    return isinstance(error, OSError) and not isinstance(error, (ConnectionError, aiohttp.ClientError))
+    return isinstance(error, OSError) and not isinstance(
+        error, (ConnectionError, TimeoutError, aiohttp.ClientError)
+    )

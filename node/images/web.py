@@ -11,7 +11,7 @@ import os
 import socket
 import ssl
 import string
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Any
 from urllib.parse import quote, urljoin, urlsplit
 
@@ -36,6 +36,27 @@ _REFUSALS = {
     errno.EHOSTUNREACH: "connect: no route to host",
     errno.ETIMEDOUT: "connect: connection timed out",
 }
+_DEFAULT_PORTS = {"http": 80, "https": 443}
+Secrets = Callable[[str], Mapping[str, str]]  # the headers that only the server of a URL may see
+
+
+def _no_secrets(_url: str) -> Mapping[str, str]:
+    return {}
+
+
+def authority(url: str) -> str:
+    """Return the host in lower case, with its port unless that is the usual one."""
+    parts = urlsplit(url)
+    return parts.netloc.rpartition("@")[2].lower().removesuffix(f":{_DEFAULT_PORTS.get(parts.scheme)}")
+
+
+def is_same_server(first: str, url: str) -> bool:
+    """Say whether a secret for the URL `first` may go to `url`: the same host, and no step from HTTPS to HTTP."""
+    return authority(first) == authority(url) and not is_downgrade(first, url)
+
+
+def is_downgrade(first: str, url: str) -> bool:
+    return urlsplit(first).scheme == "https" and urlsplit(url).scheme != "https"
 
 
 class Web:
@@ -48,7 +69,7 @@ class Web:
             timeout=aiohttp.ClientTimeout(
                 total=None, connect=CONNECT_TIMEOUT_S, sock_read=progress_timeout_s
             ),
-            headers={"User-Agent": AGENT},
+            headers={"User-Agent": AGENT, "Accept-Encoding": "identity"},
             cookie_jar=aiohttp.DummyCookieJar(),
             auto_decompress=False,
             read_bufsize=1 << 20,
@@ -59,13 +80,20 @@ class Web:
         await self._session.close()
 
     async def send(
-        self, endpoint: Endpoint, method: str, url: str, headers: Mapping[str, str], data: Any = None
+        self,
+        endpoint: Endpoint,
+        method: str,
+        url: str,
+        headers: Mapping[str, str],
+        data: Any = None,
+        secrets: Secrets = _no_secrets,
     ) -> aiohttp.ClientResponse:
-        """The answer that no redirect follows. Raises PullFailed; Unreachable when nobody answered."""
+        """Follow redirects, and return the last answer. `Authorization` and `data` go to the first server only;
+        `secrets` is asked anew for each. Raises PullFailed; Unreachable when nobody answered."""
         first, sent = url, dict(headers)
         for redirects in range(MAX_REDIRECTS + 1):
             try:
-                answer = await self._ask(endpoint, method, url, sent, data)
+                answer = await self._ask(endpoint, method, url, {**sent, **secrets(url)}, data)
             except Unreachable as error:
                 if redirects:
                     raise PullFailed(str(error)) from error
@@ -73,10 +101,10 @@ class Web:
             if answer.status not in _REDIRECTS or "Location" not in answer.headers:
                 return answer
             answer.release()
-            there = urljoin(url, answer.headers["Location"])
-            if urlsplit(there).netloc != urlsplit(url).netloc:
+            url = _redirected(url, answer.headers["Location"])
+            if not is_same_server(first, url):
                 sent.pop("Authorization", None)
-            url = there
+                data = None
         raise PullFailed(
             f'failed to do request: {_verb(method)} "{first}": stopped after {MAX_REDIRECTS} redirects'
         )
@@ -118,6 +146,13 @@ class Web:
             except (OSError, ValueError) as error:
                 raise PullFailed(f"cannot use the certificates for {endpoint.host}: {error}") from error
         return self._contexts[key]
+
+
+def _redirected(url: str, location: str) -> str:
+    try:
+        return urljoin(url, location)
+    except ValueError as error:
+        raise PullFailed(f'failed to parse Location header "{location}": {error}') from error
 
 
 def _as_written(url: str) -> URL:

@@ -1,0 +1,116 @@
+"""Read what registries and token servers answer: bounded bodies, reasons for a refusal, and `Retry-After`.
+
+Requests ask for no compression, but a proxy or a CDN may compress all the same.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import time
+import zlib
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import suppress
+from email.utils import mktime_tz, parsedate_tz
+
+import aiohttp
+
+from node.images.errors import Damaged, PullFailed
+from node.images.stream import CHUNK_BYTES
+
+MAX_RETRIES = 5  # of one request, as in containerd
+RETRY_DELAY_S = 0.05  # times the number of the retry
+MAX_RETRY_WAIT_S = 15.0  # for one request in all; a longer wait is left to the pod's backoff
+PASSING = (408, 429, 500, 503, 504)  # answers after which a request is sent again
+MAX_REFUSAL_BYTES = 64 << 10
+MAX_REASON_CHARACTERS = 500
+_ENCODINGS = ("gzip", "x-gzip", "deflate")
+_FIRST_BYTES = b"\x1f\x78"  # of gzip, and of zlib's format
+_ANY_HEADER = 32 + zlib.MAX_WBITS
+
+
+async def with_retries(send: Callable[[], Awaitable[aiohttp.ClientResponse]]) -> aiohttp.ClientResponse:
+    """Send a request again after a passing refusal, but no sooner than the server allows."""
+    answer, waited_s = await send(), 0.0
+    for retry in range(1, MAX_RETRIES + 1):
+        if answer.status not in PASSING:
+            break
+        delay_s = max(
+            retry * RETRY_DELAY_S, retry_after_s(answer.headers.get("Retry-After", ""), time.time())
+        )
+        waited_s += delay_s
+        if waited_s > MAX_RETRY_WAIT_S:
+            break
+        answer.release()
+        await asyncio.sleep(delay_s)
+        answer = await send()
+    return answer
+
+
+def retry_after_s(value: str, now_s: float) -> float:
+    """Return the wait that the header asks for, in seconds or by a date (RFC 9110 §10.2.3); 0 for nonsense."""
+    with suppress(ValueError, OverflowError):
+        if value.isdigit():
+            return float(value)
+        if date := parsedate_tz(value):
+            return max(mktime_tz(date) - now_s, 0.0)
+    return 0.0
+
+
+def is_compressed(answer: aiohttp.ClientResponse) -> bool:
+    return answer.headers.get("Content-Encoding", "").lower() in _ENCODINGS
+
+
+async def decoded(answer: aiohttp.ClientResponse) -> AsyncIterator[bytes]:
+    """Yield the body without its content encoding, in bounded pieces. Raises Damaged, and what aiohttp raises."""
+    inflater, is_first = None, True
+    async for piece in answer.content.iter_any():
+        if is_first and is_compressed(answer) and piece[0] in _FIRST_BYTES:  # the header is not always true
+            inflater = zlib.decompressobj(_ANY_HEADER)
+        is_first = False
+        if inflater is None:
+            yield piece
+            continue
+        try:
+            data = inflater.decompress(piece, CHUNK_BYTES)
+            while data:
+                yield data
+                data = b"" if inflater.eof else inflater.decompress(inflater.unconsumed_tail, CHUNK_BYTES)
+        except zlib.error as error:
+            raise Damaged(f"gzip: invalid data: {error}") from error
+        if inflater.eof:
+            return
+
+
+async def read(answer: aiohttp.ClientResponse, limit_bytes: int) -> bytes:
+    """Return the whole decoded body. Raises PullFailed, and what aiohttp raises."""
+    data = bytearray()
+    async for piece in decoded(answer):
+        data += piece
+        if len(data) > limit_bytes:
+            raise PullFailed(f"rejecting a document of more than {limit_bytes} bytes: not found")
+    return bytes(data)
+
+
+async def refusal(answer: aiohttp.ClientResponse, method: str) -> str:
+    """Describe an unexpected status as containerd does, with the server's reason."""
+    text = f"unexpected status from {method} request to {answer.url}: {answer.status} {answer.reason}"
+    with suppress(aiohttp.ClientError, OSError, PullFailed):  # the status is worth telling without a reason
+        if reason := reason_of(await read(answer, MAX_REFUSAL_BYTES)):
+            text += f" - Server message: {reason}"
+    if wait_s := retry_after_s(answer.headers.get("Retry-After", ""), time.time()):
+        text += f" (retry after {wait_s:.0f} s)"
+    return text
+
+
+def reason_of(body: bytes) -> str:
+    """Return one line from the `errors` of the distribution specification, or from other text that is no page."""
+    try:
+        errors = json.loads(body)["errors"]
+        text = "; ".join(
+            ": ".join(filter(None, (each.get("code", "").lower(), each.get("message")))) for each in errors
+        )
+    except (ValueError, KeyError, TypeError, AttributeError, RecursionError):
+        text = "" if b"<html" in body.lower() else body.decode(errors="replace")
+    line = " ".join(text.split())[:MAX_REASON_CHARACTERS]
+    return "".join(filter(str.isprintable, line))

@@ -1,0 +1,34 @@
+"""Parse the challenges of `WWW-Authenticate` (RFC 9110 §11.6.1). Pure.
+
+An answer may have several such lines, and a line several challenges. Commas part both challenges and their
+parameters; a word that no `=` follows begins the next challenge.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+
+_ELEMENT = re.compile(r'(?:"(?:[^"\\]|\\.)*"|[^,])+')  # up to a comma outside quotes
+_SCHEME = re.compile(r"\s*([^\s=]+)(?:\s*$|\s+(?![\s=]))")
+_PARAMETER = re.compile(r'(?<![\w-])([\w-]+)\s*=\s*(?:"((?:[^"\\]|\\.)*)"|([^\s"]+))')
+_ESCAPE = re.compile(r"\\(.)")
+
+
+@dataclass(frozen=True, slots=True)
+class Challenge:
+    scheme: str  # in lower case, as the names of the parameters are
+    parameters: dict[str, str] = field(default_factory=dict)
+
+
+def parse(lines: Iterable[str]) -> list[Challenge]:
+    """Return the challenges in their order, without what cannot be understood."""
+    found: list[Challenge] = []
+    for element in (each for line in lines for each in _ELEMENT.findall(line)):
+        if scheme := _SCHEME.match(element):
+            found.append(Challenge(scheme[1].lower()))
+        if found:
+            for name, quoted, plain in _PARAMETER.findall(element):
+                found[-1].parameters.setdefault(name.lower(), plain or _ESCAPE.sub(r"\1", quoted))
+    return found

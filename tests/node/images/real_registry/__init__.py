@@ -1,0 +1,1 @@
+"""Pulls from Debian's docker-registry behind nginx."""

@@ -1,0 +1,48 @@
+"""The cases of ../test_pull.py that need no misbehaving server, with the real registry in place of the double."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.node.images import test_pull
+from tests.node.images.build import Image
+from tests.node.images.real_registry.site import Site
+
+
+class Asked(list[str]):
+    def __init__(self, site: Site) -> None:
+        super().__init__(
+            f"{each['method']} {each['path']} {each['range']}".rstrip() for each in site.requests()
+        )
+        self._site = site
+
+    def clear(self) -> None:
+        self._site.forget()
+
+
+class RealRegistry:
+    def __init__(self, site: Site) -> None:
+        self._site = site
+        self.host = site.hosts["open"]
+
+    @property
+    def asked(self) -> Asked:
+        return Asked(self._site)
+
+    def push(self, name: str, image: Image) -> str:
+        self._site.push(name, image)
+        self._site.forget()
+        return f"{self.host}/{name}"
+
+
+@pytest.fixture
+def registry(site: Site) -> RealRegistry:
+    return RealRegistry(site)
+
+
+test_an_image_is_pulled_once = test_pull.test_an_image_is_pulled_once
+test_layers_are_shared = test_pull.test_layers_are_shared
+test_a_tag_that_moved = test_pull.test_a_tag_that_moved
+test_how_layers_are_packed = test_pull.test_how_layers_are_packed
+test_what_an_earlier_pull_has_fetched_is_used = test_pull.test_what_an_earlier_pull_has_fetched_is_used
+test_one_that_is_pulled_by_two_at_once = test_pull.test_one_that_is_pulled_by_two_at_once
