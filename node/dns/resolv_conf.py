@@ -17,7 +17,8 @@ class ResolvConf:
 
 
 def parse(text: str) -> ResolvConf:
-    """Of several `search` and `options` lines the last one counts, as for the resolver itself."""
+    """Of several `search` and `options` lines the last one counts, as for the resolver itself. The root
+    is no search domain: systemd-resolved writes `search .` for none, and musl before 1.2.4 fails on it."""
     servers: list[str] = []
     searches: list[str] = []
     options: list[str] = []
@@ -26,7 +27,7 @@ def parse(text: str) -> ResolvConf:
             case ["nameserver", server, *_]:
                 servers.append(server)
             case ["search" | "domain", *names]:
-                searches = [name.rstrip(".") or "." for name in names]
+                searches = [bare for name in names if (bare := name.rstrip("."))]
             case ["options", *given]:
                 options = given
     return ResolvConf(servers, searches, options)

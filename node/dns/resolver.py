@@ -120,11 +120,7 @@ class Resolver:
         answer[3] |= wire.RECURSION_AVAILABLE
         end = wire.HEADER_BYTES + len(query.question)
         answer[wire.HEADER_BYTES : end] = query.question
-        if len(answer) <= limit:
-            return bytes(answer)
-        answer[2] |= wire.TRUNCATED >> 8
-        answer[6 : wire.HEADER_BYTES] = bytes(5) + (b"\1" if query.edns else b"\0")
-        return bytes(answer[:end]) + (wire.opt() if query.edns else b"")
+        return wire.truncate(bytes(answer), query, limit)
 
     async def _follow(self, identity: bytes, query: Query, known: Answer, limit: int) -> bytes:
         """An ExternalName: what is at its end belongs to the answer."""

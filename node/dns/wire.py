@@ -7,6 +7,7 @@ rest of the message, and lets addresses take turns.
 
 from __future__ import annotations
 
+import contextlib
 import struct
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -203,6 +204,25 @@ def encode(query: Query, answer: Answer, limit: int) -> Reply:
     flags |= (AUTHORITATIVE if answer.authoritative else 0) | (TRUNCATED if truncated else 0)
     _HEADER.pack_into(writer.data, 0, 0, flags | answer.rcode & RCODE, 1, answers, authorities, extra)
     return Reply(bytes(writer.data[2:]), _turning(answer.records, answers, begin - 2, end - 2))
+
+
+def truncate(message: bytes, query: Query, limit: int) -> bytes:
+    """Cut another server's answer behind the last answer record that fits: musl before 1.2.4 does not ask again by
+    TCP. Names point only backward, so what is left is whole."""
+    if len(message) <= limit:
+        return message
+    identity, flags, _, answers, _, _ = _HEADER.unpack_from(message)
+    ending = opt(dnssec_ok=query.edns.dnssec_ok) if query.edns else b""
+    end, kept = HEADER_BYTES + len(query.question), 0
+    with contextlib.suppress(Malformed, struct.error):
+        while kept < answers:
+            _, fixed = read_name(message, end)
+            after = fixed + _FIXED.size + _FIXED.unpack_from(message, fixed)[3]
+            if after + len(ending) > limit:
+                break
+            end, kept = after, kept + 1
+    header = _HEADER.pack(identity, flags | TRUNCATED, 1, kept, 0, 1 if ending else 0)
+    return header + message[HEADER_BYTES:end] + ending
 
 
 def opt(rcode: int = NOERROR, dnssec_ok: bool = False) -> bytes:

@@ -174,7 +174,7 @@ async def test_who_answers_another_question_is_not_heard(start, monkeypatch: pyt
 
 
 async def test_long_answers(start) -> None:
-    """What a server cuts short by UDP is asked for by TCP; who takes less than that is told so."""
+    """What a server cuts short by UDP is asked for by TCP; who takes less gets what fits, and is told so."""
     records = [f"a{n}.example.com. 9 IN A 192.0.2.{n}" for n in range(100)]
     server = await start(NameServer(*records))
 
@@ -187,13 +187,11 @@ async def test_long_answers(start) -> None:
     asked = asking(server)
     whole = await ask(asked, use_edns=0, payload=65535)
     assert (len(lines(whole.answer)), whole.flags & dns.flags.TC) == (100, 0)
-    for options in ({}, {"use_edns": 0, "payload": 1232}):
+    for options, limit in (({}, 512), ({"use_edns": 0, "payload": 1232}, 1232)):
         short = await ask(asked, **options)
-        assert (lines(short.answer), short.flags & dns.flags.TC, short.edns >= 0) == (
-            [],
-            dns.flags.TC,
-            bool(options),
-        )
+        assert (short.flags & dns.flags.TC, short.edns >= 0) == (dns.flags.TC, bool(options))
+        assert set(lines(short.answer)) < set(lines(whole.answer))
+        assert limit - 20 < len(short.to_wire(max_size=65535)) <= limit, "a record has at most 20 bytes"
 
 
 async def test_an_external_name_comes_with_what_is_there(start) -> None:
