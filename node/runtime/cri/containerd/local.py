@@ -112,6 +112,8 @@ class Containerd:
             of_machine = [each for each in hosts.endpoints(domain, path) if each.is_local]
             if is_offline():
                 settings.allow_offline(self.directory, domain, path, of_machine)
+            else:
+                settings.link_registries(self.directory)
         except (PullFailed, OSError) as error:
             raise ImageError("ErrImagePull", str(error)) from error
         return self._registries.reachable(of_machine)

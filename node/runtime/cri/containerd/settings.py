@@ -8,12 +8,13 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import shutil
 from collections.abc import Sequence
 from pathlib import Path
 
 from certs.files import write_atomic
-from node.images.hosts import Endpoint, certificate_directories
+from node.images.hosts import DEFAULT, Endpoint, certificate_directories
 from node.runtime.cri.containerd import keeper, pause_image
 
 MIRROR = "http://127.0.0.1:5000"
@@ -84,9 +85,42 @@ def write(directory: Path, *, cni_bin: Path, cni_conf: Path, offline: bool, can_
         restrict_oom="false" if can_raise_priority else "true",
         cni_bin=_quoted(cni_bin),
         cni_conf=_quoted(cni_conf),
-        registries=_quoted(":".join(map(str, _registries(directory, offline)))),
+        registries=_quoted(_registries(directory, offline)),
     )
     (directory / "config.toml").write_text(text)
+
+
+def link_registries(directory: Path) -> Path:
+    """Join the machine's `certs.d` directories into one, by links, and return it. From 2.1 on, containerd takes a
+    list in `config_path` for the name of one directory. It reads this at every pull."""
+    joined = directory / "certs-of-machine.d"
+    joined.mkdir(exist_ok=True)
+    wanted = _first_of_each(certificate_directories(os.environ))
+    for link in joined.iterdir():
+        if link.is_symlink() and link.readlink() != wanted.get(link.name):
+            link.unlink()
+    for name, target in wanted.items():
+        if not (joined / name).is_symlink():
+            (joined / name).symlink_to(target)
+    return joined
+
+
+def _first_of_each(roots: Sequence[Path]) -> dict[str, Path]:
+    """Choose each registry's folder as `hosts.endpoints` does. Files beside the folders count too, for a setting
+    such as `ca = "../ca.crt"`."""
+    found: dict[str, Path] = {}
+    for root in roots:
+        taken = set(map(_with_colon, found))
+        for each in root.absolute().glob("*") if os.access(root, os.R_OK | os.X_OK) else ():
+            if _with_colon(each.name) not in taken and os.access(each, os.R_OK):
+                found[each.name] = each
+        if DEFAULT in found:
+            break
+    return found
+
+
+def _with_colon(folder: str) -> str:
+    return re.sub(r"_(\d+)_$", r":\1", folder)
 
 
 def allow_offline(directory: Path, domain: str, path: str, endpoints: Sequence[Endpoint]) -> None:
@@ -116,14 +150,14 @@ def _host(endpoint: Endpoint, path: str) -> tuple[str, str]:
     return _quoted(url), "".join(f"{key} = {json.dumps(value)}\n" for key, value in settings.items() if value)
 
 
-def _registries(directory: Path, offline: bool) -> list[Path]:
-    """Where it is said how each registry is reached."""
+def _registries(directory: Path, offline: bool) -> Path:
+    """Return the directory that says how each registry is reached."""
     if not offline:
-        return certificate_directories(os.environ)
+        return link_registries(directory)
     every = directory / "certs.d/_default"
     every.mkdir(parents=True, exist_ok=True)
     (every / "hosts.toml").write_text(_HOSTS.format(mirror=MIRROR))
-    return [every.parent]
+    return every.parent
 
 
 def _quoted(value: object) -> str:
