@@ -3,17 +3,17 @@
 PYTHON ?= $(shell for each in python3.13 python3.12 python3.11 python3; do \
 	"$$each" -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null && { echo "$$each"; break; }; done)
 BIN := .venv/bin
-# Tests wait more than they compute, and each worker may hold a whole cluster.
-WORKERS ?= $(shell cores=$$(nproc 2>/dev/null || echo 1); [ $$cores -lt 3 ] && echo $$((cores + 1)) || echo 4)
+WORKERS ?= $(shell cores=$$(nproc 2>/dev/null || echo 1); [ $$cores -lt 4 ] && echo $$cores || echo 4)
 ARGS ?=
 
 # Where this is set, as in many containers, each command would compile a thousand files anew.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: help up down status check test sim chaos fuzz format bench clean
+.PHONY: help up down status check test test-integration test-e2e test-upgrade test-all test-machines
+.PHONY: sim chaos fuzz format bench clean
 
 help: ## list the targets
-	@awk -F ':.*## ' '/^[a-z]+:.*## / {printf "  make %-8s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / {printf "  make %-17s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 # One line that changes says that pip goes on; all of its words come only when it fails. The status is the last line.
 SHOW := awk -v moves="$$(test -t 2 && echo 1)" ' \
@@ -63,9 +63,31 @@ check: .venv/.dev ## check style, types and the direction of imports
 	@$(BIN)/mypy
 	@$(BIN)/lint-imports
 
-# Folder by folder, so that a folder's cluster starts once in each worker and ends with the folder.
-test: .venv/.dev ## run all tests (some of them: ARGS="-k name")
-	@$(BIN)/pytest -n $(WORKERS) --dist loadfile --no-loadscope-reorder $(ARGS)
+# File by file, so that the fixtures of a file are set up once.
+PARALLEL = -n $(WORKERS) --dist loadfile --no-loadscope-reorder
+CHOSEN = $(filter -k% -m% tests%,$(ARGS))
+
+test: .venv/.dev ## run the quick tests, which need only Python (chosen ones of any tier: ARGS="-k name")
+	@$(BIN)/pytest $(if $(CHOSEN),,--tier=quick) $(PARALLEL) $(ARGS)
+
+test-integration: .venv/.dev ## run the tests with real stores, API servers, containers and registries
+	@$(BIN)/pytest --tier=integration $(PARALLEL) $(ARGS)
+
+test-e2e: .venv/.dev ## run the end-to-end and conformance tests, on one cluster at a time
+	@$(BIN)/pytest --tier=e2e $(ARGS)
+
+test-upgrade: .venv/.dev ## open what earlier releases have stored; needs the git history
+	@$(BIN)/pytest --tier=upgrade $(ARGS)
+
+# Status 5 is that ARGS chose no test of that tier.
+test-all: .venv/.dev ## run all four tiers, one after the other
+	@failed=; for tier in quick integration e2e upgrade; do \
+		case $$tier in quick|integration) workers="$(PARALLEL)" ;; *) workers= ;; esac; \
+		$(BIN)/pytest --tier=$$tier --all-tiers $$workers $(ARGS) || [ $$? = 5 ] || failed="$$failed $$tier"; \
+	done; [ -z "$$failed" ] || { echo "tiers that failed:$$failed" >&2; exit 1; }
+
+test-machines: .venv/.dev ## go through a user's first hour in a Debian machine under QEMU
+	@$(BIN)/python -m tests.machines $(ARGS)
 
 sim: .venv/.dev ## simulate stores with faults, from seeds (ARGS="--minutes 30", "--seed N --trace")
 	@$(BIN)/python -m tests.sim.store $(ARGS)

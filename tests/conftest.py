@@ -12,3 +12,5 @@ os.environ["BALSA_IMAGES"] = tempfile.mkdtemp(prefix="balsa-images-")
 atexit.register(shutil.rmtree, os.environ["BALSA_IMAGES"], ignore_errors=True)
 os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
 sys.dont_write_bytecode = False
+
+pytest_plugins = ["tests.tiers", "tests.skips"]

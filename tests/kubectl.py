@@ -11,6 +11,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 TIMEOUT_S = 60
 
 COPY = ("cp",) if os.geteuid() == 0 else ("cp", "--no-preserve")
@@ -28,6 +30,13 @@ def found() -> list[Path]:
         if (match := re.fullmatch(r"kubectl\.1\.(\d+)", path.name))
     }
     return [numbered[minor] for minor in sorted(numbered)] or [Path(main)]
+
+
+def newest() -> Path:
+    """Skip the test where there is none."""
+    if not (every := found()):
+        pytest.skip("kubectl is not installed")
+    return every[-1]
 
 
 def oldest_and_newest() -> list[Path]:

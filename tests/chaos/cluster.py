@@ -14,7 +14,8 @@ from certs.ca import CertificateAuthority
 from store.client import StoreError
 from store.component import faults
 from store.component.exits import EXIT_REMOVED
-from tests.store.conftest import BalsaCluster, BalsaMember, TlsFiles, free_port, wait_ready
+from tests.ports import free_port
+from tests.store.conftest import BalsaCluster, BalsaMember, TlsFiles, wait_ready
 
 NAMES = ("m1", "m2", "m3")
 NEWCOMERS = 40

@@ -134,7 +134,6 @@ class WithClock(Cluster):
         return done.stdout
 
 
-@pytest.mark.cluster
 def test_an_older_cluster_starts_with_a_new_component(tmp_path: Path) -> None:
     running = WithClock(tmp_path / "home")
     try:

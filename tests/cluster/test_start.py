@@ -24,8 +24,6 @@ from tests import leftovers
 SMALL = ("--stores", "1", "--apiservers", "1", "--schedulers", "0", "--nodes", "0", "--network", "loopback")
 TIMEOUT_S = 90.0
 
-pytestmark = pytest.mark.cluster
-
 
 def _heed_interruptions() -> None:
     """Whoever runs the tests in the background may have had them ignored."""

@@ -116,7 +116,6 @@ def members(home: Path) -> dict[str, tuple[int, bool]]:
     return asyncio.run(ask())
 
 
-@pytest.mark.cluster
 def test_a_lost_directory_is_mended_and_the_loss_of_most_is_said(tmp_path: Path) -> None:
     running = Cluster(tmp_path / "home")
     stores = running.home / "store"

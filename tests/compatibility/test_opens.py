@@ -22,7 +22,6 @@ from tests.kubectl import Kubectl
 from tests.waiting import until
 
 pytestmark = [
-    pytest.mark.cluster,
     pytest.mark.timeout(360),  # clusters of two releases start one after the other, up to five times
     pytest.mark.skipif(not kubectls.found(), reason="kubectl is not installed"),
 ]

@@ -29,8 +29,6 @@ from cluster.home import Home
 from tests import leftovers
 from tests.waiting import until
 
-pytestmark = [pytest.mark.cluster, pytest.mark.slow]
-
 SERVER = """
 import http.server, socket, socketserver
 class Handler(http.server.BaseHTTPRequestHandler):

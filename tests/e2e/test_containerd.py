@@ -17,8 +17,6 @@ from tests.kubectl import Kubectl
 from tests.node.runtime.cri import archive
 from tests.waiting import until
 
-pytestmark = pytest.mark.cluster
-
 SMALL = ("--nodes=1", "--stores=1", "--apiservers=1", "--schedulers=1", "--controller-managers=1")
 SCRIPT = "echo hello; exec sleep 3600"
 

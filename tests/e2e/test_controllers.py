@@ -5,7 +5,6 @@ from __future__ import annotations
 import base64
 import json
 
-import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
@@ -13,8 +12,6 @@ from cryptography.x509.oid import NameOID
 
 from tests.kubectl import Kubectl
 from tests.waiting import until
-
-pytestmark = pytest.mark.cluster
 
 
 def names(kubectl: Kubectl, kind: str, *more: str) -> list[str]:

@@ -15,8 +15,6 @@ from tests.e2e.conftest import Cluster
 from tests.kubectl import Kubectl
 from tests.waiting import until
 
-pytestmark = pytest.mark.cluster
-
 _numbers = itertools.count(1)
 Object = dict[str, Any]
 

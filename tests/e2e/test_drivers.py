@@ -11,8 +11,6 @@ import pytest
 from tests.kubectl import Kubectl
 from tests.waiting import until
 
-pytestmark = pytest.mark.cluster
-
 ROOT = str(Path(__file__).parents[2])  # mounted, since it may lie in /tmp, of which pods have their own
 PATHS = ":".join([ROOT, *filter(None, sys.path)])  # of the driver's modules
 DRIVER = """

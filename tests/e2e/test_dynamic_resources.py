@@ -11,8 +11,6 @@ import pytest
 from tests.kubectl import Kubectl
 from tests.waiting import until
 
-pytestmark = pytest.mark.cluster
-
 DEVICES = """
 apiVersion: resource.k8s.io/v1
 kind: DeviceClass

@@ -15,8 +15,6 @@ import pytest
 from cluster.home import Home
 from tests import kubectl as kubectls
 
-pytestmark = pytest.mark.cluster
-
 ROOT = Path(__file__).parents[2]
 TIMEOUT_S = 150
 SIZE = "--stores 3 --apiservers 1 --schedulers 1 --controller-managers 1 --nodes 2"

@@ -15,8 +15,6 @@ from tests.node.images.build import Entry, Image, layer
 from tests.node.images.registry import Registry
 from tests.waiting import until
 
-pytestmark = pytest.mark.cluster
-
 SHELL = "/bin/sh"
 
 

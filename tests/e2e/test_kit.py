@@ -18,7 +18,6 @@ from tests.waiting import until
 ROOT = Path(__file__).parents[2]
 SMALL = ("--stores=1", "--apiservers=1", "--schedulers=1", "--controller-managers=1", "--nodes=1")
 
-pytestmark = pytest.mark.cluster
 
 SUITE = '''
 import pytest

@@ -6,13 +6,9 @@ import json
 import subprocess
 from typing import Any
 
-import pytest
-
 from tests.e2e.conftest import Cluster
 from tests.kubectl import Kubectl
 from tests.waiting import until
-
-pytestmark = pytest.mark.cluster
 
 SERVER = "python3 -m http.server 8080 --bind ${POD_IP:-0.0.0.0}"
 PORT = 8085  # a low one is refused to ordinary users

@@ -11,8 +11,6 @@ from tests.e2e.conftest import Cluster
 from tests.kubectl import Kubectl
 from tests.waiting import until
 
-pytestmark = pytest.mark.cluster
-
 WEB = "python3 -m http.server 8080 & exec python3 -m http.server 9090"
 EVERYWHERE: dict[str, Any] = {"namespaceSelector": {}}
 DNS = {

@@ -23,7 +23,6 @@ from tests.kubectl import Kubectl
 from tests.waiting import until
 
 pytestmark = [
-    pytest.mark.cluster,
     pytest.mark.skipif(bool(ipv6.missing()), reason="the kernel has no IPv6"),
 ]
 

@@ -5,13 +5,9 @@ from __future__ import annotations
 import json
 from typing import Any
 
-import pytest
-
 from tests.e2e.conftest import Cluster, skip_without_control_groups
 from tests.kubectl import Kubectl
 from tests.waiting import until
-
-pytestmark = pytest.mark.cluster
 
 HOLDS_40_MIB = "import time; x = bytearray(40 << 20); print('holds', flush=True); time.sleep(1000)"
 TAKES_400_MIB = "x = bytearray(400 << 20); print('took it')"

@@ -4,13 +4,9 @@ from __future__ import annotations
 
 import urllib.request
 
-import pytest
-
 from tests.e2e.conftest import Cluster
 from tests.kubectl import Kubectl
 from tests.waiting import until
-
-pytestmark = pytest.mark.cluster
 
 
 def fetch(url: str) -> str:

@@ -14,7 +14,6 @@ from tests.e2e.test_failures import Writer
 from tests.kubectl import Kubectl
 
 pytestmark = [
-    pytest.mark.cluster,
     pytest.mark.skipif(not kubectls.found(), reason="kubectl is not installed"),
 ]
 SMALL = ("--stores=1", "--apiservers=2", "--schedulers=1", "--controller-managers=1", "--nodes=0")

@@ -14,8 +14,6 @@ from tests.e2e.conftest import Cluster
 from tests.kubectl import Kubectl
 from tests.waiting import until
 
-pytestmark = pytest.mark.cluster
-
 SITES = Path(__file__).parents[1] / "examples" / "site_crd.yaml"
 
 

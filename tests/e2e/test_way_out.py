@@ -12,8 +12,6 @@ import pytest
 from tests.e2e.conftest import Cluster
 from tests.kubectl import Kubectl
 
-pytestmark = pytest.mark.cluster
-
 
 class Handler(http.server.BaseHTTPRequestHandler):
     def do_GET(self) -> None:

@@ -7,13 +7,9 @@ import base64
 import json
 from typing import Any
 
-import pytest
-
 from certs.ca import CertificateAuthority
 from tests.kubectl import Kubectl
 from tests.waiting import until
-
-pytestmark = pytest.mark.cluster
 
 SERVER = """
 import http.server, json, os, ssl, tempfile

@@ -10,8 +10,6 @@ from tests.e2e.conftest import Cluster
 from tests.kubectl import Kubectl
 from tests.waiting import until
 
-pytestmark = pytest.mark.cluster
-
 TOO_LARGE = """
 apiVersion: apps/v1
 kind: Deployment

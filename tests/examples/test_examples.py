@@ -18,8 +18,6 @@ from tests.examples.quota_controller import QuotaController
 
 HERE = Path(__file__).parent
 
-pytestmark = pytest.mark.cluster
-
 
 # An operator, written with kopf
 

@@ -47,7 +47,6 @@ def _as_user(command: list[str], prefix: Sequence[str] = ()) -> subprocess.Compl
     )
 
 
-@pytest.mark.slow
 @pytest.mark.timeout(TIMEOUT_S + 30)
 @pytest.mark.parametrize(
     ("enter", "suites"),

@@ -48,7 +48,6 @@ def test_it_says_what_it_is(wheel: zipfile.ZipFile) -> None:
     assert metadata["License-File"] == "LICENSE"
 
 
-@pytest.mark.cluster
 @pytest.mark.parametrize("how", [[], ["--exec"]], ids=["forked", "as programs of their own"])
 def test_a_cluster_starts_beside_a_project_with_folders_of_the_same_names(
     wheel: zipfile.ZipFile, how: list[str], tmp_path: Path

@@ -5,11 +5,10 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import shutil
-import socket
 import ssl
 import sys
 from collections.abc import AsyncIterator, Iterator, Sequence
-from contextlib import asynccontextmanager, closing
+from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -19,22 +18,9 @@ import pytest
 from certs.ca import CertificateAuthority
 from certs.tls import client_context
 from store.client import StoreClient, StoreError
+from tests.ports import free_port
 
 START_TIMEOUT_S = 20.0
-
-
-_given: set[int] = set()
-
-
-def free_port() -> int:
-    """Another one each time, though nobody listens yet on those that were given before."""
-    while True:
-        with closing(socket.socket()) as sock:
-            sock.bind(("127.0.0.1", 0))
-            port: int = sock.getsockname()[1]
-        if port not in _given:
-            _given.add(port)
-            return port
 
 
 @dataclass(frozen=True)

@@ -11,7 +11,9 @@ from functools import partial
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from .conftest import BalsaCluster, BalsaMember, TlsFiles, free_port, wait_ready
+from tests.ports import free_port
+
+from .conftest import BalsaCluster, BalsaMember, TlsFiles, wait_ready
 
 READ_BYTES = 65_536
 RESET_ON_CLOSE = struct.pack("ii", 1, 0)

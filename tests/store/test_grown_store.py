@@ -5,15 +5,13 @@ from __future__ import annotations
 import asyncio
 from pathlib import Path
 
-import pytest
-
+from tests.ports import free_port
 from tests.waiting import eventually
 
-from .conftest import BalsaMember, TlsFiles, balsa_cluster, free_port
+from .conftest import BalsaMember, TlsFiles, balsa_cluster
 from .test_membership import _promoted
 
 
-@pytest.mark.cluster
 async def test_the_first_of_two_members_does_not_lead_alone_after_a_restart(
     tmp_path: Path, tls: TlsFiles
 ) -> None:

@@ -13,8 +13,6 @@ import random
 from dataclasses import dataclass, field
 from pathlib import Path
 
-import pytest
-
 from store.client import Event, OutcomeUnknown, StoreClient, StoreError, Unavailable, prefix_end
 from tests.waiting import eventually
 
@@ -84,7 +82,6 @@ async def _hashes_agree(cluster: BalsaCluster, revision: int) -> bool:
         return len(found) == 1
 
 
-@pytest.mark.cluster
 async def test_every_acknowledged_write_is_there_exactly_once(tmp_path: Path, tls: TlsFiles) -> None:
     flags = ["--snapshot-count=500"]
     async with balsa_cluster(tmp_path, tls, size=3, flags=flags) as cluster, cluster.client() as client:

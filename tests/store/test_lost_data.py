@@ -12,9 +12,10 @@ import pytest
 
 from store.client import StoreClient, StoreError
 from store.component.exits import EXIT_FORGOTTEN
+from tests.ports import free_port
 from tests.waiting import eventually
 
-from .conftest import BalsaCluster, BalsaMember, TlsFiles, balsa_cluster, free_port, wait_ready
+from .conftest import BalsaCluster, BalsaMember, TlsFiles, balsa_cluster, wait_ready
 
 UNDECIDED_S = 3.0
 """Longer than an election takes."""
@@ -37,7 +38,6 @@ async def has_no_leader(cluster: BalsaCluster, *members: BalsaMember) -> bool:
     return True
 
 
-@pytest.mark.cluster
 @pytest.mark.parametrize("first", ["the emptied one", "the one that was away"])
 async def test_an_emptied_member_and_one_that_was_away_decide_nothing(
     tmp_path: Path, tls: TlsFiles, first: str
@@ -64,7 +64,6 @@ async def test_an_emptied_member_and_one_that_was_away_decide_nothing(
             assert await value(client, b"k") == b"v"
 
 
-@pytest.mark.cluster
 async def test_with_rejoin_an_emptied_member_comes_back_as_a_new_one(tmp_path: Path, tls: TlsFiles) -> None:
     async with (
         balsa_cluster(tmp_path, tls, size=3, flags=["--rejoin"]) as cluster,
@@ -93,7 +92,6 @@ async def _is_another(client: StoreClient, name: str, before: int) -> bool:
     )
 
 
-@pytest.mark.cluster
 async def test_nobody_who_is_well_is_removed_for_one_that_is_started_in_its_place(
     tmp_path: Path, tls: TlsFiles
 ) -> None:
@@ -110,7 +108,6 @@ async def test_nobody_who_is_well_is_removed_for_one_that_is_started_in_its_plac
         assert await client.members() == before
 
 
-@pytest.mark.cluster
 async def test_when_most_members_lost_their_data_nothing_is_changed(tmp_path: Path, tls: TlsFiles) -> None:
     async with balsa_cluster(tmp_path, tls, size=3, flags=["--rejoin"]) as cluster:
         async with cluster.client() as client:

@@ -9,12 +9,12 @@ import pytest
 
 from store.client import OutcomeUnknown, StoreClient, StoreError
 from store.component.exits import EXIT_REMOVED
+from tests.ports import free_port
 from tests.waiting import eventually
 
-from .conftest import BalsaMember, TlsFiles, balsa_cluster, free_port
+from .conftest import BalsaMember, TlsFiles, balsa_cluster
 
 
-@pytest.mark.cluster
 async def test_a_dead_member_is_replaced_under_load(tmp_path: Path, tls: TlsFiles) -> None:
     flags = ["--snapshot-count=100"]
     async with balsa_cluster(tmp_path, tls, size=3, flags=flags) as cluster, cluster.client() as client:
@@ -48,7 +48,6 @@ async def test_a_dead_member_is_replaced_under_load(tmp_path: Path, tls: TlsFile
         assert not any(member.is_learner for member in members)
 
 
-@pytest.mark.cluster
 async def test_a_member_joins_by_the_peers_of_the_initial_cluster_alone(
     tmp_path: Path, tls: TlsFiles
 ) -> None:
@@ -67,7 +66,6 @@ async def test_a_member_joins_by_the_peers_of_the_initial_cluster_alone(
             assert (await through.range(b"k/before")).kvs[0].value == b"v"
 
 
-@pytest.mark.cluster
 @pytest.mark.parametrize("whom", ["the leader", "a follower", "one that is away"])
 async def test_a_removed_member_ends_and_its_clients_go_elsewhere(
     tmp_path: Path, tls: TlsFiles, whom: str
@@ -101,7 +99,6 @@ async def test_a_removed_member_ends_and_its_clients_go_elsewhere(
         assert await asyncio.wait_for(removed.process.wait(), 10) == EXIT_REMOVED, "nor does it come back"
 
 
-@pytest.mark.cluster
 async def test_the_one_that_stays_of_two_needs_nobody(tmp_path: Path, tls: TlsFiles) -> None:
     async with balsa_cluster(tmp_path, tls, size=2) as cluster:
         leader = await cluster.leader()
@@ -119,7 +116,6 @@ async def _watch(client: StoreClient, seen: list[bytes]) -> None:
         seen.extend(event.kv.key for event in response.events)
 
 
-@pytest.mark.cluster
 async def test_a_change_of_members_is_not_refused_for_one_that_has_ended(
     tmp_path: Path, tls: TlsFiles
 ) -> None:

@@ -9,8 +9,6 @@ from __future__ import annotations
 import time
 from typing import Any
 
-import pytest
-
 from tests.conformance.client import Client, Resource
 from tests.conformance.workload import SLEEP, template
 from tests.waiting import until
@@ -60,7 +58,6 @@ def test_suspended(client: Client, namespace: str) -> None:
     until(lambda: len(active(client, namespace, "suspended")) == 1, "it is due")
 
 
-@pytest.mark.slow
 def test_concurrency(client: Client, namespace: str) -> None:
     """[sig-apps] CronJob should schedule multiple jobs concurrently · should not schedule new jobs when
     ForbidConcurrent · should replace jobs when ReplaceConcurrent

@@ -12,9 +12,7 @@ from __future__ import annotations
 
 import json
 import os
-import shutil
 import signal
-import socket
 import ssl
 import subprocess
 import sys
@@ -27,11 +25,12 @@ from typing import Any
 from certs import serviceaccount, tls
 from certs.ca import CertificateAuthority
 from certs.kubeconfig import KubeConfig
+from tests.kubectl import newest
+from tests.ports import free_port
 
 START_TIMEOUT_S = 60.0
 STOP_TIMEOUT_S = 15.0
 LOOPBACK = ("localhost", "127.0.0.1")
-KUBECTL_DIR = Path("/usr/lib/google-cloud-sdk/bin")
 
 Object = dict[str, Any]
 
@@ -46,20 +45,6 @@ class Answer:
     @property
     def body(self) -> Object:
         return json.loads(self.raw)
-
-
-def free_port() -> int:
-    with socket.socket() as sock:
-        sock.bind(("127.0.0.1", 0))
-        return sock.getsockname()[1]
-
-
-def kubectls() -> list[Path]:
-    """The oldest and the newest kubectl of this machine that can be expected to work."""
-    found = sorted(KUBECTL_DIR.glob("kubectl.1.*")) or [
-        Path(path) for path in [shutil.which("kubectl")] if path
-    ]
-    return [found[0], found[-1]] if len(found) > 1 else found
 
 
 class Harness:
@@ -246,7 +231,7 @@ class Harness:
         check: bool = True,
         user: str = "admin",
     ) -> subprocess.CompletedProcess[str]:
-        program = str(binary or kubectls()[-1])
+        program = str(binary or newest())
         home = self.directory / f"home-{Path(program).name}"
         home.mkdir(exist_ok=True)
         done = subprocess.run(

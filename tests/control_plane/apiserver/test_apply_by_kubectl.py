@@ -8,7 +8,8 @@ from typing import Any
 
 import pytest
 
-from tests.control_plane.apiserver.harness import Answer, Harness, kubectls
+from tests.control_plane.apiserver.harness import Answer, Harness
+from tests.kubectl import oldest_and_newest
 
 APPLY = {"Content-Type": "application/apply-patch+yaml"}
 MERGE = {"Content-Type": "application/merge-patch+json"}
@@ -215,7 +216,7 @@ spec:
 """
 
 
-@pytest.mark.parametrize("binary", kubectls(), ids=lambda path: path.name)
+@pytest.mark.parametrize("binary", oldest_and_newest(), ids=lambda path: path.name)
 def test_kubectl(api: Harness, namespace: str, binary: Path) -> None:
     def kubectl(*arguments: str, replicas: int = 1, image: str = "1", check: bool = True) -> str:
         manifest = DEPLOYMENT.replace("REPLICAS", str(replicas)).replace("IMAGE", image)
@@ -236,7 +237,7 @@ def test_kubectl(api: Harness, namespace: str, binary: Path) -> None:
     assert kubectl("diff", "--server-side", "-f", "-", replicas=2, check=False) == ""
 
 
-@pytest.mark.parametrize("binary", kubectls(), ids=lambda path: path.name)
+@pytest.mark.parametrize("binary", oldest_and_newest(), ids=lambda path: path.name)
 def test_from_client_side_to_server_side_apply(api: Harness, namespace: str, binary: Path) -> None:
     def apply(*arguments: str, image: str) -> None:
         manifest = DEPLOYMENT.replace("REPLICAS", "1").replace("IMAGE", image)

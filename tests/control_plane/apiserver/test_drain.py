@@ -15,7 +15,8 @@ from pathlib import Path
 import kubernetes
 import pytest
 
-from tests.control_plane.apiserver.harness import STOP_TIMEOUT_S, Harness, kubectls, stop
+from tests.control_plane.apiserver.harness import STOP_TIMEOUT_S, Harness, stop
+from tests.kubectl import oldest_and_newest
 from tests.waiting import until
 
 PATH = "/api/v1/namespaces/default/configmaps"
@@ -149,7 +150,7 @@ def test_the_python_client_watches_across_a_restart(shared: Shared) -> None:
     assert seen == ["ADDED one", "ADDED two", "ADDED last"]
 
 
-@pytest.mark.parametrize("binary", kubectls(), ids=lambda path: path.name)
+@pytest.mark.parametrize("binary", oldest_and_newest(), ids=lambda path: path.name)
 def test_kubectl_hears_of_no_error(shared: Shared, binary: Path) -> None:
     """`kubectl get -w` ends with the server's watch, quietly."""
     first = shared.api_process

@@ -9,9 +9,10 @@ from typing import Any
 
 import pytest
 
-from tests.control_plane.apiserver.harness import Harness, kubectls
+from tests.control_plane.apiserver.harness import Harness
+from tests.kubectl import oldest_and_newest
 
-pytestmark = pytest.mark.skipif(not kubectls(), reason="no kubectl on this machine")
+pytestmark = pytest.mark.skipif(not oldest_and_newest(), reason="no kubectl on this machine")
 
 POD = """
 apiVersion: v1
@@ -54,7 +55,7 @@ class Kubectl:
         return json.loads(self(*arguments, "-o", "json"))
 
 
-@pytest.fixture(params=kubectls(), ids=lambda path: path.name)
+@pytest.fixture(params=oldest_and_newest(), ids=lambda path: path.name)
 def kubectl(request: pytest.FixtureRequest, api: Harness, namespace: str) -> Kubectl:
     return Kubectl(api, request.param, namespace)
 

@@ -4,12 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
-import pytest
-
 from tests.e2e.kubectl.transcript import check
 from tests.kubectl import Kubectl
-
-pytestmark = pytest.mark.cluster
 
 GREEN = """
 apiVersion: v1

@@ -9,8 +9,6 @@ import pytest
 from tests.e2e.kubectl.transcript import check
 from tests.kubectl import Kubectl
 
-pytestmark = pytest.mark.cluster
-
 SLEEPS = "--image=busybox --command -- sleep 1000"
 
 

@@ -5,13 +5,9 @@ from __future__ import annotations
 import base64
 from pathlib import Path
 
-import pytest
-
 from tests.e2e.conftest import Cluster
 from tests.e2e.kubectl.transcript import check
 from tests.kubectl import Kubectl
-
-pytestmark = pytest.mark.cluster
 
 
 def test_configmap_and_secrets(kubectl: Kubectl, cluster: Cluster) -> None:

@@ -2,12 +2,8 @@
 
 from __future__ import annotations
 
-import pytest
-
 from tests.e2e.kubectl.transcript import check
 from tests.kubectl import Kubectl
-
-pytestmark = pytest.mark.cluster
 
 
 def test_configuration_and_access(kubectl: Kubectl) -> None:

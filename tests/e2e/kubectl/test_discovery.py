@@ -7,8 +7,6 @@ import pytest
 from tests.e2e.kubectl.transcript import check
 from tests.kubectl import Kubectl
 
-pytestmark = pytest.mark.cluster
-
 
 def test_label_and_annotate(kubectl: Kubectl) -> None:
     check(

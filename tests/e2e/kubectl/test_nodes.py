@@ -16,8 +16,6 @@ from tests.e2e.conftest import Cluster
 from tests.e2e.kubectl.transcript import check
 from tests.kubectl import Kubectl
 
-pytestmark = pytest.mark.cluster
-
 
 @pytest.fixture
 def node(kubectl: Kubectl) -> Iterator[str]:

@@ -15,8 +15,6 @@ from tests.e2e.kubectl.transcript import check
 from tests.kubectl import COPY, Kubectl
 from tests.waiting import until
 
-pytestmark = pytest.mark.cluster
-
 SERVER = (
     "import http.server, threading, time\n"
     "print('first', flush=True); print('second', flush=True)\n"

@@ -5,12 +5,8 @@ from __future__ import annotations
 import json
 import re
 
-import pytest
-
 from tests.kubectl import Kubectl
 from tests.waiting import until
-
-pytestmark = pytest.mark.cluster
 
 
 def test_run_is_attached_and_removed(box: Kubectl) -> None:

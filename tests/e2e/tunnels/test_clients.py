@@ -11,8 +11,6 @@ import pytest
 from tests.e2e.tunnels.box import DEADLINE_S
 from tests.kubectl import Kubectl
 
-pytestmark = pytest.mark.cluster
-
 
 def test_a_reader_of_pods_may_not_exec(box: Kubectl) -> None:
     box("create", "role", "reader", "--verb=get", "--resource=pods,pods/exec")

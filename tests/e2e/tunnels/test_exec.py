@@ -16,8 +16,6 @@ from tests.e2e.tunnels.box import DEADLINE_S, PAYLOAD
 from tests.kubectl import COPY, Kubectl
 from tests.waiting import until
 
-pytestmark = pytest.mark.cluster
-
 
 def run_bytes(kubectl: Kubectl, *words: str, input: bytes = b"") -> subprocess.CompletedProcess[bytes]:
     return subprocess.run(

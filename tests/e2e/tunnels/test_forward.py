@@ -18,8 +18,6 @@ from tests.e2e.tunnels.box import BOX, DEADLINE_S, PAYLOAD
 from tests.kubectl import Kubectl
 from tests.waiting import until
 
-pytestmark = pytest.mark.cluster
-
 
 @contextlib.contextmanager
 def forwarded(kubectl: Kubectl, target: str, port: int) -> Iterator[int]:

@@ -13,9 +13,10 @@ import pytest
 
 from store.api import flags
 from store.component.process import FatalError
+from tests.ports import free_port
 from tests.waiting import eventually
 
-from ..conftest import free_port, stop_process
+from ..conftest import stop_process
 
 
 @pytest.fixture

@@ -14,8 +14,9 @@ import pytest
 from store.api import main
 from store.client import StoreClient, StoreError
 from tests.chaos.cluster import ChaosMember
+from tests.ports import free_port
 
-from ..conftest import START_TIMEOUT_S, BalsaCluster, TlsFiles, balsa_cluster, free_port, wait_ready
+from ..conftest import START_TIMEOUT_S, BalsaCluster, TlsFiles, balsa_cluster, wait_ready
 from .grpc.etcdctl import Etcdctl
 
 

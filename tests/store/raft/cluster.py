@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import socket
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -10,17 +9,11 @@ from typing import Any
 from certs.ca import CertificateAuthority
 from certs.tls import client_context, server_context
 from store.raft import RaftConfig, RaftNode
+from tests.ports import free_port
 from tests.store.raft.toy import Toy
 from tests.waiting import eventually
 
 DEADLINE_S = 15.0
-
-
-def free_port() -> int:
-    with socket.socket() as sock:
-        sock.bind(("127.0.0.1", 0))
-        port: int = sock.getsockname()[1]
-        return port
 
 
 def write_identity(directory: Path, authority: CertificateAuthority, name: str) -> tuple[Path, Path, Path]:

@@ -13,7 +13,8 @@ from pathlib import Path
 from typing import Any
 
 from certs.ca import CertificateAuthority
-from tests.store.raft.cluster import free_port, write_identity
+from tests.ports import free_port
+from tests.store.raft.cluster import write_identity
 
 START_DEADLINE_S = 30.0
 ATTEMPT_TIMEOUT_S = 5.0

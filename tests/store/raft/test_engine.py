@@ -8,7 +8,8 @@ import time
 import pytest
 
 from store.raft import Member, NotLeader, RaftNode, ReadTimeout
-from tests.store.raft.cluster import Cluster, free_port
+from tests.ports import free_port
+from tests.store.raft.cluster import Cluster
 from tests.waiting import eventually
 
 

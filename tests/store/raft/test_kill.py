@@ -67,7 +67,6 @@ async def check(processes: Processes, writers: list[Writer]) -> None:
     assert dumps[2] == dumps[0]
 
 
-@pytest.mark.slow
 async def test_kills_of_leaders_and_others_lose_and_double_nothing(processes: Processes) -> None:
     rng = random.Random(7)
     await processes.leader()
@@ -93,7 +92,6 @@ async def test_kills_of_leaders_and_others_lose_and_double_nothing(processes: Pr
     await check(processes, writers)
 
 
-@pytest.mark.slow
 async def test_writes_go_on_soon_after_the_leader_is_killed(processes: Processes) -> None:
     leader = await processes.leader()
     others = [name for name in processes.names if name != leader]
@@ -111,7 +109,6 @@ async def test_writes_go_on_soon_after_the_leader_is_killed(processes: Processes
     assert pause_s < 1.0
 
 
-@pytest.mark.slow
 async def test_a_paused_leader_is_replaced_and_its_return_is_harmless(processes: Processes) -> None:
     leader = await processes.leader()
     writers = [Writer(processes, "w0")]

@@ -11,8 +11,9 @@ from typing import Any
 
 import pytest
 
-from tests.control_plane.apiserver.harness import Harness, kubectls
+from tests.control_plane.apiserver.harness import Harness
 from tests.control_plane.apiserver.sample_server import DEFINITION, GROUP, ROOT, VERSION, SampleServer
+from tests.kubectl import oldest_and_newest
 from tests.waiting import until
 
 Object = dict[str, Any]
@@ -229,7 +230,7 @@ def test_discovery(api: Harness, registered: SampleServer) -> None:
     assert found["versions"][0]["resources"][0]["resource"] == "flunders"
 
 
-@pytest.mark.parametrize("binary", kubectls(), ids=lambda path: path.name)
+@pytest.mark.parametrize("binary", oldest_and_newest(), ids=lambda path: path.name)
 def test_kubectl_applies_and_changes(api: Harness, registered: SampleServer, binary: Path) -> None:
     """It reads in the other server's documents, which come through this one, how that is done."""
     until(lambda: f"apis/{GROUP}/{VERSION}" in api.get("/openapi/v3")["paths"])
@@ -257,7 +258,7 @@ def test_openapi(api: Harness, registered: SampleServer) -> None:
     assert "/api/v1/namespaces" in v2["paths"]
 
 
-@pytest.mark.parametrize("kubectl", kubectls(), ids=lambda path: path.name)
+@pytest.mark.parametrize("kubectl", oldest_and_newest(), ids=lambda path: path.name)
 def test_kubectl(api: Harness, registered: SampleServer, kubectl: Path) -> None:
     registered.flunders["k"] = {
         "kind": "Flunder",

@@ -14,9 +14,10 @@ import pytest
 
 from tests.control_plane.apiserver.crd.conftest import Custom
 from tests.control_plane.apiserver.crd.samples import spec_schema, with_schema
-from tests.control_plane.apiserver.harness import Harness, kubectls
+from tests.control_plane.apiserver.harness import Harness
+from tests.kubectl import oldest_and_newest
 
-pytestmark = pytest.mark.skipif(not kubectls(), reason="no kubectl on this machine")
+pytestmark = pytest.mark.skipif(not oldest_and_newest(), reason="no kubectl on this machine")
 
 Object = dict[str, Any]
 Kubectl = Callable[..., subprocess.CompletedProcess[str]]
@@ -75,7 +76,7 @@ def crd(request: pytest.FixtureRequest, custom: Custom) -> Object:
     return {**made, "free": request.param == "free"}
 
 
-@pytest.fixture(params=kubectls(), ids=lambda path: path.name)
+@pytest.fixture(params=oldest_and_newest(), ids=lambda path: path.name)
 def kubectl(request: pytest.FixtureRequest, api: Harness, namespace: str) -> Kubectl:
     def run(*arguments: str, stdin: str = "", check: bool = True) -> subprocess.CompletedProcess[str]:
         return api.kubectl(f"-n={namespace}", *arguments, binary=request.param, stdin=stdin, check=check)

@@ -181,7 +181,6 @@ async def test_snapshot_save(balsa: BalsaCluster, tmp_path: Path) -> None:
     assert target.stat().st_size % 512 == 32  # etcdctl has found the checksum
 
 
-@pytest.mark.slow
 @pytest.mark.skipif("BALSA_CHECK_PERF" not in os.environ, reason="takes a minute; BALSA_CHECK_PERF=1 runs it")
 async def test_check_perf(balsa: BalsaCluster, tls: TlsFiles) -> None:
     """A minute of 150 puts a second; none fails, and the store calls it good."""

@@ -8,8 +8,9 @@ from typing import Any
 
 import pytest
 
-from tests.control_plane.apiserver.harness import Answer, Harness, free_port
+from tests.control_plane.apiserver.harness import Answer, Harness
 from tests.control_plane.apiserver.webhook_server import WebhookServer, patch
+from tests.ports import free_port
 from tests.waiting import until
 
 Object = dict[str, Any]

@@ -1,0 +1,72 @@
+"""What was not run is said in the last line; with `--fail-on-skip`, as in CI, a skip is a failure."""
+
+from __future__ import annotations
+
+import os
+from collections import Counter
+from collections.abc import Iterator
+
+import pytest
+
+from tests import tiers
+
+ALLOWED = {
+    "there the proxy has the port": "the case does not exist in that mode of the service proxy",
+    "there the proxy asks for each connection": "likewise",
+    "it asks for a version of the API that": "an old kubectl asks for an API that was removed",
+    "etcd's library does not count pings": "the case does not exist on a real etcd",
+    "BALSA_CHECK_PERF=1 runs it": "a benchmark, which has no place among tests",
+}
+"""A part of the message of each skip that CI allows, and why it does."""
+ALLOWED_FOR_ROOT = {"root may look everywhere": "tests/node/test_as_user.py runs it as an ordinary user"}
+ALLOWED_WITHOUT_ROOT = {}
+MOST_REASONS = 3  # in the last line
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption("--fail-on-skip", action="store_true", help="allow only the skips of tests/skips.py")
+    parser.addoption("--all-tiers", action="store_true", help="the other tiers are run too: do not name them")
+
+
+@pytest.hookimpl(wrapper=True, tryfirst=True)
+def pytest_runtest_makereport(item: pytest.Item) -> Iterator[None]:
+    return _judged((yield), item.config)
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_make_collect_report(collector: pytest.Collector) -> Iterator[None]:
+    return _judged((yield), collector.config)
+
+
+def pytest_unconfigure(config: pytest.Config) -> None:
+    reporter = config.pluginmanager.get_plugin("terminalreporter")
+    if reporter is None or hasattr(config, "workerinput") or not reporter.stats:
+        return
+    reasons = Counter(_reason(each) for each in reporter.stats.get("skipped", ()))
+    if line := not_run(None if config.getoption("all_tiers") else config.getoption("tier"), reasons):
+        reporter.write_line(line)
+
+
+def not_run(tier: str | None, reasons: Counter[str]) -> str:
+    parts = []
+    if reasons:
+        named = [f"{count} × {reason}" for reason, count in reasons.most_common(MOST_REASONS)]
+        parts.append(
+            f"{reasons.total()} skipped ({'; '.join(named + ['…'] * (len(reasons) > MOST_REASONS))})"
+        )
+    if tier == tiers.QUICK:
+        parts.append(f"the tiers {', '.join(tiers.TIERS[1:])}: `make test-all` runs them")
+    return f"Not run: {' and '.join(parts)}" if parts else ""
+
+
+def _judged(report: pytest.TestReport, config: pytest.Config) -> pytest.TestReport:
+    if report.skipped and not hasattr(report, "wasxfail") and config.getoption("fail_on_skip"):
+        reason = _reason(report)
+        by_user = ALLOWED_FOR_ROOT if os.geteuid() == 0 else ALLOWED_WITHOUT_ROOT
+        if not any(each in reason for each in ALLOWED | by_user):
+            report.outcome, report.longrepr = "failed", f"a skip that tests/skips.py does not allow: {reason}"
+    return report
+
+
+def _reason(report: pytest.TestReport) -> str:
+    return report.longrepr[2].removeprefix("Skipped: ")
