@@ -107,5 +107,5 @@ def namespace_for(cluster: Cluster, tmp_path: Path, binary: Path) -> Iterator[Ku
 
 
 def skip_without_control_groups(cluster: Cluster) -> None:
-    if "rlimits" in cluster.balsa("doctor"):
-        pytest.skip("control groups are not writable")
+    if "✓ cgroup" not in cluster.balsa("doctor"):
+        pytest.skip("cgroups are not writable")

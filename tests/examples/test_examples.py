@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import re
 import shutil
 import subprocess
 import sys
@@ -71,17 +70,11 @@ def test_a_controller_goes_on_without_its_api_server(balsa_cluster: Cluster) -> 
 
 
 def render(chart: Path, release: str) -> str:
-    """By helm, or where it is not installed by hand: this chart has nothing but names in braces."""
-    if helm := shutil.which("helm"):
-        return subprocess.run(
-            [helm, "template", release, chart], capture_output=True, text=True, check=True
-        ).stdout
-    values = dict(re.findall(r"^(\w+): (.+)$", (chart / "values.yaml").read_text(), re.MULTILINE))
-    known = {".Release.Name": release, **{f".Values.{name}": value for name, value in values.items()}}
-    templates = "---\n".join(path.read_text() for path in sorted((chart / "templates").glob("*.yaml")))
-    return re.sub(r"{{ (\S+) }}", lambda found: known[found[1]], templates)
+    command = ["helm", "template", release, chart]
+    return subprocess.run(command, capture_output=True, text=True, check=True).stdout
 
 
+@pytest.mark.skipif(shutil.which("helm") is None, reason="helm is not installed")
 def test_a_chart_becomes_available(balsa_namespace: Namespace) -> None:
     balsa_namespace.apply(render(HERE / "chart", "demo"))
     deployment = balsa_namespace.wait("deployment/demo-web", "Available", timeout_s=30)

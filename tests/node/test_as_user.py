@@ -59,7 +59,7 @@ def _as_user(command: list[str], prefix: Sequence[str] = ()) -> subprocess.Compl
         pytest.param([], [f"{HERE}/runtime", UNPACKING], id="user-namespace-of-each-pod"),
     ],
 )
-def test_as_an_ordinary_user(enter: list[str], suites: list[str]) -> None:
+def test_as_an_ordinary_user(enter: list[str], suites: list[str], request: pytest.FixtureRequest) -> None:
     if os.geteuid() == 0 and shutil.which("runuser") is None:
         pytest.skip("there is no runuser to become an ordinary user with")
     if str(Path("/proc/self/ns/user").readlink()) != INITIAL_USER_NAMESPACE:
@@ -67,6 +67,7 @@ def test_as_an_ordinary_user(enter: list[str], suites: list[str]) -> None:
     if not (ROOT / HERE).exists():
         pytest.skip("the tests are not in a checkout")
     options = ["-q", "-p", "no:cacheprovider", "-p", "no:cov"]
+    options += ["--fail-on-skip"] * request.config.getoption("fail_on_skip")
     done = _as_user([*_python(), "-m", "tests.node.as_user", *enter, *options, *suites])
     if "user namespaces cannot be used" in done.stderr:
         pytest.skip(done.stderr.strip().splitlines()[-1])

@@ -93,6 +93,8 @@ async def test_a_moment_of_the_past_is_shown_in_every_view(tmp_path: Path) -> No
         for id_ in ("p0", "p1"):
             loop.call_soon_threadsafe(board.put, "pods", id_, None)
         page.until(f"{rows} === '2'")
+        # The slider's end moves once a second, and means the present.
+        page.until(f"Number(document.querySelector('input[type=range]').max) > {before}")
         page.run(
             "(() => { const slider = document.querySelector('input[type=range]'); slider.step = 'any';"
             f" slider.value = {before}; slider.dispatchEvent(new Event('input')); }})()"

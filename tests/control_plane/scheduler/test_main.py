@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from pathlib import Path
 
 import pytest
@@ -10,6 +11,7 @@ from certs.ca import CertificateAuthority
 from certs.kubeconfig import KubeConfig
 from control_plane.scheduler.main import parser, run
 from store.component.process import FatalError, Lifecycle
+from tests.waiting import eventually
 
 LAUNCHED = [
     "--leader-elect=true",
@@ -75,8 +77,19 @@ async def test_durations_that_do_not_fit(kubeconfig: str) -> None:
         await run(parser().parse(flags), Lifecycle())
 
 
-async def test_it_stops_cleanly_without_a_server(kubeconfig: str) -> None:
-    """Nobody answers: it keeps trying, and ends at once when asked to."""
-    lifecycle = Lifecycle()
-    lifecycle.stopping.set()
-    await run(parser().parse([*LAUNCHED, f"--kubeconfig={kubeconfig}"]), lifecycle)
+async def test_it_stops_cleanly_without_a_server(tmp_path: Path) -> None:
+    """Nobody answers: it keeps trying, and ends when asked to."""
+    tries = []
+
+    def hang_up(_: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        tries.append(writer.close())
+
+    async with await asyncio.start_server(hang_up, "127.0.0.1", 0) as server:
+        url, lifecycle = f"https://127.0.0.1:{server.sockets[0].getsockname()[1]}", Lifecycle()
+        KubeConfig(url, CertificateAuthority.create("test").cert_pem).write(tmp_path / "kubeconfig")
+        flags = parser().parse([*LAUNCHED, f"--kubeconfig={tmp_path / 'kubeconfig'}"])
+        running = asyncio.create_task(run(flags, lifecycle))
+        await eventually(lambda: len(tries) >= 30 or running.done(), "many tries")
+        assert not running.done()
+        lifecycle.stopping.set()
+        await running

@@ -6,8 +6,7 @@ import asyncio
 import socket
 from collections.abc import AsyncIterator, Iterable
 from contextlib import suppress
-from functools import partial
-from ipaddress import IPv4Address, ip_address, ip_network
+from ipaddress import ip_address, ip_network
 
 import pytest
 
@@ -167,7 +166,11 @@ def test_who_has_connected_is_read_from_what_listens() -> None:
     ]
 
 
-def test_walls_around_many_addresses(fabric: Fabric) -> None:
-    """More than one message takes."""
-    every_other = [str(IPv4Address("10.244.0.0") + 2 * number) for number in range(3000)]
-    run_in(fabric.path, partial(rules.table(Walls(ingress=(opening(*every_other),))).commit))
+async def test_walls_around_many_addresses(pair: Pair) -> None:
+    """More than one message takes; the client's address comes in the last one."""
+    client = ip_address(pair.client)
+    before = [str(client - 2 * number) for number in range(1, 3000)]
+    pair.wall(Walls(ingress=(opening(*before),)))
+    assert not await pair.is_open()
+    pair.wall(Walls(ingress=(opening(*before, pair.client),)))
+    assert await pair.is_open()
