@@ -1,0 +1,77 @@
+"""The gate itself: a small suite with this suite's plugins, in a pytest of its own."""
+
+from __future__ import annotations
+
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+HERE = Path(__file__).parent
+SUITE = {
+    "conftest.py": 'pytest_plugins = ["tests.tiers", "tests.skips"]',
+    "__init__.py": "",
+    "browser.py": "def page(): ...",
+    "node/__init__.py": "",
+    "node/conftest.py": "import pytest\n@pytest.fixture\ndef fabric(): ...",
+    "node/test_mixed.py": "def test_pure(): ...\ndef test_with_a_fixture(fabric): ...",
+    "test_page.py": "from tests.browser import page\ndef test_with_a_harness(): ...",
+    "e2e/test_whole.py": "def test_in_a_folder(): ...",
+    "compatibility/test_old.py": "def test_of_old_data(): ...",
+}
+
+
+@pytest.fixture
+def run(tmp_path):
+    def run(*words, more=None):
+        for name, text in (SUITE | (more or {})).items():
+            (tmp_path / "tests" / name).parent.mkdir(parents=True, exist_ok=True)
+            (tmp_path / "tests" / name).write_text(text)
+        for name in ("tiers.py", "skips.py"):
+            shutil.copy(HERE / name, tmp_path / "tests")
+        command = [sys.executable, "-m", "pytest", "-v", "--disable-plugin-autoload", "tests", *words]
+        return subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
+
+    return run
+
+
+@pytest.mark.parametrize(
+    ("choice", "expected"),
+    [
+        ("--tier=quick", {"test_pure"}),
+        ("--tier=integration", {"test_with_a_fixture", "test_with_a_harness"}),
+        ("--tier=e2e", {"test_in_a_folder"}),
+        ("--tier=upgrade", {"test_of_old_data"}),
+        ("-mcluster", {"test_in_a_folder", "test_of_old_data"}),
+    ],
+)
+def test_every_test_is_in_one_tier(run, choice, expected):
+    lines = run(choice).stdout.splitlines()
+    assert {line.split()[0].partition("::")[2] for line in lines if " PASSED" in line} == expected
+
+
+def test_a_quick_test_may_not_start_a_foreign_program(run):
+    test = (
+        "import subprocess, sys\ndef test_it(): subprocess.run(['kubectl', '-V'], executable=sys.executable)"
+    )
+    done = run("--tier=quick", more={"test_it.py": test})
+    assert done.returncode == 1
+    assert "a quick test started `kubectl -V`" in done.stdout
+
+
+def test_a_skip_is_told_in_the_last_line_and_fails_the_gate(run):
+    more = {
+        "test_one.py": "import pytest\ndef test_it(): pytest.skip('no etcd')",
+        "test_file.py": "import pytest\npytest.skip('no etcd', allow_module_level=True)",
+        "test_allowed.py": "import pytest\ndef test_it(): pytest.skip('there the proxy has the port')",
+    }
+    done = run("--tier=quick", more=more)
+    assert done.returncode == 0
+    assert done.stdout.splitlines()[-1].startswith("Not run: 3 skipped (2 × no etcd; ")
+    assert done.stdout.endswith("`make test-all` runs them\n")
+    done = run("--tier=quick", "--fail-on-skip", "--continue-on-collection-errors", more=more)
+    assert done.returncode == 1
+    assert "1 failed, 1 passed, 1 skipped" in done.stdout
+    assert "1 error" in done.stdout
