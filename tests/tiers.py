@@ -105,8 +105,10 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 
 
 def pytest_collection_finish(session: pytest.Session) -> None:
-    """Tests with a cluster of their own come before the shared one starts, so that there is one at a time."""
-    session.items.sort(key=lambda item: "tests.e2e.conftest" in _fixture_modules(item))
+    """Run one cluster at a time: first those of single tests and files, then those of a folder, and last the test
+    kit's, which lasts until the session ends."""
+    lasting = ("balsa_cluster.pytest_plugin", "tests.e2e.conftest")
+    session.items.sort(key=lambda item: [each in _fixture_modules(item) for each in lasting])
 
 
 @pytest.hookimpl(wrapper=True)
