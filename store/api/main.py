@@ -34,7 +34,7 @@ from store.api.leases import LeaseKeeper
 from store.api.machine import StoreMachine
 from store.api.metrics import Metrics
 from store.api.probes import Probes
-from store.api.recovery import advice
+from store.api.recovery import advice, advice_after
 from store.api.service import VERSION, Limits, StoreService
 from store.client import channel_frames
 from store.component import logs, process, tls_layer
@@ -105,7 +105,7 @@ async def _serve(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
     server.upgrades[channel_frames.PROTOCOL] = partial(ChannelConnection, server, service, calls)
     methods = GrpcMethods(service, tokens, calls)
     doors: list[asyncio.Server] = []
-    tasks = [asyncio.create_task(_until_failed(engine))]
+    tasks = [asyncio.create_task(_until_failed(engine, args))]
     try:
         await lifecycle.until_stopped(*tasks, asyncio.create_task(engine.begun()))
         for sock, has_tls in sockets if not lifecycle.stopping.is_set() else ():
@@ -175,11 +175,13 @@ async def _forever(work: Coroutine[Any, Any, None]) -> None:
     await asyncio.Event().wait()
 
 
-async def _until_failed(engine: RaftNode) -> None:
+async def _until_failed(engine: RaftNode, args: argparse.Namespace) -> None:
     """Raises Forgotten, FatalError."""
     failure = await engine.wait_stopped()
     if isinstance(failure, Forgotten):
         raise failure
+    if what_to_do := advice_after(failure, flags.data_dir(args)):
+        raise FatalError(f"{failure}. {what_to_do}")
     raise fatal(failure)
 
 

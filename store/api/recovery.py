@@ -8,14 +8,15 @@ from __future__ import annotations
 
 import contextlib
 import os
+from collections.abc import Iterator
 from pathlib import Path
 
 from store.api.leases import LeaseKeeper
 from store.api.machine import StoreMachine
-from store.raft import offline
+from store.raft import identity, offline, watermark
 from store.raft.disk import OsDisk
 from store.raft.entry import Kind, unpack_change, unpack_commands
-from store.raft.errors import Corrupted
+from store.raft.errors import Corrupted, Diverged, EntriesLost
 from store.raft.interface import MembershipError, RaftStatus, Role
 from store.raft.membership import Membership
 from store.raft.storage import lock_directory
@@ -23,24 +24,42 @@ from store.raft.storage import lock_directory
 
 def load(data_dir: Path, up_to_damage: bool = False) -> tuple[StoreMachine, RaftStatus, Corrupted | None]:
     """The state, whose it is, and the damage before which it ends. Raises StorageError, Damaged."""
+    with _locked(data_dir):
+        remains = offline.read(OsDisk(), data_dir, up_to_damage)
+        return *_restore(remains), remains.damage
+
+
+def verify(data_dir: Path) -> tuple[StoreMachine, RaftStatus, offline.Tail | None]:
+    """Read all that a start reads; return the state, whose it is, and the tail that a start would cut. Raises
+    StorageError, Damaged."""
+    with _locked(data_dir):
+        identity.read(OsDisk(), data_dir / "member")
+        remains = offline.read(OsDisk(), data_dir)
+        return *_restore(remains), remains.tail
+
+
+@contextlib.contextmanager
+def _locked(data_dir: Path) -> Iterator[None]:
     if not (data_dir / "member").is_dir():
         raise Corrupted(data_dir, 0, "not the data directory of a member")
     lock = lock_directory(data_dir)
     try:
-        remains = offline.read(OsDisk(), data_dir, up_to_damage)
-        machine = StoreMachine(LeaseKeeper(lambda: 0.0))
-        if remains.snapshot is not None:
-            machine.restore(remains.snapshots.chunks(remains.snapshot))
-        membership, applied = _replay(remains, machine)
-        term = max(remains.state.term, remains.state.entries[-1][2] if remains.state.entries else 0)
-        members = membership.sorted()
-        status = RaftStatus(
-            *(remains.cluster_id, remains.member_id, remains.name, Role.FOLLOWER, term, 0),
-            *(applied, applied, applied, remains.snapshot_index, 0, members),
-        )
-        return machine, status, remains.damage
+        yield
     finally:
         os.close(lock)
+
+
+def _restore(remains: offline.Remains) -> tuple[StoreMachine, RaftStatus]:
+    machine = StoreMachine(LeaseKeeper(lambda: 0.0))
+    if remains.snapshot is not None:
+        machine.restore(remains.snapshots.chunks(remains.snapshot))
+    membership, applied = _replay(remains, machine)
+    term = max(remains.state.term, remains.state.entries[-1][2] if remains.state.entries else 0)
+    status = RaftStatus(
+        *(remains.cluster_id, remains.member_id, remains.name, Role.FOLLOWER, term, 0),
+        *(applied, applied, applied, remains.snapshot_index, 0, membership.sorted()),
+    )
+    return machine, status
 
 
 def _replay(remains: offline.Remains, machine: StoreMachine) -> tuple[Membership, int]:
@@ -71,3 +90,19 @@ def advice(data_dir: Path) -> str:
         f"FILE --data-dir {data_dir} --up-to-damage` and restore them; "
         "docs/guides/store-recovery.md describes how"
     )
+
+
+def advice_after(failure: BaseException | None, data_dir: Path) -> str:
+    """Say what to do about a running member that ended so; empty if its data is not the reason."""
+    if isinstance(failure, Diverged):
+        return (
+            f"This member may hold the only good copy: do not delete {data_dir}. Stop the other members, save "
+            f"its data with `balsa store snapshot save FILE --data-dir {data_dir}` and restore them; "
+            "docs/guides/store-recovery.md describes how"
+        )
+    if isinstance(failure, EntriesLost):
+        return (
+            f"To go on without them, delete {watermark.path_of(data_dir / 'member' / 'wal')} and start it again; "
+            "see docs/guides/store-recovery.md"
+        )
+    return advice(data_dir) if isinstance(failure, Corrupted) else ""

@@ -18,7 +18,7 @@ def main(argv: list[str]) -> int:
     parser.add_argument("directory", type=Path, metavar="DIR", help="data directory of the member")
     args = parser.parse_args(argv)
     try:
-        machine, status, _ = recovery.load(args.directory)
+        machine, status, tail = recovery.verify(args.directory)
     except (StorageError, Damaged, OSError) as error:
         print(f"error: {error}\n{recovery.advice(args.directory)}", file=sys.stderr)
         return 1
@@ -28,4 +28,9 @@ def main(argv: list[str]) -> int:
         f"snapshot at entry {status.snapshot_index}, revision {machine.store.revision}, "
         f"{len(machine.store.index)} keys, hash {machine.store.hash_at(0)}"
     )
+    if tail is not None:
+        print(
+            f"{tail.path} ends in an incomplete write of {tail.size_bytes} bytes at offset {tail.offset}; "
+            "the member cuts it when it starts"
+        )
     return 0

@@ -26,7 +26,7 @@ from pysyncobj.version import VERSION
 from store.raft.codec import Message
 from store.raft.interface import Role
 from store.raft.log import RaftLog
-from store.raft.safety import retry_from, trim_append
+from store.raft.safety import check_append, retry_from, trim_append
 from store.raft.stock import Journal, NoPoller, Peer, Transport
 
 socket.inet_ntop = inet_ntop  # pysyncobj puts one in its place that works on Windows only
@@ -249,6 +249,7 @@ class Core:
             self._send(peer, {"type": "stale", "term": self.term})
             return
         assert not (self.is_leader and message["term"] == self.term), f"two leaders in term {self.term}"
+        check_append(message, self.log)
         self.last_heard_at = self._clock()
         self._hears_of_commit = (
             not message["entries"] and self.commit < message["commit_index"] <= message["prevLogIdx"]
@@ -267,7 +268,10 @@ class Core:
         pipelined = self.next(peer)
         self._deliver(peer, message)
         if message["reset"]:
-            self.set_next(peer, max(self.match(peer) + 1, message["next_node_idx"]))
+            # Also below what it has acknowledged: its disk may have lost that. The commit index never falls.
+            first = max(message["next_node_idx"], 1)
+            self._raft._SyncObj__raftMatchIndex[self._nodes[peer]] = min(self.match(peer), first - 1)
+            self.set_next(peer, first)
         else:  # the stock handler goes back to what is acknowledged, and would send the rest again
             self.set_next(peer, max(self.match(peer) + 1, pipelined))
 

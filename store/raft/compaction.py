@@ -5,8 +5,10 @@ from __future__ import annotations
 from collections.abc import Generator, Iterator
 from pathlib import Path
 
+from store.component import logs
 from store.raft.config import RaftConfig
 from store.raft.disk import Reader
+from store.raft.errors import Corrupted
 from store.raft.log import FIRST
 from store.raft.membership import Membership
 from store.raft.snapshot import SnapshotMeta
@@ -20,6 +22,8 @@ FREED_AT_ONCE = 64
 LOOKED_AT_ONCE = 512
 """Entries; between two such parts others run. Most have not been touched for so long that each is a cache miss."""
 
+_log = logs.get("store.raft")
+
 
 class Compaction:
     def __init__(self, config: RaftConfig, storage: Storage) -> None:
@@ -29,6 +33,7 @@ class Compaction:
         self._snapshots = storage.snapshots
         self._member_id = storage.member_id
         self._wanted = False
+        self._is_damaged = False
         self._log_bytes_at_snapshot = 0
         self._newest: Path | None = None
         self._obsolete: list[Path] = []  # segments of the log
@@ -37,7 +42,7 @@ class Compaction:
         """After so many entries or bytes of log; later when the last one was large, so that writing snapshots stays
         a part of the work."""
         behind = applied - max(self.snapshot_index, FIRST[1])
-        if self._wanted and behind > 0:
+        if self._is_damaged or (self._wanted and behind > 0):
             return True
         if behind < self._config.snapshot_count and self._written < self._config.limits.snapshot_wal_bytes:
             return False
@@ -71,18 +76,28 @@ class Compaction:
         """The newest snapshot, opened, if the follower may begin with it. It has to find itself and its leader
         among the members, or it would part with a leader that it does not know and never hear the rest. Otherwise a
         newer one is due; None until that is there."""
-        if self._wanted:
+        if self._wanted or self._is_damaged:
             return None
         path = self._snapshots.latest()
         assert path is not None, "the log is compacted, but there is no snapshot"
-        meta = self._snapshots.read_meta(path)
+        try:
+            meta = self._snapshots.read_meta(path)
+        except Corrupted as error:
+            self.damaged(self.snapshot_index, str(error))
+            return None
         known = meta.membership.members
         self._wanted = peer not in known or self._member_id not in known
         return None if self._wanted else (meta, self._snapshots.open(path))
 
+    def damaged(self, index: int, why: str) -> None:
+        """Have the snapshot at `index` replaced: the state in memory is still good."""
+        if index >= self.snapshot_index and not self._is_damaged:
+            self._is_damaged = True
+            _log.error("the newest snapshot is damaged; taking another", index=index, why=why)
+
     def taken(self, meta: SnapshotMeta) -> None:
         """The file is in place: the log before it may go."""
-        if meta.index > self.snapshot_index:  # no newer one came from the leader meanwhile
+        if meta.index >= self.snapshot_index:  # no newer one came from the leader meanwhile
             self._is_newest(meta)
 
     def installed(self, meta: SnapshotMeta) -> None:
@@ -92,7 +107,7 @@ class Compaction:
 
     def _is_newest(self, meta: SnapshotMeta) -> None:
         self.snapshot_index = meta.index
-        self._wanted = False
+        self._wanted = self._is_damaged = False
         self._newest = self._snapshots.path(meta.index, meta.term)
 
     def forgetting(self) -> Iterator[None]:

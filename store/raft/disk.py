@@ -11,11 +11,15 @@ from __future__ import annotations
 import errno
 import os
 import time
+from functools import cache
 from pathlib import Path
 from typing import Protocol
 
 from store.component import faults as of_process
 from store.raft.segment_file import SegmentFile
+
+BOOT_ID_BYTES = 16
+BOOT_ID_PATH = Path("/proc/sys/kernel/random/boot_id")
 
 
 class File(Protocol):
@@ -51,6 +55,12 @@ class Disk(Protocol):
 
     def append(self, path: Path, reserve_bytes: int) -> File:
         """A file that is there, likewise; what it holds counts towards the reserved room."""
+
+    def overwrite(self, path: Path) -> File:
+        """Open or create a file smaller than a sector, in which each `write` takes the place of the one before."""
+
+    def boot_id(self) -> bytes:
+        """Return what stays the same for as long as writes that were not synced cannot have been lost."""
 
     def truncate(self, path: Path, size_bytes: int) -> None:
         """Cut and sync."""
@@ -91,6 +101,32 @@ class OsFile:
         os.close(self._descriptor)
 
 
+class _OverwrittenFile:
+    __slots__ = ("_descriptor",)
+
+    def __init__(self, path: Path) -> None:
+        self._descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o600)
+
+    def write(self, data: bytes) -> None:
+        if os.pwrite(self._descriptor, data, 0) < len(data):
+            raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
+
+    def sync(self) -> None:
+        os.fdatasync(self._descriptor)
+
+    def close(self) -> None:
+        os.close(self._descriptor)
+
+
+@cache
+def _boot_id() -> bytes:
+    """Where the kernel does not tell, every process counts as a boot."""
+    try:
+        return bytes.fromhex(BOOT_ID_PATH.read_text().replace("-", ""))
+    except (OSError, ValueError):
+        return os.urandom(BOOT_ID_BYTES)
+
+
 class OsDisk:
     """The real one."""
 
@@ -117,6 +153,12 @@ class OsDisk:
 
     def append(self, path: Path, reserve_bytes: int) -> File:
         return SegmentFile(path, 0, reserve_bytes)
+
+    def overwrite(self, path: Path) -> File:
+        return _OverwrittenFile(path)
+
+    def boot_id(self) -> bytes:
+        return _boot_id()
 
     def truncate(self, path: Path, size_bytes: int) -> None:
         with path.open("r+b") as file:

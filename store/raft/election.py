@@ -7,6 +7,9 @@
 
 A member vouches for its leader while it has heard it within an election timeout and the connection stands; then it
 refuses pre-votes and votes, so that a member that comes back from a partition cannot depose a leader that works.
+
+A member whose disk lost entries that it may have acknowledged does not stand, and votes as if it still had them,
+until a leader has replaced them (`watermark`).
 """
 
 from __future__ import annotations
@@ -17,6 +20,7 @@ from store.component import logs
 from store.raft import pending_changes
 from store.raft.adapter import Clock, Core
 from store.raft.codec import Message
+from store.raft.errors import EntriesLost
 from store.raft.prevote import Elections
 
 _log = logs.get("store.raft")
@@ -59,8 +63,12 @@ class Candidacy:
 
     @property
     def wake_at(self) -> float:
-        asking = self._elections.ask_at
+        asking = self._elections.ask_at if self._may_stand else None
         return self._core.election_at if asking is None else min(asking, self._core.election_at)
+
+    @property
+    def _may_stand(self) -> bool:
+        return self._electorate.is_voter and not self._core.log.has_lost_entries
 
     # Time and connections
 
@@ -70,9 +78,11 @@ class Candidacy:
             self._elections.leader_lost(now, self._electorate.voters, 0)
 
     def act(self, now: float) -> None:
-        """Ask, stand for election, or let the core's time pass."""
+        """Ask, stand for election, or let the core's time pass. Raises EntriesLost."""
         core = self._core
-        if not core.is_leader and self._electorate.is_voter:
+        if not core.is_leader and not self._may_stand:
+            self._check_not_alone()
+        elif not core.is_leader:
             is_due = core.election_at < now or self._elections.due(now)
             if (core.asked_to_lead or is_due) and not self._knows_voters():
                 return  # to be asked again once they are applied
@@ -86,6 +96,15 @@ class Candidacy:
                 self._stand(now)
                 return
         core.tick(may_campaign=False)
+
+    def _check_not_alone(self) -> None:
+        """Raise EntriesLost if there is no other voter to wait for."""
+        log = self._core.log
+        if self._electorate.is_voter and not self._electorate.others and self._knows_voters():
+            raise EntriesLost(
+                f"the log was synced up to entry {log.wal.floor[1]}, but the disk has lost all after entry "
+                f"{log.last_index}, and there is no other member to get them from"
+            )
 
     def _knows_voters(self) -> bool:
         """Whether the voters are those of the last change that is certain to be committed."""
@@ -149,6 +168,10 @@ class Candidacy:
         higher = message["term"] > self._core.term
         if higher and not message["transfer"] and self.vouches_for_leader(now):
             return
+        if (message["last_log_term"], message["last_log_index"]) < self._core.log.wal.floor:
+            if higher:
+                self._core.step_down(message["term"])
+            return
         self._core.receive(peer, message)
         if self._core.log.vote == peer and self._core.term == message["term"]:
             self._elections.agreed_to_another(now)
@@ -177,5 +200,5 @@ class Candidacy:
         self._core.campaign()
 
     def _log_end(self) -> tuple[int, int]:
-        _, index, term = self._core.log.entries[-1]
-        return term, index
+        log = self._core.log
+        return max(log.end, log.wal.floor)

@@ -48,7 +48,7 @@ DRAIN_S = 1.0
 PARTING_S = 10.0
 """How long a removed member stays for those who may not know yet: of two, the other needs its vote until then."""
 AWAITED_S = 5.0
-"""Between two reminders that a new cluster waits for somebody."""
+"""Between two reminders that this member waits for others."""
 
 _log = logs.get("store.raft")
 
@@ -109,7 +109,9 @@ class RaftNode:
         except BaseException:
             self._storage.log.wal.close()
             raise
-        self._tasks = [asyncio.ensure_future(each) for each in (self._publish(), self._remind())]
+        self._tasks = [
+            asyncio.ensure_future(each) for each in (self._publish(), self._remind(), self._remind_of_loss())
+        ]
         self._turns.wake()
 
     def _make_replica(self) -> None:
@@ -282,6 +284,17 @@ class RaftNode:
                     "a new cluster begins when all its first members have met once",
                     missing=", ".join(awaited),
                 )
+
+    async def _remind_of_loss(self) -> None:
+        log = self._storage.log
+        while log.has_lost_entries:
+            _log.warning(
+                "waiting for a leader that has the entries which the disk lost: start the other members, "
+                "or see docs/guides/store-recovery.md if none has them",
+                has_up_to=log.last_index,
+                had_up_to=log.wal.floor[1],
+            )
+            await asyncio.sleep(AWAITED_S)
 
     async def _publish(self) -> None:
         """Tell the cluster where this member's clients reach it and which data it has, until it knows."""

@@ -2,6 +2,8 @@
 
 StorageError               the member cannot start, or must stop
 ├── Corrupted              a file is damaged where no crash can have damaged it; the text says file and offset
+├── EntriesLost            the disk lost synced entries, and there is no other voter to get them from
+├── Diverged               the leader lacks an entry that is committed here: other members have lost data
 ├── WrongMember            the data directory belongs to another member or cluster
 ├── Forgotten              the others know this member by data that is not in its directory any more
 ├── Removed                it is no member any more
@@ -22,6 +24,12 @@ class Corrupted(StorageError):
         super().__init__(f"{path} is corrupt at offset {offset}: {why}")
         self.path = path
         self.offset = offset
+
+
+class EntriesLost(StorageError): ...
+
+
+class Diverged(StorageError): ...
 
 
 class WrongMember(StorageError): ...

@@ -17,6 +17,7 @@ from store.raft.adapter import Core
 from store.raft.codec import Message
 from store.raft.errors import Corrupted
 from store.raft.interface import StateMachine
+from store.raft.safety import check_agreement
 from store.raft.snapshot import IncomingSnapshot, SnapshotMeta, SnapshotStore
 
 _log = logs.get("store.raft")
@@ -42,6 +43,7 @@ class Installer:
         if message["term"] < self._core.term:
             self._send(peer, {"type": "stale", "term": self._core.term})
             return
+        check_agreement(index, index_term, self._core.log)
         if message["term"] > self._core.term:  # like every word of a later term, it ends this member's reign
             self._core.step_down(message["term"])
         if self._known(index, index_term):
@@ -84,7 +86,11 @@ class Installer:
         assert self.received is not None
         _, peer = self.received
         loaded, self.received, self._loaded = self._loaded, None, None
-        if loaded is None:
+        if loaded is None:  # the leader's file is damaged, and it does not know
+            self._send(
+                peer,
+                {"type": "snapshot_reply", "term": self._core.term, "index": self._position[0], "offset": 0},
+            )
             return None
         meta, put_in_place = loaded
         if self._known(meta.index, meta.term):

@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from store.raft.wal import Entry, Wal, WalState
+from store.raft.watermark import Position
 
 FIRST = (b"", 1, 0)
 """The placeholder of an empty log; pysyncobj counts from 1."""
@@ -33,6 +34,16 @@ class RaftLog:
     @property
     def base_index(self) -> int:
         return self.entries[0][1]
+
+    @property
+    def end(self) -> Position:
+        _, index, term = self.entries[-1]
+        return term, index
+
+    @property
+    def has_lost_entries(self) -> bool:
+        """Whether the disk lost synced entries that no leader has replaced yet."""
+        return self.wal.floor > self.end
 
     def term_at(self, index: int) -> int | None:
         """None when the log does not reach so far, or no longer does."""

@@ -10,9 +10,11 @@ from __future__ import annotations
 from dataclasses import dataclass
 from itertools import pairwise
 from pathlib import Path
+from typing import NamedTuple
 
 import msgpack
 
+from store.raft import watermark
 from store.raft.disk import Disk
 from store.raft.errors import Corrupted
 from store.raft.membership import Membership
@@ -20,6 +22,14 @@ from store.raft.record import HEADER_BYTES, Scan, check_header, scan
 from store.raft.snapshot import SUFFIX as SNAPSHOT_SUFFIX
 from store.raft.snapshot import SnapshotStore
 from store.raft.wal import SUFFIX, WalState, replay
+
+
+class Tail(NamedTuple):
+    """What follows the log's last whole batch; the member cuts it when it starts."""
+
+    path: Path
+    offset: int
+    size_bytes: int
 
 
 @dataclass(slots=True)
@@ -33,12 +43,13 @@ class Remains:
     snapshot: Path | None
     snapshot_index: int
     damage: Corrupted | None
+    tail: Tail | None = None
 
 
 def read(disk: Disk, data_dir: Path, up_to_damage: bool = False) -> Remains:
     """Raises Corrupted."""
     directory = data_dir / "member"
-    state, damage = _read_log(disk, directory / "wal", up_to_damage)
+    state, damage, tail = _read_log(disk, directory / "wal", up_to_damage)
     if state.metadata:
         cluster, member, name, members = msgpack.unpackb(state.metadata)
         membership = Membership.unpack(members)
@@ -54,17 +65,19 @@ def read(disk: Disk, data_dir: Path, up_to_damage: bool = False) -> Remains:
                 directory / "snap", 0, "there is no snapshot, and the beginning of the log is missing"
             )
         return Remains(
-            cluster, member, name, membership, state, SnapshotStore(disk, directory), None, 0, damage
+            cluster, member, name, membership, state, SnapshotStore(disk, directory), None, 0, damage, tail
         )
     meta = found.read_meta(newest)
-    return Remains(cluster, member, name, meta.membership, state, found, newest, meta.index, damage)
+    return Remains(cluster, member, name, meta.membership, state, found, newest, meta.index, damage, tail)
 
 
 def _has_snapshot(disk: Disk, directory: Path) -> bool:
     return any(name.endswith(SNAPSHOT_SUFFIX) for name in disk.list(directory))
 
 
-def _read_log(disk: Disk, directory: Path, up_to_damage: bool) -> tuple[WalState, Corrupted | None]:
+def _read_log(
+    disk: Disk, directory: Path, up_to_damage: bool
+) -> tuple[WalState, Corrupted | None, Tail | None]:
     state, last_batch = WalState(b""), -1
     numbers = [int(name.removesuffix(SUFFIX), 16) for name in disk.list(directory) if name.endswith(SUFFIX)]
     missing = [before + 1 for before, after in pairwise(numbers) if after != before + 1]
@@ -79,15 +92,35 @@ def _read_log(disk: Disk, directory: Path, up_to_damage: bool) -> tuple[WalState
             if not up_to_damage:
                 raise
             if error.path != path or error.offset <= HEADER_BYTES:
-                return state, error
+                return state, error, None
             damage = error
             found = scan(path, disk.read(path)[: error.offset], last_batch)
         if found.records:
             replay(path, found.records, state)
         last_batch = found.last_batch
         if damage is not None:
-            return state, damage
-    return state, None
+            return state, damage, None
+    if not state.entries:
+        return state, None, None
+    damage = _damage_at_end(disk, path, found, state)
+    if damage is not None and not up_to_damage:
+        raise damage
+    return state, damage, Tail(path, found.end, found.tail_bytes) if found.torn else None
+
+
+def _damage_at_end(disk: Disk, path: Path, found: Scan, state: WalState) -> Corrupted | None:
+    """Say whether synced records are missing, also since an earlier start."""
+    mark = watermark.read(disk, path.parent)
+    try:
+        lost = watermark.check_end(path, found, mark, disk.boot_id())
+    except Corrupted as error:
+        return error
+    _, index, term = state.entries[-1]
+    floor = watermark.NOWHERE if mark is None else (lost or mark).floor
+    if lost is None and floor <= (term, index):
+        return None
+    why = f"the log was synced up to entry {floor[1]}, but only the records up to entry {index} are whole"
+    return Corrupted(path, found.end, f"{why}, followed by a tail of {found.tail_bytes} bytes")
 
 
 def _scan(path: Path, data: bytes, number: int, last_batch: int, is_last: bool) -> Scan:

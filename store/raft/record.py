@@ -8,7 +8,8 @@ The CRC covers everything after itself. A batch is what one sync made durable: i
 and how many records of it are still to come. A crash may tear the last batch anywhere, since nothing orders the
 pages of one write; it cannot touch an earlier one. So when a record does not check, the batch that it belongs to is
 known from the record before it, and a whole record of a *later* batch anywhere behind it proves that this one was
-synced once: corruption. Otherwise it is the torn end of the last write, which promised nothing to anybody.
+synced once: corruption. Otherwise it is the log's tail, which `watermark` judges. What a crash did not write reads
+as zeros; a record that does not check although no sector of it is missing is *garbled*, not torn (etcd's rule).
 """
 
 from __future__ import annotations
@@ -32,6 +33,8 @@ _CRC_BYTES = 4
 HEADER_BYTES = _HEADER.size
 FRAME_BYTES = _FRAME.size
 MAX_PAYLOAD_BYTES = 64 * 1024 * 1024
+SECTOR_BYTES = 64
+"""The least that any storage writes whole: a cache line of persistent memory. A disk's sector is a multiple."""
 
 
 class Kind(IntEnum):
@@ -60,6 +63,8 @@ class Scan(NamedTuple):
     end: int
     last_batch: int
     torn: bool
+    tail_bytes: int = 0  # from `end` to the last byte that is not zero
+    garbled: bool = False
 
 
 def pack_header(number: int) -> bytes:
@@ -98,13 +103,14 @@ def scan(path: Path, data: bytes, last_batch: int) -> Scan:
     A torn batch is dropped as a whole, or the next tear could not be told from corruption.
     """
     records: list[Record] = []
-    whole, end = 0, HEADER_BYTES
+    whole, end, garbled = 0, HEADER_BYTES, False
     offset, batch, remaining = HEADER_BYTES, last_batch, 0
     used = len(data.rstrip(b"\0"))  # no record begins behind it
     while offset < used:
         found = _read(data, offset)
         if found is None:
             _refuse_if_synced(path, data, offset, used, batch if remaining else batch + 1)
+            garbled = not _lacks_a_sector(data, offset, used)
             break
         record, *place, offset_after = found
         expected = [batch, remaining - 1] if remaining else [batch + 1, place[1]]
@@ -116,7 +122,19 @@ def scan(path: Path, data: bytes, last_batch: int) -> Scan:
         records.append(record)
         if remaining == 0:
             whole, end = len(records), offset
-    return Scan(records[:whole], end, batch if remaining == 0 else batch - 1, end < used)
+    last_batch = batch if remaining == 0 else batch - 1
+    return Scan(records[:whole], end, last_batch, end < used, max(used - end, 0), garbled)
+
+
+def _lacks_a_sector(data: bytes, offset: int, used: int) -> bool:
+    """Say whether an interrupted write can explain the record at `offset`."""
+    if offset + FRAME_BYTES > used:
+        return True
+    end = offset + FRAME_BYTES + _FRAME.unpack_from(data, offset)[1]
+    if end > used:
+        return True
+    sectors = range(offset - offset % SECTOR_BYTES, end, SECTOR_BYTES)
+    return any(not any(data[max(start, offset) : min(start + SECTOR_BYTES, end)]) for start in sectors)
 
 
 def _read(data: bytes, offset: int) -> tuple[Record, int, int, int] | None:

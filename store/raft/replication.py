@@ -243,13 +243,17 @@ class Replication:
             self._send(peer, self._message(self._core.log.base_index + 1, (), read_round, 0))
 
     def snapshot_reply(self, peer: int, message: Message, now: float) -> None:
-        """The follower has the file up to an offset; an offset of 0 asks for it from the beginning."""
+        """The follower has the file up to an offset; an offset of 0 says that the whole file was damaged."""
         progress = self._progress.get(peer)
-        outgoing = None if progress is None else progress.snapshot
-        if outgoing is None or outgoing.index != message["index"]:
+        if progress is None or progress.snapshot is None or progress.snapshot.index != message["index"]:
             return
+        outgoing = progress.snapshot
         outgoing.heard_at = now
-        if message["offset"] > outgoing.acknowledged:
+        if message["offset"] == 0:
+            outgoing.reader.close()
+            progress.snapshot = None
+            self._compaction.damaged(outgoing.index, "a follower cannot read it")
+        elif message["offset"] > outgoing.acknowledged:
             outgoing.acknowledged = message["offset"]
             self._pump(peer, outgoing)
 

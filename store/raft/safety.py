@@ -15,12 +15,34 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from store.raft.codec import Message
+from store.raft.errors import Diverged
 from store.raft.log import RaftLog
 
 
 class Append(NamedTuple):
     message: Message
     acknowledge: int | None  # what to acknowledge instead of what the stock handler would; None: as it does
+
+
+def check_agreement(index: int, term: int, log: RaftLog) -> None:
+    """Raise Diverged if the leader's entry at `index` contradicts what is committed here.
+
+    Raft rules that out (§5.4) unless the leader and its voters have lost synced data without noticing.
+    """
+    if index > log.commit:
+        return
+    if term > log.entries[0][2] if index < log.base_index else term != log.term_at(index):
+        raise Diverged(
+            f"the leader has another entry {index} than this member, whose log is committed up to entry "
+            f"{log.commit}: the members that elected it have lost acknowledged writes"
+        )
+
+
+def check_append(message: Message, log: RaftLog) -> None:
+    """Compare the append's last entry that is committed here; if that agrees, all before it do. Raises Diverged."""
+    committed = message["entries"][: max(log.commit - message["prevLogIdx"], 0)]
+    index, term = committed[-1][1:] if committed else (message["prevLogIdx"], message["prevLogTerm"])
+    check_agreement(index, term, log)
 
 
 def trim_append(message: Message, log: RaftLog) -> Append:

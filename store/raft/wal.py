@@ -7,7 +7,8 @@ that relies on them. Each segment begins with all that a reader needs (metadata,
 before its first), so that compaction is the removal of whole old files, oldest first: there is no moment at which
 an entry that is still needed is in no file (stock pysyncobj clears its journal and appends the rest again). A new
 segment is written aside, synced and renamed, after everything in the one before is synced. Its room is reserved
-then, so that a sync waits for the data alone; the zeros behind the last record are no part of the log.
+then, so that a sync waits for the data alone; the zeros behind the last record are no part of the log. How far it
+was synced is noted beside it (`watermark`).
 
 The commit index is written, but no reason to sync: Raft recovers it; the record only lets a member apply what it
 knows at start. A change of members is the exception (see `applier`).
@@ -23,7 +24,9 @@ from pathlib import Path
 
 import msgpack
 
-from store.raft.disk import Disk
+from store.component import logs
+from store.raft import watermark
+from store.raft.disk import Disk, File
 from store.raft.errors import Corrupted, DiskFailed
 from store.raft.record import (
     HEADER_BYTES,
@@ -35,12 +38,15 @@ from store.raft.record import (
     pack_header,
     scan,
 )
+from store.raft.watermark import CLOSED, NOWHERE, Mark
 
 SUFFIX = ".wal"
 TEMPORARY_SUFFIX = ".tmp"
 
 _PAIR = struct.Struct("<QQ")
 _INDEX = struct.Struct("<Q")
+
+_log = logs.get("store.raft")
 
 Entry = tuple[bytes, int, int]
 """data, index, term: the order in which pysyncobj keeps them."""
@@ -80,12 +86,18 @@ class Wal:
         self._must_sync = False
         self.synced_commit = state.commit
         self.syncs = 0
+        self.floor = NOWHERE
+        """The end of synced entries that the disk lost, until the log is as up to date again."""
+        self._boot_id = disk.boot_id()
+        self._mark: Mark | None = None  # as of the last sync
+        self._mark_file: File | None = None
 
     @classmethod
     def create(cls, disk: Disk, directory: Path, metadata: bytes, base: Entry, segment_bytes: int) -> Wal:
         """Begin an empty log after `base`."""
         disk.make_dir(directory)
         wal = cls(disk, directory, WalState(metadata, entries=[base]), segment_bytes)
+        wal._open_mark(wal._next_mark(batch=0))  # first, for one that an earlier log left would be ahead
         wal._begin_segment(0)
         return wal
 
@@ -97,13 +109,33 @@ class Wal:
         relies on it: a member must not acknowledge it, and no later batch may reach the disk without it.
         """
         loaded = _load(disk, directory)
-        wal = cls(disk, directory, loaded.state, segment_bytes)
-        wal._segments = loaded.segments
-        wal._batch = loaded.last_batch + 1
-        wal._file = disk.append(loaded.segments[-1].path, segment_bytes)
+        state, path, found = loaded.state, loaded.segments[-1].path, loaded.last_scan
+        mark = watermark.read(disk, directory)
+        lost = watermark.check_end(path, found, mark, disk.boot_id())
+        wal = cls(disk, directory, state, segment_bytes)
+        wal._segments, wal._batch = loaded.segments, found.last_batch + 1
+        wal.floor = NOWHERE if mark is None else (lost or mark).floor
+        if lost is not None:
+            wal._open_mark(lost)  # before new batches can hide the loss
+        wal._cut_tail(path, found)
+        wal._file = disk.append(path, segment_bytes)
         wal._file.sync()
         disk.sync_dir(directory)
-        return wal, loaded.state
+        if lost is not None:
+            _log.error(
+                "the disk has lost synced records", file=str(path), offset=found.end, entry=lost.last[1]
+            )
+            state.term, state.vote = lost.term, lost.vote
+            wal.set_hard_state(lost.term, lost.vote)
+            wal.sync()
+        try:
+            wal._open_mark(wal._next_mark(wal._batch - 1))
+        except OSError as error:
+            if mark is not None:
+                raise
+            wal._close_mark()  # a log that is there already must open on a full disk too
+            _log.warning("cannot note how far the log is synced", why=str(error))
+        return wal, state
 
     @staticmethod
     def exists(disk: Disk, directory: Path) -> bool:
@@ -155,6 +187,7 @@ class Wal:
             self.syncs += 1
             self._must_sync = False
             self.synced_commit = self._commit
+            self._write_mark(self._next_mark(self._batch - 1))
             if self._segments[-1].size_bytes >= self._segment_bytes:
                 self._file.close()
                 self._begin_segment(self._segments[-1].number + 1)
@@ -183,10 +216,46 @@ class Wal:
         try:
             self._write_pending()
             self._file.sync()
+            if self._mark is not None and self._mark_file is not None:
+                self._write_mark(self._mark._replace(boot_id=CLOSED))
+                self._mark_file.sync()
         except OSError:
             pass
         finally:
+            self._close_mark()
             self._file.close()
+
+    def _cut_tail(self, path: Path, found: Scan) -> None:
+        if found.torn:
+            _log.warning(
+                "cutting the log's tail", file=str(path), offset=found.end, size_bytes=found.tail_bytes
+            )
+        self._disk.truncate(path, found.end)
+
+    def _next_mark(self, batch: int) -> Mark:
+        """Describe the log, all of which is synced. A floor that it has reached is dropped."""
+        last = self._last[1], self._last[0]
+        if last >= self.floor:
+            self.floor = NOWHERE
+        return Mark(self._boot_id, batch, self._term, self._vote, last, self.floor)
+
+    def _open_mark(self, mark: Mark) -> None:
+        """Write this one durably, so that none from before can come back and pass for exact."""
+        path = watermark.path_of(self._directory)
+        file = self._mark_file = self._mark_file or self._disk.overwrite(path)
+        self._write_mark(mark)
+        file.sync()
+        self._disk.sync_dir(path.parent)
+
+    def _write_mark(self, mark: Mark) -> None:
+        self._mark = mark
+        if self._mark_file is not None:
+            self._mark_file.write(mark.pack())
+
+    def _close_mark(self) -> None:
+        if self._mark_file is not None:
+            self._mark_file.close()
+            self._mark_file = None
 
     def _add(self, kind: Kind, payload: bytes) -> None:
         self._pending.append(Record(kind, payload))
@@ -226,7 +295,7 @@ class Wal:
 class _Loaded:
     state: WalState
     segments: list[_Segment]
-    last_batch: int
+    last_scan: Scan
 
 
 def _load(disk: Disk, directory: Path) -> _Loaded:
@@ -239,15 +308,12 @@ def _load(disk: Disk, directory: Path) -> _Loaded:
         data = disk.read(path)
         check_header(path, data, number)
         found = scan(path, data, last_batch)
-        is_last = number == numbers[-1]
         if found.torn:
-            _check_torn(path, found, is_last)
-        if is_last and found.end < len(data):
-            disk.truncate(path, found.end)
+            _check_torn(path, found, is_last=number == numbers[-1])
         last_batch = found.last_batch
         previous_index = replay(path, found.records, state)
         segments.append(_Segment(number, path, previous_index, found.end))
-    return _Loaded(state, segments, last_batch)
+    return _Loaded(state, segments, found)
 
 
 def _segment_numbers(disk: Disk, directory: Path) -> list[int]:

@@ -2,7 +2,7 @@
 
 A killed process leaves the kernel's pages behind, so all it wrote is there; lost power leaves what was
 synced, and of each file's rest a part: a beginning, or sectors here and there (nothing orders the pages of
-one write).
+one write). Apart from that, `damage_end` destroys what was synced.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ import os
 import random
 from pathlib import Path
 
-from store.raft.disk import File, Reader
+from store.raft.disk import BOOT_ID_BYTES, File, Reader
 
 SECTOR_BYTES = 64
 """Small, so that small batches tear too."""
@@ -28,12 +28,14 @@ RESERVED_BYTES = 1024
 
 
 class _Content:
-    __slots__ = ("data", "reserved", "synced")
+    __slots__ = ("data", "reserved", "synced", "versions", "writes")
 
     def __init__(self, reserve_bytes: int) -> None:
         self.data = bytearray()
         self.reserved = min(reserve_bytes, RESERVED_BYTES)
         self.synced = 0  # files only grow, but for `truncate`, which syncs
+        self.writes: list[int] = []  # where each began
+        self.versions: list[bytes] = []  # of a file that is overwritten: the synced one, and all since
 
 
 class SimFile:
@@ -45,6 +47,7 @@ class SimFile:
 
     def write(self, data: bytes) -> None:
         self._disk.operation()
+        self._content.writes.append(len(self._content.data))
         self._content.data += data
 
     def sync(self) -> None:
@@ -55,11 +58,23 @@ class SimFile:
         pass
 
 
+class _OverwrittenFile(SimFile):
+    def write(self, data: bytes) -> None:
+        self._disk.operation()
+        self._content.data[:] = data
+        self._content.versions.append(data)
+
+    def sync(self) -> None:
+        self._disk.operation()
+        del self._content.versions[:-1]
+
+
 class SimDisk:
     def __init__(self, rng: random.Random) -> None:
         self._rng = rng
         self._names: dict[str, _Content] = {}
         self._synced_names: dict[str, _Content] = {}
+        self._boots = 1
         self.failing = False
         self.power_fails_in: int | None = None  # operations from now
 
@@ -78,11 +93,37 @@ class SimDisk:
     def power_lost(self) -> None:
         self.process_killed()
         self._names = dict(self._synced_names)
+        self._boots += 1
         for content in self._names.values():
-            content.data[content.synced :] = self._torn(content.data[content.synced :])
+            if content.versions:
+                content.versions = [self._rng.choice(content.versions)]
+                content.data[:] = content.versions[0]
+            else:
+                content.data[content.synced :] = self._torn(content.data[content.synced :], content.synced)
             content.synced = len(content.data)
 
-    def _torn(self, tail: bytearray) -> bytes:
+    def damage_end(self, directory: Path) -> str:
+        """Destroy some of the last writes in the directory's last file, synced or not; say how."""
+        rng = self._rng
+        *earlier, name = [each for each in self.list(directory) if not each.endswith(".tmp")]
+        content = self._content(directory / name)
+        starts = content.writes[1:]  # without the first, a member refuses to start
+        how = rng.choice(["flipped", "zeroed", "truncated", "removed"])
+        if how == "removed" and earlier:
+            del self._names[str(directory / name)]
+            self._synced_names.pop(str(directory / name), None)
+        elif not starts:
+            return "spared"
+        elif how == "flipped":
+            content.data[rng.randrange(starts[-1], len(content.data))] ^= 1 << rng.randrange(8)
+        else:
+            start = rng.choice(starts[-rng.choice([1, 3, 20]) :])
+            start = min(start + rng.choice([0, rng.randrange(SECTOR_BYTES)]), len(content.data))
+            content.data[start:] = bytes(len(content.data) - start) if how == "zeroed" else b""
+            content.synced = min(content.synced, len(content.data))
+        return how
+
+    def _torn(self, tail: bytearray, offset: int) -> bytes:
         how = self._rng.random()
         if how < 0.3 or not tail:
             return b""
@@ -90,9 +131,9 @@ class SimDisk:
             return bytes(tail)
         if how < 0.75:
             return bytes(tail[: self._rng.randrange(len(tail))])
-        for start in range(0, len(tail), SECTOR_BYTES):
+        for sector in range(-(offset % SECTOR_BYTES), len(tail), SECTOR_BYTES):
             if self._rng.random() < 0.5:
-                end = min(start + SECTOR_BYTES, len(tail))
+                start, end = max(sector, 0), min(sector + SECTOR_BYTES, len(tail))
                 tail[start:end] = bytes(end - start)
         return bytes(tail)
 
@@ -123,10 +164,18 @@ class SimDisk:
         self._content(path).reserved = min(reserve_bytes, RESERVED_BYTES)
         return SimFile(self, self._content(path))
 
+    def overwrite(self, path: Path) -> File:
+        self.operation()
+        return _OverwrittenFile(self, self._names.setdefault(str(path), _Content(0)))
+
+    def boot_id(self) -> bytes:
+        return self._boots.to_bytes(BOOT_ID_BYTES)
+
     def truncate(self, path: Path, size_bytes: int) -> None:
         self.operation()
         content = self._content(path)
         del content.data[size_bytes:]
+        content.writes = [start for start in content.writes if start < size_bytes]
         content.reserved = 0
         content.synced = len(content.data)
 

@@ -6,7 +6,7 @@ import io
 from collections.abc import Callable
 from pathlib import Path
 
-from store.raft.disk import File, Reader
+from store.raft.disk import BOOT_ID_BYTES, File, Reader
 
 
 class PowerLoss(BaseException):
@@ -44,12 +44,19 @@ class MemoryFile:
         pass
 
 
+class _OverwrittenFile(MemoryFile):
+    def write(self, data: bytes) -> None:
+        self._disk.operation("write")
+        self._content.written = bytearray(data)
+
+
 class MemoryDisk:
     def __init__(self) -> None:
         self._names: dict[Path, _Content] = {}
         self._synced_names: dict[Path, _Content] = {}
         self.operations = 0
         self.syncs = 0
+        self.boots = 1
         self.before: Callable[[int, str], None] = lambda number, name: None
         """Called before each operation that changes something; may raise."""
 
@@ -60,6 +67,7 @@ class MemoryDisk:
     def crash(self, torn_bytes: int | None = 0) -> None:
         """Power is lost: unsynced names and bytes are gone, but for `torn_bytes` of each file (None: all)."""
         self.before = lambda number, name: None
+        self.boots += 1
         self._names = dict(self._synced_names)
         for content in self._names.values():
             tail = content.written[len(content.synced) :]
@@ -70,6 +78,11 @@ class MemoryDisk:
     def corrupt(self, path: Path, offset: int) -> None:
         content = self._names[path]
         content.written[offset] ^= 0xFF
+        content.synced = bytes(content.written)
+
+    def zero(self, path: Path, offset: int, size_bytes: int) -> None:
+        content = self._names[path]
+        content.written[offset : offset + size_bytes] = bytes(size_bytes)
         content.synced = bytes(content.written)
 
     # The interface
@@ -98,6 +111,12 @@ class MemoryDisk:
     def append(self, path: Path, reserve_bytes: int) -> File:
         self._content(path).reserved = min(reserve_bytes, RESERVED_BYTES)
         return MemoryFile(self, self._content(path))
+
+    def overwrite(self, path: Path) -> File:
+        return _OverwrittenFile(self, self._names.setdefault(path, _Content()))
+
+    def boot_id(self) -> bytes:
+        return self.boots.to_bytes(BOOT_ID_BYTES)
 
     def truncate(self, path: Path, size_bytes: int) -> None:
         self.operation("truncate")

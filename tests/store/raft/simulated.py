@@ -185,16 +185,17 @@ class SimulatedCluster:
                 other.replica.on_connected(one.id)
                 waiting = True
 
-    def kill(self, name: str, torn_bytes: int | None = 0) -> MemoryDisk:
-        """Power off: what was not synced is gone; the others see the connections close. What it had sent may still
-        arrive, until it is booted again."""
+    def kill(self, name: str, torn_bytes: int | None = 0, power_off: bool = True) -> MemoryDisk:
+        """Power off, so that what was not synced is gone, or kill the process alone; the others see the connections
+        close. What it had sent may still arrive, until it is booted again."""
         member = self.members.pop(name)
         self.connected = {pair for pair in self.connected if name not in pair}
         for link in [each for each in self.queues if name == each[1]]:
             self.queues[link].clear()
         for other in self.members.values():
             other.replica.on_disconnected(member.id)
-        member.disk.crash(torn_bytes)
+        if power_off:
+            member.disk.crash(torn_bytes)
         return member.disk
 
     def send(self, source: str, target: str, message: Message) -> bool:

@@ -11,7 +11,7 @@ import pytest
 from store.raft.disk import FaultyDisk, OsDisk
 from store.raft.errors import Corrupted, DiskFailed
 from store.raft.log import FIRST
-from store.raft.record import HEADER_BYTES
+from store.raft.record import HEADER_BYTES, SECTOR_BYTES
 from store.raft.wal import Wal, WalState
 from tests.store.raft.memory_disk import MemoryDisk, PowerLoss
 
@@ -144,7 +144,7 @@ def test_a_batch_torn_in_its_middle_is_a_torn_tail_too() -> None:
         wal.append(entry(index, size=100))
     wal._write_pending()
     disk.crash(None)
-    disk.corrupt(FILE, whole + 150)
+    disk.zero(FILE, (whole // SECTOR_BYTES + 3) * SECTOR_BYTES, SECTOR_BYTES)
     assert indexes(reopen(disk)) == [2]
     assert disk.size(FILE) == whole
 
