@@ -17,7 +17,8 @@ def write_atomic(path: Path, data: bytes, mode: int = PRIVATE_MODE) -> None:
     try:
         _write(temporary, data, mode)
         temporary.rename(path)
-    except OSError:
+    except OSError as error:
+        error.filename = error.filename or str(path)  # a full disk names none
         with suppress(OSError):
             temporary.unlink()
         raise

@@ -11,6 +11,7 @@
 .balsa/logs/<process>.log
 .balsa/control.sock        the supervisor listens here
 .balsa/snapshots/<name>    objects as they were, for `balsa restore`
+.balsa/snapshots/.restoring  is there while a restore has not finished
 .balsa/faults/<process>    what `balsa chaos` has broken in it, for as long as that lasts
 .balsa/owner               the process with which a cluster ends that is not to stay
 .balsa/lock                held (flock) by the supervisor as long as it lives; its pid is inside
@@ -151,8 +152,12 @@ class Home:
 
     def note_pid(self, lock: int) -> None:
         """This process is the one that `lock` is held by."""
-        os.ftruncate(lock, 0)
-        os.pwrite(lock, str(os.getpid()).encode(), 0)
+        try:
+            os.ftruncate(lock, 0)
+            os.pwrite(lock, str(os.getpid()).encode(), 0)
+        except OSError as error:
+            error.filename = str(self.lock)
+            raise
 
     def supervisor_pid(self) -> int:
         """Of the last that had the lock; 0 when none is known."""

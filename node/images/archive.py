@@ -242,7 +242,7 @@ def _plain(store: Store, file: Path) -> Iterator[Path]:
             return
         copy = store.spool()
         try:
-            with copy.open("wb") as target:
+            with disk.naming(copy), copy.open("wb") as target:
                 _spool(source, target, copy.parent)
             yield copy
         finally:

@@ -4,8 +4,25 @@ from __future__ import annotations
 
 import errno
 import os
+from collections.abc import Iterator
+from contextlib import contextmanager
 
 SMALL_BYTES = 1 << 20  # less is not worth a system call for each file
+
+
+def is_full(error: BaseException) -> bool:
+    return isinstance(error, OSError) and error.errno in (errno.ENOSPC, errno.EDQUOT)
+
+
+@contextmanager
+def naming(file: os.PathLike[str]) -> Iterator[None]:
+    """Add the file to the error of a full disk, which names none."""
+    try:
+        yield
+    except OSError as error:
+        if is_full(error) and not error.filename:
+            error.filename = os.fspath(file)
+        raise
 
 
 def check_room(directory: str | os.PathLike[str], what: str, size_bytes: int) -> None:

@@ -28,7 +28,7 @@ from pathlib import Path
 from typing import Any, Protocol
 from urllib.parse import quote
 
-from node.images import docker_context
+from node.images import disk, docker_context
 from node.images.containerd import SOCKET, Containerd
 from node.images.errors import EngineFailed, PullFailed
 from node.images.reference import DOCKER
@@ -114,6 +114,8 @@ class Docker:
                 while piece := answer.read(CHUNK_BYTES):
                     file.write(piece)
         except (OSError, http.client.HTTPException, _Absent) as error:
+            if disk.is_full(error):
+                raise PullFailed(f"cannot export the image to {target}: {error}") from error
             raise PullFailed(f"the engine at {self.path} does not give the image: {error}") from error
 
     @contextmanager

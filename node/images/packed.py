@@ -12,6 +12,7 @@ import fcntl
 import shutil
 from pathlib import Path
 
+from node.images import disk
 from node.images.concurrency import all_or_none, locked
 from node.images.errors import PullFailed
 from node.images.store import Store
@@ -39,7 +40,7 @@ def keep(store: Store, part: Part, diff_id: str) -> None:
 
 
 def _copy(source: Piece, target: Path, packed: bool) -> None:
-    with target.open("wb") as file:
+    with disk.naming(target), target.open("wb") as file:
         if packed:
             shutil.copyfileobj(source, file, CHUNK_BYTES)
         else:

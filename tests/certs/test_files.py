@@ -24,7 +24,7 @@ def small_disk(tmp_path: Path) -> Iterator[Path]:
 def test_a_disk_that_gets_full_leaves_the_old_file(small_disk: Path) -> None:
     path = small_disk / "config"
     write_atomic(path, b"old", 0o640)
-    with pytest.raises(OSError, match="No space left"):
+    with pytest.raises(OSError, match=f"No space left.*{path}"):
         write_atomic(path, b"x" * 100_000)
     assert path.read_bytes() == b"old"
     assert list(small_disk.iterdir()) == [path]
