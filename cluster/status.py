@@ -12,6 +12,7 @@ from cluster import spec as specs
 from cluster.asking import Asker
 from cluster.cluster_spec import IpFamily
 from cluster.components import COMPONENTS
+from cluster.states import unfinished
 from cluster.typed import as_typed
 from control_plane.api import load_balancers, meta
 
@@ -33,11 +34,12 @@ def run(args: Namespace) -> int:
     answer["ip_family"] = spec.ip_family
     answer["supervisor_memory_bytes"] = process_table.pss_bytes(answer["supervisor_pid"])
     answer["absent"] = instances.remarks(home)
+    answer["unfinished_restore"] = unfinished.warning(home)
     if args.output == "json":
         print(orjson.dumps(answer, option=orjson.OPT_INDENT_2).decode())
     else:
         remarks = [*_displaced_ports(Asker(home, spec)), *_ingress(answer, spec), images.situation(home)]
-        _print_status(answer, remarks)
+        _print_status(answer, [*remarks, answer["unfinished_restore"]])
     return 0
 
 

@@ -18,6 +18,7 @@ from io import BufferedReader
 from typing import TypeVar, cast
 
 import msgpack
+import msgspec
 import orjson
 
 from certs.files import write_atomic
@@ -26,9 +27,10 @@ from cluster.asking import Asker
 from cluster.cluster_spec import ClusterSpec
 from cluster.errors import ClusterError, StateDamaged
 from cluster.home import Home
-from cluster.states import DEFAULT_NAME
+from cluster.states import DEFAULT_NAME, unfinished
 from cluster.states.plan import Plan
 from cluster.states.restore import State, States
+from cluster.typed import as_typed
 from store.client.errors import StoreError
 
 MAX_IN_MEMORY = 16
@@ -45,6 +47,10 @@ def run_snapshot(args: Namespace) -> int:
     if args.listen:
         _run(home, spec, _listen)
         return 0
+    if unfinished.snapshot(home) == args.name:
+        raise ClusterError(f"this would replace the only whole copy: {unfinished.warning(home)}")
+    if mixture := unfinished.warning(home):
+        print(as_typed(f"warning: {mixture}"), file=sys.stderr)
     state = _run(home, spec, lambda states: states.take())
     write_atomic(home.snapshots / _checked(args.name), msgpack.packb([state.revision, dict(state.values)]))
     words = "balsa restore" if args.name == DEFAULT_NAME else f"balsa restore {args.name}"
@@ -55,28 +61,33 @@ def run_snapshot(args: Namespace) -> int:
 def run_restore(args: Namespace) -> int:
     home, spec = specs.existing()
     state = _load(home, _checked(args.name))
-    plan = _run(home, spec, lambda states: _restore(states, state, args.timeout))
+    plan = _run(home, spec, lambda states: _restore(states, state, args.timeout, args.name))
     print(f"brought back {plan.size} objects; {len(state.values)} are as they were")
     return 0
 
 
-async def _restore(states: States, state: State, timeout_s: float) -> Plan:
-    plan = await states.restore(state)
+async def _restore(states: States, state: State, timeout_s: float, name: str = "") -> Plan:
+    plan = await states.restore(state, name)
     if timeout_s:
         await states.wait_for_pods(state, plan, timeout_s)
     return plan
 
 
 def _load(home: Home, name: str) -> State:
+    path = home.snapshots / name
     try:
-        revision, values = msgpack.unpackb((home.snapshots / name).read_bytes())
+        revision, values = msgspec.msgpack.decode(path.read_bytes(), type=tuple[int, dict[bytes, bytes]])
         return State(revision, values)
     except FileNotFoundError as error:
         known = sorted(each.name for each in home.snapshots.glob("[!.]*"))
         there = f"there are: {', '.join(known)}" if known else "`balsa snapshot` makes one"
         raise ClusterError(f"there is no snapshot {name!r}; {there}") from error
-    except (OSError, ValueError) as error:
+    except OSError as error:
         raise StateDamaged(f"cannot read the snapshot {name!r}: {error}") from error
+    except (msgspec.MsgspecError, RecursionError) as error:
+        raise StateDamaged(
+            f"cannot read the snapshot {name!r}: {path} is cut off or damaged; nothing was changed"
+        ) from error
 
 
 def _run(home: Home, spec: ClusterSpec, work: Callable[[States], Awaitable[T]]) -> T:
@@ -101,7 +112,7 @@ async def _listen(states: States) -> None:
     while line := await asyncio.to_thread(sys.stdin.readline):
         try:
             answer: dict[str, object] = {"objects": await _answer(states, known, line.split())}
-        except (ClusterError, StoreError) as error:
+        except (ClusterError, StoreError, OSError) as error:
             answer = {"error": str(error)}
         print(orjson.dumps(answer).decode(), flush=True)
 

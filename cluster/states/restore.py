@@ -18,6 +18,7 @@ from cluster.asking import Asker
 from cluster.errors import ClusterError, NoSuchProcess
 from cluster.home import Home
 from cluster.states import plan as planning
+from cluster.states import unfinished
 from cluster.states.informers import Informers, News
 from cluster.states.plan import PODS, ROOT, Plan
 from control_plane.api import meta
@@ -62,11 +63,14 @@ class States:
         known = former.values if former else {}
         return State(revision, {key: changed.get(key) or known[key] for key in present})
 
-    async def restore(self, state: State) -> Plan:
-        """What had to be written, at first. Returns when the cluster's loops have seen it. Raises StoreError."""
+    async def restore(self, state: State, name: str = "") -> Plan:
+        """Write the state back, wait until the cluster's loops have seen it, and return the first plan. `name` is
+        that of its file, if it has one. Raises StoreError, OSError."""
         with _writers_suspended(self._home):
             present, changed, _ = await self._look(state.revision)
             done = first = planning.make(state.values, present, changed, meta.now_rfc3339())
+            if done.size:
+                unfinished.mark(self._home, name)
             news = await self._write(done)
         for _ in range(ROUNDS):
             if not done.size:
@@ -75,6 +79,7 @@ class States:
             present, changed, _ = await self._look(state.revision)
             done = planning.leftovers(state.values, present, changed, meta.now_rfc3339())
             news = await self._write(done)
+        unfinished.clear(self._home, name)
         return first
 
     async def wait_for_pods(self, state: State, plan: Plan, timeout_s: float) -> None:
