@@ -12,7 +12,7 @@ import datetime
 import ipaddress
 import warnings
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 
 from cryptography import x509
@@ -49,6 +49,26 @@ class KeyPair:
         write_atomic(cert_path, self.cert_pem, PUBLIC_MODE)
 
 
+@dataclass(frozen=True, slots=True)
+class Validity:
+    """When a certificate is valid; `a & b` is when both are. The default is always."""
+
+    not_before: datetime.datetime = field(default=datetime.datetime.min.replace(tzinfo=datetime.UTC))
+    not_after: datetime.datetime = field(default=datetime.datetime.max.replace(tzinfo=datetime.UTC))
+
+    @classmethod
+    def of(cls, cert_pem: bytes) -> Validity:
+        """Raises ValueError."""
+        certificate = x509.load_pem_x509_certificate(cert_pem)
+        return cls(certificate.not_valid_before_utc, certificate.not_valid_after_utc)
+
+    def __and__(self, other: Validity) -> Validity:
+        return Validity(max(self.not_before, other.not_before), min(self.not_after, other.not_after))
+
+    def __contains__(self, moment: datetime.datetime) -> bool:
+        return self.not_before <= moment <= self.not_after
+
+
 class CertificateAuthority:
     def __init__(self, certificate: x509.Certificate, key: ec.EllipticCurvePrivateKey) -> None:
         self._certificate = certificate
@@ -58,7 +78,14 @@ class CertificateAuthority:
     @classmethod
     def create(cls, common_name: str) -> CertificateAuthority:
         key = ec.generate_private_key(ec.SECP256R1())
-        name = x509.Name([_common_name(common_name)])
+        return cls._self_signed(x509.Name([_common_name(common_name)]), key)
+
+    def renewed(self) -> CertificateAuthority:
+        """Return the same authority with today's dates. Name and key stay, so what it has signed stays valid."""
+        return self._self_signed(self._certificate.subject, self._key)
+
+    @classmethod
+    def _self_signed(cls, name: x509.Name, key: ec.EllipticCurvePrivateKey) -> CertificateAuthority:
         builder = _builder(name, name, key.public_key(), CA_LIFETIME)
         builder = builder.add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
         builder = builder.add_extension(_key_usage(ca=True), critical=True)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import sys
-import time
 from functools import partial
 
 from cluster import fork, instances, plan, ports, scope, store_members
@@ -14,12 +13,10 @@ from cluster.errors import ClusterError
 from cluster.home import Home
 from cluster.network import ClusterNetwork
 from cluster.owner import Owner, delete_if_orphaned
-from cluster.pki import ensure
+from cluster.renewal import Renewal, RenewingSupervisor
 from cluster.spec import ClusterSpec
-from cluster.supervisor import Child, Supervisor
+from cluster.supervisor import Child
 from store.component import logs
-
-RENEW_INTERVAL_S = 6 * 3600.0
 
 log = logs.get("supervisor")
 
@@ -56,18 +53,12 @@ def _supervise(
     made = _Made(home, spec, network)
     processes = made.processes()
     log.info("starting", processes=len(processes), network=network.mode, how=network.reason)
-    renewed = time.monotonic()
-
-    def housekeeping() -> None:
-        nonlocal renewed
-        if time.monotonic() - renewed > RENEW_INTERVAL_S:
-            renewed = time.monotonic()
-            ensure(home, made.spec)
 
     def objection(process: plan.Process) -> str:
         return store_members.loss(home, made.spec) if process.component == "store" else ""
 
-    Supervisor(
+    RenewingSupervisor(
+        Renewal(home, lambda: made.spec),
         home=home,
         children={each.name: Child(each) for each in processes},
         sockets=made.sockets,
@@ -78,7 +69,6 @@ def _supervise(
             "supervisor_pid": os.getpid(),
         },
         exec_=exec_,
-        housekeeping=housekeeping,
         plan=made.processes_now,
         objection=objection,
         is_at_home=lambda: home.is_still(lock),

@@ -7,6 +7,7 @@ start fails it ends the supervisor, which ends everything else.
 from __future__ import annotations
 
 import contextlib
+import datetime
 import errno
 import os
 import shlex
@@ -30,6 +31,7 @@ from cluster import (
     readiness,
     reshape,
     rollout,
+    stop,
     trouble,
 )
 from cluster import spec as specs
@@ -38,6 +40,7 @@ from cluster.errors import (
     AlreadyRunning,
     ClusterError,
     Interrupted,
+    NotRunning,
     StartFailed,
     StateDamaged,
     WrongDirectory,
@@ -45,6 +48,7 @@ from cluster.errors import (
 from cluster.home import Home
 from cluster.progress import Progress
 from cluster.spec import ClusterSpec, IpFamily
+from cluster.states import unfinished
 
 START_TIMEOUT_S = 180.0  # a busy machine takes its time; what is hopeless is found at once
 START_TIMEOUT_PER_HOLLOW_NODE_S = 0.02
@@ -52,6 +56,7 @@ LOOK_EVERY_S = 1.0
 TIDY_TIMEOUT_S = 5.0  # what the supervisor was about to start may end a moment after it
 MIN_FREE_BYTES = 1024 * 1024
 STOPPED = "INFO supervisor stopped"  # the last words of one that was told to end, if it got so far
+NO_ROOM = (errno.ENOSPC, errno.EDQUOT)
 NO_SPACE = os.strerror(errno.ENOSPC)  # in the last words of who wanted more than there is
 
 _kubectl = cache(kubectl_check.kubectl)
@@ -64,6 +69,7 @@ def up(home: Home, wish: Wish, *, exec_: bool = False) -> dict[str, float]:
     progress = Progress(sys.stdout, began)
     _check_directory(home)
     instances.restore(home)
+    _renew_running(home, progress)
     try:
         lock = home.take_lock()
     except AlreadyRunning:
@@ -77,6 +83,8 @@ def up(home: Home, wish: Wish, *, exec_: bool = False) -> dict[str, float]:
         _tidy(home, is_first)
         if isinstance(error, KeyboardInterrupt):
             raise Interrupted("interrupted; the cluster was stopped again") from None
+        if isinstance(error, OSError) and error.errno in NO_ROOM:
+            raise _no_space(home) from error
         raise
     _finish(home, stored, spec, wish, began, progress)
     return reached
@@ -119,6 +127,27 @@ def _join(home: Home, wish: Wish, began: float, progress: Progress) -> dict[str,
     reached = _wait(home, grown, home.is_running, began, progress)
     _finish(home, spec, grown, wish, began, progress)
     return reached
+
+
+def _renew_running(home: Home, progress: Progress) -> None:
+    """Have a supervisor look at the certificates now: the machine may just have woken up. Stop a cluster that is
+    left with invalid ones, so that it starts anew: an older Balsa runs it, or it has another clock."""
+    if not home.is_running() or (spec := specs.load(home)) is None:
+        return
+    failure = None
+    try:
+        if restarted := control.call(home, {"op": "renew"})["restarted"]:
+            progress.say(f"the certificates were renewed; restarting {', '.join(restarted)}")
+    except NotRunning:  # it is starting, with certificates that were just looked at
+        return
+    except ClusterError as error:
+        failure = None if "unknown operation" in str(error) else error
+    if datetime.datetime.now(datetime.UTC) in pki.validity(home, spec):
+        return
+    if failure is not None:
+        raise failure
+    progress.say("the running cluster's certificates are not valid at this time; restarting it with new ones")
+    stop.stop(home)
 
 
 def _tell(before: ClusterSpec, after: ClusterSpec, progress: Progress) -> None:
@@ -182,6 +211,8 @@ def _finish(
         progress.warn(f"{process} does not start: {words}")
     if spec.ip_family != IpFamily.IPV4 and (why := control.call(home, {"op": "status"}).get("without_ipv6")):
         progress.warn(f"the cluster has IPv4 only: {why}")
+    if mixture := unfinished.warning(home):
+        progress.warn(mixture)
     if stored is not None:
         reshape.settle(home, stored, spec, wish, began, progress)
 
@@ -213,7 +244,7 @@ def specification(home: Home, wish: Wish) -> ClusterSpec:
 
 
 def _explain(home: Home, error: OSError) -> ClusterError:
-    if error.errno in (errno.ENOSPC, errno.EDQUOT):
+    if error.errno in NO_ROOM:
         return _no_space(home)
     return ClusterError(f"cannot write to {home.root}: {error.strerror or error}")
 

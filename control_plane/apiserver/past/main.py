@@ -23,7 +23,7 @@ from typing import Any
 import orjson
 
 from certs import tls
-from certs.ca import CertificateAuthority
+from certs.ca import CLOCK_SKEW, LEAF_LIFETIME, CertificateAuthority
 from certs.kubeconfig import KubeConfig
 from control_plane.apiserver.past import readers
 from control_plane.apiserver.past.sources import JournalSource, SnapshotSource
@@ -137,6 +137,7 @@ class _Control:
         ending: asyncio.Event,
     ) -> None:
         self._ending = ending
+        self._began_s = time.time()
         self._views = views
         self._directory = directory
         self._server = server
@@ -146,8 +147,11 @@ class _Control:
     async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         with suppress(ConnectionError, ValueError):
             wanted = orjson.loads(await reader.readline())
-            writer.write(orjson.dumps(await self._answer(wanted)) + b"\n")
-            await writer.drain()
+            if -CLOCK_SKEW.total_seconds() < time.time() - self._began_s < LEAF_LIFETIME.total_seconds():
+                writer.write(orjson.dumps(await self._answer(wanted)) + b"\n")
+                await writer.drain()
+            else:  # its certificates are not valid; a command that gets no answer starts another server
+                self._ending.set()
         writer.close()
 
     async def _answer(self, wanted: Mapping[str, Any]) -> dict[str, Any]:

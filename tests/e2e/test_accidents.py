@@ -1,0 +1,56 @@
+"""What `balsa up` does for a running cluster after a laptop's sleep, and what it says after a broken restore."""
+
+from __future__ import annotations
+
+import datetime
+from pathlib import Path
+
+import pytest
+
+from certs import ca
+from cluster.home import Home
+from cluster.states import unfinished
+from tests import kubectl as kubectls
+from tests import leftovers
+from tests.e2e.conftest import Cluster
+from tests.kubectl import Kubectl
+from tests.waiting import until
+
+pytestmark = pytest.mark.skipif(not kubectls.found(), reason="kubectl is not installed")
+SMALL = ("--stores=1", "--apiservers=1", "--schedulers=1", "--controller-managers=1", "--nodes=1")
+CONTAINER = "jsonpath={.status.containerStatuses[0].containerID}"
+
+
+def expire(pki: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    authority = ca.CertificateAuthority.load(pki / "ca.crt", pki / "ca.key")
+    monkeypatch.setattr(ca, "LEAF_LIFETIME", datetime.timedelta(minutes=-1))
+    authority.issue_client("kubernetes-admin").write(pki / "admin.crt", pki / "admin.key")
+
+
+def test_up_mends_certificates_and_tells_of_a_restore(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    cluster = Cluster(tmp_path / "home")
+    try:
+        cluster.balsa("up", *SMALL)
+        kubectl = Kubectl(kubectls.found()[-1], cluster.kubeconfig, tmp_path / "cache")
+        kubectl("run", "sleeper", "--image=busybox", "--command", "--", "sleep", "3600")
+        kubectl("wait", "--for=condition=Ready", "pod/sleeper", "--timeout=120s")
+        container = kubectl("get", "pod/sleeper", "-o", CONTAINER)
+        before = {row["pid"] for row in cluster.status()["processes"]}
+
+        expire(cluster.home / "pki", monkeypatch)
+        unfinished.mark(Home(cluster.home), "v1")
+        assert "balsa restore v1` again" in cluster.balsa("up")
+
+        until(
+            lambda: not before & {row["pid"] for row in cluster.status()["processes"]}, "all have restarted"
+        )
+        until(
+            lambda: kubectl.run("exec", "sleeper", "--", "true").returncode == 0, "exec, through API and node"
+        )
+        assert kubectl("get", "pod/sleeper", "-o", CONTAINER) == container
+        assert "balsa restore v1` again" in cluster.balsa("status")
+    finally:
+        cluster.balsa("down", check=False)
+    assert leftovers.of_cluster(cluster.home) == []
