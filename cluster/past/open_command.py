@@ -8,11 +8,15 @@ import signal
 import sys
 import tempfile
 from argparse import REMAINDER, ArgumentParser, Namespace
+from contextlib import suppress
 from pathlib import Path
 
 from cluster import fork
 from cluster.errors import ClusterError
 from cluster.past import command_runner, server
+from store.api import snapshot_file
+from store.bbolt.pages import META_BYTES, BadFile, Meta
+from store.bbolt.reader import PAGE_SIZES
 
 EXAMPLE = "balsa open backup.db kubectl get pods -A"
 
@@ -27,6 +31,11 @@ def arguments(parser: ArgumentParser) -> None:
         metavar="FILE",
         help="the cluster's EncryptionConfiguration, to read what is encrypted in its store",
     )
+    parser.add_argument(
+        "--skip-hash-check",
+        action="store_true",
+        help="read a snapshot that is cut off or does not match its checksum; objects may be wrong",
+    )
     parser.add_argument("snapshot", type=Path, help="file that `etcdctl snapshot save` has written")
     parser.add_argument(
         "command", nargs=REMAINDER, metavar="COMMAND", help="the command to run, with its flags"
@@ -37,6 +46,8 @@ def run(args: Namespace) -> int:
     words = command_runner.words_of(args.command, EXAMPLE)
     for path in filter(None, (args.snapshot, args.encryption_provider_config)):
         _check_readable(path)
+    if not args.skip_hash_check:
+        _check_whole(args.snapshot)
     directory = Path(tempfile.mkdtemp(prefix="balsa-open-"))
     log = directory / "server.log"
     pid = 0
@@ -60,6 +71,33 @@ def _check_readable(path: Path) -> None:
             pass
     except OSError as error:
         raise ClusterError(f"cannot read {path}: {error.strerror}") from error
+
+
+def _check_whole(path: Path) -> None:
+    """Raise ClusterError for a snapshot that was damaged. A copy of `member/snap/db` has no checksum."""
+    rest = path.stat().st_size % snapshot_file.ALIGNMENT_BYTES
+    if not rest or not _is_bbolt(path):  # of another kind of file, the server says what it is not
+        return
+    try:
+        snapshot_file.check(path)
+    except snapshot_file.BadSnapshot as error:
+        what = (
+            "does not match its checksum" if rest == snapshot_file.DIGEST_BYTES else "is cut off or has grown"
+        )
+        raise ClusterError(
+            f"the snapshot {path} is damaged: it {what}; `balsa open --skip-hash-check` reads what is left"
+        ) from error
+
+
+def _is_bbolt(path: Path) -> bool:
+    """Say whether either of the two meta pages is sound."""
+    with path.open("rb") as file:
+        for offset in (0, *PAGE_SIZES):
+            file.seek(offset)
+            with suppress(BadFile):
+                Meta.unpack(file.read(META_BYTES))
+                return True
+    return False
 
 
 def _flags(args: Namespace, directory: Path) -> list[str]:

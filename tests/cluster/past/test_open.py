@@ -178,3 +178,31 @@ def test_what_is_no_snapshot_is_told_in_one_line(tmp_path: Path) -> None:
     done = open_(path, "true")
     assert (done.returncode, done.stdout) == (1, "")
     assert done.stderr == f"balsa: {path} is not a snapshot of an etcd: not a bbolt file\n"
+
+
+@pytest.mark.parametrize(
+    ("damage", "words"),
+    [
+        pytest.param(
+            lambda data: data.replace(b"worker-7", b"worker-8"), "does not match its checksum", id="a letter"
+        ),
+        pytest.param(lambda data: data[:-1], "is cut off", id="cut off"),
+    ],
+)
+def test_a_damaged_snapshot_is_refused(snapshot: Path, tmp_path: Path, damage: Any, words: str) -> None:
+    path = tmp_path / "damaged.db"
+    path.write_bytes(damage(snapshot.read_bytes()))
+    done = open_(path, "true")
+    assert done.returncode == 1
+    assert f"{path} is damaged: it {words}" in done.stderr
+
+
+@pytest.mark.parametrize(
+    ("cut_bytes", "flags"), [(1, ["--skip-hash-check"]), (32, [])], ids=["on request", "no checksum"]
+)
+def test_a_snapshot_is_read_unchecked(
+    snapshot: Path, tmp_path: Path, cut_bytes: int, flags: list[str]
+) -> None:
+    path = tmp_path / "db"
+    path.write_bytes(snapshot.read_bytes()[:-cut_bytes])
+    assert open_(*flags, path, "true").returncode == 0
