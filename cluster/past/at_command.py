@@ -45,6 +45,10 @@ def main(words: Sequence[str]) -> int:
         command = _shell(words[0])
     home = Home.find()
     answer = _ask(home, {**wanted, "pid": os.getpid(), "kubeconfig": server.own_kubeconfig()})
+    if answer.get("warning"):
+        print(f"warning: {answer['warning']}", file=sys.stderr)
+    elif answer.get("is_behind") and home.is_running():
+        print(f"warning: {server.NOT_RECORDING}", file=sys.stderr)
     os.environ |= {"KUBECONFIG": answer["kubeconfig"], "KUBECACHEDIR": str(home.past / "cache")}
     sys.stdout.flush()
     try:

@@ -29,8 +29,11 @@ def run(args: Namespace) -> int:
     if not args.namespace:
         context = readers.context(server.own_kubeconfig(), home.admin)
         args.namespace = context.namespace if context else "default"
-    catch_up(home.journal)
+    if catch_up(home.journal) is None and home.is_running():
+        journals.warn(server.NOT_RECORDING)
     try:
+        for path in journal.unreadable() if journal.begins() else ():
+            journals.warn(f"the head of {path} is damaged; its changes are lost")
         return _show(journal, args)
     except BadJournal as error:
         raise ClusterError(f"cannot read the journal in {home.journal}: {error}") from error
@@ -81,7 +84,7 @@ def document(change: Change, cause: Change | None) -> dict[str, Any]:
 def _nothing(journal: Journal, target: Reference, since: bool) -> str:
     begins = journal.begins()
     if begins is None:
-        return "the journal is still empty; it begins some seconds after the cluster's first start"
+        return journal.why_empty()
     where = f" in the namespace {target.namespace}" if target.namespace else ""
     what = f"{target.resource} {target.name!r}{where}"
     if since:

@@ -15,6 +15,7 @@ from typing import Any
 import orjson
 
 from control_plane.journal import Change, Difference, Kind
+from control_plane.journal.format import UNDATED
 
 MAX_DIFFERENCES = 12
 MAX_VALUE_CHARS = 60
@@ -40,6 +41,8 @@ def title(change: Change) -> str:
 
 def details(change: Change, cause: Change | None) -> list[str]:
     found = []
+    if change.agent == UNDATED:
+        found.append("its true time is not known: the journal was not being written")
     if change.kind == Kind.DELETED:  # also by a patch that removes the last finalizer
         found.append("the object is gone")
     differences = [

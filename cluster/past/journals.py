@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import shutil
+import sys
 from contextlib import suppress
+from functools import cache
 from pathlib import Path
 
 from cluster import spec as specs
@@ -17,10 +19,15 @@ ENCRYPTION_FLAG = "--encryption-provider-config="
 MAX_COPY_BYTES = 64 * 1024 * 1024
 
 
+@cache  # a file is read several times, and each thing is said once
+def warn(text: str) -> None:
+    print(f"warning: {text}", file=sys.stderr)
+
+
 def of_cluster(home: Home) -> Journal:
-    """Raises ClusterError."""
+    """Open it so that those who read changes skip damage, with a warning. Raises ClusterError."""
     config = encryption_config(home)
-    return Journal(home.journal, home.pki / "journal.key", _decrypting(config) if config else None)
+    return Journal(home.journal, home.pki / "journal.key", _decrypting(config) if config else None, warn)
 
 
 def encryption_config(home: Home) -> Path | None:

@@ -18,6 +18,7 @@ from store.component.overload import Deadline
 
 PROGRAM = "past"
 CONTROL = "control.sock"
+NOT_RECORDING = "no API server is writing the journal at the moment, so the latest changes may be missing"
 START_TIMEOUT_S = 30.0
 POLL_INTERVAL_S = 0.005
 

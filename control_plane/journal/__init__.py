@@ -9,6 +9,7 @@ writer      frames → one file after another, within bounds
 parts       frames as readers hold them, and the objects that they leave
 segment     one file, read
 journal     all of them: `Journal.changes(since, until, object)` and `Journal.state(moment)`
+doubts      why a state may be wrong: gaps, damage, a clock that went back
 catch_up    asks the recorder for the changes of the last second
 change      one change as readers get it, and what it has changed
 

@@ -17,6 +17,7 @@ that ends within a frame has lost its tail, no more."""
 
 from __future__ import annotations
 
+import re
 import struct
 from collections.abc import Iterator
 from enum import IntEnum
@@ -31,7 +32,12 @@ SUFFIX = ".journal"
 MAX_FRAME_BYTES = 64 * 1024 * 1024
 NOBODY = 0  # the first name of each chapter is empty: unknown
 
+# The agent of a change that the recorder has missed, and of which there is no note. Its time is a neighbour's.
+UNDATED = "(time unknown)"
+
 _HEAD = struct.Struct("<II")
+_TAGS = (b"\x94\xa7changes", b"\x92\xaadictionary", b"\x95\xa4head")  # how the bodies of frames begin
+_ANY_BODY = re.compile(b"|".join(_TAGS))
 
 
 class BadJournal(Exception):
@@ -104,15 +110,50 @@ def frames(path: Path, start: int = 0) -> Iterator[tuple[Frame, int]]:
         file.seek(start)
         while len(head := file.read(_HEAD.size)) == _HEAD.size:
             size, checksum = _HEAD.unpack(head)
-            if not 0 < size <= MAX_FRAME_BYTES:  # a machine that stops may leave zeros
-                return
-            body = file.read(size)
-            if crc32(body) != checksum:
-                if len(body) == size and any(file.read(_HEAD.size)):
-                    raise Damaged(f"the journal is damaged at byte {start}")
+            body = file.read(size) if size <= MAX_FRAME_BYTES else b""
+            if not body or crc32(body) != checksum:
+                file.seek(start)
+                _check_tail(file.read(), start, size if len(body) == size else 0)
                 return
             start += _HEAD.size + size
             yield _frame(body), start
+
+
+def _check_tail(tail: bytes, start: int, size: int) -> None:
+    """Raise Damaged unless these bytes are what a crash leaves: a part of one frame, or zeros. `size` is that of
+    the frame, if all of it is there."""
+    if _is_sound(tail, 0):
+        return  # it was being written; the next reader gets it
+    after = _HEAD.size + size
+    if (size and any(tail[after : after + _HEAD.size])) or _next_sound(tail) is not None:
+        raise Damaged(f"the journal is damaged at byte {start}")
+
+
+def behind_damage(path: Path, start: int) -> tuple[int, type[Frame] | None]:
+    """Return where the next sound frame after the damaged one at `start` begins, and what kind of frame is lost;
+    None if that is not known, or several are."""
+    with path.open("rb") as file:
+        file.seek(start)
+        tail = file.read()
+    following = _next_sound(tail)
+    if following is None:
+        return start + len(tail), None
+    size, checksum = _HEAD.unpack_from(tail)
+    is_one = following == _HEAD.size + size or crc32(tail[_HEAD.size : following]) == checksum
+    kinds: dict[bytes, type[Frame]] = dict(zip(_TAGS, (Changes, Dictionary, Head), strict=True))
+    tag = _ANY_BODY.match(tail, _HEAD.size)
+    return start + following, kinds[tag[0]] if is_one and tag else None
+
+
+def _next_sound(data: bytes) -> int | None:
+    places = (each.start() - _HEAD.size for each in _ANY_BODY.finditer(data, _HEAD.size + 1))
+    return next((each for each in places if _is_sound(data, each)), None)
+
+
+def _is_sound(data: bytes, at: int) -> bool:
+    begin = at + _HEAD.size
+    size, checksum = _HEAD.unpack_from(data, at) if begin <= len(data) else (0, 0)
+    return bool(0 < size <= len(data) - begin and crc32(memoryview(data)[begin : begin + size]) == checksum)
 
 
 def _frame(body: bytes) -> Frame:

@@ -5,14 +5,15 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
-from itertools import takewhile
+from itertools import chain, takewhile
 from pathlib import Path
 
+from control_plane.journal import doubts
 from control_plane.journal.change import Change, Decrypt, Object, Reference, decode
 from control_plane.journal.format import BadJournal, Kind, Sealed
 from control_plane.journal.parts import Objects, Packed
 from control_plane.journal.sealing import NoKey, Seal
-from control_plane.journal.segment import END, Entry, Segment, segments
+from control_plane.journal.segment import END, Entry, Segment, Warn, headless, segments
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,10 +39,18 @@ class State:
 
 class Journal:
     """`key_file` opens Secrets, and `decrypt` what is encrypted in the store; without them these stay closed. The
-    file of the last state that was asked for stays in memory."""
+    file of the last state that was asked for stays in memory. With `warn`, those who read changes skip damage
+    instead of raising BadJournal, and it is told of damage and gaps."""
 
-    def __init__(self, directory: Path, key_file: Path | None = None, decrypt: Decrypt | None = None) -> None:
+    def __init__(
+        self,
+        directory: Path,
+        key_file: Path | None = None,
+        decrypt: Decrypt | None = None,
+        warn: Warn | None = None,
+    ) -> None:
         self.directory = directory
+        self._warn = warn
         self._decrypt = decrypt
         self._last: Segment | None = None
         self._key_file = key_file
@@ -83,8 +92,15 @@ class Journal:
         until: Moment,
         of: Reference | None,
     ) -> Iterator[Change]:
-        for segment in files:
-            for entry in segment.entries(str(of) if of is not None else ""):
+        def forget(damage: str) -> None:
+            before.clear()  # or a lost change would be shown as a part of the next one
+            self._tell(damage)
+
+        for number, segment in enumerate(files):
+            entries = segment.entries(str(of or ""), on_damage=forget if self._warn else None)
+            if number and of is not None:
+                entries = self._across_gap(entries, str(of), before, segment)
+            for entry in entries:
                 last = before.get(entry.object)
                 if entry.value is None:
                     before.pop(entry.object, None)
@@ -96,11 +112,25 @@ class Journal:
                     return
                 yield self._change(entry, last)
 
+    def _across_gap(
+        self, entries: Iterator[Entry], name: str, before: dict[str, Packed], segment: Segment
+    ) -> Iterator[Entry]:
+        """Warn if a file begins with another version of the object than the one before it has ended with."""
+        known, first = before.pop(name, None), next(entries, None)
+        kept = first.revision if first is not None and first.kind == Kind.KEPT else 0
+        if kept != (known.revision if known else 0) and not name.startswith(doubts.FLEETING):
+            self._tell(f"the journal lacks a change of this object before {doubts.shown(segment.begins_ms)}")
+        return chain([first] if first else [], entries)
+
+    def _tell(self, warning: str) -> None:
+        if self._warn is not None:
+            self._warn(warning)
+
     def at(self, revisions: Collection[int]) -> Iterator[Change]:
         """The changes with these revisions, without what was there before them. Raises BadJournal, OSError."""
         if revisions:
             for segment in self._within(Moment(min(revisions) - 1), Moment(max(revisions))):
-                for entry in segment.entries(at=revisions):
+                for entry in segment.entries(at=revisions, on_damage=self._warn):
                     if entry.kind != Kind.KEPT:
                         yield self._change(entry, None)
 
@@ -123,7 +153,8 @@ class Journal:
     def all_named(self, start: str) -> Iterator[Change]:
         """Every state of the objects whose names start so, the newest first. Raises BadJournal, OSError."""
         for segment in reversed(self.segments()):
-            found = [each for each in segment.entries() if each.value and each.object.startswith(start)]
+            entries = segment.entries(on_damage=self._warn)
+            found = [each for each in entries if each.value and each.object.startswith(start)]
             yield from (self._change(each, None) for each in reversed(found))
 
     def _change(self, entry: Entry, before: Packed | None) -> Change:
@@ -152,6 +183,28 @@ class Journal:
                 there, revision, time_ms, is_last = self._last.state(moment.revision, moment.time_ms)
                 return State(revision, max(time_ms, begins.time_ms), there, is_last and segment is files[-1])
         raise BadJournal("the journal is empty" if not files else "the journal begins later")
+
+    def doubt(self, time_ms: int, now_ms: int) -> str:
+        """Return why the state at this time may be wrong; empty if nothing speaks against it. Raises OSError."""
+        files = self.segments()
+        earlier = [each for each in files if each.begins_ms <= time_ms]
+        if not earlier:
+            return ""
+        segment = self._last if self._last and self._last.path == earlier[-1].path else earlier[-1]
+        try:
+            return doubts.of_state(segment, next(iter(files[len(earlier) :]), None), time_ms, now_ms)
+        except BadJournal as error:
+            return str(error)
+
+    def unreadable(self) -> list[Path]:
+        """Return the files that are left out because their head is damaged."""
+        return headless(self.directory)
+
+    def why_empty(self) -> str:
+        """Say why the journal has no beginning."""
+        if damaged := self.unreadable():
+            return f"the journal cannot be read: the head of {damaged[-1]} is damaged"
+        return "the journal is still empty; it begins some seconds after the cluster's first start"
 
     def begins(self) -> Moment | None:
         """None: there is nothing in it. Raises BadJournal, OSError."""

@@ -15,7 +15,7 @@ from operator import itemgetter
 import msgspec
 import zstandard
 
-from control_plane.journal.format import BadJournal, Changes, Kind, Sealed
+from control_plane.journal.format import UNDATED, BadJournal, Changes, Kind, Sealed
 from control_plane.journal.sealing import NoKey, Seal
 
 _REVISION, _TIME, _OBJECT, _KIND = map(itemgetter, range(4))
@@ -64,6 +64,14 @@ class Part:
     def end(self) -> tuple[int, int]:
         """The revision and the time of its last change."""
         return sum(map(_REVISION, self.changes.rows)), sum(map(_TIME, self.changes.rows))
+
+    def has_undated(self, time_ms: int) -> bool:
+        """Say whether a change bears this time only because its own is not known."""
+        rows = self.changes.rows
+        times = accumulate(map(_TIME, rows))
+        return any(
+            at == time_ms and self.names[row[6]] == UNDATED for at, row in zip(times, rows, strict=True)
+        )
 
     def until(self, revision: int, time_ms: int) -> Part:
         """Without the changes that are later than either."""

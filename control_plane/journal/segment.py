@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterator
+from collections.abc import Callable, Container, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field
+from itertools import accumulate
 from pathlib import Path
 
 import msgspec
@@ -18,12 +19,14 @@ from control_plane.journal.format import (
     Dictionary,
     Head,
     Kind,
+    behind_damage,
     frames,
 )
 from control_plane.journal.parts import Objects, Packed, Part
 from control_plane.journal.samples import unpacker
 
 END = 2**63
+Warn = Callable[[str], None]
 
 
 class Entry(msgspec.Struct, frozen=True, gc=False):
@@ -47,6 +50,9 @@ class _Read:
     end: int = 0
     names: list[str] = field(default_factory=list)
     opener: zstandard.ZstdDecompressor = field(default_factory=unpacker)
+    has_lost_names: bool = False  # a frame of this chapter was skipped
+    has_lost_dictionary: bool = False  # objects cannot be unpacked until the next one
+    is_lost: bool = False  # the rest of this chapter cannot be understood
 
 
 class Segment:
@@ -58,22 +64,44 @@ class Segment:
         self._known: list[Part] = []
         self._read = _Read()
 
-    def _new_parts(self) -> Iterator[Part]:
-        """Those that were not read yet. Raises BadJournal, OSError."""
+    def _new_parts(self, on_damage: Warn | None = None) -> Iterator[Part]:
+        """Yield those that were not read yet; with `on_damage`, skip what is damaged and tell it. Raises
+        BadJournal, OSError."""
         read = self._read
-        try:
-            for content, end in frames(self.path, read.end):
-                read.end = end
-                match content:
-                    case Head():
-                        read.names, read.opener = [], unpacker()
-                    case Dictionary():
-                        read.opener = unpacker(content.data)
-                    case Changes():
-                        read.names.extend(content.names)
+        while True:
+            try:
+                yield from self._sound_parts()
+                return
+            except BadJournal as error:
+                if on_damage is None or not isinstance(error, Damaged):
+                    raise BadJournal(f"{self.path.name}: {error}") from error
+                start, read.has_lost_names = read.end, True
+                read.end, lost = behind_damage(self.path, start)
+                read.has_lost_dictionary |= lost is Dictionary
+                read.is_lost |= lost not in (Changes, Dictionary)
+                on_damage(f"{self.path} is damaged at byte {start}; some changes are missing")
+
+    def _sound_parts(self) -> Iterator[Part]:
+        read = self._read
+        for content, end in frames(self.path, read.end):
+            read.end = end
+            match content:
+                case Head():
+                    read.names, read.opener = [], unpacker()
+                    read.has_lost_names = read.has_lost_dictionary = read.is_lost = False
+                case _ if read.is_lost:
+                    continue
+                case Dictionary():
+                    read.opener, read.has_lost_dictionary = unpacker(content.data), False
+                case Changes() if read.has_lost_names:
+                    # A frame uses all names that it brings, so its highest number says how many were lost.
+                    highest = max(max(row[2], *row[4:7]) for row in content.rows)
+                    read.names += [""] * (highest + 1 - len(content.names) - len(read.names)) + content.names
+                    if not read.has_lost_dictionary:
                         yield Part(read.names, content, read.opener)
-        except BadJournal as error:
-            raise BadJournal(f"{self.path.name}: {error}") from error
+                case Changes():
+                    read.names.extend(content.names)
+                    yield Part(read.names, content, read.opener)
 
     def _parts(self) -> Iterator[Part]:
         """All of them. They stay in memory, for the next state that is asked for."""
@@ -82,10 +110,12 @@ class Segment:
             self._known.append(part)
             yield part
 
-    def entries(self, only: str = "", at: Container[int] = ()) -> Iterator[Entry]:
-        """The rows that were not read yet: all, those of one object, or those at some revisions. Raises BadJournal,
-        OSError."""
-        for part in self._new_parts():
+    def entries(
+        self, only: str = "", at: Container[int] = (), on_damage: Warn | None = None
+    ) -> Iterator[Entry]:
+        """Yield the rows that were not read yet: all, those of one object, or those at some revisions. With
+        `on_damage`, skip what is damaged and tell it. Raises BadJournal, OSError."""
+        for part in self._new_parts(on_damage):
             if only and only not in part.objects:
                 continue
             names, changes, opener = part.names, part.changes, part.unpacker
@@ -94,7 +124,7 @@ class Segment:
                 revision += more
                 time_ms += later
                 begin, start = start, start + (size >> 2)
-                if (only and names[name] != only) or (at and revision not in at):
+                if not names[name] or (only and names[name] != only) or (at and revision not in at):
                     continue
                 value = Packed(changes.data, begin, size >> 2, size & 3, opener, revision)
                 yield Entry(
@@ -108,6 +138,21 @@ class Segment:
                     revision - cause if cause else 0,
                     None if kind == Kind.DELETED else value,
                 )
+
+    def parts_at(self, time_ms: int) -> Iterator[Part]:
+        """Yield those that may have rows of this time. Raises BadJournal, OSError."""
+        for part in self._parts():
+            if part.changes.rows[0][1] > time_ms:
+                return
+            if part.end[1] >= time_ms:
+                yield part
+
+    def next_ms(self, time_ms: int) -> int:
+        """Return the time of the first change after this time; 0 if there is none. Raises BadJournal, OSError."""
+        for part in self._parts():
+            if not part.is_kept and part.end[1] > time_ms:
+                return next(at for at in accumulate(row[1] for row in part.changes.rows) if at > time_ms)
+        return 0
 
     def state(self, revision: int = END, time_ms: int = END) -> tuple[Objects, int, int, bool]:
         """What was there when both were reached, the revision and time of the last change before, and whether
@@ -125,10 +170,21 @@ class Segment:
 def segments(directory: Path) -> list[Segment]:
     """The oldest first, by time: revisions go back when a store is restored from a backup. A file without a head
     has nothing to tell. Raises BadJournal, OSError."""
-    found = []
-    for path in directory.glob(f"*{SUFFIX}"):
-        with suppress(FileNotFoundError, Damaged):  # the oldest may just have gone
-            head, _ = next(frames(path), (None, 0))
-            if isinstance(head, Head):
-                found.append(Segment(path, head))
+    found = [Segment(path, head) for path, head in _heads(directory) if head is not None]
     return sorted(found, key=lambda each: (each.begins_ms, each.first))
+
+
+def headless(directory: Path) -> list[Path]:
+    """Return the files whose head is damaged: a file gets its name only when its head is on the disk."""
+    return sorted(path for path, head in _heads(directory) if head is None)
+
+
+def _heads(directory: Path) -> Iterator[tuple[Path, Head | None]]:
+    for path in directory.glob(f"*{SUFFIX}"):
+        head = None
+        try:
+            with suppress(Damaged):
+                head, _ = next(frames(path), (None, 0))
+        except FileNotFoundError:  # the oldest may just have gone
+            continue
+        yield path, head if isinstance(head, Head) else None

@@ -15,7 +15,7 @@ from pathlib import Path
 from control_plane.journal.encoder import Encoder, Recorded
 from control_plane.journal.format import SUFFIX, Changes, Head, Kind, frames
 from control_plane.journal.sealing import Seal
-from control_plane.journal.segment import segments
+from control_plane.journal.segment import headless, segments
 
 LOCK = "lock"
 DAY_MS = 24 * 3600 * 1000
@@ -132,6 +132,9 @@ class JournalWriter:
             total += status.st_size
             too_old = now_ms - status.st_mtime * 1000 > self._bounds.max_age_days * DAY_MS
             if number and (too_old or total > self._bounds.max_bytes):
+                path.unlink()
+        for path in headless(self._directory):
+            if now_ms - path.stat().st_mtime * 1000 > self._bounds.max_age_days * DAY_MS:
                 path.unlink()
 
 

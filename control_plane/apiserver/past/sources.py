@@ -50,12 +50,16 @@ class JournalSource:
         self._client_ca_file = client_ca_file
         self._found: State | None = None
         self._asked_ms = 0
+        self._doubt = ""
+        self._is_behind = False  # the state is the last one, and no recorder has confirmed that
 
     async def name(self, wanted: Mapping[str, Any]) -> str:
         try:
             self._found = await self._state(
                 Moment(**{key: wanted[key] for key in ("revision", "time_ms") if key in wanted})
             )
+            now_ms = int(time.time() * 1000)
+            self._doubt = self._journal.doubt(wanted["time_ms"], now_ms) if "time_ms" in wanted else ""
         except BadJournal as error:
             raise UnreadableState(_why(self._journal, error)) from error
         except OSError as error:
@@ -67,12 +71,14 @@ class JournalSource:
 
     async def _state(self, moment: Moment) -> State:
         """Raises UnreadableState, BadJournal, OSError."""
+        self._is_behind = False
         with suppress(BadJournal):  # the recorder may not have begun yet
             found = self._journal.state(moment)
             if not found.is_last:
                 return found
         present = await asyncio.to_thread(catch_up, self._directory)
         found = self._journal.state(moment)
+        self._is_behind = found.is_last and present is None
         last = present or found.revision
         if found.is_last and last < moment.revision < NOW.revision:
             raise UnreadableState(f"the journal ends at revision {last}")
@@ -86,7 +92,8 @@ class JournalSource:
         what = f"the state of {shown_time(time_s)} (revision {found.revision})"
         view = View(state, self._client_ca_file, what, lambda: time_s)
         await view.open()
-        return Opened(name, view, {"revision": found.revision, "time_ms": found.time_ms})
+        facts = {"revision": found.revision, "time_ms": found.time_ms, "warning": self._doubt}
+        return Opened(name, view, {**facts, "is_behind": self._is_behind})
 
 
 def shown_time(time_s: float) -> str:
@@ -106,6 +113,7 @@ def decrypting(config: Path | None) -> Values | None:
 def _why(journal: Journal, error: BadJournal) -> str:
     begins = journal.begins()
     if begins is None:
-        return "the journal is still empty; it begins some seconds after the cluster's first start"
+        return journal.why_empty()
     begun = f"the journal begins at {shown_time(begins.time_ms / 1000)}, revision {begins.revision}"
+    begun += "".join(f"; the head of {each} is damaged" for each in journal.unreadable())
     return begun if "later" in str(error) else f"{error}; {begun}"

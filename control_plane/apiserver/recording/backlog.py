@@ -6,8 +6,9 @@ from bisect import bisect_right
 from collections.abc import Iterable
 
 from control_plane.apiserver.recording.follower import LEASES, Encrypt, Heartbeats, recorded
+from control_plane.journal.doubts import FLEETING
 from control_plane.journal.encoder import Recorded
-from control_plane.journal.format import Kind
+from control_plane.journal.format import UNDATED, Kind
 from control_plane.journal.notes import Note
 from store.client.types import Event
 
@@ -76,6 +77,8 @@ class Backlog:
                 self.last_ms = time_ms
             if one := recorded(key, each, self.last_ms, kind, value, self._encrypt):
                 one.note = note or one.note
+                if not time_ms and not one.object.startswith(FLEETING):
+                    one.note = Note(each, 0, "", "", UNDATED)
                 taken.append(one)
         del self._waiting[:size]
         return taken
