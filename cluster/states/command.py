@@ -1,6 +1,7 @@
 """`balsa snapshot [NAME]` and `balsa restore [NAME]`.
 
-    .balsa/snapshots/NAME      key and value of each object, packed; for the cluster's owner only, as the store is
+    .balsa/snapshots/NAME      key and value of each object (`snapshot_file`); for the cluster's owner only, as
+    the store is
 
 `--listen` is for test suites, which restore more often than a program can start. Each line of standard input is
 `snapshot NAME` or `restore NAME SECONDS`, and is answered by a line of JSON: {"objects": 3}, how many were noted or
@@ -17,8 +18,6 @@ from collections.abc import Awaitable, Callable
 from io import BufferedReader
 from typing import TypeVar, cast
 
-import msgpack
-import msgspec
 import orjson
 
 from certs.files import write_atomic
@@ -27,7 +26,7 @@ from cluster.asking import Asker
 from cluster.cluster_spec import ClusterSpec
 from cluster.errors import ClusterError, StateDamaged
 from cluster.home import Home
-from cluster.states import DEFAULT_NAME, unfinished
+from cluster.states import DEFAULT_NAME, snapshot_file, unfinished
 from cluster.states.plan import Plan
 from cluster.states.restore import State, States
 from cluster.typed import as_typed
@@ -52,7 +51,7 @@ def run_snapshot(args: Namespace) -> int:
     if mixture := unfinished.warning(home):
         print(as_typed(f"warning: {mixture}"), file=sys.stderr)
     state = _run(home, spec, lambda states: states.take())
-    write_atomic(home.snapshots / _checked(args.name), msgpack.packb([state.revision, dict(state.values)]))
+    write_atomic(home.snapshots / _checked(args.name), snapshot_file.encode(state))
     words = "balsa restore" if args.name == DEFAULT_NAME else f"balsa restore {args.name}"
     print(f"noted the state of {len(state.values)} objects; `{words}` brings it back")
     return 0
@@ -76,17 +75,16 @@ async def _restore(states: States, state: State, timeout_s: float, name: str = "
 def _load(home: Home, name: str) -> State:
     path = home.snapshots / name
     try:
-        revision, values = msgspec.msgpack.decode(path.read_bytes(), type=tuple[int, dict[bytes, bytes]])
-        return State(revision, values)
+        return snapshot_file.decode(path.read_bytes())
     except FileNotFoundError as error:
         known = sorted(each.name for each in home.snapshots.glob("[!.]*"))
         there = f"there are: {', '.join(known)}" if known else "`balsa snapshot` makes one"
         raise ClusterError(f"there is no snapshot {name!r}; {there}") from error
     except OSError as error:
         raise StateDamaged(f"cannot read the snapshot {name!r}: {error}") from error
-    except (msgspec.MsgspecError, RecursionError) as error:
+    except ValueError as error:
         raise StateDamaged(
-            f"cannot read the snapshot {name!r}: {path} is cut off or damaged; nothing was changed"
+            f"cannot read the snapshot {name!r}: {path} {error}; nothing was changed"
         ) from error
 
 
