@@ -54,7 +54,8 @@ def deployment(replicas):
 
 
 @pytest.mark.timeout(600)
-def test_a_service_outlives_the_leader_of_the_store(tmp_path):
+def test_a_service_outlives_the_leader_of_the_store(tmp_path, monkeypatch):
+    monkeypatch.setenv("BALSA_ENGINES", "off")  # the Docker of whoever runs this may have that image
     with Cluster(home=tmp_path / "home") as cluster:
         assert len(cluster.list("nodes")) == 3
         cluster.apply(deployment(1), SERVICE)
