@@ -8,6 +8,7 @@ import shutil
 import subprocess
 
 from cluster.finding import Finding
+from store.component.overload import stretched
 
 OLDEST_KUBECTL = 27
 KUBECTL_TIMEOUT_S = 10.0
@@ -34,7 +35,7 @@ def _minor_version(kubectl: str) -> int | None:
         done = subprocess.run(
             [kubectl, "version", "--client", "-o", "json"],
             capture_output=True,
-            timeout=KUBECTL_TIMEOUT_S,
+            timeout=stretched(KUBECTL_TIMEOUT_S),
             check=False,
         )
         return int(re.sub(r"\D", "", json.loads(done.stdout)["clientVersion"]["minor"]))

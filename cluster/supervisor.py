@@ -33,6 +33,7 @@ from cluster.home import Home
 from cluster.owner import Owner
 from cluster.plan import Process
 from store.component import faults, logs
+from store.component.overload import stretched
 
 if TYPE_CHECKING:
     from cluster.chaos.leases import Leases
@@ -394,7 +395,7 @@ class Supervisor:
             if child.pid:
                 os.kill(child.pid, signal.SIGCONT)
                 os.kill(child.pid, signal.SIGTERM)
-        deadline = time.monotonic() + STOP_GRACE_S
+        deadline = time.monotonic() + stretched(STOP_GRACE_S)
         while any(child.pid for child in children) and time.monotonic() < deadline and not self.hurried:
             self._wait(0.05)
         for child in children:

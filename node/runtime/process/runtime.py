@@ -53,6 +53,7 @@ from node.runtime.process.records import ContainerRecord, Records, SandboxRecord
 from node.runtime.process.sandbox import Container, Sandbox
 from node.runtime.process.shim import own_users
 from node.runtime.process.shim_client import ShimClient, ShimGone, Spawner
+from store.component.overload import stretched
 
 STOP_TIMEOUT_S = 10.0  # for a shim to kill its pod and end, before it is killed itself
 # Of RuntimeClasses. The last two are what every node of kind has, and manifests name them for ordinary containers.
@@ -159,7 +160,7 @@ class ProcessRuntime:
         if sandbox is None:
             return
         try:
-            await asyncio.wait_for(sandbox.shim.request("shutdown"), STOP_TIMEOUT_S)
+            await asyncio.wait_for(sandbox.shim.request("shutdown"), stretched(STOP_TIMEOUT_S))
         except (ShimGone, TimeoutError):
             sandbox.kill_shim()
         sandbox.lost()
@@ -224,7 +225,7 @@ class ProcessRuntime:
         timeout_s = max(timeout_s, 0.0)
         with contextlib.suppress(NotFound, ShimGone):
             request = shim.request("stop", cid=container_id, signal=int(number), timeout_s=timeout_s)
-            answer = await asyncio.wait_for(request, timeout_s + KILL_SLACK_S)
+            answer = await asyncio.wait_for(request, timeout_s + stretched(KILL_SLACK_S))
             container.update(answer["status"])
 
     async def signal_container(self, container_id: str, number: signal.Signals) -> None:
@@ -400,7 +401,7 @@ def kill_all(root: Path, but: Collection[Path] = ()) -> None:
             if pid:
                 ending.append(linux.pidfd_open(pid))
                 os.kill(pid, signal.SIGTERM)
-    deadline = time.monotonic() + STOP_TIMEOUT_S
+    deadline = time.monotonic() + stretched(STOP_TIMEOUT_S)
     for handle in ending:
         select.select([handle], [], [], max(deadline - time.monotonic(), 0.0))
         os.close(handle)

@@ -28,6 +28,7 @@ from node.runtime.interface import (
     UpdateError,
 )
 from node.runtime.process.shim.clients import MAX_MESSAGE_BYTES
+from store.component.overload import stretched
 
 SOURCE_ROOT = Path(__file__).resolve().parents[3]
 SPAWN_TIMEOUT_S = 30.0
@@ -95,7 +96,7 @@ class Spawner:
         finally:
             os.close(writer)
         try:
-            return (await asyncio.wait_for(_read_all(reader), SPAWN_TIMEOUT_S)).decode()
+            return (await asyncio.wait_for(_read_all(reader), stretched(SPAWN_TIMEOUT_S))).decode()
         finally:
             os.close(reader)
 
@@ -181,7 +182,7 @@ class ShimClient:
                 synced.set_result(None)
 
         loop.add_reader(connection.fileno(), ready)
-        await asyncio.wait_for(synced, SPAWN_TIMEOUT_S)
+        await asyncio.wait_for(synced, stretched(SPAWN_TIMEOUT_S))
 
     def close(self) -> None:
         if self._subscription is not None:

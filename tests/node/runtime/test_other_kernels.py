@@ -15,7 +15,7 @@ from node.runtime.interface import Resources, SecurityContext
 from node.runtime.process import limits
 from node.runtime.process.isolation import Isolation
 from node.runtime.process.limits import Limiter
-from node.runtime.process.shim import cgroups, launch
+from node.runtime.process.shim import cgroups, launch, processes
 from node.runtime.process.shim.probe import probe
 from tests.node.runtime.pods import Pods
 
@@ -90,3 +90,21 @@ async def test_a_container_that_lacks_the_default_profile_says_so(pods: Pods) ->
     log = Path(asking.log_path)
     assert asking.unconfined == (not log.exists() or launch.CONTAINERDS_PROFILE not in log.read_text())
     assert not (await pods.run(script)).unconfined
+
+
+@pytest.mark.parametrize("is_slow", [True, False], ids=["slow", "hangs"])
+def test_a_start_is_waited_for_while_it_gets_on(is_slow: bool, monkeypatch: pytest.MonkeyPatch) -> None:
+    reader, writer = os.pipe()
+    looks: list[int] = []
+
+    def counters(pid: int) -> str:
+        looks.append(pid)
+        if len(looks) == 5:
+            os.write(writer, b"started")
+        return str(len(looks) if is_slow else 1)
+
+    monkeypatch.setattr(processes, "START_TIMEOUT_MS", 1)
+    monkeypatch.setattr(processes, "_scheduler_counters", counters)
+    assert processes.await_report(reader, 1) == is_slow
+    os.close(reader)
+    os.close(writer)

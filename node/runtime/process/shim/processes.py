@@ -13,6 +13,7 @@ import os
 import select
 import signal
 import socket
+import time
 from typing import Any
 
 from node import linux
@@ -21,7 +22,8 @@ from node.runtime.process.shim.container import Container
 from node.runtime.process.shim.launch import LaunchError
 
 CLONE_PARENT = 0x8000
-START_TIMEOUT_MS = 30_000
+START_TIMEOUT_MS = 30_000  # for a child that gets nowhere
+START_ROUNDS = 20  # of that length, for one that is only slow
 NO_STDIO = (-1, -1, -1)
 MASKS = ("SigPnd", "ShdPnd", "SigBlk", "SigIgn", "SigCgt")
 NO_DEFAULT_END = (  # signals whose default action does not end a process
@@ -189,16 +191,35 @@ def _fork_inside(
 
 def _await_exec(reader: int, pid: int) -> None:
     try:
-        if not select.select([reader], [], [], START_TIMEOUT_MS / 1000)[0]:
+        began = time.monotonic()
+        if not await_report(reader, pid):
             with contextlib.suppress(ProcessLookupError):
                 os.kill(pid, signal.SIGKILL)
-            raise LaunchError("StartError", f"not started after {START_TIMEOUT_MS / 1000:.0f} s")
+            raise LaunchError("StartError", f"not started after {time.monotonic() - began:.0f} s")
         message = os.read(reader, 8192)
     finally:
         os.close(reader)
     if message:
         report = json.loads(message)
         raise LaunchError(report["kind"], report["error"])
+
+
+def await_report(reader: int, pid: int) -> bool:
+    """Wait for the status pipe for as long as the child gets CPU time. Return False for one that hangs."""
+    used = ""
+    for _ in range(START_ROUNDS):
+        if select.select([reader], [], [], START_TIMEOUT_MS / 1000)[0]:
+            return True
+        before, used = used, _scheduler_counters(pid)
+        if used == before:
+            break
+    return False
+
+
+def _scheduler_counters(pid: int) -> str:
+    with contextlib.suppress(OSError), open(f"/proc/{pid}/schedstat") as file:
+        return file.read()
+    return ""
 
 
 def change_limits(container: Container, plan: dict[str, Any]) -> None:
