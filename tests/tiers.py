@@ -28,6 +28,7 @@ BY_PATH = {
     "smoke": QUICK,
     "chaos": INTEGRATION,
     "cluster/dashboard/test_page.py": INTEGRATION,
+    "cluster/test_doctor.py": INTEGRATION,
     "control_plane/apiserver/on_etcd": INTEGRATION,
     "node/images/real_registry": INTEGRATION,
     "node/runtime/cri/test_own_containerd.py": INTEGRATION,
