@@ -74,7 +74,7 @@ class Core:
     new_uid: Callable[[], str]
     stopping: asyncio.Event
     draining: asyncio.Event = field(default_factory=asyncio.Event)  # not ready any more, and still serving
-    has_store: bool = True  # False: it does not answer this server, but another one
+    has_store: bool = True  # False: it has not answered for some seconds
     watch_grace_s: float = 0.0  # over how long watches end once the server stops
     tunnels: Tunnels = field(default_factory=Tunnels)
     proxy: Proxy = field(default_factory=Proxy)

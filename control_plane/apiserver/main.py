@@ -108,12 +108,12 @@ async def _bootstrap(server: Server) -> None:
 
 
 async def _stand_back_without_store(core: Core, http: HTTPServer, shared: socket.socket) -> None:
-    def send_watchers_away(is_standing_back: bool) -> None:
-        core.has_store = not is_standing_back
+    def tell_watchers(has_store: bool) -> None:
+        core.has_store = has_store
         core.feed.wake_watchers()
 
     await core.feed.synced.wait()
-    await StoreMonitor(Siblings(shared), http, core.freshness.store_revision, send_watchers_away).run()
+    await StoreMonitor(Siblings(shared), http, core.freshness.store_revision, tell_watchers).run()
 
 
 async def _stop(server: Server, http: HTTPServer, settings: Config) -> None:

@@ -54,12 +54,12 @@ class StoreMonitor:
         siblings: Siblings,
         http: HTTPServer,
         ask_store: Callable[[], Awaitable[object]],
-        on_standing_back: Callable[[bool], None],
+        on_store: Callable[[bool], None],
     ) -> None:
         self._siblings = siblings
         self._http = http
         self._ask_store = ask_store
-        self._on_standing_back = on_standing_back
+        self._on_store = on_store
         self._timeout = AdaptiveTimeout(STORE_LOOK_TIMEOUT_S, LONGEST_STORE_LOOK_S)
 
     async def run(self) -> None:
@@ -67,18 +67,18 @@ class StoreMonitor:
         while True:
             await self._until_store(answers=False)
             log.warning("the store does not answer")
+            self._on_store(False)
             async with asyncio.TaskGroup() as group:
                 answers = group.create_task(self._until_store(answers=True))
                 while await self._until_sibling(True, answers):
                     await self._stand_back(group.create_task(self._until_sibling(False, answers)))
+            self._on_store(True)
             log.info("the store answers again")
 
     async def _stand_back(self, until: asyncio.Future[bool]) -> None:
         log.warning("leaving clients to another server, which reaches the store")
-        self._on_standing_back(True)
         await self._http.stand_back(until)
         await until  # a server that is leaving has returned at once
-        self._on_standing_back(False)
 
     async def _until_sibling(self, has_store: bool, store_answers: asyncio.Future[None]) -> bool:
         """Return False when the store answers first."""

@@ -51,7 +51,7 @@ class Server:
     def __init__(self):
         self.has_store, self.store_delay_s = False, 0.0
         self.looks = self.answered_looks = 0
-        self.stood_back = []
+        self.stood_back, self.told = [], []
 
     async def ask_store(self):
         self.looks += 1
@@ -61,14 +61,16 @@ class Server:
         self.answered_looks += 1
 
     async def stand_back(self, until):
+        self.stood_back.append(True)
         await until
+        self.stood_back.append(False)
 
 
 @asynccontextmanager
 async def monitored(shared):
     server = Server()
     task = asyncio.create_task(
-        StoreMonitor(Siblings(shared), server, server.ask_store, server.stood_back.append).run()
+        StoreMonitor(Siblings(shared), server, server.ask_store, server.told.append).run()
     )
     try:
         yield server
@@ -81,6 +83,7 @@ async def test_the_only_server_does_not_stand_back(shared):
     async with monitored(shared) as server:
         await eventually(lambda: server.looks > 5 * siblings.STORE_LOOKS)
         assert server.stood_back == []
+        assert server.told == [False], "its watches end all the same: they would be silent"
 
 
 async def test_it_stands_back_until_the_store_answers(shared):
