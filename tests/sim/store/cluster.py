@@ -133,5 +133,6 @@ def _weather(world: World) -> Weather:
         loss=rng.choice([0.0, 0.0, 0.01, 0.08]),
         duplication=rng.choice([0.0, 0.0, 0.05]),
         reordering=rng.choice([0.0, 0.0, 0.05]),
+        bunch_s=rng.choice([0.0, 0.0, 0.0, 0.01]),
         encoded=rng.random() < 0.2,
     )

@@ -14,6 +14,7 @@ from tests.sim.store.member import SimMember
 from tests.sim.store.membership import MemberFaults
 
 PATIENCE_S = 3.0
+LOOK_S = 0.05
 TRAPS = ("response_vote", "next_node_idx", "request_vote", "append_entries", "snapshot_chunk", "read_reply")
 
 
@@ -45,10 +46,14 @@ class Faults:
             self.storm,
             self.overtaken,
             self.lose_disk,
+            self.hold,
         ]
         self._weights = [rng.choice([0, 1, 1, 4]) for _ in self._all]
         if not any(self._weights):
             self._weights = [1] * len(self._all)
+        for fault in (self.hold_leader, self.damage_log):  # they need luck besides, so every seed has them
+            self._all.append(fault)
+            self._weights.append(rng.choice([1, 4, 8]))
         if calm:
             self._all, self._weights = [self.isolate_follower], [1]
         elif rng.random() < 0.4:
@@ -212,6 +217,49 @@ class Faults:
         for link in links:
             self.cluster.network.lag_s.pop(link, None)
 
+    def hold(self) -> None:
+        """A member's traffic is held for a while."""
+        member, timeout_s = self._victim(), self.cluster.election_timeout_s
+        if member is not None:
+            self._later(0.2 * timeout_s, 3 * timeout_s, self._hold(member))
+
+    def hold_leader(self) -> None:
+        """The leader's traffic is held until its successor has committed, while its clients still wait."""
+        leader = self.cluster.leader
+        if leader is None:
+            return
+        release, deadline = self._hold(leader), self.world.now + 4 * self.cluster.election_timeout_s
+
+        def look() -> None:
+            successor = self.cluster.leader
+            core = None if successor is None or successor is leader else successor.replica.core
+            if self.world.now > deadline or (core is not None and core.commit >= core.noop_index):
+                self._later(0.0, 0.3, release)
+            else:
+                self.world.after(LOOK_S, look)
+
+        look()
+
+    def _hold(self, member: SimMember) -> Callable[[], None]:
+        """Keep what is sent to the member, as a stalled proxy does; what it sends is kept too, or lost. Return the
+        release: each connection delivers all at once, and often ends in the same turn."""
+        rng, network = self.world.rng, self.cluster.network
+        self.count += 1
+        others = [each for each in sorted(self.cluster.members) if each != member.name]
+        inward, outward = [(each, member.name) for each in others], [(member.name, each) for each in others]
+        lost = outward if rng.random() < 0.5 else []
+        held = inward if lost else inward + outward
+        network.cut.update(lost)
+        for link in held:
+            network.hold(*link)
+
+        def release() -> None:
+            self._mend(lost)
+            for link in held:
+                network.deliver_held(*link, then_close=rng.random() < 0.8)
+
+        return release
+
     def overtaken(self) -> None:
         """A leader and one follower are cut off; what the follower acknowledged arrives only after the
         leader was deposed, overwritten and elected again, with no more than one other in reach."""
@@ -291,6 +339,18 @@ class Faults:
             self.count += 1
             member.disk.failing = True
             self._later(1.0, 4.0, self._replace_disk, member)
+
+    def damage_log(self) -> None:
+        """A member is killed, and the synced end of its log is damaged; the leader may go at the same moment."""
+        member = self._members.damage_log()
+        if member is None:
+            return
+        self.count += 1
+        self._later(0.01, 1.0, self.cluster.restart, member)
+        leader = self.cluster.leader
+        if leader is not None and self.world.rng.random() < 0.4:
+            self.cluster.crash(leader, False)
+            self._later(0.5, 3.0, self.cluster.restart, leader)
 
     def _replace_disk(self, member: SimMember) -> None:
         member.disk.failing = False

@@ -6,34 +6,71 @@
     state machine safety    all members apply the same commands at an index, and come to the same state
     quorum                  what a leader commits is on the disks of a majority of voters
     reads                   are answered from a state that has all that was committed when they were asked
+    catching up             a follower and its leader do not refuse and resend without end
+    at most once            nothing is committed more often than it was submitted and not refused
     promises                a vote is given once per term; what was said in a vote or an acknowledgement is
-    still
-                            known after a restart; who lost its disk gives no word any more
+                            still known after a restart; who lost its disk gives no word any more
+    damage                  who lost synced entries supports no candidate that lacks them, itself included
 
-The last is checked from outside: from the messages that left, and from what is read back from the disk.
+The last two are checked from outside: from the messages that left, and from what is read back from the disk.
 """
 
 from __future__ import annotations
 
 import os
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 from zlib import crc32
 
 from store.mvcc.messages import Record
 from store.raft.codec import Message
+from store.raft.entry import Kind, unpack_change, unpack_commands
+from store.raft.membership import Operation
+from store.raft.watermark import NOWHERE, Position
 
 if TYPE_CHECKING:
     from tests.sim.store.member import SimMember
 
 MAX_RECORDS_PER_ENTRY = 100_000
+MAX_REFUSALS = 500
+"""In a row: more than the operations of a whole run and the heartbeats of its longest fault."""
 PROMISES = os.environ.get("SIM_PROMISES", "1") == "1"
 """Without them, only what clients and the logs show counts: to see how much the rest finds alone."""
 
 
 class Violation(Exception):
     """The text says which invariant, and where."""
+
+
+class Ledger:
+    """Counts proposals by their content, not by the names that the engine gives them: one that is applied twice
+    has two names."""
+
+    def __init__(self) -> None:
+        self._open: Counter[bytes] = Counter()
+
+    def submitted(self, what: bytes) -> None:
+        self._open[what] += 1
+
+    def refused(self, what: bytes) -> None:
+        """Its caller was told that it will never be applied."""
+        self._close(what, "a proposal is refused after it was committed")
+
+    def committed(self, index: int, data: bytes) -> None:
+        """Call once for each entry."""
+        proposals = []
+        if data[0] == Kind.COMMANDS:
+            proposals = [command for group in unpack_commands(data) for command in group.commands]
+        elif data[0] == Kind.CHANGE and (change := unpack_change(data)[2]).operation is not Operation.REFUSE:
+            proposals = [change.pack()]
+        for each in proposals:
+            self._close(each, f"entry {index} holds a proposal that was committed or refused before")
+
+    def _close(self, what: bytes, otherwise: str) -> None:
+        self._open[what] -= 1
+        if self._open[what] < 0:
+            raise Violation(f"at most once: {otherwise}: {what!r}")
 
 
 class Invariants:
@@ -48,6 +85,13 @@ class Invariants:
         self._said: dict[str, _Said] = defaultdict(_Said)
         self._seen: dict[str, _Seen] = {}
         self._forgetful: set[str] = set()
+        self.ledger = Ledger()
+        self._owed: dict[
+            str, Position
+        ] = {}  # the synced end of a damaged log, until it is as up to date again
+        self._candidates: dict[
+            tuple[str, int], Position
+        ] = {}  # the log's end with which each stood in a term
 
     def fail(self, what: str) -> None:
         raise Violation(what)
@@ -56,6 +100,8 @@ class Invariants:
 
     def booted(self, member: SimMember) -> None:
         log = member.storage.log
+        if member.name in self._owed:  # from here on that stands for the entries which it acknowledged
+            self._said[member.name].index = 0
         if PROMISES:
             self._check_memory(member)
         self._seen[member.name] = _Seen(log.base_index, member.storage.applied)
@@ -94,6 +140,11 @@ class Invariants:
         self._forgetful.add(member.name)
         self._said.pop(member.name, None)
 
+    def log_damaged(self, member: SimMember) -> None:
+        log = member.storage.log
+        synced = (log.term_at(log.synced_index) or 0, log.synced_index)
+        self._owed[member.name] = max(synced, self._owed.get(member.name, NOWHERE))
+
     def installed(self, member: SimMember) -> None:
         said, log = self._said[member.name], member.storage.log
         if said.index > log.last_index:
@@ -101,6 +152,8 @@ class Invariants:
 
     def turned(self, member: SimMember) -> None:
         core, seen = member.replica.core, self._seen[member.name]
+        if member.name in self._owed and not core.log.wal.dirty and core.log.end >= self._owed[member.name]:
+            del self._owed[member.name]
         led = core.is_leader and seen.led_term == core.term  # in the turn before already
         if core.is_leader and not led:
             seen.led_term = core.term
@@ -144,6 +197,8 @@ class Invariants:
         for index in range(max(before, log.base_index) + 1, commit + 1):
             data, _, term = log.entry(index)
             found = (term, crc32(data))
+            if index not in self._committed:
+                self.ledger.committed(index, data)
             if self._committed.setdefault(index, found) != found:
                 self.fail(f"state machine safety: {member.name} commits another entry {index}")
         if led:
@@ -161,10 +216,9 @@ class Invariants:
         term = leader.storage.log.term_at(commit)
         voters = sorted(leader.replica.membership.voters)
         names = [name_of[each] for each in voters if name_of.get(each) in members]
-        logs = [members[name].storage.log for name in names if name not in self._forgetful]
-        acknowledged = len(
-            self._forgetful & {name_of.get(each) for each in voters}
-        )  # before it lost its disk
+        excused = self._forgetful | {name for name, owed in self._owed.items() if owed >= (term or 0, commit)}
+        logs = [members[name].storage.log for name in names if name not in excused]
+        acknowledged = len(excused & {name_of.get(each) for each in voters})  # before it lost the entry
         holding = acknowledged + sum(
             log.base_index >= commit or (log.synced_index >= commit and log.term_at(commit) == term)
             for log in logs
@@ -217,16 +271,33 @@ class Invariants:
             self.fail(f"{member.name} lost its disk, and answers {target} with a {message['type']}")
         said.term = max(said.term, term)
         if message["type"] == "response_vote":
+            self._check_support(member, target, term)
             if self._votes.setdefault((member.name, term), target) != target:
                 self.fail(
                     f"{member.name} votes for {target} in term {term}, "
                     f"after a vote for {self._votes[member.name, term]}"
                 )
-        elif message["success"]:
+        elif not message["success"]:
+            said.refusals += 1
+            if said.refusals > MAX_REFUSALS:
+                self.fail(f"catching up: {member.name} has refused {MAX_REFUSALS} appends in a row")
+        else:
+            said.refusals = 0
             index = message["next_node_idx"] - 1
             entry_term = member.storage.log.term_at(index)
             if index > said.index and entry_term is not None:
                 said.index, said.index_term = index, entry_term
+
+    def stood(self, member: SimMember, request: Message) -> None:
+        self._candidates[member.name, request["term"]] = request["last_log_term"], request["last_log_index"]
+        self._check_support(member, member.name, request["term"])
+
+    def _check_support(self, member: SimMember, candidate: str, term: int) -> None:
+        owed, end = self._owed.get(member.name, NOWHERE), self._candidates[candidate, term]
+        if PROMISES and end < owed:
+            self.fail(
+                f"damage: {member.name} had synced {owed}, and votes for {candidate}, whose log ends at {end}"
+            )
 
     def _check_memory(self, member: SimMember) -> None:
         said, log = self._said[member.name], member.storage.log
@@ -247,10 +318,10 @@ class Invariants:
 class _Said:
     """The furthest that a member has committed itself to in its messages."""
 
-    __slots__ = ("index", "index_term", "term")
+    __slots__ = ("index", "index_term", "refusals", "term")
 
     def __init__(self) -> None:
-        self.term = self.index = self.index_term = 0
+        self.term = self.index = self.index_term = self.refusals = 0
 
 
 class _Seen:

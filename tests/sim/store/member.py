@@ -24,7 +24,7 @@ from store.raft import DiskFailed, Join, RaftConfig, Removed, StorageError, memb
 from store.raft.codec import Message
 from store.raft.engine import PARTING_S
 from store.raft.greeting import Verdict
-from store.raft.interface import RaftError, Stopped
+from store.raft.interface import NotLeader, ProposalDropped, RaftError, Stopped
 from store.raft.membership import Change, Membership, Operation
 from store.raft.replica import Replica
 from store.raft.snapshot import SnapshotMeta, SnapshotWriter
@@ -83,7 +83,7 @@ class SimMember:
     # Life
 
     def boot(self) -> None:
-        """Start on what the disk holds. An error to read it fails the simulation: no fault here corrupts a file."""
+        """Start on what the disk holds. An error to read it fails the simulation: no fault here is fatal."""
         self.boots += 1
         self.world.trace(self.name, f"boots ({self.boots})")
         self.keeper = LeaseKeeper(self.clock)
@@ -383,6 +383,8 @@ class SimMember:
         kind = message["type"]
         if kind in ("response_vote", "next_node_idx"):
             self.cluster.invariants.promised(self, target, message)
+        elif kind == "request_vote":
+            self.cluster.invariants.stood(self, message)
         if kind == self.crash_after:
             self.crash_after = "now"
         return self.cluster.network.send(self.name, target, message)
@@ -420,17 +422,22 @@ class SimMember:
         self._wake()
 
     def change(self, change: Change, answer: Answer) -> None:
-        deadline = self.clock() + REQUEST_TIMEOUT_S
-        try:
-            self.replica.requests.proposals.submit(b"", deadline, answer, change)
-        except RaftError as error:
-            answer(None, error)
-        self._wake()
+        self._submit(b"", change, answer)
 
-    def _propose(self, command: c.Command, done: Callable[[Any, RaftError | None], None]) -> None:
-        deadline = self.clock() + REQUEST_TIMEOUT_S
+    def _propose(self, command: c.Command, done: Answer) -> None:
+        self._submit(c.encode(command), None, done)
+
+    def _submit(self, command: bytes, change: Change | None, answer: Answer) -> None:
+        what, ledger = command if change is None else change.pack(), self.cluster.invariants.ledger
+
+        def done(result: Any, error: RaftError | None) -> None:
+            if isinstance(error, NotLeader | ProposalDropped):
+                ledger.refused(what)
+            answer(result, error)
+
+        ledger.submitted(what)
         try:
-            self.replica.requests.proposals.submit(c.encode(command), deadline, done)
+            self.replica.requests.proposals.submit(command, self.clock() + REQUEST_TIMEOUT_S, done, change)
         except RaftError as error:
             done(None, error)
         self._wake()

@@ -3,13 +3,15 @@
 Who is removed is not switched off by anybody: it runs on, and has to end by itself. Who lost its disk is started
 again under its old identity; its place is taken by a new member, as `balsa store --rejoin` does it. One disk is
 lost at a time, and none that a majority needs: what only two of three had, no program can keep if both lose it.
+The same goes for a log whose end is damaged.
 """
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable
 
-from store.raft.membership import Change, Member, Operation
+from store.raft.membership import Change, Member, Membership, Operation
 from tests.sim.store.cluster import Cluster
 from tests.sim.store.member import REQUEST_TIMEOUT_S, SimMember
 
@@ -26,7 +28,8 @@ class MemberFaults:
         self._lost = 0
         self._in_place_of: SimMember | None = None  # whose disk is gone
         self._newcomer: Member | None = None  # and who takes its place
-        self._changed_at = 0.0
+        self._damaged: SimMember | None = None
+        self._changed_at = -math.inf
         self._patient_until = 0.0  # with the member that was asked; it may have died
 
     # Come and go
@@ -34,7 +37,7 @@ class MemberFaults:
     def change(self) -> bool:
         """Add a learner, promote one, or remove a member; several at once as well."""
         rng, through = self.world.rng, self._victim()
-        if through is None or self._in_place_of is not None:
+        if through is None or self._lacks_data:
             return False
         self._changed_at = self.world.now
         for _ in range(rng.choice([1, 1, 2])):
@@ -76,9 +79,29 @@ class MemberFaults:
 
     # Lost disks
 
+    @property
+    def _lacks_data(self) -> bool:
+        """Whether some member has lost data and has not got it back."""
+        damaged = self._damaged
+        if damaged is not None and damaged.alive and not damaged.storage.log.has_lost_entries:
+            self._damaged = None
+        return self._in_place_of is not None or self._damaged is not None
+
+    def damage_log(self) -> SimMember | None:
+        """Return the member, which is down. Also in an election, so that votes are lost too."""
+        member = self._victim()
+        if member is None or self._lacks_data or not self._has_spare_voter(member.replica.membership, member):
+            return None
+        self._damaged = member
+        member.die(False)
+        self.cluster.invariants.log_damaged(member)
+        how = member.disk.damage_end(member.config.data_dir / "member" / "wal")
+        self.world.trace(member.name, f"the end of its log is {how}")
+        return member
+
     def lose_disk(self) -> bool:
         member = self._victim()
-        if member is None or self._in_place_of is not None or self._lost >= MAX_LOST_DISKS:
+        if member is None or self._lacks_data or self._lost >= MAX_LOST_DISKS:
             return False
         if not self._can_be_spared(member):
             return False
@@ -92,10 +115,12 @@ class MemberFaults:
 
     def _can_be_spared(self, member: SimMember) -> bool:
         leader = self.cluster.leader
-        if leader is None or self.world.now - self._changed_at < 2 * REQUEST_TIMEOUT_S:
-            return False
-        voters = leader.replica.membership.voters
-        return len(voters) > 2 and member.id in voters
+        has_begun = self.world.now >= 2 * REQUEST_TIMEOUT_S  # all have published their data
+        return has_begun and leader is not None and self._has_spare_voter(leader.replica.membership, member)
+
+    def _has_spare_voter(self, membership: Membership, member: SimMember) -> bool:
+        is_settled = self.world.now - self._changed_at >= 2 * REQUEST_TIMEOUT_S
+        return is_settled and len(membership.voters) > 2 and member.id in membership.voters
 
     def _replace(self) -> None:
         """Whatever is the next step; each is asked for until it is seen to be done."""

@@ -8,17 +8,20 @@ the product knows of it.
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from typing import Any
 from unittest.mock import patch
+
+from msgspec.structs import replace
 
 import tests.sim.store.disk as sim_disk
 import tests.sim.store.member as sim_member
 from store.api import commands as c
 from store.api.leases import LeaseKeeper
 from store.lease.table import LeaseTable
-from store.raft import adapter, applier, safety
+from store.raft import adapter, applier, safety, watermark
 from store.raft.adapter import Core
 from store.raft.applier import Applier
 from store.raft.election import Candidacy
@@ -356,6 +359,30 @@ def _no_sync_dir(right: Any) -> Any:
     return lambda self, path: right(self, path) if "/wal" in str(path) and not self._synced_names else None
 
 
+@mutation("lost-end-taken-for-a-torn-one", watermark, "check_end")
+def _lost_end_unnoticed(right: Any) -> Any:
+    return lambda path, found, mark, boot_id: None
+
+
+@mutation("damaged-member-votes-by-what-is-left", watermark, "check_end")
+def _no_floor(right: Any) -> Any:
+    def check_end(*arguments: Any) -> Any:
+        lost = right(*arguments)
+        return lost and lost._replace(floor=watermark.NOWHERE)
+
+    return check_end
+
+
+@mutation("leader-never-goes-below-the-match", Core, "_receive_acknowledgement")
+def _match_stays(right: Any) -> Any:
+    def receive(self: Core, peer: int, message: Any) -> None:
+        if message["reset"] and self.is_leader:
+            message = {**message, "next_node_idx": max(message["next_node_idx"], self.match(peer) + 1)}
+        right(self, peer, message)
+
+    return receive
+
+
 # Requests
 
 
@@ -423,6 +450,40 @@ def _again(right: Any) -> Any:
             self._queued.appendleft(proposal)
 
     return send_again
+
+
+@mutation("proposal-queued-twice", Proposals, "send_again")
+def _resent_through_the_queue(right: Any) -> Any:
+    """What is to be resent enters the queue, where the next term's first entry puts it a second time."""
+    return lambda self, term: self._queued.extendleft(
+        reversed([each for each in self._sent.values() if each.sent_term == term])
+    )
+
+
+@mutation("proposal-queued-twice", Proposals, "take")
+def _taken_from_such_a_queue(right: Any) -> Any:
+    """It does no harm if the queue is emptied in between. Copies get past the assertion, to the checker."""
+
+    def take(self: Proposals, term: int) -> Any:
+        queued, self._queued = self._queued, deque()
+        self._to_resend.extend(sorted({each.number for each in queued if each.sent_term is not None}))
+        for proposal in queued:
+            if any(proposal is each for each in self._queued):
+                self._queued.append(replace(proposal, done=lambda result, error: None))
+            elif proposal.sent_term is None:
+                self._queued.append(proposal)
+        return right(self, term)
+
+    return take
+
+
+@mutation("proposal-queued-twice", Proposals, "_pop_queued")
+def _sent_ones_expire_as_sent(right: Any) -> Any:
+    def pop_queued(self: Proposals, chosen: Any) -> Any:
+        popped = {id(each): each for each in right(self, chosen)}
+        return [each for each in popped.values() if each.sent_term is None]
+
+    return pop_queued
 
 
 @mutation("answered-before-the-commit", Requests, "_append_groups")

@@ -5,10 +5,14 @@ on a later one (numbers of forwarded proposals rely on that). Within a connectio
 than TCP: messages are lost, doubled, overtaken and late, as the seed says. A cut link swallows messages
 while connections stand; while either direction is cut no new connection comes about. A killed member's
 connections close at once, those of a machine that lost power only when it is back or after a while.
+
+What a member finds in one turn matters as much as the order. So a link can hold its messages and deliver them in
+one bunch, with the end of the connection right behind them; and in some weather everything arrives in bunches.
 """
 
 from __future__ import annotations
 
+import math
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
@@ -22,6 +26,8 @@ if TYPE_CHECKING:
 
 RECONNECT_S = 0.1
 POWER_LOSS_NOTICED_S = 3.0
+BEHIND_S = 0.00002
+"""Later than the messages of a bunch, and sooner than the turn that they cause."""
 
 Pair = tuple[str, str]
 
@@ -34,6 +40,8 @@ class Weather:
     loss: float = 0.0
     duplication: float = 0.0
     reordering: float = 0.0
+    bunch_s: float = 0.0
+    """Messages and the ends of connections arrive at multiples of this time only."""
     encoded: bool = False
     """Whether messages pass through the wire format (slower)."""
 
@@ -70,7 +78,7 @@ class Network:
         lag_s = self.lag_s.get(link, 0.0)
         if lag_s:
             delay_s += rng.uniform(0, lag_s)
-        at = world.now + delay_s
+        at = world.now + self._bunched(delay_s)
         if not weather.reordering or rng.random() >= weather.reordering:
             at = max(at, self._last_arrival.get(link, 0.0) + 1e-6)
             self._last_arrival[link] = at
@@ -89,6 +97,17 @@ class Network:
     def let_go(self, source: str, target: str) -> None:
         for generation, message in self._held.pop((source, target), ()):
             self.world.after(0.001, self._arrive, source, target, generation, message)
+
+    def deliver_held(self, source: str, target: str, then_close: bool) -> None:
+        """Let go so that the target finds it all in one turn, and perhaps the end of the connection too."""
+        for generation, message in self._held.pop((source, target), ()):
+            self._arrive(source, target, generation, message)
+        if then_close:
+            self.hang_up(target, source)
+
+    def _bunched(self, delay_s: float) -> float:
+        now, bunch_s = self.world.now, self.weather.bunch_s
+        return math.ceil((now + delay_s) / bunch_s) * bunch_s - now if bunch_s else delay_s
 
     def _arrive(self, source: str, target: str, generation: int, message: Message) -> None:
         member = self._members.get(target)
@@ -144,9 +163,8 @@ class Network:
                 del self._open[side, peer]
             elif peer == name:
                 late_s = POWER_LOSS_NOTICED_S if machine_too and self.world.rng.random() < 0.5 else 0.002
-                self.world.after(
-                    self.world.rng.uniform(0, late_s), self._close_old, side, peer, self._open[side, peer]
-                )
+                after_s = self._bunched(self.world.rng.uniform(0, late_s)) + BEHIND_S
+                self.world.after(after_s, self._close_old, side, peer, self._open[side, peer])
 
     def _close_old(self, side: str, peer: str, generation: int) -> None:
         if self._open.get((side, peer)) == generation:

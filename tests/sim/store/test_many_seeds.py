@@ -1,0 +1,19 @@
+"""The seeds behind those of `test_simulation`. `SIM_SEEDS=0-9999` in the environment runs others."""
+
+from __future__ import annotations
+
+import os
+
+import pytest
+
+from tests.sim.store.seeds import assert_holds
+
+SEEDS_PER_TEST = 10
+FIRST, _, LAST = os.environ.get("SIM_SEEDS", "10-79").partition("-")
+SEEDS = range(int(FIRST), int(LAST or FIRST) + 1)
+
+
+@pytest.mark.parametrize("first", SEEDS[::SEEDS_PER_TEST])
+def test_seeds(first: int) -> None:
+    for seed in range(first, min(first + SEEDS_PER_TEST, SEEDS.stop)):
+        assert_holds(seed)

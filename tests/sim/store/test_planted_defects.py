@@ -1,0 +1,73 @@
+"""The simulation finds the defects of `mutations`.
+
+Each is tried first with a seed that found it. A change to the store or to the simulation can shift what a seed does;
+then the search goes on, and `python -m tests.sim.store --mutations NAME` tells the seed to put here.
+"""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.sim.store import mutations
+from tests.sim.store.simulation import run_seed
+
+SEARCHED_SEEDS = 200
+FOUND_BY = {
+    "B1-snapshot-piece-commits": 12,
+    "B2-append-drops-all-behind": 0,
+    "B4-snapshot-clears-the-log-at-start": 2,
+    "B6-compaction-in-place": 2,
+    "B7-callback-error-applies-again": 0,
+    "vote-forgotten-at-restart": 2,
+    "term-not-written": 0,
+    "vote-whatever-the-log": 5,
+    "pre-vote-ignored": 0,
+    "wrong-quorum": 0,
+    "snapshot-over-a-newer-log": 1,
+    "learner-counts-for-commit": 0,
+    "emptied-member-counts": 6,
+    "removed-member-runs-on": 1,
+    "fsync-dropped": 0,
+    "acknowledged-before-the-sync": 0,
+    "torn-tail-not-cut": 3,
+    "directory-not-synced": 0,
+    "lost-end-taken-for-a-torn-one": 5,
+    "damaged-member-votes-by-what-is-left": 5,
+    "leader-never-goes-below-the-match": 3,
+    "read-without-a-quorum": 25,
+    "read-before-the-term-began": 2,
+    "vouched-before-the-sync": 46,
+    "vouched-among-five": 24,
+    "duplicate-proposal-applied-twice": 1,
+    "proposed-again-in-a-later-term": 0,
+    "proposal-queued-twice": 8,
+    "answered-before-the-commit": 0,
+    "lease-expired-by-a-follower": 3,
+    "watch-resumed-off-by-one": 0,
+}
+WITHOUT_A_SEED = {
+    "B3-acknowledgement-without-term",
+    "B5-snapshots-share-a-file-aside",
+    "B5-remains-of-snapshots-stay",
+    "votes-counted-twice",
+    "commit-of-an-earlier-term",
+    "stale-acknowledgement-confirms-reads",
+    "overlapping-member-changes",
+    "read-before-it-is-applied",
+    "read-ignores-what-is-vouched-for",
+    "lease-expiry-ignores-renewals",
+    "watch-forgotten-by-a-snapshot",
+}
+"""Too rare to search for here; `python -m tests.sim.store --mutations` does."""
+
+
+@pytest.mark.parametrize("name", FOUND_BY)
+def test_a_defect_is_found(name: str) -> None:
+    known = FOUND_BY[name]
+    seeds = [known, *(seed for seed in range(SEARCHED_SEEDS) if seed != known)]
+    with mutations.applied(name):
+        assert any(run_seed(seed).violation for seed in seeds), f"{name} was not found"
+
+
+def test_every_defect_is_listed() -> None:
+    assert sorted([*FOUND_BY, *WITHOUT_A_SEED]) == sorted(mutations.TABLE)
