@@ -1,0 +1,187 @@
+"""What a user does in the first hour, from each kind of place in which a shell can be."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from tests.machines.emulator import Shell
+
+USER = "ada"
+SMALLEST = (
+    "--stores 1 --apiservers 1 --nodes 1 --controller-managers 1 --schedulers 1 "
+    "--cloud-controller-managers 0 --ingress-controllers 0"
+)
+ENFORCED = "✓ cgroups   cgroup v2: limits of memory and CPU are enforced"
+MEMORY_MAX, CPU_MAX = "67108864", "50000 100000"  # of guest/shop.yaml
+DELEGATION = "/etc/systemd/system/user@.service.d/delegate.conf"
+START_PODMAN = "systemctl --user enable --now podman.socket"
+RUNTIME = "PYTHONPATH=$(echo /opt/venv/lib/*/site-packages/balsa_cluster/_lib) python /opt/guest/runtime.py"
+RUNTIME_WORKS = ("plain: may unshare", "seccomp: may not unshare", "greedy: OOMKilled 137")
+
+
+class Laptop:
+    def __init__(self, shells: dict[str, Shell]) -> None:
+        self._shells = shells
+        self.root = shells["root"]
+
+    def log_in(self, user: str = USER) -> Shell:
+        """Return a shell in the scope of a login by SSH."""
+        return self._open("login", user, "")
+
+    def open_terminal(self) -> Shell:
+        """Return a shell where a desktop's terminal runs: in a scope of the user's systemd, in app.slice."""
+        return self._open("terminal", USER, "systemd-run --user --scope --quiet --unit=terminal ")
+
+    def log_out(self) -> None:
+        self._shells["login"].send("exit")
+        self.root.run("wait $login")
+
+    def close_terminal(self) -> None:
+        """Stop the terminal's scope, which ends every process in it."""
+        self._shells["login"].run("systemctl --user stop terminal.scope")
+        self.root.run("wait $terminal || true")
+
+    def check_nothing_is_left(self) -> None:
+        self.root.until("nothing_left")
+
+    def await_logout(self) -> None:
+        """Wait for the end of the user's systemd, so that the next scenario gets a new one."""
+        self.root.until("test ! -e /run/user/1000")
+
+    def _open(self, port: str, user: str, wrapper: str) -> Shell:
+        ssh = f"ssh {user}@localhost {wrapper}bash /opt/guest/shell.sh"
+        self.root.run(f"{ssh} <>/dev/virtio-ports/{port} >&0 2>&0 & {port}=$!")
+        shell = self._shells[port]
+        shell.read_until("READY")
+        shell.prompt = f"{user}@{port}$"
+        shell.run("cat /proc/self/cgroup")
+        return shell
+
+
+def terminal(laptop: Laptop) -> None:
+    """The default cluster from a desktop's terminal, with Docker; it outlives the terminal."""
+    login, shell = laptop.log_in(), laptop.open_terminal()
+    shell.run("balsa doctor", ENFORCED, "docker.sock", "loginctl enable-linger")
+    shell.run("balsa up")
+    shell.run("docker build --quiet --tag shop:dev /opt/guest/shop")
+    _deploy(shell, MEMORY_MAX, CPU_MAX)
+    shell.run("balsa kill store --leader")
+    shell.until("kubectl scale deployment/shop --replicas=3")
+    shell.until("kubectl wait deployment/shop --for=jsonpath={.status.readyReplicas}=3")
+    _exceed_limit(shell)
+    shell.run("kubectl get events --field-selector reason=AppArmorUnconfined", "runs unconfined")
+    laptop.close_terminal()
+    _ask_service(login)
+    login.run("systemctl --user list-units --no-legend 'balsa*'; balsa status", "Balsa cluster in")
+    laptop.root.run(
+        "nothing_left | grep --only-matching 'balsa-[0-9]*.scope\\|httpd' | sort -u", ".scope", "httpd"
+    )
+    login.run("balsa down")
+    laptop.check_nothing_is_left()
+    login.run("balsa down --delete && docker image rm shop:dev")
+    laptop.log_out()
+    laptop.await_logout()
+
+
+def ssh(laptop: Laptop) -> None:
+    """From a login by SSH, with Podman; the cluster outlives the logout, and its crash leaves nothing."""
+    shell = laptop.log_in()
+    shell.run("balsa doctor", ENFORCED, "✓ logout", START_PODMAN)
+    shell.run(START_PODMAN)
+    shell.run("podman build --quiet --tag shop:dev /opt/guest/shop")
+    shell.run(f"balsa up {SMALLEST}")
+    _deploy(shell, MEMORY_MAX, CPU_MAX)
+    _exceed_limit(shell)
+    laptop.log_out()
+    laptop.root.until(f"sh -c 'loginctl show-user {USER} --property=State | grep closing'")
+    _ask_service(laptop.root)
+    laptop.root.run("kill -KILL $(pgrep --oldest --full 'bin/balsa up')")
+    laptop.check_nothing_is_left()
+    laptop.await_logout()
+    laptop.log_in().run("balsa down --delete")
+    laptop.log_out()
+    laptop.await_logout()
+
+
+def memory_pids(laptop: Laptop) -> None:
+    """With only `memory pids` delegated, as on Ubuntu 22.04; the command that doctor prints adds `cpu`."""
+    laptop.root.run(
+        f"printf '[Service]\\nDelegate=\\nDelegate=memory pids\\n' | install -D /dev/stdin {DELEGATION}"
+    )
+    laptop.root.run("systemctl daemon-reload")
+    login, shell = laptop.log_in(), laptop.open_terminal()
+    said = shell.run("balsa doctor", "! cgroups   cgroup v2 without the cpu controller")
+    shell.run("docker build --quiet --tag shop:dev /opt/guest/shop")
+    shell.run(f"balsa up {SMALLEST}")
+    _deploy(shell, MEMORY_MAX)
+    _exceed_limit(shell)
+    shell.run("balsa down --delete")
+    laptop.check_nothing_is_left()
+    laptop.close_terminal()
+    laptop.log_out()
+    laptop.await_logout()
+    laptop.root.run(next(line for line in said.splitlines() if DELEGATION in line).partition("that: ")[2])
+    laptop.log_in()
+    login.run("balsa doctor", ENFORCED)
+    laptop.log_out()
+    laptop.root.run(f"rm {DELEGATION} && systemctl daemon-reload")
+    laptop.await_logout()
+
+
+def root(laptop: Laptop) -> None:
+    """As root by sudo in a terminal's scope; `balsa run` ends with the process that owns the cluster."""
+    laptop.root.run(f"echo '{USER} ALL=(ALL) NOPASSWD: ALL' > /etc/sudoers.d/{USER}")
+    laptop.log_in()
+    shell = laptop.open_terminal()
+    shell.send("exec sudo bash /opt/guest/shell.sh")
+    shell.read_until("READY")
+    shell.prompt = "root@terminal#"
+    shell.run("balsa doctor", ENFORCED)
+    shell.run("docker build --quiet --tag shop:dev /opt/guest/shop")
+    shell.run(f"balsa up {SMALLEST}")
+    _deploy(shell, MEMORY_MAX, CPU_MAX)
+    _exceed_limit(shell)
+    shell.run("systemctl list-units --no-legend 'balsa*'", "Balsa cluster in")
+    shell.run("balsa down --delete")
+    laptop.check_nothing_is_left()
+    shell.run(f"balsa run {SMALLEST} --nodes 0 -- sh -c 'kill -KILL $PPID'; echo status $?", "status 137")
+    laptop.check_nothing_is_left()
+    shell.send("exit")
+    laptop.root.run("wait $terminal")
+    laptop.log_out()
+    laptop.await_logout()
+
+
+def runtime(laptop: Laptop) -> None:
+    """The runtime alone: with cgroups, and with the watch on resident memory that stands in for them."""
+    laptop.root.run("uname -srm")
+    laptop.root.run(RUNTIME, "limits by cgroup v2", *RUNTIME_WORKS)
+    hidden = f"unshare --mount sh -c 'mount -t tmpfs -o ro none /sys/fs/cgroup && {RUNTIME}'"
+    laptop.root.run(hidden, "limits by a watch", *RUNTIME_WORKS)
+
+
+def _deploy(shell: Shell, *limits: str) -> None:
+    shell.run('eval "$(balsa env)"')
+    shell.until("kubectl apply --filename /opt/guest/shop.yaml")
+    shell.until("kubectl wait deployment/shop --for=condition=Available")
+    _ask_service(shell)
+    files = " ".join(f"/sys/fs/cgroup/{each}" for each in ("memory.max", "cpu.max")[: len(limits)])
+    shell.until(f"kubectl exec deployment/shop -- /busybox cat {files}", *limits)
+
+
+def _ask_service(shell: Shell) -> None:
+    shell.until("curl --silent --show-error --fail --max-time 30 127.0.0.1:30080/Dockerfile", "FROM scratch")
+
+
+def _exceed_limit(shell: Shell) -> None:
+    ended = ".status.containerStatuses[0].state.terminated"
+    shell.until("kubectl apply --filename /opt/guest/greedy.yaml")
+    shell.until(f"kubectl wait pod/greedy '--for=jsonpath={{{ended}.exitCode}}=137'")
+    shell.until("kubectl get pods --output wide", "OOMKilled")
+
+
+Scenario = Callable[[Laptop], None]
+SCENARIOS: dict[str, dict[str, Scenario]] = {
+    "amd64": {"terminal": terminal, "ssh": ssh, "memory-pids": memory_pids, "root": root, "runtime": runtime},
+    "arm64": {"runtime": runtime},
+}
