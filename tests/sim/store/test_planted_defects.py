@@ -1,6 +1,6 @@
 """The simulation finds the defects of `mutations`.
 
-Each is tried first with a seed that found it. A change to the store or to the simulation can shift what a seed does;
+Each is tried first with a seed that found it. A change to the store or the simulation can shift what a seed does;
 then the search goes on, and `python -m tests.sim.store --mutations NAME` tells the seed to put here.
 """
 
