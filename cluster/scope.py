@@ -16,6 +16,8 @@ from __future__ import annotations
 import contextlib
 import os
 import re
+import socket
+import struct
 import subprocess
 import time
 from pathlib import Path
@@ -25,6 +27,7 @@ from node.runtime.process.shim import cgroups
 
 SYSTEMD_BOOTED = Path("/run/systemd/system")  # sd_booted(3)
 RUNTIME_DIRECTORIES = Path("/run/user")
+SYSTEM_BUS = Path("/run/dbus/system_bus_socket")
 MANAGER = ("org.freedesktop.systemd1", "/org/freedesktop/systemd1", "org.freedesktop.systemd1.Manager")
 LEAF = "supervisor"
 LOGIN_SCOPE = re.compile(r"session-\w+\.scope")
@@ -44,6 +47,7 @@ def enter(description: str) -> str:
         raise NoScope("this machine does not run systemd")
     if not limits.is_unified():
         raise NoScope("this machine uses cgroup v1")
+    _check_bus()
     unit = f"balsa-{os.getpid()}.scope"
     _call("StartTransientUnit", "ssa(sv)a(sa(sv))", unit, "fail", *_properties(description), "0")
     _await_move(unit)
@@ -96,16 +100,30 @@ def _properties(description: str) -> list[str]:
     return [str(len(properties)), *(word for each in properties for word in each)]
 
 
+def _bus() -> Path:
+    """Ignore the environment: cron sets none, `su` keeps another user's, and a desktop may have two buses."""
+    uid = os.geteuid()
+    return RUNTIME_DIRECTORIES / f"{uid}/bus" if uid else SYSTEM_BUS
+
+
+def _check_bus() -> None:
+    """Refuse a manager outside our PID namespace: there our PID is another process's, which it would move."""
+    with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_NONBLOCK) as connection:
+        try:
+            connection.connect(str(_bus()))
+        except OSError as error:
+            raise NoScope(f"systemd cannot be reached at {_bus()}: {error.strerror}") from error
+        credentials = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, struct.calcsize("iII"))
+    if struct.unpack("iII", credentials)[0] == 0:
+        raise NoScope("systemd runs outside this PID namespace")
+
+
 def _call(method: str, *arguments: str) -> None:
     """Call a method of the manager by busctl, which comes with systemd and has a time-out of its own."""
-    uid = os.geteuid()
-    command = ["busctl", "--user" if uid else "--system", "call", "--", *MANAGER, method, *arguments]
-    # `su` and cron set no XDG_RUNTIME_DIR or keep another user's, and a desktop may have a bus without systemd.
-    environment = {**os.environ, "DBUS_SESSION_BUS_ADDRESS": f"unix:path={RUNTIME_DIRECTORIES}/{uid}/bus"}
+    options = [f"--address=unix:path={_bus()}", "--allow-interactive-authorization=no"]
+    command = ["busctl", *options, "call", "--", *MANAGER, method, *arguments]
     try:
-        done = subprocess.run(
-            command, env=environment, stdin=subprocess.DEVNULL, capture_output=True, errors="replace"
-        )
+        done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, errors="replace")
     except OSError as error:
         raise NoScope(f"cannot run busctl: {error.strerror}") from error
     if done.returncode:

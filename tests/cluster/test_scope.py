@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import os
+import socket
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -12,12 +14,17 @@ from node.runtime.process import limits
 
 
 @pytest.fixture
-def busctl(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+def busctl(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
     monkeypatch.setattr(scope, "SYSTEMD_BOOTED", tmp_path)
     monkeypatch.setattr(limits, "is_unified", lambda: True)
     monkeypatch.setattr(limits, "own_group", lambda: tmp_path / "terminal.scope")
     monkeypatch.setenv("PATH", str(tmp_path))
-    return tmp_path / "busctl"
+    monkeypatch.chdir(tmp_path)  # the path of a socket is short
+    monkeypatch.setattr(scope, "_bus", lambda: Path("bus"))
+    with socket.socket(socket.AF_UNIX) as bus:
+        bus.bind("bus")
+        bus.listen()
+        yield tmp_path / "busctl"
 
 
 @pytest.mark.parametrize(
@@ -33,6 +40,11 @@ def test_without_a_scope_the_supervisor_goes_on_and_knows_why(busctl: Path, scri
         busctl.write_text(f"#!/bin/sh\n{script}\n")
         busctl.chmod(0o755)
     assert reason in scope.settle("a cluster")
+
+
+def test_a_user_without_a_manager(busctl: Path) -> None:
+    busctl.with_name("bus").unlink()
+    assert scope.settle("a cluster").startswith("none: systemd cannot be reached at bus")
 
 
 def test_a_machine_without_systemd_is_not_asked(busctl: Path, monkeypatch: pytest.MonkeyPatch) -> None:
