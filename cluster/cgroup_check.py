@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from cluster import fork, scope
-from cluster.finding import Finding, remedy
+from cluster.finding import AS_ROOT, Finding, remedy
 from node.runtime.interface import Resources
 from node.runtime.process import limits
 from node.runtime.process.shim import cgroups
@@ -78,7 +78,7 @@ def describe(trial: Trial, machine: Machine) -> Finding:
 def _remedies(trial: Trial, machine: Machine) -> list[str]:
     if not machine.has_systemd:
         in_container = "in a container, start that with docker run --privileged --cgroupns=host"
-        return [remedy(in_container if machine.is_root else "start the cluster as root: sudo balsa up")]
+        return [remedy(in_container if machine.is_root else f"start the cluster as root: {AS_ROOT}")]
     if machine.controllers is None:
         return [remedy("boot with systemd.unified_cgroup_hierarchy=1 on the kernel's command line")]
     if off := [f"cgroup_enable={each}" for each in trial.missing if each not in machine.controllers]:

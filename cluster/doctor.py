@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 
 from cluster import cgroup_check, fork
-from cluster.finding import Finding, remedy
+from cluster.finding import AS_ROOT, Finding, remedy
 from cluster.home import Home
 from cluster.kubectl_check import kubectl
 from cluster.network import HOW
@@ -101,7 +101,7 @@ def _namespace_remedies() -> tuple[str, ...]:
             f"sudo sysctl {' '.join(settings)}"
         ), "a line in /etc/sysctl.d/balsa.conf makes that last"
     in_container = "in a container, start that with docker run --privileged"
-    return (remedy(in_container if os.geteuid() == 0 else f"sudo balsa up; {in_container}"),)
+    return (remedy(in_container if os.geteuid() == 0 else f"{AS_ROOT}; {in_container}"),)
 
 
 def _services() -> Iterator[Finding]:

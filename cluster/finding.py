@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass
 
+AS_ROOT = 'sudo "$(command -v balsa)" up'  # sudo has a PATH of its own
+
 
 @dataclass(frozen=True, slots=True)
 class Finding:

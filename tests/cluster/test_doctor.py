@@ -155,7 +155,7 @@ ALL = ["cpu", "memory", "pids"]
             Trial("", ["memory"]), Machine(False, True, ["cpu"]), "cgroup_enable=memory", id="kernel"
         ),
         pytest.param(Trial("", ["cpu"]), Machine(False, True, None), "unified_cgroup_hierarchy=1", id="v1"),
-        pytest.param(Trial("", ["cpu"]), Machine(False, False, ALL), "sudo balsa up", id="no systemd"),
+        pytest.param(Trial("", ["cpu"]), Machine(False, False, ALL), "as root: sudo", id="no systemd"),
         pytest.param(Trial("", ["cpu"]), Machine(True, False, ALL), "--privileged", id="container"),
     ],
 )
