@@ -15,7 +15,8 @@ ENFORCED = "✓ cgroups   cgroup v2: limits of memory and CPU are enforced"
 MEMORY_MAX, CPU_MAX = "67108864", "50000 100000"  # of guest/shop.yaml
 DELEGATION = "/etc/systemd/system/user@.service.d/delegate.conf"
 START_PODMAN = "systemctl --user enable --now podman.socket"
-RUNTIME = "PYTHONPATH=$(echo /opt/venv/lib/*/site-packages/balsa_cluster/_lib) python /opt/guest/runtime.py"
+MODULES = "PYTHONPATH=$(echo /opt/venv/lib/*/site-packages/balsa_cluster/_lib)"
+RUNTIME = f"{MODULES} python /opt/guest/runtime.py"
 RUNTIME_WORKS = ("plain: may unshare", "seccomp: may not unshare", "greedy: OOMKilled 137")
 
 
@@ -24,13 +25,19 @@ class Laptop:
         self._shells = shells
         self.root = shells["root"]
 
-    def log_in(self, user: str = USER) -> Shell:
+    def log_in(self) -> Shell:
         """Return a shell in the scope of a login by SSH."""
-        return self._open("login", user, "")
+        return self._open("login", f"ssh {USER}@localhost")
 
     def open_terminal(self) -> Shell:
         """Return a shell where a desktop's terminal runs: in a scope of the user's systemd, in app.slice."""
-        return self._open("terminal", USER, "systemd-run --user --scope --quiet --unit=terminal ")
+        return self._open(
+            "terminal", f"ssh {USER}@localhost systemd-run --user --scope --quiet --unit=terminal"
+        )
+
+    def start_service(self) -> Shell:
+        """Return a shell of the user in a service of the system, without a login. `log_out` ends it."""
+        return self._open("login", f"runuser --user {USER} --")
 
     def log_out(self) -> None:
         self._shells["login"].send("exit")
@@ -48,12 +55,11 @@ class Laptop:
         """Wait for the end of the user's systemd, so that the next scenario gets a new one."""
         self.root.until("test ! -e /run/user/1000")
 
-    def _open(self, port: str, user: str, wrapper: str) -> Shell:
-        ssh = f"ssh {user}@localhost {wrapper}bash /opt/guest/shell.sh"
-        self.root.run(f"{ssh} <>/dev/virtio-ports/{port} >&0 2>&0 & {port}=$!")
+    def _open(self, port: str, wrapper: str) -> Shell:
+        self.root.run(f"{wrapper} bash /opt/guest/shell.sh <>/dev/virtio-ports/{port} >&0 2>&0 & {port}=$!")
         shell = self._shells[port]
         shell.read_until("READY")
-        shell.prompt = f"{user}@{port}$"
+        shell.prompt = f"{USER}@{port}$"
         shell.run("cat /proc/self/cgroup")
         return shell
 
@@ -78,7 +84,7 @@ def terminal(laptop: Laptop) -> None:
     )
     login.run("balsa down")
     laptop.check_nothing_is_left()
-    login.run("balsa down --delete && docker image rm shop:dev")
+    login.run("balsa down --delete")
     laptop.log_out()
     laptop.await_logout()
 
@@ -86,7 +92,8 @@ def terminal(laptop: Laptop) -> None:
 def ssh(laptop: Laptop) -> None:
     """From a login by SSH, with Podman; the cluster outlives the logout, and its crash leaves nothing."""
     shell = laptop.log_in()
-    shell.run("balsa doctor", ENFORCED, "✓ logout", START_PODMAN)
+    shell.run("docker image rm --force shop:dev && balsa image prune")  # only Podman's may run
+    shell.run("balsa doctor", ENFORCED, "✓ logout", "0 images", START_PODMAN)
     shell.run(START_PODMAN)
     shell.run("podman build --quiet --tag shop:dev /opt/guest/shop")
     shell.run(f"balsa up {SMALLEST}")
@@ -94,17 +101,17 @@ def ssh(laptop: Laptop) -> None:
     _exceed_limit(shell)
     laptop.log_out()
     laptop.root.until(f"sh -c 'loginctl show-user {USER} --property=State | grep closing'")
-    _ask_service(laptop.root)
-    laptop.root.run("kill -KILL $(pgrep --oldest --full 'bin/balsa up')")
+    laptop.log_in().run("balsa status", "node-1")
+    _ask_service(shell)
+    shell.run("kill -KILL $(pgrep --oldest --full 'bin/balsa up')")
     laptop.check_nothing_is_left()
-    laptop.await_logout()
-    laptop.log_in().run("balsa down --delete")
+    shell.run("balsa down --delete")
     laptop.log_out()
     laptop.await_logout()
 
 
 def memory_pids(laptop: Laptop) -> None:
-    """With only `memory pids` delegated, as on Ubuntu 22.04; the command that doctor prints adds `cpu`."""
+    """With only `memory pids` delegated, as on Ubuntu 22.04; a logout ends it; doctor's command adds `cpu`."""
     laptop.root.run(
         f"printf '[Service]\\nDelegate=\\nDelegate=memory pids\\n' | install -D /dev/stdin {DELEGATION}"
     )
@@ -115,14 +122,13 @@ def memory_pids(laptop: Laptop) -> None:
     shell.run(f"balsa up {SMALLEST}")
     _deploy(shell, MEMORY_MAX)
     _exceed_limit(shell)
-    shell.run("balsa down --delete")
-    laptop.check_nothing_is_left()
     laptop.close_terminal()
     laptop.log_out()
     laptop.await_logout()
+    laptop.check_nothing_is_left()
     laptop.root.run(next(line for line in said.splitlines() if DELEGATION in line).partition("that: ")[2])
     laptop.log_in()
-    login.run("balsa doctor", ENFORCED)
+    login.run("balsa doctor && balsa down --delete", ENFORCED)
     laptop.log_out()
     laptop.root.run(f"rm {DELEGATION} && systemctl daemon-reload")
     laptop.await_logout()
@@ -138,6 +144,8 @@ def root(laptop: Laptop) -> None:
     shell.prompt = "root@terminal#"
     shell.run("balsa doctor", ENFORCED)
     shell.run("docker build --quiet --tag shop:dev /opt/guest/shop")
+    enter = "python -c 'from cluster import scope; print(scope.settle(\"\"))'"
+    shell.run(f"{MODULES} unshare --pid --fork --mount-proc {enter}", "outside this PID namespace")
     shell.run(f"balsa up {SMALLEST}")
     _deploy(shell, MEMORY_MAX, CPU_MAX)
     _exceed_limit(shell)
@@ -148,6 +156,23 @@ def root(laptop: Laptop) -> None:
     laptop.check_nothing_is_left()
     shell.send("exit")
     laptop.root.run("wait $terminal")
+    laptop.log_out()
+    laptop.await_logout()
+
+
+def service(laptop: Laptop) -> None:
+    """Without a systemd of the user's own, as on a CI runner: memory is watched; lingering brings cgroups."""
+    shell = laptop.start_service()
+    shell.run("balsa doctor", "! cgroups   a watch on resident memory", "enable-linger")
+    shell.run("docker build --quiet --tag shop:dev /opt/guest/shop")
+    shell.run(f"balsa up {SMALLEST}")
+    _deploy(shell)
+    _exceed_limit(shell)
+    shell.run("balsa down --delete")
+    laptop.check_nothing_is_left()
+    laptop.root.run(f"loginctl enable-linger {USER} && systemctl start user@1000")
+    shell.run("balsa doctor", ENFORCED, "✓ logout")
+    laptop.root.run(f"loginctl disable-linger {USER}")
     laptop.log_out()
     laptop.await_logout()
 
@@ -165,8 +190,9 @@ def _deploy(shell: Shell, *limits: str) -> None:
     shell.until("kubectl apply --filename /opt/guest/shop.yaml")
     shell.until("kubectl wait deployment/shop --for=condition=Available")
     _ask_service(shell)
-    files = " ".join(f"/sys/fs/cgroup/{each}" for each in ("memory.max", "cpu.max")[: len(limits)])
-    shell.until(f"kubectl exec deployment/shop -- /busybox cat {files}", *limits)
+    if limits:
+        files = " ".join(f"/sys/fs/cgroup/{each}" for each in ("memory.max", "cpu.max")[: len(limits)])
+        shell.until(f"kubectl exec deployment/shop -- /busybox cat {files}", *limits)
 
 
 def _ask_service(shell: Shell) -> None:
@@ -182,6 +208,13 @@ def _exceed_limit(shell: Shell) -> None:
 
 Scenario = Callable[[Laptop], None]
 SCENARIOS: dict[str, dict[str, Scenario]] = {
-    "amd64": {"terminal": terminal, "ssh": ssh, "memory-pids": memory_pids, "root": root, "runtime": runtime},
+    "amd64": {
+        "terminal": terminal,
+        "ssh": ssh,
+        "memory-pids": memory_pids,
+        "root": root,
+        "service": service,
+        "runtime": runtime,
+    },
     "arm64": {"runtime": runtime},
 }
