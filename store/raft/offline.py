@@ -120,7 +120,8 @@ def _damage_at_end(disk: Disk, path: Path, found: Scan, state: WalState) -> Corr
     if lost is None and floor <= (term, index):
         return None
     why = f"the log was synced up to entry {floor[1]}, but only the records up to entry {index} are whole"
-    return Corrupted(path, found.end, f"{why}, followed by a tail of {found.tail_bytes} bytes")
+    cure = "when it starts, the member gets the rest from a leader that has it"
+    return Corrupted(path, found.end, f"{why}, followed by a tail of {found.tail_bytes} bytes; {cure}")
 
 
 def _scan(path: Path, data: bytes, number: int, last_batch: int, is_last: bool) -> Scan:
