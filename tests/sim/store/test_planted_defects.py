@@ -35,6 +35,7 @@ FOUND_BY = {
     "damaged-member-votes-by-what-is-left": 5,
     "leader-never-goes-below-the-match": 3,
     "read-without-a-quorum": 25,
+    "read-before-it-is-applied": 22,
     "read-before-the-term-began": 2,
     "vouched-before-the-sync": 46,
     "vouched-among-five": 24,
@@ -43,7 +44,9 @@ FOUND_BY = {
     "proposal-queued-twice": 8,
     "answered-before-the-commit": 0,
     "lease-expired-by-a-follower": 3,
+    "lease-expiry-ignores-renewals": 26,
     "watch-resumed-off-by-one": 0,
+    "watch-forgotten-by-a-snapshot": 26,
 }
 WITHOUT_A_SEED = {
     "B3-acknowledgement-without-term",
@@ -53,10 +56,7 @@ WITHOUT_A_SEED = {
     "commit-of-an-earlier-term",
     "stale-acknowledgement-confirms-reads",
     "overlapping-member-changes",
-    "read-before-it-is-applied",
     "read-ignores-what-is-vouched-for",
-    "lease-expiry-ignores-renewals",
-    "watch-forgotten-by-a-snapshot",
 }
 """Too rare to search for here; `python -m tests.sim.store --mutations` does."""
 
