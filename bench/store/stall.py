@@ -73,6 +73,11 @@ class _Snapshots:
 
 async def measure(cluster: Cluster) -> dict[str, Any]:
     await fill(cluster, b"/large/", KEYS, VALUE_BYTES)
+    return await measure_filled(cluster)
+
+
+async def measure_filled(cluster: Cluster) -> dict[str, Any]:
+    """Overwrite and probe until every member has taken one more snapshot."""
     snapshots = [_Snapshots(directory) for directory in cluster.directories]
     await _until_calm(snapshots)
     before = [len(each.finished) for each in snapshots]
