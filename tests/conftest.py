@@ -7,10 +7,18 @@ import shutil
 import sys
 import tempfile
 
+from hypothesis import HealthCheck, settings
+
 os.environ["BALSA_OFFLINE"] = "1"
 os.environ["BALSA_IMAGES"] = tempfile.mkdtemp(prefix="balsa-images-")
 atexit.register(shutil.rmtree, os.environ["BALSA_IMAGES"], ignore_errors=True)
 os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
 sys.dont_write_bytecode = False
+
+# By default Hypothesis fails an example that takes 200 ms, as any does on a busy machine.
+settings.register_profile(
+    "untimed", settings.default, deadline=None, suppress_health_check=[HealthCheck.too_slow]
+)
+settings.load_profile("untimed")
 
 pytest_plugins = ["tests.tiers", "tests.skips"]

@@ -1,12 +1,13 @@
 """The tiers of the suite, and which test belongs to which.
 
     quick        needs only Python, and starts no server; but `tests/smoke` starts one cluster
-    integration  real stores, API servers, containers and foreign programs, without a whole cluster
+    integration  real stores, API servers, containers and foreign programs, without a whole cluster; long searches
     e2e          whole clusters, one at a time
     upgrade      earlier releases write, and today's code reads
 
 Nobody marks a test. Its tier follows from its folder, or else from the harnesses that its file imports or that its
-fixtures come from. A quick test that starts a server or a foreign program all the same fails.
+fixtures come from. Hypothesis draws other examples in each run, and hundreds of them: its tests are not quick.
+A quick test that starts a server or a foreign program all the same fails.
 """
 
 from __future__ import annotations
@@ -29,10 +30,12 @@ BY_PATH = {
     "chaos": INTEGRATION,
     "cluster/dashboard/test_page.py": INTEGRATION,
     "cluster/test_doctor.py": INTEGRATION,
+    "cluster/past/test_open.py": INTEGRATION,
     "control_plane/apiserver/on_etcd": INTEGRATION,
     "node/images/real_registry": INTEGRATION,
     "node/runtime/cri/test_own_containerd.py": INTEGRATION,
     "node/test_as_user.py": INTEGRATION,
+    "sim/loops": INTEGRATION,
     "sim/store/test_many_seeds.py": INTEGRATION,
     "sim/store/test_planted_defects.py": INTEGRATION,
     "conformance": E2E,
@@ -131,7 +134,8 @@ def tier_of(item: pytest.Item) -> str:
     if tier := _by_path(item.path):
         return tier
     used = _imported_modules(item.module) | _fixture_modules(item)
-    return max((BY_HARNESS.get(each, QUICK) for each in used), key=TIERS.index, default=QUICK)
+    least = INTEGRATION if getattr(item.obj, "is_hypothesis_test", False) else QUICK
+    return max((BY_HARNESS.get(each, least) for each in used), key=TIERS.index, default=least)
 
 
 @cache
