@@ -27,6 +27,7 @@ from certs.ca import CertificateAuthority
 from certs.kubeconfig import KubeConfig
 from tests.kubectl import newest
 from tests.ports import free_port
+from tests.waiting import until
 
 START_TIMEOUT_S = 60.0
 STOP_TIMEOUT_S = 15.0
@@ -152,18 +153,22 @@ class Harness:
 
     def wait_ready(self) -> float:
         """Seconds until /readyz says ok."""
-        began = time.monotonic()
-        while time.monotonic() - began < START_TIMEOUT_S:
-            dead = [process for process in self._processes if process.poll() not in (None, 0)]
-            if dead and self.api_process in dead:
-                break
+
+        def is_ready() -> bool:
+            assert self.api_process is None or self.api_process.poll() in (None, 0), "it has ended"
             try:
-                if self.request("GET", "/readyz").status == 200:
-                    return time.monotonic() - began
+                return self.request("GET", "/readyz").status == 200
             except OSError:
-                pass
-            time.sleep(0.02)
-        raise RuntimeError("not ready:\n" + (self.directory / "apiserver.log").read_text()[-4000:])
+                return False
+
+        began = time.monotonic()
+        try:
+            until(is_ready, timeout_s=START_TIMEOUT_S)
+        except AssertionError as error:
+            raise RuntimeError(
+                "not ready:\n" + (self.directory / "apiserver.log").read_text()[-4000:]
+            ) from error
+        return time.monotonic() - began
 
     def pause_store(self) -> None:
         assert self.store_process is not None
