@@ -41,6 +41,7 @@ DRIVERS = {
     "ceilings": "bench.cluster.ceilings",
     "former-apiserver": "bench.former.apiserver",
     "former-store": "bench.former.store",
+    "former-stall": "bench.store.former_stall",
     "former-start": "bench.former.start",
 }
 

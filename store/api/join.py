@@ -12,6 +12,7 @@ import ssl
 from collections.abc import Sequence
 
 from store.client import StoreClient, StoreError
+from store.component.overload import stretched
 from store.component.process import FatalError
 from store.raft import Join, Member
 
@@ -23,7 +24,7 @@ PAUSE_S = 0.2
 async def ask_cluster(endpoints: Sequence[str], tls: ssl.SSLContext, peer_urls: Sequence[str]) -> Join:
     """Raises FatalError when nobody answers, or the cluster does not know the peer URLs."""
     loop = asyncio.get_running_loop()
-    deadline = loop.time() + TIMEOUT_S
+    deadline = loop.time() + stretched(TIMEOUT_S)
     found: Join | None = None
     why: StoreError | None = None
     while loop.time() < deadline:
@@ -47,7 +48,7 @@ async def ask_cluster(endpoints: Sequence[str], tls: ssl.SSLContext, peer_urls: 
 
 async def _ask(endpoint: str, tls: ssl.SSLContext) -> Join:
     """One member: the list has to be its own as of the entry that it says to be at."""
-    async with StoreClient([endpoint], tls, request_timeout_s=ATTEMPT_TIMEOUT_S) as client:
+    async with StoreClient([endpoint], tls, request_timeout_s=stretched(ATTEMPT_TIMEOUT_S)) as client:
         members = [
             Member(each.id, each.name, tuple(each.peer_urls), tuple(each.client_urls), each.is_learner)
             for each in await client.members()

@@ -19,6 +19,7 @@ from store.api import flags
 from store.client import MemberInfo, StoreClient, StoreError
 from store.component import logs
 from store.component.exits import EXIT_FORGOTTEN
+from store.component.overload import stretched
 from store.component.process import FatalError
 from store.raft.discovery import who_is_there
 from store.raft.disk import OsDisk
@@ -45,7 +46,7 @@ async def take_place(args: argparse.Namespace, tls: ssl.SSLContext) -> None:
     """Have the cluster expect a new member here. Raises FatalError."""
     peer_urls = flags.initial_cluster(args)[args.name]
     try:
-        async with asyncio.timeout(DEADLINE_S):
+        async with asyncio.timeout(stretched(DEADLINE_S)):
             async with StoreClient(await _others(args, tls), tls) as client:
                 await _check_vacant(await _at(client, peer_urls), args.name, tls)
                 while not await _is_expected(client, peer_urls):  # noqa: ASYNC110  # nobody tells us

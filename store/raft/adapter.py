@@ -317,6 +317,10 @@ class Core:
     def postpone_election(self) -> None:
         self._raft._SyncObj__raftElectionDeadline = self._clock() + self.draw_timeout()
 
+    def set_quorum_timeout(self, timeout_s: float) -> None:
+        """Set how long a leader goes on without hearing from a quorum."""
+        self._raft.conf.leaderFallbackTimeout = timeout_s
+
     def forgive_stall(self, stalled_s: float) -> None:
         """This process did not run for a while: what it did not hear meanwhile proves nothing."""
         raft = self._raft

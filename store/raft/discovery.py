@@ -13,6 +13,7 @@ from collections.abc import Sequence
 
 import msgpack
 
+from store.component.overload import stretched
 from store.raft.codec import PROTOCOL_VERSION, FrameReader, decode, encode
 from store.raft.config import Join, RaftConfig
 from store.raft.errors import CannotJoin, ProtocolError
@@ -35,7 +36,7 @@ async def discover(config: RaftConfig) -> Join:
     for _ in range(ROUNDS):
         for url in urls:
             try:
-                async with asyncio.timeout(ATTEMPT_TIMEOUT_S):
+                async with asyncio.timeout(stretched(ATTEMPT_TIMEOUT_S)):
                     join = await _ask(url, config.client_tls)
                 if _knows(join, config):
                     return join
@@ -54,7 +55,7 @@ async def who_is_there(urls: Sequence[str], tls: ssl.SSLContext) -> Join:
     why: Exception | None = None
     for url in urls:
         try:
-            async with asyncio.timeout(ATTEMPT_TIMEOUT_S):
+            async with asyncio.timeout(stretched(ATTEMPT_TIMEOUT_S)):
                 found.append(await _ask(url, tls))
         except (OSError, EOFError, ProtocolError) as error:
             why = error

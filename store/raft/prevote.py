@@ -31,7 +31,7 @@ class Elections:
 
     def __init__(self, member_id: int, election_timeout_s: float, rng: random.Random) -> None:
         self._member_id = member_id
-        self._timeout_s = election_timeout_s
+        self.timeout_s = election_timeout_s
         self._rng = rng
         self._granted: set[int] | None = None  # None: not asking
         self.ballot = rng.getrandbits(32)  # names one asking, so that late answers to another do not count
@@ -46,7 +46,7 @@ class Elections:
         """Between one and two election timeouts; short while the leader is known to be gone."""
         if self.hurried(now):
             return self._rng.uniform(*HURRIED_TIMEOUT_S)
-        return self._rng.uniform(self._timeout_s, 2 * self._timeout_s)
+        return self._rng.uniform(self.timeout_s, 2 * self.timeout_s)
 
     def leader_lost(self, now: float, voters: frozenset[int], leader: int) -> None:
         """The connection to the leader closed."""

@@ -23,6 +23,7 @@ from urllib.parse import urlsplit
 import msgpack
 
 from store.component import faults, logs, tls_layer
+from store.component.overload import stretched
 from store.raft.codec import LENGTH, PROTOCOL_VERSION, FrameReader, Message, decode, encode
 from store.raft.errors import ProtocolError
 from store.raft.greeting import Greeter, Verdict
@@ -35,6 +36,7 @@ DIAL_TIMEOUT_S = 3.0
 REDIAL_S = 0.1
 UNHEARD_S = 1.0
 """After so long without a connection, the member that is to be dialled dials itself."""
+HANDSHAKE_TIMEOUT_S = 60.0  # whoever dials gives up sooner, unless the machine is overloaded
 GREETING_TIMEOUT_S = 5.0
 DEAD_PEER_TIMEOUT_MS = 10_000
 """Data that a peer's kernel does not acknowledge for so long ends the connection (a machine that lost power)."""
@@ -112,7 +114,7 @@ class _Link(asyncio.Protocol):
         self.transport = transport
         _tune(transport.get_extra_info("socket"))
         self.owner._greet(self)
-        self._greeting = asyncio.get_running_loop().call_later(GREETING_TIMEOUT_S, self.abort)
+        self._greeting = asyncio.get_running_loop().call_later(stretched(GREETING_TIMEOUT_S), self.abort)
 
     def data_received(self, data: bytes) -> None:
         self.stats.received_bytes += len(data)
@@ -231,7 +233,7 @@ class PeerTransport:
         places: list[dict[str, Any]] = [{"sock": each} for each in self._listen_sockets]
         if not places:
             places = [dict(zip(("host", "port"), address(url), strict=True)) for url in self._listen_urls]
-        accept = tls_layer.accepting(lambda: _Link(self), self._server_tls, GREETING_TIMEOUT_S)
+        accept = tls_layer.accepting(lambda: _Link(self), self._server_tls, HANDSHAKE_TIMEOUT_S)
         for place in places:
             self._servers.append(await loop.create_server(accept, **place))
         self.set_members(self._members)
@@ -333,7 +335,7 @@ class PeerTransport:
                 return
 
     async def _dial(self, url: str) -> _Link:
-        async with asyncio.timeout(DIAL_TIMEOUT_S):
+        async with asyncio.timeout(stretched(DIAL_TIMEOUT_S)):
             return await tls_layer.connect(_Link(self), *address(url), self._client_tls)
 
     def _greet(self, link: _Link) -> None:

@@ -12,6 +12,7 @@ from store.raft.disk import DiskFaults
 from store.raft.engine import RaftNode
 from tests.store.raft.cluster import Cluster
 from tests.store.raft.toy import Toy
+from tests.waiting import eventually
 
 
 def faults(node: RaftNode) -> FaultyDisk:
@@ -110,3 +111,31 @@ async def test_a_damaged_log_is_refused_and_the_directory_let_go(cluster: Cluste
     for _ in range(2):
         with pytest.raises(Corrupted, match="is corrupt at offset"):
             await RaftNode(cluster.config("a"), Toy()).start()
+
+
+@pytest.mark.parametrize("members", [1, 3])
+async def test_disks_that_are_all_slower_than_an_election_still_commit(
+    cluster: Cluster, members: int
+) -> None:
+    """A leader gives way to a member with a faster disk; where there is none, it has to stay."""
+    cluster.urls = dict(list(cluster.urls.items())[:members])
+    cluster.settings["election_timeout_s"] = 0.2
+    await cluster.start()
+    node = await cluster.leader()
+    for each in cluster.nodes.values():
+        faults(each).faults.slow(0.5)
+    await node.propose(b"until there is a leader that is known to be slow", timeout_s=60)
+    await node.propose(b"and all know it", timeout_s=60)
+    term = node.status().term
+    for number in range(3):
+        await node.propose(b"%d" % number, timeout_s=60)
+        await node.read_index(timeout_s=60)
+    assert node.status().term <= term + 1
+
+
+async def test_a_leader_with_the_only_slow_disk_gives_way(cluster: Cluster) -> None:
+    await cluster.start()
+    slow, fast = await cluster.leader(), await cluster.follower()
+    faults(slow).faults.slow(1.5)
+    await fast.propose(b"x", timeout_s=60)
+    await eventually(lambda: cluster.leader_name not in (None, slow.status().name), "another leader")
