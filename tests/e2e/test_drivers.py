@@ -141,8 +141,8 @@ def test_storage(newest: Kubectl, apply: Run, node: str) -> None:
     assert newest("logs", "writer").split() == ["disk-1", "tmpfs"]
     apply(user("reader", "cat /data/file", volume))
     assert output(newest, "reader") == "written\n"
-    (driver,) = newest.json("get", "csinode", node)["spec"]["drivers"]
-    assert driver["name"] == "disk.example.com"
+    names = [each["name"] for each in newest.json("get", "csinode", node)["spec"]["drivers"]]
+    assert names.count("disk.example.com") == 1  # the cloud's own driver is there too once a test has used it
     newest("delete", "pod", "writer", "reader")
     until(lambda: "NodeUnstageVolume" in newest("logs", "storage"), "the volume is let go")
 
