@@ -42,7 +42,8 @@ def pytest_unconfigure(config: pytest.Config) -> None:
     reporter = config.pluginmanager.get_plugin("terminalreporter")
     if reporter is None or hasattr(config, "workerinput") or not reporter.stats:
         return
-    reasons = Counter(_reason(each) for each in reporter.stats.get("skipped", ()))
+    skipped = map(_reason, reporter.stats.get("skipped", ()))
+    reasons = Counter(each for each in skipped if not _is_allowed(each))
     if line := not_run(None if config.getoption("all_tiers") else config.getoption("tier"), reasons):
         reporter.write_line(line)
 
@@ -60,12 +61,15 @@ def not_run(tier: str | None, reasons: Counter[str]) -> str:
 
 
 def _judged(report: pytest.TestReport, config: pytest.Config) -> pytest.TestReport:
-    if report.skipped and not hasattr(report, "wasxfail") and config.getoption("fail_on_skip"):
-        reason = _reason(report)
-        by_user = ALLOWED_FOR_ROOT if os.geteuid() == 0 else ALLOWED_WITHOUT_ROOT
-        if not any(each in reason for each in ALLOWED | by_user):
-            report.outcome, report.longrepr = "failed", f"a skip that tests/skips.py does not allow: {reason}"
+    is_skip = report.skipped and not hasattr(report, "wasxfail")
+    if is_skip and config.getoption("fail_on_skip") and not _is_allowed(reason := _reason(report)):
+        report.outcome, report.longrepr = "failed", f"a skip that tests/skips.py does not allow: {reason}"
     return report
+
+
+def _is_allowed(reason: str) -> bool:
+    by_user = ALLOWED_FOR_ROOT if os.geteuid() == 0 else ALLOWED_WITHOUT_ROOT
+    return any(each in reason for each in ALLOWED | by_user)
 
 
 def _reason(report: pytest.TestReport) -> str:

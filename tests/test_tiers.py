@@ -69,7 +69,7 @@ def test_a_skip_is_told_in_the_last_line_and_fails_the_gate(run):
     }
     done = run("--tier=quick", more=more)
     assert done.returncode == 0
-    assert done.stdout.splitlines()[-1].startswith("Not run: 3 skipped (2 × no etcd; ")
+    assert done.stdout.splitlines()[-1].startswith("Not run: 2 skipped (2 × no etcd) and ")
     assert done.stdout.endswith("`make test-all` runs them\n")
     done = run("--tier=quick", "--fail-on-skip", "--continue-on-collection-errors", more=more)
     assert done.returncode == 1
