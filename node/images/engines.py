@@ -191,6 +191,8 @@ class _OfMachine(Sequence[Engine]):
 
 def _sockets(environment: Mapping[str, Any]) -> list[Path]:
     home, runtime = Path(environment.get("HOME") or "/"), environment.get("XDG_RUNTIME_DIR")
+    if not runtime and os.geteuid():  # `su`, cron and system services set none
+        runtime = f"/run/user/{os.geteuid()}"
     places = [
         Path("/var/run/docker.sock"),
         home / ".docker/run/docker.sock",

@@ -191,3 +191,8 @@ def test_a_change_of_context_is_followed(tmp_path: Path) -> None:
 
 def test_engines_can_be_turned_off() -> None:
     assert list(engines.of_machine({"BALSA_ENGINES": "off"})) == []
+
+
+def test_the_users_podman_is_found_without_a_login(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(engines.os, "geteuid", lambda: 1234)
+    assert Path("/run/user/1234/podman/podman.sock") in [each.path for each in engines.of_machine({})]
