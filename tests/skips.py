@@ -43,7 +43,7 @@ def pytest_unconfigure(config: pytest.Config) -> None:
     if reporter is None or hasattr(config, "workerinput") or not reporter.stats:
         return
     skipped = map(_reason, reporter.stats.get("skipped", ()))
-    reasons = Counter(each for each in skipped if not _is_allowed(each))
+    reasons = Counter(each.partition(":")[0] for each in skipped if not _is_allowed(each))
     if line := not_run(None if config.getoption("all_tiers") else config.getoption("tier"), reasons):
         reporter.write_line(line)
 

@@ -32,6 +32,7 @@ BY_PATH = {
     "cluster/test_doctor.py": INTEGRATION,
     "cluster/past/test_open.py": INTEGRATION,
     "control_plane/apiserver/on_etcd": INTEGRATION,
+    "control_plane/apiserver/test_egress.py": INTEGRATION,
     "node/agent/eviction/test_on_a_small_disk.py": INTEGRATION,
     "node/images/real_registry": INTEGRATION,
     "node/images/test_sources.py": INTEGRATION,

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import ssl
+import sys
 from pathlib import Path
 
 import pytest
@@ -173,5 +174,7 @@ def test_keys_are_exchanged_over_curves_alone() -> None:
 @pytest.mark.parametrize("curve", ["X25519", "prime256v1", "secp384r1"])
 async def test_a_client_that_knows_one_curve_is_served(trusting: ssl.SSLContext, curve: str) -> None:
     client = client_context_of(ROOT.pem)
+    if curve == "X25519" and sys.version_info < (3, 11, 5):
+        pytest.skip("Python before 3.11.5 cannot choose X25519")
     client.set_ecdh_curve(curve)
     assert await shown(trusting, client) == ()

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import argparse
 import asyncio
-import os
 import signal
 import socket
+import subprocess
+import sys
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -17,9 +18,7 @@ import pytest
 from certs.ca import CertificateAuthority
 from certs.kubeconfig import KubeConfig
 from node.agent import main as node
-from store.component.process import FatalError, Lifecycle
-
-SOON_S = 3.0
+from store.component.process import GRACE_PERIOD_S, FatalError, Lifecycle
 
 
 @pytest.fixture
@@ -50,36 +49,21 @@ def flags(tmp_path: Path, silent: int) -> list[str]:
     ]
 
 
-@pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
 @pytest.mark.parametrize("after_s", [0.0, 0.05, 0.2, 0.6])
-def test_a_signal_while_it_starts_ends_it(flags: list[str], tmp_path: Path, after_s: float) -> None:
-    log = tmp_path / "log"
-    log.touch()  # the child may be gone before it opens it
-    pid = os.fork()
-    if pid == 0:
-        out = os.open(log, os.O_WRONLY | os.O_CREAT, 0o600)
-        os.dup2(out, 1)
-        os.dup2(out, 2)
-        os._exit(node.main(flags))
-    time.sleep(after_s)
-    began = time.monotonic()
-    os.kill(pid, signal.SIGTERM)
-    status = _ended(pid)
-    assert time.monotonic() - began < SOON_S
-    assert status in (0, signal.SIGTERM), log.read_text()  # the latter before it has handlers
-    assert "Traceback" not in log.read_text()
-
-
-def _ended(pid: int) -> int:
-    deadline = time.monotonic() + 30
-    while time.monotonic() < deadline:
-        found, status = os.waitpid(pid, os.WNOHANG)
-        if found:
-            return status
-        time.sleep(0.005)
-    os.kill(pid, signal.SIGKILL)
-    os.waitpid(pid, 0)
-    raise AssertionError("it did not end")
+def test_a_signal_while_it_starts_ends_it(flags: list[str], after_s: float) -> None:
+    """In an interpreter of its own: a fork of this one crashes if an earlier test has left gRPC's threads."""
+    script = "import sys; from node.agent.main import main; print(flush=True); sys.exit(main(sys.argv[1:]))"
+    command = [sys.executable, "-c", script, *flags]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as process:
+        try:
+            process.stdout.readline()
+            time.sleep(after_s)
+            process.terminate()
+            said, _ = process.communicate(timeout=GRACE_PERIOD_S / 2)  # it does not wait that out
+        finally:
+            process.kill()
+    assert process.returncode in (0, -signal.SIGTERM), said  # the latter before it has handlers
+    assert "Traceback" not in said
 
 
 @pytest.mark.parametrize(

@@ -5,6 +5,7 @@ from __future__ import annotations
 import io
 import os
 import platform
+import shutil
 import stat
 import subprocess
 import sys
@@ -177,6 +178,7 @@ def test_modes_times_and_attributes(root: Path) -> None:
         assert (su.st_uid, su.st_gid) == (33, 44)
 
 
+@pytest.mark.skipif(shutil.which("tar") is None, reason="tar is not installed")
 def test_a_sparse_file(root: Path, tmp_path: Path) -> None:
     """Written by GNU tar, in the form that it writes by itself and in the newest one."""
     holes = tmp_path / "holes"
