@@ -130,15 +130,16 @@ async def test_a_read_goes_to_the_next_member(first: bytes) -> None:
         assert (await client.range(b"k")).revision == 7
 
 
-async def test_a_dead_member_costs_little(unused_tcp_port: int) -> None:
+async def test_a_dead_member_costs_little(unused_tcp_port: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    """No wait and no pause comes between its refusal and the next member: each would outlast the call."""
+    monkeypatch.setattr(endpoints, "CONNECT_PATIENCE_S", (60.0,))
+    monkeypatch.setattr(transport, "BACKOFF_FIRST_S", 60.0)
+    monkeypatch.setattr(transport, "BACKOFF_LIMIT_S", 60.0)
     good = Member(answer(200, PUT))
     dead = f"http://127.0.0.1:{unused_tcp_port}"
     async with serving(good) as urls, StoreClient([dead, *urls]) as client:
         _prefer(client, 0)
-        loop = asyncio.get_running_loop()
-        start = loop.time()
-        await client.put(b"k", b"v")
-        assert loop.time() - start < 0.1
+        assert (await client.put(b"k", b"v")).revision == 8
 
 
 async def test_a_paused_member_is_passed_over_by_new_connections() -> None:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import time
 
 import pytest
 
@@ -45,13 +44,14 @@ async def test_all_members_restart_with_all_that_was_acknowledged(cluster: Clust
 
 
 async def test_stopping_the_leader_hands_over_at_once(cluster: Cluster) -> None:
+    cluster.settings["election_timeout_s"] = 120.0  # which nobody waits out
     await cluster.start()
     leader = (await cluster.leader()).status().name
-    began = time.monotonic()
-    await cluster.stop(leader)
-    survivor = next(iter(cluster.nodes.values()))
-    await survivor.propose(b"x")
-    assert time.monotonic() - began < 0.5
+    async with asyncio.timeout(30):
+        await cluster.stop(leader)
+        survivor = next(iter(cluster.nodes.values()))
+        await survivor.propose(b"x")
+    assert await cluster.converged() == [b"x"]
 
 
 async def test_without_a_quorum_proposals_and_reads_time_out_with_the_right_error(cluster: Cluster) -> None:

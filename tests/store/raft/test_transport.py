@@ -167,13 +167,11 @@ async def test_a_partitioned_leader_is_replaced_and_comes_back(cluster: Cluster)
 
 async def test_a_leader_whose_connections_close_is_replaced_at_once(cluster: Cluster) -> None:
     """What the kernel does for a killed process."""
-    cluster.settings = {"election_timeout_s": 5.0}
+    cluster.settings = {"election_timeout_s": 60.0}  # far longer than a proposal waits
     await cluster.start()
     leader = await cluster.leader()
     survivor = await cluster.follower()
-    loop = asyncio.get_running_loop()
     leader._turns.end()
-    began = loop.time()
     await leader.transport.stop()
     await survivor.propose(b"x")
-    assert loop.time() - began < 1.0
+    assert survivor.status().leader_id != leader.status().member_id

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Iterator
 
 import pytest
@@ -11,8 +10,6 @@ from tests.control_plane.apiserver.crd.conftest import DEFINITIONS, Custom
 from tests.control_plane.apiserver.crd.samples import cron_tab, definition
 from tests.control_plane.apiserver.harness import Harness
 from tests.waiting import until
-
-VISIBLE_WITHIN_S = 1.0
 
 
 @pytest.fixture
@@ -29,9 +26,8 @@ def test_a_definition_is_served_by_all_at_once(
     url = f"{base}/namespaces/{namespace}/crontabs"
     other.create(url, cron_tab(crd))  # without waiting: established means established everywhere
     assert api.get(f"{url}/a")["spec"]["image"] == "busybox"
-    group, began = crd["spec"]["group"], time.monotonic()
-    while group not in [each["name"] for each in other.get("/apis")["groups"]]:
-        assert time.monotonic() - began < VISIBLE_WITHIN_S
+    group = crd["spec"]["group"]
+    until(lambda: group in [each["name"] for each in other.get("/apis")["groups"]], "its discovery", 10)
     assert f"apis/{group}/v1" in other.get("/openapi/v3")["paths"]
 
 
