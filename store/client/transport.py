@@ -32,6 +32,7 @@ from store.client.refusals import error_of
 from store.component import faults
 from store.component.deadlines import TIMER_RESOLUTION_S
 from store.component.http_connection import ConnectionClosed, ConnectionLost, Response
+from store.component.overload import stretched
 from store.component.timeouts import AdaptiveTimeout
 
 HEADERS = b"Content-Type: application/json\r\n"
@@ -98,10 +99,9 @@ class Transport:
                 if timeout_s > timeout.least_s:
                     timeout.answered(loop.time() - began)
                 return answer
-            if (
-                failure.code is None and loop.time() >= deadline - TIMER_RESOLUTION_S
-            ):  # silence, not a refusal
-                timeout.expired(timeout_s)
+            if failure.code is None and loop.time() >= limit - TIMER_RESOLUTION_S:  # silence
+                # One silent member says nothing about the others, unless the whole machine is overloaded.
+                timeout.expired(timeout_s if limit == deadline else stretched(timeout.least_s) / 2)
             if isinstance(failure, OutcomeUnknown) and not idempotent:
                 raise failure
             self._failed(endpoint, failure)

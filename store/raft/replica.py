@@ -259,8 +259,7 @@ class Replica:
             self.core.step_down(self.core.term)
 
     def set_election_timeout(self, timeout_s: float) -> None:
-        """Set how long this member waits before it stands, and as a leader for its quorum. Only liveness depends
-        on it: no read or write relies on a timeout."""
+        """Set how long this member waits before it stands, and as a leader for its quorum."""
         self._elections.timeout_s = timeout_s
         self.core.set_quorum_timeout(timeout_s)
 

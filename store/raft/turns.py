@@ -8,8 +8,8 @@ once it is slow, so that the loop goes on serving; the next turn waits for it ei
 are sent: a leader's entries before its own sync, so that all disks work at the same time, and acknowledgements
 before what is committed is applied. Answers to clients need the loop, so it runs before the sync if there are any.
 
-A leader whose disk becomes slower than the election timeout gives way. A member that knows its disk to be slow
-stretches its timeout: so it stands after those with a faster one, and if it is elected all the same, it stays.
+A leader whose disk becomes slower than the election timeout gives way. The timeout itself grows where every
+member is slow (`stretch`).
 
 Who must touch the replica between turns asks `between`. An error in a turn (the disk failed, an invariant broke,
 the state machine raised) is the last thing that happens here: `failed` is told, and ends the turns; nothing is
@@ -27,6 +27,7 @@ from store.component import logs
 from store.raft.config import RaftConfig
 from store.raft.interface import Stopped
 from store.raft.replica import Replica
+from store.raft.stretch import Stretch
 
 SLOW_SYNC_S = 0.004
 """A disk whose syncs take longer on average gets a thread."""
@@ -34,9 +35,6 @@ SYNC_AVERAGE_WEIGHT = 0.1
 OUTLIER_S = 1.25 * SLOW_SYNC_S
 """A longer sync counts as one of this length, unless it outlasts a heartbeat interval: on a busy machine many syncs
 wait for a processor, not for the disk, and a thread would only make the turns longer."""
-SYNCS_PER_TIMEOUT = 4
-"""The election timeout of a member with a slow disk lasts so many of its syncs: its own and a follower's, twice."""
-MOST_STRETCH = 10
 TIMER_SLACK_S = 0.001
 GATHER_ROUNDS = 8
 """After several inputs at once, a turn waits while each round of the loop brings another one, for so many rounds at
@@ -67,8 +65,7 @@ class Turns:
         self._busy = False  # from step to complete: a sync in a thread works on the log
         self._ended = False
         self._sync_average_s = 0.0
-        self._last_sync_s = 0.0
-        self._stretch = 1.0  # of the election timeout
+        self._stretch = Stretch(config.election_timeout_s)
         self._syncing: asyncio.Task[None] | None = None
         self._timer: asyncio.TimerHandle | None = None
         self._timer_at = 0.0
@@ -168,7 +165,7 @@ class Turns:
         try:
             sync = self._loop.run_in_executor(None, self._timed_sync)
             interval_s = self._config.heartbeat_interval_s
-            for _ in range(int(self._stretch * self._config.election_timeout_s / 2 / interval_s)):
+            for _ in range(int(self._stretch.timeout_s / 2 / interval_s)):
                 done, _ = await asyncio.wait([sync], timeout=interval_s)
                 if done:
                     break
@@ -188,19 +185,12 @@ class Turns:
             return
         counted_s = took_s if took_s > self._config.heartbeat_interval_s else min(took_s, OUTLIER_S)
         self._sync_average_s += (counted_s - self._sync_average_s) * SYNC_AVERAGE_WEIGHT
-        if took_s > self._stretch * self._config.election_timeout_s:
+        if took_s > self._stretch.timeout_s:
             _log.warning("the disk is slow", sync_s=round(took_s, 3))
             self._replica.step_down()
-        if took_s > self._config.election_timeout_s / SYNCS_PER_TIMEOUT or self._stretch > 1:
-            self._allow_for(min(took_s, self._last_sync_s))  # one slow sync says little
-        self._last_sync_s = took_s
+        if self._stretch.synced(took_s, self._replica.core.is_leader):
+            self._replica.set_election_timeout(self._stretch.timeout_s)
         self._release()
-
-    def _allow_for(self, sync_s: float) -> None:
-        """A leader's timeout only shrinks: it was elected with the disk that it had then."""
-        most = self._stretch if self._replica.core.is_leader else MOST_STRETCH
-        self._stretch = min(max(1.0, SYNCS_PER_TIMEOUT * sync_s / self._config.election_timeout_s), most)
-        self._replica.set_election_timeout(self._stretch * self._config.election_timeout_s)
 
     def _release(self) -> None:
         replica = self._replica
@@ -230,8 +220,10 @@ class Turns:
         self._timer = self._loop.call_later(max(at - self._clock(), 0.0) + TIMER_SLACK_S, self._ring)
 
     def _ring(self) -> None:
-        self._timer = None
-        if self._clock() < self._turn_at:
+        self._timer, now = None, self._clock()
+        if self._stretch.woke(now, now - self._timer_at):
+            self._replica.set_election_timeout(self._stretch.timeout_s)
+        if now < self._turn_at:
             self._ring_at(self._turn_at)
         else:
             self.wake()

@@ -21,7 +21,7 @@ from store.raft.turns import GATHER_ROUNDS, Turns
 async def test_inputs_of_the_first_turn(arrivals, taken):
     arrived, steps = 0, []
     replica = Mock(step=lambda: steps.append(arrived), must_sync=False, has_more=False, wake_at=60.0)
-    turns = Turns(replica, SimpleNamespace(), lambda: 0.0, lambda: None, pytest.fail)
+    turns = Turns(replica, SimpleNamespace(election_timeout_s=1.0), lambda: 0.0, lambda: None, pytest.fail)
     for count in arrivals:
         for _ in range(count):
             arrived += 1

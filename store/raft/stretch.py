@@ -1,0 +1,49 @@
+"""By how much a member stretches its election timeout, since its disk is slow or its machine overloaded. Pure.
+
+With a fixed timeout, members whose syncs or turns all take longer depose one leader after the other, and each
+election adds to the load. A stretched member also stands later than the others, so that the quickest one leads.
+Only liveness depends on this: no read or write relies on a timeout.
+
+One slow sync or one stall says little (the process may have been suspended), so the shorter of the last two counts.
+"""
+
+from __future__ import annotations
+
+import math
+
+DELAYS_PER_TIMEOUT = 4  # its own and another member's, twice
+MOST_STRETCH = 10
+STALL_MEMORY_S = 20.0
+
+
+class Stretch:
+    def __init__(self, timeout_s: float) -> None:
+        self.timeout_s = self._usual_s = timeout_s
+        self._last_sync_s = self._sync_s = 0.0
+        self._last_stall_s = self._stall_s = 0.0
+        self._stalled_at = self._stall_noted_at = -math.inf
+
+    def synced(self, took_s: float, is_leader: bool) -> bool:
+        """Return whether the timeout has changed. A leader does not stretch it for a disk that became slow after
+        its election: another member may have a faster one."""
+        sync_s, self._last_sync_s = min(took_s, self._last_sync_s), took_s
+        self._sync_s = min(sync_s, self._sync_s) if is_leader else sync_s
+        return self._update()
+
+    def woke(self, now: float, late_s: float) -> bool:
+        """Note how late a timer rang, and return whether the timeout has changed."""
+        if now - self._stall_noted_at > STALL_MEMORY_S:
+            self._stall_s = 0.0
+        if DELAYS_PER_TIMEOUT * late_s > self._usual_s:
+            is_repeated = now - self._stalled_at < STALL_MEMORY_S
+            if is_repeated and (stall_s := min(late_s, self._last_stall_s)) >= self._stall_s:
+                self._stall_s, self._stall_noted_at = stall_s, now
+            self._last_stall_s, self._stalled_at = late_s, now
+        return self._update()
+
+    def _update(self) -> bool:
+        before, wanted_s = self.timeout_s, DELAYS_PER_TIMEOUT * (self._sync_s + self._stall_s)
+        if wanted_s <= self._usual_s == before:
+            return False
+        self.timeout_s = min(max(self._usual_s, wanted_s), MOST_STRETCH * self._usual_s)
+        return self.timeout_s != before
