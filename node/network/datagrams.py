@@ -19,6 +19,24 @@ MAX_WAITING = 16
 Open = Callable[[], Awaitable[socket.socket]]  # a connected socket
 
 
+async def open_endpoint(protocol: asyncio.DatagramProtocol, made: socket.socket) -> asyncio.DatagramTransport:
+    """Hand the socket to the loop. If this is cancelled, the socket is closed: uvloop would go on reading it."""
+    loop = asyncio.get_running_loop()
+    opening = loop.create_task(loop.create_datagram_endpoint(lambda: protocol, sock=made))
+    try:
+        return (await asyncio.shield(opening))[0]
+    except asyncio.CancelledError:
+        opening.add_done_callback(_close_opened)
+        raise
+
+
+def _close_opened(
+    opening: asyncio.Future[tuple[asyncio.DatagramTransport, asyncio.DatagramProtocol]],
+) -> None:
+    if not opening.cancelled() and opening.exception() is None:
+        opening.result()[0].close()
+
+
 class Flow(asyncio.DatagramProtocol):
     """Towards the server, for one client."""
 
@@ -56,8 +74,7 @@ class Flow(asyncio.DatagramProtocol):
         except (OSError, TimeoutError):
             self.closed = True
             return
-        loop = asyncio.get_running_loop()
-        self._transport, _ = await loop.create_datagram_endpoint(lambda: self, sock=made)
+        self._transport = await open_endpoint(self, made)
         for data in self._waiting:
             self._transport.sendto(data)
         self._waiting.clear()

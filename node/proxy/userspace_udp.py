@@ -11,7 +11,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import cast
 
-from node.network.datagrams import Flow, Flows, Open
+from node.network.datagrams import Flow, Flows, Open, open_endpoint
 from node.proxy.balancer import Balancer
 from node.proxy.rules import Backend
 from node.proxy.userspace_tcp import Connect
@@ -30,8 +30,7 @@ class UdpListener(asyncio.DatagramProtocol):
         self._flows: Flows[Address, _ToBackend] = Flows(MAX_FLOWS, FLOW_TIMEOUT_S, self._is_valid)
 
     async def start(self, bound: socket.socket) -> None:
-        loop = asyncio.get_running_loop()
-        self._transport, _ = await loop.create_datagram_endpoint(lambda: self, sock=bound)
+        self._transport = await open_endpoint(self, bound)
         self._flows.start()
 
     async def close(self) -> None:

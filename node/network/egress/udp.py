@@ -11,9 +11,8 @@ import asyncio
 import socket
 import struct
 from collections.abc import Awaitable, Callable
-from functools import partial
 
-from node.network.datagrams import Flow, Flows
+from node.network.datagrams import Flow, Flows, open_endpoint
 from node.network.egress.outside import Outside
 from node.network.relay import Address
 
@@ -77,8 +76,7 @@ class _Pair(Flow):
         outer = await self._outside.connect(destination, socket.SOCK_DGRAM)
         try:
             inner = await self._make_inner(destination, client)
-            loop = asyncio.get_running_loop()
-            self._inner, _ = await loop.create_datagram_endpoint(partial(_FromPod, self), sock=inner)
+            self._inner = await open_endpoint(_FromPod(self), inner)
         except BaseException:
             outer.close()
             raise

@@ -49,6 +49,7 @@ class Node:
     async def stop(self) -> None:
         await self.proxy.stop()
         await self.informers.stop()
+        await self.network.close()
 
     async def ask(self, name: str, address: str = USUAL, by_tcp: bool = False) -> str:
         """The answer's records, its code where it has none, or why there is no answer."""
