@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 from collections import Counter
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 
@@ -18,8 +19,14 @@ ALLOWED = {
     "BALSA_CHECK_PERF=1 runs it": "a benchmark, which has no place among tests",
 }
 """A part of the message of each skip that CI allows, and why it does."""
-ALLOWED_FOR_ROOT = {"root may look everywhere": "tests/node/test_as_user.py runs it as an ordinary user"}
-ALLOWED_WITHOUT_ROOT = {}
+ALLOWED_FOR_ROOT = {"root may look everywhere": "the case exists for an ordinary user only"}
+ALLOWED_WITHOUT_ROOT = {
+    "containerd needs root": "CI runs it as root",
+    "no cgroup can be made": "likewise",
+    "overlays are mounted": "likewise",
+    "namespaces need root or a user namespace": "likewise, and in a user namespace",
+    "one user": "likewise; tests/node/test_as_user.py also lends subordinate IDs",
+}
 MOST_REASONS = 3  # in the last line
 
 
@@ -43,7 +50,9 @@ def pytest_unconfigure(config: pytest.Config) -> None:
     if reporter is None or hasattr(config, "workerinput") or not reporter.stats:
         return
     skipped = map(_reason, reporter.stats.get("skipped", ()))
-    reasons = Counter(each.partition(":")[0] for each in skipped if not _is_allowed(each))
+    reasons = Counter(
+        each.partition(":")[0] for each in skipped if not _names_any(each, ALLOWED | ALLOWED_FOR_ROOT)
+    )
     if line := not_run(None if config.getoption("all_tiers") else config.getoption("tier"), reasons):
         reporter.write_line(line)
 
@@ -68,8 +77,17 @@ def _judged(report: pytest.TestReport, config: pytest.Config) -> pytest.TestRepo
 
 
 def _is_allowed(reason: str) -> bool:
-    by_user = ALLOWED_FOR_ROOT if os.geteuid() == 0 else ALLOWED_WITHOUT_ROOT
-    return any(each in reason for each in ALLOWED | by_user)
+    is_root = os.geteuid() == 0 and Path("/proc/self/uid_map").read_text().split() == [
+        "0",
+        "0",
+        str(2**32 - 1),
+    ]
+    by_user = ALLOWED_FOR_ROOT if is_root else ALLOWED_WITHOUT_ROOT
+    return _names_any(reason, ALLOWED | by_user)
+
+
+def _names_any(reason: str, parts: dict[str, str]) -> bool:
+    return any(each in reason for each in parts)
 
 
 def _reason(report: pytest.TestReport) -> str:

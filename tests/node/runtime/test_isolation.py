@@ -341,16 +341,16 @@ async def test_the_end_of_the_cluster_says_nothing_about_its_containers(
     assert (found.exit_code, found.reason) == (255, "Unknown")
 
 
-async def test_memory_limit(pods: Pods, runtime: ProcessRuntime) -> None:
+async def test_memory_limit(pods: Pods) -> None:
     limited = Resources(memory_limit_bytes=32 * 1024 * 1024)
-    command = ["/usr/bin/python3", "-c", "x = bytearray(200 * 1024 * 1024); print('allocated')"]
+    # It keeps the memory: without cgroups, a peak between two polls goes unseen.
+    script = "import time; x = b'x' * (200 * 1024 * 1024); time.sleep(30); print('allocated')"
+    command = ["/usr/bin/python3", "-c", script]
     if not Path(command[0]).exists():
         pytest.skip("there is no /usr/bin/python3 here")
     status = await pods.run("", command=command, resources=limited)
-    assert status.exit_code != 0
+    assert (status.reason, status.exit_code) == ("OOMKilled", 137)
     assert "allocated" not in log_text(status)
-    if "cgroup" in runtime.isolation().split("limits by ")[1][:6]:
-        assert (status.exit_code, status.reason) == (137, "OOMKilled")
 
 
 def test_a_kernel_without_recursive_read_only_mounts(tmp_path: Path) -> None:
