@@ -16,8 +16,7 @@ from collections.abc import Awaitable, Callable
 
 from control_plane.apiserver.server import HTTPServer
 from store.client.errors import StoreError
-from store.component import logs
-from store.component.timeouts import AdaptiveTimeout
+from store.component import logs, overload
 
 STORE_LOOKS, STORE_LOOK_INTERVAL_S, STORE_LOOK_TIMEOUT_S = 2, 1.0, 2.5
 LONGEST_STORE_LOOK_S = 30.0
@@ -60,7 +59,6 @@ class StoreMonitor:
         self._http = http
         self._ask_store = ask_store
         self._on_store = on_store
-        self._timeout = AdaptiveTimeout(STORE_LOOK_TIMEOUT_S, LONGEST_STORE_LOOK_S)
 
     async def run(self) -> None:
         self._siblings.tell(has_store=True)
@@ -97,7 +95,7 @@ class StoreMonitor:
 
     async def _look(self) -> bool:
         try:
-            async with self._timeout.applied():
+            async with asyncio.timeout(min(overload.stretched(STORE_LOOK_TIMEOUT_S), LONGEST_STORE_LOOK_S)):
                 await self._ask_store()
         except (StoreError, TimeoutError):
             return False

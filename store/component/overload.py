@@ -10,6 +10,7 @@ import time
 from pathlib import Path
 
 MOST_SLOWDOWN = 20.0
+SAMPLE_NS = 50_000_000  # of CPU time, from which the slowdown is measured anew
 _SCHEDSTAT = Path("/proc/self/schedstat")
 
 
@@ -20,16 +21,30 @@ def stretched(timeout_s: float) -> float:
 
 def slowdown() -> float:
     """Estimate how many seconds a process needs to get one second of CPU time."""
-    return min(max(1.0, os.getloadavg()[0] / (os.cpu_count() or 1), _own_slowdown()), MOST_SLOWDOWN)
+    return min(max(1.0, os.getloadavg()[0] / (os.cpu_count() or 1), _run_delay.slowdown()), MOST_SLOWDOWN)
 
 
-def _own_slowdown() -> float:
-    """A cgroup's CPU quota does not show in the load average, but in how long this process had to wait to run."""
-    try:
-        ran_ns, waited_ns = map(int, _SCHEDSTAT.read_text().split()[:2])
-    except (OSError, ValueError):
-        return 1.0
-    return (ran_ns + waited_ns) / ran_ns if ran_ns else 1.0
+class _RunDelay:
+    """How long this process had to wait to run, lately. A CPU quota shows here, and not in the load average."""
+
+    def __init__(self) -> None:
+        self._pid = self._ran_ns = self._waited_ns = 0
+        self._slowdown = 1.0
+
+    def slowdown(self) -> float:
+        try:
+            ran_ns, waited_ns = map(int, _SCHEDSTAT.read_text().split()[:2])
+        except (OSError, ValueError):
+            return 1.0
+        if self._pid != os.getpid():  # a fork counts from zero
+            self._pid, self._ran_ns, self._waited_ns = os.getpid(), 0, 0
+        if ran_ns - self._ran_ns >= SAMPLE_NS:
+            self._slowdown = 1 + (waited_ns - self._waited_ns) / (ran_ns - self._ran_ns)
+            self._ran_ns, self._waited_ns = ran_ns, waited_ns
+        return self._slowdown
+
+
+_run_delay = _RunDelay()
 
 
 class Deadline:

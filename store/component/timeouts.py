@@ -1,9 +1,11 @@
 """Timeouts that follow the peer's speed, as TCP's retransmission timeout does (RFC 6298).
 
 A fixed timeout on a wait that is tried again is too short for ever once the machine is slow enough: every attempt
-is given up just before its answer, and the next one adds to the load. So the timeout doubles whenever it expires,
-and comes back as answers get quick again. While all is well it has its least value, and a failover is as quick as
-that.
+is given up just before its answer, and the next one adds to the load. So the timeout grows when it expires or
+answers are slow, and comes back as they get quick again. While all is well it has its least value.
+
+Silence on an idle machine is rather a partition, and a long wait would only delay the recovery after it. So expiry
+doubles the timeout no further than to twice what the machine's load explains.
 """
 
 from __future__ import annotations
@@ -11,6 +13,8 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+
+from store.component import overload
 
 HEADROOM = 3.0  # over the time of the last answer
 DECAY = 0.75  # for each quick answer: a few among slow ones do not take the headroom away
@@ -23,7 +27,8 @@ class AdaptiveTimeout:
 
     def expired(self, waited_s: float) -> None:
         """Grow from what that wait was given, so that many waits that expire together count as one."""
-        self.seconds = min(max(self.seconds, 2 * waited_s), self._most_s)
+        doubled_s = 2 * min(waited_s, overload.stretched(self.least_s))
+        self.seconds = min(max(self.seconds, doubled_s), self._most_s)
 
     def answered(self, took_s: float) -> None:
         self.seconds = min(max(self.least_s, HEADROOM * took_s, DECAY * self.seconds), self._most_s)

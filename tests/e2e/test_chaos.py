@@ -182,7 +182,7 @@ def test_an_apiserver_that_is_cut_off_reads_nothing(site: Site) -> None:
 def test_an_apiserver_that_is_cut_off_lets_its_watchers_go(site: Site) -> None:
     """On a new connection they find a server that knows what happens."""
     with (
-        socket.create_connection(("127.0.0.1", site.ask.spec.ports["apiserver"]), timeout=40) as plain,
+        socket.create_connection(("127.0.0.1", site.ask.spec.ports["apiserver"]), timeout=90) as plain,
         site.ask.api_context.wrap_socket(plain, server_hostname="localhost") as watch,
         watch.makefile("rb") as answer,
     ):

@@ -111,7 +111,8 @@ async def test_others_know_whether_it_has_the_store(shared):
         assert is_seen_by_others(shared)
 
 
-async def test_a_slow_store_is_not_a_lost_one(shared, monkeypatch):
+async def test_a_store_on_an_overloaded_machine_is_not_a_lost_one(shared, monkeypatch):
+    monkeypatch.setattr(siblings.overload, "slowdown", lambda: 1000)
     monkeypatch.setattr(siblings, "STORE_LOOK_TIMEOUT_S", 0.01)
     async with monitored(shared) as server:
         server.has_store, server.store_delay_s = True, 0.1

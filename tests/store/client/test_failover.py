@@ -18,6 +18,7 @@ from store.client import (
     transport,
 )
 from store.client.errors import from_status
+from store.component import overload
 from tests.waiting import eventually
 
 Handler = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Coroutine[None, None, None]]
@@ -189,6 +190,7 @@ async def test_a_store_that_is_always_too_slow_is_waited_for_in_the_end(
     members: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(transport, "READ_ATTEMPT_S", 0.02)
+    monkeypatch.setattr(overload, "slowdown", lambda: 1000)
     slow = [Member(answer(200, RANGE)) for _ in range(members)]
     for member in slow:
         member.delay_s = 0.2
@@ -207,6 +209,7 @@ async def test_a_watch_stays_with_a_member_that_is_slow_to_give_a_sign_of_life(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(endpoints, "PROBE_TIMEOUT_S", 0.02)
+    monkeypatch.setattr(overload, "slowdown", lambda: 1000)
     member = Member(answer(200, b"{}"))
     member.delay_s = 0.1
 
