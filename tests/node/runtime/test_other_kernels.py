@@ -108,3 +108,20 @@ def test_a_start_is_waited_for_while_it_gets_on(is_slow: bool, monkeypatch: pyte
     assert processes.await_report(reader, 1) == is_slow
     os.close(reader)
     os.close(writer)
+
+
+def test_a_parent_that_another_shim_removes_is_made_again(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The last container of a node takes the node's cgroup with it, while the next one is being created."""
+    group, mkdir, removals = tmp_path / "node" / "container", os.mkdir, [tmp_path / "node"]
+
+    def after_the_other_shim(path: str, mode: int) -> None:
+        if path == str(group) and removals:
+            removals.pop().rmdir()
+        mkdir(path, mode)
+
+    monkeypatch.setattr(os, "mkdir", after_the_other_shim)
+    cgroups.create({"directories": [str(group)], "settings": []})
+    assert group.is_dir()
+    assert not removals

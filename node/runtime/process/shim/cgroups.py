@@ -10,10 +10,12 @@ Where no cgroup limits memory, it also has `"watch": [the container's limit, the
 from __future__ import annotations
 
 import contextlib
+import errno
 import os
 import time
 from typing import Any
 
+MAKE_TRIES = 10
 REMOVE_TRIES = 50
 REMOVE_PAUSE_S = 0.002  # a group is busy until its last process has been reaped
 
@@ -44,10 +46,21 @@ def enter(plan: dict[str, Any], pid: int) -> None:
 
 def create(plan: dict[str, Any]) -> None:
     for directory in plan["directories"]:
-        os.makedirs(directory, exist_ok=True)
+        _make_group(directory)
     for path, value in plan["settings"]:
         with contextlib.suppress(FileNotFoundError):  # not in every kernel
             write(path, value)
+
+
+def _make_group(directory: str) -> None:
+    """Make it with its parents. Until it exists, another pod's shim may remove a parent for being empty."""
+    for tries_left in reversed(range(MAKE_TRIES)):
+        try:
+            os.makedirs(directory, exist_ok=True)
+            return
+        except OSError as error:
+            if not tries_left or error.errno not in (errno.ENOENT, errno.ENODEV):
+                raise
 
 
 def write(path: str, value: str) -> None:
