@@ -16,6 +16,7 @@ ALLOWED = {
     "there the proxy asks for each connection": "likewise",
     "it asks for a version of the API that": "an old kubectl asks for an API that was removed",
     "etcd's library does not count pings": "the case does not exist on a real etcd",
+    "cannot choose X25519": "Debian 12's Python cannot; the two other curves are tried",
     "BALSA_CHECK_PERF=1 runs it": "a benchmark, which has no place among tests",
 }
 """A part of the message of each skip that CI allows, and why it does."""

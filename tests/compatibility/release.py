@@ -6,9 +6,7 @@ import compileall
 import os
 import subprocess
 import sys
-import tarfile
 from dataclasses import dataclass
-from io import BytesIO
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -57,8 +55,7 @@ def is_known(commit: str) -> bool:
 def take(format_: int, directory: Path) -> Release:
     archive = ["git", "-C", str(ROOT), "archive", COMMITS[format_]]
     packed = subprocess.run(archive, capture_output=True, check=True).stdout
-    with tarfile.open(fileobj=BytesIO(packed)) as files:
-        files.extractall(directory, filter="data")
+    subprocess.run(["tar", "-x", "-C", str(directory)], input=packed, check=True)
     for package in PACKAGES:  # or a dozen processes would each do it, at the same time
         compileall.compile_dir(directory / package, quiet=1)
     return Release(directory, format_)
