@@ -180,13 +180,15 @@ def test_an_apiserver_that_is_cut_off_reads_nothing(site: Site) -> None:
 
 
 def test_an_apiserver_that_is_cut_off_lets_its_watchers_go(site: Site) -> None:
-    """On a new connection they find a server that knows what happens."""
+    """The watch ends instead of staying silent. This server is the only one, so it keeps its connections."""
     with (
         socket.create_connection(("127.0.0.1", site.ask.spec.ports["apiserver"]), timeout=90) as plain,
         site.ask.api_context.wrap_socket(plain, server_hostname="localhost") as watch,
         watch.makefile("rb") as answer,
     ):
-        watch.sendall(b"GET /api/v1/secrets?watch=true HTTP/1.1\r\nHost: localhost\r\n\r\n")
+        watch.sendall(
+            b"GET /api/v1/secrets?watch=true HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n"
+        )
         assert b" 200 " in answer.readline()
         with site.fault("partition apiserver-1"):
             assert answer.read().endswith(b"\r\n0\r\n\r\n")
