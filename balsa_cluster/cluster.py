@@ -97,7 +97,9 @@ class Cluster(Namespace):
 
     def namespace(self, name: str, timeout_s: float = TIMEOUT_S) -> Namespace:
         """Of this name, made if there is none, and ready for pods."""
-        self.apply({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}})
+        # Applied to one that exists, this would take away the labels that the test has applied.
+        if all(each["metadata"]["name"] != name for each in self.list("namespaces")):
+            self.apply({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}})
         made = Namespace(name, self._balsa, self._kinds)
         made.wait("serviceaccount/default", "created", timeout_s)
         return made

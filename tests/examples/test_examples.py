@@ -64,6 +64,7 @@ def test_a_controller_goes_on_without_its_api_server(balsa_cluster: Cluster) -> 
             )
             balsa_cluster.kill("apiserver-2")
             balsa_cluster.namespace(name).wait("resourcequota/team", timeout_s=30)
+            assert balsa_cluster.get(f"namespace/{name}")["metadata"]["labels"]["team"] == name
 
 
 # A chart
