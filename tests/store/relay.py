@@ -26,6 +26,7 @@ class Relays:
         self.cluster = cluster
         self._held: BalsaMember | None = None
         self._inbound: dict[asyncio.StreamWriter, bytes] = {}  # what waits for the held member
+        self._broken: set[asyncio.StreamWriter] = set()  # what the held member sent there was lost
         self._tasks: set[asyncio.Task[None]] = set()
 
     def hold(self, member: BalsaMember) -> None:
@@ -40,7 +41,9 @@ class Relays:
             writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, RESET_ON_CLOSE)
             writer.close()
         await asyncio.gather(*(each.wait_closed() for each in inbound), return_exceptions=True)
-        self._held, self._inbound = None, {}
+        for writer in self._broken:  # or it would stay open and carry nothing for ever
+            writer.transport.abort()
+        self._held, self._inbound, self._broken = None, {}, set()
 
     def accept(
         self, target: BalsaMember, port: int, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
@@ -84,6 +87,10 @@ class Relays:
                     self._inbound[writer] = self._inbound.get(writer, b"") + data
                 elif not was_held:
                     writer.write(data)
+                elif source is self._held:
+                    self._broken.add(writer)
+                else:
+                    break
         if target is not self._held:
             writer.close()
 

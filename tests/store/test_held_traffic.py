@@ -13,6 +13,7 @@ from tests.waiting import TIMEOUT_S, eventually
 from .conftest import TlsFiles, wait_ready
 from .relay import Relays, relayed_cluster
 
+ELECTION_TIMEOUT_S = 45  # on a busy machine, members stretch their own to as much as 20 s
 ROUNDS = 3
 """The kernel decides whether the end of a connection is read in the same turn as its last data."""
 
@@ -48,7 +49,7 @@ async def _put_while_held(relays: Relays, key: bytes) -> int | None:
         await wait_ready(own)
         relays.hold(leader)
         put = asyncio.create_task(own.put(key, b"v"))
-        await eventually(is_deposed, "the leader steps down and has a successor")
+        await eventually(is_deposed, "the leader steps down and has a successor", ELECTION_TIMEOUT_S)
         await wait_ready(rest)  # the successor's first entry is committed
         await rest.put(b"other", b"")  # and what is held says so
         leader.process.send_signal(signal.SIGSTOP)  # so that it finds everything at once
