@@ -1,4 +1,4 @@
-"""How much slower than usual this machine is, for waits that are not tried again and so cannot learn it.
+"""How much slower than usual this machine is: it stretches single waits, and bounds how far retried ones grow.
 
 Only the standard library is used, so that a cluster can be stopped where nothing is installed any more.
 """
