@@ -16,6 +16,9 @@ CHECKOUT = Path(__file__).resolve().parents[1]
 
 def main() -> int:
     sys.path.insert(0, str(INSTALLED if INSTALLED.is_dir() else CHECKOUT))
+    from balsa_compat import hook
+
+    hook.install(adapts=False)
     from cluster.cli import main as run
 
     return run()

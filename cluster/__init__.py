@@ -2,3 +2,7 @@
 
 It knows no more of the parts than their flags: everything it starts can be started by hand.
 """
+
+from balsa_compat import hook
+
+hook.install()  # the names of earlier releases

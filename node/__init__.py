@@ -1,0 +1,15 @@
+"""A node: the kubelet's work, a container runtime, the pod network and the service proxy.
+
+agent/    the kubelet: pods, status, probes, volumes, eviction, the kubelet API
+runtime/  containers: the runtime `process`, and `cri` for containerd and others
+images/   registries and other sources, unpacked layers, garbage collection
+network/  pod addresses and links, egress, NetworkPolicies
+proxy/    the service proxy
+dns/      the DNS server of each node
+ingress/  the controller and proxy of Ingresses and Gateways
+hollow/   many simulated nodes in one process
+"""
+
+from balsa_compat import hook
+
+hook.install()  # the names of earlier releases

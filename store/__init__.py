@@ -1,0 +1,13 @@
+"""The store: a replicated key-value store that speaks etcd's v3 API.
+
+api/        the server: etcd's API as JSON and gRPC, and the state machine behind it
+raft/       consensus: the replicated log, its file, elections, snapshots
+mvcc/       keys and revisions; lease/, watch/ and auth/ hold the rest of the replicated state
+bbolt/      the file format of etcd's snapshots
+client/     a client, which works with a real etcd too
+component/  what all of Balsa's processes share: flags, logs, health, metrics, TLS
+"""
+
+from balsa_compat import hook
+
+hook.install()  # the names of earlier releases

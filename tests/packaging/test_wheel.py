@@ -14,7 +14,7 @@ import pytest
 from tests import leftovers
 
 ROOT = Path(__file__).resolve().parents[2]
-FOLDERS = ("certs", "store", "control_plane", "node", "cluster")
+FOLDERS = ("balsa_compat", "certs", "store", "control_plane", "node", "cluster")
 BOOT = "import sys; from balsa_cluster.command import main; sys.exit(main())"
 SMALL = ("--nodes=1", "--stores=1", "--apiservers=1", "--schedulers=1", "--controller-managers=1")
 
