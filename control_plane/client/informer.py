@@ -208,9 +208,7 @@ class Informer:
     async def _do_without(self, error: StatusError) -> None:
         """A kube-apiserver forbids what it does not serve to all whose role does not name it."""
         if not self._without:
-            log.info(
-                "going on without a kind that need not be there", resource=str(self.gvr), why=error.message
-            )
+            log.info("continuing without an optional resource", resource=str(self.gvr), why=error.message)
         self._without = True
         await self._replace(())
         self._synced.set()

@@ -157,7 +157,7 @@ class Access:
         try:
             answer = await self._review(kind, review)
         except (StatusError, ClientError) as error:
-            log.warning("a caller of the kubelet API cannot be judged", review=name, error=str(error))
+            log.warning("cannot review a caller of the kubelet API", review=name, error=str(error))
             return None
         found: Obj = answer.get("status") or {}
         return found

@@ -33,8 +33,8 @@ def add(flags: Parser) -> None:
         "--pull",
         choices=[str(mode) for mode in PullMode],
         default=str(PullMode.AUTO),
-        help="when containers run this machine's programs instead of their image: when no registry can be reached "
-        "(auto), never (always), or always (off)",
+        help="auto pulls images, and runs this machine's programs where no registry can be reached; "
+        "always runs images only; off pulls nothing and runs this machine's programs",
     )
     _add_collection(flags)
 

@@ -296,7 +296,7 @@ def _network_flags(flags: Parser) -> None:
         "--proxy-mode",
         choices=["userspace", "nftables", "none"],
         default="nftables",
-        help="who leads connections to services: this process, or the packet filter of the node's own network",
+        help="what routes connections to services: this process, or nftables in the node's network namespace",
     )
 
 

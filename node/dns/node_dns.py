@@ -133,6 +133,6 @@ class NodeDns:
         for view, resolver in (("cluster", self._of_cluster), ("host", self._of_host)):
             for rcode, count in resolver.metrics():
                 yield f'balsa_dns_responses_total{{view="{view}",rcode="{rcode}"}} {count}\n'
-        yield "# HELP balsa_dns_forwarded_total Questions that the host's name servers were asked\n"
+        yield "# HELP balsa_dns_forwarded_total Queries forwarded to the host's name servers\n"
         yield "# TYPE balsa_dns_forwarded_total counter\n"
         yield f"balsa_dns_forwarded_total {self._forwarder.asked}\n"

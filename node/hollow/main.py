@@ -40,7 +40,7 @@ def parser() -> Parser:
     add("--kubeconfig", required=True, metavar="FILE", help="kubeconfig file for the API server")
     add("--count", type=int, required=True, metavar="N", help="number of nodes")
     add("--name-prefix", default="hollow-", help="prefix of the nodes' names, followed by a number")
-    add("--cpus", type=int, default=32, help="number of processors of each node")
+    add("--cpus", type=int, default=32, help="number of CPUs of each node")
     add("--memory", default="256Gi", metavar="QUANTITY", help="memory of each node")
     add("--max-pods", type=int, default=110, help="largest number of pods on each node")
     add(
@@ -95,7 +95,7 @@ async def _run(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
         await informers.start()
         renewal = asyncio.create_task(keep_renewed(client, args.kubeconfig))
         tasks = [asyncio.create_task(nodes.run(), name="nodes"), asyncio.create_task(pods.run(), name="pods")]
-        log.info("playing nodes", count=args.count)
+        log.info("simulating nodes", count=args.count)
         try:
             await lifecycle.until_stopped(*tasks)
         finally:

@@ -97,7 +97,7 @@ class Archive:
             if isinstance(found, Manifest):
                 return found
             wanted = found
-        raise Damaged("the index of the image leads to other indexes only")
+        raise Damaged("the index of the image refers to other indexes only")
 
     def _document(self, name: str) -> Any:
         try:

@@ -111,7 +111,7 @@ class Puller:
             if isinstance(found, Manifest):
                 return found
             digest = found.digest
-        raise Damaged("the index of the image leads to other indexes only")
+        raise Damaged("the index of the image refers to other indexes only")
 
     async def _layer(
         self,

@@ -145,7 +145,7 @@ class Tree:
         try:
             os.link(target, place, follow_symlinks=False)
         except FileNotFoundError as error:
-            raise Damaged(f"the hard link {entry.name!r} leads to no file of its layer") from error
+            raise Damaged(f"the hard link {entry.name!r} points to no file of its layer") from error
 
     def _white_out(self, parent: str, name: str) -> None:
         if name == OPAQUE:

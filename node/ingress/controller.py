@@ -136,7 +136,7 @@ class IngressController:
             is_there = self._secrets.get(namespace, name) is not None
             why = f"Secret {name} has no certificate and key that fit" if is_there else MISSING.format(name)
             for key in served.wanted_by[host]:
-                text = f"{host or 'every host'} has a certificate of the cluster's own authority: {why}"
+                text = f"{host or 'every host'} has a certificate signed by the cluster's CA: {why}"
                 served.problems[key].append(Problem("CertificateNotUsed", text))
         self._certificates.use(pairs)
 

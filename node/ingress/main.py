@@ -35,7 +35,7 @@ def parser() -> Parser:
         "--address",
         default="",
         metavar="IP",
-        help="address of 127.0.0.0/8 that has the ports 80 and 443 too, where this machine gives them away",
+        help="address of 127.0.0.0/8 at which to listen on ports 80 and 443 too, if this user may bind them",
     )
     add(
         "--cluster-signing-cert-file",

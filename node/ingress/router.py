@@ -32,7 +32,7 @@ class Router:
         table = self.tables.get(entrance.listener)
         route = table.find(asked) if table is not None else None
         if route is None:
-            return Answer(404, f"no rule leads {entrance.scheme}://{request.host}{asked.path} to a service")
+            return Answer(404, f"no rule routes {entrance.scheme}://{request.host}{asked.path} to a service")
         if route.refusal is not None:
             return Answer(*route.refusal)
         if route.redirect is not None:

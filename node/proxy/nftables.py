@@ -125,7 +125,7 @@ class Nftables:
         try:
             await self._in_node(partial(kernel.apply, change, sockets))
         except (FilterError, OSError) as error:
-            log.error("cannot lead services", error=str(error))
+            log.error("cannot write the nftables rules of services", error=str(error))
             return dict.fromkeys(kernel.table, str(error))
         return {}
 
@@ -225,7 +225,7 @@ async def clean_up(network: Network) -> None:
     try:
         await Visitor().run_in(network.host_netns_path, work)
     except (FilterError, OSError):
-        log.debug("no packet filter, and so nothing to clean up")
+        log.debug("no nftables, and so nothing to clean up")
 
 
 def _forget_flows(change: Change, place: Place) -> None:

@@ -42,7 +42,9 @@ class Refusals:
                 try:
                     await self._visitor.run_in(self._network.host_netns_path, _batch(wanted, number).commit)
                 except FilterError as error:
-                    log.warning("forbidden connections are reset instead of refused", error=str(error))
+                    log.warning(
+                        "connections that a NetworkPolicy denies are reset, not refused", error=str(error)
+                    )
                 else:
                     self._in_force[family] = wanted
 

@@ -66,7 +66,7 @@ class Metrics(Collector):
         status, counters = service.engine.status(), service.counters
         return (
             ("etcd_server_has_leader", "Whether a leader is known.", int(status.leader_id != 0)),
-            ("etcd_server_is_leader", "Whether this member leads.", int(status.role is Role.LEADER)),
+            ("etcd_server_is_leader", "Whether this member is the leader.", int(status.role is Role.LEADER)),
             ("etcd_server_is_learner", "Whether this member is a learner.", int(status.role is Role.LEARNER)),
             ("etcd_server_proposals_pending", "Proposals without a result.", counters.proposals_pending),
             ("etcd_server_quota_backend_bytes", "The quota.", service.limits.quota_bytes),

@@ -209,7 +209,7 @@ class RaftNode:
         self._check_running()
         replica = self._replica
         if not replica.core.is_leader:
-            raise NotLeader("this member does not lead")
+            raise NotLeader("this member is not the leader")
         if to_member_id == replica.status().member_id:
             return
         if to_member_id not in replica.membership.voters:

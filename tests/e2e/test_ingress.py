@@ -37,7 +37,7 @@ def test_a_service_in_the_browser(cluster: Cluster, newest: Kubectl, tmp_path: P
     assert url in newest("describe", "ingress", "web")
     assert url in cluster.balsa("why", "ingress/web", "-n", newest.namespace)
     assert f"http://HOST:{port}/" in cluster.balsa("status")
-    assert "no rule leads http://other.localhost/" in fetch(f"http://other.localhost:{port}/")
+    assert "no rule routes http://other.localhost/" in fetch(f"http://other.localhost:{port}/")
 
     secure = json.loads(newest("get", "ingress", "web", "-o", "json"))["status"]["loadBalancer"]["ingress"]
     ports = next(each["ports"] for each in secure if each["ip"] == "127.0.0.1")

@@ -52,10 +52,10 @@ async def migrate(client: StoreClient) -> int:
         for prefix in former:
             moved += await _move_all(client, prefix, left)
     if left:
-        log.error("objects that cannot be decrypted stay where a former version kept them", count=len(left))
+        log.error("objects that cannot be decrypted keep their keys of a previous version", count=len(left))
         return 0
     if moved:
-        log.info("moved the objects of a former version to where they are kept now", count=moved)
+        log.info("migrated the objects of a previous version to their current keys", count=moved)
     return await _mark(client)
 
 
@@ -71,7 +71,7 @@ async def _be_alone(client: StoreClient) -> None:
     told = False
     while (await client.range(_FORMER_SERVERS, prefix_end(_FORMER_SERVERS), limit=1, keys_only=True)).kvs:
         if not told:
-            log.warning("waiting until API servers of a former version have ended")
+            log.warning("waiting until API servers of a previous version have ended")
         told = True
         await asyncio.sleep(LOOK_DELAY_S)
 
@@ -157,7 +157,7 @@ async def _give_way(client: StoreClient, kv: KeyValue) -> int:
     there = Compare.mod_revision(_place(kv.key), ">", 0)
     answer = await client.txn([_unchanged(kv), there], [Op.delete(kv.key)])
     if answer.succeeded:
-        log.warning("dropped an object of a former version: there is a newer one", key=kv.key.decode())
+        log.warning("dropped an object of a previous version: there is a newer one", key=kv.key.decode())
     return 0
 
 

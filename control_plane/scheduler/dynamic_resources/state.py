@@ -218,7 +218,7 @@ class InformedDevices:
         try:
             self._slices[meta.name_of(obj)] = parse_slice(obj)
         except (KeyError, ValueError) as error:
-            log.warning("a resource slice makes no sense", slice=meta.name_of(obj), error=repr(error))
+            log.warning("invalid ResourceSlice", slice=meta.name_of(obj), error=repr(error))
             self._slices.pop(meta.name_of(obj), None)
         self._inventory = None
 

@@ -46,7 +46,7 @@ class Growth:
             try:
                 await self._look_at(json.loads(path.read_bytes()), path.parts[-5])
             except (VolumeError, StatusError, ClientError, OSError, ValueError) as error:
-                log.warning("volume not looked at", record=str(path), reason=str(error))
+                log.warning("cannot check a volume for expansion", record=str(path), reason=str(error))
 
     async def _look_at(self, record: Obj, pod_uid: str) -> None:
         storage, places = self._services.storage, self._services.places

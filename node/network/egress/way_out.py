@@ -61,7 +61,7 @@ class WayOut:
         except (OSError, FilterError) as error:
             raise NoWayOut(str(error)) from error
         if doors.held is None:
-            log.warning("no packets can be held: pods are connected before the outside has answered")
+            log.warning("no NFQUEUE: egress connections are accepted before their destination has answered")
         tcp = TcpWayOut(outside, doors.held)
         udp = UdpWayOut(outside, lambda destination, pod: inside(partial(_stand_for, destination, pod)))
         await tcp.start(doors.tcp)

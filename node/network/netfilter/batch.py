@@ -132,11 +132,11 @@ class Batch:
                 failed = {sequence: code for sequence, code in wire.errors(netlink).items() if code}
         except OSError as error:
             why = "the batch is too large" if error.errno == errno.EMSGSIZE else error.strerror
-            raise FilterError(f"the kernel's packet filter cannot be changed: {why}") from error
+            raise FilterError(f"nftables rules cannot be changed: {why}") from error
         if failed:
             sequence, code = min(failed.items())
             name = self._names[sequence - 1] if 0 < sequence <= len(self._names) else "the batch"
-            raise FilterError(f"the kernel's packet filter refuses {name}: {os.strerror(code)}")
+            raise FilterError(f"the kernel's netfilter refuses {name}: {os.strerror(code)}")
 
     @property
     def size_bytes(self) -> int:

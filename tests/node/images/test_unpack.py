@@ -124,7 +124,7 @@ def test_a_directory_that_hides_those_below(root: Path, entries: list[Entry]) ->
 @pytest.mark.parametrize(
     ("entries", "words"),
     [
-        pytest.param([("a", {"type": HARD, "linkname": "/etc/passwd"})], "leads to no file", id="outwards"),
+        pytest.param([("a", {"type": HARD, "linkname": "/etc/passwd"})], "points to no file", id="outwards"),
         pytest.param([("a", {"type": HARD, "linkname": ".."})], "invalid hard link", id="to nothing"),
         pytest.param(
             [("a", {"type": SYMLINK, "linkname": "b"}), ("b", {"type": SYMLINK, "linkname": "a"}), ("a/x", b"")],

@@ -153,7 +153,7 @@ async def test_from_an_ingress_to_an_answer(world: World) -> None:
     world.ingress()
     await eventually(lambda: "Serving" in world.events())
     assert "GET / HTTP/1.1" in await world.ask()
-    assert "no rule leads http://other/" in await world.ask("other")
+    assert "no rule routes http://other/" in await world.ask("other")
     assert world.events()["Serving"] == f"Serving http://shop.localhost:{world.http_port}/"
     found = world.api.get(INGRESSES, "web", "default")
     assert found is not None
