@@ -17,6 +17,15 @@ from multidict import CIMultiDict
 from control_plane.api import errors
 from control_plane.apiserver.messages import Request, Response
 from control_plane.client.streams.duplex import Duplex, first_of, splice
+from store.component.http_syntax import (
+    UNTIL_CLOSE,
+    BadMessage,
+    body_of,
+    parse_response_head,
+    read_body,
+    response_length,
+    split_response,
+)
 
 MAX_TUNNELS = 1024  # of one server
 IDLE_TIMEOUT_S = 4 * 3600.0  # kubelet's streaming-connection-idle-timeout
@@ -45,6 +54,7 @@ class Head:
     status: int
     headers: CIMultiDict[str]
     rest: bytes  # what came with it
+    length: int = UNTIL_CLOSE  # of its body
 
 
 class Tunnels:
@@ -73,7 +83,7 @@ class Tunnels:
                 head = await read_head(backend)
                 if head.status != 101:
                     return await _refusal(head, backend)
-        except (OSError, TimeoutError, ValueError) as error:
+        except (OSError, TimeoutError, ValueError, BadMessage) as error:
             backend.close()
             raise errors.internal(f"error dialing backend: {error or 'i/o timeout'}") from error
         except BaseException:
@@ -122,23 +132,19 @@ def _request_head(request: Request, host: str, target: str, more: Iterable[tuple
 
 
 async def read_head(backend: Duplex) -> Head:
-    """Raises ValueError for what is no HTTP, ConnectionError when the backend hangs up."""
-    data = bytearray()
-    while (end := data.find(b"\r\n\r\n")) < 0:
-        if len(data) > MAX_HEAD_BYTES:
-            raise ValueError("the backend's answer has no end of its head")
-        piece = await backend.read()
-        if not piece:
-            raise ConnectionResetError("the backend hung up")
-        data += piece
-    raw, rest = bytes(data[: end + 4]), bytes(data[end + 4 :])
-    first, *lines = raw[:-4].decode("latin-1").split("\r\n")
-    version, _, status = first.partition(" ")
-    if not version.startswith("HTTP/1.") or not status[:3].isdigit():
-        raise ValueError("the backend does not speak HTTP")
-    pairs = (line.partition(":")[::2] for line in lines)
-    headers = CIMultiDict((name.strip(), value.strip()) for name, value in pairs)
-    return Head(raw, int(status[:3]), headers, rest)
+    """Read the head of a response. Raises ValueError for what is no HTTP, ConnectionError at an early end."""
+    raw, data, rest = None, b"", b""
+    try:
+        while raw is None:
+            if not (piece := await backend.read()):
+                raise ConnectionResetError("the backend hung up")
+            data += piece
+            raw, rest = split_response(data, MAX_HEAD_BYTES)
+        head = parse_response_head(raw)
+    except BadMessage as error:
+        raise ValueError(f"the backend does not speak HTTP: {error}") from error
+    headers = CIMultiDict((name.decode(), value.decode("latin-1").strip()) for name, value in head.fields)
+    return Head(data[: len(data) - len(rest)], head.status, headers, rest, response_length(head))
 
 
 async def _refusal(head: Head, backend: Duplex) -> Response:
@@ -146,13 +152,12 @@ async def _refusal(head: Head, backend: Duplex) -> Response:
     try:
         if head.status < 400:
             raise errors.internal(f"invalid upgrade response: status code {head.status}")
-        size = head.headers.get("content-length", "")
-        wanted = min(int(size) if size.isdigit() else MAX_ERROR_BYTES, MAX_ERROR_BYTES)
-        body = bytearray(head.rest)
-        while len(body) < wanted and (piece := await backend.read()):
-            body += piece
+        body = body_of(head.length, with_payload=True)
+        text, _ = read_body(body, head.rest)
+        while not body.done and len(text) < MAX_ERROR_BYTES and (piece := await backend.read()):
+            text += read_body(body, piece)[0]
         content_type = head.headers.get("content-type", "text/plain; charset=utf-8")
         headers = [(name, value) for name, value in head.headers.items() if name.lower() not in _OF_OURS]
-        return Response(head.status, bytes(body[:wanted]), content_type, repeated=headers)
+        return Response(head.status, text[:MAX_ERROR_BYTES], content_type, repeated=headers)
     finally:
         backend.close()

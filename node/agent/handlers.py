@@ -78,7 +78,7 @@ class Handlers:
         scheme = str(action.get("scheme") or "HTTP").lower()
         address = action.get("host") or target.address
         port = resolve_port(action["port"], target.container)
-        path = str(action.get("path") or "/")
+        path = http_get.escaped(str(action.get("path") or "/"))
         shown = f"[{address}]" if ":" in address else address
         url = f"{scheme}://{shown}:{port}/{path.removeprefix('/')}"
         headers = _headers(action)

@@ -6,15 +6,22 @@ Certificates are not checked, as kubelet's probes do not: the address is a pod's
 from __future__ import annotations
 
 import asyncio
+import re
 import socket
 import ssl
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
-from urllib.parse import urljoin, urlsplit
+from urllib.parse import quote, unquote_to_bytes, urljoin, urlsplit
+
+from store.component.http_parser import Data, End, Head, HttpEvent, ResponseParser
+from store.component.http_syntax import ProtocolError
 
 MAX_BODY_BYTES = 10 * 1024
-MAX_HEADER_BYTES = 64 * 1024
 MAX_REDIRECTS = 10
+
+_PATH_SAFE = "/$&+,:;=@"
+_ESCAPED_PATH = re.compile(r"[\w.~/$&+,:;=@!'()*\[\]%-]*", re.ASCII)
+_NO_URL = re.compile(r"[\x00-\x1f\x7f]|\A[^?#]*%(?![0-9A-Fa-f]{2})")
 
 Connect = Callable[[str, int], Awaitable[socket.socket]]
 
@@ -31,11 +38,21 @@ async def get(connect: Connect, url: str, host: str, headers: Sequence[tuple[str
     origin = urlsplit(url).hostname
     for _ in range(MAX_REDIRECTS):
         answer = await _get_once(connect, url, host, headers)
-        target = urljoin(url, answer.location)
+        target = urljoin(url, answer.location.replace(" ", "%20"))
         if not 300 <= answer.status < 400 or not answer.location or urlsplit(target).hostname != origin:
             return answer
         url = target
     raise ValueError(f"stopped after {MAX_REDIRECTS} redirects")
+
+
+def escaped(target: str) -> str:
+    """Escape the path of a probe as Go's `net/url` does. The kubelet takes what is no URL for a path."""
+    if _NO_URL.search(target):
+        return quote(target, _PATH_SAFE)
+    path, mark, query = target.partition("#")[0].partition("?")
+    if not _ESCAPED_PATH.fullmatch(path):
+        path = quote(unquote_to_bytes(path), _PATH_SAFE)
+    return path + mark + query
 
 
 async def _get_once(connect: Connect, url: str, host: str, headers: Sequence[tuple[str, str]]) -> Answer:
@@ -45,9 +62,10 @@ async def _get_once(connect: Connect, url: str, host: str, headers: Sequence[tup
     sock = await connect(address, port)
     try:
         reader, writer = await asyncio.open_connection(
-            sock=sock, limit=MAX_HEADER_BYTES, ssl=_unverified() if secure else None,
+            sock=sock,
+            ssl=_unverified() if secure else None,
             server_hostname=(host or address) if secure else None,
-        )  # fmt: skip
+        )
     except BaseException:
         sock.close()
         raise
@@ -55,10 +73,8 @@ async def _get_once(connect: Connect, url: str, host: str, headers: Sequence[tup
         writer.write(_request(parts.path or "/", parts.query, host or _authority(address, port), headers))
         await writer.drain()
         return await _answer(reader)
-    except asyncio.LimitOverrunError as error:
-        raise ValueError("response header too large") from error
-    except asyncio.IncompleteReadError as error:
-        raise ConnectionError("EOF") from error
+    except ProtocolError as error:
+        raise ValueError(str(error)) from error
     finally:
         writer.close()
 
@@ -78,27 +94,16 @@ def _request(path: str, query: str, host: str, headers: Sequence[tuple[str, str]
 
 
 async def _answer(reader: asyncio.StreamReader) -> Answer:
-    head = (await reader.readuntil(b"\r\n\r\n")).decode("latin-1")
-    first, *rest = head.split("\r\n")
-    version, _, tail = first.partition(" ")
-    status = tail.split(" ", 1)[0]
-    if not version.startswith("HTTP/") or not status.isdigit():
-        raise ValueError(f"malformed HTTP response {first!r}")
-    headers = {
-        name.strip().lower(): value.strip() for name, _, value in (each.partition(":") for each in rest)
-    }
-    body = await _body(reader, headers)
-    return Answer(int(status), headers.get("location", ""), body)
-
-
-async def _body(reader: asyncio.StreamReader, headers: dict[str, str]) -> bytes:
-    wanted = MAX_BODY_BYTES
-    if headers.get("content-length", "").isdigit():
-        wanted = min(wanted, int(headers["content-length"]))
-    body = b""
-    while len(body) < wanted and (chunk := await reader.read(wanted - len(body))):
-        body += chunk
-    return body
+    parser, head, body, ended = ResponseParser(), None, b"", False
+    while not ended and len(body) < MAX_BODY_BYTES and (data := await reader.read(MAX_BODY_BYTES)):
+        events: list[HttpEvent] = []
+        parser.feed_one(data, events)
+        head = next((each for each in events if isinstance(each, Head)), head)
+        body += b"".join(each.data for each in events if isinstance(each, Data))
+        ended = End() in events
+    if head is None:
+        raise ConnectionError("EOF")
+    return Answer(head.status, head.headers.get(b"location", b"").decode("latin-1"), body[:MAX_BODY_BYTES])
 
 
 def _unverified() -> ssl.SSLContext:

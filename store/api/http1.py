@@ -19,8 +19,9 @@ from functools import cache
 from http import HTTPStatus
 from typing import Protocol, cast
 
-from store.api.http1_parser import BadHttp, Body, EndOfBody, Event, Request, RequestParser
+from store.api.http1_parser import Body, EndOfBody, Event, Request, RequestParser
 from store.client.channel_frames import PROTOCOL
+from store.component.http_syntax import BadMessage
 
 SERVER = f"Balsa {PROTOCOL.decode()}"  # tells our own client what it may ask for
 IDLE_TIMEOUT_S = 300.0
@@ -181,7 +182,7 @@ class HttpConnection(asyncio.Protocol):
                     self._on_incomplete()
                     return
                 self._on_event(event)
-        except BadHttp as error:
+        except BadMessage as error:
             self._refuse(error.status, str(error))
 
     def _on_incomplete(self) -> None:
@@ -202,7 +203,7 @@ class HttpConnection(asyncio.Protocol):
             case EndOfBody() if self._stream is not None:
                 self._stream.end()
             case _:
-                raise BadHttp(400, "a body without a request")
+                raise BadMessage(400, "a body without a request")
 
     def _upgrade(self, name: bytes) -> None:
         transport, self._transport = self._transport, None

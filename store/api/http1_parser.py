@@ -1,29 +1,20 @@
 """HTTP/1.1 requests, bytes in and events out; no sockets here.
 
 A path that is a stream gives `Request`, `Body`… and `EndOfBody`, as they come; every other one gives a
-single `Request` with its whole body. Anything ambiguous is refused (two lengths, a length and chunks,
-spaces around names), so that no proxy before us can understand a request differently.
+single `Request` with its whole body. What `store/component/http_syntax.py` finds ambiguous is refused.
 """
 
 from __future__ import annotations
 
-import re
 from collections.abc import Mapping
 from dataclasses import dataclass
+
+from store.component import http_syntax
+from store.component.http_syntax import CHUNKED, BadMessage, Chunks, parse_request_head
 
 MAX_HEAD_BYTES = 32 * 1024
 MAX_BODY_BYTES = 4 * 1024 * 1024  # a request of 1.5 MiB in base64, with slack
 MAX_CHUNK_LINE_BYTES = 256
-
-_TOKEN = re.compile(rb"[!#$%&'*+.^_`|~0-9A-Za-z-]+\Z")
-
-
-class BadHttp(Exception):
-    """The bytes are no acceptable HTTP/1.1 request; answered with `status`, then the connection is closed."""
-
-    def __init__(self, status: int, why: str) -> None:
-        super().__init__(why)
-        self.status = status
 
 
 @dataclass(slots=True)
@@ -34,6 +25,7 @@ class Request:
     body: bytes = b""
     keep_alive: bool = True
     query: bytes = b""
+    length: int = 0  # of the body as the head declares it, or CHUNKED
 
 
 @dataclass(slots=True)
@@ -56,8 +48,7 @@ class RequestParser:
     def __init__(self, streams: frozenset[bytes]) -> None:
         self._streams = streams
         self._buffer = bytearray()
-        self._state = "head"
-        self._remaining = 0
+        self._body = http_syntax.body_of(0)
         self._request: Request | None = None
         self._streaming = False
         self._parts: list[bytes] = []
@@ -66,7 +57,7 @@ class RequestParser:
 
     @property
     def in_request(self) -> bool:
-        return self._state != "head" or bool(self._buffer)
+        return self._request is not None or bool(self._buffer)
 
     def take_expectation(self) -> bool:
         """Is the client waiting for leave to send its body? True once per request."""
@@ -82,116 +73,49 @@ class RequestParser:
         self._buffer += data
 
     def next_event(self) -> Event | None:
-        """The next event, or None when more bytes are needed."""
-        while True:
-            before = (self._state, len(self._buffer))
-            event = self._step()
-            if event is not None:
-                return event
-            if (self._state, len(self._buffer)) == before:
-                return None
+        """Return the next event, or None when more bytes are needed. Raises BadMessage."""
+        request = self._request
+        if request is None:
+            request = self._request = self._read_head()
+            if request is None or self._streaming:
+                return request
+        if self._buffer and not self._body.done and (data := self._read_body()):
+            if self._streaming:
+                return Body(data)
+            self._parts.append(data)
+        if not self._body.done:
+            return None
+        self._request = None
+        if self._streaming:
+            return EndOfBody()
+        request.body, self._parts = b"".join(self._parts), []
+        return request
 
-    def _step(self) -> Event | None:
-        match self._state:
-            case "head":
-                return self._read_head()
-            case "length":
-                return self._read_length()
-            case "chunk_line":
-                return self._read_chunk_line()
-            case "chunk_data":
-                return self._read_chunk_data()
-            case "trailer":
-                return self._read_trailer()
-            case _:
-                return self._finish()
-
-    def _read_head(self) -> Event | None:
+    def _read_head(self) -> Request | None:
         end = self._buffer.find(b"\r\n\r\n")
         if end < 0 or end > MAX_HEAD_BYTES:
             if len(self._buffer) > MAX_HEAD_BYTES:
-                raise BadHttp(431, "the head of the request is too long")
+                raise BadMessage(431, "the head of the request is too long")
             return None
-        request = self._request = parse_head(bytes(self._buffer[:end]))
+        request = parse_head(bytes(self._buffer[:end]))
         del self._buffer[: end + 4]
         self._streaming = request.path in self._streams
-        self._parts, self._size_bytes, self._asked = [], 0, False
-        self._state, self._remaining = _framing(request)
-        if self._state == "length" and not self._streaming and self._remaining > MAX_BODY_BYTES:
-            raise BadHttp(413, "the body of the request is too long")
-        return request if self._streaming else None
-
-    def _read_length(self) -> Event | None:
-        if self._remaining == 0:
-            return self._finish()
-        if not self._buffer:
-            return None
-        if not self._streaming and len(self._buffer) < self._remaining:
-            return None  # a short body comes in one piece: wait for it instead of collecting parts
-        data = bytes(self._buffer[: self._remaining])
-        del self._buffer[: len(data)]
-        self._remaining -= len(data)
-        return self._take(data)
-
-    def _read_chunk_line(self) -> Event | None:
-        end = self._buffer.find(b"\r\n", 0, MAX_CHUNK_LINE_BYTES)
-        if end < 0:
-            if len(self._buffer) >= MAX_CHUNK_LINE_BYTES:
-                raise BadHttp(400, "a chunk's size line is too long")
-            return None
-        text = bytes(self._buffer[:end]).split(b";", 1)[0].strip()
-        if not re.fullmatch(rb"[0-9A-Fa-f]{1,8}", text):
-            raise BadHttp(400, "a chunk's size is not a number")
-        del self._buffer[: end + 2]
-        self._remaining = int(text, 16)
-        self._state = "chunk_data" if self._remaining else "trailer"
-        return None
-
-    def _read_chunk_data(self) -> Event | None:
-        if self._remaining:
-            data = bytes(self._buffer[: self._remaining])
-            if not data:
-                return None
-            del self._buffer[: len(data)]
-            self._remaining -= len(data)
-            return self._take(data)
-        if len(self._buffer) < 2:
-            return None
-        if self._buffer[:2] != b"\r\n":
-            raise BadHttp(400, "a chunk does not end where it should")
-        del self._buffer[:2]
-        self._state = "chunk_line"
-        return None
-
-    def _read_trailer(self) -> Event | None:
-        end = self._buffer.find(b"\r\n", 0, MAX_HEAD_BYTES)
-        if end < 0:
-            if len(self._buffer) >= MAX_HEAD_BYTES:
-                raise BadHttp(431, "the trailer of the request is too long")
-            return None
-        del self._buffer[: end + 2]
-        if end == 0:
-            self._state = "end"
-        return None
-
-    def _take(self, data: bytes) -> Event | None:
-        if self._streaming:
-            return Body(data)
-        self._size_bytes += len(data)
-        if self._size_bytes > MAX_BODY_BYTES:
-            raise BadHttp(413, "the body of the request is too long")
-        self._parts.append(data)
-        return None
-
-    def _finish(self) -> Event:
-        self._state = "head"
-        request, self._request = self._request, None
-        assert request is not None
-        if self._streaming:
-            return EndOfBody()
-        request.body = self._parts[0] if len(self._parts) == 1 else b"".join(self._parts)
-        self._parts = []
+        self._size_bytes, self._asked = 0, False
+        if request.length == CHUNKED:
+            self._body = Chunks(with_payload=True, max_line_bytes=MAX_CHUNK_LINE_BYTES)
+        elif request.length > MAX_BODY_BYTES and not self._streaming:
+            raise BadMessage(413, "the body of the request is too long")
+        else:
+            self._body = http_syntax.body_of(request.length)
         return request
+
+    def _read_body(self) -> bytes:
+        data, taken = http_syntax.read_body(self._body, self._buffer)
+        del self._buffer[:taken]
+        self._size_bytes += len(data)
+        if self._size_bytes > MAX_BODY_BYTES and not self._streaming:
+            raise BadMessage(413, "the body of the request is too long")
+        return data
 
 
 _heads: dict[bytes, Request] = {}
@@ -200,7 +124,7 @@ MAX_CACHED_HEAD_BYTES = 512
 
 
 def parse_head(raw: bytes) -> Request:
-    """A client repeats its heads to the byte, so parsing them once is most of the parsing."""
+    """Parse a head, or find it in the cache: a client repeats its heads to the byte. Raises BadMessage."""
     known = _heads.get(raw)
     if known is None:
         known = _parse_head(raw)
@@ -208,39 +132,12 @@ def parse_head(raw: bytes) -> Request:
             if len(_heads) >= MAX_CACHED_HEADS:
                 _heads.clear()
             _heads[raw] = known
-    return Request(known.method, known.path, known.headers, b"", known.keep_alive, known.query)
+    return Request(known.method, known.path, known.headers, b"", known.keep_alive, known.query, known.length)
 
 
 def _parse_head(raw: bytes) -> Request:
-    start, *lines = raw.split(b"\r\n")
-    parts = start.split(b" ")
-    if len(parts) != 3 or parts[2] not in (b"HTTP/1.1", b"HTTP/1.0"):
-        raise BadHttp(400, "not an HTTP/1.1 request")
-    method, target, version = parts
-    headers: dict[bytes, bytes] = {}
-    for line in lines:
-        name, colon, value = line.partition(b":")
-        if not colon or not _TOKEN.match(name):
-            raise BadHttp(400, "a header line is malformed")
-        name = name.lower()
-        if name in headers and name in (b"content-length", b"transfer-encoding", b"host"):
-            raise BadHttp(400, "a header that must be unique is repeated")
-        headers[name] = value.strip()
-    connection = headers.get(b"connection", b"").lower()
-    keep_alive = b"close" not in connection if version == b"HTTP/1.1" else b"keep-alive" in connection
-    path, _, query = target.partition(b"?")
-    return Request(method, path, headers, keep_alive=keep_alive, query=query)
-
-
-def _framing(request: Request) -> tuple[str, int]:
-    encoding = request.headers.get(b"transfer-encoding")
-    length = request.headers.get(b"content-length")
-    if encoding is not None:
-        if length is not None or encoding.lower() != b"chunked":
-            raise BadHttp(400, "the request's length is ambiguous")
-        return "chunk_line", 0
-    if length is None:
-        return "length", 0
-    if not length.isdigit() or len(length) > 15:
-        raise BadHttp(400, "the Content-Length is not a number")
-    return "length", int(length)
+    head = parse_request_head(raw)
+    connection = head.headers.get(b"connection", b"").lower()
+    keep_alive = b"keep-alive" in connection if head.is_http_10 else b"close" not in connection
+    path, _, query = head.target.partition(b"?")
+    return Request(head.method, path, head.headers, b"", keep_alive, query, head.length or 0)

@@ -17,7 +17,8 @@ from dataclasses import dataclass
 from typing import cast
 
 from store.component import faults
-from store.component.http_parser import Data, End, Head, HttpEvent, ProtocolError, ResponseParser
+from store.component.http_parser import Data, End, Head, HttpEvent, ResponseParser
+from store.component.http_syntax import ProtocolError
 
 MAX_RESPONSE_BYTES = 512 * 1024 * 1024
 STREAM_HIGH_WATER_BYTES = 4 * 1024 * 1024  # reading pauses above it, so a slow consumer holds the server back

@@ -25,15 +25,16 @@ from store.api.grpc.connection import MAX_STREAMS, Connection
 from store.api.grpc.header_block import MAX_BLOCK_BYTES, BadHeaders, HeaderDecoder, MalformedRequest, literal
 from store.api.grpc.protobuf import Malformed, _numbers, read
 from store.api.grpc.unary import UNARY
-from store.api.http1_parser import BadHttp, RequestParser
+from store.api.http1_parser import RequestParser
 from store.api.json_names import decode as decode_json
 from store.api.leases import LeaseKeeper
 from store.bbolt.pages import BadFile
 from store.bbolt.reader import Reader
 from store.bbolt.writer import Writer
 from store.client import Op, channel_codec, channel_frames
-from store.component.http_parser import ProtocolError as BadResponse
 from store.component.http_parser import ResponseParser
+from store.component.http_syntax import BadMessage
+from store.component.http_syntax import ProtocolError as BadResponse
 from store.mvcc import messages as kv
 from store.mvcc.snapshot import Damaged
 from store.raft.codec import MAX_FRAME_BYTES, FrameReader, decode, encode
@@ -86,7 +87,7 @@ def http1_request(data: bytes) -> bool:
             while parser.next_event() is not None:
                 events += 1
                 assert events <= len(data), "more events than bytes"
-    except BadHttp:
+    except BadMessage:
         return False
     return events > 0
 

@@ -8,15 +8,9 @@ from http import HTTPStatus
 from node.ingress.http2.connection import Stream
 from node.ingress.http2.frames import Code
 from node.ingress.proxy.exchange import Exchange, Forward
-from node.ingress.proxy.message import (
-    CHUNKED,
-    Body,
-    Chunks,
-    Request,
-    body_of,
-    read_response,
-)
+from node.ingress.proxy.message import Request, read_response
 from node.ingress.proxy.server_side import BUFFER_BYTES, Pool
+from store.component.http_syntax import CHUNKED, Body, body_of, read_body
 
 
 class OverHttp1:
@@ -76,7 +70,7 @@ class OverHttp1:
             answer = read_response(head, self._request.method)
             if answer.status < 200:
                 continue
-            self._body = Chunks(with_payload=True) if answer.length == CHUNKED else body_of(answer.length)
+            self._body = body_of(answer.length, with_payload=True)
             headers = [(b":status", b"%d" % answer.status)]
             for line in answer.lines:
                 name, _, value = line.partition(b":")
@@ -89,10 +83,7 @@ class OverHttp1:
         self._pass(self._body, data)
 
     def _pass(self, body: Body, data: bytes) -> None:
-        taken = body.feed(data)
-        part = data[:taken]
-        if isinstance(body, Chunks) and body.payload is not None:
-            part, body.payload = b"".join(body.payload), []
+        part, _ = read_body(body, data)
         if part or body.done:
             self._unsent += len(part)
             self._stream.send_data(part, body.done)

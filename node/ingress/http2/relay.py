@@ -11,9 +11,10 @@ from node.ingress.http2.connection import Headers, Http2Connection, Stream
 from node.ingress.http2.frames import Code
 from node.ingress.http2.one_request import OverHttp1
 from node.ingress.proxy.exchange import MAX_ATTEMPTS, Forward
-from node.ingress.proxy.message import CHUNKED, BadMessage, Request, read_request
+from node.ingress.proxy.message import Request, read_request
 from node.ingress.proxy.server_side import CONNECT_TIMEOUT_S, Dial
 from node.proxy.rules import Backend
+from store.component.http_syntax import CHUNKED, BadMessage
 
 if TYPE_CHECKING:
     from node.ingress.proxy.client_side import Entrance, Proxy

@@ -19,11 +19,12 @@ from http import HTTPStatus
 from typing import TYPE_CHECKING, Protocol, cast
 
 from node.ingress.proxy.exchange import Exchange, Forward
-from node.ingress.proxy.message import MAX_HEAD_BYTES, BadMessage, Body, Request, body_of, read_request
+from node.ingress.proxy.message import MAX_HEAD_BYTES, Request, read_request
 from node.ingress.proxy.mirror import Mirrors
 from node.ingress.proxy.server_side import BUFFER_BYTES, Pool
 from store.component import logs
 from store.component.data_protocol import DataProtocol
+from store.component.http_syntax import BadMessage, Body, body_of
 
 if TYPE_CHECKING:
     from node.ingress.http2.relay import Http2Servers

@@ -13,21 +13,20 @@ import asyncio
 from dataclasses import dataclass
 from typing import Protocol
 
-from node.ingress.proxy.message import (
+from node.ingress.proxy.message import MAX_HEAD_BYTES, Request, Response, read_response
+from node.ingress.proxy.server_side import Pool, ServerConnection
+from node.proxy.balancer import Balancer
+from node.proxy.rules import Backend
+from store.component.http_syntax import (
     CHUNKED,
-    MAX_HEAD_BYTES,
     UNTIL_CLOSE,
     BadMessage,
     Body,
     Chunks,
-    Request,
-    Response,
     body_of,
-    read_response,
+    read_body,
+    split_response,
 )
-from node.ingress.proxy.server_side import Pool, ServerConnection
-from node.proxy.balancer import Balancer
-from node.proxy.rules import Backend
 
 MAX_ATTEMPTS = 4  # servers that are tried for one request
 MAX_WAITING_BYTES = 64 * 1024  # of a body, until there is a server
@@ -214,16 +213,13 @@ class Exchange:
             while self._answer is None:
                 if self._early:
                     data, self._early = self._early + data, b""
-                end = data.find(b"\r\n\r\n")
-                if end < 0 or end > MAX_HEAD_BYTES:
-                    if len(data) > MAX_HEAD_BYTES:
-                        raise BadMessage(502, "the head of the answer is too long")
+                raw, data = split_response(data, MAX_HEAD_BYTES)
+                if raw is None:
                     self._early = data
                     if head:
                         self._client.write(head)
                     return
-                answer = read_response(data[:end], self._request.method)
-                data = data[end + 4 :]
+                answer = read_response(raw, self._request.method)
                 head += self._pass_head(answer)
                 if self.is_tunnel:
                     self._client.write(head + data)
@@ -270,12 +266,8 @@ class Exchange:
         body = self._answer_body
         assert body is not None
         if data and not body.done:
-            taken = body.feed(data)
+            part, taken = read_body(body, data)
             surplus = taken != len(data)
-            if isinstance(body, Chunks) and body.payload is not None:
-                part, body.payload = b"".join(body.payload), []
-            else:
-                part = data[:taken] if surplus else data
         else:
             surplus, part = bool(data), b""
         if head or part:

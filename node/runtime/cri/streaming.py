@@ -16,6 +16,7 @@ from control_plane.client.streams.duplex import SocketDuplex
 from control_plane.client.streams.errors import StreamReset
 from control_plane.client.streams.spdy.session import Session, Stream
 from node.runtime.interface import Sink, Source, StartError, Streams, TerminalSize
+from store.component.http_syntax import BadMessage, parse_response_head
 
 PROTOCOL = "v4.channel.k8s.io"
 ANSWER_TIMEOUT_S = 30.0
@@ -78,13 +79,12 @@ def _request(path: str, host: str) -> bytes:
 async def _accepted(reader: asyncio.StreamReader) -> None:
     """Raises StartError with what the server says instead."""
     try:
-        head = await reader.readuntil(b"\r\n\r\n")
-    except (asyncio.IncompleteReadError, asyncio.LimitOverrunError) as error:
+        head = parse_response_head((await reader.readuntil(b"\r\n\r\n"))[:-4])
+    except (asyncio.IncompleteReadError, asyncio.LimitOverrunError, BadMessage) as error:
         raise ConnectionResetError("no answer") from error
-    first = head.split(b"\r\n", 1)[0].decode("latin-1")
-    if first.split(" ")[1:2] != ["101"]:
+    if head.status != 101:
         text = (await reader.read(MAX_HEAD_BYTES)).decode(errors="replace").strip()
-        raise StartError(f"the runtime refuses the connection: {text or first}")
+        raise StartError(f"the runtime refuses the connection: {text or head.status}")
 
 
 async def _join(session: Session, streams: Streams, ends_input: bool) -> int:

@@ -121,3 +121,43 @@ async def test_grpc_where_nobody_listens() -> None:
 async def test_a_port_without_that_name() -> None:
     result = await run({"tcpSocket": {"port": "other"}})
     assert result == Result(False, "couldn't find port: 'other' in container 'main'")
+
+
+@pytest.mark.parametrize(
+    "answer",
+    [
+        pytest.param(b"HTTP/1.1 200 OK\nContent-Length: 3\n\nhi\n", id="bare LF"),
+        pytest.param(b"HTTP/1.1 200 OK\r\nContent-Length: 3\r\n\r\nhi\nmore\n\n", id="more than the length"),
+        pytest.param(
+            b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n3\r\nhi\n\r\n0\r\n\r\n", id="chunks"
+        ),
+        pytest.param(
+            b"HTTP/1.1 103 Hints\r\n\r\nHTTP/1.1 200\r\nContent-Length: 3\r\n\r\nhi\n", id="hints first"
+        ),
+    ],
+)
+async def test_http_understands_what_go_does(answer: bytes) -> None:
+    async with serving(answer) as port:
+        assert await run({"httpGet": {"port": port}}) == Result(True, "hi\n")
+
+
+@pytest.mark.parametrize(
+    ("path", "target"),
+    [
+        ("/a b", "/a%20b"),
+        ("/a%20b", "/a%20b"),
+        ("/a%2Fb", "/a%2Fb"),
+        ("/a%2Fb c", "/a/b%20c"),
+        ("/a%zz b", "/a%25zz%20b"),
+        ("/100%?a=b", "/100%25%3Fa=b"),
+        ("/ä?x=%C3%A4&y", "/%C3%A4?x=%C3%A4&y"),
+        ("/a[1]!*'()", "/a[1]!*'()"),
+        ("/a[1]{x}!", "/a%5B1%5D%7Bx%7D%21"),
+        ("/a#fragment", "/a"),
+        ("/a\nb", "/a%0Ab"),
+    ],
+)
+async def test_http_escapes_the_path_as_go_does(path: str, target: str) -> None:
+    line = f"GET {target} HTTP/1.1\r\n".encode()
+    async with serving(b"HTTP/1.1 204 No Content\r\n\r\n", wait_for=line) as port:
+        assert (await run({"httpGet": {"port": port, "path": path}})).ok

@@ -4,15 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from node.ingress.proxy.message import (
-    CHUNKED,
-    UNTIL_CLOSE,
-    BadMessage,
-    Chunks,
-    Counted,
-    read_request,
-    read_response,
-)
+from node.ingress.proxy.message import read_request, read_response
+from store.component.http_syntax import CHUNKED, UNTIL_CLOSE, BadMessage
 
 HOST = b"\r\nHost: shop.localhost"
 
@@ -67,6 +60,10 @@ def test_a_target_with_a_host_counts_before_the_header() -> None:
         pytest.param(b"GET / HTTP/1.1\r\nA: b\r\n c" + HOST, id="a folded line"),
         pytest.param(b"GET / HTTP/1.1\r\nA: b\nC: d" + HOST, id="a line end of one byte"),
         pytest.param(b"GET / HTTP/1.1\r\nA: b\rC: d" + HOST, id="half a line end"),
+        pytest.param(b"GET / HTTP/1.1" + HOST + b"\r\n\r\nGET / HTTP/1.1", id="a second head"),
+        pytest.param(b"PUT / HTTP/1.1" + b"\r\nTransfer-Encoding: chunked" * 2 + HOST, id="chunks twice"),
+        pytest.param(b"PUT / HTTP/1.1\r\nContent-Length: " + HOST, id="an empty length"),
+        pytest.param(b"PUT / HTTP/1.1\r\nTransfer-Encoding: " + HOST, id="an empty encoding"),
         pytest.param(b"GET / HTTP/1.1\r\nA: \0" + HOST, id="a zero"),
         pytest.param(b"PUT / HTTP/1.1\r\nContent-Length: 1\r\nTransfer-Encoding: chunked" + HOST, id="both"),
         pytest.param(b"PUT / HTTP/1.1\r\nContent-Length: 1\r\nContent-Length: 1" + HOST, id="two lengths"),
@@ -98,43 +95,11 @@ def test_the_end_of_an_answer(head: bytes, method: bytes, length: int, keep_aliv
     assert (answer.length, answer.keep_alive) == (length, keep_alive)
 
 
-CHUNKED_BODY = b"4;name=value\r\nWiki\r\n6\r\npedia \r\nE\r\nin \r\n\r\nchunks.\r\n0\r\nX-Sum: 1\r\n\r\n"
+def test_any_method_and_a_target_in_utf8_go_on() -> None:
+    request = read_request("BREW /café HTTP/1.1".encode() + HOST)
+    assert (request.method, request.target.decode()) == (b"BREW", "/café")
 
 
-@pytest.mark.parametrize("step", [1, 2, 3, 7, 1000])
-def test_the_end_of_chunks(step: int) -> None:
-    """However they come, what follows them is left."""
-    body, taken = Chunks(with_payload=True), 0
-    data = CHUNKED_BODY + b"GET /"
-    for at in range(0, len(data), step):
-        if body.done:
-            break
-        taken += body.feed(data[at : at + step])
-    assert body.done
-    assert taken == len(CHUNKED_BODY)
-    assert b"".join(body.payload or ()) == b"Wikipedia in \r\n\r\nchunks."
-
-
-@pytest.mark.parametrize(
-    "data",
-    [
-        pytest.param(b"4\nWiki\r\n", id="a size with a line end of one byte"),
-        pytest.param(b"0x4\r\nWiki\r\n", id="a prefix"),
-        pytest.param(b"-4\r\n", id="a sign"),
-        pytest.param(b"\r\n", id="no size"),
-        pytest.param(b"4\r\nWikipedia\r\n", id="more than the size"),
-        pytest.param(b"4\r\nWiki\n0\r\n\r\n", id="a gap of one byte"),
-        pytest.param(b"4;a\rb\r\nWiki\r\n", id="half a line end in an extension"),
-        pytest.param(b"1" * 2000, id="an endless size"),
-        pytest.param(b"0\r\nA b\r\n\r\n", id="a trailer that is none"),
-    ],
-)
-def test_refused_chunks(data: bytes) -> None:
-    with pytest.raises(BadMessage):
-        Chunks().feed(data)
-
-
-def test_a_counted_body() -> None:
-    body = Counted(5)
-    assert (body.feed(b"abc"), body.done) == (3, False)
-    assert (body.feed(b"defg"), body.done) == (2, True)
+def test_a_length_beside_chunks_is_not_passed_on() -> None:
+    answer = read_response(b"HTTP/1.1 200 O\0K\r\nContent-Length: 9\r\nTransfer-Encoding: chunked", b"GET")
+    assert (answer.start, answer.length, answer.said_length) == (b"HTTP/1.1 200 OK", CHUNKED, None)

@@ -357,3 +357,22 @@ async def test_a_copy_for_a_second_server(rig: Rig) -> None:
     assert (await client.answer())[0] == 200
     copy = await asyncio.wait_for(copies.get(), 10)
     assert copy.startswith(b"POST /a HTTP/1.1\r\n")
+
+
+@pytest.mark.parametrize(
+    "answer",
+    [
+        pytest.param(b"HTTP/1.1 200 OK\nA: b c\nContent-Length: 3\n\nhi\n", id="bare LF"),
+        pytest.param(b"HTTP/1.1 200\r\nA: b\r\n\tc\r\nContent-Length: 3\r\n\r\nhi\n", id="folded, no reason"),
+    ],
+)
+async def test_a_lax_response_is_passed_on_in_strict_form(rig: Rig, answer: bytes) -> None:
+    async def server(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        await reader.readuntil(b"\r\n\r\n")
+        writer.write(answer)
+
+    await rig.start(server)
+    client = await rig.connect()
+    client.send(GET)
+    assert (await client.until(b"\r\n")).startswith(b"HTTP/1.1 200 ")
+    assert await client.until(b"hi\n") == b"A: b c\r\nContent-Length: 3\r\n\r\nhi\n"

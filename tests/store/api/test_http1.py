@@ -8,7 +8,8 @@ import hypothesis.strategies as st
 import pytest
 from hypothesis import given
 
-from store.api.http1_parser import BadHttp, Body, EndOfBody, Event, Request, RequestParser
+from store.api.http1_parser import Body, EndOfBody, Event, Request, RequestParser
+from store.component.http_syntax import BadMessage
 
 STREAMS = frozenset({b"/stream"})
 
@@ -94,7 +95,7 @@ BAD = {
 
 @pytest.mark.parametrize(("raw", "status"), BAD.values(), ids=BAD)
 def test_what_is_no_request_is_refused(raw: bytes, status: int) -> None:
-    with pytest.raises(BadHttp) as caught:
+    with pytest.raises(BadMessage) as caught:
         parse(raw)
     assert caught.value.status == status
 
@@ -103,6 +104,6 @@ def test_what_is_no_request_is_refused(raw: bytes, status: int) -> None:
 def test_no_bytes_crash_the_parser(raw: bytes) -> None:
     parser = RequestParser(STREAMS)
     parser.feed(raw)
-    with contextlib.suppress(BadHttp):
+    with contextlib.suppress(BadMessage):
         while parser.next_event() is not None:
             pass

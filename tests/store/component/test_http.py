@@ -6,7 +6,8 @@ from itertools import combinations
 
 import pytest
 
-from store.component.http_parser import Data, End, Head, HttpEvent, ProtocolError, ResponseParser
+from store.component.http_parser import Data, End, Head, HttpEvent, ResponseParser
+from store.component.http_syntax import ProtocolError
 
 
 def _summary(events: list[HttpEvent]) -> tuple[list[int], bytes, int]:

@@ -1,0 +1,278 @@
+"""HTTP/1.1 heads and bodies, parsed by llhttp (`httptools`); no sockets here.
+
+A request is parsed strictly. Whatever two readers could understand differently is refused (two lengths, a length
+beside chunks, bare LF, folded lines, spaces around names), so that no request is smuggled in another one
+(RFC 9112 §11.2). A response is parsed as leniently as by Go's client.
+
+llhttp gets one head or one chunked body at a time, because httptools does not tell where in its input a message
+ended. A proxy has to know that, and a server can cache the heads that its clients repeat.
+
+    ProtocolError      the peer does not speak HTTP/1.1 as we need it
+    └── BadMessage     with the status that a server answers
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Any, Protocol
+
+import httptools
+
+MAX_CHUNK_LINE_BYTES = 1024
+MAX_TRAILER_BYTES = 32 * 1024
+CHUNKED, UNTIL_CLOSE = -1, -2  # instead of a length
+
+_EMPTY_LINE = b"\r\n\r\n"
+_LAX_EMPTY_LINE = re.compile(rb"\n\r?\n")
+_FOLD = re.compile(rb"\r?\n[ \t]+")
+_CHUNKED_HEAD = b"POST / HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n"
+
+
+class ProtocolError(Exception):
+    """The peer does not speak HTTP/1.1 as we need it."""
+
+
+class BadMessage(ProtocolError):
+    """A server answers with `status` and closes the connection."""
+
+    def __init__(self, status: int, why: str) -> None:
+        super().__init__(why)
+        self.status = status
+
+
+class _Callbacks:
+    """What httptools looks for. It skips None, and finds that much faster than a missing attribute."""
+
+    on_message_begin: Any = None
+    on_url: Any = None
+    on_status: Any = None
+    on_header: Any = None
+    on_headers_complete: Any = None
+    on_chunk_header: Any = None
+    on_body: Any = None
+    on_chunk_complete: Any = None
+    on_message_complete: Any = None
+
+
+class ParsedHead(_Callbacks):
+    """The start line and the headers of a request or a response."""
+
+    method = target = reason = b""
+    status = 0
+    is_http_10 = is_complete = False
+    length: int | None = None  # of the body as the headers declare it, or CHUNKED
+
+    def __init__(self) -> None:
+        self.fields: list[tuple[bytes, bytes]] = []  # as they came
+        self.headers: dict[bytes, bytes] = {}  # names in lower case; the last one wins
+
+    def on_url(self, target: bytes) -> None:
+        self.target = target
+
+    def on_status(self, reason: bytes) -> None:
+        self.reason = reason
+
+    def on_header(self, name: bytes, value: bytes) -> None:
+        self.fields.append((name, value))
+        self.headers[name.lower()] = value.rstrip()
+
+    def on_headers_complete(self) -> None:
+        self.is_complete = True
+
+    def count(self, name: bytes) -> int:
+        return sum(each.lower() == name for each, _ in self.fields)
+
+
+def parse_request_head(raw: bytes) -> ParsedHead:
+    """Parse a head that is given without its empty line. Raises BadMessage."""
+    head = ParsedHead()
+    parser = httptools.HttpRequestParser(head)
+    _parse(parser, head, raw, 400)
+    if parser.get_http_version() not in ("1.1", "1.0"):
+        raise BadMessage(400, "not an HTTP/1.1 request")
+    if head.count(b"host") > 1:
+        raise BadMessage(400, "the header Host is repeated")
+    head.method = parser.get_method()
+    return head
+
+
+def parse_response_head(raw: bytes) -> ParsedHead:
+    """Parse a head that is given without its empty line. Raises BadMessage."""
+    try:
+        return _strict_response_head(raw)
+    except BadMessage:
+        return _strict_response_head(_normalized(raw))
+
+
+def split_response(data: bytes, max_head_bytes: int) -> tuple[bytes | None, bytes]:
+    """Split a response into its head and what follows the empty line; None and `data` while that has not come.
+    Raises BadMessage."""
+    found = _LAX_EMPTY_LINE.search(data, 0, max_head_bytes + len(_EMPTY_LINE))
+    if found is not None:
+        return data[: found.start()].removesuffix(b"\r"), data[found.end() :]
+    if len(data) > max_head_bytes:
+        raise BadMessage(502, "the head of the response is too long")
+    return None, data
+
+
+def response_length(head: ParsedHead) -> int:
+    """Return the length of the body, CHUNKED or UNTIL_CLOSE, unless the request was HEAD (RFC 9112 §6.3)."""
+    if head.status < 200 or head.status in (204, 304):
+        return 0
+    return UNTIL_CLOSE if head.length is None else head.length
+
+
+def _strict_response_head(raw: bytes) -> ParsedHead:
+    head = ParsedHead()
+    parser = httptools.HttpResponseParser(head)
+    _parse(parser, head, raw, 502)
+    head.status = parser.get_status_code()
+    if head.status < 100 or not raw.startswith(b"HTTP/"):  # llhttp knows RTSP too
+        raise BadMessage(502, f"malformed HTTP response {raw[:40]!r}")
+    return head
+
+
+def _parse(parser: Any, head: ParsedHead, raw: bytes, status: int) -> None:
+    whole = raw + _EMPTY_LINE
+    try:
+        parser.feed_data(whole)
+    except (httptools.HttpParserError, httptools.HttpParserUpgrade) as error:
+        if not head.is_complete:  # else it is about upgrades and bodies, which are the caller's
+            raise BadMessage(status, f"malformed HTTP head: {error}") from None
+    if not head.is_complete or whole.find(_EMPTY_LINE) != len(raw):
+        raise BadMessage(status, "malformed HTTP head: an empty line in it")
+    head.is_http_10 = b"HTTP/1.0" in raw and parser.get_http_version() == "1.0"
+    length, encoding = head.headers.get(b"content-length"), head.headers.get(b"transfer-encoding")
+    if encoding is None:
+        head.length = None if length is None else int(length.lstrip(b"0") or 0)  # llhttp has checked it
+    elif length or head.is_http_10 or encoding.lower() != b"chunked" or head.count(b"transfer-encoding") > 1:
+        raise BadMessage(status, "the length of the body is ambiguous")
+    else:
+        head.length = CHUNKED
+
+
+def _normalized(raw: bytes) -> bytes:
+    """Rewrite what Go's client takes and llhttp does not. llhttp's lenient modes would let through more, such as
+    control characters, which a proxy must not pass on."""
+    start, *lines = _FOLD.sub(b" ", raw).replace(b"\r\n", b"\n").split(b"\n")
+    version, _, status = start.partition(b" ")
+    kept, lengths, encodings = [], set(), []
+    for line in lines:
+        name, colon, value = line.partition(b":")
+        if name.lower() == b"content-length":
+            lengths.add(b"Content-Length: " + value.strip())
+        elif name.lower() == b"transfer-encoding":
+            encodings += [] if version == b"HTTP/1.0" else [line]
+        elif not colon or b" " not in name:
+            kept.append(line)
+    return b"\r\n".join((version + b" " + status.lstrip(b" "), *kept, *(encodings or lengths)))
+
+
+class Body(Protocol):
+    """Finds the end of a body."""
+
+    done: bool
+
+    def feed(self, data: bytes | bytearray) -> int:
+        """Return how many of these bytes belong to the body. Raises BadMessage."""
+
+
+@dataclass(slots=True)
+class Counted:
+    left: int
+    done: bool = field(init=False)
+
+    def __post_init__(self) -> None:
+        self.done = self.left == 0
+
+    def feed(self, data: bytes | bytearray) -> int:
+        taken = min(self.left, len(data))
+        self.left -= taken
+        self.done = self.left == 0
+        return taken
+
+
+@dataclass(slots=True)
+class Endless:
+    """Ends with its connection."""
+
+    done: bool = False
+
+    def feed(self, data: bytes | bytearray) -> int:
+        return len(data)
+
+
+class Chunks:
+    """A chunked body. `with_payload`: collect what the chunks hold in `payload`."""
+
+    __slots__ = ("_after_size", "_feed", "_framing_bytes", "_max_line_bytes", "_seen", "done", "payload")
+
+    def __init__(self, with_payload: bool = False, max_line_bytes: int = MAX_CHUNK_LINE_BYTES) -> None:
+        self.done = False
+        self.payload: list[bytes] | None = [] if with_payload else None
+        self._max_line_bytes = max_line_bytes
+        self._framing_bytes = 0  # since llhttp last reported something
+        self._after_size = False  # what comes now and is no payload is a trailer
+        self._seen: list[Any] = []  # payload, b"" for a size line, None for the end
+        callbacks = _Callbacks()  # no bound methods: they would be slower, and a reference cycle
+        callbacks.on_body = self._seen.append
+        callbacks.on_chunk_header = partial(self._seen.append, b"")
+        callbacks.on_message_complete = partial(self._seen.append, None)
+        parser = httptools.HttpRequestParser(callbacks)
+        parser.set_dangerous_leniencies(lenient_spaces_after_chunk_size=True)  # as Go
+        parser.feed_data(_CHUNKED_HEAD)
+        self._feed: Callable[[bytes | bytearray], None] = parser.feed_data
+
+    def feed(self, data: bytes | bytearray) -> int:
+        """Pause after each empty line: only there can the body end."""
+        at = 0
+        while at < len(data) and not self.done:
+            if at < 3 and data[at] in b"\r\n":  # the last read may have ended within one
+                end = at + 1
+            else:
+                end = data.find(_EMPTY_LINE, at - 3 if at > 3 else 0)
+                end = len(data) if end < 0 else end + 4
+            self._take(data[at:end])
+            at = end
+        return at
+
+    def _take(self, piece: bytes | bytearray) -> None:
+        try:
+            self._feed(piece)
+        except httptools.HttpParserError as error:
+            raise BadMessage(400, f"malformed chunk: {error}") from None
+        seen, framing_bytes = self._seen, self._framing_bytes + len(piece)
+        for each in seen:
+            if each:
+                framing_bytes -= len(each)
+                if self.payload is not None:
+                    self.payload.append(each)
+            self._after_size, self.done = not each, each is None
+        if framing_bytes > self._max_line_bytes * (len(seen) + 1) + MAX_TRAILER_BYTES * self._after_size:
+            raise BadMessage(400, "a chunk's size line or the trailer is too long")
+        self._framing_bytes = 0 if seen else framing_bytes
+        seen.clear()
+
+
+_NO_BODY = Counted(0)  # feeding does not change it
+
+
+def body_of(length: int, with_payload: bool = False) -> Body:
+    if not length:
+        return _NO_BODY
+    if length == CHUNKED:
+        return Chunks(with_payload)
+    return Endless() if length == UNTIL_CLOSE else Counted(length)
+
+
+def read_body(body: Body, data: bytes | bytearray) -> tuple[bytes, int]:
+    """Feed a body; return its bytes, without the framing if it collects the payload, and how many it took.
+    Raises BadMessage."""
+    taken = body.feed(data)
+    if isinstance(body, Chunks) and body.payload is not None:
+        payload, body.payload = b"".join(body.payload), []
+        return payload, taken
+    return bytes(data[:taken]), taken
