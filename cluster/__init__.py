@@ -1,6 +1,17 @@
-"""The launcher: one command that makes a cluster of local processes, watches it, breaks it and ends it.
+"""The launcher: the `balsa` command, which starts a cluster of local processes, supervises, breaks and stops it.
 
-It knows no more of the parts than their flags: everything it starts can be started by hand.
+It knows no more of the components than their flags: everything it starts can be started by hand. From top to
+bottom, each layer imports only those below it:
+
+    cli.py, commands/   what is typed after `balsa`, and what is printed
+    chaos/, dashboard/  the engines behind the larger commands, with log_view/, past/, snapshots/ and why/
+    lifecycle/          starting a cluster and changing it, seen from the command that waits for it
+    supervisor/         the background process that starts, restarts and stops all others
+    faults/             the kinds of faults, and how the supervisor injects and heals them
+    state/              the files of the state directory, and the settings that they store
+    components/         one declaration for each program that a cluster is made of
+    client.py, control.py, stop.py          HTTPS to the components; the supervisor's control socket
+    home.py, cluster_spec.py, errors.py     the paths, the specification and the errors that all share
 """
 
 from balsa_compat import hook

@@ -1,9 +1,4 @@
-"""The `balsa` command.
-
-    balsa up | down | run | status | why | kill | pause | resume | chaos | logs | export
-    balsa env | kubeconfig | image | cloud | net | doctor
-    balsa store | apiserver | scheduler | controller-manager | cloud-controller-manager | node | hollow-node
-                                                                                     (one process, own flags)
+"""The entry point of the `balsa` command. `cluster/commands/` has the commands.
 
 Exit status: 0 done, 1 a ClusterError (one line on stderr), 2 wrong usage, 130 interrupted.
 """
@@ -25,22 +20,22 @@ def main(argv: Sequence[str] | None = None) -> int:
         words = list(sys.argv[1:] if argv is None else argv)
         if words[:1] == ["at"]:  # it is typed again and again, and needs little
             return _at(words[1:])
-        from cluster import command_line  # it takes a while to import, in which Ctrl-C may come
+        from cluster.commands import parser  # it takes a while to import, in which Ctrl-C may come
 
-        return command_line.run(words)
+        return parser.run(words)
     except KeyboardInterrupt:
         return EXIT_INTERRUPTED
 
 
 def _at(words: list[str]) -> int:
-    from cluster.past import at_command
+    from cluster.commands import at
 
     try:
-        return at_command.main(words)
+        return at.main(words)
     except ClusterError as error:
-        from cluster import command_line
+        from cluster.commands import parser
 
-        command_line.complain(str(error))
+        parser.complain(str(error))
         return 1
 
 

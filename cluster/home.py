@@ -16,7 +16,7 @@
 .balsa/owner               the process with which a cluster ends that is not to stay
 .balsa/lock                held (flock) by the supervisor as long as it lives; its pid is inside
 
-What is added here is added to `contents.MADE` too: `balsa down --delete` removes only what it knows.
+What is added here is added to `state.layout.MADE` too: `balsa down --delete` removes only what it knows.
 """
 
 from __future__ import annotations
@@ -55,6 +55,7 @@ class Home:
         self.control = self.root / "control.sock"
         self.lock = self.root / "lock"
         self.snapshots = self.root / "snapshots"
+        self.network = self.root / "network"
         self.faults = self.root / "faults"
         self.owner = self.root / "owner"
 

@@ -29,7 +29,7 @@ BY_PATH = {
     "smoke": QUICK,
     "chaos": INTEGRATION,
     "cluster/dashboard/test_page.py": INTEGRATION,
-    "cluster/test_doctor.py": INTEGRATION,
+    "cluster/commands/test_doctor.py": INTEGRATION,
     "cluster/past/test_open.py": INTEGRATION,
     "control_plane/apiserver/on_etcd": INTEGRATION,
     "control_plane/apiserver/test_egress.py": INTEGRATION,

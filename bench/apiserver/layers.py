@@ -19,8 +19,9 @@ from bench.apiserver.load import Target, create, watch
 from bench.cluster.home import fresh_home, start
 from bench.cluster.load import cpu
 from certs.kubeconfig import KubeConfig
-from cluster import asking, spec
+from cluster import client
 from cluster.home import Home
+from cluster.state import spec_file
 
 CLIENTS = (1, 16)
 DURATION_S = 10.0
@@ -130,16 +131,16 @@ async def _creates(
 
 def _counters(home: Home) -> dict[str, tuple[float, float]]:
     """Sum and count of each histogram that says how long something was waited for."""
-    running = spec.load(home)
+    running = spec_file.load(home)
     assert running is not None
     api = KubeConfig.load(home.kubeconfig).ssl_context()
-    store = asking.store_context(home)
+    store = client.store_context(home)
     found = {}
     for name, url, context, series, labels in (
         (STORE_WAIT, running.server(), api, "etcd_request_duration_seconds", CREATES),
         (SYNC_WAIT, running.store_endpoints()[0], store, "etcd_disk_wal_fsync_duration_seconds", ""),
     ):
-        text = asking.get(f"{url}/metrics", context)[1].decode()
+        text = client.get(f"{url}/metrics", context)[1].decode()
         found[name] = (_value(text, f"{series}_sum{labels}"), _value(text, f"{series}_count{labels}"))
     return found
 

@@ -23,8 +23,9 @@ from bench.report import spread
 from bench.store.load import Load, Result
 from bench.store.load import run as run_load
 from certs.kubeconfig import KubeConfig
-from cluster import control, process_table
+from cluster import control
 from cluster.home import Home
+from cluster.supervisor import process_table
 
 STORES = (1, 3)
 CREATE_CLIENTS = (1, 16, 64)

@@ -19,7 +19,8 @@ from bench.cluster.growth import change
 from bench.cluster.home import fresh_home, start
 from bench.cluster.load import NAMESPACE, template
 from certs.kubeconfig import KubeConfig
-from cluster import control, process_table
+from cluster import control
+from cluster.supervisor import process_table
 from control_plane.client.client import Client
 from control_plane.client.gvr import DEPLOYMENTS
 

@@ -25,7 +25,7 @@ from bench.report import spread, write
 from certs.kubeconfig import KubeConfig
 from cluster import control
 from cluster.home import Home
-from cluster.process_table import pss_bytes
+from cluster.supervisor.process_table import pss_bytes
 from control_plane.api import errors
 from control_plane.api.errors import StatusError
 from control_plane.client.client import Client

@@ -10,8 +10,10 @@ from typing import Any
 from bench.cluster.home import running
 from bench.report import spread
 from certs.kubeconfig import KubeConfig
-from cluster import control, spec, targets
+from cluster import control
+from cluster.commands import targets
 from cluster.home import Home
+from cluster.state import spec_file
 from control_plane.api.errors import StatusError
 from control_plane.client.client import Client
 from control_plane.client.errors import ClientError
@@ -50,7 +52,7 @@ async def _measure(home: Home) -> dict[str, Any]:
 
 
 def _kill_leader(home: Home) -> None:
-    cluster = spec.load(home)
+    cluster = spec_file.load(home)
     assert cluster is not None
     leader = targets.leaders(home, cluster)["store"]
     control.call(home, {"op": "signal", "process": leader, "signal": "SIGKILL"})

@@ -11,8 +11,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from cluster import network, stop
+from cluster import stop
 from cluster.home import Home
+from cluster.supervisor import network
 
 ONE_OF_EACH = {"stores": 1, "apiservers": 1, "schedulers": 1, "controller_managers": 1}
 """What the peer was measured with: its figures are of one etcd and one process of every other kind."""

@@ -27,9 +27,10 @@ from bench.cluster.load import (
 )
 from bench.report import spread
 from certs.kubeconfig import KubeConfig
-from cluster import control, targets
-from cluster import spec as specs
+from cluster import control
+from cluster.commands import targets
 from cluster.home import Home
+from cluster.state import spec_file
 from control_plane.client.client import Client
 from control_plane.client.gvr import DEPLOYMENTS, JOBS, PODS, REPLICA_SETS
 
@@ -207,7 +208,7 @@ async def _fail_overs(home: Home) -> dict[str, Any]:
 
 async def _fail_over(home: Home, client: Client, component: str, number: int) -> float:
     """From the kill to the first thing that only the active one does, of work that waits for it."""
-    cluster = specs.load(home)
+    cluster = spec_file.load(home)
     assert cluster is not None
     await asyncio.sleep(SETTLE_S)
     leader = (await asyncio.to_thread(targets.leaders, home, cluster))[component]

@@ -9,9 +9,9 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 
 from bench.former.code import Code
-from cluster import spec as specs
-from cluster.asking import Asker
+from cluster.client import ClusterClient
 from cluster.home import Home
+from cluster.state import spec_file
 
 START_TIMEOUT_S = 60.0
 
@@ -25,13 +25,13 @@ def running(today: Code) -> Iterator[Home]:
     with today.home() as home, ExitStack() as stack:
         today.balsa(home, "up", "--stores=1", "--nodes=0")
         today.balsa(home, "down")
-        spec = specs.load(home)
+        spec = spec_file.load(home)
         assert spec is not None
         for command in _commands(home, spec.ports):
             process = stack.enter_context(subprocess.Popen(command, stderr=subprocess.DEVNULL))
             stack.callback(process.kill)
         deadline = time.monotonic() + START_TIMEOUT_S
-        while why := Asker(home, spec).not_ready(spec.ports["apiserver"]):
+        while why := ClusterClient(home, spec).not_ready(spec.ports["apiserver"]):
             assert time.monotonic() < deadline, f"kube-apiserver is not ready: {why}"
             time.sleep(0.2)
         yield home

@@ -8,7 +8,7 @@ from typing import Any
 from bench.former import code
 from bench.former.code import Code
 from bench.former.turns import Figures, compare
-from cluster import process_table
+from cluster.supervisor import process_table
 
 ROUNDS = 7
 SETTLE_S = 20.0  # the figures of Kubernetes are taken 20 s after its start

@@ -21,7 +21,7 @@ from pathlib import Path
 
 import uvloop
 
-from cluster.ports import free_ports
+from cluster.state.ports import free_ports
 from node.ingress.inside import Inside
 from node.ingress.proxy.client_side import Entrance, Proxy
 from node.ingress.proxy.server_side import Pool

@@ -23,7 +23,7 @@ from bench.report import spread
 from certs.kubeconfig import KubeConfig
 from cluster import control
 from cluster.home import Home
-from cluster.process_table import pss_bytes
+from cluster.supervisor.process_table import pss_bytes
 from control_plane.client.client import Client
 from control_plane.client.gvr import ENDPOINT_SLICES
 from control_plane.client.gvr import SERVICES as KIND

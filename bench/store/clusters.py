@@ -15,7 +15,7 @@ from pathlib import Path
 
 from certs.ca import CertificateAuthority
 from certs.tls import client_context
-from cluster.ports import free_ports
+from cluster.state.ports import free_ports
 from store.client import StoreClient, StoreError
 
 NAMES = ("m1", "m2", "m3")

@@ -13,8 +13,8 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from cluster.chaos import words
-from cluster.chaos.fault import MAX_LEASE_S
 from cluster.chaos.words import BadPlan
+from cluster.faults.kinds import MAX_LEASE_S
 from control_plane.apiserver.crd import jsonpath
 
 MAX_TIMEOUT_S = 600.0

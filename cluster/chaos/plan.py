@@ -11,9 +11,17 @@ from typing import Any
 
 from cluster.chaos import checks, words
 from cluster.chaos.checks import Check
-from cluster.chaos.fault import DIRECTIONS, DNS_MODES, KINDS, MAX_DELAY_S, MAX_LEASE_S, MAX_OFFSET_S, POD_KILL
-from cluster.chaos.flags import REPEATED, SINGLE
+from cluster.chaos.settings import REPEATED, SINGLE
 from cluster.chaos.words import BadPlan, Span
+from cluster.faults.kinds import (
+    DIRECTIONS,
+    DNS_MODES,
+    KINDS,
+    MAX_DELAY_S,
+    MAX_LEASE_S,
+    MAX_OFFSET_S,
+    POD_KILL,
+)
 from control_plane.api import selectors
 
 MAX_MINUTES = 24 * 60

@@ -15,15 +15,15 @@ from contextlib import AsyncExitStack, suppress
 
 from certs.kubeconfig import KubeConfig
 from cluster import control
-from cluster.asking import Asker
 from cluster.chaos import probes, steady, strikes
-from cluster.chaos.fault import POD_KILL
 from cluster.chaos.outcome import Blow, Outcome, Record, Round
 from cluster.chaos.plan import Entry, Plan
 from cluster.chaos.schedule import Strike
 from cluster.chaos.store_check import StoreCheck
 from cluster.chaos.words import BadPlan
+from cluster.client import ClusterClient
 from cluster.errors import ClusterError
+from cluster.faults.kinds import POD_KILL
 from control_plane.client.client import Client
 from store.client import StoreError
 
@@ -32,7 +32,7 @@ PATIENCE_S = 3.0  # then the user is told what is waited for
 
 
 class Run:
-    def __init__(self, ask: Asker, plan: Plan, say: Callable[[str], None]) -> None:
+    def __init__(self, ask: ClusterClient, plan: Plan, say: Callable[[str], None]) -> None:
         self._ask, self._plan, self._say = ask, plan, say
         self._began = time.monotonic()
         self._outcome = Outcome(plan.seed, time.time())

@@ -14,10 +14,10 @@ from dataclasses import dataclass, replace
 
 from cluster.chaos import plan as plans
 from cluster.chaos import words
-from cluster.chaos.fault import KINDS, POD_KILL, Fault
 from cluster.chaos.plan import Entry, Plan
 from cluster.chaos.words import BadPlan
 from cluster.components import COMPONENTS
+from cluster.faults.kinds import KINDS, POD_KILL, Fault
 
 PODS = "pods"
 USUAL = (

@@ -6,11 +6,11 @@ import asyncio
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from cluster.asking import Asker
 from cluster.chaos import checks, probes, strikes
 from cluster.chaos.checks import Check
 from cluster.chaos.outcome import Record
 from cluster.chaos.plan import Entry
+from cluster.client import ClusterClient
 from cluster.components import COMPONENTS
 from cluster.errors import ClusterError
 from control_plane.api import meta
@@ -44,7 +44,7 @@ def failing(records: Sequence[Record], since_s: float) -> str:
     return ""
 
 
-def unwell(ask: Asker, struck: Collection[str]) -> str:
+def unwell(ask: ClusterClient, struck: Collection[str]) -> str:
     """Why the cluster could not take the next fault; empty when it could. It blocks. Raises ClusterError."""
     rows = strikes.processes(ask.home)
     for name, row in rows.items():
@@ -61,7 +61,7 @@ def unwell(ask: Asker, struck: Collection[str]) -> str:
     return why
 
 
-def unreplaced(ask: Asker, at_start: Mapping[Entry, int]) -> str:
+def unreplaced(ask: ClusterClient, at_start: Mapping[Entry, int]) -> str:
     """Pods that were killed count as broken until as many are ready as at the start. It blocks."""
     for entry, wanted in at_start.items():
         try:
@@ -73,7 +73,7 @@ def unreplaced(ask: Asker, at_start: Mapping[Entry, int]) -> str:
     return ""
 
 
-def pods_on(ask: Asker, nodes: Collection[str]) -> dict[str, bool]:
+def pods_on(ask: ClusterClient, nodes: Collection[str]) -> dict[str, bool]:
     """Those that should run, and whether each is ready. It blocks."""
     lists = (ask.api(f"/api/v1/pods?fieldSelector=spec.nodeName%3D{node}")[0] for node in nodes)
     return {
@@ -92,7 +92,7 @@ class Before:
     nodes: Collection[str] = ()
     pods: Mapping[str, bool] = field(default_factory=dict)
 
-    def missed(self, ask: Asker) -> str:
+    def missed(self, ask: ClusterClient) -> str:
         """A pod that was ready, is still there, and is not ready again. It blocks."""
         now = pods_on(ask, self.nodes)
         return next((f"{name} is not ready" for name in now if self.pods.get(name) and not now[name]), "")

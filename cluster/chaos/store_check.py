@@ -8,11 +8,11 @@ from __future__ import annotations
 import asyncio
 from contextlib import AsyncExitStack, suppress
 
-from cluster.asking import Asker
 from cluster.chaos.history import History, Undecided, Violation
 from cluster.chaos.load import Load
 from cluster.chaos.outcome import Outcome
 from cluster.chaos.plan import Plan
+from cluster.client import ClusterClient
 from store.client import StoreClient, StoreError
 
 PREFIX = b"/balsa-chaos/"
@@ -23,7 +23,7 @@ REVOKE_TIMEOUT_S = 2.0
 
 
 class StoreCheck:
-    def __init__(self, ask: Asker, plan: Plan, outcome: Outcome) -> None:
+    def __init__(self, ask: ClusterClient, plan: Plan, outcome: Outcome) -> None:
         self._ask, self._plan, self._outcome = ask, plan, outcome
         self._members = list(ask.spec.store_endpoints())
         self._opened = AsyncExitStack()

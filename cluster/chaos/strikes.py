@@ -9,12 +9,12 @@ from collections.abc import Collection
 from typing import Any
 
 from cluster import control
-from cluster.asking import FAILURES, Asker
-from cluster.chaos.fault import POD_KILL
 from cluster.chaos.plan import Entry
 from cluster.chaos.schedule import Strike
+from cluster.client import FAILURES, ClusterClient
 from cluster.components import COMPONENTS
 from cluster.errors import ClusterError
+from cluster.faults.kinds import POD_KILL
 from cluster.home import Home
 from control_plane.api import meta
 from control_plane.client import gvr
@@ -28,7 +28,9 @@ def processes(home: Home) -> dict[str, dict[str, Any]]:
     return {row["name"]: row for row in control.call(home, {"op": "status"})["processes"]}
 
 
-def land(ask: Asker, strike: Strike, holder: int, spare: Collection[str] = ()) -> tuple[int, list[str]]:
+def land(
+    ask: ClusterClient, strike: Strike, holder: int, spare: Collection[str] = ()
+) -> tuple[int, list[str]]:
     """The id of the lease, which is 0 for pods, and who was struck."""
     if strike.fault.kind == POD_KILL:
         return 0, _kill_pods(ask, strike)
@@ -42,7 +44,7 @@ def land(ask: Asker, strike: Strike, holder: int, spare: Collection[str] = ()) -
     return control.call(ask.home, {"op": "inject", **asked})["id"], names
 
 
-def _leader(ask: Asker, component: str, spare: Collection[str]) -> str:
+def _leader(ask: ClusterClient, component: str, spare: Collection[str]) -> str:
     find = COMPONENTS[component].leader
     assert find is not None
     deadline = time.monotonic() + ELECTION_TIMEOUT_S
@@ -55,7 +57,7 @@ def _leader(ask: Asker, component: str, spare: Collection[str]) -> str:
     return name
 
 
-def pods(ask: Asker, entry: Entry) -> dict[str, bool]:
+def pods(ask: ClusterClient, entry: Entry) -> dict[str, bool]:
     """Those that may be killed, the oldest first, and whether each is ready.
     Nobody would replace a pod without a controller."""
     found, why = ask.api(gvr.target(gvr.PODS.path(entry.namespace), {"labelSelector": entry.target}))
@@ -76,7 +78,7 @@ def pods(ask: Asker, entry: Entry) -> dict[str, bool]:
     return {name: name in ready for name in names}
 
 
-def _kill_pods(ask: Asker, strike: Strike) -> list[str]:
+def _kill_pods(ask: ClusterClient, strike: Strike) -> list[str]:
     names, killed, why = list(pods(ask, strike.entry)), [], ""
     for name in random.Random(strike.lot).sample(names, min(strike.entry.count or 1, len(names))):
         try:

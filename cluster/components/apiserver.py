@@ -6,7 +6,7 @@ import http.client
 import re
 
 from cluster import control
-from cluster.asking import FAILURES, REQUEST_TIMEOUT_S, Asker
+from cluster.client import FAILURES, REQUEST_TIMEOUT_S, ClusterClient
 from cluster.cluster_spec import ClusterSpec
 from cluster.components.component import LOCAL, Component, Count, Leaf, Place, Stage, StopPhase
 from store.component.overload import stretched
@@ -66,7 +66,7 @@ def _leaves(spec: ClusterSpec) -> list[Leaf]:
     ]
 
 
-def _not_back(ask: Asker, process: str) -> str:
+def _not_back(ask: ClusterClient, process: str) -> str:
     """They share a port, so that any of them may answer. One connection is answered by one process, and that is the
     one meant if it is no older."""
     rows = control.call(ask.home, {"op": "status"})["processes"]

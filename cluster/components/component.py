@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from enum import IntEnum
 
-from cluster.asking import Asker
+from cluster.client import ClusterClient
 from cluster.cluster_spec import ClusterSpec, numbered
 from cluster.home import Home
 
@@ -98,11 +98,11 @@ class Component:
     final: Mapping[int, str] = field(default_factory=dict)
     first_flags: frozenset[str] = frozenset()
     leaves: Callable[[ClusterSpec], list[Leaf]] = lambda _: []
-    ready: Callable[[Asker], Stage] | None = None
-    not_back: Callable[[Asker, str], str] = lambda ask, process: ask.not_ready(
+    ready: Callable[[ClusterClient], Stage] | None = None
+    not_back: Callable[[ClusterClient, str], str] = lambda ask, process: ask.not_ready(
         ask.spec.ports[process], "/healthz"
     )
-    leader: Callable[[Asker], str] | None = None
+    leader: Callable[[ClusterClient], str] | None = None
     follower: str = "standby"
     parting_s: float = 0.0
     at_first_use: bool = False

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from cluster.asking import Asker
+from cluster.client import ClusterClient
 from cluster.components import leased
 from cluster.components.component import Component, Count, Place, Stage
 
@@ -21,7 +21,7 @@ def _flags(place: Place) -> tuple[str, ...]:
     )
 
 
-def _ready(ask: Asker) -> Stage:
+def _ready(ask: ClusterClient) -> Stage:
     """Without this account no pod can be created."""
     path = "/api/v1/namespaces/default/serviceaccounts/default"
     return Stage("default service account", lambda: ask.api(path)[1])

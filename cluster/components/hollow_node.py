@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from cluster.asking import Asker
+from cluster.client import ClusterClient
 from cluster.cluster_spec import ClusterSpec
 from cluster.components.component import LOCAL, Component, Count, Leaf, Place, Stage
 
@@ -27,7 +27,7 @@ def _leaves(spec: ClusterSpec) -> list[Leaf]:
     return [Leaf(PROCESS, "ca", "balsa:hollow-nodes", sans=LOCAL, kubeconfig=True)]
 
 
-def _ready(ask: Asker) -> Stage:
+def _ready(ask: ClusterClient) -> Stage:
     """The process that plays them knows; to list thousands of nodes again and again would slow it down."""
     count = ask.spec.counts["hollow_nodes"]
     return Stage(

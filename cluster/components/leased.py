@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from cluster.asking import Asker
+from cluster.client import ClusterClient
 from cluster.components.component import LOCAL, Leaf, Place
 
 
@@ -27,10 +27,10 @@ def leaf(component: str) -> Leaf:
     return Leaf(component, "ca", f"system:kube-{component}", sans=LOCAL, kubeconfig=True)
 
 
-def holder(lease: str) -> Callable[[Asker], str]:
+def holder(lease: str) -> Callable[[ClusterClient], str]:
     """The process that holds this Lease of kube-system."""
 
-    def ask_for_it(ask: Asker) -> str:
+    def ask_for_it(ask: ClusterClient) -> str:
         answer, _ = ask.api(f"/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/{lease}")
         return str((answer or {}).get("spec", {}).get("holderIdentity") or "")
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import ipaddress
 from typing import Any
 
-from cluster.asking import Asker
+from cluster.client import ClusterClient
 from cluster.cluster_spec import ClusterSpec, numbered
 from cluster.components import cloud_controller_manager
 from cluster.components.component import LOCAL, Component, Count, Leaf, Place, Stage
@@ -90,7 +90,7 @@ def _leaves(spec: ClusterSpec) -> list[Leaf]:
     ]
 
 
-def _ready(ask: Asker) -> Stage:
+def _ready(ask: ClusterClient) -> Stage:
     """After a restart the nodes are still Ready from before, so their agents are asked too."""
     names = _names(ask.spec)
     starting = list(names)

@@ -6,8 +6,8 @@ import http.client
 
 import orjson
 
-from cluster import asking
-from cluster.asking import Asker
+from cluster import client
+from cluster.client import ClusterClient
 from cluster.cluster_spec import ClusterSpec
 from cluster.components.component import LOCAL, Component, Count, Leaf, Place, Stage, StopPhase
 from store.component.exits import EXIT_REMOVED
@@ -49,7 +49,7 @@ def _leaves(spec: ClusterSpec) -> list[Leaf]:
     return [*members, Leaf("store-client", "store-ca", "root")]
 
 
-def _ready(ask: Asker) -> Stage:
+def _ready(ask: ClusterClient) -> Stage:
     def missing() -> str:
         reason = ""
         for endpoint in ask.spec.store_endpoints():
@@ -61,16 +61,16 @@ def _ready(ask: Asker) -> Stage:
     return Stage("store has a leader", missing)
 
 
-def _not_back(ask: Asker, process: str) -> str:
+def _not_back(ask: ClusterClient, process: str) -> str:
     """Until then no other member may be stopped: most have to run."""
     answer, reason = ask.store(f"https://127.0.0.1:{ask.spec.ports[f'{process}/client']}/health")
     return "" if answer and str(answer.get("health")) == "true" else reason or "it does not know a leader yet"
 
 
-def _leader(ask: Asker) -> str:
+def _leader(ask: ClusterClient) -> str:
     for name, endpoint in zip(ask.spec.store_names(), ask.spec.store_endpoints(), strict=True):
         try:
-            status, body = asking.request(
+            status, body = client.request(
                 "POST", f"{endpoint}/v3/maintenance/status", ask.store_context, b"{}"
             )
             answer = orjson.loads(body)

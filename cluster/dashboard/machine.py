@@ -12,13 +12,15 @@ from dataclasses import dataclass, field
 from threading import Thread
 from typing import Any
 
-from cluster import control, process_logs, process_table
-from cluster.asking import Asker, store_context
+from cluster import control
+from cluster.client import ClusterClient, store_context
 from cluster.cluster_spec import ClusterSpec
 from cluster.components import COMPONENTS
 from cluster.dashboard.board import Board, Row
 from cluster.errors import ClusterError
 from cluster.home import Home
+from cluster.log_view import process_logs
+from cluster.supervisor import process_table
 from store.client import StoreClient, StoreError
 
 INTERVAL_S = 1.0
@@ -162,6 +164,6 @@ class Machine:
         return round(max(used_s - before[2], 0) / max(now_s - before[1], 0.001), 3)
 
     def _ask_leaders(self) -> None:
-        ask = Asker(self.home, self.spec)
+        ask = ClusterClient(self.home, self.spec)
         asked = [each for each in COMPONENTS.values() if each.leader and each.name != STORE]
         self.leaders = {each.name: each.leader(ask) for each in asked if each.leader}

@@ -35,7 +35,7 @@ from cluster.dashboard.sessions import Sessions
 from cluster.errors import ClusterError
 from cluster.home import Home
 from cluster.past import journals
-from cluster.why import command as why
+from cluster.why import fetch as why
 from cluster.why import render, target
 from control_plane.api.errors import StatusError
 from control_plane.client.client import Client

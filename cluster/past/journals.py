@@ -8,9 +8,9 @@ from contextlib import suppress
 from functools import cache
 from pathlib import Path
 
-from cluster import spec as specs
 from cluster.errors import ClusterError
 from cluster.home import Home
+from cluster.state import spec_file
 from control_plane.journal import BadJournal, Journal, NoKey
 from control_plane.journal.catch_up import catch_up
 from control_plane.journal.change import Decrypt
@@ -32,7 +32,7 @@ def of_cluster(home: Home) -> Journal:
 
 def encryption_config(home: Home) -> Path | None:
     """That of the API servers, if the user has given them one."""
-    spec = specs.load(home)
+    spec = spec_file.load(home)
     flags = spec.flags.get("apiserver", []) if spec is not None else []
     given = [each.removeprefix(ENCRYPTION_FLAG) for each in flags if each.startswith(ENCRYPTION_FLAG)]
     return Path(given[-1]) if given else None

@@ -12,9 +12,10 @@ from pathlib import Path
 
 import pytest
 
-from cluster import cli, command_line, commands, environment, typed
-from cluster import spec as specs
+from cluster import cli, commands
+from cluster.commands import env, hints, parser
 from cluster.home import Home
+from cluster.state import spec_file
 
 ROOT = Path(__file__).parents[2]
 
@@ -58,7 +59,7 @@ def test_help_and_version(capsys: pytest.CaptureFixture[str]) -> None:
             cli.main(words)
         assert not ended.value.code
     said = capsys.readouterr().out
-    assert f"balsa {command_line.version()}\n" in said
+    assert f"balsa {parser.version()}\n" in said
     assert said.count("start the cluster, with the data that it has") == 2
     assert "number of nodes (default: 3)" in said
     assert "$BALSA_HOME" in said
@@ -97,7 +98,7 @@ def test_ctrl_c_while_modules_load_prints_no_traceback(monkeypatch: pytest.Monke
     def interrupt(words: list[str]) -> int:
         raise KeyboardInterrupt
 
-    monkeypatch.setattr(command_line, "run", interrupt)
+    monkeypatch.setattr(parser, "run", interrupt)
     assert cli.main(["status"]) == 130
 
 
@@ -124,7 +125,7 @@ def test_a_directory_that_is_gone(
 def cluster_in(directory: Path) -> Home:
     home = Home(directory / ".balsa")
     home.create()
-    specs.write(home, specs.create())
+    spec_file.write(home, spec_file.create())
     return home
 
 
@@ -174,14 +175,14 @@ def test_a_command_is_named_as_it_is_typed(tmp_path: Path, monkeypatch: pytest.M
         (tmp_path, False, "'a b/.venv/bin/balsa'"),
         (tmp_path, True, "balsa"),
     ):
-        typed.program.cache_clear()
+        hints.program.cache_clear()
         monkeypatch.chdir(directory)
         monkeypatch.setenv("PATH", str(script.parent) if on_path else "/usr/bin")
         assert (
-            typed.as_typed(text)
+            hints.as_typed(text)
             == f"`{expected} down` stops it; {expected} why pod/x; /x/balsa up; balsa is a tree"
         )
-    typed.program.cache_clear()
+    hints.program.cache_clear()
 
 
 def test_store_commands_are_about_the_cluster_here(nowhere: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -196,10 +197,10 @@ def test_store_commands_are_about_the_cluster_here(nowhere: Path, monkeypatch: p
     ):
         monkeypatch.setenv(name, "")  # so that they are restored
         monkeypatch.delenv(name)
-    environment.lead_to_own_store(["store", "--name=x"])
-    environment.lead_to_own_store(["store", "status", "--endpoints=https://127.0.0.1:1"])
+    env.lead_to_own_store(["store", "--name=x"])
+    env.lead_to_own_store(["store", "status", "--endpoints=https://127.0.0.1:1"])
     assert "ETCDCTL_CACERT" not in os.environ
-    environment.lead_to_own_store(["store", "status", "-w", "json"])
+    env.lead_to_own_store(["store", "status", "-w", "json"])
     assert os.environ["ETCDCTL_CACERT"] == str(home.pki / "store-ca.crt")
 
 

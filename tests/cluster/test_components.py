@@ -11,10 +11,11 @@ from pathlib import Path
 
 import pytest
 
-from cluster import cli, components, pki, plan
-from cluster import spec as specs
+from cluster import cli, components
+from cluster.components import plan
 from cluster.errors import StateDamaged, StateNewer
 from cluster.home import Home
+from cluster.state import pki, spec_file
 from tests.cluster import clock
 from tests.e2e.conftest import Cluster
 from tests.waiting import until
@@ -49,47 +50,47 @@ def first_settings(home: Home) -> dict[str, object]:
 
 
 def test_cluster_json_stays_as_the_first_release_reads_it(home: Home, with_clock: None) -> None:
-    spec = specs.create(clocks=2, flags={"clock": ["--zone=CET"], "node": ["--v=4"]})
-    specs.write(home, spec)
+    spec = spec_file.create(clocks=2, flags={"clock": ["--zone=CET"], "node": ["--v=4"]})
+    spec_file.write(home, spec)
     assert set(first_settings(home)) == {
         "format", "token", "stores", "apiservers", "schedulers", "controller_managers", "nodes", "hollow_nodes",
         "network", "service_cidr", "cluster_cidr", "node_port_range", "ports", "flags",
     }  # fmt: skip
     assert "clock" not in home.spec.read_text()
-    assert specs.load(home) == spec
+    assert spec_file.load(home) == spec
 
 
 def test_a_cluster_that_is_older_than_a_component_has_it_from_now_on(home: Home) -> None:
-    before = specs.create(nodes=1)
-    specs.write(home, before)
+    before = spec_file.create(nodes=1)
+    spec_file.write(home, before)
     home.components.unlink()  # the first release had none
     written = home.spec.read_bytes()
     components.register(clock.COMPONENT)
     try:
-        spec = specs.load(home)
+        spec = spec_file.load(home)
         assert spec is not None
         assert [each.name for each in plan.processes(spec, home, lambda _: (), ("127.0.0.1", 1))][
             -1
         ] == "clock-1"
         assert "clock" in [leaf.file for leaf in pki.leaves(spec)]
-        specs.write(home, spec)
-        assert specs.load(home) == spec
+        spec_file.write(home, spec)
+        assert spec_file.load(home) == spec
     finally:
         del components.COMPONENTS["clock"]
     assert home.spec.read_bytes() == written
 
 
 def test_what_a_newer_balsa_knows_of_its_components_is_kept(home: Home, with_clock: None) -> None:
-    spec = specs.create(clocks=2)
-    specs.write(home, spec)
+    spec = spec_file.create(clocks=2)
+    spec_file.write(home, spec)
     later = home.components.read_bytes()
     del components.COMPONENTS["clock"]
-    here = specs.load(home)
+    here = spec_file.load(home)
     assert here is not None
     assert "clock" not in {
         each.component for each in plan.processes(here, home, lambda _: (), ("127.0.0.1", 1))
     }
-    specs.write(home, here)
+    spec_file.write(home, here)
     assert home.components.read_bytes() == later
 
 
@@ -102,10 +103,10 @@ def test_what_a_newer_balsa_knows_of_its_components_is_kept(home: Home, with_clo
     ],
 )
 def test_a_damaged_file_of_later_components_is_named(home: Home, text: str, error: type[Exception]) -> None:
-    specs.write(home, specs.create())
+    spec_file.write(home, spec_file.create())
     home.components.write_text(text)
     with pytest.raises(error, match=r"components\.json"):
-        specs.load(home)
+        spec_file.load(home)
 
 
 def test_a_count_can_be_typed(

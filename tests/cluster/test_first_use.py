@@ -6,15 +6,15 @@ from pathlib import Path
 
 import pytest
 
-from cluster import plan
-from cluster import spec as specs
-from cluster.by_load import Numbers
+from cluster.components import plan
 from cluster.home import Home
-from cluster.supervisor import Supervisor
+from cluster.state import spec_file
+from cluster.supervisor.autoscale import Numbers
+from cluster.supervisor.loop import Supervisor
 
 
 def test_a_component_is_planned_once_somebody_uses_it(tmp_path: Path) -> None:
-    home, spec, numbers = Home(tmp_path), specs.create(), Numbers()
+    home, spec, numbers = Home(tmp_path), spec_file.create(), Numbers()
 
     def processes() -> list[str]:
         return [each.name for each in plan.preview(numbers.applied(spec), home)]
@@ -30,7 +30,7 @@ def test_a_component_is_planned_once_somebody_uses_it(tmp_path: Path) -> None:
 
 
 def test_the_supervisor_starts_it_when_asked(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    home, spec = Home(tmp_path), specs.create()
+    home, spec = Home(tmp_path), spec_file.create()
     supervisor = Supervisor(home, {}, {}, {})
     supervisor.plan = lambda: plan.preview(supervisor.numbers.applied(spec), home)
     started: list[str] = []

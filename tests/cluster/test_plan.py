@@ -17,9 +17,9 @@ from cryptography import x509
 
 from certs.ca import CertificateAuthority
 from certs.kubeconfig import KubeConfig
-from cluster import cli, commands, pki, plan, ports, targets
-from cluster import spec as specs
-from cluster.components import COMPONENTS, load
+from cluster import cli, commands
+from cluster.commands import targets
+from cluster.components import COMPONENTS, load, plan
 from cluster.components.cloud_controller_manager import NAME as CLOUD
 from cluster.components.cloud_controller_manager import load_balancer_range
 from cluster.components.node import pod_cidr
@@ -33,6 +33,7 @@ from cluster.errors import (
     StateNewer,
 )
 from cluster.home import Home
+from cluster.state import pki, ports, spec_file
 
 
 @pytest.fixture
@@ -43,10 +44,10 @@ def home(tmp_path: Path) -> Home:
 
 
 def test_a_specification_is_read_as_it_was_written(home: Home) -> None:
-    assert specs.load(home) is None
-    spec = specs.create(nodes=2)
-    specs.write(home, spec)
-    assert specs.load(home) == spec
+    assert spec_file.load(home) is None
+    spec = spec_file.create(nodes=2)
+    spec_file.write(home, spec)
+    assert spec_file.load(home) == spec
 
 
 @pytest.mark.parametrize(
@@ -65,16 +66,16 @@ def test_a_damaged_specification_is_one_clear_error(home: Home, text: str) -> No
     """No data are lost by what it advises."""
     home.spec.write_text(text)
     with pytest.raises(StateDamaged, match=r"cluster\.json is damaged \(.+\); restore this file") as found:
-        specs.load(home)
+        spec_file.load(home)
     assert "remove" not in str(found.value)
-    good = specs.create()
-    specs.write(home, good)
-    specs.keep_copy(home, good)
+    good = spec_file.create()
+    spec_file.write(home, good)
+    spec_file.keep_copy(home, good)
     home.spec.write_text(text)
     with pytest.raises(StateDamaged, match="to restore it from the copy of the last start: ") as found:
-        specs.load(home)
+        spec_file.load(home)
     subprocess.run(str(found.value).partition("last start: ")[2], shell=True, check=True)
-    assert specs.load(home) == good
+    assert spec_file.load(home) == good
 
 
 @pytest.mark.parametrize(
@@ -86,18 +87,18 @@ def test_a_damaged_specification_is_one_clear_error(home: Home, text: str) -> No
     ],
 )
 def test_a_newer_specification_is_not_called_damaged(home: Home, change: dict[str, object]) -> None:
-    specs.write(home, specs.create())
+    spec_file.write(home, spec_file.create())
     home.spec.write_text(json.dumps({**json.loads(home.spec.read_text()), **change}))
     with pytest.raises(StateNewer, match="newer") as found:
-        specs.load(home)
+        spec_file.load(home)
     assert "damaged" not in str(found.value)
 
 
 def test_a_component_that_is_new_to_a_cluster_gets_a_port(home: Home) -> None:
-    before = specs.create()
+    before = spec_file.create()
     ports_before = {name: port for name, port in before.ports.items() if name != "scheduler-2"}
-    specs.write(home, dataclasses.replace(before, ports=ports_before))
-    spec = specs.load(home)
+    spec_file.write(home, dataclasses.replace(before, ports=ports_before))
+    spec = spec_file.load(home)
     assert spec is not None
     assert spec.ports.keys() == before.ports.keys()
     assert ports_before.items() <= spec.ports.items()
@@ -156,7 +157,7 @@ def test_free_ports_differ_and_can_be_had() -> None:
 
 
 def test_every_planned_process_has_a_port_and_flags_its_component_takes(home: Home) -> None:
-    spec = specs.create(hollow_nodes=5)
+    spec = spec_file.create(hollow_nodes=5)
     planned = plan.processes(spec, home, lambda _: ("--network=loopback",), ("172.30.0.1", 6443))
     assert len(planned) == 3 + 2 + 3 + 1 + 2 + 2 + 1 + 1
     used = {process.port for process in planned}
@@ -172,22 +173,22 @@ def test_components_can_be_loaded() -> None:
     ("number", "expected"), [(1, "10.244.1.0/24"), (3, "10.244.3.0/24"), (255, "10.244.255.0/24")]
 )
 def test_pod_ranges(number: int, expected: str) -> None:
-    assert pod_cidr(specs.ClusterSpec(), number) == expected
+    assert pod_cidr(spec_file.ClusterSpec(), number) == expected
 
 
 def test_ranges_of_two_ip_families() -> None:
-    spec = specs.ClusterSpec(ip_family="dual")
+    spec = spec_file.ClusterSpec(ip_family="dual")
     assert pod_cidr(spec, 12) == "10.244.12.0/24,fd00:10:244:c::/64"
     assert spec.service_cidrs() == "10.96.0.0/16,fd00:10:96::/112"
 
 
 def test_pod_ranges_run_out() -> None:
     with pytest.raises(ValueError, match="no range left"):
-        pod_cidr(specs.ClusterSpec(), 256)
+        pod_cidr(spec_file.ClusterSpec(), 256)
 
 
 def test_certificates_are_made_once(home: Home) -> None:
-    spec = specs.create(stores=1, nodes=1)
+    spec = spec_file.create(stores=1, nodes=1)
     pki.ensure(home, spec)
     first = {path.name: path.read_bytes() for path in home.pki.iterdir()}
     pki.ensure(home, spec)
@@ -199,7 +200,7 @@ def test_certificates_are_made_once(home: Home) -> None:
 
 def test_a_node_of_an_older_cluster_is_given_its_address(home: Home) -> None:
     """Its certificate named none, so that metrics-server refused it."""
-    spec = specs.create(stores=1, nodes=2)
+    spec = spec_file.create(stores=1, nodes=2)
     pki.ensure(home, spec)
     cert, key = home.pki / "node-2.crt", home.pki / "node-2.key"
     authority = CertificateAuthority.load(home.pki / "ca.crt", home.pki / "ca.key")
@@ -214,7 +215,7 @@ def test_a_node_of_an_older_cluster_is_given_its_address(home: Home) -> None:
 @pytest.mark.parametrize("lost", ["ca", "store-ca"])
 def test_a_lost_authority_takes_its_certificates_along(home: Home, lost: str) -> None:
     """They would be refused by all that trust the new one."""
-    spec = specs.create(stores=1, nodes=1)
+    spec = spec_file.create(stores=1, nodes=1)
     pki.ensure(home, spec)
     (home.pki / f"{lost}.crt").unlink()
     pki.ensure(home, spec)
@@ -227,7 +228,7 @@ def test_a_lost_authority_takes_its_certificates_along(home: Home, lost: str) ->
 
 
 def test_what_can_be_made_again_is_no_damage(home: Home) -> None:
-    spec = specs.create(stores=1, nodes=1)
+    spec = spec_file.create(stores=1, nodes=1)
     pki.ensure(home, spec)
     tokens = (home.pki / "sa.pub").read_bytes()
     (home.pki / "sa.pub").unlink()
@@ -284,9 +285,9 @@ def test_commands_without_a_cluster(name: str, tmp_path: Path, monkeypatch: pyte
 
 
 def test_flags_of_the_user_come_after_the_clusters_own(home: Home) -> None:
-    spec = specs.create(flags={"apiserver": ["--audit-log-path=-", "--secure-port=1"]})
-    specs.write(home, spec)
-    made = plan.processes(specs.load(home) or spec, home, lambda _: (), ("10.96.0.1", 443))
+    spec = spec_file.create(flags={"apiserver": ["--audit-log-path=-", "--secure-port=1"]})
+    spec_file.write(home, spec)
+    made = plan.processes(spec_file.load(home) or spec, home, lambda _: (), ("10.96.0.1", 443))
     for process in made:
         ends_so = process.argv[-2:] == ("--audit-log-path=-", "--secure-port=1")
         assert ends_so is (process.component == "apiserver")
@@ -300,7 +301,7 @@ def test_a_flag_names_its_component(text: str, capsys: pytest.CaptureFixture[str
 
 
 def test_no_two_clusters_have_the_same_addresses_for_load_balancers(home: Home) -> None:
-    spec = specs.create()
+    spec = spec_file.create()
     found = {
         IPv4Network(load_balancer_range(dataclasses.replace(spec, ports={f"{CLOUD}-1": port})))
         for port in ports.LASTING

@@ -9,7 +9,7 @@ import pytest
 
 from certs import ca
 from cluster.home import Home
-from cluster.states import unfinished
+from cluster.state import unfinished_restore
 from tests import kubectl as kubectls
 from tests import leftovers
 from tests.e2e.conftest import Cluster
@@ -40,7 +40,7 @@ def test_up_mends_certificates_and_tells_of_a_restore(
         before = {row["pid"] for row in cluster.status()["processes"]}
 
         expire(cluster.home / "pki", monkeypatch)
-        unfinished.mark(Home(cluster.home), "v1")
+        unfinished_restore.mark(Home(cluster.home), "v1")
         assert "balsa restore v1` again" in cluster.balsa("up")
 
         until(

@@ -14,9 +14,9 @@ from pathlib import Path
 
 import pytest
 
-from cluster import spec as specs
-from cluster.asking import FAILURES, Asker
+from cluster.client import FAILURES, ClusterClient
 from cluster.home import Home
+from cluster.state import spec_file
 from tests.e2e.conftest import UP_TIMEOUT_S, Cluster
 from tests.waiting import until
 
@@ -35,10 +35,10 @@ class Client:
     """Asks over one connection until that ends, and asks nothing twice."""
 
     def __init__(self, home: Path) -> None:
-        spec = specs.load(Home(home))
+        spec = spec_file.load(Home(home))
         assert spec is not None
         self._port = spec.ports["apiserver"]
-        self._context = Asker(Home(home), spec).api_context
+        self._context = ClusterClient(Home(home), spec).api_context
         self.answers: Counter[object] = Counter()
         self.pause_s = 0.0
         self.ended = False

@@ -12,9 +12,9 @@ from pathlib import Path
 import pytest
 
 from cluster import control
-from cluster import spec as specs
-from cluster.asking import FAILURES, Asker, get
+from cluster.client import FAILURES, ClusterClient, get
 from cluster.home import Home
+from cluster.state import spec_file
 from tests import kubectl as kubectls
 from tests import leftovers
 from tests.e2e.conftest import Cluster
@@ -91,9 +91,9 @@ class Client:
     """Somebody who asks the API all the time, and asks again when a connection ends, as client-go does."""
 
     def __init__(self, home: Path) -> None:
-        spec = specs.load(Home(home))
+        spec = spec_file.load(Home(home))
         assert spec is not None
-        self._ask = Asker(Home(home), spec)
+        self._ask = ClusterClient(Home(home), spec)
         self.answers: Counter[str] = Counter()
         self._ended = threading.Event()
         self._thread = threading.Thread(target=self._run)

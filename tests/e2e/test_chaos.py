@@ -21,11 +21,11 @@ import pytest
 
 from balsa_cluster import Cluster, pytest_session
 from balsa_cluster.balsa import COMMAND
-from cluster import asking, control
-from cluster import spec as specs
-from cluster.asking import Asker
+from cluster import client, control
 from cluster.chaos import plan, schedule, steady, strikes
+from cluster.client import ClusterClient
 from cluster.home import Home
+from cluster.state import spec_file
 from tests import leftovers
 from tests.waiting import until
 
@@ -67,7 +67,7 @@ class Site:
     def __init__(self, cluster: Cluster) -> None:
         self.cluster = cluster
         self.home = Home(cluster.kubeconfig.parent)
-        self.ask = Asker(self.home, specs.load(self.home))
+        self.ask = ClusterClient(self.home, spec_file.load(self.home))
         self.url = f"http://127.0.0.1:{cluster.get('service/web')['spec']['ports'][0]['nodePort']}/"
 
     @contextmanager
@@ -87,10 +87,10 @@ class Site:
         """Empty when there is no good one."""
         context = self.ask.store_context if body else self.ask.api_context
         with pytest.MonkeyPatch.context() as patch:
-            patch.setattr(asking, "REQUEST_TIMEOUT_S", timeout_s)
+            patch.setattr(client, "REQUEST_TIMEOUT_S", timeout_s)
             try:
-                status, answer = asking.request("POST" if body else "GET", url, context, body)
-            except asking.FAILURES:
+                status, answer = client.request("POST" if body else "GET", url, context, body)
+            except client.FAILURES:
                 return b""
         return answer if status == 200 else b""
 

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from cluster import run_command
+from cluster.commands import run
 from control_plane.journal import Journal
 from tests import leftovers
 from tests.waiting import until
@@ -133,4 +133,4 @@ def test_a_cluster_ends_with_the_command_that_it_was_for(tmp_path: Path) -> None
 
 @pytest.mark.parametrize(("script", "status"), [("exit 7", 7), ("kill -TERM $$", 128 + signal.SIGTERM)])
 def test_run_ends_as_its_command(script: str, status: int) -> None:
-    assert run_command._wait_for(["sh", "-c", script], os.environ) == status
+    assert run._wait_for(["sh", "-c", script], os.environ) == status

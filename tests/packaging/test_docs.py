@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from cluster import commands
-from cluster.command_line import _parsers
+from cluster.commands.parser import _parsers
 
 ROOT = Path(__file__).resolve().parents[2]
 PAGES = [

@@ -10,10 +10,11 @@ from typing import Any
 
 import pytest
 
+from cluster.components.child import Child, State
+from cluster.components.plan import Process
 from cluster.errors import ClusterError
 from cluster.home import Home
-from cluster.plan import Process
-from cluster.supervisor import Child, State, Supervisor
+from cluster.supervisor.loop import Supervisor
 
 
 @pytest.fixture

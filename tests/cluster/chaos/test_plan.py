@@ -9,11 +9,13 @@ from pathlib import Path
 
 import pytest
 
-from cluster import cli, command_line
-from cluster.chaos import command, flags, plan
-from cluster.chaos.fault import KINDS
+from cluster import cli
+from cluster.chaos import plan
 from cluster.chaos.schedule import Schedule, Strike
 from cluster.chaos.words import BadPlan
+from cluster.commands import chaos, parser
+from cluster.commands.chaos import EPILOG
+from cluster.faults.kinds import KINDS
 
 SIZES = {"store": 3, "apiserver": 2, "node": 3, "scheduler": 2}
 PROCESSES = {f"{name}-{number + 1}": name for name, size in SIZES.items() for number in range(size)}
@@ -21,7 +23,7 @@ GUIDE = (Path(__file__).parents[3] / "docs/guides/chaos.md").read_text()
 
 
 def settings(line: str) -> plan.Settings:
-    return command._settings(command_line._parse(["chaos", *shlex.split(line)]))
+    return chaos._settings(parser._parse(["chaos", *shlex.split(line)]))
 
 
 def rounds(line: str) -> list[list[Strike]]:
@@ -34,9 +36,7 @@ def test_the_seed_decides() -> None:
 
 def test_every_kind_comes_and_is_explained() -> None:
     assert {each.fault.kind for [each] in rounds("--rounds 16")} == set(KINDS) - {"pod-kill"}
-    assert [
-        kind for kind in KINDS if f"\n  {kind} " not in flags.EPILOG or f"| `{kind}` |" not in GUIDE
-    ] == []
+    assert [kind for kind in KINDS if f"\n  {kind} " not in EPILOG or f"| `{kind}` |" not in GUIDE] == []
 
 
 def test_listed_faults_come_in_turn() -> None:

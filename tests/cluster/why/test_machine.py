@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from cluster import images
 from cluster.home import Home
+from cluster.state import images
 from cluster.why import target
 from cluster.why.cause import Cause
 from cluster.why.world import Process, World

@@ -9,9 +9,10 @@ from pathlib import Path
 
 import pytest
 
+from cluster.commands import history as history_command
 from cluster.errors import ClusterError
 from cluster.home import Home
-from cluster.past import history_command, journals
+from cluster.past import journals
 from control_plane.apiserver.recording.backlog import Backlog
 from control_plane.journal import BadJournal, Journal, Kind, Reference
 from control_plane.journal.encoder import Recorded

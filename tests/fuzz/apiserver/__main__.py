@@ -22,8 +22,9 @@ import uvloop
 
 from bench.cluster.home import fresh_home, start
 from certs.kubeconfig import KubeConfig
-from cluster import control, process_table
+from cluster import control
 from cluster.home import Home
+from cluster.supervisor import process_table
 from control_plane.api.errors import StatusError
 from control_plane.client.client import Client
 from control_plane.client.gvr import CONFIGMAPS, GVR, NAMESPACES, PODS, SERVICE_ACCOUNTS

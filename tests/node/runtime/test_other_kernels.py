@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from cluster import fork
+from cluster.supervisor import fork
 from node import linux
 from node.runtime.interface import Resources, SecurityContext
 from node.runtime.process import limits

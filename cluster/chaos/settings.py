@@ -1,0 +1,21 @@
+"""The command line of `balsa chaos`. Every command imports this file, so it imports nothing."""
+
+from __future__ import annotations
+
+SINGLE = {  # name of the flag and of the key in a file: what it takes, its default, help
+    "minutes": ("N", "", "how long new rounds begin (default: 2, unless --rounds is given)"),
+    "rounds": ("N", "", "end after so many rounds"),
+    "seed": ("N", "", "the same seed draws the same faults again (default: a new one)"),
+    "order": ("random|listed", "random", "in which order the faults come"),
+    "at-once": ("N", "1", "how many faults a round may have"),
+    "rest": ("DURATION", "3s", "calm time after each round"),
+    "tolerate": ("DURATION", "5s", "how long a check may fail in one round"),
+    "recover": ("DURATION", "60s", "how soon after a round everything has to be well again"),
+    "store-clients": ("N", "4", "clients whose history is checked for linearizability; 0: none"),
+}
+REPEATED = {  # key in a file: the flag, what it takes, help
+    "faults": ("fault", "FAULT", "a fault, see below (default: all but pod-kill)"),
+    "checks": ("check", "CHECK", "what has to hold: a URL, 'KIND/NAME condition=NAME', or FILE.py:FUNCTION"),
+    "limits": ("limit", "COMPONENT=N", "how many of its processes, or of pods, may be broken at once"),
+    "spare": ("spare", "NAME", "a process or component that is never struck"),
+}

@@ -1,0 +1,73 @@
+"""The commands about a whole cluster: one entry each in `COMMANDS`, and one module or folder of the same name.
+
+A command's module has `run(args) -> exit status` and, if it takes any, `arguments(parser)`. It is imported only
+when that command is typed. `parser` picks the command and reports errors, `hints` spells suggested commands for
+the user's shell, and `targets` finds the processes that a user means.
+"""
+
+from __future__ import annotations
+
+from importlib import import_module
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+if TYPE_CHECKING:
+    from argparse import ArgumentParser, Namespace
+
+
+class Command(NamedTuple):
+    """Commands that share a module name their two functions, as `module:function` below `cluster`."""
+
+    name: str
+    help: str
+    add_arguments: str = ""
+    main: str = ""
+
+    def arguments(self, parser: ArgumentParser) -> None:
+        if add := self._function(self.add_arguments, "arguments"):
+            add(parser)
+
+    def run(self, args: Namespace) -> int:
+        status: int = self._function(self.main, "run")(args)
+        return status
+
+    def _function(self, named: str, usual: str) -> Any:
+        module, _, function = (named or f"commands.{self.name}:{usual}").partition(":")
+        return getattr(import_module(f"cluster.{module}"), function, None)
+
+
+def _signal(name: str, text: str) -> Command:
+    return Command(name, text, "commands.signals:arguments", f"commands.signals:{name}")
+
+
+def _snapshot(name: str, text: str) -> Command:
+    return Command(name, text, f"commands.snapshot:{name}_arguments", f"commands.snapshot:run_{name}")
+
+
+COMMANDS = (
+    Command("up", "start the cluster, with the data that it has"),
+    Command("run", "run a command with a fresh cluster, which is deleted afterwards"),
+    Command("down", "stop the cluster and keep its data"),
+    Command("status", "show the cluster's processes"),
+    _signal("kill", "kill a process (SIGKILL); it is started again automatically"),
+    _signal("pause", "suspend a process (SIGSTOP)"),
+    _signal("resume", "resume a suspended process (SIGCONT)"),
+    Command("chaos", "inject faults, and report what the cluster's users saw"),
+    Command("why", "explain what an object waits for, or why it fails"),
+    Command("dashboard", "show the cluster in the browser"),
+    # `cluster.cli` runs this one itself, because argparse would take "-10m" for a flag.
+    Command("at", "run a command that reads the cluster as it was: balsa at -10m kubectl get pods"),
+    Command("history", "show every change of an object"),
+    Command("open", "read an etcd snapshot of any Kubernetes cluster with kubectl, read-only"),
+    _snapshot("snapshot", "save all API objects for balsa restore (an etcd backup is balsa store snapshot)"),
+    _snapshot("restore", "bring all objects back to the state of a snapshot"),
+    Command("logs", "print the logs of processes and pods"),
+    Command("export", "write logs, events and objects to a directory, as for a bug report"),
+    Command("env", "print environment variables for kubectl and etcdctl"),
+    Command("kubeconfig", "print the path of the kubeconfig file; create the file again if it is missing"),
+    Command("image", "pull, load and remove container images, or choose a command instead"),
+    Command(
+        "cloud", "remove, stop and start the machines of nodes, as a cloud does, and make the cloud fail"
+    ),
+    Command("net", "run a command inside the cluster's network"),
+    Command("doctor", "check what this machine supports"),
+)

@@ -1,0 +1,223 @@
+"""`balsa chaos`: a run with its report, and `inject`, `ls` and `heal` for single faults."""
+
+from __future__ import annotations
+
+import asyncio
+import dataclasses
+import os
+import random
+import secrets
+import sys
+from argparse import SUPPRESS, ArgumentParser, Namespace, RawDescriptionHelpFormatter
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+import orjson
+import yaml
+
+from cluster import control
+from cluster.chaos import plan as plans
+from cluster.chaos import report, schedule, strikes, words
+from cluster.chaos.outcome import EXIT_BAD_PLAN, EXIT_UNPROVEN, HEADLINES, Outcome
+from cluster.chaos.plan import Plan, Settings
+from cluster.chaos.schedule import Schedule
+from cluster.chaos.settings import REPEATED, SINGLE
+from cluster.chaos.words import BadPlan
+from cluster.client import ClusterClient
+from cluster.commands.hints import as_typed
+from cluster.errors import ClusterError
+from cluster.faults.kinds import POD_KILL
+from cluster.lifecycle.progress import error_line
+from cluster.state import spec_file
+from store.component import yaml_text
+
+SEEDS = 1_000_000  # that are drawn: short enough to be typed
+EPILOG = """\
+a fault is 'KIND [TARGET] [leader] [count=N] [for=3s..10s] [OPTION]'; a target is a process, a component or all:
+  kill                                 the process is killed, and stays away
+  pause                                the process is frozen
+  partition     direction=both|in|out  the process is cut off; a node with its pods
+  slow-network  delay=50ms..400ms      what it receives is late; a node with its pods
+  slow-disk     delay=50ms..400ms      every sync of a store member takes longer
+  full-disk                            every write of a store member fails
+  clock         offset=-10m..10m       its time of day jumps
+  node-loss                            a node loses its power, with all its pods
+  dns           mode=fail|silent       the name server of a node fails
+  pod-kill SELECTOR namespace=default  pods are deleted without grace
+
+examples:
+  balsa chaos --minutes 5 --check http://127.0.0.1:30080/health
+  balsa chaos --fault node-loss --fault 'pod-kill app=web' --check 'deployment/web condition=Available'
+  balsa chaos -f plan.yaml
+  balsa chaos inject partition store leader for=30s
+
+exit status: 0 everything held, 1 something did not, 2 the plan is wrong, 3 nothing was proven, 130 interrupted
+"""
+
+
+def arguments(parser: ArgumentParser) -> None:
+    parser.epilog, parser.formatter_class = EPILOG, RawDescriptionHelpFormatter
+    parser.add_argument(
+        "-f", "--plan", metavar="FILE", help="YAML file of these settings; flags take precedence"
+    )
+    for key, (flag, metavar, text) in REPEATED.items():
+        parser.add_argument(
+            f"--{flag}", dest=key, metavar=metavar, action="append", help=f"{text}; repeatable"
+        )
+    for name, (metavar, default, text) in SINGLE.items():
+        parser.add_argument(
+            f"--{name}", dest=name, metavar=metavar, help=text + f" (default: {default})" * bool(default)
+        )
+    parser.add_argument(
+        "--report", metavar="FILE", default="report.html", help="the report (default: report.html)"
+    )
+    parser.add_argument("--dry-run", action="store_true", help="print the rounds, and break nothing")
+    parser.add_argument("-o", "--output", choices=["text", "json"], default="text", help="form of the output")
+    actions = parser.add_subparsers(
+        dest="action", metavar="[ACTION]", title="single faults, instead of a run"
+    )
+    inject = actions.add_parser("inject", help="begin one fault, which ends by itself after 1m or its for=")
+    inject.add_argument("words", nargs="+", metavar="WORD", help="the fault, such as: pause node-2 for=30s")
+    inject.add_argument(
+        "--holder", type=int, default=0, metavar="PID", help="end it also when this process ends"
+    )
+    listing = actions.add_parser("ls", help="list the faults that are in force")
+    heal = actions.add_parser("heal", help="end faults now")
+    heal.add_argument("ids", nargs="*", type=int, metavar="ID", help="as ls shows it (default: all)")
+    for each in (inject, listing, heal):
+        each.add_argument(
+            "-o", "--output", choices=["text", "json"], default=SUPPRESS, help="form of the output"
+        )
+
+
+def run(args: Namespace) -> int:
+    try:
+        if args.action and (
+            args.plan or args.dry_run or any(getattr(args, each) for each in (*SINGLE, *REPEATED))
+        ):
+            raise BadPlan(f"{args.action} takes none of the flags of a run")
+        return {None: _run, "inject": _inject, "ls": _list, "heal": _heal}[args.action](args)
+    except ClusterError as error:
+        print(error_line(sys.stderr, as_typed(str(error))), file=sys.stderr)
+        return EXIT_BAD_PLAN if isinstance(error, BadPlan) else 1 if args.action else EXIT_UNPROVEN
+
+
+# ---- a run
+
+
+def _run(args: Namespace) -> int:
+    settings = _settings(args)
+    plan = plans.of(settings)
+    path = Path(args.report)
+    if (
+        path.is_dir()
+        or not path.parent.is_dir()
+        or not os.access(path if path.exists() else path.parent, os.W_OK)
+    ):
+        raise BadPlan(f"the report cannot be written to {path}; --report FILE names another place")
+    ask = ClusterClient(*spec_file.existing())
+    rounds = Schedule(plan, _components(ask))
+    if args.dry_run:
+        return _preview(args, plan, rounds)
+    outcome = _carry_out(args, ask, plan, rounds)
+    outcome.replay = settings.replay(len(outcome.rounds))
+    path.write_text(report.page(outcome), encoding="utf-8", errors="replace")
+    lines = ["", f"{HEADLINES[outcome.status]}. {outcome.summary()}", *outcome.violations, *outcome.doubts]
+    lines += [f"report: {path}", f"replay: {outcome.replay}"]
+    _print(args, {"status": outcome.status, **dataclasses.asdict(outcome)}, lines)
+    return outcome.status
+
+
+def _carry_out(args: Namespace, ask: ClusterClient, plan: Plan, rounds: Schedule) -> Outcome:
+    from cluster.chaos import changes  # with the clients, which a single fault does without
+    from cluster.chaos.run import Run
+
+    def say(line: str) -> None:
+        with suppress(BrokenPipeError):  # the report is still worth writing
+            print(line, file=sys.stderr if args.output == "json" else sys.stdout, flush=True)
+
+    say(f"The seed is {plan.seed}. Ctrl-C ends the run and heals the cluster.")
+    outcome = asyncio.run(Run(ask, plan, say).run(rounds))
+    outcome.marks = changes.marks(ask.home, outcome.began)
+    return outcome
+
+
+def _settings(args: Namespace) -> Settings:
+    try:
+        settings = (
+            plans.settings_of(yaml_text.load(Path(args.plan).read_bytes())) if args.plan else Settings()
+        )
+    except OSError as error:
+        raise BadPlan(f"the plan {args.plan} cannot be read: {error.strerror}") from error
+    except (yaml.YAMLError, BadPlan) as error:
+        raise BadPlan(f"{args.plan}: {' '.join(str(error).split())}") from error
+    given = {name: value for name, value in vars(args).items() if value is not None}
+    if "limits" in given:  # a flag about one component must not lift the file's limit of another
+        given["limits"] = [*settings.repeated.get("limits", ()), *given["limits"]]
+    if "spare" in given:
+        given["spare"] = [*settings.repeated.get("spare", ()), *given["spare"]]
+    settings.single |= {name: given[name] for name in SINGLE if name in given}
+    settings.repeated |= {name: given[name] for name in REPEATED if name in given}
+    settings.single.setdefault("seed", str(secrets.randbelow(SEEDS)))
+    return settings
+
+
+def _components(ask: ClusterClient) -> dict[str, str]:
+    rows = strikes.processes(ask.home)
+    return {name: row["component"] for name, row in rows.items() if row["state"] != "stopped"}
+
+
+def _preview(args: Namespace, plan: Plan, rounds: Schedule) -> int:
+    """As many as would come if the cluster recovered at once."""
+    shown, at_s = [], 0.0
+    for planned in rounds:
+        shown.append([str(each) for each in planned])
+        at_s += max(each.after_s + each.for_s for each in planned) + plan.rest_s
+        if at_s >= plan.seconds:
+            break
+    lines = [f"round {number}: {'; '.join(each)}" for number, each in enumerate(shown, 1)]
+    _print(args, {"seed": plan.seed, "rounds": shown}, [f"The seed is {plan.seed}.", *lines])
+    return 0
+
+
+# ---- single faults
+
+
+def _inject(args: Namespace) -> int:
+    """A component means all its processes, as for `balsa kill`, and no limit applies."""
+    entry = plans.entry(args.words if args.words[1:] else words.split(args.words[0]), default_for="1m")
+    if not entry.target:
+        raise BadPlan(f"name what {entry.kind} is to strike: a process, a component or all")
+    ask, rng = ClusterClient(*spec_file.existing()), random.SystemRandom()
+    names = [] if entry.kind == POD_KILL else schedule.candidates(entry, _components(ask))
+    rng.shuffle(names)
+    strike = schedule.drawn(entry, [] if entry.leader else sorted(names[: entry.count]), rng)
+    lease, struck = strikes.land(ask, strike, args.holder)
+    lasting = f" for {strike.for_s:g} s; `balsa chaos heal {lease}` ends it sooner" if lease else ""
+    _print(args, {"id": lease, "struck": struck}, [as_typed(f"{strike.fault} {', '.join(struck)}{lasting}")])
+    return 0
+
+
+def _list(args: Namespace) -> int:
+    answer = control.call(spec_file.existing()[0], {"op": "faults"})
+    lines = [f"{each['id']}: {_named(each)}, for {each['left_s']:.0f} s more" for each in answer["faults"]]
+    _print(args, answer, lines or ["no fault is in force"])
+    return 0
+
+
+def _heal(args: Namespace) -> int:
+    answer = control.call(spec_file.existing()[0], {"op": "heal", **({"ids": args.ids} if args.ids else {})})
+    lines = [f"healed {_named(each)}" for each in answer["faults"]]
+    _print(args, answer, lines or [f"no {'such ' * bool(args.ids)}fault is in force"])
+    return 0
+
+
+def _named(lease: dict[str, Any]) -> str:
+    return f"{lease['fault']} {', '.join(lease['processes'])}"
+
+
+def _print(args: Namespace, document: dict[str, Any], lines: list[str]) -> None:
+    if args.output == "json":
+        lines = [orjson.dumps(document, option=orjson.OPT_INDENT_2 | orjson.OPT_NON_STR_KEYS).decode()]
+    print(*lines, sep="\n")

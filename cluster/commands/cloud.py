@@ -1,0 +1,182 @@
+"""`balsa cloud`: does to the cluster's machines what a cloud would do, and makes the cloud fail on request."""
+
+from __future__ import annotations
+
+import dataclasses
+import sys
+import time
+from argparse import SUPPRESS, ArgumentParser, Namespace, RawDescriptionHelpFormatter
+from typing import Any
+
+import orjson
+
+from cluster import control
+from cluster.client import ClusterClient
+from cluster.cluster_spec import ClusterSpec, numbered
+from cluster.commands.hints import as_typed
+from cluster.errors import ClusterError
+from cluster.home import Home
+from cluster.lifecycle import power
+from cluster.lifecycle.progress import Progress
+from cluster.state import instances, spec_file
+from control_plane.api import meta
+from control_plane.cloud.local import state as states
+from control_plane.cloud.local.instances import provider_id
+from control_plane.cloud.local.state import Fault
+from control_plane.cloud.names import ZONE
+from store.component.flags import parse_duration
+
+EXAMPLES = """\
+examples:
+  balsa cloud rm node-3                           the machine vanishes: its Node goes, its pods are made elsewhere
+  balsa cloud stop node-2                         its power fails; `balsa cloud start node-2` turns it on again
+  balsa cloud fault load-balancer --delay 60s     new load balancers take a minute
+  balsa cloud fault volume --error "no quota"     new volumes cannot be made
+
+`balsa up` brings back every instance that was stopped or removed.
+"""
+CLEAR = "clear"
+
+
+def arguments(parser: ArgumentParser) -> None:
+    parser.epilog, parser.formatter_class = EXAMPLES, RawDescriptionHelpFormatter
+    actions = parser.add_subparsers(required=True, metavar="ACTION")
+    listing = actions.add_parser(
+        "ls", help="list the instances, which are the machines of the nodes, and the faults"
+    )
+    listing.add_argument(
+        "-o", "--output", choices=["table", "json"], default="table", help="form of the output"
+    )
+    listing.set_defaults(act=_list)
+    for name, act, text in (
+        (
+            "rm",
+            _remove,
+            "remove instances without a warning, as a cloud does with machines that it takes back",
+        ),
+        ("stop", _stop, "turn instances off, without a warning"),
+        ("start", _start, "turn instances on again"),
+    ):
+        one = actions.add_parser(name, help=text)
+        one.add_argument("nodes", nargs="+", metavar="NODE", help="name of a node that `balsa up` has made")
+        one.set_defaults(act=act)
+    _fault_arguments(actions.add_parser("fault", help="let a part of the cloud fail, or be slow"))
+
+
+def _fault_arguments(fault: ArgumentParser) -> None:
+    fault.add_argument(
+        "part",
+        choices=[*states.PARTS, CLEAR],
+        help="what fails when a new one is made; clear: nothing fails any more",
+    )
+    fault.add_argument("only", nargs="?", choices=states.PARTS, help=SUPPRESS)
+    fault.add_argument(
+        "--delay", type=parse_duration, metavar="DURATION", help="time that it takes, such as 60s"
+    )
+    fault.add_argument("--error", default="", metavar="TEXT", help="reason for which it then fails")
+    fault.set_defaults(act=_fault)
+
+
+def run(args: Namespace) -> int:
+    home, spec = spec_file.existing()
+    args.act(home, spec, args)
+    return 0
+
+
+# ---- instances
+
+
+def _list(home: Home, spec: ClusterSpec, args: Namespace) -> None:
+    state = instances.load(home)
+    found, _ = ClusterClient(home, spec).api("/api/v1/nodes")
+    nodes = {meta.name_of(each): each for each in (found or {}).get("items", ())}
+    rows = [_row(name, state.instances.get(name, "running"), nodes.get(name)) for name in _names(spec)]
+    faults = {part: dataclasses.asdict(fault) for part, fault in state.faults.items()}
+    if args.output == "json":
+        print(orjson.dumps({"instances": rows, "faults": faults}, option=orjson.OPT_INDENT_2).decode())
+        return
+    table = [("NAME", "PROVIDER ID", "STATE", "ZONE", "NODE"), *(tuple(row.values()) for row in rows)]
+    widths = [max(len(row[column]) for row in table) for column in range(len(table[0]))]
+    for row in table:
+        print("   ".join(cell.ljust(width) for cell, width in zip(row, widths, strict=True)).rstrip())
+    for part, fault in state.faults.items():
+        print(f"fault: {_told(part, fault)}")
+
+
+def _row(name: str, state: str, node: dict[str, Any] | None) -> dict[str, str]:
+    shown = "missing" if node is None else "Ready" if meta.condition_is_true(node, "Ready") else "NotReady"
+    zone = meta.labels(node).get(ZONE, "-") if node is not None else "-"
+    return {"name": name, "provider_id": provider_id(name), "state": state, "zone": zone, "node": shown}
+
+
+def _remove(home: Home, spec: ClusterSpec, args: Namespace) -> None:
+    for name in _checked(home, spec, args.nodes):
+        if power.delete(home, spec, name):
+            _say(f"{name} is gone, and so is its Node; `balsa up` brings it back")
+        elif spec.counts["cloud_controller_managers"]:
+            _say(f"{name} is gone, but its Node is not: `balsa logs cloud-controller-manager-1` may say why")
+        else:
+            _say(f"{name} is gone, but its Node is not, because there is no cloud-controller-manager")
+
+
+def _stop(home: Home, spec: ClusterSpec, args: Namespace) -> None:
+    for name in _checked(home, spec, args.nodes):
+        if instances.load(home).instances.get(name) == states.DELETED:
+            raise ClusterError(f"{name} was removed; `balsa up` brings it back")
+        power.stop(home, name)
+        _say(f"{name} is off; `balsa cloud start {name}` turns it on")
+
+
+def _start(home: Home, spec: ClusterSpec, args: Namespace) -> None:
+    progress = Progress(sys.stdout, time.monotonic())
+    for name in _checked(home, spec, args.nodes):
+        if instances.load(home).instances.get(name) == states.DELETED:
+            raise ClusterError(f"{name} was removed; `balsa up` brings it back")
+        power.start(home, spec, name, progress)
+        progress.clear()
+        print(f"{name} is on")
+
+
+def _say(text: str) -> None:
+    print(as_typed(text))
+
+
+def _names(spec: ClusterSpec) -> list[str]:
+    return numbered("node", spec.counts["nodes"])
+
+
+def _checked(home: Home, spec: ClusterSpec, names: list[str]) -> list[str]:
+    """Raises ClusterError before anything has happened."""
+    for name in names:
+        if name not in _names(spec):
+            raise ClusterError(f"this cloud has no instance {name!r}; `balsa cloud ls` lists them")
+    control.call(home, {"op": "pending"})
+    return list(dict.fromkeys(names))
+
+
+# ---- faults
+
+
+def _fault(home: Home, _: ClusterSpec, args: Namespace) -> None:
+    state = instances.load(home)
+    if args.part == CLEAR:
+        if args.delay is not None or args.error:
+            raise ClusterError("clear takes no --delay and no --error")
+        faults = {part: each for part, each in state.faults.items() if args.only and part != args.only}
+        instances.save(home, dataclasses.replace(state, faults=faults))
+        print(
+            *[f"still set: {_told(part, each)}" for part, each in faults.items()] or ["no faults are set"],
+            sep="\n",
+        )
+        return
+    if args.only or (not args.delay and not args.error):
+        raise ClusterError(f"say what is wrong: balsa cloud fault {args.part} --delay 60s, or --error TEXT")
+    fault = Fault(args.delay or 0.0, args.error)
+    instances.save(home, dataclasses.replace(state, faults={**state.faults, args.part: fault}))
+    _say(f"{_told(args.part, fault)}, until `balsa cloud fault clear`")
+
+
+def _told(part: str, fault: Fault) -> str:
+    pieces = [f"take {fault.delay_s:g} s"] if fault.delay_s else []
+    pieces += [f"fail: {fault.error}"] if fault.error else []
+    return f"new {part.replace('-', ' ')}s {' and then '.join(pieces)}"

@@ -1,0 +1,225 @@
+"""`balsa dashboard`: serves the page until it is interrupted, and prints the link that opens it."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import hashlib
+import os
+import signal
+import ssl
+import sys
+import time
+import webbrowser
+from argparse import ArgumentParser, ArgumentTypeError, Namespace
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+from aiohttp import web
+
+from certs import tls
+from certs.errors import CertsError
+from certs.kubeconfig import KubeConfig
+from cluster import control
+from cluster.cluster_spec import ClusterSpec
+from cluster.dashboard import follow, past
+from cluster.dashboard.board import Board
+from cluster.dashboard.machine import Machine
+from cluster.dashboard.server import Server
+from cluster.dashboard.sessions import LINK_LIFETIME_S, Sessions
+from cluster.errors import ClusterError, PortTaken
+from cluster.home import Home
+from cluster.past import journals
+from cluster.state import kubeconfigs, spec_file
+from control_plane.api.errors import StatusError
+from control_plane.client.client import Client
+from control_plane.client.errors import ConnectionFailed
+from control_plane.client.gvr import GVR
+from control_plane.journal import BadJournal, NoKey
+
+ADDRESS = "127.0.0.1"
+SHUTDOWN_S = 0.2  # pages connect again by themselves
+FORMER_MS = 3600 * 1000
+REVIEWS = GVR("authentication.k8s.io", "v1", "selfsubjectreviews", namespaced=False)
+MAX_PORT = 65535
+
+
+def arguments(parser: ArgumentParser) -> None:
+    parser.add_argument(
+        "--no-open", dest="open", action="store_false", help="only print the link, open no browser"
+    )
+    parser.add_argument("--port", type=_port, default=0, help="port of the page (default: a free port)")
+    parser.add_argument(
+        "--kubeconfig",
+        default="",
+        metavar="FILE",
+        help="show what the user of this file may see; then the page cannot kill or pause processes",
+    )
+    parser.add_argument("--http", action="store_true", help="serve without TLS, so that no browser warns")
+
+
+def _port(text: str) -> int:
+    if not (text.isascii() and text.isdigit() and 1 <= int(text) <= MAX_PORT):
+        raise ArgumentTypeError(f"{text!r} is not a number from 1 to {MAX_PORT}")
+    return int(text)
+
+
+def run(args: Namespace) -> int:
+    home, spec = spec_file.existing()
+    control.call(home, {"op": "status"})  # a cluster that is stopped has nothing to show
+    asyncio.run(_serve(home, spec, _config(home, args.kubeconfig), args))
+    return 0
+
+
+def _config(home: Home, path: str) -> KubeConfig:
+    """The user that kubectl would be. Raises ClusterError."""
+    try:
+        return KubeConfig.load(path or home.kubeconfig)
+    except CertsError as error:
+        hint = "" if path else "; `balsa kubeconfig` creates it again"
+        raise ClusterError(f"{error}{hint}") from error
+
+
+async def _serve(home: Home, spec: ClusterSpec, config: KubeConfig, args: Namespace) -> None:
+    board, sessions = Board(lambda: int(time.time() * 1000)), Sessions(time.monotonic)
+    about = {
+        "cluster": kubeconfigs.context_name(home, spec),
+        "home": str(home.root),
+        "user": "",
+        "began": board.now_ms(),
+    }
+    async with Client(config, user_agent="balsa-dashboard") as client:
+        server = Server(
+            home,
+            config,
+            client,
+            board,
+            sessions,
+            about,
+            "http" if args.http else "https",
+            not args.kubeconfig,
+        )
+        context = None if args.http else _tls(home)
+        runner = web.AppRunner(
+            server.application(), handler_cancellation=True, access_log=None, shutdown_timeout=SHUTDOWN_S
+        )
+        await runner.setup()
+        port = await _listen(runner, args.port, context)
+        works = [
+            follow.run(client, board, config.namespace),
+            Machine(home, spec, board).run(),
+            _learn_user(client, about),
+            *([] if args.kubeconfig else [_learn_past(home, board)]),
+            *([_renew(home, context)] if context else []),
+        ]
+        tasks = [asyncio.create_task(each) for each in works]
+        try:
+            _show(sessions, f"{server.scheme}://{ADDRESS}:{port}", args.open, None if args.http else home)
+            await _until_stopped(tasks)
+        finally:
+            for task in tasks:
+                task.cancel()
+            await asyncio.gather(*tasks, return_exceptions=True)
+            await runner.cleanup()
+
+
+async def _listen(runner: web.AppRunner, port: int, context: ssl.SSLContext | None) -> int:
+    """The port that it is. Raises PortTaken."""
+    try:
+        await web.TCPSite(runner, ADDRESS, port, ssl_context=context).start()
+    except OSError as error:
+        raise PortTaken(
+            f"cannot listen on port {port}: {os.strerror(error.errno or 0)}; choose another --port"
+        ) from error
+    found: int = runner.addresses[0][1]
+    return found
+
+
+def _tls(home: Home) -> ssl.SSLContext:
+    return tls.server_context(*_certificate(home), min_tls13=False)
+
+
+async def _renew(home: Home, context: ssl.SSLContext) -> None:
+    await tls.Reloader(context, *_certificate(home)).run()
+
+
+def _certificate(home: Home) -> tuple[Path, Path]:
+    """The API servers', which is for this address too."""
+    return home.pki / "apiserver.crt", home.pki / "apiserver.key"
+
+
+async def _learn_user(client: Client, about: dict[str, Any]) -> None:
+    with contextlib.suppress(StatusError, ConnectionFailed):
+        answer = await client.create(
+            REVIEWS, {"apiVersion": REVIEWS.api_version, "kind": "SelfSubjectReview"}
+        )
+        about["user"] = answer["status"]["userInfo"].get("username", "")
+
+
+async def _learn_past(home: Home, board: Board) -> None:
+    """What happened before the command was typed."""
+    since_ms = board.now_ms() - FORMER_MS
+    await board.loaded.wait()
+    with contextlib.suppress(
+        BadJournal, NoKey, ClusterError, OSError
+    ):  # then the timeline begins with the command
+        board.precede(
+            await asyncio.to_thread(past.former, journals.of_cluster(home), since_ms, board.versions)
+        )
+
+
+# Links
+
+
+def _show(sessions: Sessions, page: str, opens: bool, home: Home | None) -> None:
+    def link(is_personal: bool = False) -> str:
+        return f"{page}/#login={sessions.new_code(is_personal)}"
+
+    print(f"The dashboard is at\n\n  {link()}\n")
+    print(f"The link works once, within {LINK_LIFETIME_S / 60:.0f} minutes.", end=" ")
+    if home:
+        print("Your browser will warn you: the certificate is the cluster's own.")
+        print(f"Its SHA-256 fingerprint is {_fingerprint(home)}.")
+    if sys.stdin is not None and sys.stdin.isatty():
+        print("Enter prints a new link, Ctrl+C ends the dashboard.")
+        _on_enter(lambda: print(f"  {link()}\n", flush=True))
+    sys.stdout.flush()
+    if opens and _has_screen():
+        webbrowser.open(link(is_personal=True))
+
+
+def _fingerprint(home: Home) -> str:
+    """As browsers show it."""
+    certificate = ssl.PEM_cert_to_DER_cert(_certificate(home)[0].read_text())
+    return hashlib.sha256(certificate).digest().hex(":").upper()
+
+
+def _has_screen() -> bool:
+    """A browser for the terminal would take it over, and cannot show the page."""
+    return any(os.environ.get(name) for name in ("DISPLAY", "WAYLAND_DISPLAY", "BROWSER"))
+
+
+def _on_enter(do: Callable[[], None]) -> None:
+    loop, descriptor = asyncio.get_running_loop(), sys.stdin.fileno()
+
+    def read() -> None:
+        if not os.read(descriptor, 4096):
+            loop.remove_reader(descriptor)
+            return
+        do()
+
+    loop.add_reader(descriptor, read)
+
+
+async def _until_stopped(tasks: list[asyncio.Task[None]]) -> None:
+    """By Ctrl+C or SIGTERM; a task that fails ends it with its error."""
+    stopped = asyncio.Event()
+    for number in (signal.SIGINT, signal.SIGTERM):
+        asyncio.get_running_loop().add_signal_handler(number, stopped.set)
+    waiting = asyncio.create_task(stopped.wait())
+    lasting = {waiting, *tasks}
+    while not stopped.is_set():
+        done, lasting = await asyncio.wait(lasting, return_when=asyncio.FIRST_COMPLETED)
+        for task in done:
+            task.result()

@@ -1,0 +1,44 @@
+"""The variables by which kubectl and etcdctl, and Balsa's own commands about a store, find a cluster."""
+
+from __future__ import annotations
+
+import os
+import shlex
+from argparse import Namespace
+
+from cluster.cluster_spec import ClusterSpec
+from cluster.errors import ClusterError
+from cluster.home import Home
+from cluster.state import spec_file
+
+STORE_COMMANDS = ("status", "snapshot")
+
+
+def variables(home: Home, spec: ClusterSpec) -> dict[str, str]:
+    return {
+        "KUBECONFIG": str(home.kubeconfig),
+        "ETCDCTL_API": "3",
+        "ETCDCTL_ENDPOINTS": ",".join(spec.store_endpoints()),
+        "ETCDCTL_CACERT": str(home.pki / "store-ca.crt"),
+        "ETCDCTL_CERT": str(home.pki / "store-client.crt"),
+        "ETCDCTL_KEY": str(home.pki / "store-client.key"),
+    }
+
+
+def lead_to_own_store(words: list[str]) -> None:
+    """`balsa store status` beside a cluster is about that cluster's store, unless another one is named."""
+    named = any(word.startswith(("--endpoints", "--cacert", "--cert", "--key")) for word in words)
+    if words[:1] != ["store"] or words[1:2] not in ([each] for each in STORE_COMMANDS) or named:
+        return
+    if os.environ.keys() & {"ETCDCTL_ENDPOINTS", "ETCDCTL_CACERT"}:
+        return
+    try:
+        os.environ.update(variables(*spec_file.existing()))
+    except ClusterError:
+        return  # the command itself says what it needs
+
+
+def run(_: Namespace) -> int:
+    for name, value in variables(*spec_file.existing()).items():
+        print(f"export {name}={shlex.quote(value)}")
+    return 0

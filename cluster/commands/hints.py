@@ -1,0 +1,43 @@
+"""Spell the commands that messages suggest so that they work in the reader's shell.
+
+`make up` installs `balsa` into .venv, which is on nobody's PATH: a plain `balsa down` would be "command not found".
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import shlex
+import shutil
+import sys
+from functools import cache
+from pathlib import Path
+
+from cluster.commands import COMMANDS
+from cluster.components import COMPONENTS
+from cluster.home import HOME_VARIABLE, Home
+
+_NAMES = (*(command.name for command in COMMANDS), *COMPONENTS)
+_NAMED = re.compile(rf"(?<![\w/.-])balsa(?= (?:{'|'.join(_NAMES)})\b)")
+
+
+def as_typed(text: str) -> str:
+    """Replace `balsa` in each `balsa COMMAND` of the text with what this shell can run."""
+    return _NAMED.sub(lambda _: program(), text)
+
+
+@cache
+def program() -> str:
+    """Return `balsa` if the shell finds this installation under that name, else its path."""
+    script = Path(sys.executable).with_name("balsa")
+    found = shutil.which("balsa")
+    if not script.exists() or (found and Path(found).samefile(script)):
+        return "balsa"
+    here = Path.cwd()
+    shown = script.relative_to(here) if script.is_relative_to(here) else script
+    return shlex.quote(os.fspath(shown))
+
+
+def home_assignment(home: Home) -> str:
+    """Return the shell assignment that points a command at this cluster."""
+    return f"{HOME_VARIABLE}={shlex.quote(str(home.root))}"

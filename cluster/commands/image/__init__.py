@@ -1,0 +1,164 @@
+"""`balsa image`: the images of this machine's user, and what the name of an image stands for in a cluster.
+
+    .balsa/images/<name, percent-encoded>/config.json
+
+A name without a tag stands for all its tags. The node agents look at the directory whenever a container is made, so
+that a pod that waits for its image goes on by itself.
+"""
+
+from __future__ import annotations
+
+import json
+import shutil
+import sys
+from argparse import REMAINDER, ArgumentParser, Namespace
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+from urllib.parse import quote, unquote
+
+from certs.files import write_atomic
+from cluster.commands.hints import as_typed
+from cluster.commands.image import store
+from cluster.errors import ClusterError, NotRunning, StateDamaged
+from cluster.home import Home
+from node.images.errors import ImagesError, InvalidName
+from node.images.reference import repository
+from node.runtime.interface import ImageError
+from node.runtime.process.set_images import normalise
+
+EXAMPLE = "balsa image set nginx -- python3 -m http.server 80"
+
+
+def arguments(parser: ArgumentParser) -> None:
+    actions = parser.add_subparsers(required=True, metavar="ACTION")
+    listing = actions.add_parser("ls", help="list all images that were pulled or loaded")
+    listing.add_argument(
+        "-o", "--output", choices=["table", "json"], default="table", help="form of the output"
+    )
+    listing.set_defaults(act=store.ls)
+    pulling = actions.add_parser("pull", help="pull images from their registries")
+    pulling.add_argument("names", nargs="+", metavar="NAME", help="name of an image")
+    pulling.set_defaults(act=store.pull)
+    loading = actions.add_parser("load", help="load the images of an archive, as `docker save` writes it")
+    loading.add_argument(
+        "file", nargs="?", default="-", metavar="FILE", help="the archive; - or nothing for standard input"
+    )
+    loading.add_argument("--name", default="", help="name of an image whose archive does not say it")
+    loading.set_defaults(act=store.load)
+    actions.add_parser("prune", help="remove all images that no cluster uses").set_defaults(act=store.prune)
+    removing = actions.add_parser(
+        "rm", help="remove the command that was set for an image, or else the image"
+    )
+    removing.add_argument("name", metavar="NAME", help="name of the image")
+    removing.set_defaults(act=_remove)
+    actions.add_parser("list", help="list the commands that were set").set_defaults(act=_list)
+    _set_arguments(actions.add_parser("set", help="set the command that runs instead of an image"))
+
+
+def _set_arguments(setting: ArgumentParser) -> None:
+    setting.add_argument(
+        "name", metavar="NAME", help="name of the image: nginx for all tags, nginx:1.27 for one"
+    )
+    setting.add_argument(
+        "--env",
+        action="append",
+        default=[],
+        metavar="NAME=VALUE",
+        help="set an environment variable; can be repeated",
+    )
+    setting.add_argument("--workdir", default="", metavar="DIR", help="working directory of the command")
+    setting.add_argument(
+        "command",
+        nargs=REMAINDER,
+        metavar="-- COMMAND",
+        help="the command; a container's args replace its arguments",
+    )
+    setting.set_defaults(act=_set)
+
+
+def run(args: Namespace) -> int:
+    try:
+        result: int = args.act(Home.find(), args)
+    except (ImageError, InvalidName) as error:
+        name = getattr(args, "name", "") or ", ".join(getattr(args, "names", ()))
+        raise ClusterError(f"{name!r} is not a valid image name") from error
+    except ImagesError as error:
+        raise ClusterError(str(error)) from error
+    return result
+
+
+def _existing(home: Home) -> None:
+    if not home.root.is_dir():
+        raise NotRunning(f"there is no cluster in {home.root}; `balsa up` starts one")
+
+
+def stand_in(command: list[str], env: list[str], workdir: str) -> dict[str, Any]:
+    """The OCI image configuration: the program is the entry point, so that a container's `args` replace the rest.
+    Raises ClusterError."""
+    words = command[1:] if command[:1] == ["--"] else command
+    if not words:
+        raise ClusterError(f"no command is given; example: {EXAMPLE}")
+    wrong = next((each for each in env if "=" not in each), None)
+    if wrong is not None:
+        raise ClusterError(f"--env takes NAME=VALUE, not {wrong!r}")
+    config = {"Entrypoint": words[:1], "Cmd": words[1:], "Env": env, "WorkingDir": workdir}
+    return {"config": {key: value for key, value in config.items() if value}}
+
+
+def _set(home: Home, args: Namespace) -> int:
+    _existing(home)
+    document = stand_in(args.command, args.env, args.workdir)
+    place = _directory(home, args.name)
+    place.mkdir(parents=True, exist_ok=True)
+    write_atomic(place / "config.json", json.dumps(document).encode())
+    print(f"containers of {args.name} run: {_shown(document['config'])}")
+    print("pods that wait for this image start now")
+    return 0
+
+
+def _list(home: Home, _: Namespace) -> int:
+    _existing(home)
+    if not (known := sorted(_known(home))):
+        print(as_typed(f"no commands are set for images; example: {EXAMPLE}"), file=sys.stderr)
+    for name, place in known:
+        document = _configuration(place)
+        files = "its own files" if (place / "rootfs").is_dir() else "this machine's files"
+        print(f"{name}: {_shown(document.get('config') or {})} on {files}")
+    return 0
+
+
+def _configuration(directory: Path) -> dict[str, Any]:
+    path = directory / "config.json"
+    try:
+        document = json.loads(path.read_bytes())
+    except ValueError as error:
+        raise StateDamaged(f"{path} is damaged ({error}); `balsa image set` replaces it") from error
+    return document if isinstance(document, dict) else {}
+
+
+def _remove(home: Home, args: Namespace) -> int:
+    place = _directory(home, args.name)
+    if place.is_dir():
+        shutil.rmtree(place)
+    elif not store.remove(normalise(args.name)):
+        raise ClusterError(f"no command is set for image {args.name!r}, and it was neither pulled nor loaded")
+    return 0
+
+
+def _directory(home: Home, name: str) -> Path:
+    """Raises ImageError."""
+    reference = normalise(name)
+    has_tag = ":" in name.rpartition("/")[2] or "@" in name
+    return home.images / quote(reference if has_tag else repository(reference), safe="")
+
+
+def _known(home: Home) -> Iterator[tuple[str, Path]]:
+    if home.images.is_dir():
+        yield from (
+            (unquote(each.name), each) for each in home.images.iterdir() if (each / "config.json").exists()
+        )
+
+
+def _shown(config: dict[str, Any]) -> str:
+    return " ".join([*(config.get("Entrypoint") or []), *(config.get("Cmd") or [])])

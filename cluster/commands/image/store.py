@@ -1,0 +1,162 @@
+"""`balsa image ls`, `pull`, `load` and `prune`: the images that this user's clusters share. None need exist."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import sys
+import time
+from argparse import Namespace
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+
+from cluster.commands.hints import as_typed
+from cluster.commands.image.progress import Bar, mib
+from cluster.errors import ClusterError
+from cluster.home import Home
+from node import linux, subordinate_ids
+from node.images import uses
+from node.images.errors import ImagesError, InUse, Unreachable
+from node.images.reference import normalise
+from node.images.store import LOADED, Store, directory
+from node.offline import is_offline
+from node.runtime.process import decisions
+
+HEADER = ("IMAGE", "ID", "SIZE", "USED")
+ID_LENGTH = 12
+STANDARD_INPUT = "-"
+
+
+def open_store() -> Store:
+    """With the same power over files as the nodes of this user: an ordinary user's live in a user namespace, and so
+    does this process from now on. It must have one thread. Raises StoreError."""
+    if not linux.is_capable(linux.CAP_SYS_ADMIN, linux.CAP_NET_ADMIN):
+        with suppress(OSError):  # where there are none, images have one owner
+            subordinate_ids.enter_user_namespace()
+    store = Store(directory())
+    store.create()
+    return store
+
+
+def ls(home: Home, args: Namespace) -> int:
+    store = open_store()
+    used = uses.in_use(store.root)
+    rows = [
+        {"name": name, "id": each.id, "sizeBytes": each.size_bytes, "used": each.id in used}
+        for each in store.held()
+        for name in _shown_names(each.names)
+    ]
+    rows.sort(key=lambda row: str(row["name"]))
+    on_host = decisions.on_host(home.images, home.supervisor_pid())
+    if args.output == "json":
+        print(json.dumps({"images": rows, "onThisMachinesPrograms": on_host}, indent=2))
+        return 0
+    _print_table(rows)
+    for each in store.names():
+        if each.source == LOADED and store.find(each.name) is None and not store.is_packed(each.id):
+            print(f"{each.name} has to be loaded again: your range of users has changed since")
+    for name, why in on_host.items():
+        print(f"{name} could not be pulled, so its containers run this machine's programs: {why}")
+    return 0
+
+
+def _shown_names(names: tuple[str, ...]) -> list[str]:
+    """Its tags; where it has none, what it can be called by."""
+    return [each for each in names if "@" not in each] or list(names[:1]) or ["<none>"]
+
+
+def _print_table(rows: list[dict[str, object]]) -> None:
+    if not rows:
+        hint = "there are no images; `balsa image pull` and `balsa image load` add some"
+        print(as_typed(hint), file=sys.stderr)
+        return
+    lines = [HEADER, *_lines(rows)]
+    widths = [max(len(line[column]) for line in lines) for column in range(len(HEADER))]
+    for line in lines:
+        print("   ".join(cell.ljust(width) for cell, width in zip(line, widths, strict=True)).rstrip())
+
+
+def _lines(rows: list[dict[str, object]]) -> Iterator[tuple[str, str, str, str]]:
+    for row in rows:
+        short = str(row["id"]).partition(":")[2][:ID_LENGTH]
+        yield str(row["name"]), short, mib(int(str(row["sizeBytes"]))), "yes" if row["used"] else "no"
+
+
+def pull(home: Home, args: Namespace) -> int:
+    names, store = [normalise(each) for each in args.names], open_store()
+    for name in names:
+        asyncio.run(_pull(store, home, name))
+    return 0
+
+
+async def _pull(store: Store, home: Home, reference: str) -> None:
+    from node.images.pull import Puller  # with an HTTP client, which the other commands do without
+
+    bar, began_s = Bar(sys.stderr, reference), time.monotonic()
+    puller = Puller(store, is_offline())
+    try:
+        found = await puller.pull(reference, report=bar.report)
+    except Unreachable as error:
+        raise ClusterError(
+            f"{error}; an image that is in a file can be loaded with `balsa image load`"
+        ) from error
+    finally:
+        await puller.close()
+        bar.clear()
+    decisions.forget(home.images, reference)
+    print(f"pulled {reference} in {time.monotonic() - began_s:.1f} s ({mib(found.size_bytes)})")
+
+
+def load(home: Home, args: Namespace) -> int:
+    if args.file == STANDARD_INPUT and sys.stdin.isatty():
+        raise ClusterError(
+            "no archive comes from standard input; example: docker save shop:dev | balsa image load -"
+        )
+    file = Path("/dev/stdin" if args.file == STANDARD_INPUT else args.file)
+    asyncio.run(_load(open_store(), home, file, args.name))
+    return 0
+
+
+async def _load(store: Store, home: Home, file: Path, name: str) -> None:
+    from node.images import archive  # few commands need it
+
+    bar = Bar(sys.stderr, file.name)
+    try:
+        loaded = await archive.load(store, file, lambda *state: bar.report("", *state), name)
+    except ImagesError as error:
+        raise ClusterError(f"cannot load {file}: {error}") from error
+    finally:
+        bar.clear()
+    for each in loaded:
+        for reference in each.names:
+            decisions.forget(home.images, reference)
+            print(f"loaded {reference}")
+
+
+def prune(_: Home, __: Namespace) -> int:
+    store = open_store()
+    used, freed = uses.in_use(store.root), store.sweep()
+    for each in store.held():
+        if each.id not in used:
+            freed += store.remove_unused(each.id)
+            print(f"removed {', '.join(_shown_names(each.names))}")
+    print(f"freed {mib(freed)}")
+    return 0
+
+
+def remove(reference: str) -> bool:
+    """A name; the image itself goes with its last tag. False: there is no such image. Raises InUse."""
+    store = open_store()
+    known = store.name_of(reference)
+    if known is None:
+        return False
+    others = [each.name for each in store.names() if each.id == known.id and "@" not in each.name]
+    if [each for each in others if each != reference]:
+        store.forget(reference)
+        return True
+    try:
+        store.remove_unused(known.id)
+    except InUse as error:
+        raise InUse(f"{reference} cannot be removed: {error}") from error
+    return True

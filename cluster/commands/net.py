@@ -1,0 +1,22 @@
+"""`balsa net`: a command inside the cluster's network."""
+
+from __future__ import annotations
+
+from argparse import REMAINDER, ArgumentParser, Namespace
+
+from cluster import control
+from cluster.errors import ClusterError
+from cluster.state import spec_file
+from cluster.supervisor import network
+
+
+def arguments(parser: ArgumentParser) -> None:
+    parser.add_argument("command", nargs=REMAINDER, metavar="COMMAND", help="the command to run")
+
+
+def run(args: Namespace) -> int:
+    words = args.command[1:] if args.command[:1] == ["--"] else args.command
+    if not words:
+        raise ClusterError("no command is given; example: balsa net curl http://web.default/")
+    home, spec = spec_file.existing()
+    network.run_inside(home, spec, words, control.call(home, {"op": "status"})["network"])

@@ -1,0 +1,129 @@
+"""`balsa open SNAPSHOT COMMAND…`: read an etcd's snapshot with kubectl. Nothing is restored, started or changed."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import signal
+import sys
+import tempfile
+from argparse import REMAINDER, ArgumentParser, Namespace
+from contextlib import suppress
+from pathlib import Path
+
+from cluster.errors import ClusterError
+from cluster.past import command_runner, server
+from cluster.supervisor import fork
+from store.api import snapshot_file
+from store.bbolt.pages import META_BYTES, BadFile, Meta
+from store.bbolt.reader import PAGE_SIZES
+
+EXAMPLE = "balsa open backup.db kubectl get pods -A"
+
+
+def arguments(parser: ArgumentParser) -> None:
+    parser.epilog = (
+        f"Example: {EXAMPLE}. Without a command, a shell is opened in which kubectl reads the snapshot."
+    )
+    parser.add_argument(
+        "--encryption-provider-config",
+        type=Path,
+        metavar="FILE",
+        help="the cluster's EncryptionConfiguration, to read what is encrypted in its store",
+    )
+    parser.add_argument(
+        "--skip-hash-check",
+        action="store_true",
+        help="read a snapshot that is cut off or does not match its checksum; objects may be wrong",
+    )
+    parser.add_argument("snapshot", type=Path, help="file that `etcdctl snapshot save` has written")
+    parser.add_argument(
+        "command", nargs=REMAINDER, metavar="COMMAND", help="the command to run, with its flags"
+    )
+
+
+def run(args: Namespace) -> int:
+    words = command_runner.words_of(args.command, EXAMPLE)
+    for path in filter(None, (args.snapshot, args.encryption_provider_config)):
+        _check_readable(path)
+    if not args.skip_hash_check:
+        _check_whole(args.snapshot)
+    directory = Path(tempfile.mkdtemp(prefix="balsa-open-"))
+    log = directory / "server.log"
+    pid = 0
+    try:
+        pid = fork.start(server.PROGRAM, _flags(args, directory), log, (), title="balsa open")
+        answer = server.ask_new(directory, pid, log, {})
+        _say(args, answer, shell=not args.command)
+        return command_runner.run(
+            words, command_runner.environment(answer["kubeconfig"], str(directory / "cache"))
+        )
+    finally:
+        if pid:
+            _end(pid)
+        shutil.rmtree(directory, ignore_errors=True)
+
+
+def _check_readable(path: Path) -> None:
+    """Raises ClusterError."""
+    try:
+        with path.open("rb"):
+            pass
+    except OSError as error:
+        raise ClusterError(f"cannot read {path}: {error.strerror}") from error
+
+
+def _check_whole(path: Path) -> None:
+    """Raise ClusterError for a snapshot that was damaged. A copy of `member/snap/db` has no checksum."""
+    rest = path.stat().st_size % snapshot_file.ALIGNMENT_BYTES
+    if not rest or not _is_bbolt(path):  # of another kind of file, the server says what it is not
+        return
+    try:
+        snapshot_file.check(path)
+    except snapshot_file.BadSnapshot as error:
+        what = (
+            "does not match its checksum" if rest == snapshot_file.DIGEST_BYTES else "is cut off or has grown"
+        )
+        raise ClusterError(
+            f"the snapshot {path} is damaged: it {what}; `balsa open --skip-hash-check` reads what is left"
+        ) from error
+
+
+def _is_bbolt(path: Path) -> bool:
+    """Say whether either of the two meta pages is sound."""
+    with path.open("rb") as file:
+        for offset in (0, *PAGE_SIZES):
+            file.seek(offset)
+            with suppress(BadFile):
+                Meta.unpack(file.read(META_BYTES))
+                return True
+    return False
+
+
+def _flags(args: Namespace, directory: Path) -> list[str]:
+    flags = [f"--directory={directory}", f"--snapshot={args.snapshot.absolute()}"]
+    if args.encryption_provider_config is not None:
+        flags.append(f"--encryption-provider-config={args.encryption_provider_config.absolute()}")
+    return flags
+
+
+def _say(args: Namespace, answer: server.Message, shell: bool) -> None:
+    """What the user should know before the command speaks."""
+    if answer["left_out"]:
+        print(
+            f"note: not in a snapshot: {', '.join(answer['left_out'])} (served by other servers)",
+            file=sys.stderr,
+        )
+    if shell:
+        print(
+            f"kubectl reads {args.snapshot} in this shell, and changes nothing. `exit` ends it.",
+            file=sys.stderr,
+        )
+
+
+def _end(pid: int) -> None:
+    try:
+        os.kill(pid, signal.SIGKILL)  # it keeps nothing
+        os.waitpid(pid, 0)
+    except (ProcessLookupError, ChildProcessError):
+        return

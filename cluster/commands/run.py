@@ -1,0 +1,104 @@
+"""`balsa run -- COMMAND`: a fresh cluster around a command, and gone with it.
+
+The command finds the cluster by its environment, and has standard input and output for itself; what is said of the
+cluster goes to standard error. The cluster belongs to this process, so that it is deleted even after a SIGKILL.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import shutil
+import signal
+import subprocess
+import sys
+import tempfile
+import time
+from argparse import REMAINDER, ArgumentParser, Namespace
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+
+from cluster import stop
+from cluster.commands import env, export
+from cluster.commands import up as up_command
+from cluster.errors import ClusterError
+from cluster.home import HOME_VARIABLE, Home
+from cluster.lifecycle import up
+from cluster.lifecycle.changes import ChangeRequest
+from cluster.state import layout, spec_file
+from cluster.supervisor import network, owner
+
+EXAMPLE = "balsa run -- go test ./..."
+NOT_FOUND = 127  # a shell's exit status
+DIED_BY_SIGNAL = 128
+FORWARDED = (signal.SIGTERM, signal.SIGHUP)
+ENVTEST = "USE_EXISTING_CLUSTER"  # controller-runtime's test suites then start no API server of their own
+
+
+def arguments(parser: ArgumentParser) -> None:
+    parser.usage = "balsa run [settings of balsa up] [--artifacts DIR] -- COMMAND ..."
+    parser.epilog = f"Exit status: that of the command. Example: {EXAMPLE}"
+    up_command.settings_arguments(parser)
+    parser.add_argument(
+        "--artifacts",
+        type=Path,
+        metavar="DIR",
+        help="if the command fails, write the cluster's logs, events and objects to this directory",
+    )
+    parser.add_argument("command", nargs=REMAINDER, metavar="-- COMMAND", help="the command to run")
+
+
+def run(args: Namespace) -> int:
+    words = args.command[1:] if args.command[:1] == ["--"] else args.command
+    if not words:
+        raise ClusterError(f"no command is given; example: {EXAMPLE}")
+    if shutil.which(words[0]) is None:
+        print(f"balsa: cannot find the command {words[0]!r}", file=sys.stderr)
+        return NOT_FOUND
+    with _cluster(ChangeRequest(up_command.chosen(args)), exec_=args.exec) as (home, variables):
+        status = _wait_for(words, variables)
+        if status and args.artifacts:
+            export.export(home, args.artifacts)
+            print(f"balsa: the cluster's logs, events and objects are in {args.artifacts}", file=sys.stderr)
+    return status
+
+
+@contextlib.contextmanager
+def _cluster(wish: ChangeRequest, *, exec_: bool) -> Iterator[tuple[Home, Mapping[str, str]]]:
+    """With the environment of what runs in it."""
+    home = Home(Path(tempfile.mkdtemp(prefix="balsa-run-")))
+    os.environ[HOME_VARIABLE] = str(home.root)
+    try:
+        began = time.monotonic()
+        with contextlib.redirect_stdout(sys.stderr):
+            owner.choose(home, os.getpid())
+            up.up(home, wish, exec_=exec_)
+            print(f"the cluster is ready after {time.monotonic() - began:.1f} s")
+        spec = spec_file.load(home)
+        assert spec is not None  # it has started
+        yield home, {ENVTEST: "true", **os.environ, **env.variables(home, spec)}
+    finally:
+        _delete(home)
+
+
+def _delete(home: Home) -> None:
+    stop.stop(home)
+    if layout.is_removable(home):
+        network.clean_leftovers(home)
+        layout.remove(home)
+    shutil.rmtree(home.root, ignore_errors=True)
+
+
+def _wait_for(words: list[str], variables: Mapping[str, str]) -> int:
+    """Its exit status. Ctrl-C reaches the command from the terminal, and it decides what follows from that."""
+    try:
+        command = subprocess.Popen(words, env=variables)
+    except OSError as error:
+        raise ClusterError(f"cannot run {words[0]}: {error.strerror}") from error
+    former = {signal.SIGINT: signal.signal(signal.SIGINT, signal.SIG_IGN)}
+    for each in FORWARDED:
+        former[each] = signal.signal(each, lambda number, _: command.send_signal(number))
+    status = command.wait()
+    for each, handler in former.items():
+        signal.signal(each, handler)
+    return status if status >= 0 else DIED_BY_SIGNAL - status

@@ -1,0 +1,168 @@
+"""`balsa snapshot [NAME]` and `balsa restore [NAME]`.
+
+    .balsa/snapshots/NAME      key and value of each object (`snapshot_file`); for the cluster's owner only, as
+    the store is
+
+`--listen` is for test suites, which restore more often than a program can start. Each line of standard input is
+`snapshot NAME` or `restore NAME SECONDS`, and is answered by a line of JSON: {"objects": 3}, how many were noted or
+written, or {"error": "…"}. What is noted stays in memory.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import re
+import sys
+from argparse import ArgumentParser, Namespace
+from collections.abc import Awaitable, Callable
+from io import BufferedReader
+from typing import TypeVar, cast
+
+import orjson
+
+from certs.files import write_atomic
+from cluster.client import ClusterClient
+from cluster.cluster_spec import ClusterSpec
+from cluster.commands.hints import as_typed
+from cluster.errors import ClusterError, StateDamaged
+from cluster.home import Home
+from cluster.snapshots import DEFAULT_NAME, snapshot_file
+from cluster.snapshots.plan import Plan
+from cluster.snapshots.restore import State, States
+from cluster.state import spec_file, unfinished_restore
+from store.client.errors import StoreError
+from store.component.flags import parse_duration
+
+MAX_IN_MEMORY = 16
+_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,99}")
+T = TypeVar("T")
+
+
+def snapshot_arguments(parser: ArgumentParser) -> None:
+    _name(parser)
+    parser.add_argument(
+        "--listen",
+        action="store_true",
+        help="for test suites: take `snapshot NAME` and `restore NAME SECONDS` from standard input, a line each",
+    )
+
+
+def restore_arguments(parser: ArgumentParser) -> None:
+    parser.epilog = (
+        "Objects get their former content and uid back; what was made since is deleted, and its pods end at once. "
+        "Nodes, Leases, Events and the contents of volumes stay as they are."
+    )
+    _name(parser)
+    parser.add_argument(
+        "--timeout",
+        type=parse_duration,
+        default="60s",
+        metavar="DURATION",
+        help="how long to wait for pods that start again; 0: not at all (default: 60s)",
+    )
+
+
+def _name(parser: ArgumentParser) -> None:
+    parser.add_argument(
+        "name", nargs="?", default=DEFAULT_NAME, metavar="NAME", help=f"(default: {DEFAULT_NAME})"
+    )
+
+
+def run_snapshot(args: Namespace) -> int:
+    if (
+        args.listen and not cast(BufferedReader, sys.stdin.buffer).peek()
+    ):  # it may be started before its cluster
+        return 0
+    home, spec = spec_file.existing()
+    if args.listen:
+        _run(home, spec, _listen)
+        return 0
+    if unfinished_restore.snapshot(home) == args.name:
+        raise ClusterError(f"this would replace the only whole copy: {unfinished_restore.warning(home)}")
+    if mixture := unfinished_restore.warning(home):
+        print(as_typed(f"warning: {mixture}"), file=sys.stderr)
+    state = _run(home, spec, lambda states: states.take())
+    write_atomic(home.snapshots / _checked(args.name), snapshot_file.encode(state))
+    words = "balsa restore" if args.name == DEFAULT_NAME else f"balsa restore {args.name}"
+    print(f"noted the state of {len(state.values)} objects; `{words}` brings it back")
+    return 0
+
+
+def run_restore(args: Namespace) -> int:
+    home, spec = spec_file.existing()
+    state = _load(home, _checked(args.name))
+    plan = _run(home, spec, lambda states: _restore(states, state, args.timeout, args.name))
+    print(f"brought back {plan.size} objects; {len(state.values)} are as they were")
+    return 0
+
+
+async def _restore(states: States, state: State, timeout_s: float, name: str = "") -> Plan:
+    plan = await states.restore(state, name)
+    if timeout_s:
+        await states.wait_for_pods(state, plan, timeout_s)
+    return plan
+
+
+def _load(home: Home, name: str) -> State:
+    path = home.snapshots / name
+    try:
+        return snapshot_file.decode(path.read_bytes())
+    except FileNotFoundError as error:
+        known = sorted(each.name for each in home.snapshots.glob("[!.]*"))
+        there = f"there are: {', '.join(known)}" if known else "`balsa snapshot` makes one"
+        raise ClusterError(f"there is no snapshot {name!r}; {there}") from error
+    except OSError as error:
+        raise StateDamaged(f"cannot read the snapshot {name!r}: {error}") from error
+    except ValueError as error:
+        raise StateDamaged(
+            f"cannot read the snapshot {name!r}: {path} {error}; nothing was changed"
+        ) from error
+
+
+def _run(home: Home, spec: ClusterSpec, work: Callable[[States], Awaitable[T]]) -> T:
+    """Raises ClusterError."""
+
+    async def main() -> T:
+        states = States(home, ClusterClient(home, spec))
+        try:
+            return await work(states)
+        finally:
+            await states.close()
+
+    try:
+        return asyncio.run(main())
+    except StoreError as error:
+        raise ClusterError(f"the store does not answer: {error}") from error
+
+
+async def _listen(states: States) -> None:
+    """Until standard input ends."""
+    known: dict[str, State] = {}
+    while line := await asyncio.to_thread(sys.stdin.readline):
+        try:
+            answer: dict[str, object] = {"objects": await _answer(states, known, line.split())}
+        except (ClusterError, StoreError, OSError) as error:
+            answer = {"error": str(error)}
+        print(orjson.dumps(answer).decode(), flush=True)
+
+
+async def _answer(states: States, known: dict[str, State], words: list[str]) -> int:
+    match words:
+        case ["snapshot", name]:
+            latest = next(reversed(known.values()), None)
+            known.pop(name, None)
+            known[name] = await states.take(latest)
+            if len(known) > MAX_IN_MEMORY:
+                del known[next(iter(known))]
+            return len(known[name].values)
+        case ["restore", name, seconds] if name in known:
+            return (await _restore(states, known[name], float(seconds))).size
+        case ["restore", name, _]:
+            raise ClusterError(f"there is no snapshot {name!r}")
+    raise ClusterError("expected: snapshot NAME, or restore NAME SECONDS")
+
+
+def _checked(name: str) -> str:
+    if not _NAME.fullmatch(name):
+        raise ClusterError(f"{name!r} cannot be the name of a snapshot; use letters, digits, dots and dashes")
+    return name

@@ -1,0 +1,122 @@
+"""`balsa status`: every process of a cluster."""
+
+from __future__ import annotations
+
+from argparse import ArgumentParser, Namespace
+from typing import Any
+
+import orjson
+
+from cluster import control
+from cluster.client import ClusterClient
+from cluster.cluster_spec import ClusterSpec, IpFamily
+from cluster.commands import targets
+from cluster.commands.hints import as_typed
+from cluster.components import COMPONENTS
+from cluster.state import images, instances, spec_file, unfinished_restore
+from cluster.supervisor import process_table
+from control_plane.api import load_balancers, meta
+
+
+def arguments(parser: ArgumentParser) -> None:
+    parser.add_argument(
+        "-o", "--output", choices=["table", "json"], default="table", help="form of the output"
+    )
+
+
+def run(args: Namespace) -> int:
+    home, spec = spec_file.existing()
+    answer = control.call(home, {"op": "status"})
+    leading = set(targets.leaders(home, spec).items())
+    for row in answer["processes"]:
+        row["leader"] = (row["component"], row["name"]) in leading
+        row["memory_bytes"] = process_table.pss_bytes(row["pid"]) if row["pid"] else 0
+        row.pop("argv")
+    answer["ip_family"] = spec.ip_family
+    answer["supervisor_memory_bytes"] = process_table.pss_bytes(answer["supervisor_pid"])
+    answer["absent"] = instances.remarks(home)
+    answer["unfinished_restore"] = unfinished_restore.warning(home)
+    if args.output == "json":
+        print(orjson.dumps(answer, option=orjson.OPT_INDENT_2).decode())
+    else:
+        remarks = [
+            *_displaced_ports(ClusterClient(home, spec)),
+            *_ingress(answer, spec),
+            images.situation(home),
+        ]
+        _print_status(answer, [*remarks, answer["unfinished_restore"]])
+    return 0
+
+
+def _displaced_ports(ask: ClusterClient) -> list[str]:
+    """Of load balancers that this machine does not let have the ports of their services."""
+    services, _ = ask.api("/api/v1/services?fieldSelector=spec.type%3DLoadBalancer")
+    return [
+        f"service/{meta.name_of(each)} in {meta.namespace_of(each)}: port {port.port} is served at "
+        f"{port.address}:{port.at}; see `balsa doctor`"
+        for each in (services or {}).get("items", ())
+        for port in load_balancers.served(each)
+        if port.at != port.port
+    ]
+
+
+def _ingress(answer: dict[str, Any], spec: ClusterSpec) -> list[str]:
+    """Where browsers find hosts under .localhost, once the ingress controller runs."""
+    return [
+        f"ingress: http://HOST:{spec.ports[name + '/http']}/ and https://HOST:{spec.ports[name + '/https']}/, "
+        "where HOST is a name under .localhost"
+        for name in (row["name"] for row in answer["processes"] if row["component"] == "ingress-controller")
+    ]
+
+
+def _print_status(answer: dict[str, Any], remarks: list[str]) -> None:
+    header = ("NAME", "ROLE", "STATE", "PID", "PORT", "UPTIME", "RESTARTS", "LAST EXIT", "MEMORY")
+    rows = [header]
+    for row in answer["processes"]:
+        rows.append(
+            (
+                row["name"], _role(row), row["state"], str(row["pid"] or "-"), str(row["port"]),
+                f"{row['uptime_s']:.0f}s", str(row["restarts"]), row["last_exit"] or "-", _mib(row["memory_bytes"]),
+            )
+        )  # fmt: skip
+    widths = [max(len(row[column]) for row in rows) for column in range(len(header))]
+    for row in rows:
+        print("   ".join(cell.ljust(width) for cell, width in zip(row, widths, strict=True)).rstrip())
+    total = answer["supervisor_memory_bytes"] + sum(row["memory_bytes"] for row in answer["processes"])
+    print(f"\nnetwork: {answer['network']}{_because(answer['network_reason'])}{_families(answer)}")
+    for each in answer.get("by_load", ()):
+        used = each["processors_used"]
+        print(
+            f"{each['component']}: {each['number']} of {each['fewest']}..{each['most']}, as the load needs"
+            + (f"; they use {used:.2f} processors" if used is not None else "")
+        )
+    for row in answer["processes"]:
+        for fault in row.get("faults", ()):
+            print(as_typed(f"{row['name']} has the fault {fault}; `balsa chaos heal` ends it"))
+    for remark in filter(None, (*answer["absent"], *remarks)):
+        print(as_typed(remark))
+    print(
+        f"supervisor: pid {answer['supervisor_pid']}, {_mib(answer['supervisor_memory_bytes'])}; all: {_mib(total)}"
+    )
+
+
+def _families(answer: dict[str, Any]) -> str:
+    if answer["ip_family"] == IpFamily.IPV4:
+        return ""
+    why = answer.get("without_ipv6")
+    return f"; IPv4 only: {why}" if why else "; IPv4 and IPv6"
+
+
+def _role(row: dict[str, Any]) -> str:
+    component = COMPONENTS[row["component"]]
+    if component.leader:
+        return "leader" if row["leader"] else component.follower
+    return "active" if row["state"] == "running" else "-"
+
+
+def _mib(size_bytes: int) -> str:
+    return f"{size_bytes / 2**20:.1f} MiB"
+
+
+def _because(reason: str) -> str:
+    return f" ({reason})" if reason else ""

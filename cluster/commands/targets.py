@@ -1,0 +1,52 @@
+"""Which process a person means: a name ("store-2"), a component ("scheduler", when it has one process, or with
+--leader), or everything ("all"). Who leads is asked of the processes themselves."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from cluster.client import ClusterClient
+from cluster.cluster_spec import ClusterSpec
+from cluster.components import COMPONENTS
+from cluster.errors import NoSuchProcess
+from cluster.home import Home
+
+Row = Mapping[str, Any]
+
+
+def resolve(rows: Sequence[Row], target: str, leaders: Mapping[str, str], leader: bool) -> list[str]:
+    """The names of the processes meant. `leaders`: component → process. Raises NoSuchProcess."""
+    if leader:
+        if target not in leaders:
+            raise NoSuchProcess(
+                f"{target!r} has no leader at the moment; components with a leader: {_list(leaders)}"
+            )
+        return [leaders[target]]
+    if target == "all":
+        return [str(row["name"]) for row in rows]
+    named = [str(row["name"]) for row in rows if target in (row["name"], row["component"])]
+    if not named:
+        raise NoSuchProcess(
+            f"there is no process {target!r}; there are: {_list(row['name'] for row in rows)}"
+        )
+    return named
+
+
+def suspended(rows: Sequence[Row], component: str) -> list[str]:
+    """Whom `resume --leader` means: who led when it was suspended leads no more. Raises NoSuchProcess."""
+    found = [str(row["name"]) for row in rows if row["component"] == component and row["state"] == "paused"]
+    if not found:
+        raise NoSuchProcess(f"no process of {component!r} is suspended")
+    return found
+
+
+def leaders(home: Home, spec: ClusterSpec) -> dict[str, str]:
+    """Component → the process that leads it; those without a leader, or that cannot be asked, are left out."""
+    ask = ClusterClient(home, spec)
+    found = {name: each.leader(ask) for name, each in COMPONENTS.items() if each.leader}
+    return {component: name for component, name in found.items() if name}
+
+
+def _list(names: Any) -> str:
+    return ", ".join(sorted(str(name) for name in names)) or "none"

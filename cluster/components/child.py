@@ -1,0 +1,33 @@
+"""One running process of a component, as the supervisor keeps track of it."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from enum import StrEnum
+
+from cluster.components.plan import Process
+
+
+class State(StrEnum):
+    RUNNING = "running"
+    PAUSED = "paused"
+    RESTARTING = "restarting"
+    STOPPED = "stopped"
+
+
+@dataclass(slots=True)
+class Child:
+    process: Process
+    state: State = State.STOPPED
+    pid: int = 0
+    restarts: int = 0
+    started_at: float = 0.0
+    delay_s: float = 0.0
+    due: float = 0.0  # when restarting
+    last_exit: str = ""
+    kill_at: float = 0.0  # not 0: it has been told to end, for good or for its successor
+    end_at: float = 0.0  # not 0: until then it sends its clients to others
+    resume_at: float = 0.0  # not 0: whoever suspended it wants it back then, whatever happens to them
+    down_until: float = 0.0  # a fault keeps it from being started again before
+    killed_pid: int = 0  # killed on request, which is no crash and brings no delay
+    successor: Process | None = None

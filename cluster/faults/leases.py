@@ -1,0 +1,195 @@
+"""Faults as the supervisor holds them. Each is a lease: it ends when its time is over, when the process that holds
+it has ended, when somebody heals it, or with the cluster. So no fault depends on a command that can be killed.
+
+    {"op": "inject", "fault": {"kind": "pause"}, "processes": ["node-2"], "for_s": 5, "holder": PID}  → {"id": 1}
+    {"op": "heal", "ids": [1]}    without ids: all                                     → {"faults": [those ended]}
+    {"op": "faults"}                                                                   → {"faults": [...]}
+
+What is wrong with a process is worked out anew from all its leases at each change, so they may end in any order. A
+process has at most one lease of each kind, which bounds their number.
+"""
+
+from __future__ import annotations
+
+import itertools
+import os
+import select
+import time
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from typing import Any
+
+import msgspec
+
+from cluster.components.child import Child
+from cluster.errors import ClusterError, NoSuchProcess
+from cluster.faults.cable import Cable
+from cluster.faults.kinds import KINDS, MAX_LEASE_S, POD_KILL, Fault
+from cluster.home import Home
+from node import linux
+from node.runtime.leftovers import end_pods
+from store.component import faults, logs
+
+LOOK_INTERVAL_S = 0.2  # for holders that have ended, and to try again what could not be healed
+
+log = logs.get("supervisor")
+
+
+@dataclass(frozen=True, slots=True)
+class Injection:
+    fault: Fault
+    processes: tuple[str, ...]
+    for_s: float
+    holder: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class Lease:
+    id: int
+    fault: Fault
+    processes: tuple[str, ...]
+    ends_at: float
+    holder: int | None  # a pidfd
+
+    def is_over(self, now: float) -> bool:
+        return now >= self.ends_at or (
+            self.holder is not None and bool(select.select([self.holder], [], [], 0)[0])
+        )
+
+    def as_json(self) -> dict[str, Any]:
+        left_s = max(0.0, self.ends_at - time.monotonic())
+        return {
+            "id": self.id,
+            "fault": str(self.fault),
+            "processes": self.processes,
+            "left_s": round(left_s, 1),
+        }
+
+
+class Leases:
+    def __init__(
+        self,
+        home: Home,
+        children: Callable[[], Mapping[str, Child]],
+        signal: Callable[[str, str], object],
+        has_cables: bool,
+    ) -> None:
+        self._home = home
+        self._children = children
+        self._signal = signal
+        self._has_cables = has_cables
+        self._held: dict[int, Lease] = {}
+        self._ids = itertools.count(1)
+        self._cables: dict[str, Cable] = {}
+        self._unhealed: set[str] = set()
+
+    def handle(self, request: dict[str, Any]) -> dict[str, Any]:
+        """Raises ClusterError, and then nothing is broken."""
+        try:
+            if request["op"] == "inject":
+                return {"id": self._inject(msgspec.convert(request, Injection))}
+            ids = msgspec.convert(request.get("ids", list(self._held)), list[int])
+        except msgspec.ValidationError as error:
+            raise ClusterError(f"the request is malformed: {error}") from error
+        chosen = [lease for lease in self._held.values() if lease.id in ids]
+        if request["op"] == "heal":
+            for lease in chosen:
+                self._end(lease)
+        return {"faults": [lease.as_json() for lease in chosen]}
+
+    def of(self, process: str) -> list[str]:
+        return [str(lease.fault) for lease in self._on(process)]
+
+    def due(self) -> list[float]:
+        """When `expire` has to be called."""
+        ends = [lease.ends_at for lease in self._held.values()]
+        return [*ends, time.monotonic() + LOOK_INTERVAL_S] if ends or self._unhealed else []
+
+    def expire(self, everything: bool = False) -> None:
+        for name in list(self._unhealed):
+            self._heal(name)
+        for lease in list(self._held.values()):
+            if everything or lease.is_over(time.monotonic()):
+                self._end(lease)
+
+    def _inject(self, asked: Injection) -> int:
+        self._check(asked)
+        try:
+            holder = linux.pidfd_open(asked.holder) if asked.holder else None
+        except (OSError, OverflowError) as error:
+            raise ClusterError(f"there is no process {asked.holder} that could hold the fault") from error
+        lease = Lease(next(self._ids), asked.fault, asked.processes, time.monotonic() + asked.for_s, holder)
+        self._held[lease.id] = lease
+        log.info("fault begins", id=lease.id, fault=str(lease.fault), processes=",".join(lease.processes))
+        try:
+            for name in lease.processes:
+                self._apply(name)
+                self._strike(name, lease.fault.kind)
+        except (OSError, ClusterError) as error:
+            self._end(lease)
+            raise ClusterError(f"cannot inject {lease.fault}: {error}") from error
+        return lease.id
+
+    def _check(self, asked: Injection) -> None:
+        kind = asked.fault.kind
+        if kind not in KINDS or kind == POD_KILL or not asked.processes:
+            raise ClusterError(f"{kind!r} is no fault of processes, or none is named")
+        if not 0 <= asked.for_s <= MAX_LEASE_S:
+            raise ClusterError(f"a fault lasts {MAX_LEASE_S / 3600:.0f} hours at most")
+        for name in asked.processes:
+            child = self._children().get(name)
+            if child is None or not child.pid:
+                raise NoSuchProcess(f"{name} is not running")
+            if KINDS[kind].component not in ("", child.process.component):
+                raise ClusterError(f"{kind} is a fault of a {KINDS[kind].component}, and {name} is none")
+            if any(lease.fault.kind == kind for lease in self._on(name)):
+                raise ClusterError(f"{name} has the fault {kind} already; `balsa chaos heal` ends it")
+
+    def _strike(self, name: str, kind: str) -> None:
+        if kind == "pause":
+            self._signal(name, "SIGSTOP")
+        elif KINDS[kind].kills:
+            self._signal(name, "SIGKILL")
+        if kind == "node-loss":
+            end_pods(self._home.nodes / name)
+
+    def _end(self, lease: Lease) -> None:
+        del self._held[lease.id]
+        if lease.holder is not None:
+            os.close(lease.holder)
+        for name in lease.processes:
+            self._heal(name)
+            if (child := self._children().get(name)) is None:
+                continue
+            child.due, child.delay_s = child.down_until, 0.0  # its crashes were not its own doing
+            if lease.fault.kind == "pause" and child.pid:
+                self._signal(name, "SIGCONT")
+        log.info("fault ends", id=lease.id, fault=str(lease.fault), processes=",".join(lease.processes))
+
+    def _heal(self, name: str) -> None:
+        try:
+            self._apply(name)
+        except (OSError, ClusterError) as error:
+            if name not in self._unhealed:
+                log.error("cannot end a fault; trying again", process=name, reason=error)
+            self._unhealed.add(name)
+        else:
+            self._unhealed.discard(name)
+
+    def _apply(self, name: str) -> None:
+        """Make the process what its leases say. It may have left the cluster. Raises OSError, ClusterError."""
+        leases, child = self._on(name), self._children().get(name)
+        hooks = {key: value for lease in leases for key, value in lease.fault.hooks().items()}
+        if child is not None:
+            child.down_until = max(
+                (each.ends_at for each in leases if KINDS[each.fault.kind].kills), default=0.0
+            )
+            if self._has_cables and child.process.component == "node":
+                self._cables.setdefault(name, Cable(self._home, name))
+        self._home.faults.mkdir(mode=0o700, exist_ok=True)
+        faults.tell(self._home.faults / name, child.pid if child else 0, hooks)
+        if name in self._cables:
+            self._cables[name].set(faults.Faults(**hooks))
+
+    def _on(self, process: str) -> list[Lease]:
+        return [lease for lease in self._held.values() if process in lease.processes]

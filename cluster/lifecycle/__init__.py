@@ -1,0 +1,9 @@
+"""Start a cluster and change it, from the command that waits for the result.
+
+up           the story of `balsa up`: prepare the state, fork the supervisor (`launch`), wait (`readiness`)
+changes      apply the requested settings to the stored specification (pure)
+reconfigure  validate a change (`flag_check`) and carry it out: `rollout`, `store_size`, `node_removal`
+power        turn the machines of the local cloud off and on
+crash_loop   find out why a process keeps exiting
+progress     what a person sees meanwhile
+"""

@@ -1,0 +1,32 @@
+"""Whether a component takes its flags: asked of its own parser, before anything is stored."""
+
+from __future__ import annotations
+
+import contextlib
+import importlib
+import io
+from collections.abc import Iterable
+
+from cluster.components import COMPONENTS
+from cluster.components.plan import Process
+from cluster.errors import ClusterError
+
+
+def check(processes: Iterable[Process], components: Iterable[str]) -> None:
+    """Of each of `components` one process is enough: they differ in names and ports. Raises ClusterError."""
+    first = {each.component: each for each in reversed(list(processes))}
+    for component in components:
+        if component in first and (complaint := _complaint(first[component])):
+            raise ClusterError(f"{component} does not accept these flags: {complaint}; nothing was changed")
+
+
+def _complaint(process: Process) -> str:
+    parser = importlib.import_module(COMPONENTS[process.component].module).parser()
+    said = io.StringIO()
+    try:
+        with contextlib.redirect_stderr(said), contextlib.redirect_stdout(io.StringIO()):
+            parser.parse_args(process.argv)
+    except SystemExit:
+        lines = said.getvalue().strip().splitlines() or ["they ask for help"]
+        return lines[-1].partition("error: ")[2] or lines[-1]
+    return ""

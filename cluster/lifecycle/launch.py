@@ -1,0 +1,76 @@
+"""The supervisor's process, as the command that starts it sees it."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import signal
+import sys
+import time
+from collections.abc import Iterator
+from typing import NoReturn
+
+from cluster.cluster_spec import ClusterSpec
+from cluster.home import Home
+from cluster.supervisor import main
+
+INTERRUPT_GRACE_S = 2.0
+ENDINGS = {signal.SIGINT, signal.SIGTERM, signal.SIGHUP}
+
+
+def fork_supervisor(home: Home, spec: ClusterSpec, lock: int, exec_: bool) -> int:
+    """A child in a session of its own that holds the lock and outlives this command."""
+    sys.stdout.flush()
+    pid = os.fork()
+    if pid == 0:
+        _become_supervisor(home, spec, lock, exec_)
+    return pid
+
+
+def _become_supervisor(home: Home, spec: ClusterSpec, lock: int, exec_: bool) -> NoReturn:
+    status = 1
+    try:
+        os.setsid()
+        signal.signal(signal.SIGINT, signal.SIG_IGN)
+        for number in ENDINGS - {signal.SIGINT}:
+            signal.signal(number, signal.SIG_DFL)
+        signal.pthread_sigmask(signal.SIG_UNBLOCK, ENDINGS)
+        home.note_pid(lock)
+        status = main.main(home, spec, lock, exec_)
+    finally:
+        os._exit(status)
+
+
+def is_alive(pid: int) -> bool:
+    try:
+        return os.waitpid(pid, os.WNOHANG) == (0, 0)
+    except ChildProcessError:
+        return False
+
+
+def stop(supervisor: int) -> None:
+    """What has only begun to start need not be asked twice: a second signal ends it at once."""
+    with contextlib.suppress(ProcessLookupError, ChildProcessError):
+        os.kill(supervisor, signal.SIGTERM)
+        hurry_at = time.monotonic() + INTERRUPT_GRACE_S
+        while os.waitpid(supervisor, os.WNOHANG) == (0, 0):
+            if time.monotonic() >= hurry_at:
+                os.kill(supervisor, signal.SIGTERM)
+                os.waitpid(supervisor, 0)
+                return
+            time.sleep(0.02)
+
+
+@contextlib.contextmanager
+def interrupted_by_signals() -> Iterator[None]:
+    """A terminal that is closed, or a `kill`, ends the start as Ctrl-C does."""
+
+    def interrupt(*_: object) -> NoReturn:
+        raise KeyboardInterrupt
+
+    before = {number: signal.signal(number, interrupt) for number in (signal.SIGTERM, signal.SIGHUP)}
+    try:
+        yield
+    finally:
+        for number, handler in before.items():
+            signal.signal(number, handler)

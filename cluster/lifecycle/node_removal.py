@@ -1,0 +1,151 @@
+"""Takes nodes out of a running cluster: their pods move, then the agent ends, then the Node and its directory go.
+
+Whoever interrupts this can repeat it: each step looks at what is still there.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import http.client
+import time
+from collections.abc import Iterator
+from typing import Any
+
+from cluster.client import ClusterClient
+from cluster.cluster_spec import ClusterSpec
+from cluster.errors import ClusterError
+from cluster.home import Home
+from cluster.lifecycle import rollout
+from cluster.lifecycle.progress import Progress
+from cluster.state import spec_file
+from node.agent.errors import VolumeError
+from node.agent.volumes import cleanup
+from node.runtime.leftovers import end_pods
+from store.component.overload import Deadline
+
+DRAIN_TIMEOUT_S = 120.0
+VOLUME_TIMEOUT_S = 20.0
+POLL_INTERVAL_S = 0.2
+HOSTNAME = "kubernetes.io/hostname"
+TOO_MANY_REQUESTS = 429  # a disruption budget allows no eviction now
+Object = dict[str, Any]
+
+
+def remove(
+    home: Home, spec: ClusterSpec, names: list[str], delete_volumes: bool, began: float, progress: Progress
+) -> ClusterSpec:
+    """The cluster without these nodes, of which the last come first. Raises ClusterError."""
+    try:
+        for name in names:
+            ask = ClusterClient(home, spec)
+            if _drain(ask, name, progress) and delete_volumes:
+                _delete_volumes(ask, name)
+            number = int(name.rpartition("-")[2])
+            if number <= spec.counts["nodes"]:
+                spec = dataclasses.replace(spec, counts={**spec.counts, "nodes": number - 1})
+                spec_file.write(home, spec)
+                rollout.roll(home, spec, began, progress)
+            _forget(home, ask, name)
+            progress.reached(f"{name} removed", time.monotonic() - began)
+    except (OSError, VolumeError, http.client.HTTPException) as error:
+        raise ClusterError(f"{name} was not removed: {error}; repeat the command to continue") from error
+    return spec
+
+
+def remove_hollow(home: Home, spec: ClusterSpec) -> None:
+    """The simulated nodes that nobody plays any more. Raises ClusterError."""
+    ask = ClusterClient(home, spec)
+    for node in _items(ask, "/api/v1/nodes?labelSelector=balsa.dev/hollow%3Dtrue"):
+        name = node["metadata"]["name"]
+        if int(name.rpartition("-")[2]) > spec.counts["hollow_nodes"]:
+            ask.change("DELETE", f"/api/v1/nodes/{name}")
+
+
+def _drain(ask: ClusterClient, name: str, progress: Progress) -> bool:
+    """False: there is no such Node. Raises ClusterError when pods cannot leave; the node then takes pods again."""
+    status, message = ask.change("PATCH", f"/api/v1/nodes/{name}", {"spec": {"unschedulable": True}})
+    if status == http.HTTPStatus.NOT_FOUND:
+        return False
+    deadline = Deadline(DRAIN_TIMEOUT_S)
+    while pods := list(_movable(ask, name)):
+        for pod in pods:
+            message = _evict(ask, pod) or message
+        if deadline.has_passed():
+            ask.change("PATCH", f"/api/v1/nodes/{name}", {"spec": {"unschedulable": None}})
+            named = ", ".join(f"{each['metadata']['namespace']}/{each['metadata']['name']}" for each in pods)
+            raise ClusterError(
+                f"{name} was not removed: its pods {named} do not end{f': {message}' if message else ''}"
+            )
+        progress.waiting(f"{len(pods)} pods are moved away from {name}")
+        time.sleep(POLL_INTERVAL_S)
+    return True
+
+
+def _movable(ask: ClusterClient, node: str) -> Iterator[Object]:
+    """The pods that must end before the node: a DaemonSet's would come again."""
+    for pod in _items(ask, f"/api/v1/pods?fieldSelector=spec.nodeName%3D{node}"):
+        owners = {each["kind"] for each in pod["metadata"].get("ownerReferences", [])}
+        if "DaemonSet" not in owners and "kubernetes.io/config.mirror" not in pod["metadata"].get(
+            "annotations", {}
+        ):
+            yield pod
+
+
+def _evict(ask: ClusterClient, pod: Object) -> str:
+    """Why it may not leave now; empty when it does."""
+    meta = pod["metadata"]
+    if meta.get("deletionTimestamp"):
+        return ""
+    who = {"name": meta["name"], "namespace": meta["namespace"]}
+    status, message = ask.change(
+        "POST",
+        f"/api/v1/namespaces/{meta['namespace']}/pods/{meta['name']}/eviction",
+        {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": who},
+    )
+    return message if status == TOO_MANY_REQUESTS else ""
+
+
+def _delete_volumes(ask: ClusterClient, node: str) -> None:
+    """While the agent is there, which deletes the data and says so."""
+    volumes = [each for each in _items(ask, "/api/v1/persistentvolumes") if _hostname(each) == node]
+    for volume in volumes:
+        if claim := volume["spec"].get("claimRef"):
+            ask.change(
+                "DELETE", f"/api/v1/namespaces/{claim['namespace']}/persistentvolumeclaims/{claim['name']}"
+            )
+        ask.change("DELETE", f"/api/v1/persistentvolumes/{volume['metadata']['name']}")
+    deadline = Deadline(VOLUME_TIMEOUT_S)
+    while not deadline.has_passed():
+        if not any(_hostname(each) == node for each in _items(ask, "/api/v1/persistentvolumes")):
+            return
+        time.sleep(POLL_INTERVAL_S)
+
+
+def _hostname(volume: Object) -> str:
+    terms = volume["spec"].get("nodeAffinity", {}).get("required", {}).get("nodeSelectorTerms", [])
+    found = [each for term in terms for each in term.get("matchExpressions", []) if each["key"] == HOSTNAME]
+    return str(found[0]["values"][0]) if found else ""
+
+
+def _forget(home: Home, ask: ClusterClient, name: str) -> None:
+    """After its agent has ended: what that has left running, the objects, the files. The Node goes first, or a
+    DaemonSet would replace its pod."""
+    end_pods(home.nodes / name)
+    ask.change("DELETE", f"/api/v1/nodes/{name}")
+    for pod in _items(ask, f"/api/v1/pods?fieldSelector=spec.nodeName%3D{name}"):
+        path = f"/api/v1/namespaces/{pod['metadata']['namespace']}/pods/{pod['metadata']['name']}"
+        ask.change("DELETE", f"{path}?gracePeriodSeconds=0")
+    cleanup.remove(home.nodes / name)
+    for ending in ("crt", "key", "kubeconfig"):
+        with contextlib.suppress(FileNotFoundError):
+            (home.pki / f"{name}.{ending}").unlink()
+
+
+def _items(ask: ClusterClient, path: str) -> list[Object]:
+    """Raises ClusterError."""
+    answer, reason = ask.api(path)
+    if answer is None:
+        raise ClusterError(f"the apiserver does not list what is on the node: {reason}")
+    found: list[Object] = answer["items"]
+    return found

@@ -1,0 +1,55 @@
+"""Stop, start and delete the machines of the local cloud: each is the process of a node, with its pods."""
+
+from __future__ import annotations
+
+import time
+
+from cluster import control
+from cluster.client import ClusterClient
+from cluster.cluster_spec import ClusterSpec
+from cluster.errors import ClusterError
+from cluster.home import Home
+from cluster.lifecycle import rollout
+from cluster.lifecycle.progress import Progress
+from cluster.state.instances import load, save
+from control_plane.cloud.local import state as states
+from node.runtime.leftovers import end_pods
+from store.component.overload import Deadline
+
+POLL_INTERVAL_S = 0.05
+STOP_TIMEOUT_S = 30.0
+DELETION_TIMEOUT_S = 15.0
+
+
+def stop(home: Home, name: str) -> None:
+    """As if its power had failed: neither the node nor its pods hear of it. Raises ClusterError."""
+    state = load(home)
+    if name not in state.instances:
+        save(home, state.with_instance(name, states.STOPPED))
+    control.call(home, {"op": "change", "process": name})
+    deadline = Deadline(STOP_TIMEOUT_S)
+    while any(row["name"] == name for row in control.call(home, {"op": "status"})["processes"]):
+        if deadline.has_passed():
+            raise ClusterError(f"{name} does not end; its log is {home.log_of(name)}")
+        time.sleep(POLL_INTERVAL_S)
+    end_pods(home.nodes / name)
+
+
+def start(home: Home, spec: ClusterSpec, name: str, progress: Progress) -> None:
+    """Raises ClusterError."""
+    save(home, load(home).with_instance(name, ""))
+    control.call(home, {"op": "change", "process": name})
+    rollout.wait(home, ClusterClient(home, spec), name, progress)
+
+
+def delete(home: Home, spec: ClusterSpec, name: str) -> bool:
+    """Whether its Node is gone too. Its disk stays: trying out failures loses no data. Raises ClusterError."""
+    stop(home, name)
+    save(home, load(home).with_instance(name, states.DELETED))
+    ask, deadline = ClusterClient(home, spec), Deadline(DELETION_TIMEOUT_S)
+    while not deadline.has_passed():
+        nodes, _ = ask.api(f"/api/v1/nodes?fieldSelector=metadata.name%3D{name}")
+        if nodes is not None and not nodes["items"]:
+            return True
+        time.sleep(POLL_INTERVAL_S)
+    return False

@@ -1,0 +1,51 @@
+"""Is it up yet: asks the processes themselves, as a client would, until each stage is reached.
+
+The stages are those that the components declare, in their order. What the cluster has no process for is no stage.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+
+from cluster.client import ClusterClient
+from cluster.cluster_spec import ClusterSpec
+from cluster.components import COMPONENTS
+from cluster.home import Home
+from store.component.overload import Deadline
+
+POLL_INTERVAL_S, LONGEST_POLL_INTERVAL_S = 0.03, 2.0
+
+
+@dataclass(frozen=True, slots=True)
+class Reached:
+    name: str
+    reached_s: float  # since the start
+
+
+def stages(
+    home: Home, spec: ClusterSpec, timeout_s: float, waiting: Callable[[str], bool]
+) -> Iterator[Reached]:
+    """Yield each stage when it is reached. Each has `timeout_s`, and more on a busy machine.
+
+    Raises TimeoutError with what was missing last, ConnectionError when `waiting`, called again and again, says
+    that there is nothing to wait for."""
+    began = time.monotonic()
+    ask = ClusterClient(home, spec)
+    for component in COMPONENTS.values():
+        if component.ready is None or not component.processes(spec):
+            continue
+        stage, deadline = component.ready(ask), Deadline(timeout_s)
+        while missing := stage.missing():
+            if not waiting(stage.name):
+                raise ConnectionError(missing)
+            if deadline.has_passed():
+                raise TimeoutError(f"{stage.name}: {missing}")
+            time.sleep(_pause_s(time.monotonic() - began))
+        yield Reached(stage.name, time.monotonic() - began)
+
+
+def _pause_s(waited_s: float) -> float:
+    """Each look costs a TLS handshake, which a slow machine takes away from the start."""
+    return min(max(POLL_INTERVAL_S, waited_s / 100), LONGEST_POLL_INTERVAL_S)

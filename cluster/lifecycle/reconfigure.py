@@ -1,0 +1,96 @@
+"""Gives a cluster that is there another shape: other numbers of processes, other flags, another port.
+
+What cannot be is refused before anything is written. What is new is started at once. Nodes that are to go are
+emptied first, so a cluster that was stopped is started with them.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+
+from cluster.cluster_spec import ClusterSpec
+from cluster.components import plan
+from cluster.errors import ClusterError
+from cluster.home import Home
+from cluster.lifecycle import changes, flag_check, rollout
+from cluster.lifecycle.changes import ChangeRequest
+from cluster.lifecycle.progress import Progress
+from cluster.state import pki, ports, spec_file
+from node.agent.volumes.local_path import DIRECTORY as LOCAL_VOLUMES
+
+
+def wanted(home: Home, spec: ClusterSpec, wish: ChangeRequest) -> ClusterSpec:
+    """What the cluster is to be made of. Raises ClusterError, and nothing has changed."""
+    changed = spec_file.completed(changes.apply(spec, wish))
+    others = [name for name, flags in changed.flags.items() if flags != spec.flags.get(name)]
+    if others:
+        flag_check.check(plan.preview(changed, home), others)
+    for name in _leaving(home, spec, wish):
+        volumes = sorted(each.name for each in (home.nodes / name / LOCAL_VOLUMES).glob("*"))
+        if volumes and not wish.delete_volumes:
+            raise ClusterError(
+                f"{name} holds the data of local volumes ({', '.join(volumes)}); nothing was changed. "
+                "--delete-volumes deletes them with the node, and the claims that they are bound to"
+            )
+    return changed
+
+
+def settle(
+    home: Home, before: ClusterSpec, spec: ClusterSpec, wish: ChangeRequest, began: float, progress: Progress
+) -> None:
+    """What needs a cluster that is ready: a store of another size, and nodes that go. Raises ClusterError."""
+    if (stores := changes.apply(spec, wish).counts["stores"]) != spec.counts["stores"] or spec.joining:
+        from cluster.lifecycle import store_size
+
+        spec = store_size.resize(home, spec, stores, began, progress)
+        spec_file.keep_copy(home, spec)
+    names = _leaving(home, spec, wish)
+    no_more_hollow = before.counts["hollow_nodes"] > spec.counts["hollow_nodes"]
+    if not names and not no_more_hollow:
+        return
+    from cluster.lifecycle import node_removal  # with the nodes' runtime, which a start does without
+
+    if no_more_hollow:
+        node_removal.remove_hollow(home, spec)
+    spec_file.keep_copy(home, node_removal.remove(home, spec, names, wish.delete_volumes, began, progress))
+
+
+def _leaving(home: Home, spec: ClusterSpec, wish: ChangeRequest) -> list[str]:
+    """The nodes that go, the last first; also those whose removal was interrupted."""
+    if "nodes" not in (*wish.chosen, *wish.reset):
+        return []
+    count = changes.apply(spec, wish).counts["nodes"]
+    there = {int(each.name[5:]) for each in home.nodes.glob("node-*") if each.name[5:].isdigit()}
+    there |= set(range(1, spec.counts["nodes"] + 1))
+    return [f"node-{number}" for number in sorted(there, reverse=True) if number > count]
+
+
+def grown(spec: ClusterSpec, changed: ClusterSpec) -> ClusterSpec:
+    """As `changed`, with the nodes that are still to be emptied, and the members that the store has now."""
+    nodes = max(spec.counts["nodes"], changed.counts["nodes"])
+    counts = {**changed.counts, "nodes": nodes, "stores": spec.counts["stores"]}
+    return spec_file.completed(dataclasses.replace(changed, counts=counts))
+
+
+def change_running(
+    home: Home, spec: ClusterSpec, changed: ClusterSpec, began: float, progress: Progress
+) -> None:
+    """What fails is undone. Raises ClusterError."""
+    rollout.check_possible(home)
+    for name, port in changed.ports.items():
+        if spec.ports.get(name) != port:
+            ports.check_free(port, name)
+    try:
+        _write_and_roll(home, changed, began, progress)
+    except ClusterError:
+        progress.warn("the change failed; the former settings are restored")
+        with contextlib.suppress(ClusterError):
+            _write_and_roll(home, spec, began, progress)
+        raise
+
+
+def _write_and_roll(home: Home, spec: ClusterSpec, began: float, progress: Progress) -> None:
+    spec_file.write(home, spec)
+    pki.ensure(home, spec)
+    rollout.roll(home, spec, began, progress)

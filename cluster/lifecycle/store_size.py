@@ -1,0 +1,144 @@
+"""More or fewer members of a running store, one at a time.
+
+A new one starts as a learner, which does not count for the majority until it has all data (`store.api.rejoin`). One
+that goes is taken out of the membership before its process ends, so that the others need it no more.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import http.client
+import time
+from typing import Any
+
+import orjson
+
+from cluster import client, control
+from cluster.client import ClusterClient
+from cluster.cluster_spec import ClusterSpec
+from cluster.errors import ClusterError
+from cluster.home import Home
+from cluster.lifecycle import rollout
+from cluster.lifecycle.progress import Progress
+from cluster.state import pki, ports, spec_file
+from node.agent.errors import VolumeError
+from node.agent.volumes import cleanup
+from store.component.overload import Deadline
+
+TIMEOUT_S = 60.0
+POLL_INTERVAL_S = 0.1
+UNPROMOTED = "it does not have all data yet"
+
+
+def resize(home: Home, spec: ClusterSpec, count: int, began: float, progress: Progress) -> ClusterSpec:
+    """The cluster with as many members; whoever uses the store is told of them. Raises ClusterError."""
+    rollout.check_possible(home)
+    for name in spec.joining:  # this was interrupted
+        spec = _join(home, spec, name, began, progress)
+    while spec.counts["stores"] < count:
+        spec = _add(home, spec, began, progress)
+    while spec.counts["stores"] > count:
+        spec = _remove(home, spec, began, progress)
+    rollout.roll(home, spec, began, progress)
+    return spec
+
+
+def _add(home: Home, spec: ClusterSpec, began: float, progress: Progress) -> ClusterSpec:
+    number = spec.counts["stores"] + 1
+    name = f"store-{number}"
+    larger = spec_file.completed(
+        dataclasses.replace(spec, counts={**spec.counts, "stores": number}, joining=[name])
+    )
+    for door in ("client", "peer"):
+        ports.check_free(larger.ports[f"{name}/{door}"], name)
+    _delete(home, name)  # of a former member of this name
+    spec_file.write(home, larger)
+    pki.ensure(home, larger)
+    try:
+        control.call(home, {"op": "change", "process": name})
+        return _join(home, larger, name, began, progress)
+    except ClusterError:
+        with contextlib.suppress(ClusterError):
+            _remove(home, larger, began, progress)
+        raise
+
+
+def _join(home: Home, spec: ClusterSpec, name: str, began: float, progress: Progress) -> ClusterSpec:
+    """Until the member counts."""
+    ask, deadline = ClusterClient(home, spec), Deadline(TIMEOUT_S)
+    while missing := _not_joined(ask, name):
+        if deadline.has_passed():
+            raise ClusterError(f"{name} does not join the store: {missing}; its log is {home.log_of(name)}")
+        progress.waiting(f"{name} joins the store")
+        time.sleep(POLL_INTERVAL_S)
+    progress.reached(f"{name} joined the store", time.monotonic() - began)
+    joined = dataclasses.replace(spec, joining=[each for each in spec.joining if each != name])
+    spec_file.write(home, joined)
+    return joined
+
+
+def _not_joined(ask: ClusterClient, name: str) -> str:
+    try:
+        member = next((each for each in _members(ask, name) if each.get("name") == name), None)
+    except ClusterError as error:
+        return str(error)
+    if member is None:
+        return "it has not started yet"
+    return UNPROMOTED if member.get("isLearner") else ""
+
+
+def _remove(home: Home, spec: ClusterSpec, began: float, progress: Progress) -> ClusterSpec:
+    """The last one."""
+    number = spec.counts["stores"]
+    name = f"store-{number}"
+    ask = ClusterClient(home, spec)
+    peer_url = f"https://127.0.0.1:{spec.ports[f'{name}/peer']}"
+    for member in _members(ask, name):
+        if peer_url in member.get("peerURLs", []):
+            _ask(ask, name, "member/remove", {"ID": member["ID"]})
+    smaller = dataclasses.replace(
+        spec,
+        counts={**spec.counts, "stores": number - 1},
+        joining=[each for each in spec.joining if each != name],
+    )
+    spec_file.write(home, smaller)
+    control.call(home, {"op": "change", "process": name})
+    rollout.wait(home, ClusterClient(home, smaller), name, progress)
+    _delete(home, name)
+    progress.reached(f"{name} left the store", time.monotonic() - began)
+    return smaller
+
+
+def _delete(home: Home, name: str) -> None:
+    try:
+        cleanup.remove(home.stores / name)
+    except VolumeError as error:
+        raise ClusterError(str(error)) from error
+    for ending in ("crt", "key"):
+        (home.pki / f"{name}.{ending}").unlink(missing_ok=True)
+
+
+def _members(ask: ClusterClient, besides: str) -> list[dict[str, Any]]:
+    found: list[dict[str, Any]] = _ask(ask, besides, "member/list", {"linearizable": True})["members"]
+    return found
+
+
+def _ask(ask: ClusterClient, besides: str, path: str, body: dict[str, Any]) -> dict[str, Any]:
+    """Any member but the one that comes or goes. Raises ClusterError."""
+    why = "it has no other member"
+    for name, endpoint in zip(ask.spec.store_names(), ask.spec.store_endpoints(), strict=True):
+        if name == besides:
+            continue
+        try:
+            status, data = client.request(
+                "POST", f"{endpoint}/v3/cluster/{path}", ask.store_context, orjson.dumps(body)
+            )
+            answer: dict[str, Any] = orjson.loads(data)
+        except (OSError, http.client.HTTPException, orjson.JSONDecodeError) as error:
+            why = repr(error)
+            continue
+        if status == 200:
+            return answer
+        why = str(answer.get("message", f"HTTP {status}"))
+    raise ClusterError(f"the store does not change its members: {why}")

@@ -1,0 +1,288 @@
+"""`balsa up`: make what is missing, start the supervisor in the background, wait until the cluster is ready.
+
+The command and the supervisor are two processes: the command reports and waits, and when it is interrupted or the
+start fails it ends the supervisor, which ends everything else.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import datetime
+import errno
+import os
+import shlex
+import signal
+import sys
+import time
+from collections.abc import Callable, Iterator
+
+from certs.errors import CertsError
+from cluster import control, stop
+from cluster.cluster_spec import ClusterSpec, IpFamily
+from cluster.errors import (
+    AlreadyRunning,
+    ClusterError,
+    Interrupted,
+    NotRunning,
+    StartFailed,
+    StateDamaged,
+    WrongDirectory,
+)
+from cluster.home import Home
+from cluster.lifecycle import changes, crash_loop, launch, readiness, reconfigure, rollout
+from cluster.lifecycle.changes import ChangeRequest
+from cluster.lifecycle.progress import Progress
+from cluster.state import instances, layout, pki, ports, spec_file, unfinished_restore
+from cluster.supervisor import network
+
+START_TIMEOUT_S = 180.0  # a busy machine takes its time; what is hopeless is found at once
+START_TIMEOUT_PER_HOLLOW_NODE_S = 0.02
+LOOK_EVERY_S = 1.0
+TIDY_TIMEOUT_S = 5.0  # what the supervisor was about to start may end a moment after it
+MIN_FREE_BYTES = 1024 * 1024
+STOPPED = "INFO supervisor stopped"  # the last words of one that was told to end, if it got so far
+NO_ROOM = (errno.ENOSPC, errno.EDQUOT)
+NO_SPACE = os.strerror(errno.ENOSPC)  # in the last words of who wanted more than there is
+
+
+def up(
+    home: Home, wish: ChangeRequest, *, exec_: bool = False, meanwhile: Callable[[], object] = lambda: None
+) -> dict[str, float]:
+    """Start the cluster, and return the seconds at which each stage was reached. A first start that fails leaves no
+    cluster; one that is running already is changed as it runs, and waited for. `meanwhile` is work that the caller
+    wants done while the processes start. Raises ClusterError."""
+    began = time.monotonic()
+    progress = Progress(sys.stdout, began)
+    _check_directory(home)
+    instances.restore(home)
+    _renew_running(home, progress)
+    try:
+        lock = home.take_lock()
+    except AlreadyRunning:
+        return _join(home, wish, began, progress)
+    is_first = not layout.holds_cluster(home)
+    try:
+        with launch.interrupted_by_signals():
+            stored, spec, reached = _start(home, wish, lock, exec_, began, progress, meanwhile)
+    except BaseException as error:
+        progress.clear()
+        _tidy(home, is_first)
+        if isinstance(error, KeyboardInterrupt):
+            raise Interrupted("interrupted; the cluster was stopped again") from None
+        if isinstance(error, OSError) and error.errno in NO_ROOM:
+            raise _no_space(home) from error
+        raise
+    _finish(home, stored, spec, wish, began, progress)
+    return reached
+
+
+def _check_directory(home: Home) -> None:
+    try:
+        layout.check_usable(home)
+    except OSError as error:
+        raise WrongDirectory(f"cannot read {error.filename or home.root}: {error.strerror}") from error
+    home.create()
+
+
+def _tidy(home: Home, is_first: bool) -> None:
+    """After a start that failed, unless somebody has begun another one already."""
+    try:
+        lock = home.take_lock(TIDY_TIMEOUT_S)
+    except ClusterError:
+        return
+    network.clean_leftovers(home)
+    if is_first:
+        layout.undo_first_start(home)
+    os.close(lock)
+
+
+def _join(home: Home, wish: ChangeRequest, began: float, progress: Progress) -> dict[str, float]:
+    """Two may start a cluster at the same time, or one of them a second time: both want it to be ready."""
+    spec = spec_file.load(home)
+    if spec is None:
+        raise AlreadyRunning(f"another command is starting a cluster in {home.root}; try again in a moment")
+    wanted = reconfigure.wanted(home, spec, wish)
+    progress.say(f"the cluster in {home.root} is running already")
+    grown = reconfigure.grown(spec, wanted)
+    _tell(spec, wanted, progress)
+    if grown != spec:
+        reconfigure.change_running(home, spec, grown, began, progress)
+    else:
+        with contextlib.suppress(ClusterError):  # what a change left undone that was interrupted
+            rollout.roll(home, spec, began, progress)
+    reached = _wait(home, grown, home.is_running, began, progress)
+    _finish(home, spec, grown, wish, began, progress)
+    return reached
+
+
+def _renew_running(home: Home, progress: Progress) -> None:
+    """Have a supervisor look at the certificates now: the machine may just have woken up. Stop a cluster that is
+    left with invalid ones, so that it starts anew: an older Balsa runs it, or it has another clock."""
+    if not home.is_running() or (spec := spec_file.load(home)) is None:
+        return
+    failure = None
+    try:
+        if restarted := control.call(home, {"op": "renew"})["restarted"]:
+            progress.say(f"the certificates were renewed; restarting {', '.join(restarted)}")
+    except NotRunning:  # it is starting, with certificates that were just looked at
+        return
+    except ClusterError as error:
+        failure = None if "unknown operation" in str(error) else error
+    if datetime.datetime.now(datetime.UTC) in pki.validity(home, spec):
+        return
+    if failure is not None:
+        raise failure
+    progress.say("the running cluster's certificates are not valid at this time; restarting it with new ones")
+    stop.stop(home)
+
+
+def _tell(before: ClusterSpec, after: ClusterSpec, progress: Progress) -> None:
+    for line in changes.differences(before, after):
+        progress.say(f"  {line}")
+
+
+def _start(
+    home: Home,
+    wish: ChangeRequest,
+    lock: int,
+    exec_: bool,
+    began: float,
+    progress: Progress,
+    meanwhile: Callable[[], object],
+) -> tuple[ClusterSpec | None, ClusterSpec, dict[str, float]]:
+    """What the cluster was made of, if it was there; what it is made of now; the stages."""
+    try:
+        stored = spec_file.load(home)
+        home.note_pid(lock)
+        progress.say(f"starting the cluster in {home.root}")
+        network.clean_leftovers(home)
+        wanted = specification(home, wish)
+        if stored is not None:
+            _tell(stored, wanted, progress)
+        spec = wanted if stored is None else reconfigure.grown(stored, wanted)
+        with _kept_unless_started(home, stored):
+            _prepare(home, spec)
+        # until there is somebody who stops the supervisor
+        signal.pthread_sigmask(signal.SIG_BLOCK, launch.ENDINGS)
+        supervisor = launch.fork_supervisor(home, spec, lock, exec_)
+    finally:
+        os.close(lock)
+    try:
+        signal.pthread_sigmask(signal.SIG_UNBLOCK, launch.ENDINGS)
+        meanwhile()
+        with _kept_unless_started(home, stored):
+            reached = _wait(home, spec, lambda: launch.is_alive(supervisor), began, progress)
+    except BaseException:
+        launch.stop(supervisor)
+        raise
+    return stored, spec, reached
+
+
+@contextlib.contextmanager
+def _kept_unless_started(home: Home, stored: ClusterSpec | None) -> Iterator[None]:
+    """It may be the new settings that a cluster does not start with."""
+    try:
+        yield
+    except BaseException:
+        if stored is not None:
+            spec_file.write(home, stored)
+        raise
+
+
+def _finish(
+    home: Home,
+    stored: ClusterSpec | None,
+    spec: ClusterSpec,
+    wish: ChangeRequest,
+    began: float,
+    progress: Progress,
+) -> None:
+    """What can be done only in a cluster that is ready."""
+    spec_file.keep_copy(home, spec)
+    for process, words in crash_loop.failing(home).items():
+        progress.warn(f"{process} does not start: {words}")
+    if spec.ip_family != IpFamily.IPV4 and (why := control.call(home, {"op": "status"}).get("without_ipv6")):
+        progress.warn(f"the cluster has IPv4 only: {why}")
+    if mixture := unfinished_restore.warning(home):
+        progress.warn(mixture)
+    if stored is not None:
+        reconfigure.settle(home, stored, spec, wish, began, progress)
+
+
+def _prepare(home: Home, spec: ClusterSpec) -> None:
+    """Write the cluster's specification and certificates, as far as they are not there."""
+    try:
+        for name, port in spec.ports.items():
+            ports.check_free(port, name)
+        spec_file.write(home, spec)
+        pki.ensure(home, spec)
+    except CertsError as error:
+        raise StateDamaged(
+            f"{error}; restore it, or make new certificates for the same data: "
+            f"mv {shlex.quote(str(home.pki))} {shlex.quote(f'{home.pki}.old')}"
+        ) from error
+    except OSError as error:
+        raise _explain(home, error) from error
+
+
+def specification(home: Home, wish: ChangeRequest) -> ClusterSpec:
+    """Of the cluster that is there, or of a new one, which is not written yet. Raises ClusterError."""
+    spec = spec_file.load(home)
+    if spec is not None:
+        return reconfigure.wanted(home, spec, wish)
+    if layout.holds_cluster(home):
+        raise spec_file.lost(home)
+    return spec_file.create(**{**network.ranges(wish.chosen.get("network", "")), **wish.chosen})
+
+
+def _explain(home: Home, error: OSError) -> ClusterError:
+    if error.errno in NO_ROOM:
+        return _no_space(home)
+    return ClusterError(f"cannot write to {home.root}: {error.strerror or error}")
+
+
+def _no_space(home: Home) -> ClusterError:
+    return ClusterError(f"the disk of {home.root} is full; free some space and try again")
+
+
+def _wait(
+    home: Home, spec: ClusterSpec, is_alive: Callable[[], bool], began: float, progress: Progress
+) -> dict[str, float]:
+    reached: dict[str, float] = {}
+    offset = time.monotonic() - began
+    timeout_s = START_TIMEOUT_S + START_TIMEOUT_PER_HOLLOW_NODE_S * spec.counts["hollow_nodes"]
+    look_at = time.monotonic() + LOOK_EVERY_S
+
+    def waiting(name: str) -> bool:
+        """While a stage is not reached. False: there is nothing to wait for."""
+        nonlocal look_at
+        progress.waiting(name)
+        if time.monotonic() >= look_at:
+            look_at = time.monotonic() + LOOK_EVERY_S
+            if why := crash_loop.hopeless(home):
+                raise _no_space(home) if _is_full(home) or NO_SPACE in why else StartFailed(why)
+        return is_alive()
+
+    try:
+        for stage in readiness.stages(home, spec, timeout_s, waiting):
+            reached[stage.name] = round(stage.reached_s + offset, 2)
+            progress.reached(stage.name, reached[stage.name])
+    except ConnectionError as error:
+        if _is_full(home):
+            raise _no_space(home) from error
+        words = crash_loop.last_words(home, "supervisor")
+        if words.endswith(STOPPED) or words == crash_loop.SILENT:
+            raise StartFailed("another command stopped the cluster during its start") from error
+        raise StartFailed(f"the supervisor ended: {words}") from error
+    except TimeoutError as error:
+        if _is_full(home):
+            raise _no_space(home) from error
+        raise StartFailed(
+            f"not ready after {timeout_s:.0f} s: {error}; the logs are in {home.logs}"
+        ) from error
+    return reached
+
+
+def _is_full(home: Home) -> bool:
+    status = os.statvfs(home.root)
+    return status.f_bavail * status.f_frsize < MIN_FREE_BYTES

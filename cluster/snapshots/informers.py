@@ -1,0 +1,114 @@
+"""Whether the cluster's own loops know of what was written: their processes say how far each informer has come.
+
+An informer hears of the objects that it has selected only. So what it must have reached is the last change of
+those. Reconciles that began before then are waited for too: they may create pods for an owner that is gone.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import re
+import time
+from dataclasses import dataclass, field
+
+import aiohttp
+
+from cluster import control
+from cluster.client import ClusterClient
+from cluster.errors import ClusterError
+from cluster.home import Home
+from control_plane.apiserver.storage import keys
+from control_plane.client import reconcile_metrics
+from control_plane.client.informer_metrics import NAME
+from store.component.overload import stretched
+
+COMPONENTS = ("controller-manager", "scheduler", "cloud-controller-manager", "node")
+TIMEOUT_S = 10.0
+PAUSE_S = 0.005
+_LINE = re.compile(rf"^{NAME}{{(?P<labels>.*)}} (?P<version>\S+)$", re.MULTILINE)
+_RECONCILES = re.compile(rf'^{reconcile_metrics.NAME}{{state="(\w+)"}} (\S+)$', re.MULTILINE)
+_LABEL = re.compile(r'(\w+)="([^"]*)"')
+
+Selected = tuple[str, str]  # a resource and the field selector of an informer
+
+
+@dataclass(slots=True)
+class News:
+    """The last change of each selection."""
+
+    revisions: dict[Selected, int] = field(default_factory=dict)
+
+    def add(self, key: bytes, node: str, revision: int) -> None:
+        owner = keys.owner(key)
+        if owner is None:
+            return
+        resource = ".".join(filter(None, reversed(owner)))
+        self.revisions[resource, ""] = revision
+        if node:
+            self.revisions[resource, f"spec.nodeName={node}"] = revision
+
+
+class Informers:
+    def __init__(self, home: Home, ask: ClusterClient) -> None:
+        self._home = home
+        self._ask = ask
+        self._session: aiohttp.ClientSession | None = None
+
+    async def close(self) -> None:
+        if self._session is not None:
+            await self._session.close()
+
+    async def reach(self, news: News) -> None:
+        """Of processes that run. Raises ClusterError."""
+        if self._session is None:
+            self._session = aiohttp.ClientSession(
+                cookie_jar=aiohttp.DummyCookieJar(),
+                connector=aiohttp.TCPConnector(ssl=self._ask.api_context),
+                timeout=aiohttp.ClientTimeout(total=stretched(TIMEOUT_S)),
+            )
+        await asyncio.gather(
+            *(
+                self._wait(row["name"], row["port"], news)
+                for row in control.call(self._home, {"op": "status"})["processes"]
+                if row["component"] in COMPONENTS and row["state"] == "running"
+            )
+        )
+
+    async def _wait(self, name: str, port: int, news: News) -> None:
+        deadline = time.monotonic() + stretched(TIMEOUT_S)
+        while missing := await self._behind(port, news):
+            if time.monotonic() > deadline:
+                raise ClusterError(
+                    f"{name} does not know the latest state of {missing} after {TIMEOUT_S:.0f} s"
+                )
+            await asyncio.sleep(PAUSE_S)
+        if "controller-manager" in name:
+            await self._wait_for_reconciles(port, deadline)
+
+    async def _wait_for_reconciles(self, port: int, deadline: float) -> None:
+        """One that hangs is no error: the garbage collector removes what it leaves."""
+        begun = float("inf")
+        while time.monotonic() < deadline:
+            said = dict(_RECONCILES.findall(await self._metrics(port, reconcile_metrics.NAME)))
+            begun = min(begun, float(said.get("begun", 0)))
+            if float(said.get("ended", 0)) >= begun:
+                return
+            await asyncio.sleep(PAUSE_S)
+
+    async def _behind(self, port: int, news: News) -> str:
+        """A resource of which it does not know the latest change; empty when it knows all."""
+        for line in _LINE.finditer(await self._metrics(port, NAME)):
+            labels = dict(_LABEL.findall(line["labels"]))
+            wanted = news.revisions.get((labels["resource"], labels["field_selector"]), 0)
+            if not labels["label_selector"] and not labels["namespace"] and float(line["version"]) < wanted:
+                return str(labels["resource"])
+        return ""
+
+    async def _metrics(self, port: int, name: str) -> str:
+        assert self._session is not None
+        url = f"https://127.0.0.1:{port}/metrics"
+        try:
+            async with self._session.get(url, params={"name[]": name}) as answer:
+                return await answer.text()
+        except aiohttp.ClientError:  # it was killed, and begins with the latest state
+            return ""

@@ -1,0 +1,175 @@
+"""Reads all objects of the store, and writes back those that differ.
+
+While that is written no API server runs, so that nobody writes against it: they are suspended for some
+milliseconds, and by the supervisor's word for no longer than `LONGEST_PAUSE_S`. A request that was under way may
+still be carried out; what it leaves is found afterwards, when the loops know the objects as they are.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import dataclass
+
+from cluster import control
+from cluster.client import ClusterClient
+from cluster.errors import ClusterError, NoSuchProcess
+from cluster.home import Home
+from cluster.snapshots import plan as planning
+from cluster.snapshots.informers import Informers, News
+from cluster.snapshots.plan import PODS, ROOT, Plan
+from cluster.state import unfinished_restore
+from control_plane.api import meta
+from control_plane.journal.notes import Note, NoteWriter
+from store.client.client import StoreClient
+from store.client.types import DeleteOp, KeyValue, PutOp
+
+LONGEST_PAUSE_S = 5.0
+PAGE = 1000
+MAX_OPERATIONS = 100  # in a transaction; etcd takes 128
+MAX_TRANSACTION_BYTES = 1024 * 1024  # a single object may be larger
+POLL_S = 0.05
+ROUNDS = 3  # to find what was under way
+END = ROOT[:-1] + b"0"
+
+Write = PutOp | DeleteOp
+
+
+@dataclass(frozen=True, slots=True)
+class State:
+    revision: int
+    values: Mapping[bytes, bytes]
+
+
+class States:
+    """Of one cluster."""
+
+    def __init__(self, home: Home, ask: ClusterClient) -> None:
+        self._home = home
+        self._store = StoreClient(ask.spec.store_endpoints(), ask.store_context)
+        self._notes = NoteWriter(home.journal)
+        self._informers = Informers(home, ask)
+
+    async def close(self) -> None:
+        self._notes.close()
+        await self._informers.close()
+        await self._store.close()
+
+    async def take(self, former: State | None = None) -> State:
+        """The present one; of what has not changed since `former`, nothing is read. Raises StoreError."""
+        present, changed, revision = await self._look(former.revision if former else 0)
+        known = former.values if former else {}
+        return State(revision, {key: changed.get(key) or known[key] for key in present})
+
+    async def restore(self, state: State, name: str = "") -> Plan:
+        """Write the state back, wait until the cluster's loops have seen it, and return the first plan. `name` is
+        that of its file, if it has one. Raises StoreError, OSError."""
+        with _writers_suspended(self._home):
+            present, changed, _ = await self._look(state.revision)
+            done = first = planning.make(state.values, present, changed, meta.now_rfc3339())
+            if done.size:
+                unfinished_restore.mark(self._home, name)
+            news = await self._write(done)
+        for _ in range(ROUNDS):
+            if not done.size:
+                break
+            await self._informers.reach(news)
+            present, changed, _ = await self._look(state.revision)
+            done = planning.leftovers(state.values, present, changed, meta.now_rfc3339())
+            news = await self._write(done)
+        unfinished_restore.clear(self._home, name)
+        return first
+
+    async def wait_for_pods(self, state: State, plan: Plan, timeout_s: float) -> None:
+        """Until those that started again are ready, if they were. Raises ClusterError.
+
+        What a node was about to write of a pod's former life may end the new one. Then it starts once more.
+        """
+        were_ready = [key for key in plan.again if planning.is_ready(state.values[key])]
+        deadline, rounds = time.monotonic() + timeout_s, ROUNDS
+        while missing := await self._not_ready(were_ready):
+            if time.monotonic() > deadline:
+                names = ", ".join(key.decode().removeprefix(PODS.decode()) for key in missing)
+                raise ClusterError(f"these pods are not ready again after {timeout_s:.0f} s: {names}")
+            ended = {key: value for key, value in missing.items() if planning.has_ended(value)}
+            if ended and rounds:
+                rounds -= 1
+                before = {key: state.values[key] for key in ended}
+                await self._write(planning.make(before, ended.keys(), ended, meta.now_rfc3339()))
+            await asyncio.sleep(POLL_S)
+
+    async def _not_ready(self, pods: Iterable[bytes]) -> dict[bytes, bytes]:
+        """One that was deleted meanwhile is nobody's matter any more."""
+        found = [each for key in pods for each in (await self._store.range(key)).kvs]
+        return {each.key: each.value for each in found if not planning.is_ready(each.value)}
+
+    async def _look(self, since: int) -> tuple[set[bytes], dict[bytes, bytes], int]:
+        """All keys, what was written after the revision `since`, and the present revision."""
+        kvs, revision = await self._all(0, min_mod_revision=since + 1)
+        keys, _ = await self._all(revision, keys_only=True) if since else (kvs, revision)
+        present = {each.key for each in keys if not planning.is_kept(each.key)}
+        return present, {each.key: each.value for each in kvs if each.key in present}, revision
+
+    async def _all(self, revision: int, **options: int) -> tuple[list[KeyValue], int]:
+        found: list[KeyValue] = []
+        start = ROOT
+        while True:
+            page = await self._store.range(start, END, limit=PAGE, revision=revision, **options)
+            found += page.kvs
+            revision = revision or page.revision
+            if not page.more:
+                return found, revision
+            start = page.kvs[-1].key + b"\0"
+
+    async def _write(self, plan: Plan) -> News:
+        news = News()
+        deletions: list[Write] = [DeleteOp(key) for key in plan.delete]
+        for writes in (_puts(plan.mark), [*deletions, *_puts(plan.put)], _puts(plan.again)):
+            for batch in _batches(writes):
+                answer = await self._store.txn(success=batch)
+                self._notes.write(Note(answer.revision, int(time.time() * 1000), "balsa", "restore"))
+                for each in batch:
+                    node = planning.node_of(plan.mark.get(each.key) or getattr(each, "value", b""), each.key)
+                    news.add(each.key, node, answer.revision)
+        return news
+
+
+def _puts(values: Mapping[bytes, bytes]) -> list[Write]:
+    return [PutOp(key, value) for key, value in values.items()]
+
+
+def _batches(writes: Iterable[Write]) -> Iterator[list[Write]]:
+    batch: list[Write] = []
+    size = 0
+    for each in writes:
+        size_of_it = len(each.value) if isinstance(each, PutOp) else 0
+        if batch and (len(batch) == MAX_OPERATIONS or size + size_of_it > MAX_TRANSACTION_BYTES):
+            yield batch
+            batch, size = [], 0
+        batch.append(each)
+        size += size_of_it
+    if batch:
+        yield batch
+
+
+@contextmanager
+def _writers_suspended(home: Home) -> Iterator[None]:
+    """Those that a test has suspended stay so."""
+    rows = control.call(home, {"op": "status"})["processes"]
+    running = [row["name"] for row in rows if (row["component"], row["state"]) == ("apiserver", "running")]
+    try:
+        for name in running:
+            _signal(home, name, {"signal": "SIGSTOP", "for_s": LONGEST_PAUSE_S})
+        yield
+    finally:
+        for name in running:
+            _signal(home, name, {"signal": "SIGCONT"})
+
+
+def _signal(home: Home, name: str, request: Mapping[str, object]) -> None:
+    try:
+        control.call(home, {"op": "signal", "process": name, **request})
+    except NoSuchProcess:  # it has just ended, and writes nothing either
+        return

@@ -1,0 +1,11 @@
+"""The files of a cluster's state directory; `cluster.home` has their paths.
+
+settings     every setting of `balsa up`, declared once
+spec_file    cluster.json and components.json, with their formats
+layout       which files are Balsa's, so that no others are deleted
+pki          certificates; `kubeconfigs`: the files that use them
+ports        free ports and listening sockets on the loopback interface
+instances    which machines of the local cloud are stopped or deleted
+images       which images run this machine's programs
+unfinished_restore  the mark of a `balsa restore` that was interrupted
+"""

@@ -1,0 +1,45 @@
+"""Which images of a cluster run this machine's programs instead of files of their own."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from cluster.home import Home
+from node.images.store import Store, directory
+from node.offline import is_offline
+from node.runtime.interface import ImageError
+from node.runtime.process import decisions, set_images
+from node.runtime.process.set_images import normalise
+
+
+def host_files_check(home: Home) -> Callable[[str], bool]:
+    """Whether the containers of an image run this machine's programs."""
+    store = Store(directory())
+    on_host = decisions.on_host(home.images, home.supervisor_pid())
+
+    def check(image: str) -> bool:
+        try:
+            reference = normalise(image)
+            own = set_images.find(home.images, reference)
+        except ImageError:
+            return False
+        if own is not None:
+            return not own.layers
+        return reference in on_host or store.name_of(reference) is None
+
+    return check
+
+
+def situation(home: Home) -> str:
+    """What a user should know of a cluster's images; empty when all is as everywhere."""
+    if is_offline():
+        return (
+            "BALSA_OFFLINE is set: images are pulled from registries on this machine only; containers of others "
+            "run the programs of this machine; see `balsa image --help`"
+        )
+    if names := decisions.on_host(home.images, home.supervisor_pid()):
+        return (
+            f"no registry could be reached for {', '.join(names)}: their containers run the programs of this "
+            "machine until the next `balsa up`"
+        )
+    return ""

@@ -1,0 +1,51 @@
+"""Which machines of the local cloud are stopped or deleted.
+
+The cloud-controller-manager reads the same file. The supervisor does not start the nodes that it names.
+"""
+
+from __future__ import annotations
+
+from cluster.components import cloud_controller_manager
+from cluster.errors import ClusterError
+from cluster.home import Home
+from control_plane.cloud.local import state as states
+from control_plane.cloud.local.state import State
+
+
+def load(home: Home) -> State:
+    """Raises ClusterError."""
+    path = cloud_controller_manager.cloud_config(home)
+    try:
+        return states.load(path)
+    except (ValueError, OSError) as error:
+        raise ClusterError(
+            f"{path} is damaged ({error}); delete it, and all instances run without faults"
+        ) from error
+
+
+def save(home: Home, state: State) -> None:
+    states.save(cloud_controller_manager.cloud_config(home), state)
+
+
+def absent(home: Home) -> set[str]:
+    """The nodes that do not run."""
+    return set(load(home).instances)
+
+
+def remarks(home: Home) -> list[str]:
+    """For `balsa status`, which does not show them."""
+    how = {
+        states.STOPPED: "is off; `balsa cloud start {}` turns it on",
+        states.DELETED: "was removed; `balsa up` brings it back",
+    }
+    return [
+        f"{name} {how[state].format(name)}" for name, state in load(home).instances.items() if state in how
+    ]
+
+
+def restore(home: Home) -> None:
+    """All are to run. Faults stay."""
+    state = load(home)
+    for name in state.instances:
+        state = state.with_instance(name, "")
+    save(home, state)

@@ -1,0 +1,159 @@
+"""The kubeconfig files that lead to a cluster: its own, which always does, and the user's, on request.
+
+Contexts are named `balsa-DIRECTORY-XXXX`, so that those of several clusters differ in one file and in a
+`KUBECONFIG` of several; XXXX is of the cluster's token. In the cluster's own file the context `balsa` leads to it
+too: that was the name before.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import re
+import stat
+import time
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+
+from certs import kubeconfig_merge
+from certs.errors import Unreadable
+from certs.files import PRIVATE_MODE, write_atomic
+from certs.kubeconfig import KubeConfig
+from certs.kubeconfig_merge import FormerNames
+from cluster.cluster_spec import ClusterSpec
+from cluster.errors import ClusterError
+from cluster.home import DEFAULT_NAME, Home
+
+FORMER = FormerNames(cluster="balsa", user="admin", context="balsa")
+TOKEN_LENGTH = 4
+LOCK_TIMEOUT_S = 5.0
+POLL_INTERVAL_S = 0.05
+
+
+def context_name(home: Home, spec: ClusterSpec) -> str:
+    place = home.root.parent if home.root.name == DEFAULT_NAME else home.root
+    words = re.sub(r"[^a-z0-9]+", "-", place.name.lower()).strip("-")
+    return "-".join(filter(None, ("balsa", words, spec.token[:TOKEN_LENGTH])))
+
+
+def refresh(home: Home, spec: ClusterSpec) -> None:
+    """The cluster's own file leads to it, with certificates that are valid. What the user has changed there stays;
+    a file that cannot be read is put aside. Raises CertsError, OSError."""
+    admin, name = KubeConfig.load(home.admin), context_name(home, spec)
+    text = ""
+    try:
+        text = _read(home.kubeconfig)
+        merged = kubeconfig_merge.merge(text, name, admin, make_current=False, former=FORMER)
+    except Unreadable:
+        home.kubeconfig.rename(home.kubeconfig.with_name("kubeconfig.damaged"))
+        merged = kubeconfig_merge.merge("", name, admin, make_current=True, former=FORMER)
+    if merged != text:
+        write_atomic(home.kubeconfig, merged.encode())
+    for path in {target(home, os.environ), _default()}:
+        _renew_copy(path, name, admin)
+
+
+def _renew_copy(path: Path, name: str, admin: KubeConfig) -> None:
+    """What `merge` has put into the user's file would end with its certificate. This happens unasked, and so only
+    where it takes nothing away; `merge` does it in any case."""
+    with contextlib.suppress(Unreadable, OSError, ClusterError):
+        real = path.resolve()
+        if name not in (text := _read(real)) or kubeconfig_merge.has_comments(text):
+            return
+        with _locked(real):
+            text = _read(real)
+            merged = kubeconfig_merge.merge(text, name, admin, make_current=False)
+            if merged != text:
+                _replace(real, text, merged)
+
+
+def merge(home: Home, spec: ClusterSpec, path: Path) -> str:
+    """Put the cluster into the user's file, as its current context; return what that was before. A copy is kept
+    when the file has comments, which would be lost. Raises ClusterError, and then the file is as it was."""
+    name = context_name(home, spec)
+    real = path.resolve()  # a link, as in a repository of dotfiles, stays one
+    try:
+        real.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
+        with _locked(real):
+            text = _read(real)
+            before = kubeconfig_merge.current_context(text)
+            merged = kubeconfig_merge.merge(text, name, KubeConfig.load(home.admin), make_current=True)
+            if merged != text:
+                _replace(real, text, merged)
+    except Unreadable as error:
+        raise ClusterError(f"cannot merge into {path}: {error}; the file was not changed") from error
+    except OSError as error:
+        raise ClusterError(f"cannot write {error.filename or path}: {error.strerror}") from error
+    return before
+
+
+def forget(home: Home, spec: ClusterSpec, environment: Mapping[str, str]) -> list[Path]:
+    """Take the cluster out of the user's files; return those that had it. Raises ClusterError."""
+    name, changed = context_name(home, spec), []
+    for path in {target(home, environment), _default()}:
+        try:
+            if not os.access(path, os.R_OK) or name not in _read(path):
+                continue
+            real = path.resolve()
+            with _locked(real):
+                text = _read(real)
+                _replace(real, text, kubeconfig_merge.remove(text, name))
+            changed.append(path)
+        except (Unreadable, OSError) as error:
+            raise ClusterError(f"cannot remove the context {name} from {path}: {error}") from error
+    return changed
+
+
+def target(home: Home, environment: Mapping[str, str]) -> Path:
+    """The file that kubectl would change: the first of `$KUBECONFIG` that exists, else `~/.kube/config`. The
+    cluster's own is none: it has the cluster already."""
+    named = [Path(each) for each in environment.get("KUBECONFIG", "").split(os.pathsep) if each]
+    others = [each for each in named if each.absolute() != home.kubeconfig]
+    existing = [each for each in others if each.exists()]
+    return next(iter(existing or others), _default()).absolute()
+
+
+def _default() -> Path:
+    return Path(os.path.expanduser("~")) / ".kube" / "config"  # noqa: PTH111 a user without a home has `~`
+
+
+def copy_of(path: Path) -> Path:
+    return path.with_name(f"{path.name}.before-balsa")
+
+
+def _replace(path: Path, text: str, merged: str) -> None:
+    mode = stat.S_IMODE(path.stat().st_mode) if path.exists() else PRIVATE_MODE
+    if kubeconfig_merge.has_comments(text):
+        write_atomic(copy_of(path), text.encode(), mode)
+    write_atomic(path, merged.encode(), mode)
+
+
+def _read(path: Path) -> str:
+    """Raises Unreadable, OSError."""
+    try:
+        return path.read_text()
+    except FileNotFoundError:
+        return ""
+    except UnicodeDecodeError as error:
+        raise Unreadable("it is not text") from error
+
+
+@contextlib.contextmanager
+def _locked(path: Path) -> Iterator[None]:
+    """As kubectl and its kin lock a kubeconfig. Raises ClusterError when somebody else holds it for long."""
+    lock = path.with_name(f"{path.name}.lock")
+    deadline = time.monotonic() + LOCK_TIMEOUT_S
+    while True:
+        try:
+            os.close(os.open(lock, os.O_CREAT | os.O_EXCL, 0o600))
+            break
+        except FileExistsError:
+            if time.monotonic() > deadline:
+                raise ClusterError(
+                    f"{path} is locked by another program; if no program is using it, delete {lock}"
+                ) from None
+            time.sleep(POLL_INTERVAL_S)
+    try:
+        yield
+    finally:
+        lock.unlink(missing_ok=True)

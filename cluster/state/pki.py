@@ -1,0 +1,151 @@
+"""Which certificates a cluster needs, and their renewal.
+
+Three authorities (see `certs.ca`) sign leaves that live a week; `ensure` makes what is missing and renews
+what is not valid yet, or has less than half a week left. It runs at every start; in a running cluster,
+`cluster.renewal` sees to it.
+"""
+
+from __future__ import annotations
+
+import datetime
+import fcntl
+import os
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from pathlib import Path
+
+from cryptography import x509
+from cryptography.exceptions import InvalidSignature
+
+from certs import serviceaccount
+from certs.ca import LEAF_LIFETIME, CertificateAuthority, KeyPair, Validity, public_pem
+from certs.errors import Unreadable
+from certs.files import PUBLIC_MODE, write_atomic
+from certs.kubeconfig import KubeConfig
+from cluster.cluster_spec import ClusterSpec
+from cluster.components import COMPONENTS
+from cluster.components.component import Leaf
+from cluster.home import Home
+from cluster.state import kubeconfigs
+
+AUTHORITIES = ("ca", "store-ca", "front-proxy-ca")
+
+
+def leaves(spec: ClusterSpec) -> list[Leaf]:
+    """Every leaf of the cluster: the administrator's, and those of the components."""
+    admin = Leaf("admin", "ca", "kubernetes-admin", ("system:masters",), kubeconfig=True)
+    return [admin, *(leaf for component in COMPONENTS.values() for leaf in component.leaves(spec))]
+
+
+def ensure(home: Home, spec: ClusterSpec) -> None:
+    """Make or renew what needs it. Raises certs.errors.CertsError, OSError."""
+    with _locked(home.pki):
+        authorities = {name: _authority(home.pki, name, f"balsa-{name}") for name in AUTHORITIES}
+        _ensure_signing_key(home.pki / "sa.key", home.pki / "sa.pub")
+        for leaf in leaves(spec):
+            _ensure_leaf(home, authorities[leaf.authority], leaf, spec.server())
+    kubeconfigs.refresh(home, spec)
+
+
+def is_due(dates: Validity, now: datetime.datetime) -> bool:
+    """Say whether a certificate with these dates has to be renewed."""
+    return now < dates.not_before or dates.not_after - now <= LEAF_LIFETIME / 2
+
+
+def validity(home: Home, spec: ClusterSpec) -> Validity:
+    """Return when all certificates of the cluster are valid, as far as they can be read."""
+    return _validity(home, [*AUTHORITIES, *(each.file for each in leaves(spec))])
+
+
+def validity_of_authorities(home: Home) -> Validity:
+    return _validity(home, AUTHORITIES)
+
+
+def _validity(home: Home, names: Iterable[str]) -> Validity:
+    found = Validity()
+    for name in names:
+        with suppress(OSError, ValueError):
+            found &= Validity.of((home.pki / f"{name}.crt").read_bytes())
+    return found
+
+
+@contextmanager
+def _locked(directory: Path) -> Iterator[None]:
+    """A command and the supervisor may renew at once, and leave one's key beside the other's certificate."""
+    directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+    descriptor = os.open(directory, os.O_RDONLY)
+    try:
+        with suppress(OSError):  # NFS locks no directory
+            fcntl.flock(descriptor, fcntl.LOCK_EX)
+        yield
+    finally:
+        os.close(descriptor)
+
+
+def _ensure_signing_key(private: Path, public: Path) -> None:
+    """Tokens that pods have stay valid when only the public half is lost."""
+    if not private.exists():
+        serviceaccount.create_key(private, public)
+    elif not public.exists():
+        key = serviceaccount.load_private_key(private).public_key()
+        write_atomic(public, public_pem(key), PUBLIC_MODE)
+
+
+def _authority(directory: Path, name: str, common_name: str) -> CertificateAuthority:
+    cert, key = directory / f"{name}.crt", directory / f"{name}.key"
+    if not cert.exists():
+        made = CertificateAuthority.create(common_name)
+        made.write(cert, key)
+        return made
+    found = CertificateAuthority.load(cert, key)
+    if is_due(Validity.of(found.cert_pem), _now()):
+        found = found.renewed()
+        write_atomic(cert, found.cert_pem, PUBLIC_MODE)
+    return found
+
+
+def _ensure_leaf(home: Home, authority: CertificateAuthority, leaf: Leaf, server: str) -> None:
+    cert, key = home.pki / f"{leaf.file}.crt", home.pki / f"{leaf.file}.key"
+    config = home.pki / f"{leaf.file}.kubeconfig"
+    if not (key.exists() and _is_fresh(cert, authority, leaf.sans)):
+        _issue(authority, leaf).write(cert, key)
+    if leaf.kubeconfig:
+        wanted = KubeConfig(server, authority.cert_pem, cert.read_bytes(), key.read_bytes())
+        if not _holds(config, wanted):
+            wanted.write(config, user=leaf.file)
+
+
+def _holds(config: Path, wanted: KubeConfig) -> bool:
+    try:
+        found = KubeConfig.load(config)
+    except Unreadable:
+        return False
+    return (found.server, found.ca_data, found.cert_data) == (wanted.server, wanted.ca_data, wanted.cert_data)
+
+
+def _issue(authority: CertificateAuthority, leaf: Leaf) -> KeyPair:
+    if leaf.sans:
+        return authority.issue_peer(leaf.common_name, leaf.sans, leaf.organizations)
+    return authority.issue_client(leaf.common_name, leaf.organizations)
+
+
+def _is_fresh(cert: Path, authority: CertificateAuthority, sans: Sequence[str]) -> bool:
+    try:
+        certificate = x509.load_pem_x509_certificate(cert.read_bytes())
+        certificate.verify_directly_issued_by(x509.load_pem_x509_certificate(authority.cert_pem))
+    except (OSError, ValueError, TypeError, InvalidSignature):  # the last: by one that was lost since
+        return False
+    dates = Validity(certificate.not_valid_before_utc, certificate.not_valid_after_utc)
+    return not is_due(dates, _now()) and set(sans) <= _names_of(certificate)
+
+
+def _now() -> datetime.datetime:
+    return datetime.datetime.now(datetime.UTC)
+
+
+def _names_of(certificate: x509.Certificate) -> set[str]:
+    try:
+        names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+    except x509.ExtensionNotFound:
+        return set()
+    return {str(name.value) for name in names}

@@ -1,0 +1,60 @@
+"""The mark of a restore that has begun to write and has not finished.
+
+A restore takes many transactions. After an interruption some objects are old and some new, and only this file says
+so. It holds the snapshot's name, or nothing for a snapshot that a test suite kept in memory.
+"""
+
+from __future__ import annotations
+
+import os
+import shlex
+from pathlib import Path
+
+from certs.files import write_atomic
+from cluster.home import Home
+from cluster.snapshots import DEFAULT_NAME
+
+
+def path(home: Home) -> Path:
+    return home.snapshots / ".restoring"  # no snapshot's name begins with a dot
+
+
+def snapshot(home: Home) -> str | None:
+    """Return the name of the snapshot whose restore has not finished; None if there is none."""
+    try:
+        return path(home).read_text(errors="replace")
+    except FileNotFoundError:
+        return None
+
+
+def mark(home: Home, name: str) -> None:
+    """Put the mark on the disk, before the store has the first write. Raises OSError."""
+    if name or snapshot(home) is None:
+        write_atomic(path(home), name.encode())
+    if name:  # a test suite restores too often for a second sync, and does not outlive the machine
+        directory = os.open(home.snapshots, os.O_RDONLY)
+        try:
+            os.fsync(directory)
+        finally:
+            os.close(directory)
+
+
+def clear(home: Home, name: str) -> None:
+    """Remove the mark. What a test suite has noted may be the mixture itself, so its restore mends only its own."""
+    if name or not snapshot(home):
+        path(home).unlink(missing_ok=True)
+
+
+def warning(home: Home) -> str:
+    """Return what the user has to know; empty if every restore has finished."""
+    name = snapshot(home)
+    if name is None:
+        return ""
+    mixed = "has not finished, so some objects are restored and others are not"
+    accept = f"to keep them as they are: rm {shlex.quote(str(path(home)))}"
+    if not name:
+        return (
+            f"a restore by a test suite {mixed}; run `balsa restore` with a snapshot of your own, or {accept}"
+        )
+    command = "balsa restore" if name == DEFAULT_NAME else f"balsa restore {name}"
+    return f"the restore of the snapshot {name!r} {mixed}; run `{command}` again, or {accept}"

@@ -1,0 +1,11 @@
+"""The supervisor: the background process that starts, restarts and stops every other process of a cluster.
+
+main           its set-up and teardown: the systemd `scope`, the cluster's `network`, the listening sockets
+loop           its event loop: restarts with backoff, the control socket, rolling changes, shutdown
+fork, heap     start a component as a fork that shares the supervisor's imported code
+autoscale      the number of API servers, by their CPU load
+renewal        renew certificates before they expire
+owner          delete a cluster when the process that owns it exits
+store_members  refuse to start a store that has lost its data
+process_table  memory, CPU time and descendants of processes, from /proc
+"""

@@ -1,0 +1,130 @@
+"""How many processes of a component the load needs, between the bounds that the user gave.
+
+What counts is the processor time that they use. Each computes in one thread: one that uses most of a processor lets
+requests wait. Where the machine has no more to give, they get less than that, and another process would only take
+it from them; so none is added. (The time that they wait for a processor says less: on two processors it grows with
+each process, while a third one halves what all of them answer.)
+
+    for ADD_AFTER_S they use more than BUSY each                      → one more
+    for DRAIN_AFTER_S the others could do all of it, with IDLE each   → one less
+
+A steady load never moves the number back and forth: what n processes are too few for is more than n × BUSY, and
+n + 1 become n again only below n × IDLE. After each change, and while one of them is paused or starts again,
+nothing is decided until all have run for SETTLE_S.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from cluster.cluster_spec import Bounds, ClusterSpec
+from cluster.components import COMPONENTS
+from cluster.supervisor import process_table
+
+SAMPLE_INTERVAL_S = 1.0
+ADD_AFTER_S = 5.0
+DRAIN_AFTER_S = 60.0
+SETTLE_S = 10.0  # the start of a process is work of its own
+BUSY = 0.6
+IDLE = 0.4
+
+
+class Sample(NamedTuple):
+    at_s: float
+    used: float  # processors, since the sample before
+
+
+def advice(samples: Sequence[Sample], number: int, bounds: Bounds) -> int:
+    """How many there should be: `number`, one more or one less. The samples are of so many, the oldest first."""
+    used = _within(samples, ADD_AFTER_S)
+    if used and number < bounds.most and sum(used) / len(used) > BUSY * number:
+        return number + 1
+    used = _within(samples, DRAIN_AFTER_S)
+    if used and number > bounds.fewest and max(used) < IDLE * (number - 1):
+        return number - 1
+    return number
+
+
+def _within(samples: Sequence[Sample], period_s: float) -> list[float]:
+    """What was used in the last so many seconds; nothing if less is known."""
+    if not samples or samples[-1].at_s - samples[0].at_s < period_s:
+        return []
+    return [each.used for each in samples if each.at_s > samples[-1].at_s - period_s]
+
+
+@dataclass(slots=True)
+class _Followed:
+    number: int
+    samples: list[Sample] = field(default_factory=list)
+    cpu_s: dict[int, float] = field(default_factory=dict)  # by pid, as of the last sample
+
+
+class Numbers:
+    """The numbers at this moment, by component. A cluster starts with the lower bounds."""
+
+    def __init__(self, cpu_s: Callable[[int], float] = process_table.cpu_s) -> None:
+        self._cpu_s = cpu_s
+        self._followed: dict[str, _Followed] = {}
+        self._bounds: dict[str, Bounds] = {}
+        self._used: set[str] = set()
+
+    @property
+    def components(self) -> list[str]:
+        """Those whose number follows the load."""
+        return list(self._followed)
+
+    def use(self, component: str) -> None:
+        """One that is started at its first use: that is now."""
+        self._used.add(component)
+
+    def applied(self, spec: ClusterSpec) -> ClusterSpec:
+        """What the cluster is to be made of now."""
+        unused = {
+            each.count.setting: 0
+            for name, each in COMPONENTS.items()
+            if each.at_first_use and name not in self._used
+        }
+        by_load = {name: each.count.setting for name, each in COMPONENTS.items() if each.count.by_load}
+        self._bounds = {
+            name: spec.bounds(setting) for name, setting in by_load.items() if setting in spec.at_most
+        }
+        self._followed = {
+            name: self._followed.get(name, _Followed(bounds.fewest)) for name, bounds in self._bounds.items()
+        }
+        for name, bounds in self._bounds.items():
+            self._followed[name].number = bounds.nearest(self._followed[name].number)
+        numbers = {by_load[name]: each.number for name, each in self._followed.items()}
+        return spec.with_counts({**numbers, **unused})
+
+    def look(self, component: str, now: float, pids: Sequence[int]) -> bool:
+        """Whether their number has to change. `pids`: of all its processes, or none while they settle."""
+        followed = self._followed[component]
+        before, followed.cpu_s = followed.cpu_s, {pid: self._cpu_s(pid) for pid in pids}
+        if len(pids) != followed.number or before.keys() != followed.cpu_s.keys():
+            followed.samples = [Sample(now, 0.0)] if pids else []
+            return 0 < len(pids) != followed.number
+        elapsed_s = now - followed.samples[-1].at_s
+        used_s = sum(followed.cpu_s[pid] - before[pid] for pid in pids)
+        followed.samples.append(Sample(now, used_s / max(elapsed_s, 0.001)))
+        if followed.samples[1].at_s < now - DRAIN_AFTER_S:
+            del followed.samples[0]
+        number = advice(followed.samples, followed.number, self._bounds[component])
+        if number == followed.number:
+            return False
+        followed.number, followed.samples = number, []
+        return True
+
+    def shown(self) -> list[dict[str, object]]:
+        """For `balsa status`."""
+        return [
+            {
+                "component": name,
+                "number": each.number,
+                "fewest": self._bounds[name].fewest,
+                "most": self._bounds[name].most,
+                "processors_used": round(each.samples[-1].used, 2) if each.samples else None,
+            }
+            for name, each in self._followed.items()
+        ]

@@ -1,0 +1,189 @@
+"""Starting a process by forking this one, which has imported its component already: it is running some
+milliseconds later and shares its code's memory with all others. `exec_` starts a program of its own instead.
+
+Only a process without threads and without an event loop may do this; the supervisor is one.
+"""
+
+from __future__ import annotations
+
+import ctypes
+import gc
+import importlib
+import json
+import os
+import signal
+import sys
+import traceback
+from collections.abc import Callable, Sequence
+from pathlib import Path
+from typing import Any, NoReturn
+
+from certs import tls
+from cluster import components
+from cluster.errors import ClusterError
+from cluster.supervisor import heap
+
+PR_SET_PDEATHSIG = 1
+PR_SET_NAME = 15
+PR_SET_CHILD_SUBREAPER = 36
+EXIT_CRASHED = 70
+CA_FILE_VARIABLE = "SSL_CERT_FILE"
+HANDLED = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGCHLD)  # by the supervisor
+
+SOURCE_ROOT = Path(__file__).resolve().parents[2]
+BOOT = """\
+import sys
+sys.path.insert(0, sys.argv.pop(1))
+from cluster.cli import main
+sys.exit(main())
+"""  # with -m a user's own `cluster` could be taken for ours
+
+_libc = ctypes.CDLL(None, use_errno=True)
+_shared: set[str] = set()
+
+
+def import_all() -> None:
+    """Before the first fork: a page that the supervisor writes to afterwards is there twice. And what is started
+    later is what was installed when the cluster started."""
+    _import_aiohttp()
+    tls.preload()
+    share(*(name for name, component in components.COMPONENTS.items() if not component.at_first_use))
+
+
+def share(*names: str) -> None:
+    """Import the components, then move all objects out of the collector's sight, so that it does not write to (and
+    so copy) the shared pages."""
+    if _shared.issuperset(names):
+        return
+    gc.disable()  # hardly anything of it is garbage
+    for name in names:
+        components.preload(name)
+    gc.freeze()
+    gc.enable()
+    heap.empty_caches()
+    heap.fill_holes()
+    _shared.update(names)
+
+
+def _import_aiohttp() -> None:
+    """Its import reads all certificate authorities of this machine twice, which takes longer than all the rest of
+    it, for two TLS contexts that are never used: each of our sessions brings its own."""
+    before = os.environ.get(CA_FILE_VARIABLE)
+    os.environ[CA_FILE_VARIABLE] = os.devnull
+    importlib.import_module("aiohttp")
+    if before is None:
+        del os.environ[CA_FILE_VARIABLE]
+    else:
+        os.environ[CA_FILE_VARIABLE] = before
+
+
+def become_subreaper() -> None:
+    """Orphans of our children (pods that lost their agent) become ours instead of init's."""
+    _libc.prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
+
+
+def start(
+    component: str,
+    argv: Sequence[str],
+    log: Path,
+    inherit: Sequence[int],
+    *,
+    title: str,
+    exec_: bool = False,
+    outlives: bool = False,
+) -> int:
+    """Fork a child that runs `balsa <component> <argv>`; return its pid. It dies with its parent, unless it
+    `outlives` it.
+
+    A signal that comes before the child has handlers of its own waits: ours, which the child inherits, would take
+    it and do nothing there.
+    """
+    if not exec_:
+        share(component)
+    parent = 0 if outlives else os.getpid()
+    before = signal.pthread_sigmask(signal.SIG_BLOCK, HANDLED)
+    pid = os.fork()
+    if pid == 0:
+        _child(parent, title, log, inherit, lambda: _run(component, list(argv), inherit, exec_))
+    signal.pthread_sigmask(signal.SIG_SETMASK, before)
+    return pid
+
+
+def _child(parent: int, title: str, log: Path, inherit: Sequence[int], run: Callable[[], int]) -> NoReturn:
+    """Never returns into the parent's code, whatever happens. `parent`: with whom it dies; 0: with nobody."""
+    status = EXIT_CRASHED
+    try:
+        if parent:
+            _libc.prctl(PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
+            if os.getppid() != parent:  # it died before the line above
+                os._exit(EXIT_CRASHED)
+        _libc.prctl(PR_SET_NAME, title.encode()[:15], 0, 0, 0)
+        os.setpgid(0, 0) if parent else os.setsid()
+        _reset_signals()
+        _redirect(log)
+        close_others(inherit)
+        status = run()
+    except SystemExit as exit_:
+        status = exit_.code if isinstance(exit_.code, int) else 1
+    except BaseException:
+        traceback.print_exc()
+    finally:
+        sys.stdout.flush()
+        sys.stderr.flush()
+        os._exit(status)
+
+
+def _run(component: str, argv: list[str], inherit: Sequence[int], exec_: bool) -> int:
+    if exec_:
+        _exec(component, argv, inherit)
+    return components.load(component)(argv)
+
+
+def _exec(component: str, argv: list[str], inherit: Sequence[int]) -> NoReturn:
+    for descriptor in inherit:
+        os.set_inheritable(descriptor, True)
+    os.execv(sys.executable, [sys.executable, "-c", BOOT, str(SOURCE_ROOT), component, *argv])
+
+
+def _reset_signals() -> None:
+    signal.set_wakeup_fd(-1)
+    for number in HANDLED:
+        signal.signal(number, signal.SIG_DFL)
+    signal.pthread_sigmask(signal.SIG_UNBLOCK, HANDLED)
+
+
+def _redirect(log: Path) -> None:
+    null = os.open(os.devnull, os.O_RDONLY)
+    out = os.open(log, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600)
+    os.dup2(null, 0)
+    os.dup2(out, 1)
+    os.dup2(out, 2)
+
+
+def call_in_child(work: Callable[[], Any]) -> Any:
+    """Return, as JSON carries it, the result of something that changes the process. Raises ClusterError."""
+    reader, writer = os.pipe()
+    pid = os.fork()
+    if pid == 0:
+        try:
+            os.write(writer, json.dumps({"result": work()}).encode())
+        except Exception as error:
+            os.write(writer, json.dumps({"error": str(error) or type(error).__name__}).encode())
+        finally:
+            os._exit(0)
+    os.close(writer)
+    with os.fdopen(reader, "rb") as file:
+        answer = json.loads(file.read() or b"{}")
+    os.waitpid(pid, 0)
+    if "result" not in answer:
+        raise ClusterError(answer.get("error", "the process that tried it was killed"))
+    return answer["result"]
+
+
+def close_others(keep: Sequence[int]) -> None:
+    """Close every descriptor but the standard ones and `keep`."""
+    low = 3
+    for descriptor in sorted({each for each in keep if each >= low}):
+        os.closerange(low, descriptor)
+        low = descriptor + 1
+    os.closerange(low, os.sysconf("SC_OPEN_MAX"))

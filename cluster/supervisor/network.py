@@ -1,0 +1,163 @@
+"""The cluster's own network, as the supervisor sees it: made before anything starts, gone when it ends.
+
+`netns` where the kernel allows it, as root or in a user namespace; `loopback` otherwise. Why it is not better is
+kept and shown by `balsa status` and `balsa doctor`.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import os
+import secrets
+import socket
+from dataclasses import dataclass
+from pathlib import Path
+from typing import NoReturn
+
+from cluster.cluster_spec import ClusterSpec, IpFamily, NetworkMode
+from cluster.errors import ClusterError
+from cluster.home import Home
+from node import linux
+from node.dns.names import CLUSTER_DOMAIN, usual_address
+from node.network import fabric, ipv6
+from node.network.errors import NetworkError
+from node.network.fabric import Capabilities, Fabric, Mode
+from node.runtime.leftovers import end_pods
+
+API_PORT = 6443
+BACKLOG = 1024
+LOOPBACK_FIRST, LOOPBACK_COUNT = 64, 64
+RESOLV_CONF = "/etc/resolv.conf"
+NAME_SERVICES = ("/run/systemd/resolve/io.systemd.Resolve", "/run/nscd/socket")
+HOW = {
+    Mode.ROOT: "network namespaces, as root",
+    Mode.USER_NAMESPACE: "network namespaces, in a user namespace",
+    Mode.NONE: "the loopback interface of this machine",
+}
+
+
+@dataclass(slots=True)
+class ClusterNetwork:
+    """`api_socket`: the apiserver's door on the inside."""
+
+    mode: NetworkMode
+    reason: str
+    home: Home
+    fabric: Fabric | None = None
+    api_socket: socket.socket | None = None
+
+    @classmethod
+    def create(cls, home: Home, spec: ClusterSpec) -> ClusterNetwork:
+        """Must be called while the process has one thread; an ordinary user's enters a user namespace here.
+        Raises ClusterError when the mode asked for cannot be had."""
+        wanted = NetworkMode(spec.network)
+        if wanted is NetworkMode.LOOPBACK:
+            return cls(NetworkMode.LOOPBACK, "asked for", home)
+        allowed = fabric.capabilities()
+        if not allowed.netns:
+            reason = "; ".join(allowed.reasons)
+            if wanted is NetworkMode.NETNS:
+                raise ClusterError(f"the network mode netns is not available on this machine: {reason}")
+            return cls(NetworkMode.LOOPBACK, reason, home)
+        return cls._create_netns(home, allowed)
+
+    @classmethod
+    def _create_netns(cls, home: Home, allowed: Capabilities) -> ClusterNetwork:
+        fabric.enter(allowed)
+        try:
+            made = Fabric.create(home.network)
+            door = made.listen(made.address, API_PORT)
+        except (NetworkError, OSError) as error:
+            raise ClusterError(f"cannot set up the cluster's network: {error}") from error
+        door.listen(BACKLOG)
+        return cls(NetworkMode.NETNS, HOW[allowed.mode], home, made, door)
+
+    def without_ipv6(self) -> str:
+        """Why clusters have IPv4 only here; empty: they can have both."""
+        return "pods share the loopback interface of this machine" if self.fabric is None else ipv6.missing()
+
+    def possible(self, spec: ClusterSpec) -> ClusterSpec:
+        """With the IP families that can be had here. A cluster that has lost one goes on with the other."""
+        if spec.ip_family == IpFamily.IPV4 or not self.without_ipv6():
+            return spec
+        return dataclasses.replace(spec, ip_family=IpFamily.IPV4)
+
+    def node_flags(self, number: int, ip_family: str = IpFamily.IPV4) -> tuple[str, ...]:
+        """How node `number` (from 1) joins."""
+        if self.fabric is None:
+            return ("--network=loopback",)
+        second = (ipv6.of_node(number),) if ip_family == IpFamily.DUAL else ()
+        return (
+            "--network=netns",
+            f"--network-directory={self.fabric.directory}",
+            f"--node-ip={','.join((self.fabric.node_address(number), *second))}",
+        )
+
+    def advertise(self, spec: ClusterSpec) -> tuple[str, int]:
+        """Where pods reach the apiserver."""
+        if self.fabric is None:
+            return "127.0.0.1", spec.ports["apiserver"]
+        return self.fabric.address, API_PORT
+
+    def egress_flags(self) -> tuple[str, ...]:
+        """How the apiserver reaches webhooks and other servers that run in pods."""
+        return () if self.fabric is None else (f"--egress-network-namespace={self.fabric.path}",)
+
+    def destroy(self) -> None:
+        if self.api_socket is not None:
+            self.api_socket.close()
+        if self.fabric is not None:
+            self.fabric.destroy()
+        _end_pods(self.home)
+
+
+def ranges(wanted: str) -> dict[str, str]:
+    """What a new cluster's addresses must be. On the loopback services too are 127.x.y.z, so that pods reach them
+    under the addresses that they are told, and x is drawn, since clusters side by side share the loopback."""
+    if wanted != NetworkMode.LOOPBACK and fabric.capabilities().netns:
+        return {}
+    drawn = LOOPBACK_FIRST + secrets.randbelow(LOOPBACK_COUNT)
+    return {
+        "service_cidr": f"127.{drawn}.0.0/16",
+        "cluster_cidr": f"127.{drawn + LOOPBACK_COUNT}.0.0/16",
+    }
+
+
+def clean_leftovers(home: Home) -> None:
+    """End what a supervisor that was killed has left behind."""
+    if home.network.exists():
+        fabric.destroy(home.network)
+    _end_pods(home)
+
+
+def _end_pods(home: Home) -> None:
+    """They outlive their agents. In a fabric they end with it; on the loopback network they are ended here."""
+    for node in home.nodes.glob("*/"):
+        end_pods(node)
+
+
+def run_inside(home: Home, spec: ClusterSpec, command: list[str], mode: str) -> NoReturn:
+    """Become `command`, in the network of one of the nodes. Raises ClusterError."""
+    if mode == NetworkMode.NETNS:
+        try:
+            fabric.enter_namespace(home.network)
+            _find_names(home.network / "resolv.conf", spec)
+        except (NetworkError, OSError) as error:
+            raise ClusterError(f"cannot enter the cluster's network: {error}") from error
+    try:  # otherwise the host's loopback is the cluster's network
+        os.execvp(command[0], command)
+    except OSError as error:
+        raise ClusterError(f"cannot run {command[0]}: {error.strerror}") from error
+
+
+def _find_names(file: Path, spec: ClusterSpec) -> None:
+    """As a pod of the namespace `default` does: with a resolv.conf that only this process sees, and without the
+    services of the machine that know names of their own."""
+    searches = f"default.svc.{CLUSTER_DOMAIN} svc.{CLUSTER_DOMAIN} {CLUSTER_DOMAIN}"
+    address = usual_address(spec.service_cidr)
+    file.write_text(f"search {searches}\nnameserver {address}\noptions ndots:5\n")
+    linux.unshare(linux.CLONE_NEWNS)
+    linux.mount(None, "/", None, linux.MS_REC | linux.MS_SLAVE)
+    for source, target in ((str(file), RESOLV_CONF), *(("/dev/null", each) for each in NAME_SERVICES)):
+        if Path(target).exists():
+            linux.mount(source, os.path.realpath(target), None, linux.MS_BIND)

@@ -1,0 +1,89 @@
+"""A cluster that belongs to a process, such as a test session: when that has ended, in whatever way, the cluster is
+stopped and deleted.
+
+`owner` in the state directory says whose it is. `balsa up` without an owner removes the file, and with it the
+cluster is there to stay, even while it runs.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import select
+from pathlib import Path
+
+from certs.files import write_atomic
+from cluster.errors import AlreadyRunning, ClusterError
+from cluster.home import Home
+from cluster.state import layout
+from node import linux
+
+
+def choose(home: Home, pid: int | None) -> None:
+    """Before the start. A cluster that somebody wanted to keep gets no owner. Raises ClusterError."""
+    if pid is None:
+        home.owner.unlink(missing_ok=True)
+        return
+    if not _is_alive(pid):
+        raise ClusterError(f"there is no process {pid}")
+    layout.check_usable(home)
+    if home.is_running():
+        raise AlreadyRunning(
+            f"the cluster in {home.root} is running already; --delete-after is for a new one"
+        )
+    if layout.holds_cluster(home) and not home.owner.exists():
+        raise ClusterError(
+            f"--delete-after is for a new cluster, and {home.root} contains one that would be deleted"
+        )
+    home.create()
+    write_atomic(home.owner, str(pid).encode())
+
+
+class Owner:
+    """As the supervisor sees it. Readable, for its selector, when the process has ended."""
+
+    def __init__(self, file: Path, pid: int) -> None:
+        self._file = file
+        self._pid = pid
+        try:
+            self._descriptor = linux.pidfd_open(pid)
+            self._tells = True
+        except OSError:  # it has ended, or the kernel does not let us: then it is looked for now and then
+            self._descriptor = os.eventfd(0)
+            self._tells = False
+
+    @classmethod
+    def of(cls, home: Home) -> Owner | None:
+        try:
+            return cls(home.owner, int(home.owner.read_text()))
+        except (OSError, ValueError):
+            return None
+
+    def fileno(self) -> int:
+        return self._descriptor
+
+    def has_ended(self) -> bool:
+        if not self._tells:
+            return not _is_alive(self._pid)
+        poll = select.poll()
+        poll.register(self._descriptor, select.POLLIN)
+        return bool(poll.poll(0))
+
+    def is_owner(self) -> bool:
+        """Until somebody takes the cluster over."""
+        return self._file.exists()
+
+
+def delete_if_orphaned(home: Home, owner: Owner | None, lock: int) -> None:
+    """After everything has ended. This takes `lock`."""
+    if owner is not None and owner.is_owner() and owner.has_ended():
+        os.close(lock)
+        with contextlib.suppress(ClusterError):  # what stays is in nobody's way
+            layout.remove(home)
+
+
+def _is_alive(pid: int) -> bool:
+    try:
+        return pid > 0 and Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] not in "ZX"
+    except OSError:
+        return False

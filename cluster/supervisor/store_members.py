@@ -1,0 +1,41 @@
+"""The store's data, as the supervisor looks after it.
+
+A member whose directory is gone comes back as a new one by itself (`balsa store --rejoin`), as long as most have
+theirs: together they know everything that was ever acknowledged. Otherwise nobody does, and members that began anew
+would be another cluster, an empty one. Then none of those is started, and nothing is changed.
+"""
+
+from __future__ import annotations
+
+import shlex
+from pathlib import Path
+
+from cluster.cluster_spec import ClusterSpec
+from cluster.home import Home
+
+
+def loss(home: Home, spec: ClusterSpec) -> str:
+    """What to tell the user if most members have lost their data; empty otherwise."""
+    if not home.good_spec.exists():  # the cluster has never been up
+        return ""
+    names = [name for name in spec.store_names() if name not in spec.joining]
+    lost = [name for name in names if not _has_data(home.stores / name)]
+    if len(lost) <= (len(names) - 1) // 2:
+        return ""
+    if len(lost) == len(names):
+        left = "delete the cluster with `balsa down --delete`, and create a new one with `balsa up`"
+    else:
+        left = (
+            "save the data of the other members, as docs/guides/store-recovery.md describes under "
+            "'Lost quorum'"
+        )
+    return (
+        f"the data of {' and '.join(lost)} is missing from {shlex.quote(str(home.stores))}, and "
+        f"the store needs the data of most of its {len(names)} members. Nothing was changed. "
+        f"Restore the missing data, or {left}"
+    )
+
+
+def _has_data(directory: Path) -> bool:
+    """A member that was restored from a snapshot has no log yet."""
+    return any((directory / "member").glob("wal/*")) or any((directory / "member").glob("snap/*.snap"))

@@ -1,0 +1,90 @@
+"""Fetch everything that an explanation may need, in one round of requests."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+
+from certs.kubeconfig import KubeConfig
+from cluster.errors import ClusterError
+from cluster.home import Home
+from cluster.lifecycle import crash_loop
+from cluster.state import images
+from cluster.why.world import Process, World
+from control_plane.api.errors import StatusError
+from control_plane.client import gvr
+from control_plane.client.client import Client
+from control_plane.client.errors import ConnectionFailed
+from control_plane.client.gvr import GVR
+from control_plane.client.types import Obj
+
+PAGE = 500
+NAMESPACED: dict[str, GVR] = {
+    each.resource: each
+    for each in (
+        gvr.PODS, gvr.EVENTS, gvr.REPLICA_SETS, gvr.REPLICATION_CONTROLLERS, gvr.DEPLOYMENTS, gvr.STATEFUL_SETS,
+        gvr.DAEMON_SETS, gvr.JOBS, gvr.CRON_JOBS, gvr.PERSISTENT_VOLUME_CLAIMS, gvr.SERVICES, gvr.ENDPOINT_SLICES,
+        gvr.RESOURCE_QUOTAS, gvr.NETWORK_POLICIES, gvr.INGRESSES,
+    )
+}  # fmt: skip
+OUTSIDE: dict[str, GVR] = {
+    each.resource: each
+    for each in (
+        gvr.NODES,
+        gvr.NAMESPACES,
+        gvr.PERSISTENT_VOLUMES,
+        gvr.STORAGE_CLASSES,
+        gvr.LEASES,
+        gvr.INGRESS_CLASSES,
+    )
+}
+
+
+def _processes(home: Home) -> dict[str, Process]:
+    """None where the supervisor does not answer: then the API's objects have to do."""
+    return {
+        row["name"]: Process(
+            row["state"],
+            row["uptime_s"],
+            row["restarts"],
+            row["last_exit"],
+            crash_loop.last_words(home, row["name"]) if row["last_exit"] else "",
+        )
+        for row in crash_loop.rows(home)
+    }
+
+
+async def fetch(home: Home, config: KubeConfig, namespace: str) -> World:
+    """What the user of `config` may see. Raises ClusterError when no apiserver answers."""
+    objects: dict[str, list[Obj]] = {}
+    complaints: list[str] = []
+
+    async def read(name: str, which: GVR, within: str) -> None:
+        try:
+            objects[name] = await _all(client, which, within)
+        except StatusError as error:
+            complaints.append(error.message)
+
+    try:
+        async with Client(config, user_agent="balsa-why") as client:
+            await asyncio.gather(
+                read("allpods", gvr.PODS, ""),
+                *(read(name, which, namespace) for name, which in NAMESPACED.items()),
+                *(read(name, which, "") for name, which in OUTSIDE.items()),
+            )
+    except ConnectionFailed as error:
+        raise ClusterError(
+            f"no API server answers ({error}); `balsa status` shows the cluster's processes"
+        ) from error
+    return World(namespace, objects, time.time(), complaints, _processes(home), images.host_files_check(home))
+
+
+async def _all(client: Client, which: GVR, namespace: str) -> list[Obj]:
+    items: list[Obj] = []
+    token = ""
+    while True:
+        page = await client.list(which, namespace, limit=PAGE, continue_token=token)
+        items += page.items
+        token = page.continue_token
+        if not token:
+            return items

@@ -1,0 +1,185 @@
+"""What is typed after `balsa up` for a cluster that is there, and what it is to be made of then."""
+
+from __future__ import annotations
+
+import dataclasses
+import json
+from pathlib import Path
+
+import pytest
+
+from cluster import cli
+from cluster.cluster_spec import Bounds, ClusterSpec
+from cluster.components import plan
+from cluster.components.child import Child
+from cluster.errors import ClusterError
+from cluster.home import Home
+from cluster.lifecycle import changes, reconfigure
+from cluster.lifecycle.changes import ChangeRequest
+from cluster.state import spec_file
+from cluster.supervisor.loop import Supervisor
+
+FLAGS = {"apiserver": ["--event-ttl=2h", "--v=4"], "node": ["--v=5"]}
+
+
+def stored(**chosen: object) -> ClusterSpec:
+    return spec_file.create(**{"port": 20000, "nodes": 2, "flags": FLAGS, **chosen})
+
+
+@pytest.mark.parametrize(
+    ("wish", "said"),
+    [
+        pytest.param(ChangeRequest({}), [], id="nothing"),
+        pytest.param(
+            ChangeRequest({"nodes": 2, "port": 20000, "flags": {"node": ["--v=5"]}}), [], id="the same"
+        ),
+        pytest.param(ChangeRequest({"nodes": 4}), ["nodes: 2 → 4"], id="more nodes"),
+        pytest.param(ChangeRequest({"schedulers": 0}), ["schedulers: 2 → 0"], id="room for the real one"),
+        pytest.param(ChangeRequest({"apiservers": Bounds(2, 6)}), ["apiservers: 2 → 2..6"], id="by load"),
+        pytest.param(ChangeRequest({"apiservers": Bounds(2, 2)}), [], id="bounds that are one number"),
+        pytest.param(ChangeRequest({"ip_family": "ipv4"}), [], id="the same IP family"),
+        pytest.param(
+            ChangeRequest({"ip_family": "dual"}), ["IP families: ipv4 → dual"], id="a second IP family"
+        ),
+        pytest.param(ChangeRequest({"port": 20001}), ["port of the apiserver: 20000 → 20001"], id="port"),
+        pytest.param(
+            ChangeRequest({"flags": {"apiserver": ["--event-ttl=3h"]}}),
+            ["flags of apiserver: --event-ttl=2h --v=4 → --v=4 --event-ttl=3h"],
+            id="a flag takes the place of the same one",
+        ),
+        pytest.param(
+            ChangeRequest({"flags": {"node": ["--a=1", "--a=2"]}}),
+            ["flags of node: --v=5 → --v=5 --a=1 --a=2"],
+            id="a flag that is given twice",
+        ),
+        pytest.param(ChangeRequest({}, reset=("nodes",)), ["nodes: 2 → 3"], id="reset a number"),
+        pytest.param(
+            ChangeRequest({}, reset=("port",)),
+            ["port of the apiserver: 20000 → a free port"],
+            id="reset the port",
+        ),
+        pytest.param(
+            ChangeRequest({}, reset=("apiserver=--v", "node=--v")),
+            ["flags of apiserver: --event-ttl=2h --v=4 → --event-ttl=2h", "flags of node: --v=5 → none"],
+            id="reset flags",
+        ),
+    ],
+)
+def test_what_is_typed_counts_and_all_else_stays(wish: ChangeRequest, said: list[str]) -> None:
+    before = stored()
+    after = changes.apply(before, wish)
+    assert list(changes.differences(before, after)) == said
+    if not said:
+        assert after == before
+
+
+def test_bounds_are_stored_until_a_number_or_the_default_takes_their_place(home: Home) -> None:
+    spec = changes.apply(stored(), ChangeRequest({"apiservers": Bounds(3, 6)}))
+    spec_file.write(home, spec)
+    assert spec_file.load(home) == spec
+    assert json.loads(home.spec.read_bytes())["apiservers"] == 3, "an older version goes on with the fewest"
+    assert changes.apply(spec, ChangeRequest({"nodes": 3})).bounds("apiservers") == (3, 6)
+    assert changes.apply(spec, ChangeRequest({"apiservers": 4})).bounds("apiservers") == (4, 4)
+    assert changes.apply(spec, ChangeRequest({}, reset=("apiservers",))).bounds("apiservers") == (2, 2)
+    spec_file.write(home, stored())
+    assert json.loads(home.components.read_bytes())["at_most"] == {}
+
+
+def test_a_second_ip_family_stays(home: Home) -> None:
+    spec = changes.apply(stored(), ChangeRequest({"ip_family": "dual"}))
+    spec_file.write(home, spec)
+    assert spec_file.load(home) == spec
+    document = json.loads(home.spec.read_bytes())
+    assert document["service_cidr"] == "10.96.0.0/16", "an older version goes on with IPv4"
+    with pytest.raises(ClusterError, match=r"keeps both: .*; nothing was changed"):
+        changes.apply(spec, ChangeRequest({"ip_family": "ipv4"}))
+
+
+@pytest.mark.parametrize("wish", [ChangeRequest({"network": "loopback"})], ids=str)
+def test_what_a_cluster_keeps(wish: ChangeRequest) -> None:
+    with pytest.raises(
+        ClusterError, match=r"of an existing cluster cannot be changed: it is .*; nothing was changed"
+    ):
+        changes.apply(stored(stores=1), wish)
+
+
+@pytest.fixture
+def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Home:
+    made = Home(tmp_path / "home")
+    made.create()
+    spec_file.write(made, stored())
+    monkeypatch.setenv("BALSA_HOME", str(made.root))
+    return made
+
+
+@pytest.mark.parametrize(
+    ("flag", "said"),
+    [
+        (
+            "apiserver=--event-tl=1h",
+            "apiserver does not accept these flags: unrecognized arguments: --event-tl=1h",
+        ),
+        ("store=--max-snapshots=x", "store does not accept these flags: "),
+        ("scheduler=--leader-elect=x", "'x' is neither true nor false"),
+        ("controller-manager=--help", "they ask for help"),
+        ("node=--no-such", "unrecognized arguments: --no-such"),
+    ],
+)
+def test_a_wrong_flag_is_refused_before_anything_is_written(
+    home: Home, flag: str, said: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    before = home.spec.read_bytes()
+    for words in (["up", "--flag", flag], ["up", "--dry-run", "--flag", flag]):
+        assert cli.main(words) == 1
+        (line,) = capsys.readouterr().err.splitlines()
+        assert said in line
+        assert line.endswith("; nothing was changed")
+    assert home.spec.read_bytes() == before
+
+
+def test_a_dry_run_shows_the_changes_and_makes_none(home: Home, capsys: pytest.CaptureFixture[str]) -> None:
+    before = {path: path.read_bytes() for path in home.root.rglob("*") if path.is_file()}
+    assert (
+        cli.main(["up", "--dry-run", "--nodes", "3", "--reset", "node=--v", "--reset", "controller-managers"])
+        == 0
+    )
+    lines = capsys.readouterr().out.splitlines()
+    assert lines[:2] == ["# nodes: 2 → 3", "# flags of node: --v=5 → none"]
+    assert sum("--node-name=" in line for line in lines) == 3
+    assert {path: path.read_bytes() for path in home.root.rglob("*") if path.is_file()} == before
+
+
+@pytest.mark.parametrize(("flag", "value"), [("--egress", "off"), ("--pull", "always")])
+def test_what_is_said_of_all_nodes_is_a_flag_of_each(
+    home: Home, flag: str, value: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    assert cli.main(["up", "--dry-run", flag, value]) == 0
+    assert capsys.readouterr().out.splitlines()[0] == f"# flags of node: --v=5 → --v=5 {flag}={value}"
+
+
+def test_a_node_with_data_stays_unless_that_may_go(home: Home) -> None:
+    (home.nodes / "node-2" / "local-volumes" / "pvc-1").mkdir(parents=True)
+    spec = stored()
+    assert reconfigure.wanted(home, spec, ChangeRequest({"schedulers": 1})).counts["nodes"] == 2
+    with pytest.raises(
+        ClusterError, match=r"node-2 holds the data of local volumes \(pvc-1\); nothing was changed"
+    ):
+        reconfigure.wanted(home, spec, ChangeRequest({"nodes": 1}))
+    changed = reconfigure.wanted(home, spec, ChangeRequest({"nodes": 1}, delete_volumes=True))
+    assert changed.counts["nodes"] == 1
+    assert reconfigure.grown(spec, changed).counts["nodes"] == 2  # until it is empty
+
+
+def test_the_supervisor_knows_what_has_to_change(home: Home) -> None:
+    before = stored(schedulers=1)
+    after = dataclasses.replace(before, counts={**before.counts, "nodes": 3, "apiservers": 1})
+    after = spec_file.completed(dataclasses.replace(after, flags={"scheduler": ["--v=4"]}))
+    children = {each.name: Child(each) for each in plan.preview(before, home)}
+    supervisor = Supervisor(home, children, {}, {}, plan=lambda: plan.preview(after, home))
+    pending = supervisor._pending()
+    assert list(pending) == ["apiserver-1", "node-1", "node-2", "node-3", "scheduler-1", "apiserver-2"]
+    assert pending["apiserver-2"] is None
+    moved = spec_file.completed(dataclasses.replace(before, ports={**before.ports, "apiserver": 20001}))
+    supervisor.plan = lambda: plan.preview(moved, home)
+    assert not [name for name in supervisor._pending() if name.startswith("store")]
+    assert "node-1" in supervisor._pending()  # its kubeconfig leads to the former port

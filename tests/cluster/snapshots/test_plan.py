@@ -1,0 +1,128 @@
+"""What is written to bring objects back."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import orjson
+import pytest
+
+from cluster.snapshots import plan as planning
+from control_plane.apiserver.storage import codec
+
+NOW = "2026-12-21T07:00:00Z"
+CONFIG = b"/registry/configmaps/default/settings"
+POD = b"/registry/pods/default/web"
+
+
+def pod(uid: str = "1", phase: str = "Running", node: str = "node-1", **metadata: Any) -> bytes:
+    return codec.encode(
+        {
+            "apiVersion": "v1",
+            "kind": "Pod",
+            "metadata": {"name": "web", "uid": uid, **metadata},
+            "spec": {"nodeName": node} if node else {},
+            "status": {"phase": phase, "qosClass": "BestEffort", "podIP": "10.0.0.1"},
+        }
+    )
+
+
+def plan(before: dict[bytes, bytes], now: dict[bytes, bytes]) -> planning.Plan:
+    changed = {key: value for key, value in now.items() if before.get(key) != value}
+    return planning.make(before, now.keys(), changed, NOW)
+
+
+@pytest.mark.parametrize(
+    ("before", "now", "delete", "put"),
+    [
+        ({CONFIG: b"a"}, {CONFIG: b"a"}, set(), {}),
+        ({CONFIG: b"a"}, {CONFIG: b"b"}, set(), {CONFIG: b"a"}),
+        ({CONFIG: b"a"}, {}, set(), {CONFIG: b"a"}),
+        ({}, {CONFIG: b"a"}, {CONFIG}, {}),
+        ({POD: b"k8s:enc:1"}, {POD: b"k8s:enc:2"}, set(), {POD: b"k8s:enc:1"}),
+    ],
+    ids=["same", "changed", "deleted", "new", "encrypted"],
+)
+def test_objects(
+    before: dict[bytes, bytes], now: dict[bytes, bytes], delete: set[bytes], put: dict[bytes, bytes]
+) -> None:
+    assert plan(before, now) == planning.Plan(delete=delete, put=put)
+
+
+def test_a_new_pod_ends_without_grace() -> None:
+    found = plan({}, {POD: pod()})
+    assert found.delete == {POD}
+    metadata = orjson.loads(found.mark[POD])["metadata"]
+    assert (metadata["deletionTimestamp"], metadata["deletionGracePeriodSeconds"]) == (NOW, 0)
+
+
+def test_a_pod_that_goes_on_keeps_the_status_that_its_node_reports() -> None:
+    found = plan({POD: pod()}, {POD: pod(labels={"new": "label"}).replace(b"10.0.0.1", b"10.0.0.2")})
+    assert found == planning.Plan(put={POD: pod().replace(b"10.0.0.1", b"10.0.0.2")})
+
+
+def test_a_status_alone_is_the_node_s_matter() -> None:
+    assert plan({POD: pod()}, {POD: pod().replace(b"10.0.0.1", b"10.0.0.2")}).size == 0
+
+
+@pytest.mark.parametrize(
+    ("now", "delete"),
+    [
+        ({}, set()),
+        ({POD: pod(phase="Failed")}, {POD}),
+        ({POD: pod(deletionTimestamp=NOW)}, {POD}),
+        ({POD: pod(uid="2")}, {POD}),
+        ({POD: pod(node="node-2")}, {POD}),
+    ],
+    ids=["gone", "ended", "being deleted", "another one of its name", "elsewhere"],
+)
+def test_a_pod_that_runs_no_longer_starts_again(now: dict[bytes, bytes], delete: set[bytes]) -> None:
+    found = plan({POD: pod()}, now)
+    again = orjson.loads(found.again[POD])
+    assert (found.delete, found.put) == (delete, {})
+    assert (again["metadata"]["uid"], again["spec"]["nodeName"]) == ("1", "node-1")
+    assert again["status"] == {"phase": "Pending", "conditions": [], "qosClass": "BestEffort"}
+
+
+def test_a_pod_that_had_ended_comes_back_as_it_was() -> None:
+    ended = pod(phase="Succeeded")
+    assert plan({POD: ended}, {}).again == {POD: ended}
+
+
+def test_static_pods_are_left_to_their_nodes() -> None:
+    static = pod(annotations={"kubernetes.io/config.mirror": "x"})
+    assert plan({}, {POD: static}).size == 0
+    assert plan({POD: static}, {}).size == 0
+
+
+def test_leftovers_are_what_has_lost_its_owner_and_what_is_missing() -> None:
+    owner = codec.encode(
+        {"apiVersion": "apps/v1", "kind": "ReplicaSet", "metadata": {"name": "web", "uid": "7"}}
+    )
+    key, orphan, child = (
+        b"/registry/replicasets/default/web",
+        b"/registry/pods/default/a",
+        b"/registry/pods/default/b",
+    )
+    before = {key: owner, CONFIG: b"a"}
+    changed = {
+        orphan: pod(ownerReferences=[{"uid": "8"}]),
+        child: pod(ownerReferences=[{"uid": "7"}]),
+    }
+    found = planning.leftovers(before, {key, orphan, child}, changed, NOW)
+    assert (found.delete, found.put) == ({orphan}, {CONFIG: b"a"})
+
+
+@pytest.mark.parametrize(
+    ("key", "kept"),
+    [(b"/registry/minions/node-1", True), (b"/registry/events/a/b", True), (CONFIG, False), (POD, False)],
+)
+def test_what_tells_of_the_machine_is_left_alone(key: bytes, kept: bool) -> None:
+    assert planning.is_kept(key) is kept
+
+
+def test_the_accounts_of_built_in_controllers_stay() -> None:
+    before = {planning.CONTROLLER_ROLES + b"job-controller": b"{}"}
+    made = {planning.SYSTEM_ACCOUNTS + name: b"{}" for name in (b"job-controller", b"my-controller")}
+    found = planning.make(before, {*before, *made}, made, NOW)
+    assert found.delete == {planning.SYSTEM_ACCOUNTS + b"my-controller"}

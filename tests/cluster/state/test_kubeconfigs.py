@@ -1,0 +1,130 @@
+"""The names of clusters in kubeconfig files, and whose file is changed."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+
+import pytest
+import yaml
+
+from certs.kubeconfig import KubeConfig
+from cluster.cluster_spec import ClusterSpec
+from cluster.errors import ClusterError
+from cluster.home import Home
+from cluster.state import kubeconfigs, pki, spec_file
+
+
+def cluster_in(root: Path) -> tuple[Home, ClusterSpec]:
+    home, spec = Home(root), spec_file.create(stores=1, nodes=0, schedulers=0, controller_managers=0)
+    home.create()
+    spec_file.write(home, spec)
+    pki.ensure(home, spec)
+    return home, spec
+
+
+def contexts(path: Path) -> set[str]:
+    return {each["name"] for each in yaml.safe_load(path.read_text())["contexts"]}
+
+
+@pytest.mark.parametrize(
+    ("root", "name"),
+    [
+        ("/home/me/My Project/.balsa", "balsa-my-project-0123"),
+        ("/tmp/x/home", "balsa-home-0123"),
+        ("/.balsa", "balsa-0123"),
+        ("/srv/Prüfung_2/.balsa", "balsa-pr-fung-2-0123"),
+    ],
+)
+def test_a_context_is_named_after_the_directory_and_the_cluster(root: str, name: str) -> None:
+    assert kubeconfigs.context_name(Home(Path(root)), ClusterSpec(token="0123456789abcdef")) == name
+
+
+def test_clusters_in_directories_of_the_same_name_differ(tmp_path: Path) -> None:
+    names = [contexts(cluster_in(tmp_path / place / "home")[0].kubeconfig) for place in ("a", "b")]
+    assert names[0] & names[1] == {"balsa"}
+
+
+def test_a_file_of_before_gets_its_name_and_keeps_what_the_user_chose(tmp_path: Path) -> None:
+    home, spec = cluster_in(tmp_path / "c")
+    KubeConfig.load(home.admin).write(home.kubeconfig)
+    document = yaml.safe_load(home.kubeconfig.read_text())
+    document["contexts"][0]["context"]["namespace"] = "mine"
+    home.kubeconfig.write_text(yaml.safe_dump(document))
+    pki.ensure(home, spec)
+    assert contexts(home.kubeconfig) == {"balsa", kubeconfigs.context_name(home, spec)}
+    assert KubeConfig.load(home.kubeconfig).namespace == "mine"
+    assert KubeConfig.load(home.kubeconfig).server == spec.server()
+
+
+def test_a_damaged_file_is_put_aside(tmp_path: Path) -> None:
+    home, spec = cluster_in(tmp_path / "c")
+    home.kubeconfig.write_text("a: [")
+    pki.ensure(home, spec)
+    assert KubeConfig.load(home.kubeconfig).server == spec.server()
+    assert home.kubeconfig.with_name("kubeconfig.damaged").read_text() == "a: ["
+
+
+@pytest.mark.parametrize(
+    ("variable", "existing", "expected"),
+    [
+        ("", (), "user/.kube/config"),
+        ("one", (), "one"),
+        ("one:two", (), "one"),
+        ("one:two", ("two",), "two"),
+        ("c/kubeconfig", ("c/kubeconfig",), "user/.kube/config"),
+        ("c/kubeconfig:two", ("c/kubeconfig",), "two"),
+    ],
+)
+def test_which_file_is_merged_into(
+    variable: str, existing: tuple[str, ...], expected: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("HOME", str(tmp_path / "user"))
+    for name in existing:
+        (tmp_path / name).parent.mkdir(exist_ok=True)
+        (tmp_path / name).touch()
+    assert kubeconfigs.target(Home(tmp_path / "c"), {"KUBECONFIG": variable}) == tmp_path / expected
+
+
+def test_a_file_that_another_program_changes_is_waited_for(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(kubeconfigs, "LOCK_TIMEOUT_S", 0.1)
+    home, spec = cluster_in(tmp_path / "c")
+    path = tmp_path / "config"
+    lock = tmp_path / "config.lock"
+    lock.touch()
+    with pytest.raises(ClusterError, match="is locked by another program"):
+        kubeconfigs.merge(home, spec, path)
+    assert not path.exists()
+    lock.unlink()
+    kubeconfigs.merge(home, spec, path)
+    assert contexts(path) == {kubeconfigs.context_name(home, spec)}
+    assert (path.stat().st_mode & 0o777, lock.exists()) == (0o600, False)
+    assert kubeconfigs.forget(home, spec, {**os.environ, "KUBECONFIG": str(path)}) == [path]
+    assert contexts(path) == set()
+
+
+@pytest.mark.parametrize("comment", ["", "# mine\n"])
+def test_the_users_copy_is_renewed_with_the_certificate(
+    comment: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Unless that would cost a comment; a file without the cluster is never touched."""
+    monkeypatch.setenv("HOME", str(tmp_path / "user"))
+    monkeypatch.delenv("KUBECONFIG", raising=False)
+    home, spec = cluster_in(tmp_path / "c")
+    config = tmp_path / "user" / ".kube" / "config"
+    assert not config.exists()
+    kubeconfigs.merge(home, spec, config)
+    config.write_text(comment + config.read_text())
+    before = config.read_text()
+    pki.ensure(home, spec)
+    assert config.read_text() == before
+    (home.pki / "admin.crt").unlink()
+    pki.ensure(home, spec)
+    assert (KubeConfig.load(config) == KubeConfig.load(home.admin)) is not bool(comment)
+    assert bool(comment) is (config.read_text() == before)
+    config.write_text("current-context: prod\n")
+    pki.ensure(home, spec)
+    assert config.read_text() == "current-context: prod\n"

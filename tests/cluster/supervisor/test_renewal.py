@@ -1,0 +1,141 @@
+"""Certificates follow the wall clock, wherever it jumps, and running processes are made to use the new ones."""
+
+from __future__ import annotations
+
+import datetime
+import types
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import pytest
+from cryptography import x509
+
+from certs import ca, tls
+from certs.kubeconfig import KubeConfig
+from cluster.components import plan
+from cluster.components.child import Child, State
+from cluster.home import Home
+from cluster.state import pki, spec_file
+from cluster.supervisor.renewal import Renewal
+
+Jump = Callable[[float], datetime.datetime]
+
+
+@pytest.fixture
+def jump(monkeypatch: pytest.MonkeyPatch) -> Jump:
+    """Set the clock of certificates to so many days from now."""
+
+    def to(days: float) -> datetime.datetime:
+        now = datetime.datetime.now(datetime.UTC) + datetime.timedelta(days=days)
+        clock = types.SimpleNamespace(datetime=types.SimpleNamespace(now=lambda _: now), UTC=datetime.UTC)
+        for module in (ca, pki):
+            monkeypatch.setattr(module, "datetime", clock)
+        return now
+
+    return to
+
+
+@pytest.fixture
+def spec() -> spec_file.ClusterSpec:
+    return spec_file.create(stores=1, apiservers=1, nodes=1)
+
+
+@pytest.fixture
+def home(tmp_path: Path, spec: spec_file.ClusterSpec, monkeypatch: pytest.MonkeyPatch) -> Home:
+    monkeypatch.setenv("HOME", str(tmp_path))
+    monkeypatch.delenv("KUBECONFIG", raising=False)
+    made = Home(tmp_path / "home")
+    made.create()
+    pki.ensure(made, spec)
+    return made
+
+
+@pytest.fixture
+def children(home: Home, spec: spec_file.ClusterSpec) -> dict[str, Child]:
+    processes = plan.preview(spec, home)
+    return {each.name: Child(each, State.RUNNING, pid) for pid, each in enumerate(processes, 1)}
+
+
+def restart(outdated: list[Child]) -> list[str]:
+    for each in outdated:
+        each.pid += 1000
+    return [each.process.name for each in outdated]
+
+
+@pytest.mark.parametrize("days", [8, -8, -0.01, 4000])
+def test_all_certificates_are_valid_after_a_jump(
+    home: Home, spec: spec_file.ClusterSpec, jump: Jump, days: float
+) -> None:
+    former = x509.load_pem_x509_certificate((home.pki / "admin.crt").read_bytes())
+    now = jump(days)
+    pki.ensure(home, spec)
+    assert [
+        each.name for each in home.pki.glob("*.crt") if now not in ca.Validity.of(each.read_bytes())
+    ] == []
+    for path in (home.kubeconfig, *home.pki.glob("*.kubeconfig")):
+        config = KubeConfig.load(path)
+        assert now in ca.Validity.of(config.ca_data) & ca.Validity.of(config.cert_data)
+    former.verify_directly_issued_by(x509.load_pem_x509_certificate((home.pki / "ca.crt").read_bytes()))
+
+
+@pytest.mark.parametrize("days", [8, -8])
+@pytest.mark.parametrize("by_a_command", [False, True])
+def test_after_a_jump_all_processes_restart_at_once(
+    home: Home,
+    spec: spec_file.ClusterSpec,
+    children: dict[str, Child],
+    jump: Jump,
+    days: int,
+    by_a_command: bool,
+) -> None:
+    renewal = Renewal(home, lambda: spec)
+    assert renewal.look(children, jump(1)) == []
+    now = jump(days)
+    if by_a_command:
+        pki.ensure(home, spec)
+    assert restart(renewal.look(children, now)) == list(children)
+    assert now in pki.validity(home, spec)
+    assert renewal.look(children, now) == []
+
+
+def test_in_good_time_they_restart_one_by_one_and_the_store_not_at_all(
+    home: Home, spec: spec_file.ClusterSpec, children: dict[str, Child], jump: Jump
+) -> None:
+    renewal, now = Renewal(home, lambda: spec), jump(4)
+    looks = [restart(renewal.look(children, now)) for _ in children]
+    assert looks == [*([name] for name in children if name != "store-1"), []]
+
+
+def test_a_paused_process_restarts_when_it_goes_on(
+    home: Home, spec: spec_file.ClusterSpec, children: dict[str, Child], jump: Jump
+) -> None:
+    renewal, now = Renewal(home, lambda: spec), jump(8)
+    children["node-1"].state = State.PAUSED
+    assert "node-1" not in restart(renewal.look(children, now))
+    children["node-1"].state = State.RUNNING
+    assert restart(renewal.look(children, now)) == ["node-1"]
+
+
+def test_a_renewal_that_failed_is_tried_again(
+    home: Home, spec: spec_file.ClusterSpec, children: dict[str, Child], jump: Jump
+) -> None:
+    renewal, now = Renewal(home, lambda: spec), jump(8)
+    obstacle = home.pki / "node-1.key"
+    obstacle.unlink()
+    obstacle.mkdir()
+    with pytest.raises(IsADirectoryError):
+        renewal.look(children, now)
+    obstacle.rmdir()
+    assert restart(renewal.look(children, now)) == list(children)
+
+
+def test_two_that_renew_at_once_leave_matching_keys(
+    home: Home, spec: spec_file.ClusterSpec, jump: Jump, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    jump(8)
+    monkeypatch.setattr(pki.kubeconfigs, "refresh", lambda *_: None)  # its temporary file is named by the PID
+    with ThreadPoolExecutor() as pool:
+        list(pool.map(pki.ensure, [home] * 4, [spec] * 4))
+    for leaf in pki.leaves(spec):
+        tls.server_context(home.pki / f"{leaf.file}.crt", home.pki / f"{leaf.file}.key")

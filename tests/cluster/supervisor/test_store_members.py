@@ -1,0 +1,147 @@
+"""The store's data under a supervisor: what it starts when some of it is gone, and what it leaves alone."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import shutil
+import signal
+import time
+from pathlib import Path
+
+import pytest
+
+from cluster.client import store_context
+from cluster.components import plan
+from cluster.components.child import Child, State
+from cluster.home import Home
+from cluster.state import spec_file
+from cluster.supervisor import store_members
+from cluster.supervisor.loop import Supervisor
+from store.client import StoreClient
+from store.component.exits import EXIT_FORGOTTEN, EXIT_REMOVED
+from tests.e2e.conftest import Cluster
+from tests.waiting import until
+
+
+def cluster(
+    tmp_path: Path, stores: int, there: set[int], has_been_up: bool = True
+) -> tuple[Home, spec_file.ClusterSpec]:
+    home = Home(tmp_path)
+    home.create()
+    spec = spec_file.create(stores=stores)
+    if has_been_up:
+        home.good_spec.touch()
+    for number in there:
+        log = home.stores / f"store-{number}" / "member" / "wal"
+        log.mkdir(parents=True)
+        (log / "0000000000000000.wal").touch()
+    return home, spec
+
+
+@pytest.mark.parametrize(
+    ("stores", "there", "lost"),
+    [
+        (3, {1, 2, 3}, ""),
+        (3, {1, 3}, ""),
+        (3, {2}, "store-1 and store-3"),
+        (3, set(), "store-1 and store-2 and store-3"),
+        (5, {1, 2, 3}, ""),
+        (5, {1, 2}, "store-3 and store-4 and store-5"),
+        (2, {1}, "store-2"),
+        (1, set(), "store-1"),
+    ],
+)
+def test_the_store_begins_only_where_most_of_its_data_is(
+    tmp_path: Path, stores: int, there: set[int], lost: str
+) -> None:
+    home, spec = cluster(tmp_path, stores, there)
+    said = store_members.loss(home, spec)
+    assert bool(said) == bool(lost)
+    assert said.startswith(f"the data of {lost} is missing" if lost else "")
+    assert ("down --delete" in said) == (bool(lost) and not there)
+
+
+def test_a_cluster_that_has_never_been_up_has_nothing_to_lose(tmp_path: Path) -> None:
+    assert not store_members.loss(*cluster(tmp_path, 3, set(), has_been_up=False))
+
+
+def test_members_that_were_restored_from_a_snapshot_have_their_data(tmp_path: Path) -> None:
+    home, spec = cluster(tmp_path, 3, set())
+    for name in spec.store_names():
+        snapshots = home.stores / name / "member" / "snap"
+        snapshots.mkdir(parents=True)
+        (snapshots / "0000000000000001-0000000000000002.snap").touch()
+    assert not store_members.loss(home, spec)
+
+
+def ended(tmp_path: Path, status: int, objection: str = "") -> Child:
+    """What becomes of a store process that ends with this status."""
+    home, spec = cluster(tmp_path, 3, {1, 2, 3})
+    process = plan.processes(spec, home, lambda _: (), ("127.0.0.1", 1))[0]
+    child = Child(process, State.RUNNING, pid=1, started_at=time.monotonic())
+    supervisor = Supervisor(home, {process.name: child}, {}, {}, objection=lambda _: objection)
+    supervisor._died(child, status << 8)
+    if objection:
+        supervisor._start_due()
+    return child
+
+
+def test_a_removed_member_is_not_started_again(tmp_path: Path) -> None:
+    child = ended(tmp_path, EXIT_REMOVED)
+    assert child.state is State.STOPPED
+    assert child.last_exit == "exit 4 (removed from the cluster)"
+
+
+def test_one_that_may_come_back_is(tmp_path: Path) -> None:
+    assert ended(tmp_path, EXIT_FORGOTTEN).state is State.RESTARTING
+
+
+def test_while_most_data_is_gone_nothing_is_started(tmp_path: Path) -> None:
+    child = ended(tmp_path, 1, objection="the data is gone")
+    assert (child.state, child.restarts) == (State.RESTARTING, 0)
+    assert child.due > time.monotonic() + 1
+
+
+SMALL = ("--apiservers=1", "--schedulers=0", "--controller-managers=0", "--nodes=0", "--network=loopback")
+
+
+def members(home: Path) -> dict[str, tuple[int, bool]]:
+    """By name: id, and whether it is a learner."""
+    spec = spec_file.load(Home(home))
+    assert spec is not None
+
+    async def ask() -> dict[str, tuple[int, bool]]:
+        async with StoreClient(spec.store_endpoints(), store_context(Home(home))) as client:
+            return {each.name: (each.id, each.is_learner) for each in await client.members()}
+
+    return asyncio.run(ask())
+
+
+def test_a_lost_directory_is_mended_and_the_loss_of_most_is_said(tmp_path: Path) -> None:
+    running = Cluster(tmp_path / "home")
+    stores = running.home / "store"
+    running.balsa("up", *SMALL)
+    try:
+        before = members(running.home)
+        shutil.rmtree(stores / "store-2")
+        os.kill(running.process("store-2")["pid"], signal.SIGKILL)
+
+        def is_back() -> bool:
+            identifier, is_learner = members(running.home).get("store-2", before["store-2"])
+            return identifier != before["store-2"][0] and not is_learner
+
+        until(is_back, "store-2 is another member, and counts", timeout_s=60)
+        running.balsa("down")
+
+        for name in ("store-1", "store-3"):
+            (stores / name).rename(tmp_path / name)
+        said = running.balsa("up", check=False)
+        assert "the data of store-1 and store-3 is missing" in said
+        assert not (stores / "store-1").exists()
+        for name in ("store-1", "store-3"):
+            (tmp_path / name).rename(stores / name)
+        running.balsa("up")
+        assert members(running.home).keys() == before.keys()
+    finally:
+        running.balsa("down", "--delete", check=False)
