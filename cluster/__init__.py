@@ -8,7 +8,8 @@ bottom, each layer imports only those below it:
     lifecycle/          starting a cluster and changing it, seen from the command that waits for it
     supervisor/         the background process that starts, restarts and stops all others
     faults/             the kinds of faults, and how the supervisor injects and heals them
-    state/              the files of the state directory, and the settings that they store
+    state/              the files of the state directory
+    settings.py         every setting of `balsa up`, declared once
     components/         one declaration for each program that a cluster is made of
     client.py, control.py, stop.py          HTTPS to the components; the supervisor's control socket
     home.py, cluster_spec.py, errors.py     the paths, the specification and the errors that all share

@@ -1,9 +1,9 @@
-"""What a cluster is made of. A value; `cluster.spec` writes and reads it."""
+"""The specification of a cluster, as a value. `state.spec_file` stores it, and `settings` changes it."""
 
 from __future__ import annotations
 
 import ipaddress
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from typing import NamedTuple
@@ -72,6 +72,19 @@ class ClusterSpec:
 
     def with_counts(self, counts: Mapping[str, int]) -> ClusterSpec:
         return replace(self, counts={**self.counts, **counts})
+
+    def with_flags(self, component: str, flags: Iterable[str]) -> ClusterSpec:
+        return self._with_only(component, [*self.flags.get(component, []), *flags])
+
+    def without_flags(self, component: str, flags: Iterable[str]) -> ClusterSpec:
+        """Remove the stored flags of these names, whatever their values are."""
+        names = {flag.partition("=")[0] for flag in flags}
+        stored = self.flags.get(component, [])
+        return self._with_only(component, [each for each in stored if each.partition("=")[0] not in names])
+
+    def _with_only(self, component: str, flags: list[str]) -> ClusterSpec:
+        changed = {**self.flags, component: flags}
+        return replace(self, flags={name: given for name, given in changed.items() if given})
 
     def store_names(self) -> list[str]:
         return numbered("store", self.counts["stores"])

@@ -1,9 +1,9 @@
-"""`balsa chaos`: breaks a cluster on purpose, and says what its users felt.
+"""The engine of `balsa chaos`: inject faults into a cluster, and report what its users saw.
 
-what is asked for   flags.py, words.py, plan.py, checks.py, fault.py; schedule.py draws rounds from the seed (pure)
-in the supervisor   leases.py holds each fault and ends it; cable.py and slow_cable.py break a node's network
-in each process     store/component/faults.py
-a run               command.py, run.py; strikes.py breaks, steady.py and probes.py watch
-the store's history store_check.py, history.py, load.py, operations.py, linearizability.py
-what came of it     outcome.py (pure), changes.py, report.py, timeline.py
+the plan             settings.py, words.py, plan.py, checks.py; schedule.py draws rounds from the seed (pure)
+a run                run.py; strikes.py injects, steady.py and probes.py watch
+the store's history  store_check.py, history.py, load.py, operations.py, linearizability.py
+the result           outcome.py (pure), changes.py, report.py, timeline.py
+
+The kinds of faults, and how the supervisor holds them, are in `cluster/faults/`.
 """

@@ -20,6 +20,7 @@ from cluster.faults.kinds import (
     MAX_DELAY_S,
     MAX_LEASE_S,
     MAX_OFFSET_S,
+    OPTIONS,
     POD_KILL,
 )
 from control_plane.api import selectors
@@ -31,7 +32,7 @@ MAX_AT_ONCE = 16
 MAX_CHECKS = 32
 MAX_WAIT_S = 3600.0
 DEFAULT_MINUTES = 2
-DEFAULTS = {"for": "3s..10s", "delay": "50ms..400ms", "offset": "-10m..10m"}
+DEFAULTS = {"for": "3s..10s", "delay": OPTIONS["delay"], "offset": OPTIONS["offset"]}
 HEADS = {"faults": ("kind", "target", "selector"), "checks": ("url", "object", "python")}
 
 

@@ -20,11 +20,7 @@ from cluster.components import COMPONENTS
 from cluster.faults.kinds import KINDS, POD_KILL, Fault
 
 PODS = "pods"
-USUAL = (
-    "kill store leader", "kill apiserver", "kill controller-manager leader", "kill scheduler leader", "kill node",
-    "pause store leader", "pause apiserver", "partition store leader", "partition node", "partition",
-    "slow-network store", "slow-network node", "slow-disk", "full-disk", "clock", "node-loss", "dns",
-)  # fmt: skip
+USUAL = tuple(f"{name} {target}".strip() for name, kind in KINDS.items() for target in kind.usual)
 
 Processes = Mapping[str, str]  # name → component
 

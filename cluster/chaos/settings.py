@@ -1,4 +1,4 @@
-"""The command line of `balsa chaos`. Every command imports this file, so it imports nothing."""
+"""The settings of a run, which flags and a plan file give under the same names."""
 
 from __future__ import annotations
 

@@ -27,24 +27,20 @@ from cluster.chaos.words import BadPlan
 from cluster.client import ClusterClient
 from cluster.commands.hints import as_typed
 from cluster.errors import ClusterError
-from cluster.faults.kinds import POD_KILL
+from cluster.faults.kinds import KINDS, OPTIONS, POD_KILL
 from cluster.lifecycle.progress import error_line
 from cluster.state import spec_file
 from store.component import yaml_text
 
 SEEDS = 1_000_000  # that are drawn: short enough to be typed
-EPILOG = """\
+_KINDS = "\n".join(
+    f"  {name + ' SELECTOR' * (name == POD_KILL):<19}"
+    f"{' '.join(f'{each}={OPTIONS[each]}' for each in kind.options):<23}{kind.help}"
+    for name, kind in KINDS.items()
+)
+EPILOG = f"""\
 a fault is 'KIND [TARGET] [leader] [count=N] [for=3s..10s] [OPTION]'; a target is a process, a component or all:
-  kill                                 the process is killed, and stays away
-  pause                                the process is frozen
-  partition     direction=both|in|out  the process is cut off; a node with its pods
-  slow-network  delay=50ms..400ms      what it receives is late; a node with its pods
-  slow-disk     delay=50ms..400ms      every sync of a store member takes longer
-  full-disk                            every write of a store member fails
-  clock         offset=-10m..10m       its time of day jumps
-  node-loss                            a node loses its power, with all its pods
-  dns           mode=fail|silent       the name server of a node fails
-  pod-kill SELECTOR namespace=default  pods are deleted without grace
+{_KINDS}
 
 examples:
   balsa chaos --minutes 5 --check http://127.0.0.1:30080/health

@@ -1,8 +1,13 @@
-"""The kinds of faults, and one fault as the supervisor holds it. Pure."""
+"""The kinds of faults, each declared once in `KINDS`. Pure.
+
+The help text, the plan's syntax, the default plan and what the supervisor does all follow from a declaration. A
+fault that acts inside a process also needs its hook in `store/component/faults.py`.
+"""
 
 from __future__ import annotations
 
 import errno
+from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
@@ -15,30 +20,9 @@ DNS_MODES = ("fail", "silent")
 
 
 @dataclass(frozen=True, slots=True)
-class Kind:
-    """`component`: the only one that it can strike. `options`: those of a plan that only this kind has."""
-
-    component: str = ""
-    options: tuple[str, ...] = ()
-    kills: bool = False
-
-
-KINDS = {
-    "kill": Kind(kills=True),
-    "pause": Kind(),
-    "partition": Kind(options=("direction",)),
-    "slow-network": Kind(options=("delay",)),
-    "slow-disk": Kind("store", ("delay",)),
-    "full-disk": Kind("store"),
-    "clock": Kind(options=("offset",)),
-    "node-loss": Kind("node", kills=True),
-    "dns": Kind("node", ("mode",)),
-    POD_KILL: Kind(options=("namespace",)),
-}
-
-
-@dataclass(frozen=True, slots=True)
 class Fault:
+    """One fault, with the values of its options."""
+
     kind: str
     delay_s: float = 0.0
     offset_s: float = 0.0
@@ -46,23 +30,85 @@ class Fault:
     mode: str = "fail"
 
     def hooks(self) -> dict[str, Any]:
-        """What a process is told: arguments of `store.component.faults.Faults`."""
-        by_kind: dict[str, dict[str, Any]] = {
-            "partition": {"deaf": self.direction != "out", "mute": self.direction != "in"},
-            "node-loss": {"deaf": True, "mute": True},
-            "slow-network": {"delay_s": self.delay_s},
-            "slow-disk": {"sync_delay_s": self.delay_s},
-            "full-disk": {"disk_error": errno.ENOSPC},
-            "clock": {"clock_ahead_s": self.offset_s},
-            "dns": {"dns": self.mode},
-        }
-        return {name: value for name, value in by_kind.get(self.kind, {}).items() if value}
+        """Return what the process is told: arguments of `store.component.faults.Faults`."""
+        return {name: value for name, value in KINDS[self.kind].hooks(self).items() if value}
 
     def __str__(self) -> str:
         details = [
             f"{self.delay_s * 1000:.0f} ms" if self.delay_s else "",
             f"{self.offset_s:+.0f} s" if self.offset_s else "",
             self.direction if self.direction != "both" else "",
-            self.mode if self.kind == "dns" else "",
+            self.mode if self.kind in KINDS and "mode" in KINDS[self.kind].options else "",
         ]
         return self.kind + "".join(f" ({each})" for each in details if each)
+
+
+@dataclass(frozen=True, slots=True)
+class Kind:
+    component: str = ""  # the only one that it can strike
+    options: tuple[str, ...] = ()  # of `OPTIONS`
+    kills: bool = False  # the process is killed, and not restarted while the fault lasts
+    help: str = ""
+    pauses: bool = False
+    ends_pods: bool = False
+    hooks: Callable[[Fault], dict[str, Any]] = lambda _: {}
+    usual: tuple[str, ...] = ("",)  # its targets in the default plan; "": any that fits
+
+
+OPTIONS = {  # as the help text shows them; a range is the default
+    "direction": "|".join(DIRECTIONS),
+    "delay": "50ms..400ms",
+    "offset": "-10m..10m",
+    "mode": "|".join(DNS_MODES),
+    "namespace": "default",
+}
+KINDS = {
+    "kill": Kind(
+        help="the process is killed, and stays away",
+        kills=True,
+        usual=("store leader", "apiserver", "controller-manager leader", "scheduler leader", "node"),
+    ),
+    "pause": Kind(help="the process is frozen", pauses=True, usual=("store leader", "apiserver")),
+    "partition": Kind(
+        help="the process is cut off; a node with its pods",
+        options=("direction",),
+        hooks=lambda fault: {"deaf": fault.direction != "out", "mute": fault.direction != "in"},
+        usual=("store leader", "node", ""),
+    ),
+    "slow-network": Kind(
+        help="what it receives is late; a node with its pods",
+        options=("delay",),
+        hooks=lambda fault: {"delay_s": fault.delay_s},
+        usual=("store", "node"),
+    ),
+    "slow-disk": Kind(
+        help="every fsync of a store member takes longer",
+        component="store",
+        options=("delay",),
+        hooks=lambda fault: {"sync_delay_s": fault.delay_s},
+    ),
+    "full-disk": Kind(
+        help="every write of a store member fails",
+        component="store",
+        hooks=lambda _: {"disk_error": errno.ENOSPC},
+    ),
+    "clock": Kind(
+        help="its wall clock jumps",
+        options=("offset",),
+        hooks=lambda fault: {"clock_ahead_s": fault.offset_s},
+    ),
+    "node-loss": Kind(
+        help="a node loses its power, with all its pods",
+        component="node",
+        kills=True,
+        ends_pods=True,
+        hooks=lambda _: {"deaf": True, "mute": True},
+    ),
+    "dns": Kind(
+        help="the DNS server of a node fails",
+        component="node",
+        options=("mode",),
+        hooks=lambda fault: {"dns": fault.mode},
+    ),
+    POD_KILL: Kind(help="pods are deleted without a grace period", options=("namespace",), usual=()),
+}

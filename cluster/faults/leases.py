@@ -146,11 +146,11 @@ class Leases:
                 raise ClusterError(f"{name} has the fault {kind} already; `balsa chaos heal` ends it")
 
     def _strike(self, name: str, kind: str) -> None:
-        if kind == "pause":
+        if KINDS[kind].pauses:
             self._signal(name, "SIGSTOP")
         elif KINDS[kind].kills:
             self._signal(name, "SIGKILL")
-        if kind == "node-loss":
+        if KINDS[kind].ends_pods:
             end_pods(self._home.nodes / name)
 
     def _end(self, lease: Lease) -> None:
@@ -162,7 +162,7 @@ class Leases:
             if (child := self._children().get(name)) is None:
                 continue
             child.due, child.delay_s = child.down_until, 0.0  # its crashes were not its own doing
-            if lease.fault.kind == "pause" and child.pid:
+            if KINDS[lease.fault.kind].pauses and child.pid:
                 self._signal(name, "SIGCONT")
         log.info("fault ends", id=lease.id, fault=str(lease.fault), processes=",".join(lease.processes))
 

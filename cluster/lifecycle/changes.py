@@ -1,21 +1,20 @@
-"""What `balsa up` changes on a cluster that is there: what is typed counts, all else stays as it was stored."""
+"""What `balsa up` changes on an existing cluster: what is typed counts, and all else stays as stored. Pure."""
 
 from __future__ import annotations
 
-import dataclasses
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from cluster.cluster_spec import Bounds, ClusterSpec, IpFamily
-from cluster.components import COMPONENTS
+from cluster import settings
+from cluster.cluster_spec import ClusterSpec
 from cluster.errors import ClusterError
-from cluster.home import HOME_VARIABLE
 
 
 @dataclass(frozen=True, slots=True)
 class ChangeRequest:
-    """What was typed: `chosen` by setting; `reset`: settings and COMPONENT=--FLAG that return to their defaults."""
+    """`chosen` has values by the key of their setting. `reset` has keys and COMPONENT=--FLAG, which return to their
+    defaults."""
 
     chosen: Mapping[str, Any]
     reset: tuple[str, ...] = ()
@@ -23,57 +22,31 @@ class ChangeRequest:
 
 
 def apply(spec: ClusterSpec, wish: ChangeRequest) -> ClusterSpec:
-    """Flags replace stored ones of the same name. A port that is reset is missing in the answer, until a free one
-    is found. Raises ClusterError."""
-    chosen = wish.chosen
-    defaults = {each.count.setting: each.count.default for each in COMPONENTS.values()}
-    numbers: dict[str, int | Bounds] = {}
-    ports = dict(spec.ports)
-    flags = {component: list(given) for component, given in spec.flags.items()}
+    """Return the changed specification. Raises ClusterError for a change that an existing cluster cannot make."""
+    changed = spec
     for name in wish.reset:
         component, _, flag = name.partition("=")
-        if flag:
-            flags[component] = [each for each in flags.get(component, []) if _name(each) != _name(flag)]
-        elif name == "port":
-            ports.pop("apiserver", None)
-        else:
-            numbers[name] = defaults[name]
-    numbers |= {name: value for name, value in chosen.items() if name in defaults}
-    if "port" in chosen:
-        ports["apiserver"] = chosen["port"]
-    for component, given in chosen.get("flags", {}).items():
-        names = {_name(flag) for flag in given}
-        flags[component] = [each for each in flags.get(component, []) if _name(each) not in names] + given
-    network = chosen.get("network", spec.network)
-    flags = {component: given for component, given in flags.items() if given}
-    if network != spec.network:  # its addresses follow from it
-        raise ClusterError(
-            f"the kind of network of an existing cluster cannot be changed: it is {spec.network}; nothing was "
-            f"changed. To create another cluster beside it, set {HOME_VARIABLE} to a new directory"
-        )
-    ip_family = chosen.get("ip_family", spec.ip_family)
-    if (spec.ip_family, ip_family) == (IpFamily.DUAL, IpFamily.IPV4):
-        raise ClusterError(
-            "a cluster that has IPv4 and IPv6 keeps both: services have addresses of both; nothing was changed"
-        )
-    return dataclasses.replace(spec.with_numbers(numbers), ports=ports, flags=flags, ip_family=ip_family)
+        changed = changed.without_flags(component, [flag]) if flag else settings.apply(changed, {name: None})
+    changed = settings.apply(changed, wish.chosen)
+    for setting, old, new in _changed_settings(spec, changed):
+        if why := setting.refusal(old, new):
+            raise ClusterError(why)
+    return changed
 
 
 def differences(before: ClusterSpec, after: ClusterSpec) -> Iterator[str]:
-    """One line for each, as a person reads it."""
-    for name in after.counts:
-        if (old := before.bounds(name)) != (new := after.bounds(name)):
-            yield f"{name.replace('_', ' ')}: {old} → {new}"
-    if before.ip_family != after.ip_family:
-        yield f"IP families: {before.ip_family} → {after.ip_family}"
-    old_port, port = before.ports["apiserver"], after.ports.get("apiserver", "a free port")
-    if old_port != port:
-        yield f"port of the apiserver: {old_port} → {port}"
-    for component in sorted({*before.flags, *after.flags}):
-        old_flags, flags = before.flags.get(component, []), after.flags.get(component, [])
-        if old_flags != flags:
-            yield f"flags of {component}: {' '.join(old_flags) or 'none'} → {' '.join(flags) or 'none'}"
+    """Describe each change in one line."""
+    for setting, old, new in _changed_settings(before, after):
+        yield f"{setting.name}: {old} → {new}"
+    defaults = dict.fromkeys(settings.by_key())
+    old_flags, new_flags = (settings.apply(each, defaults).flags for each in (before, after))
+    for component in sorted({*old_flags, *new_flags}):
+        old, new = (" ".join(each.get(component, [])) or "none" for each in (old_flags, new_flags))
+        if old != new:
+            yield f"flags of {component}: {old} → {new}"
 
 
-def _name(flag: str) -> str:
-    return flag.partition("=")[0]
+def _changed_settings(before: ClusterSpec, after: ClusterSpec) -> Iterator[tuple[settings.Setting, Any, Any]]:
+    for setting in settings.by_key().values():
+        if (old := setting.get(before)) != (new := setting.get(after)):
+            yield setting, old, new

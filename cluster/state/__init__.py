@@ -1,6 +1,5 @@
 """The files of a cluster's state directory; `cluster.home` has their paths.
 
-settings     every setting of `balsa up`, declared once
 spec_file    cluster.json and components.json, with their formats
 layout       which files are Balsa's, so that no others are deleted
 pki          certificates; `kubeconfigs`: the files that use them

@@ -26,7 +26,8 @@ import msgspec
 import orjson
 
 from certs.files import write_atomic
-from cluster.cluster_spec import ClusterSpec, IpFamily
+from cluster import settings
+from cluster.cluster_spec import ClusterSpec
 from cluster.components import COMPONENTS
 from cluster.errors import NotRunning, StateDamaged, StateNewer
 from cluster.home import Home
@@ -43,11 +44,27 @@ FIRST_COMPONENTS = ("store", "apiserver", "scheduler", "controller-manager", "no
 _FIRST_PORT = re.compile(
     r"apiserver|store-\d+/(client|peer)|(scheduler|controller-manager|node)-\d+|hollow-nodes"
 )
+# The other fields that cluster.json has. Any further field of `ClusterSpec` goes to components.json.
+FIRST_FIELDS = ("network", "service_cidr", "cluster_cidr", "node_port_range")
+_DIVIDED = ("counts", "ports", "flags")
+_LATER_FIELDS = tuple(
+    each.name
+    for each in dataclasses.fields(ClusterSpec)
+    if each.name not in ("token", *FIRST_FIELDS, *_DIVIDED)
+)
+
+
+def create(**chosen: Any) -> ClusterSpec:
+    """Make the specification of a new cluster, on ports that are free now. `chosen` has settings by their keys,
+    `flags`, and address ranges."""
+    known = {"flags", *settings.by_key()}
+    ranges = {name: chosen.pop(name) for name in list(chosen) if name not in known}
+    return completed(settings.apply(ClusterSpec(token=secrets.token_hex(8), **ranges), chosen))
 
 
 def write(home: Home, spec: ClusterSpec) -> None:
     first, later = _documents(spec)
-    if any(later[part] for part in ("counts", "ports", "flags", "joining", "at_most", "ip_family")):
+    if any(value for name, value in later.items() if name != "format"):
         _write(home.components, later)
     else:
         home.components.unlink(missing_ok=True)
@@ -60,14 +77,15 @@ def keep_copy(home: Home, spec: ClusterSpec) -> None:
 
 
 def _documents(spec: ClusterSpec) -> tuple[dict[str, Any], dict[str, Any]]:
-    """Of cluster.json and components.json."""
-    first: dict[str, Any] = {"format": FORMAT, "token": spec.token}
-    first |= {name: spec.counts[name] for name in COUNTS}
-    for name in ("network", "service_cidr", "cluster_cidr", "node_port_range"):
-        first[name] = getattr(spec, name)
-    later: dict[str, Any] = {"format": COMPONENTS_FORMAT, "joining": spec.joining, "at_most": spec.at_most}
-    later["counts"] = {name: count for name, count in spec.counts.items() if name not in COUNTS}
-    later["ip_family"] = spec.ip_family if spec.ip_family != IpFamily.IPV4 else ""
+    """Divide a specification between cluster.json and components.json, which leaves out defaults."""
+    counts, later_counts = _divide(spec.counts, lambda name: name in COUNTS)
+    first: dict[str, Any] = {"format": FORMAT, "token": spec.token, **{name: counts[name] for name in COUNTS}}
+    first |= {name: getattr(spec, name) for name in FIRST_FIELDS}
+    later: dict[str, Any] = {"format": COMPONENTS_FORMAT, "counts": later_counts}
+    default = ClusterSpec()
+    later |= {
+        name: value for name in _LATER_FIELDS if (value := getattr(spec, name)) != getattr(default, name)
+    }
     first["ports"], later["ports"] = _divide(spec.ports, lambda name: bool(_FIRST_PORT.fullmatch(name)))
     first["flags"], later["flags"] = _divide(spec.flags, lambda name: name in FIRST_COMPONENTS)
     return first, later
@@ -83,32 +101,6 @@ def _write(path: Path, document: dict[str, Any]) -> None:
     data = orjson.dumps(document, option=orjson.OPT_INDENT_2)
     if not path.exists() or path.read_bytes() != data:
         write_atomic(path, data)
-
-
-@dataclasses.dataclass(frozen=True, slots=True)
-class _Later:
-    """components.json."""
-
-    format: int
-    counts: dict[str, int]
-    ports: dict[str, int]
-    flags: dict[str, list[str]]
-    joining: list[str] = dataclasses.field(default_factory=list)
-    at_most: dict[str, int] = dataclasses.field(default_factory=dict)
-    ip_family: str = ""
-
-
-def create(**chosen: Any) -> ClusterSpec:
-    """A new cluster, on ports that are free now. `chosen` overrides defaults; port=N is the apiserver's."""
-    port = chosen.pop("port", 0)
-    counts = {name: chosen.pop(name) for name in _settings() if name in chosen}
-    spec = ClusterSpec(token=secrets.token_hex(8), ports={"apiserver": port} if port else {}, **chosen)
-    return completed(spec.with_numbers(counts))
-
-
-def _settings() -> dict[str, int]:
-    """The counts that can be chosen, with their defaults."""
-    return {each.count.setting: each.count.default for each in COMPONENTS.values()}
 
 
 def load(home: Home) -> ClusterSpec | None:
@@ -133,24 +125,23 @@ def _with_later_components(home: Home, spec: ClusterSpec) -> ClusterSpec:
     if data is None:
         return spec
     try:
-        later = msgspec.json.decode(data, type=_Later)
+        if (written := msgspec.json.decode(data, type=_Versioned).format) > COMPONENTS_FORMAT:
+            raise _newer(home.components, written, COMPONENTS_FORMAT)
+        later = msgspec.json.decode(data, type=ClusterSpec)
     except msgspec.MsgspecError as error:
         raise StateDamaged(
             f"{home.components} is damaged ({error}); restore or delete this file. Without it, the "
             "components that it describes start with their defaults; the cluster's data are not "
             "affected"
         ) from error
-    if later.format > COMPONENTS_FORMAT:
-        raise _newer(home.components, later.format, COMPONENTS_FORMAT)
-    return dataclasses.replace(
-        spec,
-        counts={**later.counts, **spec.counts},
-        ports={**later.ports, **spec.ports},
-        flags={**later.flags, **spec.flags},
-        joining=later.joining,
-        at_most=later.at_most,
-        ip_family=later.ip_family or spec.ip_family,
-    )
+    fields = {name: {**getattr(later, name), **getattr(spec, name)} for name in _DIVIDED}
+    # Earlier releases wrote "" for a default.
+    fields |= {name: value for name in _LATER_FIELDS if (value := getattr(later, name)) != ""}
+    return dataclasses.replace(spec, **fields)
+
+
+class _Versioned(msgspec.Struct):
+    format: int
 
 
 def _read(path: Path) -> bytes | None:
@@ -182,12 +173,7 @@ def _refuse_newer(home: Home, document: dict[str, Any]) -> None:
     written = document.get("format")
     if isinstance(written, int) and written > FORMAT:
         raise _newer(home.spec, written, FORMAT)
-    known = {"format", *COUNTS, *(each.name for each in dataclasses.fields(ClusterSpec))} - {
-        "counts",
-        "joining",
-        "at_most",
-        "ip_family",
-    }
+    known = {"format", "token", "ports", "flags", *COUNTS, *FIRST_FIELDS}
     unknown = sorted(document.keys() - known)
     if unknown and written in READABLE:
         raise StateNewer(
@@ -219,13 +205,14 @@ def _way_back(home: Home) -> str:
 
 
 def completed(spec: ClusterSpec) -> ClusterSpec:
-    """With a count of every component, and a port for every door of every process."""
-    spec = dataclasses.replace(spec, counts={**_settings(), **spec.counts})
+    """With a count of every component, and a port for every listener of every process."""
+    defaults = {each.count.setting: each.count.default for each in COMPONENTS.values()}
+    spec = dataclasses.replace(spec, counts={**defaults, **spec.counts})
     wanted = {"apiserver": None} | {
-        door: None
+        listener: None
         for component in COMPONENTS.values()
         for process in component.processes(spec)
-        for door in component.ports(process)
+        for listener in component.ports(process)
     }
     missing = [name for name in wanted if name not in spec.ports]
     free = ports.free_ports(len(missing), besides=spec.ports.values())

@@ -109,7 +109,7 @@ def test_a_dry_run_says_what_the_start_would(nowhere: Path, capsys: pytest.Captu
     assert list(nowhere.iterdir()) == []
     cluster_in(nowhere)
     assert cli.main(["up", "--dry-run", "--network", "loopback"]) == 1
-    assert "the kind of network of an existing cluster cannot be changed" in capsys.readouterr().err
+    assert "the network mode of an existing cluster cannot be changed" in capsys.readouterr().err
 
 
 def test_a_directory_that_is_gone(

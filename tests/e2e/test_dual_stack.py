@@ -42,7 +42,7 @@ def dual(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Kubectl]:
             pytest.skip("pods share the host's loopback here")
         kubectl("run", "former", "--image=python:3", "--expose", "--port=80", "--", *SERVE)
         kubectl("wait", "pod/former", "--for=condition=Ready", "--timeout=30s")
-        assert "IP families: ipv4 → dual" in made.balsa("up", "--ip-family=dual")
+        assert "ip-family: ipv4 → dual" in made.balsa("up", "--ip-family=dual")
         kubectl("run", "web", "--image=python:3", "--", *SERVE)
         kubectl("run", "client", "--image=python:3", "--", "sleep", "600")
         kubectl("wait", "pod/web", "pod/client", "--for=condition=Ready", "--timeout=30s")

@@ -39,9 +39,9 @@ def stored(**chosen: object) -> ClusterSpec:
         pytest.param(ChangeRequest({"apiservers": Bounds(2, 2)}), [], id="bounds that are one number"),
         pytest.param(ChangeRequest({"ip_family": "ipv4"}), [], id="the same IP family"),
         pytest.param(
-            ChangeRequest({"ip_family": "dual"}), ["IP families: ipv4 → dual"], id="a second IP family"
+            ChangeRequest({"ip_family": "dual"}), ["ip-family: ipv4 → dual"], id="a second IP family"
         ),
-        pytest.param(ChangeRequest({"port": 20001}), ["port of the apiserver: 20000 → 20001"], id="port"),
+        pytest.param(ChangeRequest({"port": 20001}), ["port: 20000 → 20001"], id="port"),
         pytest.param(
             ChangeRequest({"flags": {"apiserver": ["--event-ttl=3h"]}}),
             ["flags of apiserver: --event-ttl=2h --v=4 → --v=4 --event-ttl=3h"],
@@ -55,7 +55,7 @@ def stored(**chosen: object) -> ClusterSpec:
         pytest.param(ChangeRequest({}, reset=("nodes",)), ["nodes: 2 → 3"], id="reset a number"),
         pytest.param(
             ChangeRequest({}, reset=("port",)),
-            ["port of the apiserver: 20000 → a free port"],
+            ["port: 20000 → a free port"],
             id="reset the port",
         ),
         pytest.param(
@@ -82,7 +82,7 @@ def test_bounds_are_stored_until_a_number_or_the_default_takes_their_place(home:
     assert changes.apply(spec, ChangeRequest({"apiservers": 4})).bounds("apiservers") == (4, 4)
     assert changes.apply(spec, ChangeRequest({}, reset=("apiservers",))).bounds("apiservers") == (2, 2)
     spec_file.write(home, stored())
-    assert json.loads(home.components.read_bytes())["at_most"] == {}
+    assert spec_file.load(home).at_most == {}
 
 
 def test_a_second_ip_family_stays(home: Home) -> None:
@@ -147,14 +147,6 @@ def test_a_dry_run_shows_the_changes_and_makes_none(home: Home, capsys: pytest.C
     assert lines[:2] == ["# nodes: 2 → 3", "# flags of node: --v=5 → none"]
     assert sum("--node-name=" in line for line in lines) == 3
     assert {path: path.read_bytes() for path in home.root.rglob("*") if path.is_file()} == before
-
-
-@pytest.mark.parametrize(("flag", "value"), [("--egress", "off"), ("--pull", "always")])
-def test_what_is_said_of_all_nodes_is_a_flag_of_each(
-    home: Home, flag: str, value: str, capsys: pytest.CaptureFixture[str]
-) -> None:
-    assert cli.main(["up", "--dry-run", flag, value]) == 0
-    assert capsys.readouterr().out.splitlines()[0] == f"# flags of node: --v=5 → --v=5 {flag}={value}"
 
 
 def test_a_node_with_data_stays_unless_that_may_go(home: Home) -> None:

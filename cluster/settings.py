@@ -1,0 +1,238 @@
+"""The settings of `balsa up`, each declared once in `SETTINGS`. Pure.
+
+A declaration gives the setting its flag and help text, its place in the stored specification, `--reset`, the line
+that reports a change, and the change itself: the supervisor restarts every process whose flags differ afterwards.
+Its class says where the value is kept:
+
+    ComponentFlag  as a flag of some components; this is the kind for a new setting
+    Field          as a field of `ClusterSpec`, for what the launcher itself has to know
+    Processes      as the number of a component's processes; each component declares its own
+    ApiPort        among the ports
+"""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass, replace
+from typing import Any
+
+from cluster.cluster_spec import Bounds, ClusterSpec, IpFamily, NetworkMode
+from cluster.components import COMPONENTS
+from cluster.components.component import Count
+from cluster.home import HOME_VARIABLE
+from node.images.interface import PullMode
+from node.network.egress.policy import Egress
+
+MAX_PORT = 65535
+
+
+@dataclass(frozen=True, kw_only=True)
+class Setting(ABC):
+    """`name` is its flag without the leading dashes. `default` is as the help text shows it.
+
+    `unavailable(value)` says why this machine cannot have a value, and `refusal(old, new)` why an existing cluster
+    cannot make a change; both return "" when there is no reason.
+    """
+
+    name: str
+    help: str
+    default: str
+    choices: Iterable[str] = ()
+    metavar: str = "VALUE"
+    unavailable: Callable[[Any], str] = lambda _: ""
+    refusal: Callable[[Any, Any], str] = lambda _old, _new: ""
+
+    @property
+    def key(self) -> str:
+        return self.name.replace("-", "_")
+
+    def parse(self, text: str) -> Any:
+        """Convert what was typed. Raises ValueError."""
+        if self.choices and text not in (known := [str(each) for each in self.choices]):
+            raise ValueError(f"invalid choice: {text!r} (choose from {', '.join(known)})")
+        return text
+
+    @abstractmethod
+    def get(self, spec: ClusterSpec) -> Any:
+        """Return the value that a cluster has."""
+
+    @abstractmethod
+    def put(self, spec: ClusterSpec, value: Any) -> ClusterSpec:
+        """Return the specification with this value; None stands for the default."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class ComponentFlag(Setting):
+    components: tuple[str, ...]
+    flag: str = ""  # where the components call it otherwise
+
+    def get(self, spec: ClusterSpec) -> str:
+        given = (each.partition("=") for each in reversed(spec.flags.get(self.components[0], [])))
+        return next((value for name, _, value in given if name == self._flag()), self.default)
+
+    def put(self, spec: ClusterSpec, value: str | None) -> ClusterSpec:
+        for component in self.components:
+            spec = spec.without_flags(component, [self._flag()])
+            if value is not None:
+                spec = spec.with_flags(component, [f"{self._flag()}={value}"])
+        return spec
+
+    def _flag(self) -> str:
+        return self.flag or f"--{self.name}"
+
+
+@dataclass(frozen=True, kw_only=True)
+class Field(Setting):
+    def get(self, spec: ClusterSpec) -> Any:
+        return getattr(spec, self.key)
+
+    def put(self, spec: ClusterSpec, value: Any) -> ClusterSpec:
+        return replace(spec, **{self.key: self.get(ClusterSpec()) if value is None else value})
+
+
+@dataclass(frozen=True, kw_only=True)
+class Processes(Setting):
+    count: Count
+
+    def parse(self, text: str) -> int | Bounds:
+        return (_bounds if self.count.by_load else _number)(text, self.count.fewest, self.count.most)
+
+    def get(self, spec: ClusterSpec) -> Bounds:
+        return spec.bounds(self.key)
+
+    def put(self, spec: ClusterSpec, value: int | Bounds | None) -> ClusterSpec:
+        return spec.with_numbers({self.key: self.count.default if value is None else value})
+
+
+@dataclass(frozen=True, kw_only=True)
+class ApiPort(Setting):
+    def parse(self, text: str) -> int:
+        return _number(text, 1, MAX_PORT)
+
+    def get(self, spec: ClusterSpec) -> int | str:
+        return spec.ports.get("apiserver", self.default)
+
+    def put(self, spec: ClusterSpec, value: int | None) -> ClusterSpec:
+        """The default is no entry, until `spec_file.completed` finds a free port."""
+        others = {name: port for name, port in spec.ports.items() if name != "apiserver"}
+        return replace(spec, ports={"apiserver": value, **others} if value else others)
+
+
+def _network_refusal(old: str, _: str) -> str:
+    """Its addresses follow from it."""
+    return (
+        f"the network mode of an existing cluster cannot be changed: it is {old}; nothing was changed. "
+        f"To create another cluster beside it, set {HOME_VARIABLE} to a new directory"
+    )
+
+
+def _ip_family_refusal(old: str, _: str) -> str:
+    if old != IpFamily.DUAL:
+        return ""
+    return "a dual-stack cluster keeps both: its services have IPv4 and IPv6 addresses; nothing was changed"
+
+
+def _runtime_unavailable(runtime: str) -> str:
+    if runtime != "containerd":
+        return ""
+    from node.runtime.cri.containerd import local  # few need it
+
+    return local.obstacle()
+
+
+SETTINGS: list[Setting] = [
+    ApiPort(name="port", metavar="PORT", default="a free port", help="port of the API server on 127.0.0.1"),
+    Field(
+        name="network",
+        choices=NetworkMode,
+        default=NetworkMode.AUTO,
+        help="how pods get addresses: in network namespaces (netns), on the loopback interface, or netns "
+        "where the machine allows it (auto)",
+        refusal=_network_refusal,
+    ),
+    Field(
+        name="ip-family",
+        choices=IpFamily,
+        default=IpFamily.IPV4,
+        help="addresses of nodes, pods and services: IPv4 only, or dual-stack, which a cluster can also get later",
+        refusal=_ip_family_refusal,
+    ),
+    ComponentFlag(
+        name="runtime",
+        components=("node",),
+        flag="--container-runtime",
+        choices=("process", "containerd"),
+        default="process",
+        help="container runtime: Balsa's own, or one containerd for each node, which needs root",
+        unavailable=_runtime_unavailable,
+    ),
+    ComponentFlag(
+        name="pull",
+        components=("node",),
+        choices=PullMode,
+        default=PullMode.AUTO,
+        help="auto: pull images, and run this machine's programs when no registry can be reached; "
+        "always: pull images, and fail otherwise; off: pull nothing, and run this machine's programs",
+    ),
+    ComponentFlag(
+        name="egress",
+        components=("node",),
+        choices=Egress,
+        default=Egress.ON,
+        help="what pods reach outside the cluster: what this machine reaches (on), nothing (off), or also the "
+        "metadata services of cloud machines at 169.254.0.0/16 (all)",
+    ),
+    ComponentFlag(
+        name="proxy-mode",
+        components=("node",),
+        choices=("nftables", "userspace"),
+        default="nftables, where the kernel has it",
+        help="how the service proxy forwards connections: by DNAT in the kernel, which keeps the client's "
+        "address, or through each node's agent",
+    ),
+]
+
+
+def by_key() -> dict[str, Setting]:
+    """Return all settings, the numbers of processes first."""
+    counts = [_processes(component.count) for component in COMPONENTS.values()]
+    return {each.key: each for each in (*counts, *SETTINGS)}
+
+
+def _processes(count: Count) -> Processes:
+    text = count.help or f"number of {count.setting.replace('_', ' ')}"
+    text += ", or two bounds such as 2..4 between which it follows the load" if count.by_load else ""
+    name = count.setting.replace("_", "-")
+    return Processes(name=name, help=text, default=str(count.default), metavar="N", count=count)
+
+
+def _number(text: str, fewest: int, most: int) -> int:
+    if not (text.isascii() and text.isdigit() and fewest <= int(text) <= most):
+        raise ValueError(f"{text!r} is not a number from {fewest} to {most}")
+    return int(text)
+
+
+def _bounds(text: str, fewest: int, most: int) -> Bounds:
+    """Parse a number, or two with dots between them."""
+    lower, dots, upper = text.partition("..")
+    if not dots:
+        return Bounds(*[_number(text, fewest, most)] * 2)
+    try:
+        bounds = Bounds(_number(lower, fewest, most), _number(upper, fewest, most))
+    except ValueError:
+        raise ValueError(f"{text!r} is not two numbers from {fewest} to {most}, such as 2..4") from None
+    if bounds.fewest > bounds.most:
+        raise ValueError(f"{text!r} begins with the larger number; try {upper}..{lower}")
+    return bounds
+
+
+def apply(spec: ClusterSpec, chosen: Mapping[str, Any]) -> ClusterSpec:
+    """Put values into a specification, by key. `flags` has further flags by component, which come last."""
+    known = by_key()
+    for key, value in chosen.items():
+        if key != "flags":
+            spec = known[key].put(spec, value)
+    for component, flags in chosen.get("flags", {}).items():
+        spec = spec.without_flags(component, flags).with_flags(component, flags)
+    return spec

@@ -1,0 +1,96 @@
+"""Everything about a setting of `balsa up` follows from its one declaration."""
+
+import json
+
+import pytest
+
+from cluster import cli, settings
+from cluster.components import plan
+from cluster.home import Home
+from cluster.lifecycle import changes
+from cluster.lifecycle.changes import ChangeRequest
+from cluster.state import spec_file
+
+CHANGED = {
+    "nodes": "5",
+    "apiservers": "3..4",
+    "port": "20001",
+    "runtime": "containerd",
+    "pull": "always",
+    "egress": "off",
+    "proxy_mode": "userspace",
+}
+
+
+@pytest.fixture
+def home(tmp_path, monkeypatch):
+    made = Home(tmp_path / "home")
+    made.create()
+    spec_file.write(made, spec_file.create())
+    monkeypatch.setenv("BALSA_HOME", str(made.root))
+    return made
+
+
+def dry_run(capsys, *words):
+    status = cli.main(["up", "--dry-run", *words])
+    said = capsys.readouterr()
+    return status, said.out.splitlines(), said.err
+
+
+@pytest.mark.parametrize(("key", "text"), CHANGED.items())
+def test_a_setting_is_stored_and_reset(home, capsys, key, text):
+    setting = settings.by_key()[key]
+    spec = changes.apply(spec_file.load(home), ChangeRequest({key: setting.parse(text)}))
+    spec_file.write(home, spec)
+    assert str(setting.get(spec_file.load(home))) == text
+    status, lines, _ = dry_run(capsys, "--reset", setting.name)
+    assert status == 0
+    assert lines[0].startswith(f"# {setting.name}: {text} → ")
+    assert not lines[1].startswith("# flags")
+
+
+def test_a_new_setting_needs_nothing_but_its_declaration(home, capsys, monkeypatch):
+    verbosity = settings.ComponentFlag(
+        name="verbosity", components=("scheduler", "node"), flag="--v", default="2", help="detail of logs"
+    )
+    monkeypatch.setattr(settings, "SETTINGS", [*settings.SETTINGS, verbosity])
+    with pytest.raises(SystemExit):
+        cli.main(["up", "--help"])
+    assert "detail of logs (default: 2)" in capsys.readouterr().out
+    assert dry_run(capsys, "--verbosity", "5")[1][0] == "# verbosity: 2 → 5"
+    before = spec_file.load(home)
+    spec_file.write(home, changes.apply(before, ChangeRequest({"verbosity": "5"})))
+    pairs = zip(plan.preview(before, home), plan.preview(spec_file.load(home), home), strict=True)
+    assert {new.component for old, new in pairs if old != new} == {"scheduler", "node"}
+    assert dry_run(capsys, "--reset", "verbosity")[1][0] == "# verbosity: 5 → 2"
+
+
+def test_a_flag_of_the_component_is_the_same_setting(home, capsys):
+    assert dry_run(capsys, "--flag", "node=--egress=off")[1][0] == "# egress: on → off"
+
+
+def test_a_reset_that_a_cluster_cannot_make_is_refused(home, capsys):
+    spec_file.write(home, spec_file.create(ip_family="dual"))
+    status, _, said = dry_run(capsys, "--reset", "ip-family")
+    assert status == 1
+    assert "keeps both" in said
+
+
+@pytest.mark.parametrize(
+    ("words", "said"),
+    [
+        (["--reset", "egres"], "nor one of the settings stores, "),
+        (["--egress", "of"], "invalid choice: 'of' (choose from "),
+        (["--apiservers", "4..2"], "try 2..4"),
+    ],
+)
+def test_what_is_no_value_is_wrong_usage(home, capsys, words, said):
+    with pytest.raises(SystemExit, match="2"):
+        cli.main(["up", *words])
+    assert said in capsys.readouterr().err
+
+
+def test_the_empty_text_of_earlier_releases_is_the_default(home):
+    document = json.loads(home.components.read_bytes())
+    home.components.write_text(json.dumps({**document, "ip_family": "", "joining": [], "at_most": {}}))
+    assert spec_file.load(home).ip_family == "ipv4"
