@@ -6,6 +6,7 @@ may have leading zeros, an e-mail address a name before it, a duration any words
 
 from __future__ import annotations
 
+import contextlib
 import ipaddress
 import re
 from collections.abc import Callable, Mapping
@@ -13,6 +14,7 @@ from datetime import date
 
 from control_plane.api import patterns
 from control_plane.api.uris import is_request_uri
+from store.component import durations
 
 Check = Callable[[str], bool]
 
@@ -28,7 +30,6 @@ _HOSTNAME = f"^(?:{_ONE_LABEL}|{_SEVERAL_LABELS})$"
 
 _TIME = re.compile(r"([0-9]{2}):([0-9]{2}):([0-9]{2})(.[0-9]+)?(z|[+-][0-9]{2}:[0-9]{2})")
 _DATE = re.compile(r"\d{4}-\d\d-\d\d", re.ASCII)
-_DURATION = re.compile(r"[+-]?(?:0|(?:(?:\d+(?:\.\d*)?|\.\d+)(?:ns|us|µs|μs|ms|s|m|h))+)", re.ASCII)
 _COUNTED = re.compile(r"\d+\s*([A-Za-zµ]+)", re.ASCII)
 _UNITS = {"ns", "us", "µs", "ms", "s", "m", "h", "hr", "d", "w", "wk"}
 _LONG_UNITS = ("nano", "micro", "milli", "sec", "min", "hour", "day", "week")
@@ -78,7 +79,8 @@ def _is_datetime(text: str) -> bool:
 
 def _is_duration(text: str) -> bool:
     """Go's durations (`1h30m`), or counted words (`3 days`) among any others."""
-    if _DURATION.fullmatch(text):
+    with contextlib.suppress(ValueError):
+        durations.parse_ns(text)
         return True
     units = [unit.lower() for unit in _COUNTED.findall(text)]
     return any(unit in _UNITS or unit.startswith(_LONG_UNITS) for unit in units)

@@ -13,8 +13,9 @@ from datetime import UTC, datetime, timedelta
 from functools import lru_cache
 from typing import Any
 
-from control_plane.api import durations, raw_json
+from control_plane.api import raw_json
 from control_plane.api.meta import written
+from store.component import durations
 
 Fields = dict[str, Any]
 

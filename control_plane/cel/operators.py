@@ -6,7 +6,6 @@ import math
 from collections.abc import Sequence
 from typing import Any
 
-from control_plane.api.durations import MAX_NS
 from control_plane.cel.errors import EvaluationError
 from control_plane.cel.types import (
     BOOL,
@@ -35,6 +34,7 @@ from control_plane.cel.values import (
     TypeValue,
     Uint,
 )
+from store.component.durations import MAX_NS
 
 NO_OVERLOAD = "no such overload"
 ABSENT: Any = object()

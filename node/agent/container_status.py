@@ -10,6 +10,7 @@ from node.agent import resize, restart, settling, times
 from node.agent.pod_spec import Obj, Role, full_name, init_containers
 from node.agent.view import Problem, View, has_exited, is_running
 from node.runtime.interface import ContainerState, ContainerStatus
+from store.component import durations
 
 GONE_EXIT_CODE = 137
 GONE_REASON = "ContainerStatusUnknown"
@@ -119,7 +120,7 @@ def _waiting_to_restart(view: View, container: Obj, ended: ContainerStatus) -> O
         return _problem(view, problem)
     if view.now_s >= restart.restart_at_s(view, ended) or not restart.waiting_s(view, ended):
         return {"waiting": RESET} if view.is_of_old_round(ended) else None
-    wait = restart.go_duration(restart.waiting_s(view, ended))
+    wait = durations.written_s(restart.waiting_s(view, ended))
     message = f"back-off {wait} restarting failed container={container['name']} pod={full_name(view.pod)}"
     return {"waiting": {"reason": "CrashLoopBackOff", "message": message}}
 

@@ -19,6 +19,7 @@ from node.agent.pod_spec import Obj, namespace, uid
 from node.agent.references import Ref
 from node.images.interface import PullRequest
 from node.runtime.interface import ImageError, ImageStatus, Runtime
+from store.component import durations
 
 ALWAYS, NEVER = "Always", "Never"
 LOOK_INTERVAL_S = 1.0
@@ -69,7 +70,8 @@ class _Pull:
             self._warn_of_host(status.instead)
         elif self.seconds is not None:
             whole_s = self.parts.clock.monotonic() - self.began_s
-            took = f"{go_duration(min(self.seconds, whole_s))} ({go_duration(whole_s)} including waiting)"
+            pulled, whole = durations.written_s(min(self.seconds, whole_s)), durations.written_s(whole_s)
+            took = f"{pulled} ({whole} including waiting)"
             size = f"Image size: {status.size_bytes} bytes."
             self._tell("Pulled", f'Successfully pulled image "{self.image}" in {took}. {size}')
         else:
@@ -163,14 +165,3 @@ def needed(pod: Obj, container: Obj, handler: str) -> Iterator[Wanted]:
             yield Wanted(source.get("reference", ""), source.get("pullPolicy", ""), False, handler)
     policy = container.get("imagePullPolicy", "")
     yield Wanted(container.get("image", ""), policy, bool(container.get("command")), handler)
-
-
-def go_duration(seconds: float) -> str:
-    """To the millisecond, as Go prints it: 743ms, 2.1s, 1m2.5s."""
-    milliseconds = int(seconds * 1000)
-    if milliseconds < 1000:
-        return f"{milliseconds}ms"
-    minutes, rest = divmod(milliseconds, 60_000)
-    text = f"{rest / 1000:.3f}".rstrip("0").rstrip(".") + "s"
-    hours, minutes = divmod(minutes, 60)
-    return (f"{hours}h" if hours else "") + (f"{minutes}m" if minutes or hours else "") + text

@@ -71,9 +71,3 @@ def next_backoff_s(view: View, ended: ContainerStatus | None) -> int:
         return 0
     carried = _carried_s(view, ended)
     return min(carried * 2, MAX_BACKOFF_S) if carried else INITIAL_BACKOFF_S
-
-
-def go_duration(seconds: int) -> str:
-    """As Go prints it in "back-off 2m40s restarting failed container"."""
-    minutes, rest = divmod(seconds, 60)
-    return f"{minutes}m{rest}s" if minutes else f"{rest}s"

@@ -5,14 +5,14 @@ file that `--config` names. The command line wins; an unknown key in the file is
 from __future__ import annotations
 
 import argparse
-import re
+import contextlib
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
 import yaml
 
-from store.component import yaml_text
+from store.component import durations, yaml_text
 
 
 class _Formatter(argparse.ArgumentDefaultsHelpFormatter):
@@ -92,17 +92,12 @@ def parse_bool(text: str) -> bool:
     raise argparse.ArgumentTypeError(f"{text!r} is neither true nor false")
 
 
-_UNITS_S = {"ns": 1e-9, "us": 1e-6, "ms": 1e-3, "s": 1.0, "m": 60.0, "h": 3600.0}
-
-
 def parse_duration(text: str) -> float:
-    """A Go duration ("1m30s", "500ms") in seconds; a bare 0 too."""
-    if text == "0":
-        return 0.0
-    if not re.fullmatch(r"(\d+(\.\d+)?(ns|us|ms|s|m|h))+", text):
-        raise argparse.ArgumentTypeError(f"{text!r} is not a duration such as 10s or 1m30s")
-    pieces = re.findall(r"(\d+(?:\.\d+)?)(ns|us|ms|s|m|h)", text)
-    return sum(float(number) * _UNITS_S[unit] for number, unit in pieces)
+    """Parse a Go duration ("1m30s", ".5s") that is not negative, into seconds."""
+    with contextlib.suppress(ValueError):
+        if (ns := durations.parse_ns(text)) >= 0:
+            return ns / 1e9
+    raise argparse.ArgumentTypeError(f"{text!r} is not a duration such as 10s or 1m30s")
 
 
 def _text(value: Any) -> str:

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from zoneinfo import ZoneInfo
 
-from control_plane.api import durations, errors
+from control_plane.api import errors
+from store.component import durations
 
 _RANGES = ((0, 59), (0, 23), (1, 31), (1, 12), (0, 6))
 

@@ -12,8 +12,9 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from control_plane.api import durations, meta
+from control_plane.api import meta
 from control_plane.client.types import Obj
+from store.component import durations
 
 PREFIX = "scheduling.balsa.dev/"
 GROUP, MIN_MEMBER, GROUP_TIMEOUT = PREFIX + "group", PREFIX + "min-member", PREFIX + "group-timeout"

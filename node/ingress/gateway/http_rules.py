@@ -24,11 +24,10 @@ from node.ingress.routes import (
 )
 from node.ingress.routes import Condition as Wanted
 from node.ingress.routes import Kind as PathKind
+from store.component import durations
 
 PATH_KINDS = {"Exact": PathKind.EXACT, "PathPrefix": PathKind.PREFIX, "RegularExpression": PathKind.PATTERN}
 EVERYTHING: Mapping[str, Any] = {}
-_DURATION = re.compile(r"(\d+)(h|ms|m|s)")
-_SECONDS = {"h": 3600.0, "m": 60.0, "s": 1.0, "ms": 0.001}
 _OWN_HEADERS = frozenset(("connection", "content-length", "transfer-encoding", "upgrade", "host"))
 
 Object = dict[str, Any]
@@ -218,4 +217,7 @@ def _redirect(wanted: Object) -> Redirect:
 def _timeout_s(timeouts: Object) -> float:
     """0: the usual one."""
     text = timeouts.get("request") or timeouts.get("backendRequest") or ""
-    return sum(int(number) * _SECONDS[unit] for number, unit in _DURATION.findall(text))
+    try:
+        return max(0, durations.parse_ns(text)) / 1e9
+    except ValueError:
+        return 0

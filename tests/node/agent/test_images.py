@@ -179,11 +179,3 @@ async def test_pull_secrets(world: World, secret: Obj | None, expected: list[Obj
     world.run(pod)
     await eventually(lambda: world.phase(pod) == "Running")
     assert [request.secrets for _, request in world.runtime.pulls] == [expected]
-
-
-@pytest.mark.parametrize(
-    ("seconds", "text"),
-    [(0.0004, "0ms"), (0.743, "743ms"), (2.1, "2.1s"), (10, "10s"), (62.5, "1m2.5s"), (3600, "1h0m0s")],
-)
-def test_durations_as_go_prints_them(seconds: float, text: str) -> None:
-    assert image_pulls.go_duration(seconds) == text

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
+import json
 import re
-
-from control_plane.api import errors
 
 MAX_NS = (1 << 63) - 1
 UNITS_NS = {
@@ -21,18 +20,22 @@ _PART = re.compile(r"(?:(\d+)(?:\.(\d*))?|\.(\d+))(h|ms|m|s|us|µs|μs|ns)", re.
 
 
 def parse_ns(text: str) -> int:
-    """Raises ValueError, in Go's words."""
+    """Parse as `time.ParseDuration` does. Raises ValueError, in Go's words."""
     negative = text.startswith("-")
     rest = text[1:] if negative or text.startswith("+") else text
     if rest == "0":
         return 0
     parts = list(_PART.finditer(rest))
     if not parts or "".join(part[0] for part in parts) != rest:
-        raise ValueError(f"time: invalid duration {errors.quote(text)}")
+        raise _invalid(text)
     total = sum(_nanos(part) for part in parts)
     if total > MAX_NS + negative:
-        raise ValueError(f"time: invalid duration {errors.quote(text)}")
+        raise _invalid(text)
     return -total if negative else total
+
+
+def _invalid(text: str) -> ValueError:
+    return ValueError(f"time: invalid duration {json.dumps(text, ensure_ascii=False)}")
 
 
 def _nanos(part: re.Match[str]) -> int:
@@ -41,7 +44,13 @@ def _nanos(part: re.Match[str]) -> int:
     return whole * unit + (int(fraction) * unit // 10 ** len(fraction) if fraction else 0)
 
 
+def written_s(seconds: float) -> str:
+    """Format to the millisecond: 743ms, 2.1s, 1m2.5s."""
+    return written(int(seconds * 1000) * UNITS_NS["ms"])
+
+
 def written(ns: int) -> str:
+    """Format as `time.Duration.String` does."""
     if ns == 0:
         return "0s"
     sign, ns = ("-", -ns) if ns < 0 else ("", ns)
