@@ -1,5 +1,4 @@
 """The Container Storage Interface, version 1, as far as the control plane and the local cloud's driver speak it.
 
-messages.py   the messages, as csi.proto has them
-server.py     serves services of a driver at a unix socket
+`server.py` serves a driver's services at a unix socket. The messages are in `control_plane/client/csi_messages.py`.
 """

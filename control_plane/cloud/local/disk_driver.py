@@ -12,9 +12,9 @@ from collections.abc import Awaitable, Callable, Iterable
 from pathlib import Path
 from typing import Any
 
+from control_plane.client.csi_messages import CSI, REGISTRATION
 from control_plane.client.rpc import Fields
 from control_plane.cloud.csi import server
-from control_plane.cloud.csi.messages import CSI, REGISTRATION
 from control_plane.cloud.csi.server import Method, Refused
 from control_plane.cloud.local import mounts
 from control_plane.cloud.local.disks import Disks, InUse, NoDisk

@@ -7,8 +7,8 @@ from pathlib import Path
 from typing import Protocol
 
 from control_plane.api.meta import Object
+from control_plane.client.csi_messages import CSI
 from control_plane.client.rpc import CallFailed, Connection, Fields
-from control_plane.cloud.csi.messages import CSI
 
 TIMEOUT_S = 15.0
 UNDER_WAY = "ABORTED"  # of gRPC's codes, the one by which CSI says so

@@ -8,7 +8,7 @@ from typing import Any
 
 from control_plane.api import meta, quantity
 from control_plane.api.meta import Object
-from control_plane.cloud.csi.messages import MODES
+from control_plane.client.csi_messages import MODES
 from control_plane.controllers.volumes import claims
 
 PROVISIONED = "external-provisioner.volume.kubernetes.io/finalizer"

@@ -23,7 +23,7 @@ from node.agent.pod_spec import Obj, namespace, uid
 from store.component import logs
 
 if TYPE_CHECKING:
-    from node.rpc import Connection
+    from control_plane.client.rpc import Connection
 
 FILE = "dra_manager_state"
 TIMEOUT_S = 45.0  # kubelet's
@@ -72,8 +72,8 @@ class Claims:
             raise ClaimError(
                 f"none of the DRA versions {list(SERVICES)} is offered by the driver: {versions}"
             )
+        from control_plane.client.rpc import Connection
         from node.agent.plugins.messages import DRA
-        from node.rpc import Connection
 
         connection = Connection(self._places.of_node(endpoint) or Path(endpoint), DRA)
         await self.deregister(name)
@@ -154,7 +154,7 @@ class Claims:
                 self._save()
 
     async def _ask(self, driver: str, method: str, answer: str, key: str) -> dict[str, Any]:
-        from node.rpc import CallFailed
+        from control_plane.client.rpc import CallFailed
 
         if driver not in self._drivers:
             raise ClaimError(f"DRA driver {driver} is not registered")

@@ -10,12 +10,12 @@ import asyncio
 from pathlib import Path
 from weakref import WeakValueDictionary
 
+from control_plane.client.csi_messages import CSI
+from control_plane.client.rpc import CallFailed, Connection, Fields
 from node.agent.errors import VolumeError
 from node.agent.plugins import mounts
 from node.agent.plugins.csi_node import NodeInfo
-from node.agent.plugins.messages import CSI
 from node.agent.plugins.places import KUBELET, Places
-from node.rpc import CallFailed, Connection, Fields
 from node.runtime.cri.surroundings import owner_of
 
 TIMEOUT_S = 120.0  # of one call; the next attempt asks again

@@ -6,8 +6,8 @@ import asyncio
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
+from control_plane.client.rpc import CallFailed, Connection, Fields
 from node.agent.plugins.messages import DEVICES
-from node.rpc import CallFailed, Connection, Fields
 from store.component import logs
 
 SERVICE = "v1beta1.DevicePlugin"

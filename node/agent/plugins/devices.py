@@ -20,8 +20,8 @@ from node.agent.pod_spec import Obj, containers_by_role, is_sidecar, uid
 from node.runtime.interface import Device, Mount
 
 if TYPE_CHECKING:
+    from control_plane.client.rpc import Fields
     from node.agent.plugins.device_plugin import DevicePlugin
-    from node.rpc import Fields
 
 T = TypeVar("T")
 GRACE_S = 300.0
@@ -182,7 +182,7 @@ class Devices:
 
 async def _asked(call: Awaitable[T], what: str = "") -> T:
     """Raises ConfigError for a plugin that fails."""
-    from node.rpc import CallFailed
+    from control_plane.client.rpc import CallFailed
 
     try:
         return await call

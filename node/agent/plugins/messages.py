@@ -1,49 +1,8 @@
-"""The messages of drivers, as far as Balsa uses them: their registration (pluginregistration v1), storage (CSI 1),
-device plugins (v1beta1), and dynamic resource allocation (DRA v1)."""
+"""The messages of device plugins (v1beta1) and of dynamic resource allocation (DRA v1) that Balsa uses."""
 
 from __future__ import annotations
 
-from node.rpc import Messages
-
-REGISTRATION = Messages(
-    "k8s.io.kubelet.pluginregistration.",
-    """
-InfoRequest:
-PluginInfo: type=1 name=2 endpoint=3 supported_versions:*=4
-RegistrationStatus: plugin_registered:bool=1 error=2
-RegistrationStatusResponse:
-""",
-)
-
-CSI = Messages(
-    "k8s.io.csi.v1.",
-    """
-Nothing:
-NodeGetInfoRequest:
-Topology: segments:map=1
-NodeGetInfoResponse: node_id=1 max_volumes_per_node:int=2 accessible_topology:Topology=3
-NodeGetCapabilitiesRequest:
-Rpc: type:int=1
-NodeServiceCapability: rpc:Rpc=1
-NodeGetCapabilitiesResponse: capabilities:NodeServiceCapability*=1
-MountVolume: fs_type=1 mount_flags:*=2 volume_mount_group=3
-AccessMode: mode:int=1
-VolumeCapability: block:Nothing=1 mount:MountVolume=2 access_mode:AccessMode=3
-NodeStageVolumeRequest: volume_id=1 publish_context:map=2 staging_target_path=3 volume_capability:VolumeCapability=4
- secrets:map=5 volume_context:map=6
-NodeUnstageVolumeRequest: volume_id=1 staging_target_path=2
-NodePublishVolumeRequest: volume_id=1 publish_context:map=2 staging_target_path=3 target_path=4
- volume_capability:VolumeCapability=5 readonly:bool=6 secrets:map=7 volume_context:map=8
-NodeUnpublishVolumeRequest: volume_id=1 target_path=2
-CapacityRange: required_bytes:int=1
-NodeExpandVolumeRequest: volume_id=1 volume_path=2 capacity_range:CapacityRange=3 staging_target_path=4
- volume_capability:VolumeCapability=5 secrets:map=6
-NodeExpandVolumeResponse: capacity_bytes:int=1
-NodeGetVolumeStatsRequest: volume_id=1 volume_path=2
-VolumeUsage: available:int=1 total:int=2 used:int=3 unit:int=4
-NodeGetVolumeStatsResponse: usage:VolumeUsage*=1
-""",
-)
+from control_plane.client.rpc import Messages
 
 DEVICES = Messages(
     "k8s.io.kubelet.deviceplugin.v1beta1.",

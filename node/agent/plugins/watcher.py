@@ -70,8 +70,8 @@ class Watcher:
                 await self._register(path, seen)
 
     async def _register(self, path: Path, seen: _Seen) -> None:
-        from node.agent.plugins.messages import REGISTRATION  # few nodes have drivers
-        from node.rpc import CallFailed, Connection
+        from control_plane.client.csi_messages import REGISTRATION  # few nodes have drivers
+        from control_plane.client.rpc import CallFailed, Connection
 
         try:
             connection = Connection(path, REGISTRATION)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from node.rpc import Fields, Messages
+from control_plane.client.rpc import Fields, Messages
 
 _TABLE = """
 VersionRequest: version=1

@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 
+from control_plane.client.csi_messages import CSI
 from control_plane.client.gvr import (
     CSI_NODES,
     GVR,
@@ -18,7 +19,6 @@ from control_plane.client.gvr import (
     VOLUME_ATTACHMENTS,
 )
 from control_plane.client.rpc import CallFailed, Connection
-from control_plane.cloud.csi.messages import CSI
 from control_plane.cloud.local import mounts
 from control_plane.cloud.local.disk_driver import NAME, DiskDriver
 from control_plane.cloud.local.disks import Disks

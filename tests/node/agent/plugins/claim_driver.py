@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import json
 
+from control_plane.client.rpc import Fields
 from node.agent.plugins.messages import DRA
 from node.agent.plugins.places import Places
-from node.rpc import Fields
 from tests.node.agent.plugins.driver import Registrar, serve
 
 NAME = "gpu.example.com"

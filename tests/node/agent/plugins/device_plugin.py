@@ -8,9 +8,9 @@ from typing import Any
 
 import grpc
 
+from control_plane.client.rpc import Connection, Fields
 from node.agent.plugins.messages import DEVICES
 from node.agent.plugins.places import Places
-from node.rpc import Connection, Fields
 from tests.node.agent.plugins.driver import serve
 
 RESOURCE = "example.com/dongle"

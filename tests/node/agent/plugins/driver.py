@@ -10,8 +10,8 @@ from typing import Any
 
 import grpc
 
-from node.agent.plugins.messages import REGISTRATION
-from node.rpc import Fields, Messages
+from control_plane.client.csi_messages import REGISTRATION
+from control_plane.client.rpc import Fields, Messages
 
 Method = tuple[str, str, Callable[[Fields], Fields]]  # message of the request, of the answer
 

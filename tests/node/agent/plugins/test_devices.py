@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 
 from control_plane.client import gvr
+from control_plane.client.rpc import CallFailed
 from node.agent.plugins.places import Places
-from node.rpc import CallFailed
 from tests.node.agent.plugins.device_plugin import RESOURCE, DevicePlugin
 from tests.node.agent.whole_agent import Node, wanted
 from tests.waiting import eventually

@@ -1,11 +1,11 @@
-"""Messages of csi.proto and of kubelet's plugin registration, for both sides."""
+"""Messages of csi.proto (CSI 1) and of the kubelet's plugin registration (v1), for drivers and their callers."""
 
 from __future__ import annotations
 
 from control_plane.client.rpc import Messages
 
 CSI = Messages(
-    "k8s.io.cloud.csi.v1.",
+    "k8s.io.csi.v1.",
     """
 Nothing:
 GetPluginInfoResponse: name=1 vendor_version=2
@@ -37,19 +37,34 @@ Confirmed: volume_context:map=1 volume_capabilities:VolumeCapability*=2 paramete
 ValidateVolumeCapabilitiesResponse: confirmed:Confirmed=1 message=2
 ControllerExpandVolumeRequest: volume_id=1 capacity_range:CapacityRange=2 volume_capability:VolumeCapability=4
 ControllerExpandVolumeResponse: capacity_bytes:int=1 node_expansion_required:bool=2
-NodeGetInfoResponse: node_id=1 max_volumes_per_node:int=2
-NodePublishVolumeRequest: volume_id=1 publish_context:map=2 target_path=4 volume_capability:VolumeCapability=5
- readonly:bool=6
+NodeGetInfoRequest:
+NodeGetInfoResponse: node_id=1 max_volumes_per_node:int=2 accessible_topology:Topology=3
+NodeGetCapabilitiesRequest:
+NodeServiceCapability: rpc:Rpc=1
+NodeGetCapabilitiesResponse: capabilities:NodeServiceCapability*=1
+NodeStageVolumeRequest: volume_id=1 publish_context:map=2 staging_target_path=3 volume_capability:VolumeCapability=4
+ secrets:map=5 volume_context:map=6
+NodeUnstageVolumeRequest: volume_id=1 staging_target_path=2
+NodePublishVolumeRequest: volume_id=1 publish_context:map=2 staging_target_path=3 target_path=4
+ volume_capability:VolumeCapability=5 readonly:bool=6 secrets:map=7 volume_context:map=8
 NodeUnpublishVolumeRequest: volume_id=1 target_path=2
+NodeExpandVolumeRequest: volume_id=1 volume_path=2 capacity_range:CapacityRange=3 staging_target_path=4
+ volume_capability:VolumeCapability=5 secrets:map=6
+NodeExpandVolumeResponse: capacity_bytes:int=1
+NodeGetVolumeStatsRequest: volume_id=1 volume_path=2
+VolumeUsage: available:int=1 total:int=2 used:int=3 unit:int=4
+NodeGetVolumeStatsResponse: usage:VolumeUsage*=1
 """,
 )
 
 REGISTRATION = Messages(
-    "k8s.io.cloud.pluginregistration.",
+    "k8s.io.kubelet.pluginregistration.",
     """
 Nothing:
+InfoRequest:
 PluginInfo: type=1 name=2 endpoint=3 supported_versions:*=4
 RegistrationStatus: plugin_registered:bool=1 error=2
+RegistrationStatusResponse:
 """,
 )
 
