@@ -13,6 +13,7 @@ from typing import Any, cast
 
 from node.dns import wire
 from node.dns.resolver import Resolver
+from node.network.datagrams import open_endpoint
 
 MAX_DATAGRAMS = 4096
 MAX_CONNECTIONS = 256
@@ -34,7 +35,7 @@ class DatagramServer(asyncio.DatagramProtocol):
             bound.setsockopt(socket.SOL_SOCKET, SO_RCVBUFFORCE, BUFFER_BYTES)
         except PermissionError:
             bound.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, BUFFER_BYTES)
-        await asyncio.get_running_loop().create_datagram_endpoint(lambda: self, sock=bound)
+        await open_endpoint(self, bound)
 
     async def close(self) -> None:
         await _end(self._tasks)
