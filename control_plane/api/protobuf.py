@@ -23,6 +23,7 @@ from control_plane.api import protobuf_wire as wire
 from control_plane.api.errors import ApiError
 from control_plane.api.resources import OFF_BY_DEFAULT, TABLE, definition_name
 from control_plane.api.sources import message_name
+from store.component.protobuf import delimited
 
 Object = dict[str, Any]
 
@@ -84,15 +85,15 @@ def encode(obj: Object, registry: object = None) -> bytes:
     if message is None:
         raise ProtobufError(f"{kind} in version {api_version} has no protobuf form")
     raw = wire.encode(message, obj)
-    type_meta = wire.delimited(b"\x0a", api_version.encode()) + wire.delimited(b"\x12", kind.encode())
+    type_meta = delimited(b"\x0a", api_version.encode()) + delimited(b"\x12", kind.encode())
     # contentEncoding and contentType are always there, as Go writes them.
-    return MAGIC + wire.delimited(b"\x0a", type_meta) + wire.delimited(b"\x12", raw) + b"\x1a\x00\x22\x00"
+    return MAGIC + delimited(b"\x0a", type_meta) + delimited(b"\x12", raw) + b"\x1a\x00\x22\x00"
 
 
 def encode_watch_event(event_type: str, encoded_object: bytes) -> bytes:
     """A frame of a watch stream: four bytes of length, then a WatchEvent around an encoded object."""
-    holder = wire.delimited(b"\x0a", encoded_object)
-    event = wire.delimited(b"\x0a", event_type.encode()) + wire.delimited(b"\x12", holder)
+    holder = delimited(b"\x0a", encoded_object)
+    event = delimited(b"\x0a", event_type.encode()) + delimited(b"\x12", holder)
     return struct.pack(">I", len(event)) + event
 
 

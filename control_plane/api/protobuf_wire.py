@@ -14,10 +14,10 @@ from typing import Any
 
 from control_plane.api import protobuf_special as special
 from control_plane.api.sources import protobuf_messages
+from store.component.protobuf import BYTES, FIXED32, FIXED64, VARINT, delimited, packed, read_varint, varint
 
 Object = dict[str, Any]
 
-_VARINT, _FIXED64, _BYTES, _FIXED32 = 0, 1, 2, 5
 
 MAX_DEPTH = 100  # of nested messages
 
@@ -40,10 +40,8 @@ class Field:
         self.kind = how or self.type
         self.inline = "i" in flags
         self.drop_empty = "o" in flags and "p" not in flags
-        wire = {"int32": _VARINT, "int64": _VARINT, "bool": _VARINT, "double": _FIXED64}.get(
-            self.type, _BYTES
-        )
-        self.tag = varint(self.number << 3 | (_BYTES if how == "map" else wire))
+        wire = {"int32": VARINT, "int64": VARINT, "bool": VARINT, "double": FIXED64}.get(self.type, BYTES)
+        self.tag = varint(self.number << 3 | (BYTES if how == "map" else wire))
         self.message: Message | None = None
 
 
@@ -107,27 +105,27 @@ def decode(message: Message, data: bytes, depth: int, raw_bytes: bool = False) -
         tag = data[position]
         position += 1
         if tag > 127:
-            tag, position = _read_varint(data, position - 1)
+            tag, position = read_varint(data, position - 1)
         wire = tag & 7
         content: Any
-        if wire == _BYTES:
+        if wire == BYTES:
             length = data[position]
             position += 1
             if length > 127:
-                length, position = _read_varint(data, position - 1)
+                length, position = read_varint(data, position - 1)
             if position + length > end:
                 raise ValueError("unexpected EOF")
             content = data[position : position + length]
             position += length
-        elif wire == _VARINT:
+        elif wire == VARINT:
             content = data[position]
             position += 1
             if content > 127:
-                content, position = _read_varint(data, position - 1)
-        elif wire == _FIXED64:
+                content, position = read_varint(data, position - 1)
+        elif wire == FIXED64:
             (content,) = struct.unpack_from("<d", data, position)
             position += 8
-        elif wire == _FIXED32:
+        elif wire == FIXED32:
             (content,) = struct.unpack_from("<f", data, position)
             position += 4
         else:
@@ -166,8 +164,8 @@ def _take(field: Field, content: Any, wire: int, out: Object, depth: int, raw_by
         out.setdefault(field.name, {})[key] = value
         return
     if field.repeated:
-        if wire == _BYTES and field.type in ("int32", "int64", "bool"):
-            out.setdefault(field.name, []).extend(_packed(field, content))
+        if wire == BYTES and field.type in ("int32", "int64", "bool"):
+            out.setdefault(field.name, []).extend(_value(field, each, 0) for each in packed(content))
         else:
             out.setdefault(field.name, []).append(_value(field, content, depth))
         return
@@ -212,25 +210,17 @@ def _bytes(content: Any) -> bytes:
     return content
 
 
-def _packed(field: Field, content: bytes) -> list[Any]:
-    values, position = [], 0
-    while position < len(content):
-        number, position = _read_varint(content, position)
-        values.append(_value(field, number, 0))
-    return values
-
-
 def _entry(field: Field, content: Any, depth: int) -> tuple[str, Any]:
     """A map travels as repeated messages of key (1) and value (2)."""
     key, value = "", None
     data, position = _bytes(content), 0
     while position < len(data):
-        tag, position = _read_varint(data, position)
-        if tag & 7 == _VARINT:
+        tag, position = read_varint(data, position)
+        if tag & 7 == VARINT:
             part: Any
-            part, position = _read_varint(data, position)
+            part, position = read_varint(data, position)
         else:
-            length, position = _read_varint(data, position)
+            length, position = read_varint(data, position)
             part = data[position : position + length]
             position += length
         if tag >> 3 == 1:
@@ -240,19 +230,6 @@ def _entry(field: Field, content: Any, depth: int) -> tuple[str, Any]:
     if value is None:
         value = _value(field, b"", depth) if field.type not in ("int32", "int64", "bool") else 0
     return key, value
-
-
-def _read_varint(data: bytes, position: int) -> tuple[int, int]:
-    number = shift = 0
-    while True:
-        byte = data[position]
-        position += 1
-        number |= (byte & 127) << shift
-        if byte < 128:
-            return number & (1 << 64) - 1, position
-        shift += 7
-        if shift > 63:
-            raise ValueError("integer overflow")
 
 
 def encode(message: Message, obj: Any) -> bytes:
@@ -300,26 +277,6 @@ def _single(field: Field, value: Any, tag: bytes) -> bytes:
             return delimited(tag, _encode_small(field.type, value))
         return delimited(tag, encode(field.message, value))
     return _SCALARS[field.type](tag, value)
-
-
-def delimited(tag: bytes, content: bytes) -> bytes:
-    size = len(content)
-    return tag + (_ONE_BYTE[size] if size < 128 else varint(size)) + content
-
-
-_ONE_BYTE = tuple(bytes((number,)) for number in range(128))
-
-
-def varint(number: int) -> bytes:
-    if 0 <= number < 128:
-        return _ONE_BYTE[number]
-    number &= (1 << 64) - 1
-    out = bytearray()
-    while number > 127:
-        out.append(number & 127 | 128)
-        number >>= 7
-    out.append(number)
-    return bytes(out)
 
 
 def _raw(value: Any) -> bytes:

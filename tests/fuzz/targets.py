@@ -20,10 +20,9 @@ from store.api import machine, messages
 from store.api.errors import BadRequest
 from store.api.etcd_buckets import EtcdView
 from store.api.etcd_restore import restore
-from store.api.grpc import frames as f
 from store.api.grpc.connection import MAX_STREAMS, Connection
 from store.api.grpc.header_block import MAX_BLOCK_BYTES, BadHeaders, HeaderDecoder, MalformedRequest, literal
-from store.api.grpc.protobuf import Malformed, _numbers, read
+from store.api.grpc.protobuf import _numbers, read
 from store.api.grpc.unary import UNARY
 from store.api.http1_parser import RequestParser
 from store.api.json_names import decode as decode_json
@@ -32,9 +31,11 @@ from store.bbolt.pages import BadFile
 from store.bbolt.reader import Reader
 from store.bbolt.writer import Writer
 from store.client import Op, channel_codec, channel_frames
+from store.component import http2_frames as f
 from store.component.http_parser import ResponseParser
 from store.component.http_syntax import BadMessage
 from store.component.http_syntax import ProtocolError as BadResponse
+from store.component.protobuf import Malformed
 from store.mvcc import messages as kv
 from store.mvcc.snapshot import Damaged
 from store.raft.codec import MAX_FRAME_BYTES, FrameReader, decode, encode

@@ -12,9 +12,8 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import lru_cache
 from typing import Any
 
-from control_plane.api.protobuf_wire import varint
+from store.component.protobuf import BYTES, FIXED64, number_field, varint
 
-_FIXED64, _LENGTH_DELIMITED = 1, 2
 _METHODS = {"get": 2, "put": 3, "post": 4, "delete": 5, "patch": 8}
 
 
@@ -150,11 +149,7 @@ def _external_docs(number: int, docs: Mapping[str, Any]) -> bytes:
 
 
 def _double(number: int, value: float) -> bytes:
-    return varint(number << 3 | _FIXED64) + struct.pack("<d", value) if value else b""
-
-
-def _integer(number: int, value: int) -> bytes:
-    return varint(number << 3) + varint(value) if value else b""
+    return varint(number << 3 | FIXED64) + struct.pack("<d", value) if value else b""
 
 
 def _extensions(number: int, holder: Mapping[str, Any]) -> bytes:
@@ -183,7 +178,7 @@ def _flag(number: int, value: object) -> bytes:
 
 
 _SMALL = [bytes((number,)) for number in range(128)]
-_TAGS = [varint(number << 3 | _LENGTH_DELIMITED) for number in range(32)]
+_TAGS = [varint(number << 3 | BYTES) for number in range(32)]
 _SCHEMA_FIELDS: Mapping[str, tuple[int, Callable[[int, Any], bytes]]] = {
     "$ref": (1, _text),
     "format": (2, _text),
@@ -195,14 +190,14 @@ _SCHEMA_FIELDS: Mapping[str, tuple[int, Callable[[int, Any], bytes]]] = {
     "exclusiveMaximum": (8, _flag),
     "minimum": (9, _double),
     "exclusiveMinimum": (10, _flag),
-    "maxLength": (11, _integer),
-    "minLength": (12, _integer),
+    "maxLength": (11, number_field),
+    "minLength": (12, number_field),
     "pattern": (13, _text),
-    "maxItems": (14, _integer),
-    "minItems": (15, _integer),
+    "maxItems": (14, number_field),
+    "minItems": (15, number_field),
     "uniqueItems": (16, _flag),
-    "maxProperties": (17, _integer),
-    "minProperties": (18, _integer),
+    "maxProperties": (17, number_field),
+    "minProperties": (18, number_field),
     "required": (19, _text_list),
     "enum": (20, _enum),
     "additionalProperties": (21, _additional),

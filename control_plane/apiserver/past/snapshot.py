@@ -20,10 +20,11 @@ from control_plane.apiserver.storage import keys
 from control_plane.apiserver.storage.codec import Undecodable
 from control_plane.apiserver.storage.encryption.client import Values
 from control_plane.apiserver.storage.migration import MARKER
-from store.api.grpc.protobuf import Malformed, declare, read
+from store.api.grpc.protobuf import declare, read
 from store.bbolt.pages import LEAF_ELEMENT, BadFile
 from store.bbolt.reader import Reader
 from store.client.types import KeyValue, prefix_end
+from store.component.protobuf import Malformed
 
 KEY_BUCKET = b"key"
 KEY_FIELD = 0x0A  # of a KeyValue: its first field is the key

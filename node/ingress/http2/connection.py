@@ -14,9 +14,9 @@ from typing import Protocol, cast
 
 import hpack
 
-from node.ingress.http2 import frames
-from node.ingress.http2.frames import USUAL_WINDOW, Code, Flag, Http2Error, Setting, Type
+from store.component import http2_frames as frames
 from store.component.data_protocol import DataProtocol
+from store.component.http2_frames import ErrorCode, Http2Error
 
 MAX_STREAMS = 128
 STREAM_WINDOW = 256 * 1024
@@ -79,7 +79,7 @@ class Http2Connection(DataProtocol):
         self._buffer = bytearray()
         self._expected = frames.PREFACE if accept is not None else b""
         self._block: tuple[int, int, bytearray] | None = None  # of headers that go on: stream, flags
-        self._window = self._initial_window = USUAL_WINDOW
+        self._window = self._initial_window = frames.DEFAULT_WINDOW_BYTES
         self._last = -1 if accept is None else 0  # our own streams are odd
         self._nuisances = 0
         self._paused = False
@@ -123,8 +123,8 @@ class Http2Connection(DataProtocol):
                 end = False
             self._window -= size
             stream.window -= size
-            flags = Flag.END_STREAM if end else Flag.NONE
-            self._write(frames.frame(Type.DATA, flags, stream.id, data[:size]))
+            flags = frames.END_STREAM if end else 0
+            self._write(frames.frame(frames.DATA, flags, stream.id, data[:size]))
             if size and stream.taker is not None:
                 stream.taker.sent(size)
             if end:
@@ -144,7 +144,7 @@ class Http2Connection(DataProtocol):
     def go_away(self) -> None:
         """No new streams; the connection ends with the last one."""
         self._going = True
-        self._write(frames.goaway(max(self._last, 0), Code.NO_ERROR))
+        self._write(frames.goaway(max(self._last, 0), ErrorCode.NO_ERROR))
         self._end_if_idle()
 
     def abort(self) -> None:
@@ -160,15 +160,15 @@ class Http2Connection(DataProtocol):
         self._write(
             frames.settings(
                 {
-                    Setting.ENABLE_PUSH: 0,
-                    Setting.MAX_CONCURRENT_STREAMS: MAX_STREAMS,
-                    Setting.INITIAL_WINDOW_SIZE: STREAM_WINDOW,
-                    Setting.MAX_HEADER_LIST_SIZE: MAX_HEADER_BYTES,
+                    frames.SETTING_ENABLE_PUSH: 0,
+                    frames.SETTING_MAX_CONCURRENT_STREAMS: MAX_STREAMS,
+                    frames.SETTING_INITIAL_WINDOW_SIZE: STREAM_WINDOW,
+                    frames.SETTING_MAX_HEADER_LIST_SIZE: MAX_HEADER_BYTES,
                 }
                 if self._accept is not None
-                else {Setting.ENABLE_PUSH: 0, Setting.INITIAL_WINDOW_SIZE: STREAM_WINDOW}
+                else {frames.SETTING_ENABLE_PUSH: 0, frames.SETTING_INITIAL_WINDOW_SIZE: STREAM_WINDOW}
             )
-            + frames.window_update(0, CONNECTION_WINDOW - USUAL_WINDOW)
+            + frames.window_update(0, CONNECTION_WINDOW - frames.DEFAULT_WINDOW_BYTES)
         )
 
     def data_received(self, data: bytes) -> None:
@@ -178,13 +178,13 @@ class Http2Connection(DataProtocol):
                 if len(self._buffer) < len(self._expected):
                     return
                 if not self._buffer.startswith(self._expected):
-                    raise Http2Error(Code.PROTOCOL_ERROR, "no preface")
+                    raise Http2Error(ErrorCode.PROTOCOL_ERROR, "no preface")
                 del self._buffer[: len(self._expected)]
                 self._expected = b""
             for kind, flags, number, payload in frames.split(self._buffer):
                 self._take(kind, flags, number, payload)
         except (Http2Error, hpack.HPACKError) as error:
-            code = error.code if isinstance(error, Http2Error) else Code.COMPRESSION_ERROR
+            code = error.code if isinstance(error, Http2Error) else ErrorCode.COMPRESSION_ERROR
             self._write(frames.goaway(max(self._last, 0), code, str(error)))
             if self._transport is not None:
                 self._transport.close()
@@ -201,43 +201,43 @@ class Http2Connection(DataProtocol):
         streams, self.streams = self.streams, {}
         for stream in streams.values():
             if stream.taker is not None:
-                stream.taker.reset(Code.INTERNAL_ERROR)
+                stream.taker.reset(ErrorCode.INTERNAL_ERROR)
         self._closed()
 
     # ---- frames
 
     def _take(self, kind: int, flags: int, number: int, payload: bytes) -> None:
-        if self._block is not None and (kind != Type.CONTINUATION or number != self._block[0]):
-            raise Http2Error(Code.PROTOCOL_ERROR, "headers are interrupted")
+        if self._block is not None and (kind != frames.CONTINUATION or number != self._block[0]):
+            raise Http2Error(ErrorCode.PROTOCOL_ERROR, "headers are interrupted")
         match kind:
-            case Type.DATA:
+            case frames.DATA:
                 self._take_data(flags, number, payload)
-            case Type.HEADERS:
+            case frames.HEADERS:
                 payload = frames.without_padding(flags, payload)
-                self._continue(number, flags, payload[5:] if flags & Flag.PRIORITY else payload)
-            case Type.CONTINUATION if self._block is not None:
+                self._continue(number, flags, payload[5:] if flags & frames.HAS_PRIORITY else payload)
+            case frames.CONTINUATION if self._block is not None:
                 self._continue(number, flags, payload)
-            case Type.SETTINGS:
+            case frames.SETTINGS:
                 self._take_settings(flags, payload)
-            case Type.WINDOW_UPDATE:
+            case frames.WINDOW_UPDATE:
                 self._take_window(number, frames.number(payload))
-            case Type.RST_STREAM:
+            case frames.RST_STREAM:
                 self._annoyed()
                 self._take_reset(number, frames.number(payload))
-            case Type.PING:
-                if not flags & Flag.ACK:
+            case frames.PING:
+                if not flags & frames.ACK:
                     self._annoyed()
-                    self._write(frames.frame(Type.PING, Flag.ACK, 0, payload))
-            case Type.GOAWAY:
+                    self._write(frames.frame(frames.PING, frames.ACK, 0, payload))
+            case frames.GOAWAY:
                 self._going = True
                 self._end_if_idle()
-            case Type.CONTINUATION | Type.PUSH_PROMISE:
-                raise Http2Error(Code.PROTOCOL_ERROR, "a frame that must not come")
+            case frames.CONTINUATION | frames.PUSH_PROMISE:
+                raise Http2Error(ErrorCode.PROTOCOL_ERROR, "a frame that must not come")
 
     def _annoyed(self) -> None:
         self._nuisances += 1
         if self._nuisances > MAX_NUISANCES:
-            raise Http2Error(Code.ENHANCE_YOUR_CALM, "too many resets and pings")
+            raise Http2Error(ErrorCode.ENHANCE_YOUR_CALM, "too many resets and pings")
 
     def _take_data(self, flags: int, number: int, payload: bytes) -> None:
         size = len(payload)
@@ -246,7 +246,7 @@ class Http2Connection(DataProtocol):
         stream = self.streams.get(number)
         if stream is None or stream.they_ended:
             return  # it was reset meanwhile
-        data, end = frames.without_padding(flags, payload), bool(flags & Flag.END_STREAM)
+        data, end = frames.without_padding(flags, payload), bool(flags & frames.END_STREAM)
         if size > len(data) and not end:
             self._write(frames.window_update(number, size - len(data)))
         taker = stream.taker
@@ -261,8 +261,8 @@ class Http2Connection(DataProtocol):
         _, first_flags, block = self._block
         block += part
         if len(block) > MAX_HEADER_BYTES:
-            raise Http2Error(Code.ENHANCE_YOUR_CALM, "too many headers")
-        if flags & Flag.END_HEADERS:
+            raise Http2Error(ErrorCode.ENHANCE_YOUR_CALM, "too many headers")
+        if flags & frames.END_HEADERS:
             self._block = None
             headers = self._decoder.decode(bytes(block), raw=True)
             self._take_headers(number, [(each[0], each[1]) for each in headers], bool(first_flags & 1))
@@ -273,10 +273,10 @@ class Http2Connection(DataProtocol):
             if self._accept is None or number <= self._last:
                 return  # of a stream that was reset
             if number % 2 == 0:
-                raise Http2Error(Code.PROTOCOL_ERROR, "a client's stream has an odd number")
+                raise Http2Error(ErrorCode.PROTOCOL_ERROR, "a client's stream has an odd number")
             self._last = number
             if self._going or len(self.streams) >= MAX_STREAMS:
-                self._write(frames.reset(number, Code.REFUSED_STREAM))
+                self._write(frames.reset(number, ErrorCode.REFUSED_STREAM))
                 return
             stream = self.streams[number] = Stream(self, number, self._initial_window)
             stream.taker = self._accept(stream)
@@ -287,28 +287,28 @@ class Http2Connection(DataProtocol):
             taker.headers(headers, end)
 
     def _take_settings(self, flags: int, payload: bytes) -> None:
-        if flags & Flag.ACK:
+        if flags & frames.ACK:
             return
         self._annoyed()
         for key, value in frames.read_settings(payload):
-            if key == Setting.INITIAL_WINDOW_SIZE:
-                if value > frames.MAX_WINDOW:
-                    raise Http2Error(Code.FLOW_CONTROL_ERROR, "a window is too large")
+            if key == frames.SETTING_INITIAL_WINDOW_SIZE:
+                if value > frames.MAX_WINDOW_BYTES:
+                    raise Http2Error(ErrorCode.FLOW_CONTROL_ERROR, "a window is too large")
                 for stream in self.streams.values():
                     stream.window += value - self._initial_window
                 self._initial_window = value
-            elif key == Setting.HEADER_TABLE_SIZE:
+            elif key == frames.SETTING_HEADER_TABLE_SIZE:
                 self._encoder.header_table_size = min(value, 4096)
-            elif key == Setting.MAX_CONCURRENT_STREAMS:
+            elif key == frames.SETTING_MAX_CONCURRENT_STREAMS:
                 self.max_streams = min(value, MAX_STREAMS)
-        self._write(frames.frame(Type.SETTINGS, Flag.ACK, 0))
+        self._write(frames.frame(frames.SETTINGS, frames.ACK, 0))
         self._flush_all()
 
     def _take_window(self, number: int, size: int) -> None:
         if not number:
             self._window += size
-            if self._window > frames.MAX_WINDOW:
-                raise Http2Error(Code.FLOW_CONTROL_ERROR, "the window is too large")
+            if self._window > frames.MAX_WINDOW_BYTES:
+                raise Http2Error(ErrorCode.FLOW_CONTROL_ERROR, "the window is too large")
             self._flush_all()
         elif (stream := self.streams.get(number)) is not None:
             stream.window += size

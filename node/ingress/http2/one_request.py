@@ -6,10 +6,10 @@ from __future__ import annotations
 from http import HTTPStatus
 
 from node.ingress.http2.connection import Stream
-from node.ingress.http2.frames import Code
 from node.ingress.proxy.exchange import Exchange, Forward
 from node.ingress.proxy.message import Request, read_response
 from node.ingress.proxy.server_side import BUFFER_BYTES, Pool
+from store.component.http2_frames import ErrorCode
 from store.component.http_syntax import CHUNKED, Body, body_of, read_body
 
 
@@ -107,4 +107,4 @@ class OverHttp1:
 
     def abort(self) -> None:
         self._exchange = None
-        self._stream.reset(Code.INTERNAL_ERROR)
+        self._stream.reset(ErrorCode.INTERNAL_ERROR)

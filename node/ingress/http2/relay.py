@@ -8,12 +8,12 @@ from collections import defaultdict
 from typing import TYPE_CHECKING
 
 from node.ingress.http2.connection import Headers, Http2Connection, Stream
-from node.ingress.http2.frames import Code
 from node.ingress.http2.one_request import OverHttp1
 from node.ingress.proxy.exchange import MAX_ATTEMPTS, Forward
 from node.ingress.proxy.message import Request, read_request
 from node.ingress.proxy.server_side import CONNECT_TIMEOUT_S, Dial
 from node.proxy.rules import Backend
+from store.component.http2_frames import ErrorCode
 from store.component.http_syntax import CHUNKED, BadMessage
 
 if TYPE_CHECKING:
@@ -84,8 +84,8 @@ class Http2Client:
     def end_forbidden(self) -> None:
         for stream in list(self.connection.streams.values()):
             if isinstance(stream.taker, _Call) and stream.taker.is_forbidden():
-                stream.taker.reset(Code.CANCEL)
-                stream.reset(Code.CANCEL)
+                stream.taker.reset(ErrorCode.CANCEL)
+                stream.reset(ErrorCode.CANCEL)
 
     def abort(self) -> None:
         self.connection.abort()

@@ -12,7 +12,7 @@ from store.api.auth_messages import (
 )
 from store.api.concurrency import LeaderKey
 from store.api.grpc import responses as encode
-from store.api.grpc.protobuf import bytes_field, message_field, number_field, text_field
+from store.component.protobuf import bytes_field, message_field, number_field, text_field
 from store.mvcc.messages import Record
 
 PERMISSION_TYPES = {"READ": 0, "WRITE": 1, "READWRITE": 2}

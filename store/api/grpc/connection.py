@@ -19,7 +19,6 @@ from __future__ import annotations
 
 import msgspec
 
-from store.api.grpc import frames as f
 from store.api.grpc.events import (
     ConnectionFailed,
     DataReceived,
@@ -30,9 +29,10 @@ from store.api.grpc.events import (
     RequestStarted,
     StreamReset,
 )
-from store.api.grpc.frames import ErrorCode
 from store.api.grpc.header_block import MAX_BLOCK_BYTES, BadHeaders, HeaderDecoder, MalformedRequest
 from store.api.grpc.sender import Sender, WindowOverflow
+from store.component import http2_frames as f
+from store.component.http2_frames import ErrorCode
 
 MAX_STREAMS = 4096  # calls on one connection, those included whose client has given up
 STREAM_WINDOW_BYTES = 2560 * 1024  # holds any request (1.5 MiB and its overhead), so none waits half sent

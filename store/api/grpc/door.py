@@ -18,7 +18,6 @@ from store.api.calls import Calls
 from store.api.grpc import streams
 from store.api.grpc.auth_rows import MAY_BLOCK
 from store.api.grpc.call import Call
-from store.api.grpc.frames import PREFACE
 from store.api.grpc.header_block import Head
 from store.api.grpc.server import GrpcConnection, Method, ShortMethod
 from store.api.grpc.unary import UNARY, answer_to, serve_unary
@@ -26,6 +25,7 @@ from store.api.grpc.watch import watch
 from store.api.http1 import Server
 from store.api.methods import Row
 from store.api.service import StoreService
+from store.component.http2_frames import PREFACE
 
 ALPN_PROTOCOLS = ("http/1.1", "h2")
 FIRST_BYTES_TIMEOUT_S = 10.0

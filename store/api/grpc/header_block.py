@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from urllib.parse import quote
 
 from store.api.grpc.hpack_decoder import BadBlock, Field, HpackDecoder
+from store.component.http2_frames import literal
 
 MAX_BLOCK_BYTES = 16 * 1024  # compressed
 MAX_LIST_BYTES = 64 * 1024  # decompressed
@@ -87,27 +88,6 @@ def _request(fields: list[Field]) -> Head:
     if not pseudo.keys() >= {b":method", b":path", b":scheme"}:
         raise MalformedRequest("a pseudo-header is missing")
     return Head(pseudo[b":method"], pseudo[b":path"], headers)
-
-
-def literal(name: bytes, value: bytes) -> bytes:
-    """A field that touches no table; names and values here are shorter than 127 bytes or get a longer
-    length."""
-    return b"\x00" + _string(name) + _string(value)
-
-
-def _string(text: bytes) -> bytes:
-    return _length(len(text)) + text
-
-
-def _length(size: int) -> bytes:
-    """An integer with a prefix of seven bits (RFC 7541 §5.1)."""
-    if size < 127:
-        return bytes((size,))
-    rest, encoded = size - 127, b"\x7f"
-    while rest >= 0x80:
-        encoded += bytes((rest & 0x7F | 0x80,))
-        rest >>= 7
-    return encoded + bytes((rest,))
 
 
 STATUS_200 = b"\x88"

@@ -1,8 +1,6 @@
-"""The protobuf wire format, as far as etcd's messages need it.
+"""Reading etcd's protobuf messages into structs, by a table per message: field number → name, type.
 
-Reading is driven by a table per message (`Message`): field number → name, type. Unknown fields are skipped,
-as protobuf wants it; what contradicts the table or the format is `Malformed`. Writing is done by small
-functions that leave out zeroes and empties, as proto3 does.
+Unknown fields are skipped, as protobuf wants it; what contradicts the table or the format is `Malformed`.
 """
 
 from __future__ import annotations
@@ -12,55 +10,9 @@ from typing import Annotated, Any, Literal, TypeVar, get_args, get_origin, get_t
 
 import msgspec
 
-VARINT, FIXED64, BYTES, FIXED32 = 0, 1, 2, 5
+from store.component.protobuf import BYTES, FIXED32, FIXED64, VARINT, Malformed, packed, read_varint
+
 MAX_DEPTH = 64  # of nested messages; a transaction in a transaction costs two
-
-
-class Malformed(Exception):
-    """The bytes are not the message they should be."""
-
-
-# -- writing -------------------------------------------------------------------------------------------
-
-
-def varint(number: int) -> bytes:
-    """A number as its two's complement in 64 bits, seven bits per byte."""
-    if 0 <= number < 0x80:
-        return _SHORT[number]
-    if 0 < number < 0x4000:  # lengths and revisions have mostly two or three bytes
-        return (number & 0x7F | number >> 7 << 8 | 0x80).to_bytes(2, "little")
-    if 0 < number < 0x200000:
-        return (number & 0x7F | (number & 0x3F80) << 1 | number >> 14 << 16 | 0x8080).to_bytes(3, "little")
-    number &= 0xFFFFFFFFFFFFFFFF
-    encoded = bytearray()
-    while number >= 0x80:
-        encoded.append(number & 0x7F | 0x80)
-        number >>= 7
-    encoded.append(number)
-    return bytes(encoded)
-
-
-_SHORT = [bytes((number,)) for number in range(0x80)]
-
-
-def number_field(field: int, value: int) -> bytes:
-    return varint(field << 3) + varint(value) if value else b""
-
-
-def bytes_field(field: int, value: bytes) -> bytes:
-    return varint(field << 3 | BYTES) + varint(len(value)) + value if value else b""
-
-
-def text_field(field: int, value: str) -> bytes:
-    return bytes_field(field, value.encode())
-
-
-def message_field(field: int, value: bytes) -> bytes:
-    """A nested message; there also when it is empty."""
-    return varint(field << 3 | BYTES) + varint(len(value)) + value
-
-
-# -- reading -------------------------------------------------------------------------------------------
 
 T = TypeVar("T", bound=msgspec.Struct)
 Reader = Callable[[Any, int], Any]  # (wire value, depth) → value
@@ -154,19 +106,19 @@ def read(kind: type[T], data: bytes, depth: int = 0) -> T:
             if tag in names:  # keys and values, which are most of all fields
                 size, start = data[position + 1], position + 2
                 if size >= 0x80:
-                    size, start = _varint(data, position + 1)
+                    size, start = read_varint(data, position + 1)
                 position = start + size
                 values[names[tag]] = data[start:position]
                 continue
             position += 1
             if tag >= 0x80:
-                tag, position = _varint(data, position - 1)
+                tag, position = read_varint(data, position - 1)
             wire = tag & 7
             if wire == BYTES:
                 size = data[position]
                 position += 1
                 if size >= 0x80:
-                    size, position = _varint(data, position - 1)
+                    size, position = read_varint(data, position - 1)
                 value: Any = data[position : position + size]
                 position += size
                 if position > end:
@@ -175,7 +127,7 @@ def read(kind: type[T], data: bytes, depth: int = 0) -> T:
                 value = data[position]
                 position += 1
                 if value >= 0x80:
-                    value, position = _varint(data, position - 1)
+                    value, position = read_varint(data, position - 1)
             elif wire in (FIXED64, FIXED32):
                 value = None
                 position += 8 if wire == FIXED64 else 4
@@ -195,32 +147,8 @@ def _store(values: dict[str, Any], field: Field, wire: int, value: Any, depth: i
     if wire != field.wire:
         if not (field.repeated and wire == BYTES and field.wire == VARINT):
             raise Malformed(f"field {field.name} has the wrong type")
-        values.setdefault(field.name, []).extend(field.read(each, depth) for each in _packed(value))
+        values.setdefault(field.name, []).extend(field.read(each, depth) for each in packed(value))
     elif field.repeated:
         values.setdefault(field.name, []).append(field.read(value, depth))
     else:
         values[field.name] = field.read(value, depth)
-
-
-def _packed(data: bytes) -> list[int]:
-    numbers: list[int] = []
-    position = 0
-    while position < len(data):
-        number, position = _varint(data, position)
-        numbers.append(number)
-    return numbers
-
-
-def _varint(data: bytes, position: int) -> tuple[int, int]:
-    if data[position] >= 0x80 and data[position + 1] < 0x80:  # most lengths are below 16 KiB
-        return data[position] & 0x7F | data[position + 1] << 7, position + 2
-    number = shift = 0
-    while True:
-        byte = data[position]
-        position += 1
-        number |= (byte & 0x7F) << shift
-        if byte < 0x80:
-            return number & 0xFFFFFFFFFFFFFFFF, position
-        shift += 7
-        if shift > 63:
-            raise Malformed("a number is too long")

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from functools import lru_cache
 
-from store.api.grpc.protobuf import bytes_field, message_field, number_field, text_field, varint
 from store.api.machine import LeaseResult
 from store.api.messages import (
     AlarmResponse,
@@ -19,6 +18,7 @@ from store.api.messages import (
     MembersResponse,
     StatusResponse,
 )
+from store.component.protobuf import bytes_field, message_field, number_field, text_field, varint
 from store.mvcc.messages import (
     CompactionResponse,
     DeleteRangeResponse,

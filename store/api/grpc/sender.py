@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import msgspec
 
-from store.api.grpc import frames as f
+from store.component import http2_frames as f
 
 TURN_BYTES = 256 * 1024
 

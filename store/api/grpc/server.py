@@ -26,11 +26,11 @@ from store.api.grpc.events import (
     RequestStarted,
     StreamReset,
 )
-from store.api.grpc.frames import ErrorCode
 from store.api.grpc.header_block import RESPONSE, TRAILERS_OK, Head, refusal, trailers
 from store.api.grpc.keepalive import PingPolicy
 from store.api.http1 import Server
 from store.component import eager, logs
+from store.component.http2_frames import ErrorCode
 from store.mvcc.errors import Code, RequestError
 
 QUEUE_BYTES = 64 * 1024 * 1024  # answers waiting in one connection; beyond it new calls are refused

@@ -10,12 +10,12 @@ from store.api.concurrency import Concurrency
 from store.api.grpc import responses as encode
 from store.api.grpc.auth_rows import leader
 from store.api.grpc.call import Call
-from store.api.grpc.protobuf import message_field, number_field
 from store.api.grpc.unary import health, read_message
 from store.api.machine import LeaseResult
 from store.api.methods import YIELD_RECORDS
 from store.api.service import VERSION, StoreService
 from store.api.snapshot_file import blobs
+from store.component.protobuf import message_field, number_field
 from store.mvcc import messages as kv
 from store.mvcc.errors import LeaseNotFound
 

@@ -11,9 +11,10 @@ from store.api.grpc import responses as encode
 from store.api.grpc.auth_rows import response as auth_response
 from store.api.grpc.call import Call, MessageError, wants_leader
 from store.api.grpc.header_block import Head
-from store.api.grpc.protobuf import Malformed, number_field, read
+from store.api.grpc.protobuf import read
 from store.api.methods import METHODS, YIELD_RECORDS, Encoder, Row, full_name
 from store.api.service import StoreService
+from store.component.protobuf import Malformed, number_field
 from store.mvcc import messages as kv
 
 SERVING, NOT_SERVING = 1, 2  # of grpc.health.v1

@@ -11,8 +11,8 @@ from typing import Any
 
 import pytest
 
-from node.agent.grpc_health import PREFACE
 from node.agent.handlers import Handlers, Result, Target
+from store.component.http2_frames import PREFACE
 from tests.node.agent.doubles import FakeRuntime, HostNetwork
 
 Obj = dict[str, Any]

@@ -14,10 +14,9 @@ import h2.connection
 import h2.events
 import pytest
 
-from node.ingress.http2 import frames
-from node.ingress.http2.frames import Flag, Type
 from node.ingress.routes import Destination, Route
 from node.proxy.rules import Backend
+from store.component import http2_frames as frames
 from tests.node.ingress.rig import Rig, Talker, echo
 
 GRPC = Route("grpcroute default/shop", destinations=(Destination("default", "web", 80, http2=True),))
@@ -133,13 +132,15 @@ async def test_servers_of_the_older_version(rig: Rig) -> None:
 @pytest.mark.parametrize(
     "data",
     [
-        pytest.param(frames.frame(Type.HEADERS, Flag.END_HEADERS, 2, b"\x82"), id="an even stream"),
-        pytest.param(frames.frame(Type.CONTINUATION, 0, 1), id="headers that go on with nothing"),
-        pytest.param(frames.frame(Type.HEADERS, 0, 1) + frames.frame(Type.PING, 0, 0), id="interrupted"),
-        pytest.param(frames.frame(Type.HEADERS, Flag.END_HEADERS, 1, b"\xff\xff\xff\xff\xff"), id="no HPACK"),
-        pytest.param(frames.frame(Type.DATA, 0, 1, bytes(20000)), id="too large"),
-        pytest.param(frames.frame(Type.PING, 0, 0, bytes(8)) * 1001, id="too many pings"),
-        pytest.param(frames.frame(Type.SETTINGS, 0, 0, b"\0"), id="half a setting"),
+        pytest.param(frames.frame(frames.HEADERS, frames.END_HEADERS, 2, b"\x82"), id="an even stream"),
+        pytest.param(frames.frame(frames.CONTINUATION, 0, 1), id="headers that go on with nothing"),
+        pytest.param(frames.frame(frames.HEADERS, 0, 1) + frames.frame(frames.PING, 0, 0), id="interrupted"),
+        pytest.param(
+            frames.frame(frames.HEADERS, frames.END_HEADERS, 1, b"\xff\xff\xff\xff\xff"), id="no HPACK"
+        ),
+        pytest.param(frames.frame(frames.DATA, 0, 1, bytes(20000)), id="too large"),
+        pytest.param(frames.frame(frames.PING, 0, 0, bytes(8)) * 1001, id="too many pings"),
+        pytest.param(frames.frame(frames.SETTINGS, 0, 0, b"\0"), id="half a setting"),
     ],
 )
 async def test_who_breaks_the_rules_is_sent_away(rig: Rig, data: bytes) -> None:
@@ -149,4 +150,4 @@ async def test_who_breaks_the_rules_is_sent_away(rig: Rig, data: bytes) -> None:
     received, kinds = bytearray(await client.rest()), []
     for kind, _, _, _ in frames.split(received):
         kinds.append(kind)
-    assert kinds[-1] == Type.GOAWAY
+    assert kinds[-1] == frames.GOAWAY

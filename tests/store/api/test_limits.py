@@ -14,7 +14,6 @@ from store.api import service as service_module
 from store.api.auth import TokenKeeper
 from store.api.calls import Calls
 from store.api.errors import BadRequest, TooManyLeases, TooManyRequests
-from store.api.grpc import frames as f
 from store.api.grpc import watch as grpc_watch
 from store.api.http1_parser import Request as HttpRequest
 from store.api.json_gateway import JsonGateway
@@ -22,6 +21,7 @@ from store.api.json_streams import JsonStreams, Messages
 from store.api.leases import LeaseKeeper
 from store.api.machine import StoreMachine
 from store.api.service import StoreService
+from store.component import http2_frames as f
 from store.watch import hub as watch_hub
 from store.watch.stream import Spec
 from tests.waiting import eventually

@@ -26,7 +26,6 @@ from control_plane.apiserver.storage.encryption.errors import CannotDecrypt
 from control_plane.apiserver.storage.encryption.kms_service import GrpcService
 from control_plane.apiserver.storage.encryption.kms_wire import (
     HKDF_SEED,
-    Broken,
     KmsFailed,
     Sealed,
     decode_object,
@@ -35,6 +34,7 @@ from control_plane.apiserver.storage.encryption.kms_wire import (
 from control_plane.apiserver.storage.encryption.providers import ENCRYPTED, NONCE_BYTES, Provider
 from store.client.errors import Unavailable
 from store.component import logs
+from store.component.protobuf import Malformed
 
 STATUS_S, RETRY_S = 60.0, 10.0
 SEED_TTL_S = 180.0
@@ -162,7 +162,7 @@ class KmsProvider(Provider):
     def _decoded(self, value: bytes) -> tuple[bytes, Sealed, int]:
         try:
             return decode_object(value)
-        except Broken as error:
+        except Malformed as error:
             raise CannotDecrypt(str(error)) from error
 
 

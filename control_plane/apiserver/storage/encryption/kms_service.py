@@ -8,16 +8,8 @@ from __future__ import annotations
 import asyncio
 from typing import Any
 
-from control_plane.api.protobuf_wire import delimited
-from control_plane.apiserver.storage.encryption.kms_wire import (
-    Broken,
-    KmsFailed,
-    Sealed,
-    decode_map,
-    encode_map,
-    message,
-    one,
-)
+from control_plane.apiserver.storage.encryption.kms_wire import KmsFailed, Sealed, decode_map, encode_map, one
+from store.component.protobuf import Malformed, delimited, fields
 
 SERVICE = "/v2.KeyManagementService/"
 
@@ -51,9 +43,9 @@ class GrpcService:
     async def _call(self, method: str, request: bytes) -> list[tuple[int, bytes | int]]:
         call: Any = self._channel.unary_unary(SERVICE + method)
         try:
-            return message(await asyncio.to_thread(call, request, timeout=self._timeout_s))
+            return fields(await asyncio.to_thread(call, request, timeout=self._timeout_s))
         except self._error as error:
             details = getattr(error, "details", lambda: "")()
             raise KmsFailed(f"{method}: {details or error}") from error
-        except Broken as error:
+        except Malformed as error:
             raise KmsFailed(f"{method}: {error}") from error

@@ -3,18 +3,14 @@ enumeration."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from control_plane.api.protobuf_wire import delimited
+from store.component.protobuf import Malformed, delimited, fields
 
 MAX_KEY_ID_BYTES = MAX_SEED_SOURCE_BYTES = 1024
 MAX_ANNOTATIONS_BYTES = 32 * 1024
 HKDF_SEED = 1  # EncryptedDEKSourceType: how the data's key follows from the seed; 0: the seed is the key
-
-
-class Broken(ValueError):
-    """Not a message."""
 
 
 class KmsFailed(Exception):
@@ -53,13 +49,13 @@ def encode_object(data: bytes, sealed: Sealed) -> bytes:
 
 
 def decode_object(raw: bytes) -> tuple[bytes, Sealed, int]:
-    """Raises Broken."""
-    found = message(raw)
+    """Raises Malformed."""
+    found = fields(raw)
     sealed = Sealed(one(found, 3), one(found, 2).decode("utf-8", "replace"), decode_map(found, 4))
     kinds = [value for number, value in found if number == 5]
     kind = kinds[-1] if kinds else 0
     if not isinstance(kind, int) or kind not in (0, HKDF_SEED) or not one(found, 1):
-        raise Broken("no encrypted object")
+        raise Malformed("no encrypted object")
     return one(found, 1), sealed, kind
 
 
@@ -71,7 +67,7 @@ def encode_map(tag: bytes, entries: Mapping[str, bytes]) -> bytes:
 
 
 def decode_map(found: list[tuple[int, bytes | int]], number: int) -> dict[str, bytes]:
-    entries = [message(value) for at, value in found if at == number and isinstance(value, bytes)]
+    entries = [fields(value) for at, value in found if at == number and isinstance(value, bytes)]
     return {one(entry, 1).decode("utf-8", "replace"): one(entry, 2) for entry in entries}
 
 
@@ -79,38 +75,3 @@ def one(found: list[tuple[int, bytes | int]], number: int) -> bytes:
     """The last of a field; empty where there is none."""
     values = [value for at, value in found if at == number and isinstance(value, bytes)]
     return values[-1] if values else b""
-
-
-def message(raw: bytes) -> list[tuple[int, bytes | int]]:
-    """Numbers and values of the fields. Raises Broken."""
-    return list(_fields(raw))
-
-
-def _fields(raw: bytes) -> Iterator[tuple[int, bytes | int]]:
-    at = 0
-    while at < len(raw):
-        tag, at = _varint(raw, at)
-        if tag & 7 == 0:
-            number, at = _varint(raw, at)
-            yield tag >> 3, number
-        elif tag & 7 == 2:
-            size, at = _varint(raw, at)
-            if at + size > len(raw):
-                raise Broken("a field is cut off")
-            yield tag >> 3, raw[at : at + size]
-            at += size
-        else:
-            raise Broken("no such kind of field")
-
-
-def _varint(raw: bytes, at: int) -> tuple[int, int]:
-    value = 0
-    for shift in range(0, 64, 7):
-        if at >= len(raw):
-            break
-        byte = raw[at]
-        at += 1
-        value |= (byte & 0x7F) << shift
-        if byte < 0x80:
-            return value, at
-    raise Broken("a number is cut off")

@@ -15,11 +15,12 @@ from store.api import auth_messages as a
 from store.api import messages as m
 from store.api.grpc import auth_rows
 from store.api.grpc import responses as encode
-from store.api.grpc.protobuf import Malformed, read
+from store.api.grpc.protobuf import read
 from store.api.grpc.unary import UNARY
 from store.api.grpc.watch import watch_messages
 from store.api.machine import LeaseResult
 from store.auth.messages import Permission
+from store.component.protobuf import Malformed
 from store.mvcc import messages as kv
 from store.raft.interface import Member
 from store.watch.stream import WatchResponse, make_batch

@@ -4,7 +4,8 @@ import pytest
 from google.protobuf.wrappers_pb2 import BytesValue, Int64Value
 
 from store.api.grpc import requests  # noqa: F401  (declares the field numbers)
-from store.api.grpc.protobuf import Malformed, number_field, read
+from store.api.grpc.protobuf import read
+from store.component.protobuf import Malformed, number_field
 from store.mvcc.messages import PutRequest
 
 EDGES = [2**bits + offset for bits in (7, 14, 21) for offset in (-1, 0, 1)]

@@ -12,21 +12,19 @@ import pytest
 import yaml
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
-from control_plane.api.protobuf_wire import delimited
 from control_plane.apiserver.storage.encryption.errors import CannotDecrypt
 from control_plane.apiserver.storage.encryption.kms import RETRY_S, SEED_TTL_S, STATUS_S, KmsProvider
 from control_plane.apiserver.storage.encryption.kms_wire import (
-    Broken,
     KmsFailed,
     Sealed,
     decode_map,
     decode_object,
     encode_map,
     encode_object,
-    message,
     one,
 )
 from store.client.errors import Unavailable
+from store.component.protobuf import Malformed, delimited, fields
 from tests.control_plane.apiserver.harness import Harness
 from tests.control_plane.apiserver.storage.encryption.test_http import SECRETS, stored
 
@@ -119,14 +117,12 @@ async def test_a_service_that_is_away() -> None:
 def test_messages() -> None:
     sealed = Sealed(b"source", "key", {"b.c": b"2", "a.b": b"1" * 300})
     assert decode_object(encode_object(b"data", sealed)) == (b"data", sealed, 1)
-    assert decode_map(message(encode_map(b"\x22", sealed.annotations)), 4) == sealed.annotations
+    assert decode_map(fields(encode_map(b"\x22", sealed.annotations)), 4) == sealed.annotations
 
 
-@pytest.mark.parametrize(
-    "raw", [b"", b"\x0a", b"\x0a\x05ab", b"\xff" * 12, b"\x0d\x00\x00\x00\x00"], ids=repr
-)
+@pytest.mark.parametrize("raw", [b"", b"\x0a", b"\x0a\x05ab", b"\xff" * 12, b"\x0d\x00", b"\x0b"], ids=repr)
 def test_no_messages(raw: bytes) -> None:
-    with pytest.raises(Broken):
+    with pytest.raises(Malformed):
         decode_object(raw)
 
 
@@ -156,11 +152,11 @@ class Plugin:
         )
 
     def _encrypt(self, request: bytes, _: Any) -> bytes:
-        sealed = self._keys[self.key_id].encrypt(b"n" * 12, one(message(request), 1), None)
+        sealed = self._keys[self.key_id].encrypt(b"n" * 12, one(fields(request), 1), None)
         return delimited(b"\x0a", sealed) + delimited(b"\x12", self.key_id.encode())
 
     def _decrypt(self, request: bytes, _: Any) -> bytes:
-        found = message(request)
+        found = fields(request)
         self.decrypted += 1
         key = self._keys[one(found, 3).decode()]
         return delimited(b"\x0a", key.decrypt(b"n" * 12, one(found, 1), None))

@@ -1,0 +1,9 @@
+"""Released functions of wire formats whose arguments have other names today."""
+
+from __future__ import annotations
+
+from store.component import protobuf
+
+
+def kms_message(raw: bytes) -> list[tuple[int, bytes | int]]:
+    return protobuf.fields(raw)
