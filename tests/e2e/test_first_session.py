@@ -2,67 +2,21 @@
 
 from __future__ import annotations
 
-import os
 import re
-import shutil
-import subprocess
-import sys
 from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 
-from cluster.home import Home
-from tests import kubectl as kubectls
+from tests.e2e.project import ROOT, Project, needs_a_shell
 
-ROOT = Path(__file__).parents[2]
-TIMEOUT_S = 150
 SIZE = "--stores 3 --apiservers 1 --schedulers 1 --controller-managers 1 --nodes 2"
 FIRST_SESSION = (ROOT / "README.md").read_text().partition("## A first session")[2].partition("\n## ")[0]
 SESSION = "".join(re.findall(r"^```\n(.*?)^```", FIRST_SESSION, re.MULTILINE | re.DOTALL))
 
 
-class Project:
-    """A directory with `balsa` where `make up` installs it, and a home directory beside it."""
-
-    def __init__(self, directory: Path) -> None:
-        self.directory = directory / "it's a project"
-        self.user = directory / "user"
-        self.home = Home(self.directory / ".balsa")
-        self.user.mkdir()
-        script = self.directory / ".venv" / "bin" / "balsa"
-        script.parent.mkdir(parents=True)
-        script.write_text(f'#!/bin/sh\nexec "{sys.executable}" -m cluster.cli "$@"\n')
-        script.chmod(0o755)
-
-    def run(self, script: str, within: str = ".") -> subprocess.CompletedProcess[str]:
-        environment = {
-            **{key: value for key, value in os.environ.items() if key not in ("BALSA_HOME", "KUBECONFIG")},
-            "HOME": str(self.user),
-            "PYTHONPATH": str(ROOT),
-        }
-        return subprocess.run(
-            ["bash", "-euo", "pipefail", "-c", script],
-            cwd=self.directory / within,
-            env=environment,
-            stdin=subprocess.DEVNULL,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.STDOUT,
-            text=True,
-            timeout=TIMEOUT_S,
-            check=False,
-        )
-
-    def type(self, script: str, within: str = ".") -> str:
-        done = self.run(script, within)
-        assert done.returncode == 0, done.stdout
-        return done.stdout
-
-
 @pytest.fixture(scope="module")
 def project(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Project]:
-    if not (kubectls.found() and shutil.which("bash") and shutil.which("curl")):
-        pytest.skip("kubectl, bash and curl are needed")
+    needs_a_shell()
     made = Project(tmp_path_factory.mktemp("first"))
     said = made.type(f".venv/bin/balsa up {SIZE}")
     assert "export KUBECONFIG=" in said

@@ -1,0 +1,59 @@
+"""A user's directory, in which the commands of the README and the tutorial are typed into a shell."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from cluster.home import Home
+from tests import kubectl as kubectls
+
+ROOT = Path(__file__).parents[2]
+TIMEOUT_S = 150
+
+
+class Project:
+    """A directory with `balsa` where `make up` installs it, and a home directory beside it."""
+
+    def __init__(self, directory: Path) -> None:
+        self.directory = directory / "it's a project"
+        self.user = directory / "user"
+        self.home = Home(self.directory / ".balsa")
+        self.user.mkdir()
+        script = self.directory / ".venv" / "bin" / "balsa"
+        script.parent.mkdir(parents=True)
+        script.write_text(f'#!/bin/sh\nexec "{sys.executable}" -m cluster.cli "$@"\n')
+        script.chmod(0o755)
+
+    def run(self, script: str, within: str = ".") -> subprocess.CompletedProcess[str]:
+        environment = {
+            **{key: value for key, value in os.environ.items() if key not in ("BALSA_HOME", "KUBECONFIG")},
+            "HOME": str(self.user),
+            "PYTHONPATH": str(ROOT),
+        }
+        return subprocess.run(
+            ["bash", "-euo", "pipefail", "-c", script],
+            cwd=self.directory / within,
+            env=environment,
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            text=True,
+            timeout=TIMEOUT_S,
+            check=False,
+        )
+
+    def type(self, script: str, within: str = ".") -> str:
+        done = self.run(script, within)
+        assert done.returncode == 0, done.stdout
+        return done.stdout
+
+
+def needs_a_shell() -> None:
+    if not (kubectls.found() and shutil.which("bash") and shutil.which("curl")):
+        pytest.skip("kubectl, bash and curl are needed")
