@@ -1,4 +1,4 @@
-"""The manual leads somewhere: links have their page and heading, and every command is described."""
+"""The manual holds together: links resolve, the index is complete, and every command is described."""
 
 from __future__ import annotations
 
@@ -21,6 +21,7 @@ PAGES = [
 LINK = re.compile(r"\]\(([^)\s]+)\)")
 HEADING = re.compile(r"^#+ (.+)$", re.MULTILINE)
 CODE = re.compile(r"^```.*?^```", re.MULTILINE | re.DOTALL)
+MAX_PICTURE_BYTES = 150_000
 
 
 def anchors(page: Path) -> set[str]:
@@ -55,3 +56,25 @@ def test_every_command_and_flag_of_up_is_described() -> None:
     _, by_name = _parsers(["up"])
     flags = [flag for action in by_name["up"]._actions for flag in action.option_strings if flag != "-h"]
     assert [flag for flag in flags if flag != "--help" and f"`{flag}" not in text] == []
+
+
+def test_every_page_is_in_the_index() -> None:
+    index = ROOT / "docs" / "README.md"
+    listed = {index.parent / link for link in LINK.findall(index.read_text())}
+    assert set(ROOT.glob("docs/**/*.md")) - listed == {index}
+
+
+def test_every_picture_is_small_and_shown() -> None:
+    shown = {(page.parent / link).resolve() for page in PAGES for link in LINK.findall(page.read_text())}
+    pictures = set(ROOT.glob("docs/pictures/*"))
+    assert pictures - shown == set()
+    assert [each.name for each in pictures if each.stat().st_size > MAX_PICTURE_BYTES] == []
+
+
+def test_the_states_of_features_follow_their_legend() -> None:
+    """A feature is partial exactly if its row names something that is missing."""
+    text = (ROOT / "docs" / "compatibility.md").read_text()
+    tables = re.findall(r"^\| feature \| state \| missing \|\n.*\n((?:\|.*\n)+)", text, re.MULTILINE)
+    rows = [[cell.strip() for cell in row.split("|")[1:-1]] for row in "".join(tables).splitlines()]
+    assert {state for _, state, _ in rows} == {"works", "partial", "untested", "missing"}
+    assert [feature for feature, state, missing in rows if (state == "partial") != bool(missing)] == []
