@@ -134,7 +134,7 @@ def _with_later_components(home: Home, spec: ClusterSpec) -> ClusterSpec:
             "components that it describes start with their defaults; the cluster's data are not "
             "affected"
         ) from error
-    fields = {name: {**getattr(later, name), **getattr(spec, name)} for name in _DIVIDED}
+    fields: dict[str, Any] = {name: {**getattr(later, name), **getattr(spec, name)} for name in _DIVIDED}
     # Earlier releases wrote "" for a default.
     fields |= {name: value for name in _LATER_FIELDS if (value := getattr(later, name)) != ""}
     return dataclasses.replace(spec, **fields)

@@ -11,6 +11,7 @@ from cluster.why.world import World
 from control_plane.api import meta, selectors
 from control_plane.client.types import Obj
 from control_plane.controllers.service_backends import resolve_ports
+from node.network.listening import WAITING
 from node.network.policy.table import EGRESS, INGRESS, Pod, Table
 
 MACHINE = "127.0.0.1"  # the address that policies see of every client on this machine
@@ -51,7 +52,7 @@ def unheard(world: World, service: Obj, pods: Sequence[Obj]) -> Cause | None:
     for pod in pods:
         if not _is_seen(world, pod):
             continue
-        for port in (each for each in resolve_ports(service, pod) if each.protocol != "SCTP"):
+        for port in (each for each in resolve_ports(service, pod) if each.protocol in WAITING):
             sockets = [
                 each for each in world.listening[pod["status"]["podIP"]] if each.protocol == port.protocol
             ]

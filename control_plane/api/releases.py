@@ -7,9 +7,10 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from control_plane.api import version
 from control_plane.api.registry import Registry, Resource
 
-NEWEST = 36
+NEWEST = version.MINOR
 MINORS = {f"1.{minor}": minor for minor in range(30, NEWEST + 1)}
 
 _STABLE_SINCE: Mapping[str, int] = {

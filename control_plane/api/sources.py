@@ -1,9 +1,14 @@
 """The published API as data, put back into its original form.
 
-Three inputs describe Kubernetes 1.36: `kubernetes-validate` holds the OpenAPI definitions (with every type
-widened by null, and Quantity and IntOrString turned into unions: both undone here),
-`data/protobuf-fields.json` the protobuf field numbers and the Go flags (pointer, omitempty), and
-`resources.py` what is served. Only the build reads them; a running server reads what the build left.
+Three inputs describe the release that `version` names:
+
+- `kubernetes-validate` holds the OpenAPI definitions, with every type widened by null, and Quantity and
+  IntOrString turned into unions. Both changes are undone here.
+- `data/protobuf-fields.json` has the facts of the wire format: field numbers from Kubernetes' `generated.proto`
+  files, and from the Go types which fields are pointers or omitempty. docs/kubernetes-upgrade.md has its format.
+- `resources.py` says what is served.
+
+Only the build reads them; a running server reads what the build left.
 """
 
 from __future__ import annotations
@@ -15,8 +20,10 @@ from typing import Any
 
 import orjson
 
-KUBERNETES_MINOR = "1.36"
-KUBERNETES_VERSION = "v1.36.0"
+from control_plane.api import version
+
+KUBERNETES_MINOR = version.RELEASE
+KUBERNETES_VERSION = version.UPSTREAM
 _SCHEMA_PACKAGE = "kubernetes-validate"
 
 INT_OR_STRING = "io.k8s.apimachinery.pkg.util.intstr.IntOrString"

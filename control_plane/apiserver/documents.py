@@ -15,6 +15,7 @@ import orjson
 from control_plane.api import errors
 from control_plane.api.discovery import Discovery, Rendered
 from control_plane.api.openapi.served import V2_PROTOBUF_CONTENT_TYPE, V2_PROTOBUF_TYPE, OpenAPI
+from control_plane.api.version import GIT_VERSION, MINOR
 from control_plane.apiserver import metrics, negotiation
 from control_plane.apiserver.authn.user import UserInfo
 from control_plane.apiserver.health import Health, slis
@@ -29,12 +30,12 @@ Page = Callable[[Request], Response | Awaitable[Response]]
 
 VERSION = {
     "major": "1",
-    "minor": "36",
+    "minor": str(MINOR),
     "emulationMajor": "1",
-    "emulationMinor": "36",
+    "emulationMinor": str(MINOR),
     "minCompatibilityMajor": "1",
-    "minCompatibilityMinor": "35",
-    "gitVersion": "v1.36.0+balsa",
+    "minCompatibilityMinor": str(MINOR - 1),
+    "gitVersion": GIT_VERSION,
     "gitCommit": "unknown",
     "gitTreeState": "clean",
     "buildDate": "1970-01-01T00:00:00Z",

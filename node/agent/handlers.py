@@ -12,6 +12,7 @@ import socket
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from control_plane.api.version import RELEASE
 from node.agent import grpc_health, http_get
 from node.agent.pod_spec import Obj
 from node.network.interface import Network
@@ -19,7 +20,7 @@ from node.runtime.interface import ExecTimeout, NotFound, Runtime, RuntimeError_
 
 SLACK_S = 1.0  # what an action gets to say itself that its time is up
 MAX_OUTPUT_BYTES = 10 * 1024
-USER_AGENT = "kube-probe/1.36"
+USER_AGENT = f"kube-probe/{RELEASE}"
 HTTP_TIMEOUT_MESSAGE = "context deadline exceeded (Client.Timeout exceeded while awaiting headers)"
 
 

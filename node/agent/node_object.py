@@ -6,12 +6,13 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
 from control_plane.api.quantity import ZERO, Quantity, from_milli
+from control_plane.api.version import GIT_VERSION
 from node.agent.eviction.thresholds import MEMORY, NODE_DISK, Threshold, hard_amount, parse_thresholds
 from node.agent.pod_spec import Obj
 from node.agent.times import rfc3339
 from node.images.interface import HeldImage
 
-VERSION = "v1.36.0+balsa"
+VERSION = GIT_VERSION
 FEATURES = ("RestartAllContainersOnContainerExits",)  # that pods may need of a node (KEP-5328)
 RESERVABLE = ("cpu", "memory", "ephemeral-storage", "pid")
 MAX_IMAGES, MAX_NAMES = 50, 5  # listed in the status; names of each

@@ -11,10 +11,11 @@ from ipaddress import ip_address
 from pathlib import Path
 from typing import NamedTuple
 
+from control_plane.api.protocols import PROTOCOLS
 from node.network import fabric
 from node.network.namespaces import HolderClient, run_in
 
-WAITING = {"TCP": "0A", "UDP": "07"}  # the states of sockets that wait for clients: TCP_LISTEN, TCP_CLOSE
+WAITING = {name: each.listening_state for name, each in PROTOCOLS.items() if each.listening_state}
 
 
 class Listening(NamedTuple):

@@ -20,6 +20,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from ipaddress import IPv4Network, IPv6Network, ip_network
 
+from control_plane.api.protocols import NUMBERS
 from node.network.netfilter.batch import ADDRESS, CHAINS, IPV4, IPV6, NUMBER, PORT, PROTOCOL, Batch, Hook
 from node.network.netfilter.expressions import (
     LOCAL,
@@ -53,7 +54,6 @@ from node.proxy.rules import DEFAULT_AFFINITY_TIMEOUT_S, Listener, Rule, Table
 
 PREFIX = "balsa-services-"  # of the table's name, which each agent chooses anew
 DNAT, SNAT = -100, 100  # the usual priorities
-NUMBERS = {"TCP": socket.IPPROTO_TCP, "UDP": socket.IPPROTO_UDP}
 DOOR = (ADDRESS, PROTOCOL, PORT)
 MAX_CLIENTS = 65_535  # that are remembered; others are led anywhere
 MAX_IDLE_CHAINS = 1000  # beyond what the listeners can use; then the table is made anew

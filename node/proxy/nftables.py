@@ -14,6 +14,7 @@ from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
 from itertools import count
 from typing import TypeVar
 
+from control_plane.api.protocols import FORWARDED, NUMBERS
 from node.network import ipv6, links
 from node.network.addresses import FABRIC_ADDRESS, HOST_ADDRESS, without
 from node.network.errors import FilterError
@@ -23,7 +24,7 @@ from node.network.netfilter import flows
 from node.network.netfilter.batch import Batch, tables
 from node.network.netfilter.flows import Address, Flow
 from node.network.policy import led
-from node.proxy.nft_table import MAX_BACKENDS, NUMBERS, PREFIX, NftTable, Place
+from node.proxy.nft_table import MAX_BACKENDS, PREFIX, NftTable, Place
 from node.proxy.rules import Listener, Rule, Table, family_of
 from node.proxy.userspace import Userspace
 from store.component import logs
@@ -104,7 +105,7 @@ class Nftables:
         return changes
 
     def _is_for_kernel(self, listener: Listener, rule: Rule) -> bool:
-        if listener.on_host or listener.protocol not in NUMBERS or len(rule.backends) > MAX_BACKENDS:
+        if listener.on_host or listener.protocol not in FORWARDED or len(rule.backends) > MAX_BACKENDS:
             return False
         if listener.family not in self._kernel or is_private(listener.address):
             return False
@@ -117,7 +118,7 @@ class Nftables:
     def _sockets(self, family: str) -> set[Listener]:
         """Of programs of this node, at addresses of services."""
         served = (*self._own(), *(each for each in self._rest if not each.on_host))
-        return {each for each in served if each.family == family and each.protocol in NUMBERS}
+        return {each for each in served if each.family == family and each.protocol in FORWARDED}
 
     # ---- in force
 

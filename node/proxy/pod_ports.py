@@ -9,7 +9,8 @@ from __future__ import annotations
 from ipaddress import ip_address
 from typing import Any
 
-from node.proxy.rules import PROTOCOLS, Backend, Listener, Rule, family_of
+from control_plane.api.protocols import FORWARDED
+from node.proxy.rules import Backend, Listener, Rule, family_of
 
 LOOPBACK = "127.0.0.1"
 
@@ -25,7 +26,7 @@ def for_pod(pod: dict[str, Any], *node_ips: str) -> dict[Listener, Rule]:
     for container in (*(spec.get("initContainers") or ()), *spec["containers"]):
         for port in container.get("ports") or ():
             protocol = port.get("protocol", "TCP")
-            if port.get("hostPort") and protocol in PROTOCOLS:
+            if port.get("hostPort") and protocol in FORWARDED:
                 for each in _addresses(port.get("hostIP") or "", node_ips):
                     if family_of(each) in addresses:
                         backend = Backend(addresses[family_of(each)], port["containerPort"])

@@ -20,6 +20,7 @@ from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
 from typing import Any, NamedTuple
 
 from control_plane.api import load_balancers
+from control_plane.api.protocols import FORWARDED
 from node.proxy import endpoints
 from node.proxy.endpoints import Backend, Where
 
@@ -29,7 +30,6 @@ DEFAULT_AFFINITY_TIMEOUT_S = 10_800
 PROXY_NAME_LABEL = "service.kubernetes.io/service-proxy-name"
 SOURCE_RANGES_ANNOTATION = "service.beta.kubernetes.io/load-balancer-source-ranges"
 SERVICE_NAME_LABEL = "kubernetes.io/service-name"
-PROTOCOLS = ("TCP", "UDP")
 HEALTH = "HEALTH"
 
 Object = dict[str, Any]
@@ -74,7 +74,7 @@ def for_service(service: Object, slices: Iterable[Object], where: Where) -> dict
     found: dict[Listener, Rule] = {}
     slices = list(slices)
     for port in service["spec"].get("ports") or ():
-        if port.get("protocol", "TCP") in PROTOCOLS:
+        if port.get("protocol", "TCP") in FORWARDED:
             for family in map(family_of, _cluster_addresses(service["spec"])):
                 found.update(_for_port(service, port, slices, where, family))
     found.update(_health_check(service, slices, where))

@@ -12,6 +12,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Protocol
 
+from control_plane.api.protocols import FORWARDED
 from node.network.interface import Network
 from node.network.namespaces import bound_socket
 from node.network.policy.gate import PolicyGate
@@ -106,7 +107,7 @@ class Userspace:
         self._running[listener] = running
 
     async def _socket(self, listener: Listener) -> socket.socket:
-        kind = socket.SOCK_DGRAM if listener.protocol == "UDP" else socket.SOCK_STREAM
+        kind = FORWARDED.get(listener.protocol, socket.SOCK_STREAM)  # a health check is no protocol
         if listener.on_host:
             return bound_socket(listener.address, listener.port, kind)
         return await self._network.listen(listener.address, listener.port, kind)

@@ -5,13 +5,12 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from control_plane.api import errors, names
+from control_plane.api import errors, names, protocols
 from control_plane.api.validation import environment, mounts, resources, security
 from control_plane.api.validation.handlers import probes_and_hooks
 from control_plane.api.validation.registry import Errors, each_container, one_of, problems
 from control_plane.api.validation.restarts import restart_policy
 
-_PROTOCOLS = ("SCTP", "TCP", "UDP")
 _PULL_POLICIES = ("Always", "IfNotPresent", "Never")
 _MESSAGE_POLICIES = ("File", "FallbackToLogsOnError")
 _RESIZE_RESOURCES, _RESIZE_POLICIES = ("cpu", "memory"), ("NotRequired", "RestartContainer")
@@ -164,7 +163,7 @@ def _ports(path: str, ports: list[Mapping[str, Any]]) -> Errors:
             yield from problems(f"{where}.containerPort", number, names.port_number(number))
         if host := port.get("hostPort"):
             yield from problems(f"{where}.hostPort", host, names.port_number(host))
-        yield from one_of(f"{where}.protocol", port.get("protocol"), _PROTOCOLS)
+        yield from one_of(f"{where}.protocol", port.get("protocol"), protocols.NAMES)
 
 
 def _host_ports(path: str, listed: Sequence[Container], on_host: bool) -> Errors:

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from ipaddress import ip_address, ip_network
 from typing import Any
 
-from control_plane.api import errors, names
+from control_plane.api import errors, names, protocols
 from control_plane.api.validation import metadata
 from control_plane.api.validation.registry import (
     IMMUTABLE,
@@ -20,7 +20,6 @@ from control_plane.api.validation.registry import (
     spec_of,
 )
 
-_PROTOCOLS = ("SCTP", "TCP", "UDP")
 _ADDRESS_TYPES = ("FQDN", "IPv4", "IPv6")
 _LINK_LOCAL_MULTICAST = (ip_network("224.0.0.0/24"), ip_network("ff02::/16"))
 _MAX_TOPOLOGY, _MAX_HINTS = 16, 8
@@ -45,7 +44,7 @@ def endpoints(obj: Object) -> Errors:
             elif port.get("name"):
                 yield from problems(f"{where}.name", port["name"], names.dns_label(port["name"]))
             yield from problems(f"{where}.port", port.get("port", 0), names.port_number(port.get("port", 0)))
-            yield from one_of(f"{where}.protocol", port.get("protocol"), _PROTOCOLS)
+            yield from one_of(f"{where}.protocol", port.get("protocol"), protocols.NAMES)
             yield from _app_protocol(where, port)
 
 
@@ -108,7 +107,7 @@ def endpoint_slice(obj: Object) -> Errors:
         if name in taken:
             yield errors.duplicate(f"ports[{index}].name", name)
         taken.add(name)
-        yield from one_of(f"ports[{index}].protocol", port.get("protocol"), _PROTOCOLS)
+        yield from one_of(f"ports[{index}].protocol", port.get("protocol"), protocols.NAMES)
         yield from _app_protocol(f"ports[{index}]", port)
 
 
@@ -173,8 +172,8 @@ def network_policy(obj: Object) -> Errors:
 
 
 def _policy_port(path: str, port: Mapping[str, Any]) -> Errors:
-    if port.get("protocol") not in _PROTOCOLS:
-        yield errors.not_supported(f"{path}.protocol", port.get("protocol", ""), ("TCP", "UDP", "SCTP"))
+    if port.get("protocol") not in protocols.NAMES:
+        yield errors.not_supported(f"{path}.protocol", port.get("protocol", ""), tuple(protocols.PROTOCOLS))
     value, end = port.get("port"), port.get("endPort")
     if isinstance(value, int):
         yield from problems(f"{path}.port", value, names.port_number(value))

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from control_plane.api import errors, names
+from control_plane.api import errors, names, protocols
 from control_plane.api.validation import metadata, networking
 from control_plane.api.validation.handlers import port as port_reference
 from control_plane.api.validation.registry import (
@@ -21,7 +21,6 @@ from control_plane.api.validation.registry import (
 
 _TYPES = ("ClusterIP", "ExternalName", "LoadBalancer", "NodePort")
 _AFFINITIES = ("ClientIP", "None")
-_PROTOCOLS = ("SCTP", "TCP", "UDP")
 _POLICIES = ("Cluster", "Local")
 _DISTRIBUTIONS = ("PreferClose", "PreferSameNode", "PreferSameZone")
 _FAMILIES = ("IPv4", "IPv6")
@@ -102,7 +101,7 @@ def _ports(ports: list[Mapping[str, Any]], kind: str) -> Errors:
             taken_names.add(name)
         number = port.get("port", 0)
         yield from problems(f"{path}.port", number, names.port_number(number))
-        yield from one_of(f"{path}.protocol", port.get("protocol"), _PROTOCOLS)
+        yield from one_of(f"{path}.protocol", port.get("protocol"), protocols.NAMES)
         yield from port_reference(f"{path}.targetPort", port.get("targetPort", 0))
         if app := port.get("appProtocol"):
             yield from problems(f"{path}.appProtocol", app, names.label_key(app))

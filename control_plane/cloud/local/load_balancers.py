@@ -17,14 +17,13 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv4Network
 
-from control_plane.api import load_balancers, meta
+from control_plane.api import load_balancers, meta, protocols
 from control_plane.api.meta import Object
 from control_plane.cloud.local.state import LOAD_BALANCER, Faults
 from control_plane.cloud.provider import Balancer, CloudError
 
 STEP = 10_000
 LOOK_AGAIN_S = 15.0
-KINDS = {"TCP": socket.SOCK_STREAM, "UDP": socket.SOCK_DGRAM}
 WHY = {
     errno.EACCES: "this machine reserves that port for root (`balsa doctor` says how to change that)",
     errno.EADDRINUSE: "another program of this machine has that port",
@@ -35,7 +34,7 @@ Refusal = Callable[[str, int, str], int]
 
 def refusal(address: str, port: int, protocol: str) -> int:
     """The error that a server gets there; 0: none."""
-    with socket.socket(socket.AF_INET, KINDS[protocol]) as probe:
+    with socket.socket(socket.AF_INET, protocols.FORWARDED[protocol]) as probe:
         if protocol == "TCP":
             probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         try:
@@ -77,7 +76,7 @@ class LocalLoadBalancers:
         for port in service["spec"]["ports"]:
             number, protocol = port["port"], port["protocol"]
             served = {"port": number, "protocol": protocol}
-            if protocol not in KINDS:
+            if protocol not in protocols.FORWARDED:
                 served["error"] = load_balancers.NOT_SERVED
                 remarks.append(f"port {number} is not served, because {protocol} is not supported")
             elif (place := self._place(number, protocol, numbers)).at != number:

@@ -11,6 +11,7 @@ from __future__ import annotations
 import socket
 from collections.abc import Callable, Iterable
 
+from control_plane.api.protocols import NUMBERS
 from node.network.netfilter.batch import IPV4, IPV6, Batch, Hook
 from node.network.netfilter.expressions import (
     AT_LEAST,
@@ -35,7 +36,6 @@ from node.network.policy.table import ANYWHERE, OPEN, Address, Network, Opening,
 
 TABLE = "balsa-policy"
 QUESTIONS_OF_NEIGHBOURS = 130, 143  # types of ICMPv6: of multicast groups, routers and neighbours
-NUMBERS = {"TCP": socket.IPPROTO_TCP, "UDP": socket.IPPROTO_UDP, "SCTP": socket.IPPROTO_SCTP}
 
 
 def table(walls: Walls, version: int = 4) -> Batch:

@@ -9,13 +9,13 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 
-from control_plane.api import meta
+from control_plane.api import meta, version
 from control_plane.apiserver.admission.pod_security_standards import baseline, restricted
 from control_plane.apiserver.admission.pod_security_standards.wording import CheckFunction, Object
 
 PRIVILEGED, BASELINE, RESTRICTED = "privileged", "baseline", "restricted"
 LEVELS = (PRIVILEGED, BASELINE, RESTRICTED)
-LATEST_MINOR = 36
+LATEST_MINOR = version.MINOR
 
 
 @dataclass(frozen=True, slots=True)

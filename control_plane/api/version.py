@@ -1,0 +1,8 @@
+"""The release of Kubernetes that Balsa implements. docs/kubernetes-upgrade.md lists what else a new one needs."""
+
+from __future__ import annotations
+
+MINOR = 36
+RELEASE = f"1.{MINOR}"
+UPSTREAM = f"v{RELEASE}.0"
+GIT_VERSION = f"{UPSTREAM}+balsa"
