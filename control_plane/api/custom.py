@@ -11,7 +11,7 @@ from typing import Any, Protocol
 
 from control_plane.api.decode import Decoded
 from control_plane.api.errors import FieldError
-from control_plane.api.schema import Node
+from control_plane.api.schema_nodes import Node
 
 Object = dict[str, Any]
 

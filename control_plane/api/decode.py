@@ -22,7 +22,7 @@ from typing import Any, NoReturn
 from control_plane.api import quantity
 from control_plane.api.errors import ApiError, quote
 from control_plane.api.meta import written
-from control_plane.api.schema import EMPTY, Node, Object, complete
+from control_plane.api.schema_nodes import EMPTY, Node, Object, complete
 from control_plane.api.schema_types import Type
 
 _EXPONENT_FROM = 1e21  # Go writes smaller numbers without one, and a whole one without a fraction

@@ -12,19 +12,18 @@ from __future__ import annotations
 from collections.abc import AsyncGenerator
 from contextlib import aclosing
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
+from typing import Protocol
 
 import orjson
 
 from control_plane.api.errors import StatusError
-from control_plane.client.backoff import Backoff
+from control_plane.client.backoff import Backoff, Random
+from control_plane.client.clock import Clock
 from control_plane.client.errors import ConnectionFailed
 from control_plane.client.gvr import GVR, target
 from control_plane.client.status import status_error
+from control_plane.client.transport import Transport
 from control_plane.client.types import ERROR, Obj, Response, WatchEvent
-
-if TYPE_CHECKING:
-    from control_plane.client.client import Client
 
 MIN_TIMEOUT_S = 300  # the server is asked to end the stream after 5 to 10 minutes, drawn, as client-go does
 IDLE_TIMEOUT_S = 150.0  # apiservers send a bookmark about every minute
@@ -35,6 +34,16 @@ FIRST_DELAY_S = 0.02
 MAX_DELAY_S = 10.0
 HEALTHY_AFTER_S = 5.0  # a stream that lived this long resets the backoff, even without an event
 MAX_LINE_BYTES = 16 * 1024 * 1024
+
+
+class Watcher(Protocol):
+    """What a watch uses of the API client."""
+
+    transport: Transport
+    clock: Clock
+    random: Random
+    user_agent: str
+    accept: str
 
 
 @dataclass(slots=True)
@@ -60,7 +69,7 @@ class Query:
         )
 
 
-async def batches(client: Client, query: Query) -> AsyncGenerator[list[WatchEvent], None]:
+async def batches(client: Watcher, query: Query) -> AsyncGenerator[list[WatchEvent], None]:
     """Events as they come, those of one network read together. Moves `query.resource_version` forward."""
     backoff = Backoff(client.random, FIRST_DELAY_S, MAX_DELAY_S)
     while True:
@@ -85,7 +94,7 @@ def _passing(error: StatusError) -> bool:
     return error.code == 429 or error.code >= 500
 
 
-async def _one_stream(client: Client, query: Query) -> AsyncGenerator[list[WatchEvent], None]:
+async def _one_stream(client: Watcher, query: Query) -> AsyncGenerator[list[WatchEvent], None]:
     timeout_s = int(MIN_TIMEOUT_S * (1 + client.random()))
     headers = {"User-Agent": client.user_agent, "Accept": client.accept}
     if query.bookmarks:

@@ -16,10 +16,9 @@ from control_plane.api import meta
 from control_plane.client.types import Obj
 from control_plane.scheduler.cycle import SKIPPED
 from control_plane.scheduler.framework.affinity import selector_of
-from control_plane.scheduler.framework.interface import CycleState
+from control_plane.scheduler.framework.interface import CycleState, Filters
 from control_plane.scheduler.framework.node_info import NodeInfo
 from control_plane.scheduler.framework.pod_info import PodInfo
-from control_plane.scheduler.framework.profile import Profile
 from control_plane.scheduler.framework.status import Status, unresolvable
 
 PREEMPTED = "PreemptionByScheduler"
@@ -36,7 +35,7 @@ class Candidate:
 
 
 def candidate(
-    profile: Profile,
+    profile: Filters,
     state: CycleState,
     pod: PodInfo,
     node: NodeInfo,
@@ -72,7 +71,7 @@ def candidate(
 
 
 def _fits(
-    profile: Profile, state: CycleState, pod: PodInfo, node: NodeInfo, promised: Sequence[PodInfo]
+    profile: Filters, state: CycleState, pod: PodInfo, node: NodeInfo, promised: Sequence[PodInfo]
 ) -> Status | None:
     """Why not, with those who were promised the node, or without them: affinity may count on them in vain."""
     skipped: set[str] = state[SKIPPED]

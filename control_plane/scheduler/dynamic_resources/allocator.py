@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from enum import Enum
 
 from control_plane.api import meta
@@ -29,6 +29,7 @@ from control_plane.scheduler.dynamic_resources.requests import (
     constraints_of,
     requests_of,
 )
+from control_plane.scheduler.dynamic_resources.results import Chosen
 from control_plane.scheduler.dynamic_resources.usage import Usage
 from control_plane.scheduler.framework.node_info import NodeInfo
 
@@ -41,14 +42,6 @@ class _Outcome(Enum):
     DONE = "done"
     NOTHING = "no device is left to try"
     TOO_MANY = "more devices than a claim may have"
-
-
-@dataclass(frozen=True, slots=True)
-class Chosen:
-    alternative: Alternative
-    device: Device
-    share: str = ""
-    consumed: Mapping[str, int] = field(default_factory=dict)
 
 
 @dataclass(slots=True)

@@ -2,17 +2,25 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from typing import TYPE_CHECKING
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
 
 from control_plane.api import meta
 from control_plane.api.quantity import Format, Quantity
 from control_plane.client.types import Obj
+from control_plane.scheduler.dynamic_resources.devices import Device
 from control_plane.scheduler.dynamic_resources.errors import RequestError
-from control_plane.scheduler.dynamic_resources.requests import Alternative
+from control_plane.scheduler.dynamic_resources.requests import (
+    Alternative,
+)
 
-if TYPE_CHECKING:
-    from control_plane.scheduler.dynamic_resources.allocator import Chosen
+
+@dataclass(frozen=True, slots=True)
+class Chosen:
+    alternative: Alternative
+    device: Device
+    share: str = ""
+    consumed: Mapping[str, int] = field(default_factory=dict)
 
 
 def allocation(

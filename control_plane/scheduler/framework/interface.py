@@ -41,7 +41,6 @@ from control_plane.scheduler.framework.status import Status
 
 if TYPE_CHECKING:
     from control_plane.scheduler.dynamic_resources.state import Devices
-    from control_plane.scheduler.framework.profile import Profile
     from control_plane.scheduler.nominator import Nominator
     from control_plane.scheduler.volumes.storage import Storage
 
@@ -89,6 +88,20 @@ class Workloads(Protocol):
     def default_selector(self, pod: PodInfo) -> LabelSelector | None: ...
 
 
+class Filters(Protocol):
+    """What preemption uses of a profile: its filters, on a node whose pods are changed for a trial."""
+
+    def copy_state(self, state: CycleState) -> CycleState: ...
+
+    def add_pod(self, state: CycleState, pod: PodInfo, other: PodInfo, node: NodeInfo) -> None: ...
+
+    def remove_pod(self, state: CycleState, pod: PodInfo, other: PodInfo, node: NodeInfo) -> None: ...
+
+    def run_filters(
+        self, state: CycleState, pod: PodInfo, node: NodeInfo, skipped: set[str]
+    ) -> Status | None: ...
+
+
 class Handle(Protocol):
     """What plugins get of the scheduler."""
 
@@ -105,7 +118,7 @@ class Handle(Protocol):
 
     def disruption_budgets(self, namespace: str) -> Sequence[Obj]: ...
 
-    def profile_of(self, pod: PodInfo) -> Profile: ...
+    def profile_of(self, pod: PodInfo) -> Filters: ...
 
     def preempt(self, pod: PodInfo, node_name: str, victims: Sequence[PodInfo]) -> None:
         """Have them deleted; returns at once."""
