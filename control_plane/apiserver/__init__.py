@@ -1,0 +1,14 @@
+"""The API server: how the Kubernetes API is served. What the API is lies in `control_plane.api`.
+
+the process        main, config and config_access (flags), wiring, bootstrap, reloading, siblings
+HTTP               server, http1/, messages, negotiation, warning_headers, websocket
+every request      pipeline: routes (RequestInfo), authn/, flowcontrol/ and limits, authz/, audit/, router
+the verbs          handlers/, subresources/, patch/ with patch_schema, admission/; they share core, rules (defaults
+                   and validation), hooks, conversion, selection, tables and turns
+storage            storage/, watch_cache/, reader, system_storage; recording/ and past/ for the journal
+special resources  crd/, services/ (cluster IPs and node ports), reviews, metrics_api with node_usage
+outgoing requests  egress (dialling into the cluster), kubelet, proxy with proxied_pages and html_links, tunnels
+                   (exec, attach, port-forward), aggregator/, review_client (webhooks for authn and authz)
+other paths        documents (discovery, OpenAPI, version), health, zpages, profiling
+observability      metrics, series, tracing/
+"""

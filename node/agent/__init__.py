@@ -1,0 +1,19 @@
+"""The node agent: what the kubelet does, for one node.
+
+the process       main (flags), agent (wiring), parts, errors, times
+the Node          node_object, node_status (with its Lease), machine; eviction/
+all pods          manager, static_pods, admission, sysctls
+one pod           pod_worker runs the loop: pod_observer builds a view, pod_state decides, and pod_ground (volumes
+                  and sandbox), start_queue, starter and stopper act. Their rules: pod_spec, restart, rounds
+                  (restart rules), termination, outcome
+a container's     container_config, environment, env_file, downward, confinement (security context), run_as, qos,
+configuration     dns, hostnames; resize and resizer change it in place
+API objects       objects and references (ConfigMaps and Secrets), tokens; volumes/
+images            image_pulls, image_keeper (garbage collection), image_flags
+probes and hooks  probes, probe_state, settling, handlers, http_get, grpc_health
+pod status        pod_status, pod_phase, pod_conditions, container_status, waiting_events; status_manager and
+                  status_patch write it
+logs              container_files, cri_log, log_request, log_reader, ended_logs
+the kubelet API   server, access (authentication and authorization), stats, resource_metrics; streaming/
+drivers           plugins/ (CSI, device plugins, DRA), dynamic_resources
+"""

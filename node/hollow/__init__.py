@@ -1,0 +1,1 @@
+"""Hollow nodes: many simulated nodes in one process, whose pods run nothing."""

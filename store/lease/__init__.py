@@ -1,0 +1,1 @@
+"""Leases: the replicated table of them, and the clock by which they expire."""

@@ -1,0 +1,1 @@
+"""Watches: which watcher gets which event, from which revision. Pure."""

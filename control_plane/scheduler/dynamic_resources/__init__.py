@@ -1,0 +1,1 @@
+"""Dynamic resource allocation (DRA): choose devices for the ResourceClaims of a pod."""

@@ -1,0 +1,1 @@
+"""The scheduling framework: extension points, profiles, and what plugins know of pods and nodes."""

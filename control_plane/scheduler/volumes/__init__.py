@@ -1,0 +1,1 @@
+"""Volume binding: which PersistentVolumes the claims of a pod can have on a node."""

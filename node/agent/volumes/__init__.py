@@ -1,0 +1,1 @@
+"""The volumes of pods: one file for each type, listed in `registry`; `manager` sets them up."""

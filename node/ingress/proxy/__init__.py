@@ -1,0 +1,1 @@
+"""The ingress controller's HTTP/1.1 reverse proxy."""
