@@ -28,7 +28,12 @@ CHUNKED, UNTIL_CLOSE = -1, -2  # instead of a length
 _EMPTY_LINE = b"\r\n\r\n"
 _LAX_EMPTY_LINE = re.compile(rb"\n\r?\n")
 _FOLD = re.compile(rb"\r?\n[ \t]+")
-_CHUNKED_HEAD = b"POST / HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n"
+_CHUNKED_HEAD = b"POST / HTTP/1.1\r\nConnection: close\r\nTransfer-Encoding: chunked\r\n\r\n"
+_SIZE_LINE, _CHUNK_END, _BODY_END = (
+    bytearray(),
+    bytearray(),
+    bytearray(),
+)  # marks: empty, but told apart by `is`
 
 
 class ProtocolError(Exception):
@@ -82,8 +87,11 @@ class ParsedHead(_Callbacks):
     def on_headers_complete(self) -> None:
         self.is_complete = True
 
-    def count(self, name: bytes) -> int:
-        return sum(each.lower() == name for each, _ in self.fields)
+    def values(self, name: bytes) -> list[bytes]:
+        """Return the values of all headers with this name, which is in lower case."""
+        if len(self.fields) == len(self.headers):
+            return [self.headers[name]] if name in self.headers else []
+        return [value.rstrip() for each, value in self.fields if each.lower() == name]
 
 
 def parse_request_head(raw: bytes) -> ParsedHead:
@@ -93,7 +101,7 @@ def parse_request_head(raw: bytes) -> ParsedHead:
     _parse(parser, head, raw, 400)
     if parser.get_http_version() not in ("1.1", "1.0"):
         raise BadMessage(400, "not an HTTP/1.1 request")
-    if head.count(b"host") > 1:
+    if len(head.values(b"host")) > 1:
         raise BadMessage(400, "the header Host is repeated")
     head.method = parser.get_method()
     return head
@@ -148,7 +156,7 @@ def _parse(parser: Any, head: ParsedHead, raw: bytes, status: int) -> None:
     length, encoding = head.headers.get(b"content-length"), head.headers.get(b"transfer-encoding")
     if encoding is None:
         head.length = None if length is None else int(length.lstrip(b"0") or 0)  # llhttp has checked it
-    elif length or head.is_http_10 or encoding.lower() != b"chunked" or head.count(b"transfer-encoding") > 1:
+    elif length or head.is_http_10 or b",".join(head.values(b"transfer-encoding")).lower() != b"chunked":
         raise BadMessage(status, "the length of the body is ambiguous")
     else:
         head.length = CHUNKED
@@ -208,7 +216,16 @@ class Endless:
 class Chunks:
     """A chunked body. `with_payload`: collect what the chunks hold in `payload`."""
 
-    __slots__ = ("_after_size", "_feed", "_framing_bytes", "_max_line_bytes", "_seen", "done", "payload")
+    __slots__ = (
+        "_after_size",
+        "_feed",
+        "_framing_bytes",
+        "_max_line_bytes",
+        "_seen",
+        "_tail",
+        "done",
+        "payload",
+    )
 
     def __init__(self, with_payload: bool = False, max_line_bytes: int = MAX_CHUNK_LINE_BYTES) -> None:
         self.done = False
@@ -216,45 +233,49 @@ class Chunks:
         self._max_line_bytes = max_line_bytes
         self._framing_bytes = 0  # since llhttp last reported something
         self._after_size = False  # what comes now and is no payload is a trailer
-        self._seen: list[Any] = []  # payload, b"" for a size line, None for the end
+        self._tail = b"..."  # the last three bytes, in which the final empty line may begin
+        self._seen: list[bytes | bytearray] = []  # what llhttp reports of one read: payload and marks
         callbacks = _Callbacks()  # no bound methods: they would be slower, and a reference cycle
         callbacks.on_body = self._seen.append
-        callbacks.on_chunk_header = partial(self._seen.append, b"")
-        callbacks.on_message_complete = partial(self._seen.append, None)
+        callbacks.on_chunk_header = partial(self._seen.append, _SIZE_LINE)
+        callbacks.on_chunk_complete = partial(self._seen.append, _CHUNK_END)
+        callbacks.on_message_complete = partial(self._seen.append, _BODY_END)
         parser = httptools.HttpRequestParser(callbacks)
-        parser.set_dangerous_leniencies(lenient_spaces_after_chunk_size=True)  # as Go
+        # Go takes such spaces too. What follows the body is skipped here, and left to the caller.
+        parser.set_dangerous_leniencies(lenient_spaces_after_chunk_size=True, lenient_data_after_close=True)
         parser.feed_data(_CHUNKED_HEAD)
         self._feed: Callable[[bytes | bytearray], None] = parser.feed_data
 
     def feed(self, data: bytes | bytearray) -> int:
-        """Pause after each empty line: only there can the body end."""
-        at = 0
-        while at < len(data) and not self.done:
-            if at < 3 and data[at] in b"\r\n":  # the last read may have ended within one
-                end = at + 1
-            else:
-                end = data.find(_EMPTY_LINE, at - 3 if at > 3 else 0)
-                end = len(data) if end < 0 else end + 4
-            self._take(data[at:end])
-            at = end
-        return at
-
-    def _take(self, piece: bytes | bytearray) -> None:
+        if self.done:
+            return 0
         try:
-            self._feed(piece)
+            self._feed(data)
         except httptools.HttpParserError as error:
             raise BadMessage(400, f"malformed chunk: {error}") from None
-        seen, framing_bytes = self._seen, self._framing_bytes + len(piece)
-        for each in seen:
-            if each:
-                framing_bytes -= len(each)
-                if self.payload is not None:
-                    self.payload.append(each)
-            self._after_size, self.done = not each, each is None
-        if framing_bytes > self._max_line_bytes * (len(seen) + 1) + MAX_TRAILER_BYTES * self._after_size:
+        seen, taken = self._seen, len(data)
+        if seen:
+            self.done = seen[-1] is _BODY_END
+            self._after_size = self.done or seen[-1] is _SIZE_LINE
+            if self.done:
+                taken = self._end_in(data)
+        payload = b"".join(seen)
+        framing_bytes = self._framing_bytes + taken - len(payload)
+        if framing_bytes > self._max_line_bytes * (len(seen) or 1) + MAX_TRAILER_BYTES * self._after_size:
             raise BadMessage(400, "a chunk's size line or the trailer is too long")
+        if payload and self.payload is not None:
+            self.payload.append(payload)
         self._framing_bytes = 0 if seen else framing_bytes
+        self._tail = (self._tail + data[-3:])[-3:]
         seen.clear()
+        return taken
+
+    def _end_in(self, data: bytes | bytearray) -> int:
+        """Retrace llhttp's reports up to the last size line; the body ends with the next empty line."""
+        at = 0
+        for each in self._seen[:-2]:
+            at = at + len(each) if each else data.index(b"\n", at) + 1
+        return (self._tail + data).index(_EMPTY_LINE, at) + 1
 
 
 _NO_BODY = Counted(0)  # feeding does not change it

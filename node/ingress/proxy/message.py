@@ -133,15 +133,11 @@ def _response_fields(raw: bytes) -> tuple[ParsedHead, bytes, int, _Fields]:
 
 
 def _fields(head: ParsedHead, taken_out: frozenset[bytes]) -> _Fields:
-    """Return the lines that go on, the values of those that do not, and the connection's options."""
-    lines: list[bytes] = []
-    taken: dict[bytes, bytes] = {}
-    for name, value in head.fields:
-        lower = name.lower()
-        if lower not in taken_out:
-            lines.append(name + b": " + value)
-        else:
-            taken[lower] = (taken[lower] + b"," + value if lower in taken else value).strip()
+    """Return the lines that go on, the values by name, and the connection's options."""
+    lines = [name + b": " + value for name, value in head.fields if name.lower() not in taken_out]
+    taken = head.headers
+    if len(taken) < len(head.fields):
+        taken = {name: b",".join(head.values(name)) for name in taken_out & taken.keys()}
     options = _options(taken)
     return tuple(_without(lines, options)), taken, options
 

@@ -78,6 +78,7 @@ def test_the_end_of_chunks(step: int) -> None:
         pytest.param(b"1" * 2000, id="an endless size"),
         pytest.param(b"1;" + b"a" * 2000, id="an endless extension"),
         pytest.param(b"0\r\n" + b"A: b\r\n" * 8000, id="endless trailers"),
+        pytest.param(b"0\r\nContent-Length: 1\r\n\r\nx", id="a length in the trailer"),
         pytest.param(b"0\r\nA b\r\n\r\n", id="a trailer that is none"),
     ],
 )
