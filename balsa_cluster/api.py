@@ -19,6 +19,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
+from balsa_cluster import yaml_documents
 from balsa_cluster.errors import BalsaError, Refused
 
 PATIENCE_S = 20.0
@@ -107,9 +108,7 @@ class Api:
     @cached_property
     def _access(self) -> tuple[str, ssl.SSLContext]:
         """The administrator's. OpenSSL takes a key from a file only."""
-        import yaml
-
-        config = yaml.safe_load(self._kubeconfig.read_bytes())
+        config = yaml_documents.parse(self._kubeconfig.read_bytes(), str(self._kubeconfig))[0]
         cluster, user = config["clusters"][0]["cluster"], config["users"][0]["user"]
         context = ssl.create_default_context(cadata=_decoded(cluster, "certificate-authority-data").decode())
         context.verify_flags &= ~getattr(ssl, "VERIFY_X509_STRICT", 0)  # as `certs.tls` trusts

@@ -7,11 +7,11 @@ from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
+from balsa_cluster import yaml_documents
 from balsa_cluster.api import Object
 from balsa_cluster.errors import BalsaError
 
 SUFFIXES = (".yaml", ".yml", ".json")  # as kubectl reads them from a directory
-TIMESTAMP = "tag:yaml.org,2002:timestamp"  # which JSON does not have: `2026-01-01` is a text
 
 Manifest = str | os.PathLike[str] | Mapping[str, Any] | Iterable[Mapping[str, Any]]
 
@@ -25,10 +25,10 @@ def _documents(manifest: Manifest) -> Iterator[Any]:
     if isinstance(manifest, Mapping):
         yield dict(manifest)
     elif isinstance(manifest, str) and "\n" in manifest:
-        yield from _parse(manifest, "the given text")
+        yield from yaml_documents.parse(manifest, "the given text")
     elif isinstance(manifest, str | os.PathLike):
         for path in _files(Path(manifest)):
-            yield from _parse(path.read_text(), str(path))
+            yield from yaml_documents.parse(path.read_bytes(), str(path))
     else:
         yield from map(dict, manifest)
 
@@ -39,20 +39,6 @@ def _files(path: Path) -> list[Path]:
     if not path.exists():
         raise BalsaError(f"there is no file {path} in {Path.cwd()}")
     return [path]
-
-
-def _parse(text: str, source: str) -> list[Any]:
-    import yaml  # here, since it takes a while
-
-    loader: Any = type("Loader", (getattr(yaml, "CSafeLoader", yaml.SafeLoader),), {})
-    loader.yaml_implicit_resolvers = {
-        first: [(tag, pattern) for tag, pattern in resolvers if tag != TIMESTAMP]
-        for first, resolvers in yaml.SafeLoader.yaml_implicit_resolvers.items()
-    }
-    try:
-        return [each for each in yaml.load_all(text, loader) if each is not None]
-    except yaml.YAMLError as error:
-        raise BalsaError(f"{source} is not valid YAML: {error}") from error
 
 
 def _single(document: Any) -> Iterator[Object]:

@@ -13,11 +13,9 @@ from typing import Any
 
 import yaml
 
-from certs import tls
+from certs import tls, yaml_text
 from certs.errors import Unreadable
 from certs.files import write_atomic
-
-_LOADER = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,13 +36,13 @@ class KubeConfig:
     def load(cls, path: str | os.PathLike[str]) -> KubeConfig:
         """The current context of the file. Raises Unreadable."""
         try:
-            document = yaml.load(Path(path).read_bytes(), _LOADER)  # noqa: S506
+            document = yaml_text.load(Path(path).read_bytes())
             return _from_document(document, Path(path).parent)
         except (OSError, yaml.YAMLError, KeyError, TypeError, StopIteration, ValueError) as error:
             raise Unreadable(f"cannot read the kubeconfig {path}: {error!r}") from error
 
     def write(self, path: str | os.PathLike[str], cluster: str = "balsa", user: str = "admin") -> None:
-        write_atomic(Path(path), yaml.safe_dump(self.document(cluster, user), sort_keys=False).encode())
+        write_atomic(Path(path), yaml_text.dump(self.document(cluster, user)).encode())
 
     def document(self, cluster: str, user: str) -> dict[str, Any]:
         credentials: dict[str, str] = {}

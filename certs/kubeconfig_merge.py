@@ -13,6 +13,7 @@ from typing import Any
 import yaml
 from yaml import MappingNode, Node, ScalarNode, SequenceNode
 
+from certs import yaml_text
 from certs.errors import Unreadable
 from certs.kubeconfig import KubeConfig
 
@@ -147,7 +148,7 @@ def _set(node: MappingNode, key: str, value: Node) -> bool:
 
 
 def _node(value: Any) -> Any:
-    return yaml.compose(yaml.safe_dump(value, sort_keys=False, width=NO_LIMIT), Loader=yaml.SafeLoader)
+    return yaml.compose(yaml_text.dump(value, width=NO_LIMIT), Loader=yaml.SafeLoader)
 
 
 def _plain(node: Node) -> Any:

@@ -16,6 +16,7 @@ from typing import Any
 import orjson
 import yaml
 
+from certs import yaml_text
 from cluster import control
 from cluster.chaos import plan as plans
 from cluster.chaos import report, schedule, strikes, words
@@ -30,7 +31,6 @@ from cluster.errors import ClusterError
 from cluster.faults.kinds import KINDS, OPTIONS, POD_KILL
 from cluster.lifecycle.progress import error_line
 from cluster.state import spec_file
-from store.component import yaml_text
 
 SEEDS = 1_000_000  # that are drawn: short enough to be typed
 _KINDS = "\n".join(

@@ -15,11 +15,9 @@ from typing import Any
 import orjson
 import yaml
 
+from certs.yaml_text import Loader
 from control_plane.api import json_errors
 from control_plane.api.errors import ApiError, quote
-from store.component.yaml_text import Loader
-
-MAX_YAML_NODES = 400_000  # once anchors are unfolded; more is an attack, not a manifest
 
 
 class BodyError(ApiError):
@@ -73,40 +71,14 @@ def parse_json(raw: bytes) -> tuple[Any, list[str]]:
 
 
 def parse_yaml(raw: bytes) -> tuple[Any, list[str]]:
-    loader = _Loader(raw)
+    loader = Loader(raw)
     try:
-        value = _construct(loader, raw)
-    except (yaml.YAMLError, ValueError, RecursionError) as error:
+        value = loader.get_single_data()
+    except yaml.YAMLError as error:
         raise BodyError(f"error converting YAML to JSON: yaml: {_yaml_reason(error)}") from None
     finally:
         loader.dispose()
-    return value, loader.duplicates
-
-
-def _construct(loader: _Loader, raw: bytes) -> Any:
-    """The document's value. Anchors are shared while they are read and unfold when they are written as
-    JSON, so that a few lines can stand for gigabytes: the unfolded size is bounded."""
-    node = loader.get_single_node()
-    if node is None:
-        return None
-    if b"&" in raw and _unfolded(node, {}) > MAX_YAML_NODES:
-        raise ValueError("document contains excessive aliasing")
-    return loader.construct_document(node)
-
-
-def _unfolded(node: Any, sizes: dict[int, int]) -> int:
-    """How many nodes it is with every alias replaced by what it stands for."""
-    known = sizes.get(id(node))
-    if known is not None:
-        return known
-    sizes[id(node)] = MAX_YAML_NODES + 1  # while it is open: an anchor inside itself has no end
-    total = 1
-    if isinstance(node, yaml.MappingNode):
-        total += sum(_unfolded(key, sizes) + _unfolded(value, sizes) for key, value in node.value)
-    elif isinstance(node, yaml.SequenceNode):
-        total += sum(_unfolded(item, sizes) for item in node.value)
-    sizes[id(node)] = total
-    return total
+    return value, [f"line {line}: key {quote(key)} already set in map" for line, key in loader.duplicates]
 
 
 def _yaml_reason(error: Exception) -> str:
@@ -149,46 +121,3 @@ def _collect(value: Any, path: str, found: list[str]) -> None:
     elif isinstance(value, list):
         for index, item in enumerate(value):
             _collect(item, f"{path}[{index}]", found)
-
-
-class _Loader(Loader):
-    """YAML as JSON: string keys, every key once, few aliases."""
-
-    def __init__(self, stream: bytes) -> None:
-        super().__init__(stream)
-        self.duplicates: list[str] = []
-
-    def construct_mapping(self, node: Any, deep: bool = False) -> dict[str, Any]:
-        self.flatten_mapping(node)
-        mapping: dict[str, Any] = {}
-        for key_node, value_node in node.value:
-            key = self._json_key(self.construct_object(key_node, deep=True))
-            if key in mapping:
-                self.duplicates.append(
-                    f"line {key_node.start_mark.line + 1}: key {quote(key)} already set in map"
-                )
-            mapping[key] = self.construct_object(value_node, deep=True)
-        return mapping
-
-    @staticmethod
-    def _json_key(key: Any) -> str:
-        if isinstance(key, str):
-            return key
-        if isinstance(key, bool):
-            return "true" if key else "false"
-        if isinstance(key, int | float):
-            return str(key)
-        raise ValueError(f"unsupported map key of type {type(key).__name__}")
-
-
-def _construct_map(loader: _Loader, node: Any) -> dict[str, Any]:
-    return loader.construct_mapping(node, deep=True)
-
-
-def _refuse(loader: _Loader, node: Any) -> Any:
-    raise ValueError(f"line {node.start_mark.line + 1}: {node.tag} is not JSON")
-
-
-_Loader.add_constructor("tag:yaml.org,2002:map", _construct_map)
-for _tag in ("set", "omap", "pairs"):
-    _Loader.add_constructor(f"tag:yaml.org,2002:{_tag}", _refuse)

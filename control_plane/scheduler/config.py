@@ -24,6 +24,7 @@ from typing import Any
 
 import yaml
 
+from certs import yaml_text
 from control_plane.client.types import Obj
 from control_plane.scheduler.extenders import ExtenderConfig
 from control_plane.scheduler.extenders import parse as parse_extender
@@ -31,7 +32,6 @@ from control_plane.scheduler.framework.interface import Handle, Plugin
 from control_plane.scheduler.framework.pod_info import DEFAULT_SCHEDULER_NAME
 from control_plane.scheduler.framework.profile import POINTS, Profile
 from control_plane.scheduler.plugins.registry import DEFAULT_PLUGINS, PLUGINS
-from store.component import yaml_text
 from store.component.flags import parse_duration
 
 API_VERSION = "kubescheduler.config.k8s.io/v1"

@@ -17,6 +17,7 @@ from typing import Any
 import orjson
 import yaml
 
+from certs import yaml_text
 from control_plane.api import defaults
 from control_plane.api.errors import StatusError, is_already_exists, missing_is_fine
 from control_plane.client import gvr
@@ -33,7 +34,7 @@ from node.agent.pod_spec import (
     namespace,
     uid,
 )
-from store.component import logs, yaml_text
+from store.component import logs
 
 CHECK_S = 2.0
 MAX_FILES = 500

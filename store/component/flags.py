@@ -12,7 +12,8 @@ from typing import Any
 
 import yaml
 
-from store.component import durations, yaml_text
+from certs import yaml_text
+from store.component import durations
 
 
 class _Formatter(argparse.ArgumentDefaultsHelpFormatter):

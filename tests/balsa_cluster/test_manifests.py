@@ -56,3 +56,9 @@ def test_dates_are_texts() -> None:
 def test_what_is_no_manifest(manifest: object, complaint: str) -> None:
     with pytest.raises(BalsaError, match=complaint):
         names(manifest)
+
+
+def test_a_file_is_read_as_kubectl_reads_it(tmp_path: Path) -> None:
+    text = "apiVersion: v1\nkind: ConfigMap\ndata: {80: 12:30, sign: =}\n"
+    (tmp_path / "windows.yaml").write_text(text, "utf-16")
+    assert load([tmp_path])[0]["data"] == {"80": "12:30", "sign": "="}

@@ -10,10 +10,10 @@ from typing import Any
 
 import yaml
 
+from certs import yaml_text
 from control_plane.api import names
 from control_plane.apiserver.audit.errors import BadPolicy
 from control_plane.apiserver.authz.interface import Attributes
-from store.component import yaml_text
 
 RECEIVED, STARTED, COMPLETE, PANIC = "RequestReceived", "ResponseStarted", "ResponseComplete", "Panic"
 STAGES = (RECEIVED, STARTED, COMPLETE, PANIC)

@@ -13,6 +13,7 @@ from urllib.parse import urlsplit
 
 import yaml
 
+from certs import yaml_text
 from certs.errors import Unreadable
 from certs.tls import client_context_of
 from control_plane.api import names
@@ -26,7 +27,6 @@ from control_plane.apiserver.authn.claim_mapping import (
     Source,
 )
 from control_plane.apiserver.authn.external_issuer import TokenIssuer
-from store.component import yaml_text
 
 API_VERSIONS = tuple(f"apiserver.config.k8s.io/{version}" for version in ("v1", "v1beta1", "v1alpha1"))
 MAX_ISSUERS = 64

@@ -13,10 +13,10 @@ from typing import Any
 
 import yaml
 
+from certs import yaml_text
 from control_plane import cel
 from control_plane.api import names
 from control_plane.apiserver.authz.conditions import MatchConditions, compiled
-from store.component import yaml_text
 from store.component.flags import parse_duration
 
 API_VERSIONS = tuple(f"apiserver.config.k8s.io/{version}" for version in ("v1", "v1beta1", "v1alpha1"))

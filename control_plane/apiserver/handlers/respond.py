@@ -9,8 +9,8 @@ from __future__ import annotations
 from typing import Any
 
 import orjson
-import yaml
 
+from certs import yaml_text
 from control_plane.api import protobuf
 from control_plane.api.errors import StatusError
 from control_plane.api.raw_json import dumps_object
@@ -76,7 +76,7 @@ def encode(ctx: Context, target: Target, obj: Object) -> tuple[bytes, str]:
     if target.media_type == PROTOBUF and protobuf.supports(obj["apiVersion"], obj["kind"]):
         return protobuf.encode(obj), PROTOBUF
     if target.media_type == YAML:
-        return yaml.safe_dump(obj, sort_keys=False, allow_unicode=True).encode(), YAML
+        return yaml_text.dump(obj, allow_unicode=True).encode(), YAML
     return dumps_object(obj), JSON
 
 

@@ -8,7 +8,7 @@ from typing import Any
 
 import yaml
 
-from store.component import yaml_text
+from certs import yaml_text
 
 API_VERSIONS = (
     "apiserver.config.k8s.io/v1",

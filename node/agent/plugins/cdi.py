@@ -11,6 +11,7 @@ from typing import Any
 
 import yaml
 
+from certs import yaml_text
 from node.agent.errors import ConfigError
 from node.agent.plugins.edits import Edits, together
 from node.agent.plugins.places import Places
@@ -57,7 +58,7 @@ def _specs(directories: Iterable[Path]) -> Iterable[Spec]:
                 continue
             try:
                 text = path.read_text()
-                spec = json.loads(text) if path.suffix == ".json" else yaml.safe_load(text)
+                spec = json.loads(text) if path.suffix == ".json" else yaml_text.load(text)
             except (OSError, ValueError, yaml.YAMLError):
                 continue
             if isinstance(spec, dict):

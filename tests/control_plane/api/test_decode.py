@@ -223,8 +223,8 @@ ENDLESS = b"a: &a [*a]"
 
 @pytest.mark.parametrize(
     "raw",
-    [b"a: [", b"!!python/object:x {}", b"? [1]\n: 2", BOMB, ENDLESS],
-    ids=["open", "python", "key", "bomb", "endless"],
+    [b"a: [", b"a: !!int x", b"? [1]\n: 2", BOMB, ENDLESS],
+    ids=["open", "wrong tag", "key", "bomb", "endless"],
 )
 def test_yaml_refused(raw: bytes) -> None:
     with pytest.raises(BodyError):

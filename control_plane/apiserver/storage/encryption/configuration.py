@@ -11,6 +11,7 @@ from typing import Any
 
 import yaml
 
+from certs import yaml_text
 from control_plane.apiserver.storage.encryption.errors import BadConfiguration
 from control_plane.apiserver.storage.encryption.kms import KmsProvider
 from control_plane.apiserver.storage.encryption.providers import (
@@ -23,7 +24,6 @@ from control_plane.apiserver.storage.encryption.providers import (
     Secretbox,
 )
 from control_plane.apiserver.storage.encryption.transformer import Scope, Transformer, Transformers
-from store.component import yaml_text
 from store.component.flags import parse_duration
 
 API_VERSION, KIND = "apiserver.config.k8s.io/v1", "EncryptionConfiguration"
