@@ -1,4 +1,4 @@
-"""How the launcher asks the processes of a cluster: plain blocking HTTP, since it runs in commands."""
+"""Ask the processes of a cluster over HTTPS, with blocking requests, as short-lived commands need them."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ class ClusterClient:
         return KubeConfig.load(self.home.admin).ssl_context()
 
     def api(self, path: str) -> tuple[Any, str]:
-        """What the apiserver answers, or why there is no answer."""
+        """Return what the apiserver answers, or why there is no answer."""
         return self._document(f"{self.spec.server()}{path}", self.api_context)
 
     def change(self, method: str, path: str, body: Mapping[str, Any] | None = None) -> tuple[int, str]:
@@ -48,11 +48,11 @@ class ClusterClient:
         return status, "" if status < 400 else str(orjson.loads(answer).get("message", ""))
 
     def store(self, url: str) -> tuple[Any, str]:
-        """What a member of the store answers, or why there is no answer."""
+        """Return what a member of the store answers, or why there is no answer."""
         return self._document(url, self.store_context)
 
     def not_ready(self, port: int, path: str = "/readyz") -> str:
-        """Why the process with this port is not ready; empty when it is."""
+        """Say why the process with this port is not ready; empty when it is."""
         try:
             status, body = get(f"https://127.0.0.1:{port}{path}", self.api_context)
         except FAILURES as error:
@@ -69,14 +69,14 @@ class ClusterClient:
 
 
 def store_context(home: Home) -> ssl.SSLContext:
-    """To ask the store as the commands do."""
+    """Make the TLS context with the store's client certificate."""
     return tls.client_context(
         home.pki / "store-ca.crt", home.pki / "store-client.crt", home.pki / "store-client.key"
     )
 
 
 def get(url: str, context: ssl.SSLContext) -> tuple[int, bytes]:
-    """Raises OSError, http.client.HTTPException."""
+    """Send a GET, and return status and body. Raises OSError, http.client.HTTPException."""
     return request("GET", url, context)
 
 
@@ -87,7 +87,7 @@ def request(
     body: bytes | None = None,
     headers: Mapping[str, str] | None = None,
 ) -> tuple[int, bytes]:
-    """Raises OSError, http.client.HTTPException."""
+    """Send one request, and return status and body. Raises OSError, http.client.HTTPException."""
     parts = urlsplit(url)
     connection = http.client.HTTPSConnection(
         parts.hostname or "", parts.port, timeout=stretched(REQUEST_TIMEOUT_S), context=context

@@ -60,7 +60,7 @@ class ClusterSpec:
         return Bounds(fewest, max(fewest, self.at_most.get(setting, 0)))
 
     def with_numbers(self, numbers: Mapping[str, int | Bounds]) -> ClusterSpec:
-        """Of processes, by setting."""
+        """Set the numbers of processes, by setting."""
         bounds = {
             name: number if isinstance(number, Bounds) else Bounds(number, number)
             for name, number in numbers.items()
@@ -96,7 +96,7 @@ class ClusterSpec:
         return f"https://127.0.0.1:{self.ports['apiserver']}"
 
     def service_cidrs(self) -> str:
-        """Of each IP family one, for flags."""
+        """Join the service ranges of all IP families, as flags take them."""
         return (
             f"{self.service_cidr},{SERVICE_CIDR_6}" if self.ip_family == IpFamily.DUAL else self.service_cidr
         )
@@ -107,7 +107,7 @@ class ClusterSpec:
         )
 
     def service_address(self) -> str:
-        """The first address of the service range: the `kubernetes` Service's."""
+        """Return the first address of the service range: the `kubernetes` Service's."""
         return str(next(ipaddress.ip_network(self.service_cidr).hosts()))
 
 

@@ -3,7 +3,7 @@
     {"op": "status"}                              → {"processes": [...], "network": "netns", ...}
     {"op": "signal", "process": "store-1", "signal": "SIGKILL"}   → {}
                          … "SIGSTOP", "for_s": 5}   → {"pid": 42}, and it is resumed by then
-    {"op": "inject" | "heal" | "faults", …}       see cluster/chaos/leases.py
+    {"op": "inject" | "heal" | "faults", …}       see cluster/faults/leases.py
     {"op": "stop"}                                → {} and the supervisor begins to stop everything
 
 An error answers {"error": "..."}. The socket is in the state directory, which only its owner can enter.

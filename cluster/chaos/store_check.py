@@ -49,7 +49,7 @@ class StoreCheck:
                 self._outcome.violations.append(f"The store has broken a promise: {error}")
             else:
                 why = "the lease of its keys has run out" if self._lost.is_set() else error
-                self._outcome.doubts.append(f"The store's history could not be judged: {why}.")
+                self._outcome.doubts.append(f"The store's history could not be checked: {why}.")
         await self.close()
 
     async def close(self) -> None:

@@ -35,7 +35,7 @@ Examples:
 
 
 def main(words: Sequence[str]) -> int:
-    """Becomes the command. Raises ClusterError."""
+    """Replace this process with the command, pointed at the past state. Raises ClusterError."""
     if not words or words[0] in ("-h", "--help"):
         print(USAGE, end="", file=sys.stdout if words else sys.stderr)
         return 0 if words else 2
@@ -58,7 +58,7 @@ def main(words: Sequence[str]) -> int:
 
 
 def _shell(text: str) -> list[str]:
-    """Raises ClusterError where nobody sits there to type."""
+    """Return the user's shell as the command. Raises ClusterError without a terminal."""
     if not (sys.stdin.isatty() and sys.stdout.isatty()):
         raise ClusterError(f"no command is given; example: {EXAMPLE}")
     print(
@@ -69,7 +69,7 @@ def _shell(text: str) -> list[str]:
 
 
 def _ask(home: Home, wanted: server.Message) -> server.Message:
-    """Raises ClusterError."""
+    """Ask the server of past states, and start it if none runs. Raises ClusterError."""
     try:
         return server.ask(home.past, wanted)
     except server.NoServer:

@@ -165,7 +165,7 @@ def _components(ask: ClusterClient) -> dict[str, str]:
 
 
 def _preview(args: Namespace, plan: Plan, rounds: Schedule) -> int:
-    """As many as would come if the cluster recovered at once."""
+    """Print the rounds that would run if the cluster recovered at once."""
     shown, at_s = [], 0.0
     for planned in rounds:
         shown.append([str(each) for each in planned])
@@ -181,7 +181,7 @@ def _preview(args: Namespace, plan: Plan, rounds: Schedule) -> int:
 
 
 def _inject(args: Namespace) -> int:
-    """A component means all its processes, as for `balsa kill`, and no limit applies."""
+    """Inject one fault. A component means all its processes, as for `balsa kill`, and no limit applies."""
     entry = plans.entry(args.words if args.words[1:] else words.split(args.words[0]), default_for="1m")
     if not entry.target:
         raise BadPlan(f"name what {entry.kind} is to strike: a process, a component or all")

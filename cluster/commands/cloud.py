@@ -146,7 +146,7 @@ def _names(spec: ClusterSpec) -> list[str]:
 
 
 def _checked(home: Home, spec: ClusterSpec, names: list[str]) -> list[str]:
-    """Raises ClusterError before anything has happened."""
+    """Validate the names of nodes before anything happens. Raises ClusterError."""
     for name in names:
         if name not in _names(spec):
             raise ClusterError(f"this cloud has no instance {name!r}; `balsa cloud ls` lists them")

@@ -73,7 +73,7 @@ def run(args: Namespace) -> int:
 
 
 def _config(home: Home, path: str) -> KubeConfig:
-    """The user that kubectl would be. Raises ClusterError."""
+    """Load the credentials that kubectl would use. Raises ClusterError."""
     try:
         return KubeConfig.load(path or home.kubeconfig)
     except CertsError as error:
@@ -125,7 +125,7 @@ async def _serve(home: Home, spec: ClusterSpec, config: KubeConfig, args: Namesp
 
 
 async def _listen(runner: web.AppRunner, port: int, context: ssl.SSLContext | None) -> int:
-    """The port that it is. Raises PortTaken."""
+    """Open the listener, and return its port. Raises PortTaken."""
     try:
         await web.TCPSite(runner, ADDRESS, port, ssl_context=context).start()
     except OSError as error:
@@ -145,7 +145,7 @@ async def _renew(home: Home, context: ssl.SSLContext) -> None:
 
 
 def _certificate(home: Home) -> tuple[Path, Path]:
-    """The API servers', which is for this address too."""
+    """Return the API servers' certificate and key, which are valid for this address too."""
     return home.pki / "apiserver.crt", home.pki / "apiserver.key"
 
 
@@ -158,7 +158,7 @@ async def _learn_user(client: Client, about: dict[str, Any]) -> None:
 
 
 async def _learn_past(home: Home, board: Board) -> None:
-    """What happened before the command was typed."""
+    """Load the changes from before the command started."""
     since_ms = board.now_ms() - FORMER_MS
     await board.loaded.wait()
     with contextlib.suppress(
@@ -190,13 +190,13 @@ def _show(sessions: Sessions, page: str, opens: bool, home: Home | None) -> None
 
 
 def _fingerprint(home: Home) -> str:
-    """As browsers show it."""
+    """Format the certificate's fingerprint as browsers show it."""
     certificate = ssl.PEM_cert_to_DER_cert(_certificate(home)[0].read_text())
     return hashlib.sha256(certificate).digest().hex(":").upper()
 
 
 def _has_screen() -> bool:
-    """A browser for the terminal would take it over, and cannot show the page."""
+    """Report whether there is a display: a text browser would take the terminal over, and cannot show the page."""
     return any(os.environ.get(name) for name in ("DISPLAY", "WAYLAND_DISPLAY", "BROWSER"))
 
 
@@ -213,7 +213,7 @@ def _on_enter(do: Callable[[], None]) -> None:
 
 
 async def _until_stopped(tasks: list[asyncio.Task[None]]) -> None:
-    """By Ctrl+C or SIGTERM; a task that fails ends it with its error."""
+    """Wait for Ctrl-C or SIGTERM, or raise the error of a task that fails."""
     stopped = asyncio.Event()
     for number in (signal.SIGINT, signal.SIGTERM):
         asyncio.get_running_loop().add_signal_handler(number, stopped.set)

@@ -41,7 +41,7 @@ def run(args: Namespace) -> int:
 
 
 def _check_deletable(home: Home) -> None:
-    """Before it is stopped. Raises NotRunning."""
+    """Raise NotRunning, before anything is stopped, if there is no cluster to delete."""
     if layout.is_removable(home):
         return
     hint = ""

@@ -26,7 +26,7 @@ def variables(home: Home, spec: ClusterSpec) -> dict[str, str]:
 
 
 def lead_to_own_store(words: list[str]) -> None:
-    """`balsa store status` beside a cluster is about that cluster's store, unless another one is named."""
+    """Point `balsa store status` and `snapshot` at the nearby cluster's store, unless another one is named."""
     named = any(word.startswith(("--endpoints", "--cacert", "--cert", "--key")) for word in words)
     if words[:1] != ["store"] or words[1:2] not in ([each] for each in STORE_COMMANDS) or named:
         return

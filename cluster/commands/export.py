@@ -36,7 +36,7 @@ def run(args: Namespace) -> int:
 
 
 def export(home: Home, directory: Path) -> str:
-    """Why there are no objects and events; empty: there are. Raises ClusterError."""
+    """Write the export, and return why objects and events are missing, or "". Raises ClusterError."""
     spec = spec_file.load(home)
     assert spec is not None  # there is a cluster
     try:
@@ -79,7 +79,7 @@ def _listable(ask: ClusterClient, root: str) -> Iterator[str]:
 
 
 def _lines(events: list[dict[str, Any]]) -> Iterator[str]:
-    """The earliest first."""
+    """Format events, the earliest first."""
     for each in sorted(events, key=_time):
         about = each.get("involvedObject") or {}
         kind, name = about.get("kind", ""), about.get("name", "")

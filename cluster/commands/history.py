@@ -75,7 +75,7 @@ def _print(journal: Journal, changes: Sequence[Change], output: str) -> None:
 
 
 def document(change: Change, cause: Change | None) -> dict[str, Any]:
-    """One line of `-o json`."""
+    """Build one line of `-o json`."""
     found: dict[str, Any] = {
         "time": history_text.rfc3339(change.time_ms),
         "resourceVersion": str(change.revision),

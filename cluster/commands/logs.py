@@ -1,4 +1,4 @@
-"""What can be typed after `balsa logs`."""
+"""`balsa logs`: its flags, and the choice between one process's log and the merged view of `log_view`."""
 
 from __future__ import annotations
 

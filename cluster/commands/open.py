@@ -65,7 +65,7 @@ def run(args: Namespace) -> int:
 
 
 def _check_readable(path: Path) -> None:
-    """Raises ClusterError."""
+    """Raise ClusterError unless the file can be read."""
     try:
         with path.open("rb"):
             pass
@@ -108,7 +108,7 @@ def _flags(args: Namespace, directory: Path) -> list[str]:
 
 
 def _say(args: Namespace, answer: server.Message, shell: bool) -> None:
-    """What the user should know before the command speaks."""
+    """Print what the user should know before the command speaks."""
     if answer["left_out"]:
         print(
             f"note: not in a snapshot: {', '.join(answer['left_out'])} (served by other servers)",

@@ -17,7 +17,7 @@ DISTRIBUTIONS = ("balsa-cluster", "balsa")
 
 
 def run(words: list[str]) -> int:
-    """The exit status; see `cluster.cli`."""
+    """Run a command, and return its exit status; see `cluster.cli`."""
     if words and (words[0] in COMPONENTS or words[0] in AT_FIRST_USE):
         env.lead_to_own_store(words)
         return load(words[0])(words[1:])
@@ -41,12 +41,12 @@ def run(words: list[str]) -> int:
 
 
 def complain(text: str) -> None:
-    """The one line of a command that has failed."""
+    """Print the one line of a command that has failed."""
     print(error_line(sys.stderr, as_typed(text)), file=sys.stderr)
 
 
 def _parse(words: list[str]) -> argparse.Namespace:
-    """Exits with status 2 and the usage of the command that was meant."""
+    """Parse the arguments, or exit with status 2 and the usage of the command that was meant."""
     parser, by_name = _parsers(words)
     if not words:
         parser.print_help()
@@ -58,7 +58,7 @@ def _parse(words: list[str]) -> argparse.Namespace:
 
 
 def _parsers(words: list[str]) -> tuple[argparse.ArgumentParser, dict[str, argparse.ArgumentParser]]:
-    """Only the command that `words` name gets its arguments."""
+    """Build the parsers. Only the command that `words` name gets its arguments."""
     meant = next((word for word in words if not word.startswith("-")), "")
     parser = argparse.ArgumentParser(
         prog="balsa",
@@ -86,7 +86,7 @@ def _parsers(words: list[str]) -> tuple[argparse.ArgumentParser, dict[str, argpa
 
 
 def version() -> str:
-    """Of what is installed, which is named after its distribution."""
+    """Return the version of the installed distribution."""
     from importlib import metadata  # it takes longer than most commands
 
     for name in DISTRIBUTIONS:

@@ -65,7 +65,7 @@ def run(args: Namespace) -> int:
 
 @contextlib.contextmanager
 def _cluster(wish: ChangeRequest, *, exec_: bool) -> Iterator[tuple[Home, Mapping[str, str]]]:
-    """With the environment of what runs in it."""
+    """Run a temporary cluster, and yield it with the environment for the command."""
     home = Home(Path(tempfile.mkdtemp(prefix="balsa-run-")))
     os.environ[HOME_VARIABLE] = str(home.root)
     try:
@@ -90,15 +90,16 @@ def _delete(home: Home) -> None:
 
 
 def _wait_for(words: list[str], variables: Mapping[str, str]) -> int:
-    """Its exit status. Ctrl-C reaches the command from the terminal, and it decides what follows from that."""
+    """Run the command, and return its exit status. Ctrl-C reaches it from the terminal, and it decides what
+    follows."""
     try:
         command = subprocess.Popen(words, env=variables)
     except OSError as error:
         raise ClusterError(f"cannot run {words[0]}: {error.strerror}") from error
-    former = {signal.SIGINT: signal.signal(signal.SIGINT, signal.SIG_IGN)}
+    previous = {signal.SIGINT: signal.signal(signal.SIGINT, signal.SIG_IGN)}
     for each in FORWARDED:
-        former[each] = signal.signal(each, lambda number, _: command.send_signal(number))
+        previous[each] = signal.signal(each, lambda number, _: command.send_signal(number))
     status = command.wait()
-    for each, handler in former.items():
+    for each, handler in previous.items():
         signal.signal(each, handler)
     return status if status >= 0 else DIED_BY_SIGNAL - status

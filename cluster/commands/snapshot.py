@@ -4,8 +4,8 @@
     the store is
 
 `--listen` is for test suites, which restore more often than a program can start. Each line of standard input is
-`snapshot NAME` or `restore NAME SECONDS`, and is answered by a line of JSON: {"objects": 3}, how many were noted or
-written, or {"error": "…"}. What is noted stays in memory.
+`snapshot NAME` or `restore NAME SECONDS`, and is answered by a line of JSON: {"objects": 3}, how many were recorded
+or written, or {"error": "…"}. What is recorded stays in memory.
 """
 
 from __future__ import annotations
@@ -49,8 +49,8 @@ def snapshot_arguments(parser: ArgumentParser) -> None:
 
 def restore_arguments(parser: ArgumentParser) -> None:
     parser.epilog = (
-        "Objects get their former content and uid back; what was made since is deleted, and its pods end at once. "
-        "Nodes, Leases, Events and the contents of volumes stay as they are."
+        "Objects get their previous content and UID back; what was made since is deleted, and its pods end at "
+        "once. Nodes, Leases, Events and the contents of volumes stay as they are."
     )
     _name(parser)
     parser.add_argument(
@@ -84,7 +84,7 @@ def run_snapshot(args: Namespace) -> int:
     state = _run(home, spec, lambda states: states.take())
     write_atomic(home.snapshots / _checked(args.name), snapshot_file.encode(state))
     words = "balsa restore" if args.name == DEFAULT_NAME else f"balsa restore {args.name}"
-    print(f"noted the state of {len(state.values)} objects; `{words}` brings it back")
+    print(f"recorded the state of {len(state.values)} objects; `{words}` brings it back")
     return 0
 
 
@@ -120,7 +120,7 @@ def _load(home: Home, name: str) -> State:
 
 
 def _run(home: Home, spec: ClusterSpec, work: Callable[[States], Awaitable[T]]) -> T:
-    """Raises ClusterError."""
+    """Run `work` with a connection to the store. Raises ClusterError."""
 
     async def main() -> T:
         states = States(home, ClusterClient(home, spec))
@@ -136,7 +136,7 @@ def _run(home: Home, spec: ClusterSpec, work: Callable[[States], Awaitable[T]]) 
 
 
 async def _listen(states: States) -> None:
-    """Until standard input ends."""
+    """Answer requests from standard input until it ends."""
     known: dict[str, State] = {}
     while line := await asyncio.to_thread(sys.stdin.readline):
         try:

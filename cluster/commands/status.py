@@ -49,7 +49,7 @@ def run(args: Namespace) -> int:
 
 
 def _displaced_ports(ask: ClusterClient) -> list[str]:
-    """Of load balancers that this machine does not let have the ports of their services."""
+    """Describe the load balancers that could not bind the ports of their services."""
     services, _ = ask.api("/api/v1/services?fieldSelector=spec.type%3DLoadBalancer")
     return [
         f"service/{meta.name_of(each)} in {meta.namespace_of(each)}: port {port.port} is served at "
@@ -61,7 +61,7 @@ def _displaced_ports(ask: ClusterClient) -> list[str]:
 
 
 def _ingress(answer: dict[str, Any], spec: ClusterSpec) -> list[str]:
-    """Where browsers find hosts under .localhost, once the ingress controller runs."""
+    """Say where browsers find hosts under .localhost, once the ingress controller runs."""
     return [
         f"ingress: http://HOST:{spec.ports[name + '/http']}/ and https://HOST:{spec.ports[name + '/https']}/, "
         "where HOST is a name under .localhost"
@@ -88,7 +88,7 @@ def _print_status(answer: dict[str, Any], remarks: list[str]) -> None:
         used = each["processors_used"]
         print(
             f"{each['component']}: {each['number']} of {each['fewest']}..{each['most']}, as the load needs"
-            + (f"; they use {used:.2f} processors" if used is not None else "")
+            + (f"; they use {used:.2f} CPUs" if used is not None else "")
         )
     for row in answer["processes"]:
         for fault in row.get("faults", ()):

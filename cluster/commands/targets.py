@@ -16,7 +16,7 @@ Row = Mapping[str, Any]
 
 
 def resolve(rows: Sequence[Row], target: str, leaders: Mapping[str, str], leader: bool) -> list[str]:
-    """The names of the processes meant. `leaders`: component → process. Raises NoSuchProcess."""
+    """Return the names of the processes meant. `leaders`: component → process. Raises NoSuchProcess."""
     if leader:
         if target not in leaders:
             raise NoSuchProcess(
@@ -34,7 +34,8 @@ def resolve(rows: Sequence[Row], target: str, leaders: Mapping[str, str], leader
 
 
 def suspended(rows: Sequence[Row], component: str) -> list[str]:
-    """Whom `resume --leader` means: who led when it was suspended leads no more. Raises NoSuchProcess."""
+    """Return the processes that `resume --leader` means: a paused leader has lost its leadership. Raises
+    NoSuchProcess."""
     found = [str(row["name"]) for row in rows if row["component"] == component and row["state"] == "paused"]
     if not found:
         raise NoSuchProcess(f"no process of {component!r} is suspended")
@@ -42,7 +43,7 @@ def suspended(rows: Sequence[Row], component: str) -> list[str]:
 
 
 def leaders(home: Home, spec: ClusterSpec) -> dict[str, str]:
-    """Component → the process that leads it; those without a leader, or that cannot be asked, are left out."""
+    """Map each component to its leader; those that have none, or cannot be asked, are left out."""
     ask = ClusterClient(home, spec)
     found = {name: each.leader(ask) for name, each in COMPONENTS.items() if each.leader}
     return {component: name for component, name in found.items() if name}

@@ -117,7 +117,7 @@ def run(args: Namespace) -> int:
 
 
 def advice(home: Home) -> list[str]:
-    """What to type next."""
+    """Return what to type next."""
     kubectl = _kubectl()
     remarks = [f"# kubectl {kubectl.how}: {each}" for each in kubectl.but]
     return [f"export KUBECONFIG={shlex.quote(str(home.kubeconfig))}", *remarks, "kubectl get nodes"]

@@ -51,7 +51,7 @@ def run(args: Namespace) -> int:
 
 
 def _config(home: Home) -> KubeConfig:
-    """Raises ClusterError."""
+    """Load the administrator's kubeconfig. Raises ClusterError."""
     try:
         return KubeConfig.load(home.admin)
     except CertsError as error:

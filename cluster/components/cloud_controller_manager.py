@@ -18,7 +18,7 @@ RANGES = (
 
 def load_balancer_range(spec: ClusterSpec) -> str:
     """The cluster's alone: it follows from a port that no other cluster of this machine has (the ports that
-    `cluster.ports` gives away are fewer than RANGES, so that no two lead to the same one)."""
+    `state.ports` gives away are fewer than RANGES, so that no two lead to the same one)."""
     number = spec.ports[f"{NAME}-1"] % RANGES
     return f"127.{1 + number // 256}.{number % 256}.0/24"
 

@@ -81,7 +81,7 @@ class Component:
     names the supervisor's sockets that its processes inherit. `final` says what some exit statuses mean after which
     none is started again. `first_flags` names flags that count at the first start of a process only, so that it
     goes on when they change. `ready` is asked only where there are processes; `not_back` says why a process that
-    has taken a former one's place cannot do its work yet, and is empty when it can. `leader` names the process
+    has taken a previous one's place cannot do its work yet, and is empty when it can. `leader` names the process
     that leads; what the others are then called is `follower`. `parting_s`: so long before it ends, a process that
     leaves others behind is told by SIGUSR1 to send its clients to them. `at_first_use`: not started before somebody
     asks the supervisor for it.

@@ -42,7 +42,7 @@ def processes(
     advertise: tuple[str, int],
     egress: tuple[str, ...] = (),
 ) -> list[Process]:
-    """In the order of starting. The last three: see `Place`."""
+    """List the processes in the order of starting. `Place` explains the last three arguments."""
 
     def place(name: str, number: int) -> Place:
         return Place(home, spec, name, number, advertise, egress, node_flags)
@@ -55,7 +55,7 @@ def processes(
 
 
 def preview(spec: ClusterSpec, home: Home) -> list[Process]:
-    """Without what only a running cluster's network knows."""
+    """List the processes without the flags that only a running cluster's network knows."""
     return processes(spec, home, lambda _: (), (spec.service_address(), 443))
 
 

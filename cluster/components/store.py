@@ -20,8 +20,8 @@ def _ports(process: str) -> tuple[str, str]:
 def _flags(place: Place) -> tuple[str, ...]:
     home, spec, name = place.home, place.spec, place.name
 
-    def url(member: str, door: str) -> str:
-        return f"https://127.0.0.1:{spec.ports[f'{member}/{door}']}"
+    def url(member: str, listener: str) -> str:
+        return f"https://127.0.0.1:{spec.ports[f'{member}/{listener}']}"
 
     cluster = ",".join(f"{member}={url(member, 'peer')}" for member in spec.store_names())
     return (

@@ -1,7 +1,6 @@
 """`balsa dashboard`: a page in the browser that shows the cluster live. It runs as long as the command does, and
 costs nothing before.
 
-    command.py    the command: where it listens, as whom it asks, the link
     server.py     the addresses of the page, and who may use them
     guard.py      which requests come from the page itself; pure
     sessions.py   links, and who has used one; pure

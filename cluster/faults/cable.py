@@ -39,7 +39,7 @@ class Cable:
         self._lifeline: int | None = None  # the copying process ends when it is closed
 
     def set(self, wanted: Faults) -> None:
-        """Raises ClusterError."""
+        """Cut or delay the link as the faults say. Raises ClusterError."""
         state = (wanted.deaf, wanted.mute, wanted.delay_s)
         if state == self._state:
             return
@@ -63,7 +63,7 @@ class Cable:
                 self._start_copying(wanted)
 
     def _start_copying(self, wanted: Faults) -> None:
-        """The supervisor reaps the process as it does every orphan."""
+        """Start the process that delays frames. The supervisor reaps the process as it does every orphan."""
         with ExitStack() as opened:
             lifeline, self._lifeline = os.pipe()
             opened.callback(os.close, lifeline)
@@ -83,7 +83,8 @@ class Cable:
 
 
 def _frames_of(interface: str, opened: ExitStack) -> int:
-    """With the header of virtio, frames keep their unfinished checksums and segments."""
+    """Open a packet socket on an interface. With the header of virtio, frames keep their unfinished checksums and
+    segments."""
     frames = opened.enter_context(socket.socket(socket.AF_PACKET, socket.SOCK_RAW))
     frames.setsockopt(SOL_PACKET, PACKET_VNET_HDR, 1)
     frames.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, BUFFER_BYTES)

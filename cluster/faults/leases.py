@@ -84,7 +84,7 @@ class Leases:
         self._unhealed: set[str] = set()
 
     def handle(self, request: dict[str, Any]) -> dict[str, Any]:
-        """Raises ClusterError, and then nothing is broken."""
+        """Answer a request from the control socket. Raises ClusterError, and then no fault was injected."""
         try:
             if request["op"] == "inject":
                 return {"id": self._inject(msgspec.convert(request, Injection))}
@@ -101,7 +101,7 @@ class Leases:
         return [str(lease.fault) for lease in self._on(process)]
 
     def due(self) -> list[float]:
-        """When `expire` has to be called."""
+        """Return the times at which `expire` has to be called."""
         ends = [lease.ends_at for lease in self._held.values()]
         return [*ends, time.monotonic() + LOOK_INTERVAL_S] if ends or self._unhealed else []
 

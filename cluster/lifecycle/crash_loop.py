@@ -1,4 +1,4 @@
-"""Why a cluster does not come up: processes that end again and again, and their last words."""
+"""Find out why a cluster does not come up: processes in a crash loop, and their last errors."""
 
 from __future__ import annotations
 
@@ -20,12 +20,12 @@ _REASON = re.compile(r'\breason=("(?:[^"\\]|\\.)*"|\S+)')
 
 
 def failing(home: Home) -> dict[str, str]:
-    """Process -> its last words; empty while the supervisor does not answer."""
+    """Map each crash-looping process to its last error; nothing while the supervisor does not answer."""
     return {row["name"]: last_words(home, row["name"]) for row in rows(home) if _fails(row)}
 
 
 def hopeless(home: Home) -> str:
-    """Why the cluster cannot become ready: every process of some kind fails. Empty: it still can."""
+    """Say why the cluster cannot become ready: all processes of a component crash. Return "" while it still can."""
     by_component: dict[str, list[dict[str, Any]]] = defaultdict(list)
     for row in rows(home):
         by_component[row["component"]].append(row)
@@ -37,8 +37,8 @@ def hopeless(home: Home) -> str:
 
 
 def last_words(home: Home, process: str) -> str:
-    """The reason that its log ends with, else its last line that is no mere report: the process may have been
-    started again since."""
+    """Return the last error reason in a process's log, or else its last line that is no routine message: the
+    process may have been restarted since."""
     try:
         with home.log_of(process).open("rb") as file:
             file.seek(max(0, file.seek(0, 2) - TAIL_BYTES))

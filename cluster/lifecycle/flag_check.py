@@ -13,7 +13,8 @@ from cluster.errors import ClusterError
 
 
 def check(processes: Iterable[Process], components: Iterable[str]) -> None:
-    """Of each of `components` one process is enough: they differ in names and ports. Raises ClusterError."""
+    """Validate the flags of one process of each component: the others differ only in names and ports. Raises
+    ClusterError."""
     first = {each.component: each for each in reversed(list(processes))}
     for component in components:
         if component in first and (complaint := _complaint(first[component])):

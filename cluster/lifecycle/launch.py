@@ -19,7 +19,7 @@ ENDINGS = {signal.SIGINT, signal.SIGTERM, signal.SIGHUP}
 
 
 def fork_supervisor(home: Home, spec: ClusterSpec, lock: int, exec_: bool) -> int:
-    """A child in a session of its own that holds the lock and outlives this command."""
+    """Fork a child in a session of its own that holds the lock and outlives this command."""
     sys.stdout.flush()
     pid = os.fork()
     if pid == 0:
@@ -49,7 +49,7 @@ def is_alive(pid: int) -> bool:
 
 
 def stop(supervisor: int) -> None:
-    """What has only begun to start need not be asked twice: a second signal ends it at once."""
+    """Stop a supervisor that is still starting; after a short grace period a second signal makes it hurry."""
     with contextlib.suppress(ProcessLookupError, ChildProcessError):
         os.kill(supervisor, signal.SIGTERM)
         hurry_at = time.monotonic() + INTERRUPT_GRACE_S
@@ -63,7 +63,7 @@ def stop(supervisor: int) -> None:
 
 @contextlib.contextmanager
 def interrupted_by_signals() -> Iterator[None]:
-    """A terminal that is closed, or a `kill`, ends the start as Ctrl-C does."""
+    """Treat SIGTERM and SIGHUP as Ctrl-C while the block runs."""
 
     def interrupt(*_: object) -> NoReturn:
         raise KeyboardInterrupt

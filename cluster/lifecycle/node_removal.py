@@ -35,7 +35,7 @@ Object = dict[str, Any]
 def remove(
     home: Home, spec: ClusterSpec, names: list[str], delete_volumes: bool, began: float, progress: Progress
 ) -> ClusterSpec:
-    """The cluster without these nodes, of which the last come first. Raises ClusterError."""
+    """Remove nodes in the order given, and return the specification without them. Raises ClusterError."""
     try:
         for name in names:
             ask = ClusterClient(home, spec)
@@ -54,7 +54,7 @@ def remove(
 
 
 def remove_hollow(home: Home, spec: ClusterSpec) -> None:
-    """The simulated nodes that nobody plays any more. Raises ClusterError."""
+    """Delete the hollow Nodes that are no longer simulated. Raises ClusterError."""
     ask = ClusterClient(home, spec)
     for node in _items(ask, "/api/v1/nodes?labelSelector=balsa.dev/hollow%3Dtrue"):
         name = node["metadata"]["name"]
@@ -63,7 +63,8 @@ def remove_hollow(home: Home, spec: ClusterSpec) -> None:
 
 
 def _drain(ask: ClusterClient, name: str, progress: Progress) -> bool:
-    """False: there is no such Node. Raises ClusterError when pods cannot leave; the node then takes pods again."""
+    """Cordon and drain a node; return False if there is no such Node. Raises ClusterError when pods cannot be
+    evicted, and then uncordons it."""
     status, message = ask.change("PATCH", f"/api/v1/nodes/{name}", {"spec": {"unschedulable": True}})
     if status == http.HTTPStatus.NOT_FOUND:
         return False
@@ -83,7 +84,7 @@ def _drain(ask: ClusterClient, name: str, progress: Progress) -> bool:
 
 
 def _movable(ask: ClusterClient, node: str) -> Iterator[Object]:
-    """The pods that must end before the node: a DaemonSet's would come again."""
+    """Yield the pods that must end before the node: a DaemonSet's would come again."""
     for pod in _items(ask, f"/api/v1/pods?fieldSelector=spec.nodeName%3D{node}"):
         owners = {each["kind"] for each in pod["metadata"].get("ownerReferences", [])}
         if "DaemonSet" not in owners and "kubernetes.io/config.mirror" not in pod["metadata"].get(
@@ -93,7 +94,7 @@ def _movable(ask: ClusterClient, node: str) -> Iterator[Object]:
 
 
 def _evict(ask: ClusterClient, pod: Object) -> str:
-    """Why it may not leave now; empty when it does."""
+    """Evict a pod, and return why that was refused, or ""."""
     meta = pod["metadata"]
     if meta.get("deletionTimestamp"):
         return ""
@@ -107,7 +108,7 @@ def _evict(ask: ClusterClient, pod: Object) -> str:
 
 
 def _delete_volumes(ask: ClusterClient, node: str) -> None:
-    """While the agent is there, which deletes the data and says so."""
+    """Delete the node's local volumes while its agent still runs, which removes their data."""
     volumes = [each for each in _items(ask, "/api/v1/persistentvolumes") if _hostname(each) == node]
     for volume in volumes:
         if claim := volume["spec"].get("claimRef"):
@@ -129,8 +130,8 @@ def _hostname(volume: Object) -> str:
 
 
 def _forget(home: Home, ask: ClusterClient, name: str) -> None:
-    """After its agent has ended: what that has left running, the objects, the files. The Node goes first, or a
-    DaemonSet would replace its pod."""
+    """Remove the pods, objects and files of a node whose agent has ended. The Node goes first, or a DaemonSet would
+    replace its pod."""
     end_pods(home.nodes / name)
     ask.change("DELETE", f"/api/v1/nodes/{name}")
     for pod in _items(ask, f"/api/v1/pods?fieldSelector=spec.nodeName%3D{name}"):
@@ -143,7 +144,7 @@ def _forget(home: Home, ask: ClusterClient, name: str) -> None:
 
 
 def _items(ask: ClusterClient, path: str) -> list[Object]:
-    """Raises ClusterError."""
+    """List a collection. Raises ClusterError."""
     answer, reason = ask.api(path)
     if answer is None:
         raise ClusterError(f"the apiserver does not list what is on the node: {reason}")

@@ -22,7 +22,7 @@ DELETION_TIMEOUT_S = 15.0
 
 
 def stop(home: Home, name: str) -> None:
-    """As if its power had failed: neither the node nor its pods hear of it. Raises ClusterError."""
+    """Turn a machine off as in a power failure, without telling the node or its pods. Raises ClusterError."""
     state = load(home)
     if name not in state.instances:
         save(home, state.with_instance(name, states.STOPPED))
@@ -36,14 +36,15 @@ def stop(home: Home, name: str) -> None:
 
 
 def start(home: Home, spec: ClusterSpec, name: str, progress: Progress) -> None:
-    """Raises ClusterError."""
+    """Turn a machine on, and wait for its node. Raises ClusterError."""
     save(home, load(home).with_instance(name, ""))
     control.call(home, {"op": "change", "process": name})
     rollout.wait(home, ClusterClient(home, spec), name, progress)
 
 
 def delete(home: Home, spec: ClusterSpec, name: str) -> bool:
-    """Whether its Node is gone too. Its disk stays: trying out failures loses no data. Raises ClusterError."""
+    """Remove a machine, and report whether its Node is gone too. Its disk stays, so that no data is lost. Raises
+    ClusterError."""
     stop(home, name)
     save(home, load(home).with_instance(name, states.DELETED))
     ask, deadline = ClusterClient(home, spec), Deadline(DELETION_TIMEOUT_S)

@@ -45,7 +45,7 @@ class Progress:
         self._write(f"  {self._paint(_YELLOW, '!')} {text}\n")
 
     def clear(self) -> None:
-        """Before anything else is printed."""
+        """Erase the progress line before anything else is printed."""
         if self._moves:
             self._write(_CLEAR_LINE)
 
@@ -62,7 +62,7 @@ class Progress:
 
 
 def error_line(out: TextIO, text: str) -> str:
-    """The one line of a failure, `balsa: …`, red at its head on a terminal."""
+    """Format the one line of a failure, `balsa: …`, red at its head on a terminal."""
     if out.isatty() and not os.environ.get("NO_COLOR"):
         return f"{_RED}balsa:{_END} {text}"
     return f"balsa: {text}"

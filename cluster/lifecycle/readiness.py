@@ -47,5 +47,5 @@ def stages(
 
 
 def _pause_s(waited_s: float) -> float:
-    """Each look costs a TLS handshake, which a slow machine takes away from the start."""
+    """Return the polling interval, which grows: each poll costs a TLS handshake that slows the start down."""
     return min(max(POLL_INTERVAL_S, waited_s / 100), LONGEST_POLL_INTERVAL_S)

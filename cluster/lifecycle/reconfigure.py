@@ -21,7 +21,8 @@ from node.agent.volumes.local_path import DIRECTORY as LOCAL_VOLUMES
 
 
 def wanted(home: Home, spec: ClusterSpec, wish: ChangeRequest) -> ClusterSpec:
-    """What the cluster is to be made of. Raises ClusterError, and nothing has changed."""
+    """Validate a request, and return the specification that it asks for. Raises ClusterError, and nothing has
+    changed."""
     changed = spec_file.completed(changes.apply(spec, wish))
     others = [name for name, flags in changed.flags.items() if flags != spec.flags.get(name)]
     if others:
@@ -39,7 +40,7 @@ def wanted(home: Home, spec: ClusterSpec, wish: ChangeRequest) -> ClusterSpec:
 def settle(
     home: Home, before: ClusterSpec, spec: ClusterSpec, wish: ChangeRequest, began: float, progress: Progress
 ) -> None:
-    """What needs a cluster that is ready: a store of another size, and nodes that go. Raises ClusterError."""
+    """Make the changes that need a ready cluster: resize the store, and remove nodes. Raises ClusterError."""
     if (stores := changes.apply(spec, wish).counts["stores"]) != spec.counts["stores"] or spec.joining:
         from cluster.lifecycle import store_size
 
@@ -57,7 +58,7 @@ def settle(
 
 
 def _leaving(home: Home, spec: ClusterSpec, wish: ChangeRequest) -> list[str]:
-    """The nodes that go, the last first; also those whose removal was interrupted."""
+    """List the nodes that go, the last first; also those whose removal was interrupted."""
     if "nodes" not in (*wish.chosen, *wish.reset):
         return []
     count = changes.apply(spec, wish).counts["nodes"]
@@ -67,7 +68,7 @@ def _leaving(home: Home, spec: ClusterSpec, wish: ChangeRequest) -> list[str]:
 
 
 def grown(spec: ClusterSpec, changed: ClusterSpec) -> ClusterSpec:
-    """As `changed`, with the nodes that are still to be emptied, and the members that the store has now."""
+    """Return `changed`, but with the nodes that are still to be drained and the store's present members."""
     nodes = max(spec.counts["nodes"], changed.counts["nodes"])
     counts = {**changed.counts, "nodes": nodes, "stores": spec.counts["stores"]}
     return spec_file.completed(dataclasses.replace(changed, counts=counts))
@@ -76,7 +77,7 @@ def grown(spec: ClusterSpec, changed: ClusterSpec) -> ClusterSpec:
 def change_running(
     home: Home, spec: ClusterSpec, changed: ClusterSpec, began: float, progress: Progress
 ) -> None:
-    """What fails is undone. Raises ClusterError."""
+    """Roll a change out to a running cluster, and roll it back if it fails. Raises ClusterError."""
     rollout.check_possible(home)
     for name, port in changed.ports.items():
         if spec.ports.get(name) != port:
@@ -84,7 +85,7 @@ def change_running(
     try:
         _write_and_roll(home, changed, began, progress)
     except ClusterError:
-        progress.warn("the change failed; the former settings are restored")
+        progress.warn("the change failed; the previous settings are restored")
         with contextlib.suppress(ClusterError):
             _write_and_roll(home, spec, began, progress)
         raise

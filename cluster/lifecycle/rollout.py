@@ -25,7 +25,7 @@ TIMEOUT_S = 60.0
 
 
 def check_possible(home: Home) -> None:
-    """Before anything is written. Raises ClusterError."""
+    """Raise ClusterError, before anything is written, unless the supervisor can take a change."""
     try:
         control.call(home, {"op": "pending"})
     except NotRunning as error:
@@ -42,7 +42,7 @@ def check_possible(home: Home) -> None:
 
 
 def roll(home: Home, spec: ClusterSpec, began: float, progress: Progress) -> None:
-    """Raises ClusterError, and what is not done yet stays pending."""
+    """Replace the outdated processes one by one. Raises ClusterError, and what is not done yet stays pending."""
     ask = ClusterClient(home, spec)
     for name in control.call(home, {"op": "pending"})["processes"]:
         control.call(home, {"op": "change", "process": name})
@@ -51,7 +51,7 @@ def roll(home: Home, spec: ClusterSpec, began: float, progress: Progress) -> Non
 
 
 def wait(home: Home, ask: ClusterClient, name: str, progress: Progress) -> str:
-    """What has become of it."""
+    """Wait until a process is ready or gone, and return "started" or "ended". Raises StartFailed."""
     deadline = Deadline(TIMEOUT_S)
     while True:
         row = _row(home, name)

@@ -32,7 +32,7 @@ UNPROMOTED = "it does not have all data yet"
 
 
 def resize(home: Home, spec: ClusterSpec, count: int, began: float, progress: Progress) -> ClusterSpec:
-    """The cluster with as many members; whoever uses the store is told of them. Raises ClusterError."""
+    """Add or remove members until there are `count`, and tell the store's clients. Raises ClusterError."""
     rollout.check_possible(home)
     for name in spec.joining:  # this was interrupted
         spec = _join(home, spec, name, began, progress)
@@ -50,9 +50,9 @@ def _add(home: Home, spec: ClusterSpec, began: float, progress: Progress) -> Clu
     larger = spec_file.completed(
         dataclasses.replace(spec, counts={**spec.counts, "stores": number}, joining=[name])
     )
-    for door in ("client", "peer"):
-        ports.check_free(larger.ports[f"{name}/{door}"], name)
-    _delete(home, name)  # of a former member of this name
+    for listener in ("client", "peer"):
+        ports.check_free(larger.ports[f"{name}/{listener}"], name)
+    _delete(home, name)  # of a previous member of this name
     spec_file.write(home, larger)
     pki.ensure(home, larger)
     try:
@@ -65,7 +65,7 @@ def _add(home: Home, spec: ClusterSpec, began: float, progress: Progress) -> Clu
 
 
 def _join(home: Home, spec: ClusterSpec, name: str, began: float, progress: Progress) -> ClusterSpec:
-    """Until the member counts."""
+    """Start a new member, and wait until it votes."""
     ask, deadline = ClusterClient(home, spec), Deadline(TIMEOUT_S)
     while missing := _not_joined(ask, name):
         if deadline.has_passed():
@@ -89,7 +89,7 @@ def _not_joined(ask: ClusterClient, name: str) -> str:
 
 
 def _remove(home: Home, spec: ClusterSpec, began: float, progress: Progress) -> ClusterSpec:
-    """The last one."""
+    """Remove the last member."""
     number = spec.counts["stores"]
     name = f"store-{number}"
     ask = ClusterClient(home, spec)
@@ -125,7 +125,7 @@ def _members(ask: ClusterClient, besides: str) -> list[dict[str, Any]]:
 
 
 def _ask(ask: ClusterClient, besides: str, path: str, body: dict[str, Any]) -> dict[str, Any]:
-    """Any member but the one that comes or goes. Raises ClusterError."""
+    """Send a request to any member but the one that joins or leaves. Raises ClusterError."""
     why = "it has no other member"
     for name, endpoint in zip(ask.spec.store_names(), ask.spec.store_endpoints(), strict=True):
         if name == besides:

@@ -85,7 +85,7 @@ def _check_directory(home: Home) -> None:
 
 
 def _tidy(home: Home, is_first: bool) -> None:
-    """After a start that failed, unless somebody has begun another one already."""
+    """Clean up after a failed start, unless another one has begun already."""
     try:
         lock = home.take_lock(TIDY_TIMEOUT_S)
     except ClusterError:
@@ -97,7 +97,7 @@ def _tidy(home: Home, is_first: bool) -> None:
 
 
 def _join(home: Home, wish: ChangeRequest, began: float, progress: Progress) -> dict[str, float]:
-    """Two may start a cluster at the same time, or one of them a second time: both want it to be ready."""
+    """Change and wait for a cluster that is running already, or that another command is starting."""
     spec = spec_file.load(home)
     if spec is None:
         raise AlreadyRunning(f"another command is starting a cluster in {home.root}; try again in a moment")
@@ -150,7 +150,7 @@ def _start(
     progress: Progress,
     meanwhile: Callable[[], object],
 ) -> tuple[ClusterSpec | None, ClusterSpec, dict[str, float]]:
-    """What the cluster was made of, if it was there; what it is made of now; the stages."""
+    """Start the supervisor and wait. Return the stored specification if any, the new one, and the stages' times."""
     try:
         stored = spec_file.load(home)
         home.note_pid(lock)
@@ -180,7 +180,7 @@ def _start(
 
 @contextlib.contextmanager
 def _kept_unless_started(home: Home, stored: ClusterSpec | None) -> Iterator[None]:
-    """It may be the new settings that a cluster does not start with."""
+    """Restore the stored specification if the block fails: the new settings may be the cause."""
     try:
         yield
     except BaseException:
@@ -197,7 +197,7 @@ def _finish(
     began: float,
     progress: Progress,
 ) -> None:
-    """What can be done only in a cluster that is ready."""
+    """Do what can be done only in a cluster that is ready."""
     spec_file.keep_copy(home, spec)
     for process, words in crash_loop.failing(home).items():
         progress.warn(f"{process} does not start: {words}")
@@ -226,7 +226,7 @@ def _prepare(home: Home, spec: ClusterSpec) -> None:
 
 
 def specification(home: Home, wish: ChangeRequest) -> ClusterSpec:
-    """Of the cluster that is there, or of a new one, which is not written yet. Raises ClusterError."""
+    """Return the specification that a request asks for, without writing it. Raises ClusterError."""
     spec = spec_file.load(home)
     if spec is not None:
         return reconfigure.wanted(home, spec, wish)
@@ -254,7 +254,7 @@ def _wait(
     look_at = time.monotonic() + LOOK_EVERY_S
 
     def waiting(name: str) -> bool:
-        """While a stage is not reached. False: there is nothing to wait for."""
+        """Show progress, and return False when the supervisor is gone."""
         nonlocal look_at
         progress.waiting(name)
         if time.monotonic() >= look_at:

@@ -97,7 +97,7 @@ def _more(log: Log) -> list[Line]:
 
 
 def _wanted(home: Home, args: Namespace) -> Wanted:
-    """Raises ClusterError."""
+    """Convert the arguments into a selection of logs. Raises ClusterError."""
     everything = not (args.names or args.selector or args.all_namespaces or args.namespace or args.components)
     everywhere = args.all_namespaces or everything
     namespace = args.namespace or DEFAULT_NAMESPACE
@@ -114,7 +114,7 @@ def _wanted(home: Home, args: Namespace) -> Wanted:
 
 
 def _selected(text: str) -> Callable[[Pod], bool]:
-    """By the labels that the API knows, or else by those that lie with the pod's logs."""
+    """Match pods by their labels in the API, or else by those saved with their logs."""
     try:
         selector: LabelSelector = selectors.parse_labels(text)
     except SelectorError as error:
@@ -129,7 +129,7 @@ def _selected(text: str) -> Callable[[Pod], bool]:
 
 
 def _check_names(home: Home, wanted: Wanted, logs: list[Log]) -> None:
-    """Raises NoSuchProcess for a name of which there is no log."""
+    """Raise NoSuchProcess for a name that has no log."""
     found = {part for each in logs for part in each.source.split("/")}
     found |= {sources.component_of(each.source) for each in logs}
     if missing := sorted(wanted.names - found):

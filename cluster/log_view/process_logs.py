@@ -40,7 +40,7 @@ def run(args: Namespace) -> int:
 
 
 def path_of(home: Home, process: str) -> Path:
-    """Of a log that is there. Raises NotRunning, NoSuchProcess."""
+    """Return the path of an existing log. Raises NotRunning, NoSuchProcess."""
     known = sorted(each.stem for each in home.logs.glob("*.log"))
     if not known:
         raise NotRunning(f"there is no cluster in {home.root}; `balsa up` starts one")
@@ -50,14 +50,14 @@ def path_of(home: Home, process: str) -> Path:
 
 
 class Log:
-    """A file that grows, and is begun anew when it has grown too long: its former part is then beside it."""
+    """A file that grows, and is begun anew when it has grown too long: its previous part is then beside it."""
 
     def __init__(self, path: Path) -> None:
         self._path = path
         self._position = 0
 
     def read(self) -> bytes:
-        """What was written since the last time."""
+        """Return what was written since the last time."""
         rest = b""
         if self._path.stat().st_size < self._position:
             rest = _read_from(self._path.with_suffix(".log.1"), self._position)

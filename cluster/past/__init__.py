@@ -1,1 +1,1 @@
-"""`balsa open` and `balsa at`: a command that reads a state of the past, and the process that serves it."""
+"""What `balsa at`, `open` and `history` share: journals, moments, and the process that serves a past state."""

@@ -59,7 +59,7 @@ class Informers:
             await self._session.close()
 
     async def reach(self, news: News) -> None:
-        """Of processes that run. Raises ClusterError."""
+        """Wait until the informers of running processes have seen these changes. Raises ClusterError."""
         if self._session is None:
             self._session = aiohttp.ClientSession(
                 cookie_jar=aiohttp.DummyCookieJar(),
@@ -86,7 +86,8 @@ class Informers:
             await self._wait_for_reconciles(port, deadline)
 
     async def _wait_for_reconciles(self, port: int, deadline: float) -> None:
-        """One that hangs is no error: the garbage collector removes what it leaves."""
+        """Wait for the reconciles under way. One that hangs is no error: the garbage collector removes what it
+        leaves."""
         begun = float("inf")
         while time.monotonic() < deadline:
             said = dict(_RECONCILES.findall(await self._metrics(port, reconcile_metrics.NAME)))
@@ -96,7 +97,7 @@ class Informers:
             await asyncio.sleep(PAUSE_S)
 
     async def _behind(self, port: int, news: News) -> str:
-        """A resource of which it does not know the latest change; empty when it knows all."""
+        """Name a resource whose latest change the process has not seen, or return ""."""
         for line in _LINE.finditer(await self._metrics(port, NAME)):
             labels = dict(_LABEL.findall(line["labels"]))
             wanted = news.revisions.get((labels["resource"], labels["field_selector"]), 0)

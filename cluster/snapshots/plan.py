@@ -50,8 +50,8 @@ def is_kept(key: bytes) -> bool:
 
 
 def make(before: Values, present: Set[bytes], changed: Values, now: str) -> Plan:
-    """`before`: all there was; `present`: all keys there are; `changed`: values that were written since. `now` is
-    the time as the API writes it."""
+    """Plan the writes of a restore. `before`: all there was; `present`: all keys there are; `changed`: values that
+    were written since. `now` is the time as the API writes it."""
     plan = Plan()
     for key in present - before.keys():
         if not _is_of_controller(key, before):
@@ -66,8 +66,8 @@ def make(before: Values, present: Set[bytes], changed: Values, now: str) -> Plan
 
 
 def leftovers(before: Values, present: Set[bytes], changed: Values, now: str) -> Plan:
-    """What was under way while the objects were written, and came after: objects whose owner is gone, and deletions
-    of what is back. All else that has changed since is new."""
+    """Plan the repair of writes that were under way during the restore: objects whose owner is gone, and deletions
+    of restored objects. All else that has changed since is new."""
     plan = Plan()
     values = [changed.get(key) or before[key] for key in present]
     for key in present - before.keys():
@@ -81,18 +81,19 @@ def leftovers(before: Values, present: Set[bytes], changed: Values, now: str) ->
 
 
 def node_of(value: bytes, key: bytes) -> str:
-    """Of a pod that has one; else empty."""
+    """Return the node of a pod, or ""."""
     pod = _decoded(value) if value and key.startswith(PODS) else None
     return str((pod or {}).get("spec", {}).get("nodeName") or "")
 
 
 def _is_of_controller(key: bytes, before: Values) -> bool:
-    """The account that a built-in controller makes at its first write. Without it, its token would be refused."""
+    """Recognise the account that a built-in controller makes at its first write. Without it, its token would be
+    refused."""
     return key.startswith(SYSTEM_ACCOUNTS) and CONTROLLER_ROLES + key.removeprefix(SYSTEM_ACCOUNTS) in before
 
 
 def _exists(uid: str, values: Iterable[bytes]) -> bool:
-    """Only what may be it is parsed."""
+    """Report whether an object has this UID; only values that contain it are parsed."""
     return any(uid.encode() in each and _metadata(each).get("uid") == uid for each in values)
 
 
@@ -107,7 +108,7 @@ def _end(plan: Plan, key: bytes, value: bytes, now: str) -> None:
 
 
 def _put_pod(plan: Plan, key: bytes, value: bytes, current: bytes | None, now: str) -> bool:
-    """False for one that is like any other object: it had ended, or cannot be read."""
+    """Plan the restore of a pod. Return False if it is like any other object: it had ended, or cannot be read."""
     was, pod = _decoded(value), _decoded(current) if current is not None else None
     if was is None or (current is not None and pod is None):
         return False
@@ -127,18 +128,18 @@ def _put_pod(plan: Plan, key: bytes, value: bytes, current: bytes | None, now: s
 
 
 def is_ready(value: bytes) -> bool:
-    """Of a pod."""
+    """Report whether a stored pod is ready."""
     conditions = ((_decoded(value) or {}).get("status") or {}).get("conditions") or ()
     return any((each["type"], each["status"]) == ("Ready", "True") for each in conditions)
 
 
 def has_ended(value: bytes) -> bool:
-    """Of a pod."""
+    """Report whether a stored pod has succeeded or failed."""
     return _has_ended(_decoded(value) or {})
 
 
 def _goes_on(was: Object, pod: Object) -> bool:
-    """The same pod, as alive as it was."""
+    """Report whether this is the same pod, and as alive as it was."""
     same = was["metadata"]["uid"] == pod["metadata"]["uid"]
     place = was["spec"].get("nodeName") == pod["spec"].get("nodeName")
     leaving = bool(pod["metadata"].get("deletionTimestamp")) and not was["metadata"].get("deletionTimestamp")
@@ -146,7 +147,7 @@ def _goes_on(was: Object, pod: Object) -> bool:
 
 
 def _wanted(pod: Object) -> Object:
-    """Without what its node writes, and who wrote it."""
+    """Strip a pod of what its node writes, and of its managed fields."""
     metadata = {name: value for name, value in pod["metadata"].items() if name != "managedFields"}
     return {**pod, "metadata": metadata, "status": None}
 
@@ -156,7 +157,7 @@ def _has_ended(pod: Object) -> bool:
 
 
 def _fresh_status(pod: Object) -> Object:
-    """As the scheduler leaves it."""
+    """Return the status of a pod that was just scheduled."""
     status = pod.get("status") or {}
     conditions = [each for each in status.get("conditions") or () if each["type"] == "PodScheduled"]
     kept = {name: status[name] for name in ("qosClass",) if name in status}
@@ -172,7 +173,7 @@ def _metadata(value: bytes) -> Object:
 
 
 def _decoded(value: bytes) -> Object | None:
-    """None for what is encrypted, or no object."""
+    """Decode a stored object; None if it is encrypted or no object."""
     try:
         obj = codec.decode_stored(value, 0)
     except codec.Undecodable:

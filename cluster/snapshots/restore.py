@@ -58,7 +58,7 @@ class States:
         await self._store.close()
 
     async def take(self, former: State | None = None) -> State:
-        """The present one; of what has not changed since `former`, nothing is read. Raises StoreError."""
+        """Read the present state, reusing what has not changed since `former`. Raises StoreError."""
         present, changed, revision = await self._look(former.revision if former else 0)
         known = former.values if former else {}
         return State(revision, {key: changed.get(key) or known[key] for key in present})
@@ -83,10 +83,8 @@ class States:
         return first
 
     async def wait_for_pods(self, state: State, plan: Plan, timeout_s: float) -> None:
-        """Until those that started again are ready, if they were. Raises ClusterError.
-
-        What a node was about to write of a pod's former life may end the new one. Then it starts once more.
-        """
+        """Wait until restarted pods are ready, if they were before. A late status from a pod's previous life may
+        end the new one, which then starts once more. Raises ClusterError."""
         were_ready = [key for key in plan.again if planning.is_ready(state.values[key])]
         deadline, rounds = time.monotonic() + timeout_s, ROUNDS
         while missing := await self._not_ready(were_ready):
@@ -101,12 +99,12 @@ class States:
             await asyncio.sleep(POLL_S)
 
     async def _not_ready(self, pods: Iterable[bytes]) -> dict[bytes, bytes]:
-        """One that was deleted meanwhile is nobody's matter any more."""
+        """Return the pods that are not ready yet, without those that were deleted meanwhile."""
         found = [each for key in pods for each in (await self._store.range(key)).kvs]
         return {each.key: each.value for each in found if not planning.is_ready(each.value)}
 
     async def _look(self, since: int) -> tuple[set[bytes], dict[bytes, bytes], int]:
-        """All keys, what was written after the revision `since`, and the present revision."""
+        """Return all keys, what was written after the revision `since`, and the present revision."""
         kvs, revision = await self._all(0, min_mod_revision=since + 1)
         keys, _ = await self._all(revision, keys_only=True) if since else (kvs, revision)
         present = {each.key for each in keys if not planning.is_kept(each.key)}
@@ -156,7 +154,7 @@ def _batches(writes: Iterable[Write]) -> Iterator[list[Write]]:
 
 @contextmanager
 def _writers_suspended(home: Home) -> Iterator[None]:
-    """Those that a test has suspended stay so."""
+    """Pause the processes that write while the block runs; those that a test has paused stay so."""
     rows = control.call(home, {"op": "status"})["processes"]
     running = [row["name"] for row in rows if (row["component"], row["state"]) == ("apiserver", "running")]
     try:

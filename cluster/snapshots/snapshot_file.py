@@ -24,7 +24,7 @@ def encode(state: State) -> bytes:
 
 
 def decode(data: bytes) -> State:
-    """Raises ValueError with what is wrong with the file."""
+    """Parse a snapshot file. Raises ValueError with what is wrong with the file."""
     try:
         body = data if data.startswith(_PAIR) else _verified(data)
         return State(*msgspec.msgpack.decode(body, type=tuple[int, dict[bytes, bytes]]))

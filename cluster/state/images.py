@@ -13,7 +13,7 @@ from node.runtime.process.set_images import normalise
 
 
 def host_files_check(home: Home) -> Callable[[str], bool]:
-    """Whether the containers of an image run this machine's programs."""
+    """Return a test of whether the containers of an image run this machine's programs."""
     store = Store(directory())
     on_host = decisions.on_host(home.images, home.supervisor_pid())
 
@@ -31,7 +31,7 @@ def host_files_check(home: Home) -> Callable[[str], bool]:
 
 
 def situation(home: Home) -> str:
-    """What a user should know of a cluster's images; empty when all is as everywhere."""
+    """Return what a user should know about where images come from, or "" if nothing is unusual."""
     if is_offline():
         return (
             "BALSA_OFFLINE is set: images are pulled from registries on this machine only; containers of others "

@@ -13,7 +13,7 @@ from control_plane.cloud.local.state import State
 
 
 def load(home: Home) -> State:
-    """Raises ClusterError."""
+    """Read the state of the local cloud. Raises ClusterError."""
     path = cloud_controller_manager.cloud_config(home)
     try:
         return states.load(path)
@@ -28,12 +28,12 @@ def save(home: Home, state: State) -> None:
 
 
 def absent(home: Home) -> set[str]:
-    """The nodes that do not run."""
+    """Return the nodes that do not run."""
     return set(load(home).instances)
 
 
 def remarks(home: Home) -> list[str]:
-    """For `balsa status`, which does not show them."""
+    """Describe the nodes that do not run, for `balsa status`."""
     how = {
         states.STOPPED: "is off; `balsa cloud start {}` turns it on",
         states.DELETED: "was removed; `balsa up` brings it back",
@@ -44,7 +44,7 @@ def remarks(home: Home) -> list[str]:
 
 
 def restore(home: Home) -> None:
-    """All are to run. Faults stay."""
+    """Mark all machines as running; the cloud's faults stay."""
     state = load(home)
     for name in state.instances:
         state = state.with_instance(name, "")

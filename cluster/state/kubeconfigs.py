@@ -37,8 +37,8 @@ def context_name(home: Home, spec: ClusterSpec) -> str:
 
 
 def refresh(home: Home, spec: ClusterSpec) -> None:
-    """The cluster's own file leads to it, with certificates that are valid. What the user has changed there stays;
-    a file that cannot be read is put aside. Raises CertsError, OSError."""
+    """Give the cluster's own kubeconfig the present address and valid certificates. What the user has changed there
+    stays; a file that cannot be read is put aside. Raises CertsError, OSError."""
     admin, name = KubeConfig.load(home.admin), context_name(home, spec)
     text = ""
     try:
@@ -54,8 +54,8 @@ def refresh(home: Home, spec: ClusterSpec) -> None:
 
 
 def _renew_copy(path: Path, name: str, admin: KubeConfig) -> None:
-    """What `merge` has put into the user's file would end with its certificate. This happens unasked, and so only
-    where it takes nothing away; `merge` does it in any case."""
+    """Renew the certificate in the user's kubeconfig. What `merge` has put into the user's file would end with its
+    certificate. This happens unasked, and so only where it takes nothing away; `merge` does it in any case."""
     with contextlib.suppress(Unreadable, OSError, ClusterError):
         real = path.resolve()
         if name not in (text := _read(real)) or kubeconfig_merge.has_comments(text):
@@ -105,7 +105,7 @@ def forget(home: Home, spec: ClusterSpec, environment: Mapping[str, str]) -> lis
 
 
 def target(home: Home, environment: Mapping[str, str]) -> Path:
-    """The file that kubectl would change: the first of `$KUBECONFIG` that exists, else `~/.kube/config`. The
+    """Return the file that kubectl would change: the first of `$KUBECONFIG` that exists, else `~/.kube/config`. The
     cluster's own is none: it has the cluster already."""
     named = [Path(each) for each in environment.get("KUBECONFIG", "").split(os.pathsep) if each]
     others = [each for each in named if each.absolute() != home.kubeconfig]
@@ -129,7 +129,7 @@ def _replace(path: Path, text: str, merged: str) -> None:
 
 
 def _read(path: Path) -> str:
-    """Raises Unreadable, OSError."""
+    """Read a kubeconfig. Raises Unreadable, OSError."""
     try:
         return path.read_text()
     except FileNotFoundError:
@@ -140,7 +140,7 @@ def _read(path: Path) -> str:
 
 @contextlib.contextmanager
 def _locked(path: Path) -> Iterator[None]:
-    """As kubectl and its kin lock a kubeconfig. Raises ClusterError when somebody else holds it for long."""
+    """Lock a kubeconfig as kubectl does. Raises ClusterError when somebody else holds the lock for long."""
     lock = path.with_name(f"{path.name}.lock")
     deadline = time.monotonic() + LOCK_TIMEOUT_S
     while True:

@@ -64,7 +64,7 @@ def holds_cluster(home: Home) -> bool:
 
 
 def check_usable(home: Home) -> None:
-    """For a cluster that is there, or for a new one. Raises WrongDirectory, OSError."""
+    """Raise WrongDirectory unless the directory holds a cluster or is free for one. Also raises OSError."""
     if home.root.is_symlink() and not home.root.exists():
         raise WrongDirectory(
             f"{home.root} is a symbolic link to {home.root.readlink()}, which does not exist; "
@@ -107,8 +107,8 @@ def remove(home: Home) -> list[str]:
 
 
 def undo_first_start(home: Home) -> None:
-    """After one that failed the next may be given other settings. The logs, which say why it failed, stay, and so
-    does what was set for images."""
+    """Remove what a failed first start wrote, so that the next can have other settings. The logs and the commands
+    set for images stay."""
     with contextlib.suppress(VolumeError, OSError):  # what stays is in nobody's way
         for name in ("cluster.json", "components.json", "kubeconfig", "store", "nodes", "pki"):
             _remove_made(home.root / name, MADE[name])
@@ -123,7 +123,7 @@ def is_removable(home: Home) -> bool:
 
 
 def _has_held_cluster(home: Home) -> bool:
-    """Its removal was interrupted."""
+    """Recognise a cluster whose removal was interrupted."""
     return home.lock.is_file() and (home.pki / "ca.crt").is_file()
 
 
@@ -132,7 +132,7 @@ def _not_of_a_first_start(home: Home) -> list[str]:
 
 
 def _is_of_a_first_start(entry: Path) -> bool:
-    """One that was stopped has made folders and logs, and has no data yet."""
+    """Recognise what an interrupted first start leaves: folders and logs, but no data."""
     name = _final(entry.name)
     if name not in MADE or not MADE[name]:
         return name == EMPTY_DISK or (name in MADE and entry.name != "cluster.json" and not entry.is_dir())
@@ -150,14 +150,13 @@ def _made_in(folder: Path, patterns: tuple[str, ...]) -> Iterator[Path]:
 
 
 def _final(name: str) -> str:
-    """Of a file that is being written: the name that it will have."""
+    """Return the name that a half-written file was going to have."""
     half_written = _HALF_WRITTEN.fullmatch(name)
     return half_written[1] if half_written else name
 
 
 def _remove_made(path: Path, patterns: tuple[str, ...]) -> None:
-    """A folder with files of somebody else stays, and so does one that is a mount point or a link to another
-    disk."""
+    """Remove Balsa's files from a folder. The folder stays if it has other files, or is a mount point or a link."""
     if not patterns:
         path.unlink(missing_ok=True)
         return
@@ -171,8 +170,7 @@ def _remove_made(path: Path, patterns: tuple[str, ...]) -> None:
 
 
 def _remove_tree(path: Path) -> None:
-    """What other users have written in pods, only the root of their user namespace can delete. Raises
-    VolumeError."""
+    """Remove a tree, from inside the user namespace if pods wrote files as other users. Raises VolumeError."""
     try:
         cleanup.remove(path)
     except VolumeError as error:
@@ -185,7 +183,7 @@ def _remove_tree(path: Path) -> None:
 
 
 def _is_needed(directory: Path) -> bool:
-    """An empty directory that is more than the place of a cluster."""
+    """Report whether an empty directory has to stay: a link, a mount point, a home or working directory."""
     real = directory.resolve()
     if directory.is_symlink() or directory.is_mount() or Path.cwd().is_relative_to(real):
         return True
@@ -196,7 +194,7 @@ def _is_needed(directory: Path) -> bool:
 
 
 def _check_mounts(home: Home) -> None:
-    """To remove a tree would empty what is mounted in it. Raises ClusterError."""
+    """Raise ClusterError if something is mounted in the tree, whose files a removal would delete."""
     root = home.root.resolve()
     for mounted in (Path(mount_point) for mount_point, _ in linux.mounts()):
         if root in mounted.parents and mounted.parent != root:

@@ -2,7 +2,7 @@
 
 Three authorities (see `certs.ca`) sign leaves that live a week; `ensure` makes what is missing and renews
 what is not valid yet, or has less than half a week left. It runs at every start; in a running cluster,
-`cluster.renewal` sees to it.
+`cluster.supervisor.renewal` sees to it.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ AUTHORITIES = ("ca", "store-ca", "front-proxy-ca")
 
 
 def leaves(spec: ClusterSpec) -> list[Leaf]:
-    """Every leaf of the cluster: the administrator's, and those of the components."""
+    """List every leaf of the cluster: the administrator's, and those of the components."""
     admin = Leaf("admin", "ca", "kubernetes-admin", ("system:masters",), kubeconfig=True)
     return [admin, *(leaf for component in COMPONENTS.values() for leaf in component.leaves(spec))]
 
@@ -71,7 +71,8 @@ def _validity(home: Home, names: Iterable[str]) -> Validity:
 
 @contextmanager
 def _locked(directory: Path) -> Iterator[None]:
-    """A command and the supervisor may renew at once, and leave one's key beside the other's certificate."""
+    """Lock the directory. A command and the supervisor may renew at once, and leave one's key beside the other's
+    certificate."""
     directory.mkdir(mode=0o700, parents=True, exist_ok=True)
     descriptor = os.open(directory, os.O_RDONLY)
     try:
@@ -83,7 +84,8 @@ def _locked(directory: Path) -> Iterator[None]:
 
 
 def _ensure_signing_key(private: Path, public: Path) -> None:
-    """Tokens that pods have stay valid when only the public half is lost."""
+    """Create the key of service accounts if it is missing. Tokens that pods have stay valid when only the public
+    half is lost."""
     if not private.exists():
         serviceaccount.create_key(private, public)
     elif not public.exists():

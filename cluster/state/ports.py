@@ -14,8 +14,8 @@ LASTING = range(15_000, 29_000)  # below the ports of connections (32768 and up)
 
 
 def free_ports(count: int, besides: Iterable[int] = ()) -> list[int]:
-    """Ports that nobody has now, all held at once so that they differ, and none of `besides`. They stay a cluster's
-    own over restarts, and so are not of those that the kernel gives to any connection."""
+    """Find distinct free ports that are not in `besides`. A cluster keeps them over restarts, so they lie outside
+    the kernel's ephemeral range."""
     held: list[socket.socket] = []
     free = sorted(set(LASTING) - set(besides))
     drawn = iter(random.sample(free, len(free)))
@@ -34,7 +34,7 @@ def free_ports(count: int, besides: Iterable[int] = ()) -> list[int]:
 
 
 def listen(port: int, owner: str) -> socket.socket:
-    """A listening socket for children to inherit. Raises PortTaken."""
+    """Open a listening socket for children to inherit. Raises PortTaken."""
     listener = socket.socket()
     listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
     try:
@@ -48,7 +48,7 @@ def listen(port: int, owner: str) -> socket.socket:
 
 
 def check_free(port: int, owner: str) -> None:
-    """Raises PortTaken when another process listens on `port`."""
+    """Raise PortTaken if another process listens on `port`."""
     with socket.socket() as probe:
         probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         try:

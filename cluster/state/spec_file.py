@@ -72,7 +72,7 @@ def write(home: Home, spec: ClusterSpec) -> None:
 
 
 def keep_copy(home: Home, spec: ClusterSpec) -> None:
-    """For when the file is damaged: with this one the cluster has started."""
+    """Save a copy of a specification that has started, for when the file is damaged."""
     _write(home.good_spec, _documents(spec)[0])
 
 
@@ -97,14 +97,14 @@ def _divide(values: dict[str, T], is_first: Callable[[str], bool]) -> tuple[dict
 
 
 def _write(path: Path, document: dict[str, Any]) -> None:
-    """Unless it is there already."""
+    """Write a document, unless the file has it already."""
     data = orjson.dumps(document, option=orjson.OPT_INDENT_2)
     if not path.exists() or path.read_bytes() != data:
         write_atomic(path, data)
 
 
 def load(home: Home) -> ClusterSpec | None:
-    """None when there is no cluster yet. A process that has no port so far gets one, which is the cluster's own
+    """Read the specification; None if there is no cluster yet. A process that has no port gets one, which stays
     once it is written. Raises StateDamaged, StateNewer."""
     data = _read(home.spec)
     if data is None:
@@ -154,7 +154,7 @@ def _read(path: Path) -> bytes | None:
 
 
 def existing() -> tuple[Home, ClusterSpec]:
-    """The cluster that a command is about. Raises NotRunning, StateDamaged, StateNewer."""
+    """Find the cluster that a command is about. Raises NotRunning, StateDamaged, StateNewer."""
     home = Home.find()
     spec = load(home)
     if spec is None:
@@ -163,7 +163,7 @@ def existing() -> tuple[Home, ClusterSpec]:
 
 
 def lost(home: Home) -> StateDamaged:
-    """What is said where everything is but the specification."""
+    """Make the error for a cluster that has its data but no specification."""
     return StateDamaged(
         f"{home.spec} is missing, but {home.root} contains the data of a cluster; {_way_back(home)}"
     )
@@ -197,7 +197,7 @@ def _reason(error: Exception) -> str:
 
 
 def _way_back(home: Home) -> str:
-    """The data are whole: only what the cluster is made of has to come back."""
+    """Say how to get the specification back; the data are whole."""
     if home.good_spec.exists():
         good, spec = shlex.quote(str(home.good_spec)), shlex.quote(str(home.spec))
         return f"to restore it from the copy of the last start: cp {good} {spec}"
@@ -205,7 +205,7 @@ def _way_back(home: Home) -> str:
 
 
 def completed(spec: ClusterSpec) -> ClusterSpec:
-    """With a count of every component, and a port for every listener of every process."""
+    """Fill in a count for every component, and a port for every listener."""
     defaults = {each.count.setting: each.count.default for each in COMPONENTS.values()}
     spec = dataclasses.replace(spec, counts={**defaults, **spec.counts})
     wanted = {"apiserver": None} | {

@@ -1,8 +1,8 @@
 """How many processes of a component the load needs, between the bounds that the user gave.
 
-What counts is the processor time that they use. Each computes in one thread: one that uses most of a processor lets
+What counts is the CPU time that they use. Each computes in one thread: one that uses most of a CPU lets
 requests wait. Where the machine has no more to give, they get less than that, and another process would only take
-it from them; so none is added. (The time that they wait for a processor says less: on two processors it grows with
+it from them; so none is added. (The time that they wait for a CPU says less: on two CPUs it grows with
 each process, while a third one halves what all of them answer.)
 
     for ADD_AFTER_S they use more than BUSY each                      → one more
@@ -33,11 +33,11 @@ IDLE = 0.4
 
 class Sample(NamedTuple):
     at_s: float
-    used: float  # processors, since the sample before
+    used: float  # CPUs, since the sample before
 
 
 def advice(samples: Sequence[Sample], number: int, bounds: Bounds) -> int:
-    """How many there should be: `number`, one more or one less. The samples are of so many, the oldest first."""
+    """Return how many processes there should be: `number`, one more or one less. The samples come oldest first."""
     used = _within(samples, ADD_AFTER_S)
     if used and number < bounds.most and sum(used) / len(used) > BUSY * number:
         return number + 1
@@ -48,7 +48,7 @@ def advice(samples: Sequence[Sample], number: int, bounds: Bounds) -> int:
 
 
 def _within(samples: Sequence[Sample], period_s: float) -> list[float]:
-    """What was used in the last so many seconds; nothing if less is known."""
+    """Return the CPU usage of the last `period_s` seconds; nothing if less is known."""
     if not samples or samples[-1].at_s - samples[0].at_s < period_s:
         return []
     return [each.used for each in samples if each.at_s > samples[-1].at_s - period_s]
@@ -72,15 +72,15 @@ class Numbers:
 
     @property
     def components(self) -> list[str]:
-        """Those whose number follows the load."""
+        """List the components whose number follows the load."""
         return list(self._followed)
 
     def use(self, component: str) -> None:
-        """One that is started at its first use: that is now."""
+        """Note the first use of a component that starts on demand."""
         self._used.add(component)
 
     def applied(self, spec: ClusterSpec) -> ClusterSpec:
-        """What the cluster is to be made of now."""
+        """Return the specification with the present numbers of processes."""
         unused = {
             each.count.setting: 0
             for name, each in COMPONENTS.items()
@@ -99,7 +99,8 @@ class Numbers:
         return spec.with_counts({**numbers, **unused})
 
     def look(self, component: str, now: float, pids: Sequence[int]) -> bool:
-        """Whether their number has to change. `pids`: of all its processes, or none while they settle."""
+        """Take a sample, and report whether the number has to change. `pids` is empty while the processes
+        settle."""
         followed = self._followed[component]
         before, followed.cpu_s = followed.cpu_s, {pid: self._cpu_s(pid) for pid in pids}
         if len(pids) != followed.number or before.keys() != followed.cpu_s.keys():
@@ -117,7 +118,7 @@ class Numbers:
         return True
 
     def shown(self) -> list[dict[str, object]]:
-        """For `balsa status`."""
+        """Describe the numbers for `balsa status`."""
         return [
             {
                 "component": name,

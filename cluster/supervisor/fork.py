@@ -43,8 +43,8 @@ _shared: set[str] = set()
 
 
 def import_all() -> None:
-    """Before the first fork: a page that the supervisor writes to afterwards is there twice. And what is started
-    later is what was installed when the cluster started."""
+    """Import all components before the first fork: a page that the supervisor writes to afterwards is copied. A
+    restart then also runs the code that the cluster started with."""
     _import_aiohttp()
     tls.preload()
     share(*(name for name, component in components.COMPONENTS.items() if not component.at_first_use))
@@ -66,8 +66,8 @@ def share(*names: str) -> None:
 
 
 def _import_aiohttp() -> None:
-    """Its import reads all certificate authorities of this machine twice, which takes longer than all the rest of
-    it, for two TLS contexts that are never used: each of our sessions brings its own."""
+    """Import aiohttp without the system's CA bundle, which it would read twice for two TLS contexts that we never
+    use. That takes longer than the rest of its import."""
     before = os.environ.get(CA_FILE_VARIABLE)
     os.environ[CA_FILE_VARIABLE] = os.devnull
     importlib.import_module("aiohttp")
@@ -78,7 +78,7 @@ def _import_aiohttp() -> None:
 
 
 def become_subreaper() -> None:
-    """Orphans of our children (pods that lost their agent) become ours instead of init's."""
+    """Adopt the orphans of our children, such as pods that lost their agent, instead of init."""
     _libc.prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
 
 
@@ -110,7 +110,7 @@ def start(
 
 
 def _child(parent: int, title: str, log: Path, inherit: Sequence[int], run: Callable[[], int]) -> NoReturn:
-    """Never returns into the parent's code, whatever happens. `parent`: with whom it dies; 0: with nobody."""
+    """Run a component in the forked child, and never return. It dies with `parent`, unless that is 0."""
     status = EXIT_CRASHED
     try:
         if parent:

@@ -28,8 +28,8 @@ class _Usage(ctypes.Structure):
 
 
 def empty_caches() -> None:
-    """A child would use the objects on the free lists again, and count down the references to each name that it
-    pushes out of the cache of attributes."""
+    """Clear the interpreter's caches before a fork. A child would use the objects on the free lists again, and
+    count down the references to each name that it pushes out of the cache of attributes."""
     gc.collect()
     getattr(sys, "_clear_internal_caches" if sys.version_info >= (3, 13) else "_clear_type_cache")()
 
@@ -47,7 +47,8 @@ def _fill_python_holes() -> None:
 
 
 def _fill_malloc_holes() -> None:
-    """With another C library than glibc nothing happens, and processes only need more memory."""
+    """Fill the free chunks of glibc's heap. With another C library than glibc nothing happens, and processes only
+    need more memory."""
     if not hasattr(_libc, "mallinfo2"):
         return
     _libc.mallinfo2.restype = _Usage

@@ -70,7 +70,7 @@ class Supervisor:
     selector: selectors.BaseSelector = field(default_factory=selectors.DefaultSelector)
 
     def run(self) -> None:
-        """Until told to stop by a signal or the control socket."""
+        """Supervise until a signal or the control socket says to stop."""
         fork.become_subreaper()
         for stale in self.home.faults.glob("*"):  # of a supervisor that was killed
             stale.unlink()
@@ -103,14 +103,14 @@ class Supervisor:
             self.home.control.unlink(missing_ok=True)
 
     def _wait(self, timeout_s: float) -> None:
-        """Until a signal, a control connection or the timeout; then reap."""
+        """Wait for a signal, a control connection or the timeout; then reap."""
         self.selector.select(max(0.0, timeout_s))
         with contextlib.suppress(BlockingIOError):
             self.wakeup.recv(4096)
         self._reap()
 
     def _look_for_owner(self) -> None:
-        """Nobody has taken the cluster over: it ends with its owner."""
+        """Stop when the owner has exited, unless somebody has taken the cluster over."""
         if self.owner is not None and self.owner.has_ended():
             self.selector.unregister(self.owner)
             self.stopping = self.stopping or self.owner.is_owner()
@@ -127,7 +127,7 @@ class Supervisor:
         return reader
 
     def _on_stop_signal(self, *_: object) -> None:
-        """A second one is from somebody who does not want to wait."""
+        """Begin the shutdown; a second signal skips the grace period."""
         self.hurried = self.stopping
         self.stopping = True
 
@@ -262,7 +262,7 @@ class Supervisor:
         return self.leases
 
     def _signal(self, name: str, text: str, for_s: float = 0.0) -> dict[str, Any]:
-        """`for_s`: how long a suspension lasts at most."""
+        """Send a signal to a process. A pause ends after `for_s` at the latest."""
         child = self.children.get(name)
         if child is None:
             raise NoSuchProcess(f"there is no process {name!r}; `balsa status` lists the processes")
@@ -281,7 +281,7 @@ class Supervisor:
         return {"pid": child.pid}
 
     def _start_besides(self, program: str, argv: list[str]) -> dict[str, Any]:
-        """What a command needs, and nobody starts again. It ends with the cluster, if not by itself."""
+        """Start a helper of a command, which is not restarted and ends with the cluster at the latest."""
         if program not in AT_FIRST_USE:
             raise ClusterError(f"unknown program {program!r}")
         log_file = self.home.log_of(program)
@@ -290,7 +290,7 @@ class Supervisor:
     # Changing
 
     def _pending(self) -> dict[str, Process | None]:
-        """Process → what it is to be; None: it is to end. In the order of starting."""
+        """Map each outdated process to its replacement, or to None if it is to end, in the order of starting."""
         wanted = {each.name: each for each in self.plan()}
         now = {
             name: child.successor if child.kill_at else child.process for name, child in self.children.items()
@@ -330,7 +330,7 @@ class Supervisor:
                 self._change_number(component)
 
     def _change_number(self, component: str) -> None:
-        """What else is pending belongs to whoever changes the cluster."""
+        """Start or end processes of one component; other pending changes are left to the command that made them."""
         try:
             for name, successor in self._pending().items():
                 child = self.children.get(name)
@@ -350,7 +350,7 @@ class Supervisor:
         self._start(child)
 
     def _succeed(self, child: Child) -> None:
-        """A process that was told to end has ended."""
+        """Start the replacement of a process that has ended on request, or forget the process."""
         if child.successor is None:
             del self.children[child.process.name]
             return

@@ -23,7 +23,7 @@ log = logs.get("supervisor")
 
 
 def main(home: Home, spec: ClusterSpec, lock: int, exec_: bool) -> int:
-    """Until the cluster is stopped; the exit status."""
+    """Supervise a cluster until it is stopped, and return the exit status."""
     _detach(home, lock)
     logs.setup(2, "text")
     network: ClusterNetwork | None = None
@@ -99,12 +99,12 @@ class _Made:
         )
 
     def processes_now(self) -> list[plan.Process]:
-        """As it is written down at this moment. An apiserver that has the socket of a former port keeps it until
+        """Plan the processes from the stored specification. An API server keeps the socket of a previous port until
         it ends. Raises ClusterError."""
         spec = spec_file.load(self._home) or self.spec
         if (port := spec.ports["apiserver"]) != self.spec.ports["apiserver"]:
-            former, self.sockets["apiserver"] = self.sockets["apiserver"], ports.listen(port, "apiserver")
-            former.close()
+            previous, self.sockets["apiserver"] = self.sockets["apiserver"], ports.listen(port, "apiserver")
+            previous.close()
         self.spec = spec
         absent = instances.absent(self._home)
         return [each for each in self.processes() if each.name not in absent]

@@ -38,7 +38,7 @@ HOW = {
 
 @dataclass(slots=True)
 class ClusterNetwork:
-    """`api_socket`: the apiserver's door on the inside."""
+    """`api_socket`: the apiserver's listener on the inside."""
 
     mode: NetworkMode
     reason: str
@@ -48,8 +48,8 @@ class ClusterNetwork:
 
     @classmethod
     def create(cls, home: Home, spec: ClusterSpec) -> ClusterNetwork:
-        """Must be called while the process has one thread; an ordinary user's enters a user namespace here.
-        Raises ClusterError when the mode asked for cannot be had."""
+        """Create the network. The process must have one thread; a rootless one enters a user namespace here. Raises
+        ClusterError when the requested mode is not available."""
         wanted = NetworkMode(spec.network)
         if wanted is NetworkMode.LOOPBACK:
             return cls(NetworkMode.LOOPBACK, "asked for", home)
@@ -66,24 +66,24 @@ class ClusterNetwork:
         fabric.enter(allowed)
         try:
             made = Fabric.create(home.network)
-            door = made.listen(made.address, API_PORT)
+            listener = made.listen(made.address, API_PORT)
         except (NetworkError, OSError) as error:
             raise ClusterError(f"cannot set up the cluster's network: {error}") from error
-        door.listen(BACKLOG)
-        return cls(NetworkMode.NETNS, HOW[allowed.mode], home, made, door)
+        listener.listen(BACKLOG)
+        return cls(NetworkMode.NETNS, HOW[allowed.mode], home, made, listener)
 
     def without_ipv6(self) -> str:
-        """Why clusters have IPv4 only here; empty: they can have both."""
+        """Say why clusters have IPv4 only here, or return ""."""
         return "pods share the loopback interface of this machine" if self.fabric is None else ipv6.missing()
 
     def possible(self, spec: ClusterSpec) -> ClusterSpec:
-        """With the IP families that can be had here. A cluster that has lost one goes on with the other."""
+        """Drop IPv6 from a specification where this machine has none."""
         if spec.ip_family == IpFamily.IPV4 or not self.without_ipv6():
             return spec
         return dataclasses.replace(spec, ip_family=IpFamily.IPV4)
 
     def node_flags(self, number: int, ip_family: str = IpFamily.IPV4) -> tuple[str, ...]:
-        """How node `number` (from 1) joins."""
+        """Return the network flags of node `number`, counted from 1."""
         if self.fabric is None:
             return ("--network=loopback",)
         second = (ipv6.of_node(number),) if ip_family == IpFamily.DUAL else ()
@@ -94,13 +94,13 @@ class ClusterNetwork:
         )
 
     def advertise(self, spec: ClusterSpec) -> tuple[str, int]:
-        """Where pods reach the apiserver."""
+        """Return the address and port at which pods reach the API server."""
         if self.fabric is None:
             return "127.0.0.1", spec.ports["apiserver"]
         return self.fabric.address, API_PORT
 
     def egress_flags(self) -> tuple[str, ...]:
-        """How the apiserver reaches webhooks and other servers that run in pods."""
+        """Return the flags by which the API server reaches webhooks and other servers in pods."""
         return () if self.fabric is None else (f"--egress-network-namespace={self.fabric.path}",)
 
     def destroy(self) -> None:
@@ -112,8 +112,8 @@ class ClusterNetwork:
 
 
 def ranges(wanted: str) -> dict[str, str]:
-    """What a new cluster's addresses must be. On the loopback services too are 127.x.y.z, so that pods reach them
-    under the addresses that they are told, and x is drawn, since clusters side by side share the loopback."""
+    """Choose a new cluster's address ranges. On the loopback network services too are 127.x.y.z, so that pods reach
+    them at their cluster IPs, and x is random, since clusters side by side share the interface."""
     if wanted != NetworkMode.LOOPBACK and fabric.capabilities().netns:
         return {}
     drawn = LOOPBACK_FIRST + secrets.randbelow(LOOPBACK_COUNT)
@@ -131,7 +131,7 @@ def clean_leftovers(home: Home) -> None:
 
 
 def _end_pods(home: Home) -> None:
-    """They outlive their agents. In a fabric they end with it; on the loopback network they are ended here."""
+    """End the pods, which outlive their agents. On the loopback network no namespace takes them with it."""
     for node in home.nodes.glob("*/"):
         end_pods(node)
 
@@ -151,8 +151,8 @@ def run_inside(home: Home, spec: ClusterSpec, command: list[str], mode: str) -> 
 
 
 def _find_names(file: Path, spec: ClusterSpec) -> None:
-    """As a pod of the namespace `default` does: with a resolv.conf that only this process sees, and without the
-    services of the machine that know names of their own."""
+    """Resolve names as a pod of the namespace `default` does: with a private resolv.conf, and without the machine's
+    systemd-resolved and nscd."""
     searches = f"default.svc.{CLUSTER_DOMAIN} svc.{CLUSTER_DOMAIN} {CLUSTER_DOMAIN}"
     address = usual_address(spec.service_cidr)
     file.write_text(f"search {searches}\nnameserver {address}\noptions ndots:5\n")

@@ -20,7 +20,7 @@ from node import linux
 
 
 def choose(home: Home, pid: int | None) -> None:
-    """Before the start. A cluster that somebody wanted to keep gets no owner. Raises ClusterError."""
+    """Record the owner before the start. An existing cluster that has none gets none. Raises ClusterError."""
     if pid is None:
         home.owner.unlink(missing_ok=True)
         return
@@ -70,12 +70,12 @@ class Owner:
         return bool(poll.poll(0))
 
     def is_owner(self) -> bool:
-        """Until somebody takes the cluster over."""
+        """Report whether the process still owns the cluster."""
         return self._file.exists()
 
 
 def delete_if_orphaned(home: Home, owner: Owner | None, lock: int) -> None:
-    """After everything has ended. This takes `lock`."""
+    """Delete a stopped cluster whose owner has exited. This closes `lock`."""
     if owner is not None and owner.is_owner() and owner.has_ended():
         os.close(lock)
         with contextlib.suppress(ClusterError):  # what stays is in nobody's way

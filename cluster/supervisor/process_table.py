@@ -13,7 +13,7 @@ KILL_TIMEOUT_S = 20.0
 
 
 def pss_bytes(pid: int) -> int:
-    """Proportional set size: private memory and a fair share of what is shared. 0 when it cannot be read."""
+    """Return the proportional set size: private memory and a share of what is shared; 0 if it cannot be read."""
     try:
         lines = Path(f"/proc/{pid}/smaps_rollup").read_text().splitlines()
     except OSError:
@@ -22,7 +22,7 @@ def pss_bytes(pid: int) -> int:
 
 
 def cpu_s(pid: int) -> float:
-    """Processor time that it has used since it started. 0 when it cannot be read."""
+    """Return the CPU time that a process has used; 0 if it cannot be read."""
     try:
         fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
     except OSError:
@@ -31,7 +31,7 @@ def cpu_s(pid: int) -> float:
 
 
 def descendants(root: int) -> list[int]:
-    """All descendants of `root`, parents before children."""
+    """List all descendants of `root`, parents before children."""
     children: dict[int, list[int]] = {}
     for entry in Path("/proc").iterdir():
         if entry.name.isdigit():

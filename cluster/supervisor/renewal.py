@@ -3,7 +3,7 @@
 A laptop sleeps and a clock is set, while the monotonic clock notices neither. So the supervisor looks at the dates
 every time it tidies, and whenever `balsa up` asks. Members of the store read renewed files by themselves. Other
 processes keep certificates in TLS contexts and in open connections, so they are restarted, while pods run on:
-one at each look while their former certificates are still valid, and all at once when these are not.
+one at each look while their previous certificates are still valid, and all at once when these are not.
 """
 
 from __future__ import annotations
@@ -69,7 +69,7 @@ class RenewingSupervisor(Supervisor):
         self._renewal = renewal
 
     def renew(self) -> list[str]:
-        """Raises ClusterError."""
+        """Renew what is due, and return the names of the processes that restart. Raises ClusterError."""
         try:
             outdated = self._renewal.look(self.children, datetime.datetime.now(datetime.UTC))
         except (CertsError, OSError) as error:

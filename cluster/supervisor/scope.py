@@ -101,7 +101,8 @@ def _properties(description: str) -> list[str]:
 
 
 def _bus() -> Path:
-    """Ignore the environment: cron sets none, `su` keeps another user's, and a desktop may have two buses."""
+    """Find the socket of the user's systemd. Ignore the environment: cron sets none, `su` keeps another user's, and
+    a desktop may have two buses."""
     uid = os.geteuid()
     return RUNTIME_DIRECTORIES / f"{uid}/bus" if uid else SYSTEM_BUS
 

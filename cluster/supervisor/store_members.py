@@ -15,7 +15,7 @@ from cluster.home import Home
 
 
 def loss(home: Home, spec: ClusterSpec) -> str:
-    """What to tell the user if most members have lost their data; empty otherwise."""
+    """Return the message for a store whose majority has lost its data, or ""."""
     if not home.good_spec.exists():  # the cluster has never been up
         return ""
     names = [name for name in spec.store_names() if name not in spec.joining]
@@ -37,5 +37,6 @@ def loss(home: Home, spec: ClusterSpec) -> str:
 
 
 def _has_data(directory: Path) -> bool:
-    """A member that was restored from a snapshot has no log yet."""
+    """Report whether a member has a WAL or a snapshot. A member that was restored from a snapshot has no log
+    yet."""
     return any((directory / "member").glob("wal/*")) or any((directory / "member").glob("snap/*.snap"))

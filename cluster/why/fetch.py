@@ -41,7 +41,7 @@ OUTSIDE: dict[str, GVR] = {
 
 
 def _processes(home: Home) -> dict[str, Process]:
-    """None where the supervisor does not answer: then the API's objects have to do."""
+    """Ask the supervisor for its processes; if it does not answer, the API's objects have to do."""
     return {
         row["name"]: Process(
             row["state"],
@@ -55,7 +55,7 @@ def _processes(home: Home) -> dict[str, Process]:
 
 
 async def fetch(home: Home, config: KubeConfig, namespace: str) -> World:
-    """What the user of `config` may see. Raises ClusterError when no apiserver answers."""
+    """Fetch what the user of `config` may see. Raises ClusterError when no apiserver answers."""
     objects: dict[str, list[Obj]] = {}
     complaints: list[str] = []
 

@@ -24,7 +24,7 @@ def closed(world: World, service: Obj, pods: Sequence[Obj]) -> Cause | None:
         for port in resolve_ports(service, pod):
             if policies and not any(_opens(each, pod, port.protocol, port.port) for each in policies):
                 names = ", ".join(f"networkpolicy/{meta.name_of(each)}" for each in policies)
-                says = f"leads to port {port.port} of pod/{meta.name_of(pod)}, which nobody may reach"
+                says = f"routes to port {port.port} of pod/{meta.name_of(pod)}, which nobody may reach"
                 step = f"kubectl describe {names.split(', ')[0]}, and open port {port.port} to clients"
                 fact = f"selected by {names}: none of them opens this port"
                 return Cause(f"service/{meta.name_of(service)}", says, (fact,), do=(step,))
@@ -39,7 +39,7 @@ def closed_to_machine(world: World, service: Obj, pods: Sequence[Obj]) -> Cause 
         table = Table(_policies(world, pod), [known], {})
         for port in resolve_ports(service, pod):
             if not table.admits(MACHINE, str(known.address), port.protocol, port.port):
-                says = f"leads to port {port.port} of pod/{known.name}, which this machine may not reach"
+                says = f"routes to port {port.port} of pod/{known.name}, which this machine may not reach"
                 policy = meta.name_of(_policies(world, pod)[0])
                 step = f"admit the ipBlock {MACHINE}/32 in networkpolicy/{policy}"
                 return Cause(f"service/{meta.name_of(service)}", says, do=(step,))
@@ -57,7 +57,7 @@ def unheard(world: World, service: Obj, pods: Sequence[Obj]) -> Cause | None:
                 each for each in world.listening[pod["status"]["podIP"]] if each.protocol == port.protocol
             ]
             there = [each.address for each in sockets if each.port == port.port]
-            leads = f"leads to {port.protocol} port {port.port} of pod/{meta.name_of(pod)}"
+            leads = f"routes to {port.protocol} port {port.port} of pod/{meta.name_of(pod)}"
             if not there:
                 others = ", ".join(map(str, sorted({each.port for each in sockets}))) or "none"
                 fact, step = (

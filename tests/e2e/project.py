@@ -15,6 +15,7 @@ from tests import kubectl as kubectls
 
 ROOT = Path(__file__).parents[2]
 TIMEOUT_S = 150
+OF_ANOTHER_CLUSTER = ("BALSA_HOME", "KUBECONFIG", "ETCDCTL_")
 
 
 class Project:
@@ -32,7 +33,7 @@ class Project:
 
     def run(self, script: str, within: str = ".") -> subprocess.CompletedProcess[str]:
         environment = {
-            **{key: value for key, value in os.environ.items() if key not in ("BALSA_HOME", "KUBECONFIG")},
+            **{key: value for key, value in os.environ.items() if not key.startswith(OF_ANOTHER_CLUSTER)},
             "HOME": str(self.user),
             "PYTHONPATH": str(ROOT),
         }

@@ -106,21 +106,21 @@ def _namespace_remedies() -> tuple[str, ...]:
 
 
 def _services() -> Iterator[Finding]:
-    """Who can lead connections to services."""
+    """Check whether the service proxy can use nftables."""
     allowed = fabric.capabilities()
     if not allowed.netns:
         return
     why = fabric.problem_inside(allowed, nftables.try_kernel)
     if not why:
-        yield Finding("services", "the kernel can lead connections to services: --proxy-mode nftables works")
+        yield Finding("services", "the kernel can DNAT connections to services: --proxy-mode nftables works")
         return
     consequence = "nodes copy these connections (--proxy-mode userspace); servers do not see who connects"
     but = (why, consequence, remedy(LOAD_NFTABLES))
-    yield Finding("services", "the kernel cannot lead connections to services", but)
+    yield Finding("services", "the kernel cannot DNAT connections to services", but)
 
 
 def _ports() -> Finding:
-    """Those that a load balancer has on this machine."""
+    """Check which ports a load balancer can have on this machine."""
     if refusal(LOOPBACK, 1, "TCP") != errno.EACCES:
         return Finding("ports", "load balancers can have every port")
     first = int(FIRST_PORT.read_text())
@@ -148,7 +148,7 @@ def _isolation() -> Finding:
 
 
 def _users() -> Iterator[Finding]:
-    """Who can exist in containers; as root, everybody."""
+    """Check which UIDs can exist in containers; as root, all can."""
     if os.geteuid() == 0 or not fabric.capabilities().netns:
         return
     problem = subordinate_ids.run_inside(lambda: None)

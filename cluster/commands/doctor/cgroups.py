@@ -56,7 +56,8 @@ class Machine:
 
 
 def examine(owner: Path) -> Iterator[Finding]:
-    """`owner` names the cgroup that is tried, as a node's directory does."""
+    """Check which limits cgroups enforce here. `owner` names the cgroup that is tried, as a node's directory
+    does."""
     owner /= f"doctor-{os.getpid()}"
     try:
         trial = Trial(**fork.call_in_child(lambda: _try(owner)))

@@ -94,8 +94,8 @@ def _existing(home: Home) -> None:
 
 
 def stand_in(command: list[str], env: list[str], workdir: str) -> dict[str, Any]:
-    """The OCI image configuration: the program is the entry point, so that a container's `args` replace the rest.
-    Raises ClusterError."""
+    """Build the OCI image configuration: the program is the entry point, so that a container's `args` replace the
+    rest. Raises ClusterError."""
     words = command[1:] if command[:1] == ["--"] else command
     if not words:
         raise ClusterError(f"no command is given; example: {EXAMPLE}")
@@ -147,7 +147,7 @@ def _remove(home: Home, args: Namespace) -> int:
 
 
 def _directory(home: Home, name: str) -> Path:
-    """Raises ImageError."""
+    """Return the directory for an image name's command. Raises ImageError."""
     reference = normalise(name)
     has_tag = ":" in name.rpartition("/")[2] or "@" in name
     return home.images / quote(reference if has_tag else repository(reference), safe="")

@@ -25,7 +25,7 @@ class Bar:
         self._shown_s = 0.0
 
     def report(self, part: str, what: str, here: int, whole: int) -> None:
-        """Called often. A layer counts half when it is fetched, and wholly when it is unpacked."""
+        """Update the progress line. A layer counts half when it is fetched, and wholly when it is unpacked."""
         self._parts[part] = ((here if what == "downloading" else here * 2 if what == "done" else here), whole)
         now_s = time.monotonic()
         if self._moves and now_s - self._shown_s >= INTERVAL_S:
@@ -42,7 +42,7 @@ class Bar:
         return f"{self._name[-max(room, 10) :]}  {'━' * filled}{'─' * (WIDTH - filled)}  {amount}"
 
     def clear(self) -> None:
-        """Before anything else is printed."""
+        """Erase the progress line before anything else is printed."""
         if self._moves:
             self._write(_CLEAR_LINE)
 

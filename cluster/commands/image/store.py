@@ -29,8 +29,8 @@ STANDARD_INPUT = "-"
 
 
 def open_store() -> Store:
-    """With the same power over files as the nodes of this user: an ordinary user's live in a user namespace, and so
-    does this process from now on. It must have one thread. Raises StoreError."""
+    """Open the image store with the rights of this user's nodes. Rootless nodes run in a user namespace, so this
+    process enters one; it must have one thread. Raises StoreError."""
     if not linux.is_capable(linux.CAP_SYS_ADMIN, linux.CAP_NET_ADMIN):
         with suppress(OSError):  # where there are none, images have one owner
             subordinate_ids.enter_user_namespace()
@@ -62,7 +62,7 @@ def ls(home: Home, args: Namespace) -> int:
 
 
 def _shown_names(names: tuple[str, ...]) -> list[str]:
-    """Its tags; where it has none, what it can be called by."""
+    """Return an image's tags, or its other names if it has none."""
     return [each for each in names if "@" not in each] or list(names[:1]) or ["<none>"]
 
 
@@ -146,7 +146,7 @@ def prune(_: Home, __: Namespace) -> int:
 
 
 def remove(reference: str) -> bool:
-    """A name; the image itself goes with its last tag. False: there is no such image. Raises InUse."""
+    """Remove a name, and with its last tag the image. Return False if there is no such image. Raises InUse."""
     store = open_store()
     known = store.name_of(reference)
     if known is None:

@@ -69,7 +69,7 @@ SERVICES = [
     ),
     pytest.param(
         {**WELL, "networkpolicies": [policy("deny-all", {})]},
-        "leads to port 80 of pod/p, which nobody may reach selected by networkpolicy/deny-all",
+        "routes to port 80 of pod/p, which nobody may reach selected by networkpolicy/deny-all",
         "open port 80",
         id="closed by a policy",
     ),

@@ -104,7 +104,7 @@ export class Overview {
     });
     const ports = this.row.ports.map(portText).join(", ");
     this.tree.replaceChildren(
-      element("h3", {}, `Leads to (port ${ports || "–"})`),
+      element("h3", {}, `Endpoints (port ${ports || "–"})`),
       items.length ? element("ul.tree", {}, items) : element("p.muted", {}, "No pods: nothing matches its selector, or nothing is ready."),
     );
   }
