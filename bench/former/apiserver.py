@@ -22,8 +22,13 @@ API_ONLY = ("--nodes=0", "--schedulers=0", "--controller-managers=0")
 Measure = Callable[[Target], Coroutine[None, None, Figures]]
 
 
-def run() -> dict[str, Any]:
-    with code.both() as codes:
+def run_alone() -> dict[str, Any]:
+    """Measure without a baseline commit."""
+    return run(code.alone)
+
+
+def run(versions: code.Versions = code.both) -> dict[str, Any]:
+    with versions() as codes:
         return _one_member(codes) | compare(codes, _three_members, ROUNDS)
 
 

@@ -1,4 +1,4 @@
-"""The two versions that are compared, and clusters of either."""
+"""The code that is measured, today's alone or beside a baseline commit, and clusters of either."""
 
 from __future__ import annotations
 
@@ -7,12 +7,10 @@ import json
 import os
 import subprocess
 import sys
-import tarfile
 import tempfile
-from collections.abc import Iterator
-from contextlib import contextmanager
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass
-from io import BytesIO
 from pathlib import Path
 
 from cluster.home import Home
@@ -52,16 +50,26 @@ class Code:
                 self.balsa(home, "down")
 
 
+Versions = Callable[[], AbstractContextManager[dict[str, Code]]]
+
+
 @contextmanager
 def both() -> Iterator[dict[str, Code]]:
-    """Compiled beforehand, as an installed package is."""
-    archive = ["git", "-C", str(ROOT), "archive", FORMER_COMMIT, *PACKAGES]
+    """Unpack the baseline beside today's code."""
+    archive = ["git", "-C", str(ROOT), "archive", FORMER_COMMIT]
     packed = subprocess.run(archive, capture_output=True, check=True).stdout
     with tempfile.TemporaryDirectory(prefix=".bench-", dir=ROOT) as directory:
-        with tarfile.open(fileobj=BytesIO(packed)) as files:
-            files.extractall(directory, filter="data")
-        codes = {FORMER: Code(Path(directory)), TODAY: Code(ROOT)}
-        for code in codes.values():
-            for package in PACKAGES:
-                compileall.compile_dir(code.source / package, quiet=1)
-        yield codes
+        subprocess.run(["tar", "-x", "-C", directory], input=packed, check=True)
+        yield {FORMER: _compiled(Path(directory)), TODAY: _compiled(ROOT)}
+
+
+@contextmanager
+def alone() -> Iterator[dict[str, Code]]:
+    yield {TODAY: _compiled(ROOT)}
+
+
+def _compiled(source: Path) -> Code:
+    """Compile beforehand, as an installer does."""
+    for package in PACKAGES:
+        compileall.compile_dir(source / package, quiet=1)
+    return Code(source)

@@ -14,8 +14,13 @@ ROUNDS = 7
 SETTLE_S = 20.0  # the figures of Kubernetes are taken 20 s after its start
 
 
-def run() -> dict[str, Any]:
-    with code.both() as codes:
+def run_alone() -> dict[str, Any]:
+    """Measure without a baseline commit."""
+    return run(code.alone)
+
+
+def run(versions: code.Versions = code.both) -> dict[str, Any]:
+    with versions() as codes:
         compare(codes, start, 1)  # the very first start compiles the API's schemas
         return compare(codes, start, ROUNDS) | compare(codes, memory, 3)
 

@@ -24,8 +24,13 @@ ROUNDS = {1: 15, 64: 31}  # by the number of clients
 DURATION_S = 0.4
 
 
-def run() -> dict[str, Any]:
-    with code.both() as codes, asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
+def run_alone() -> dict[str, Any]:
+    """Measure without a baseline commit."""
+    return run(code.alone)
+
+
+def run(versions: code.Versions = code.both) -> dict[str, Any]:
+    with versions() as codes, asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
         programs = {name: each.program("store.api") for name, each in codes.items()}
         if shutil.which("etcd"):
             programs["etcd"] = clusters.PROGRAMS["etcd"]
