@@ -375,22 +375,6 @@ def is_forbidden(error: BaseException) -> bool:
     return _has_reason(error, "Forbidden")
 
 
-def is_unauthorized(error: BaseException) -> bool:
-    return _has_reason(error, "Unauthorized")
-
-
 def is_gone(error: BaseException) -> bool:
     """True where a watch or a continue token is too old: list again."""
     return _has_reason(error, "Gone", "Expired")
-
-
-def is_timeout(error: BaseException) -> bool:
-    return _has_reason(error, "Timeout", "ServerTimeout")
-
-
-def is_too_many_requests(error: BaseException) -> bool:
-    return _has_reason(error, "TooManyRequests") or (isinstance(error, StatusError) and error.code == 429)
-
-
-def is_service_unavailable(error: BaseException) -> bool:
-    return _has_reason(error, "ServiceUnavailable")

@@ -151,10 +151,6 @@ def now_rfc3339() -> str:
     return rfc3339(time.time())
 
 
-def now_rfc3339_micro() -> str:
-    return rfc3339_micro(time.time())
-
-
 def parse_time(text: str | None) -> float | None:
     """Seconds since the epoch, or None for what is unset or no time."""
     if not text:

@@ -17,7 +17,6 @@ _LABEL = "[a-z0-9]([-a-z0-9]*[a-z0-9])?"
 _SUBDOMAIN = rf"{_LABEL}(\.{_LABEL})*"
 _NAME = "([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9]"
 _CONFIG_KEY = "[-._a-zA-Z0-9]+"
-_C_IDENTIFIER = "[A-Za-z_][A-Za-z0-9_]*"
 _PERCENT = "[0-9]+%"
 _SYSCTL_SEGMENT = "[a-z0-9]([-_a-z0-9]*[a-z0-9])?"
 _SYSCTL = rf"({_SYSCTL_SEGMENT}[\./])*{_SYSCTL_SEGMENT}"
@@ -32,7 +31,6 @@ _DNS1035_RE = re.compile("[a-z]([-a-z0-9]*[a-z0-9])?", re.ASCII)
 _NAME_RE = re.compile(_NAME, re.ASCII)
 _CONFIG_KEY_RE = re.compile(_CONFIG_KEY, re.ASCII)
 _PERCENT_RE = re.compile(_PERCENT, re.ASCII)
-_C_IDENTIFIER_RE = re.compile(_C_IDENTIFIER, re.ASCII)
 _SYSCTL_RE = re.compile(_SYSCTL, re.ASCII)
 _PORT_NAME_RE = re.compile("[-a-z0-9]+", re.ASCII)
 _HEADER_RE = re.compile("[-A-Za-z0-9]+", re.ASCII)
@@ -152,20 +150,6 @@ def config_key(value: str) -> Problems:
     elif value.startswith(".."):
         problems.append("must not start with '..'")
     return problems
-
-
-def c_identifier(value: str) -> Problems:
-    if _C_IDENTIFIER_RE.fullmatch(value):
-        return []
-    return [
-        _regex(
-            "a valid C identifier must start with alphabetic character or '_', followed by a string of alphanumeric characters or '_'",
-            _C_IDENTIFIER,
-            "my_name",
-            "MY_NAME",
-            "MyName",
-        )
-    ]
 
 
 def port_name(value: str) -> Problems:

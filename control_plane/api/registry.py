@@ -146,9 +146,6 @@ class Registry:
     def get(self, group: str, version: str, resource: str) -> Resource | None:
         return self._by_path.get((group, version, resource))
 
-    def by_kind(self, group: str, version: str, kind: str) -> Resource | None:
-        return self._by_kind.get((group, version, kind))
-
     def by_api_version(self, api_version: str, kind: str) -> Resource | None:
         group, slash, version = api_version.rpartition("/")
         return self._by_kind.get((group, version, kind) if slash else ("", api_version, kind))

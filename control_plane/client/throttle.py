@@ -20,14 +20,6 @@ class TokenBucket:
         self._tokens -= 1.0
         return max(0.0, -self._tokens / self._qps)
 
-    def try_take(self) -> bool:
-        """Take a token if there is one now."""
-        self._refill()
-        if self._tokens < 1.0:
-            return False
-        self._tokens -= 1.0
-        return True
-
     def _refill(self) -> None:
         now_s = self._clock.monotonic()
         self._tokens = min(self._burst, self._tokens + (now_s - self._at_s) * self._qps)

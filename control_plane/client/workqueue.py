@@ -59,10 +59,6 @@ class WorkQueue(Generic[K]):
         """Keys ready to be taken."""
         return len(self._order)
 
-    @property
-    def shutting_down(self) -> bool:
-        return self._shut_down
-
     # ---- in
 
     def add(self, key: K) -> None:

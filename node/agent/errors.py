@@ -6,7 +6,6 @@ AgentError
 ├── VolumeError        a volume cannot be set up now; it is tried again (event FailedMount)
 │   ├── MountError     of a storage driver's volume; its text is the whole message, with that volume's name
 │   └── NotAttached    its driver attaches it still; the attach-detach controller tells of failures
-├── HookError          a lifecycle hook failed
 ├── LogError           the log asked for is not there
 ├── Unauthorized       a caller of the kubelet API is nobody
 ├── Forbidden          a caller of the kubelet API may not do this
@@ -33,9 +32,6 @@ class MountError(VolumeError): ...
 
 
 class NotAttached(VolumeError): ...
-
-
-class HookError(AgentError): ...
 
 
 class LogError(AgentError): ...

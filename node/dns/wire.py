@@ -114,10 +114,6 @@ def name_of(text: str) -> Name:
     return labels if fits and text.isascii() else ()
 
 
-def text_of(name: Name) -> str:
-    return ".".join(name) + "."
-
-
 def plain(name: Name) -> bytes:
     """Not compressed."""
     return b"".join(bytes((len(label),)) + label.encode("latin-1") for label in name) + b"\0"

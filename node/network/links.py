@@ -81,11 +81,6 @@ def plug_node(port: str, node_namespace: str, node_ip: str, pod_cidr: str) -> No
         ip.route_via(pod_cidr, node_ip)
 
 
-def unplug_node(port: str) -> None:
-    """In the fabric; the other end and the routes go with it."""
-    _delete_link(port)
-
-
 def set_up_node(
     address: ipaddress.IPv4Interface,
     gateway: str,

@@ -42,11 +42,6 @@ def is_counted(quota: Object) -> bool:
     return hard(quota) == wanted and wanted.keys() <= (status.get("used") or {}).keys()
 
 
-def concerned(quota_names: Iterable[str], object_usage: Resources) -> set[str]:
-    """Which of the quota's resources an object of this usage counts in."""
-    return set(quota_names) & object_usage.keys()
-
-
 def missing_requests(pod: Object, names: Iterable[str]) -> str:
     """What a pod must say since a quota counts it, as `limits.cpu for: a,b; …`; "" if nothing is missing."""
     spec = pod.get("spec") or {}

@@ -155,10 +155,6 @@ class Strategy:
         """How long the object may linger after a delete; 0 means it goes at once."""
         return self.hooks.grace(obj, requested_s) if self.hooks.grace else 0
 
-    @property
-    def graceful(self) -> bool:
-        return self.hooks.grace is not None
-
     def _reset_status(self, obj: Object) -> None:
         obj.pop("status", None)
         node = schema.definition(self.resource.definition) if self.resource.definition else None

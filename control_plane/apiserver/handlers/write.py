@@ -175,9 +175,5 @@ def _at(obj: Object, revision: int) -> Object:
     return obj
 
 
-def to_request_version(ctx: Context, stored: Object) -> Object:
-    return conversion.to_version(stored, ctx.resource)
-
-
 def to_storage_version(ctx: Context, obj: Object) -> Object:
     return conversion.to_storage(obj, ctx.resource)

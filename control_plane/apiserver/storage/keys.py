@@ -106,9 +106,3 @@ def item(namespace: str, name: str) -> str:
 
 def item_prefix(namespace: str) -> str:
     return f"{namespace}/" if namespace else ""
-
-
-def split_item(text: str) -> tuple[str, str]:
-    """Namespace and name."""
-    namespace, _, name = text.rpartition("/")
-    return namespace, name

@@ -59,10 +59,6 @@ class Codec:
             return str(channel).encode() + base64.b64encode(data)
         return bytes([channel]) + data
 
-    def encode_close(self, channel: int) -> bytes:
-        assert self.can_close
-        return bytes([_CLOSE, channel])
-
     def decode(self, message: bytes) -> Message | Close:
         """Raises ProtocolError."""
         if not message:

@@ -125,10 +125,6 @@ class VolumeManager:
         self._volumes.pop(pod_uid, None)
         self._locks.pop(pod_uid, None)
 
-    def known_on_disk(self) -> set[str]:
-        base = self._root / "pods"
-        return {each.name for each in base.iterdir()} if base.is_dir() else set()
-
     async def _set_up_one(self, pod: Obj, volume: Obj) -> Volume:
         name, plugin = volume["name"], PLUGINS.get(_plugin_field(volume))
         if plugin is None:

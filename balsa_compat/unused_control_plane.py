@@ -1,0 +1,86 @@
+"""Released functions and methods of the control plane that nothing calls any more."""
+
+from __future__ import annotations
+
+import re
+import time
+from collections.abc import Iterable
+from typing import TYPE_CHECKING, Any
+
+from control_plane.api import errors, meta, names
+from control_plane.apiserver import conversion
+
+if TYPE_CHECKING:
+    from control_plane.api.pod_resources import Resources
+    from control_plane.api.registry import Registry
+    from control_plane.apiserver.core import Context
+    from control_plane.client.streams.channels import Codec
+    from control_plane.client.throttle import TokenBucket
+
+_C_IDENTIFIER = "[A-Za-z_][A-Za-z0-9_]*"
+
+
+def is_unauthorized(error: BaseException) -> bool:
+    return errors._has_reason(error, "Unauthorized")
+
+
+def is_timeout(error: BaseException) -> bool:
+    return errors._has_reason(error, "Timeout", "ServerTimeout")
+
+
+def is_too_many_requests(error: BaseException) -> bool:
+    return isinstance(error, errors.StatusError) and (
+        error.code == 429 or errors._has_reason(error, "TooManyRequests")
+    )
+
+
+def is_service_unavailable(error: BaseException) -> bool:
+    return errors._has_reason(error, "ServiceUnavailable")
+
+
+def now_rfc3339_micro() -> str:
+    return meta.rfc3339_micro(time.time())
+
+
+def c_identifier(value: str) -> list[str]:
+    if re.fullmatch(_C_IDENTIFIER, value):
+        return []
+    rule = (
+        "a valid C identifier must start with alphabetic character or '_', "
+        "followed by a string of alphanumeric characters or '_'"
+    )
+    return [names._regex(rule, _C_IDENTIFIER, "my_name", "MY_NAME", "MyName")]
+
+
+def concerned(quota_names: Iterable[str], object_usage: Resources) -> set[str]:
+    return set(quota_names) & object_usage.keys()
+
+
+def to_request_version(ctx: Context, stored: dict[str, Any]) -> dict[str, Any]:
+    return conversion.to_version(stored, ctx.resource)
+
+
+def split_item(text: str) -> tuple[str, str]:
+    namespace, _, name = text.rpartition("/")
+    return namespace, name
+
+
+def by_kind(self: Registry, group: str, version: str, kind: str) -> Any:
+    return self._by_kind.get((group, version, kind))
+
+
+def encode_close(self: Codec, channel: int) -> bytes:
+    assert self.can_close
+    return bytes([255, channel])
+
+
+def try_take(self: TokenBucket) -> bool:
+    self._refill()
+    if self._tokens < 1.0:
+        return False
+    self._tokens -= 1.0
+    return True
+
+
+graceful = property(lambda strategy: strategy.hooks.grace is not None)
+shutting_down = property(lambda queue: queue._shut_down)
