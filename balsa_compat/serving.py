@@ -4,20 +4,17 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable, Sequence
-from functools import WRAPPER_ASSIGNMENTS, cache
+from functools import WRAPPER_ASSIGNMENTS
 from importlib import import_module
 from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
 from importlib.util import find_spec
 from types import CodeType, ModuleType
-from typing import Any, TypeVar
+from typing import Any
 
 from balsa_compat.hook import OURS
 from balsa_compat.table import CALLS, NAMES
 
 Function = Callable[..., Any]
-F = TypeVar("F", bound=Function)
-
-_TOLD_APART: dict[Function, Callable[..., bool]] = {}
 
 
 def moved(name: str, today: str) -> ModuleSpec | None:
@@ -36,16 +33,6 @@ def completed(name: str, path: Sequence[str] | None) -> ModuleSpec | None:
     if spec is not None and spec.origin is not None:
         spec.loader = _Completing(name, spec.origin)
     return spec
-
-
-def when(is_old: Callable[..., bool]) -> Callable[[F], F]:
-    """Recognise old calls that fit today's parameters too. `is_old` gets the arguments of the call."""
-
-    def note(adapter: F) -> F:
-        _TOLD_APART[adapter] = is_old
-        return adapter
-
-    return note
 
 
 def resolve(target: str, name: str) -> Any:
@@ -115,36 +102,20 @@ class _LostMember:
 
 
 def _either(today: Function, target: str, name: str) -> Function:
-    """Make a function that takes today's call and the old one. Today's code always gets today's function."""
+    """Make a function that takes today's call and the old one. Balsa's own code always gets today's function."""
 
     def call(*args: Any, **kwargs: Any) -> Any:
         if sys._getframe(1).f_globals.get("__name__", "").partition(".")[0] in OURS:
             return today(*args, **kwargs)
+        from balsa_compat.adapters import is_old_call
+
         adapter = resolve(target, name)
-        is_old = not _fits(today, args, kwargs) or _TOLD_APART.get(adapter, _never)(*args, **kwargs)
-        return (adapter if is_old else today)(*args, **kwargs)
+        if is_old_call(today, adapter, args, kwargs):
+            return adapter(today, *args, **kwargs)
+        return today(*args, **kwargs)
 
     for each in WRAPPER_ASSIGNMENTS:
         if hasattr(today, each):
             setattr(call, each, getattr(today, each))
-    vars(call)["today"] = today
+    vars(call).update(today=today, adapter=lambda: resolve(target, name))
     return call
-
-
-def _fits(function: Function, args: tuple[Any, ...], kwargs: dict[str, Any]) -> bool:
-    try:
-        _binder(function)(*args, **kwargs)
-    except TypeError:
-        return False
-    return True
-
-
-@cache
-def _binder(function: Function) -> Function:
-    from inspect import signature  # slow to import, and few programs come here
-
-    return signature(function).bind
-
-
-def _never(*args: Any, **kwargs: Any) -> bool:
-    return False

@@ -14,6 +14,10 @@ import os
 import shutil
 import tempfile
 
+from balsa_compat import hook
+
+hook.install(adapts=False)  # measure the code as Balsa's own processes run it
+
 os.environ["BALSA_OFFLINE"] = "1"
 os.environ["BALSA_IMAGES"] = tempfile.mkdtemp(prefix="balsa-images-")
 atexit.register(shutil.rmtree, os.environ["BALSA_IMAGES"], ignore_errors=True)

@@ -217,6 +217,7 @@ class LeaseGrantBody(msgspec.Struct):
 
 class LeaseKeepAliveLine(msgspec.Struct):
     result: LeaseGrantBody | None = None
+    error: StreamError | None = None
 
 
 class LeaseTimeToLiveBody(msgspec.Struct):

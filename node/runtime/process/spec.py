@@ -17,7 +17,8 @@ from typing import Any
 
 from node.images.interface import UnpackedImage
 from node.runtime.interface import RUNTIME_DEFAULT, ContainerConfig, CreateError, SandboxConfig
-from node.runtime.process import etc_files, mounts
+from node.runtime.process import mounts
+from node.runtime.process.etc_files import of as etc_files
 from node.runtime.process.identity import Identity, identity_of
 from node.runtime.process.isolation import Isolation
 from node.runtime.process.limits import Limiter
@@ -81,7 +82,7 @@ def build(
         "writable": _writable(host.isolation),
         "mounts": mounts.mounts_of(config, image, volumes, sandbox.uid, host.hidden),
         "hidden": list(host.hidden),
-        "etc_files": etc_files.of(sandbox, ips, config),
+        "etc_files": etc_files(sandbox, ips, config),
         "rlimits": host.limiter.rlimits(config.resources),
         "oom_score_adj": config.resources.oom_score_adj,
         "cgroups": plan,

@@ -1,0 +1,123 @@
+"""What `cluster` offered in c7c3ed4."""
+
+from __future__ import annotations
+
+import sys
+from argparse import ArgumentParser, Namespace
+from collections.abc import Callable, Mapping
+from contextlib import redirect_stdout
+from dataclasses import asdict, dataclass, replace
+from ipaddress import ip_network
+from typing import Any, TextIO
+
+from balsa_compat.adapters import Function, has, took, when
+from cluster.cluster_spec import ClusterSpec, NetworkMode, numbered
+from cluster.components import COMPONENTS
+from cluster.home import Home
+from cluster.lifecycle.changes import ChangeRequest
+from cluster.state import spec_file
+
+FIRST_COUNTS = {
+    "stores": 3,
+    "apiservers": 2,
+    "schedulers": 2,
+    "controller_managers": 2,
+    "nodes": 3,
+    "hollow_nodes": 0,
+}
+
+
+@when(has(Mapping, 1))
+def up(
+    today: Function, home: Home, chosen: dict[str, Any], *, exec_: bool = False, out: TextIO | None = None
+) -> Any:
+    with redirect_stdout(out or sys.stdout):
+        return today(home, ChangeRequest(chosen), exec_=exec_)
+
+
+def run_inside(today: Function, home: Home, command: list[str]) -> Any:
+    return today(home, spec_file.load(home) or ClusterSpec(), command, NetworkMode.NETNS)
+
+
+@dataclass(frozen=True, slots=True)
+class _Command:
+    name: str
+    help: str
+    arguments: Callable[[ArgumentParser], None]
+    run: Callable[[Namespace], int]
+
+
+@when(has(Callable, 3))  # type: ignore[arg-type]
+def command(today: Function, cls: type, name: str, help: str, arguments: Any, run: Any) -> _Command:
+    return _Command(name, help, arguments, run)
+
+
+# Addresses and certificates
+
+
+def service_address(cidr: str) -> str:
+    return ClusterSpec(service_cidr=cidr).service_address()
+
+
+def leaves(today: Function, spec: ClusterSpec, service_address: str) -> Any:
+    return today(_serving_at(spec, service_address))
+
+
+def ensure(today: Function, home: Home, spec: ClusterSpec, service_address: str, server: str) -> None:
+    class Served(ClusterSpec):
+        def server(self) -> str:
+            return server
+
+    today(home, Served(**asdict(_serving_at(spec, service_address))))
+
+
+def _serving_at(spec: ClusterSpec, service_address: str) -> ClusterSpec:
+    """Make the address the first of the service range, which is where today's code takes it from."""
+    return replace(spec, service_cidr=str(ip_network(service_address)))
+
+
+# The specification
+
+
+def _with_counts(format: int = 0, **same: Any) -> dict[str, Any]:
+    """Leave out the components that came later: a specification of then has no ports for them."""
+    counts = {each.count.setting: 0 for each in COMPONENTS.values()} | FIRST_COUNTS | same.pop("counts", {})
+    counts |= {name: same.pop(name) for name in FIRST_COUNTS if name in same}
+    return {**same, "counts": counts}
+
+
+def _is_without_counts(self: ClusterSpec, *args: Any, **kwargs: Any) -> bool:
+    return isinstance(args[0], int) if args else "counts" not in kwargs
+
+
+cluster_spec = when(_is_without_counts)(
+    took(
+        "self format= token= stores= apiservers= schedulers= controller_managers= nodes= hollow_nodes= network= "
+        "service_cidr= cluster_cidr= node_port_range= ports= flags=",
+        _with_counts,
+    )
+)
+
+
+def _count(setting: str) -> property:
+    return property(lambda self: self.counts[setting])
+
+
+def _names(kind: str, setting: str) -> Callable[[ClusterSpec], list[str]]:
+    return lambda self: numbered(kind, self.counts[setting])
+
+
+stores, apiservers, schedulers, controller_managers, nodes, hollow_nodes = map(_count, FIRST_COUNTS)
+format_ = property(lambda self: spec_file.FORMAT)
+apiserver_names = _names("apiserver", "apiservers")
+scheduler_names = _names("scheduler", "schedulers")
+controller_manager_names = _names("controller-manager", "controller_managers")
+node_names = _names("node", "nodes")
+
+
+def hollow_names(self: ClusterSpec) -> list[str]:
+    return ["hollow-nodes"] if self.counts["hollow_nodes"] else []
+
+
+def write(self: ClusterSpec, home: Home) -> None:
+    spec_file.write(home, self)
