@@ -6,7 +6,9 @@ import msgspec
 
 from store.component.http_syntax import (
     Body,
+    Chunks,
     Endless,
+    WholeResponses,
     body_of,
     parse_response_head,
     read_body,
@@ -39,9 +41,16 @@ class ResponseParser:
     def __init__(self) -> None:
         self._begun = b""  # of a head
         self._body: Body | None = None
+        self._whole = WholeResponses()
 
     def feed(self, data: bytes) -> list[HttpEvent]:
         """Raises ProtocolError."""
+        body = self._body
+        if isinstance(body, Chunks) and body.is_between_chunks and (payload := _one_chunk(data)):
+            return [Data(payload)]
+        is_idle = body is None and not self._begun
+        if is_idle and len(data) <= MAX_HEAD_BYTES and (whole := self._whole.parse(data)):
+            return [Head(whole[0], whole[1]), Data(whole[2]), End()]
         events: list[HttpEvent] = []
         while data:
             data = self.feed_one(data, events)
@@ -72,3 +81,9 @@ class ResponseParser:
             return []
         self._body = None
         return [End()]
+
+
+def _one_chunk(data: bytes) -> bytes:
+    """Return the payload if the read is exactly one chunk, as most of a watch are; llhttp need not see it."""
+    line, _, rest = data.partition(b"\r\n")
+    return rest[:-2] if line == b"%x" % (len(rest) - 2) and rest[-2:] == b"\r\n" else b""
