@@ -6,8 +6,7 @@ import sys
 from argparse import ArgumentParser, Namespace
 from collections.abc import Callable, Mapping
 from contextlib import redirect_stdout
-from dataclasses import asdict, dataclass, replace
-from ipaddress import ip_network
+from dataclasses import asdict, dataclass
 from typing import Any, TextIO
 
 from balsa_compat.adapters import Function, has, took, when
@@ -60,20 +59,18 @@ def service_address(cidr: str) -> str:
 
 
 def leaves(today: Function, spec: ClusterSpec, service_address: str) -> Any:
-    return today(_serving_at(spec, service_address))
+    return today(_at(spec, service_address))
 
 
 def ensure(today: Function, home: Home, spec: ClusterSpec, service_address: str, server: str) -> None:
-    class Served(ClusterSpec):
-        def server(self) -> str:
-            return server
-
-    today(home, Served(**asdict(_serving_at(spec, service_address))))
+    today(home, _at(spec, service_address, server))
 
 
-def _serving_at(spec: ClusterSpec, service_address: str) -> ClusterSpec:
-    """Make the address the first of the service range, which is where today's code takes it from."""
-    return replace(spec, service_cidr=str(ip_network(service_address)))
+def _at(spec: ClusterSpec, service_address: str, server: str = "") -> ClusterSpec:
+    """Copy the specification, and give the copy these addresses: today's code asks it for them."""
+    answers = {"service_address": lambda _: service_address, "server": lambda _: server or spec.server()}
+    copy: ClusterSpec = type("ClusterSpec", (ClusterSpec,), answers)(**asdict(spec))
+    return copy
 
 
 # The specification

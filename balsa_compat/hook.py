@@ -41,11 +41,11 @@ def install(*, adapts: bool | None = None) -> None:
 
 
 def name_today(name: str) -> str:
-    """Look a module up by its own row, or else by that of the nearest package around it."""
+    """Follow the rows of a module, or else those of the nearest package around it."""
     package = name
     while package:
         if package in MODULES:
-            return MODULES[package] + name.removeprefix(package)
+            return name_today(MODULES[package] + name.removeprefix(package))
         package = package.rpartition(".")[0]
     return name
 

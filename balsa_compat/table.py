@@ -4,8 +4,8 @@ Moved a module? Add `old: new` to MODULES, and rename it in the other rows. A pa
 Moved or removed a function, class or method? Add it to NAMES; what today's code does not need lives here.
 Changed its parameters? Add an adapter with the old ones to CALLS. `make test-upgrade` says what is missing.
 
-NAMES and CALLS are keyed by today's module. A row points to `module:attribute`, or to `module` if the name is the
-same there. The name `*` stands for all that a module has lost by becoming a package.
+NAMES and CALLS are keyed by today's module, and a module that left a moved package by that package's new name.
+A row points to `module:attribute`, or to `module` if the name is the same there; `*` stands for every other name.
 """
 
 MODULES = {
@@ -63,11 +63,11 @@ MODULES = {
     "cluster.scope": "cluster.supervisor.scope",
     "cluster.serve": "cluster.supervisor.main",
     "cluster.signal_commands": "cluster.commands.signals",
+    "cluster.snapshots.command": "cluster.commands.snapshot",
+    "cluster.snapshots.flags": "cluster.commands.snapshot",
+    "cluster.snapshots.unfinished": "cluster.state.unfinished_restore",
     "cluster.spec": "cluster.state.spec_file",
     "cluster.states": "cluster.snapshots",
-    "cluster.states.command": "cluster.commands.snapshot",
-    "cluster.states.flags": "cluster.commands.snapshot",
-    "cluster.states.unfinished": "cluster.state.unfinished_restore",
     "cluster.status": "cluster.commands.status",
     "cluster.store_members": "cluster.supervisor.store_members",
     "cluster.store_size": "cluster.lifecycle.store_size",
@@ -87,14 +87,14 @@ MODULES = {
     "control_plane.apiserver.authn.legacy_tokens": "control_plane.api.legacy_tokens",
     "control_plane.apiserver.authn.service_accounts": "control_plane.api.service_accounts",
     "control_plane.apiserver.cel": "control_plane.cel",
-    "control_plane.apiserver.cel.ordering": "balsa_compat.cel_trees",
-    "control_plane.apiserver.cel.overloads": "balsa_compat.cel_trees",
-    "control_plane.apiserver.cel.walk": "balsa_compat.cel_trees",
     "control_plane.apiserver.crd.call_costs": "balsa_compat.cel_costs",
     "control_plane.apiserver.crd.cel_types": "control_plane.cel.schemas",
     "control_plane.apiserver.crd.formats": "control_plane.api.formats",
     "control_plane.apiserver.crd.patterns": "control_plane.api.patterns",
     "control_plane.apiserver.memory": "store.component.memory",
+    "control_plane.cel.ordering": "balsa_compat.cel_trees",
+    "control_plane.cel.overloads": "balsa_compat.cel_trees",
+    "control_plane.cel.walk": "balsa_compat.cel_trees",
     "control_plane.cloud.csi.messages": "control_plane.client.csi_messages",
     "node.agent.node_selector": "balsa_compat.node",
     "node.ingress.http2.frames": "balsa_compat.wire_http2",

@@ -34,6 +34,8 @@ SOURCE_ROOT = Path(__file__).resolve().parents[2]
 BOOT = """\
 import sys
 sys.path.insert(0, sys.argv.pop(1))
+from balsa_compat import hook
+hook.install(adapts=False)
 from cluster.cli import main
 sys.exit(main())
 """  # with -m a user's own `cluster` could be taken for ours

@@ -52,10 +52,16 @@ def is_known(commit: str) -> bool:
     return subprocess.run(asked, capture_output=True, check=False).returncode == 0
 
 
-def take(format_: int, directory: Path) -> Release:
-    archive = ["git", "-C", str(ROOT), "archive", COMMITS[format_]]
-    packed = subprocess.run(archive, capture_output=True, check=True).stdout
+def unpack(commit: str, directory: Path) -> Path:
+    packed = subprocess.run(
+        ["git", "-C", str(ROOT), "archive", commit], capture_output=True, check=True
+    ).stdout
     subprocess.run(["tar", "-x", "-C", str(directory)], input=packed, check=True)
+    return directory
+
+
+def take(format_: int, directory: Path) -> Release:
+    unpack(COMMITS[format_], directory)
     for package in PACKAGES:  # or a dozen processes would each do it, at the same time
         compileall.compile_dir(directory / package, quiet=1)
     return Release(directory, format_)

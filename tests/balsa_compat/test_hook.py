@@ -1,0 +1,113 @@
+"""The import hook and its table, as a user's program meets them: each case runs in an interpreter of its own."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+from pathlib import Path
+from textwrap import dedent
+
+import pytest
+
+ROOT = Path(__file__).parents[2]
+PROGRAMS = {
+    "a moved module is today's": """
+        import cluster.ports, cluster.state.ports as today
+        from cluster import ports
+        assert cluster.ports is ports is today
+        assert today.__name__ == today.__spec__.name == "cluster.state.ports"
+    """,
+    "a package's row covers its modules": """
+        from control_plane.apiserver.cel.library import sets
+        import control_plane.cel.library.sets as today
+        from control_plane.apiserver.cel import walk  # which the package has lost on the way
+        assert sets is today and today.__name__ == "control_plane.cel.library.sets"
+    """,
+    "an old name is found before it is imported": """
+        from importlib.util import find_spec
+        assert find_spec("cluster.ports").origin.endswith("state/ports.py")
+        assert find_spec("control_plane.apiserver.cel.never") is None
+    """,
+    "an old pickle loads": r"""
+        import pickle
+        from cluster.cluster_spec import ClusterSpec
+        assert pickle.loads(b"ccluster.spec\nClusterSpec\n.") is ClusterSpec
+        assert pickle.loads(pickle.dumps(ClusterSpec(nodes=7))).nodes == 7
+    """,
+    "a lost name is imported at its first use": """
+        import sys, cluster.plan
+        assert "balsa_compat.cluster" not in sys.modules
+        assert cluster.plan.service_address("10.0.0.0/8") == "10.0.0.1"
+        assert not hasattr(cluster.plan, "never")
+    """,
+    "a module that became a package has its names and its modules": """
+        from cluster.supervisor import Supervisor, loop, heap
+        assert Supervisor is loop.Supervisor and heap.__name__ == "cluster.supervisor.heap"
+    """,
+    "a changed function takes the calls of both releases": """
+        from control_plane.api.validation.environment import env_from
+        for given in {"secretRef": {}}, [{"secretRef": {}}]:
+            (error,) = env_from("from", given)
+            assert error.field == ("from[0]" if isinstance(given, list) else "from") + ".secretRef.name"
+    """,
+    "a call that fits neither release fails as today's": """
+        from node.agent.cri_log import offset_of_tail
+        try:
+            offset_of_tail()
+        except TypeError as error:
+            said = str(error)
+        assert "'file', 'lines', and 'end'" in said
+    """,
+    "every row leads somewhere, and hides nothing": """
+        from importlib import import_module
+        from balsa_compat.serving import resolve
+        from balsa_compat.table import CALLS, MODULES, NAMES
+        import cluster
+        for name in *MODULES.values(), *NAMES, *CALLS:
+            assert import_module(name).__name__ == name, f"{name} has moved"
+        for module, rows in *NAMES.items(), *CALLS.items():
+            for name, target in rows.items():
+                resolve(target, "__name__" if name == "*" else name.rpartition(".")[2])
+        for module, rows in NAMES.items():
+            assert not rows.keys() & vars(import_module(module)).keys(), module
+    """,
+}
+
+
+def python(*words: str) -> subprocess.CompletedProcess[str]:
+    done = subprocess.run([sys.executable, *words], cwd=ROOT, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stderr
+    return done
+
+
+@pytest.mark.parametrize("program", PROGRAMS.values(), ids=PROGRAMS)
+def test_a_program(program: str) -> None:
+    python("-c", dedent(program))
+
+
+def test_a_moved_module_runs_as_a_program() -> None:
+    program = """
+        import runpy, cluster
+        from balsa_compat.table import MODULES
+        MODULES["cluster.former_cli"] = "cluster.cli"
+        runpy.run_module("cluster.former_cli", run_name="__main__", alter_sys=True)
+    """
+    assert "usage: balsa" in python("-c", dedent(program), "--help").stdout
+
+
+@pytest.mark.parametrize(
+    "words",
+    [
+        ["-m", "balsa_cluster", "up", "--help"],
+        ["balsa_cluster/command.py", "up", "--help"],
+        ["-m", "cluster.cli", "down", "--help"],
+        ["-S", "-c", "import node.runtime.process.shim.spawner"],
+    ],
+    ids=" ".join,
+)
+def test_our_own_processes_import_only_the_hook_and_the_table(words: list[str]) -> None:
+    imported = {
+        line.rpartition("|")[2].strip() for line in python("-X", "importtime", *words).stderr.splitlines()
+    }
+    ours = {name for name in imported if name.startswith("balsa_compat")}
+    assert ours == {"balsa_compat", "balsa_compat.hook", "balsa_compat.table"}

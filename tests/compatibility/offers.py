@@ -1,0 +1,147 @@
+"""A program that lists what a release offered, or says what of such a list today's code does not offer.
+
+`list` reads the release in the working directory; `check` reads the arguments of `broken` as JSON.
+"""
+
+from __future__ import annotations
+
+import dis
+import inspect
+import json
+import sys
+from collections.abc import Iterator
+from importlib import import_module
+from inspect import Parameter
+from pathlib import Path
+from typing import Any
+
+PACKAGES = ("certs", "store", "control_plane", "node", "cluster", "balsa_cluster")
+POSITIONAL = (Parameter.POSITIONAL_ONLY, Parameter.POSITIONAL_OR_KEYWORD)
+
+Parameters = list[tuple[str, int, bool]]  # name, kind, whether it has a default
+Offers = dict[str, dict[str, Parameters | None]]  # module → `function` or `Class.method` → its parameters
+
+
+def offered() -> Offers:
+    files = [file for package in PACKAGES for file in sorted(Path(package).rglob("*.py"))]
+    names = [".".join(file.with_suffix("").parts).removesuffix(".__init__") for file in files]
+    return {name: dict(_of_module(name)) for name in names if not name.endswith("__main__")}
+
+
+def _of_module(name: str) -> Iterator[tuple[str, Parameters | None]]:
+    module = import_module(name)
+    for public in getattr(module, "__all__", ()):
+        yield public, None
+    for public, value in _public(module):
+        if getattr(value, "__module__", None) != name or getattr(value, "__name__", None) != public:
+            continue
+        yield public, _parameters(value)
+        for member, held in _public(value) if inspect.isclass(value) else ():
+            is_method = inspect.isfunction(held) or isinstance(held, classmethod | staticmethod)
+            yield f"{public}.{member}", _parameters(getattr(value, member)) if is_method else None
+
+
+def _public(holder: Any) -> list[tuple[str, Any]]:
+    return [(name, value) for name, value in vars(holder).items() if not name.startswith("_")]
+
+
+def _parameters(function: Any) -> Parameters | None:
+    try:
+        found = inspect.signature(function).parameters.values()
+    except (TypeError, ValueError):
+        return None
+    return [
+        (each.name, each.kind, each.default is not each.empty)
+        for each in found
+        if each.kind not in (each.VAR_POSITIONAL, each.VAR_KEYWORD)
+    ]
+
+
+def broken(offered: Offers, by_name_from: dict[str, str]) -> Iterator[tuple[str, str]]:
+    """Yield each name that a program of then cannot use, with the reason."""
+    for module, names in offered.items():
+        try:
+            _import_both_ways(module)
+        except (ImportError, AttributeError) as error:
+            yield module, str(error)
+            continue
+        for name, then in names.items():
+            if first := by_name_from.get(f"{module}:{name}"):
+                at = [each[0] for each in then].index(first)
+                then[at:] = [(each[0], Parameter.KEYWORD_ONLY, each[2]) for each in then[at:]]
+            if why := _trouble(module, name, then):
+                yield f"{module}:{name}", why
+
+
+def _import_both_ways(module: str) -> None:
+    """Do `from a import b` and `import a.b`, which look for `b` under different names when `a` has moved."""
+    package, _, name = module.rpartition(".")
+    found = getattr(__import__(package, fromlist=[name]), name) if package else import_module(name)
+    today = import_module(module)
+    if today.__name__ != module and found is not today:
+        raise ImportError(f"`from {package} import {name}` gives {found}")
+
+
+def _trouble(module: str, name: str, then: Parameters | None) -> str:
+    owner, _, member = name.rpartition(".")
+    holder = sys.modules[module]
+    if owner and (holder := getattr(holder, owner, None)) is None:
+        return ""  # said of the class
+    if not hasattr(holder, member):
+        return "" if then is None and owner and _is_set_on_instances(holder, member) else "is gone"
+    if then is None:
+        return ""
+    found = getattr(holder, member)
+    if not callable(found):
+        return "cannot be called"
+    ways = [each for each in _ways_to_call(found) if each is not None]
+    if not ways or _takes_anything(found) or any(_takes(now, then) for now in ways):
+        return ""
+    return f"took {_shown(then)}, takes {_shown(ways[0])}"
+
+
+def _ways_to_call(found: Any) -> list[Parameters | None]:
+    """List the parameters of today's function and of its adapter, if it has one."""
+    is_class = inspect.isclass(found)
+    for each in (found.__init__, found.__new__) if is_class else (found,):
+        if hasattr(each, "adapter"):  # which takes today's function first
+            return [_parameters(each.today)[is_class:], _parameters(each.adapter())[1 + is_class :]]
+    return [_parameters(found)]
+
+
+def _takes_anything(function: Any) -> bool:
+    """Recognise a method that passes `*args, **kwargs` on. An adapted function is judged by its two ways."""
+    both = inspect.CO_VARARGS | inspect.CO_VARKEYWORDS
+    return (
+        inspect.isfunction(function)
+        and not hasattr(function, "adapter")
+        and function.__code__.co_flags & both == both
+    )
+
+
+def _takes(now: Parameters, then: Parameters) -> bool:
+    """Say whether each argument of then, given by position or by name, reaches the parameter of that name."""
+    positional_now, positional_then = ([p[0] for p in each if p[1] in POSITIONAL] for each in (now, then))
+    required_now, required_then = ({p[0] for p in each if not p[2]} for each in (now, then))
+    return (
+        positional_now[: len(positional_then)] == positional_then
+        and {p[0] for p in then} <= {p[0] for p in now}
+        and required_now <= required_then
+    )
+
+
+def _is_set_on_instances(owner: type, name: str) -> bool:
+    """Recognise a property or a slot that has become a plain attribute."""
+    if name in getattr(owner, "__dataclass_fields__", ()):
+        return True
+    methods = [getattr(each, "today", each) for each in vars(owner).values() if inspect.isfunction(each)]
+    steps = (step for each in methods for step in dis.get_instructions(each))
+    return any((step.opname, step.argval) == ("STORE_ATTR", name) for step in steps)
+
+
+def _shown(parameters: Parameters) -> str:
+    return "(" + ", ".join(name + "=" * has_default for name, _, has_default in parameters) + ")"
+
+
+if __name__ == "__main__":
+    json.dump(offered() if sys.argv[1] == "list" else dict(broken(**json.load(sys.stdin))), sys.stdout)

@@ -1,0 +1,105 @@
+"""What the releases offered can be imported under its name of then, and takes the arguments that it took.
+
+The names are read from the releases' own code. Who is told of a broken one adds a row to `balsa_compat/table.py`.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests import leftovers
+from tests.compatibility import release
+
+HERE = Path(__file__).parent
+FIRST, SECOND = RELEASES = ("c7c3ed48a9", "87baeba7a7")
+
+# Records to which the second release added a field before the first one's last. A call with that many positional
+# arguments cannot mean both, and means what it meant in the second. By name, the fields of both releases work.
+BY_NAME_FROM = {
+    "cluster.plan:Process": "listen",
+    "cluster.supervisor:Supervisor": "is_at_home",
+    "control_plane.apiserver.config:Config": "runtime_config",
+    "control_plane.apiserver.core:Core": "watch_grace_s",
+    "node.agent.node_object:Settings": "lease_duration_s",
+    "node.agent.view:View": "sandbox_busy",
+    "node.runtime.interface:SandboxConfig": "sysctls",
+    "node.runtime.interface:SecurityContext": "privileged",
+    "store.api.http1:Server": "refused",
+    "store.raft.config:Limits": "outbox_bytes",
+}
+
+
+@pytest.fixture(scope="module")
+def sources(tmp_path_factory: pytest.TempPathFactory) -> dict[str, Path]:
+    for commit in RELEASES:
+        if not release.is_known(commit):
+            pytest.skip(f"the git history here does not reach {commit}")
+    return {commit: release.unpack(commit, tmp_path_factory.mktemp(commit)) for commit in RELEASES}
+
+
+def run(program: str, source: Path, *words: str, given: object = None) -> dict:
+    """Run a user's program in a fresh interpreter that imports the code in `source`."""
+    done = subprocess.run(
+        [sys.executable, "-P", str(HERE / program), *words],
+        cwd=source,
+        env={**os.environ, "PYTHONPATH": str(source)},
+        input=json.dumps(given),
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    assert done.returncode == 0, done.stderr
+    return json.loads(done.stdout)
+
+
+@pytest.mark.parametrize("commit", RELEASES)
+def test_every_name_imports_and_takes_its_arguments(sources: dict[str, Path], commit: str) -> None:
+    offered = run("offers.py", sources[commit], "list")
+    assert len(offered) > 700
+    given = {"offered": offered, "by_name_from": BY_NAME_FROM if commit == FIRST else {}}
+    assert run("offers.py", release.ROOT, "check", given=given) == {}
+
+
+def test_a_lost_name_and_a_changed_call_are_noticed() -> None:
+    parameter = ["renamed", 1, False]
+    offered = {"cluster.gone": {}, "cluster.home": {"gone": None, "Home.gone": None, "Home": [parameter]}}
+    broken = run("offers.py", release.ROOT, "check", given={"offered": offered, "by_name_from": {}})
+    assert set(broken) == {"cluster.gone", "cluster.home:gone", "cluster.home:Home.gone", "cluster.home:Home"}
+
+
+def test_restored_functions_do_what_they_did(sources: dict[str, Path]) -> None:
+    then, today = (run("old_calls.py", source) for source in (sources[FIRST], release.ROOT))
+    assert today == then
+
+
+OLD_START = """
+import io, pathlib, sys
+from cluster import readiness, spec, up
+from certs.kubeconfig import KubeConfig
+from cluster.home import Home
+
+home, out = Home(pathlib.Path(sys.argv[1])), io.StringIO()
+try:
+    reached = up.up(home, {"nodes": 1, "stores": 1, "apiservers": 1, "network": "loopback"}, out=out)
+    assert reached and out.getvalue()
+    made = spec.load(home)
+    (node,) = made.node_names()
+    context = KubeConfig.load(home.kubeconfig).ssl_context()
+    assert readiness.get(f"{made.server()}/api/v1/nodes/{node}", context)[0] == 200
+finally:
+    was_running = up.down(home)
+assert was_running and not up.down(home)
+"""
+
+
+def test_a_program_of_the_first_release_starts_and_stops_a_cluster(tmp_path: Path) -> None:
+    command = [sys.executable, "-c", OLD_START, str(tmp_path / "home")]
+    done = subprocess.run(command, cwd=release.ROOT, capture_output=True, text=True, check=False)
+    assert (done.returncode, done.stdout, done.stderr) == (0, "", "")
+    assert leftovers.of_cluster(tmp_path / "home") == []
