@@ -143,7 +143,7 @@ async def read_head(backend: Duplex) -> Head:
         head = parse_response_head(raw)
     except BadMessage as error:
         raise ValueError(f"the backend does not speak HTTP: {error}") from error
-    headers = CIMultiDict((name.decode(), value.decode("latin-1").strip()) for name, value in head.fields)
+    headers = CIMultiDict((name.decode(), value.decode("latin-1")) for name, value in head.fields())
     return Head(data[: len(data) - len(rest)], head.status, headers, rest, response_length(head))
 
 

@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
+from functools import partial
+from typing import Any
+
+import httptools
 import msgspec
 
 from store.component.http_syntax import (
     Body,
+    Callbacks,
     Chunks,
     Endless,
-    WholeResponses,
     body_of,
     parse_response_head,
     read_body,
@@ -41,7 +45,7 @@ class ResponseParser:
     def __init__(self) -> None:
         self._begun = b""  # of a head
         self._body: Body | None = None
-        self._whole = WholeResponses()
+        self._whole = _WholeResponses()
 
     def feed(self, data: bytes) -> list[HttpEvent]:
         """Raises ProtocolError."""
@@ -81,6 +85,41 @@ class ResponseParser:
             return []
         self._body = None
         return [End()]
+
+
+class _WholeResponses:
+    """A fast path for a read that is exactly one strict response with a length: one call of llhttp."""
+
+    def __init__(self) -> None:
+        seen: list[Any] = []  # False where a response begins, its body, True where it ends
+        headers: dict[bytes, bytes] = {}
+
+        def on_header(name: bytes, value: bytes) -> None:
+            headers[name.lower()] = value.rstrip()
+
+        self._seen, self._headers, self._callbacks = seen, headers, Callbacks()
+        self._callbacks.on_header = on_header
+        self._callbacks.on_body = seen.append
+        self._callbacks.on_message_begin = partial(seen.append, False)
+        self._callbacks.on_message_complete = partial(seen.append, True)
+        self._parser = httptools.HttpResponseParser(self._callbacks)
+
+    def parse(self, data: bytes) -> tuple[int, dict[bytes, bytes], bytes] | None:
+        """Return status, headers and body; None if `data` is anything else."""
+        seen, headers = self._seen, self._headers
+        try:
+            self._parser.feed_data(data)
+        except (httptools.HttpParserError, httptools.HttpParserUpgrade):
+            seen.clear()
+        status, found = self._parser.get_status_code(), None
+        is_one = len(seen) == 3 and seen[2] is True and data.startswith(b"HTTP/")
+        if is_one and status >= 200 and b"content-length" in headers:
+            found = status, headers.copy(), seen[1]
+        else:
+            self._parser = httptools.HttpResponseParser(self._callbacks)
+        seen.clear()
+        headers.clear()
+        return found
 
 
 def _one_chunk(data: bytes) -> bytes:

@@ -16,24 +16,23 @@ from __future__ import annotations
 import re
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from functools import partial
+from functools import lru_cache, partial
 from typing import Any, Protocol
 
 import httptools
 
 MAX_CHUNK_LINE_BYTES = 1024
+MAX_KNOWN_STATUS_LINES = 32
 MAX_TRAILER_BYTES = 32 * 1024
 CHUNKED, UNTIL_CLOSE = -1, -2  # instead of a length
 
 _EMPTY_LINE = b"\r\n\r\n"
 _LAX_EMPTY_LINE = re.compile(rb"\n\r?\n")
+_CONTROL = re.compile(rb"[\x00-\x08\x0a-\x1f\x7f]")
 _FOLD = re.compile(rb"\r?\n[ \t]+")
 _CHUNKED_HEAD = b"POST / HTTP/1.1\r\nConnection: close\r\nTransfer-Encoding: chunked\r\n\r\n"
-_SIZE_LINE, _CHUNK_END, _BODY_END = (
-    bytearray(),
-    bytearray(),
-    bytearray(),
-)  # marks: empty, but told apart by `is`
+# Marks among the payload of chunks: empty, and told apart by `is`.
+_SIZE_LINE, _CHUNK_END, _BODY_END = bytearray(), bytearray(), bytearray()
 
 
 class ProtocolError(Exception):
@@ -48,7 +47,7 @@ class BadMessage(ProtocolError):
         self.status = status
 
 
-class _Callbacks:
+class Callbacks:
     """What httptools looks for. It skips None, and finds that much faster than a missing attribute."""
 
     on_message_begin: Any = None
@@ -62,48 +61,40 @@ class _Callbacks:
     on_message_complete: Any = None
 
 
-class ParsedHead(_Callbacks):
-    """The start line and the headers of a request or a response."""
+_validator = httptools.HttpResponseParser(Callbacks())  # without callbacks, so threads may share it
 
-    method = target = reason = b""
-    status = 0
-    is_http_10 = is_complete = False
+
+@dataclass(slots=True)
+class ParsedHead:
+    """The headers of a request or a response, and what its start line says."""
+
+    lines: list[bytes]  # of the headers
+    headers: dict[bytes, bytes]  # names in lower case; the last one wins
+    is_http_10: bool
     length: int | None = None  # of the body as the headers declare it, or CHUNKED
+    method: bytes = b""
+    target: bytes = b""
+    status: int = 0
+    reason: bytes = b""
 
-    def __init__(self) -> None:
-        self.fields: list[tuple[bytes, bytes]] = []  # as they came
-        self.headers: dict[bytes, bytes] = {}  # names in lower case; the last one wins
-
-    def on_url(self, target: bytes) -> None:
-        self.target = target
-
-    def on_status(self, reason: bytes) -> None:
-        self.reason = reason
-
-    def on_header(self, name: bytes, value: bytes) -> None:
-        self.fields.append((name, value))
-        self.headers[name.lower()] = value.rstrip()
-
-    def on_headers_complete(self) -> None:
-        self.is_complete = True
+    def fields(self) -> list[tuple[bytes, bytes]]:
+        return [(name, value.strip()) for name, _, value in (line.partition(b":") for line in self.lines)]
 
     def values(self, name: bytes) -> list[bytes]:
         """Return the values of all headers with this name, which is in lower case."""
-        if len(self.fields) == len(self.headers):
+        if len(self.lines) == len(self.headers):
             return [self.headers[name]] if name in self.headers else []
-        return [value.rstrip() for each, value in self.fields if each.lower() == name]
+        return [value for each, value in self.fields() if each.lower() == name]
 
 
 def parse_request_head(raw: bytes) -> ParsedHead:
     """Parse a head that is given without its empty line. Raises BadMessage."""
-    head = ParsedHead()
-    parser = httptools.HttpRequestParser(head)
-    _parse(parser, head, raw, 400)
-    if parser.get_http_version() not in ("1.1", "1.0"):
-        raise BadMessage(400, "not an HTTP/1.1 request")
+    line = raw.partition(b"\r\n")[0]
+    parser, target = _start_line(httptools.HttpRequestParser, line)
+    head = parse_headers(raw[len(line) :], parser.get_http_version() == "1.0")
     if len(head.values(b"host")) > 1:
         raise BadMessage(400, "the header Host is repeated")
-    head.method = parser.get_method()
+    head.method, head.target = parser.get_method(), target
     return head
 
 
@@ -133,33 +124,70 @@ def response_length(head: ParsedHead) -> int:
     return UNTIL_CLOSE if head.length is None else head.length
 
 
-def _strict_response_head(raw: bytes) -> ParsedHead:
-    head = ParsedHead()
-    parser = httptools.HttpResponseParser(head)
-    _parse(parser, head, raw, 502)
-    head.status = parser.get_status_code()
-    if head.status < 100 or not raw.startswith(b"HTTP/"):  # llhttp knows RTSP too
-        raise BadMessage(502, f"malformed HTTP response {raw[:40]!r}")
+def parse_headers(block: bytes, is_http_10: bool) -> ParsedHead:
+    """Parse strictly what follows a start line: header lines, each after its CRLF. Raises BadMessage."""
+    _validate(block)
+    lines, headers = block.split(b"\r\n")[1:], {}
+    for line in lines:  # cheaper than a callback for each
+        name, _, value = line.partition(b":")
+        headers[name.lower()] = value.strip()
+    head = ParsedHead(lines, headers, is_http_10)
+    length = headers.get(b"content-length")
+    if b"transfer-encoding" in headers:
+        if length or is_http_10 or b",".join(head.values(b"transfer-encoding")).lower() != b"chunked":
+            raise BadMessage(400, "the length of the body is ambiguous")
+        head.length = CHUNKED
+    elif length is not None:
+        head.length = int(length.lstrip(b"0") or 0)  # llhttp has checked it
     return head
 
 
-def _parse(parser: Any, head: ParsedHead, raw: bytes, status: int) -> None:
-    whole = raw + _EMPTY_LINE
+def _validate(block: bytes) -> None:
+    """Put the headers into a response that never has a body, so that one llhttp serves for head after head."""
+    global _validator
+    whole = b"HTTP/1.1 304 " + block + _EMPTY_LINE
+    if whole.find(_EMPTY_LINE) != len(whole) - 4:
+        raise BadMessage(400, "an empty line among the headers")
     try:
-        parser.feed_data(whole)
-    except (httptools.HttpParserError, httptools.HttpParserUpgrade) as error:
-        if not head.is_complete:  # else it is about upgrades and bodies, which are the caller's
-            raise BadMessage(status, f"malformed HTTP head: {error}") from None
-    if not head.is_complete or whole.find(_EMPTY_LINE) != len(raw):
-        raise BadMessage(status, "malformed HTTP head: an empty line in it")
-    head.is_http_10 = b"HTTP/1.0" in raw and parser.get_http_version() == "1.0"
-    length, encoding = head.headers.get(b"content-length"), head.headers.get(b"transfer-encoding")
-    if encoding is None:
-        head.length = None if length is None else int(length.lstrip(b"0") or 0)  # llhttp has checked it
-    elif length or head.is_http_10 or b",".join(head.values(b"transfer-encoding")).lower() != b"chunked":
-        raise BadMessage(status, "the length of the body is ambiguous")
-    else:
-        head.length = CHUNKED
+        _validator.feed_data(whole)
+    except httptools.HttpParserError:  # or the last head has stopped it, by an error or `Connection: close`
+        parser = httptools.HttpResponseParser(Callbacks())
+        _feed_head(parser, whole)
+        _validator = parser
+
+
+def _strict_response_head(raw: bytes) -> ParsedHead:
+    line = raw.partition(b"\r\n")[0]
+    status, reason, is_http_10 = _status_line(line)
+    head = parse_headers(raw[len(line) :], is_http_10)
+    head.status, head.reason = status, reason
+    return head
+
+
+@lru_cache(MAX_KNOWN_STATUS_LINES)
+def _status_line(line: bytes) -> tuple[int, bytes, bool]:
+    parser, reason = _start_line(httptools.HttpResponseParser, line)
+    if parser.get_status_code() < 100 or not line.startswith(b"HTTP/"):  # llhttp knows RTSP too
+        raise BadMessage(400, f"malformed HTTP response {line[:40]!r}")
+    return parser.get_status_code(), _CONTROL.sub(b"", reason), parser.get_http_version() == "1.0"
+
+
+def _start_line(kind: Any, line: bytes) -> tuple[Any, bytes]:
+    """Return the parser that has read the line, and the target or the reason."""
+    callbacks, text = Callbacks(), bytearray()
+    callbacks.on_url = callbacks.on_status = text.extend
+    parser = kind(callbacks)
+    _feed_head(parser, line + b"\r\n")
+    if b"\n" in line or parser.get_http_version() not in ("1.1", "1.0"):
+        raise BadMessage(400, f"not HTTP/1.1: {line[:40]!r}")
+    return parser, bytes(text)
+
+
+def _feed_head(parser: Any, data: bytes) -> None:
+    try:
+        parser.feed_data(data)
+    except httptools.HttpParserError as error:
+        raise BadMessage(400, f"malformed HTTP head: {error}") from None
 
 
 def _normalized(raw: bytes) -> bytes:
@@ -167,6 +195,7 @@ def _normalized(raw: bytes) -> bytes:
     control characters, which a proxy must not pass on."""
     start, *lines = _FOLD.sub(b" ", raw).replace(b"\r\n", b"\n").split(b"\n")
     version, _, status = start.partition(b" ")
+    version = re.sub(rb"\AHTTP/(?!1\.0)\d\.\d\Z", b"HTTP/1.1", version)
     kept, lengths, encodings = [], set(), []
     for line in lines:
         name, colon, value = line.partition(b":")
@@ -177,42 +206,6 @@ def _normalized(raw: bytes) -> bytes:
         elif not colon or b" " not in name:
             kept.append(line)
     return b"\r\n".join((version + b" " + status.lstrip(b" "), *kept, *(encodings or lengths)))
-
-
-class WholeResponses:
-    """A fast path for a read that is exactly one strict response with a length. Unlike `parse_response_head`, it
-    keeps its llhttp from one response to the next, which saves a connection a quarter of its CPU time."""
-
-    def __init__(self) -> None:
-        seen: list[Any] = []
-        headers: dict[bytes, bytes] = {}
-
-        def on_header(name: bytes, value: bytes) -> None:
-            headers[name.lower()] = value.rstrip()
-
-        self._seen, self._headers, self._callbacks = seen, headers, _Callbacks()
-        self._callbacks.on_header = on_header
-        self._callbacks.on_body = seen.append
-        self._callbacks.on_message_begin = partial(seen.append, None)
-        self._callbacks.on_message_complete = partial(seen.append, _BODY_END)
-        self._parser = httptools.HttpResponseParser(self._callbacks)
-
-    def parse(self, data: bytes) -> tuple[int, dict[bytes, bytes], bytes] | None:
-        """Return status, headers and body; None if `data` is anything else."""
-        seen, headers = self._seen, self._headers
-        try:
-            self._parser.feed_data(data)
-        except (httptools.HttpParserError, httptools.HttpParserUpgrade):
-            seen.clear()
-        status, found = self._parser.get_status_code(), None
-        is_one = len(seen) == 3 and seen[2] is _BODY_END and data.startswith(b"HTTP/")
-        if is_one and status >= 200 and b"content-length" in headers:
-            found = status, headers.copy(), seen[1]
-        else:
-            self._parser = httptools.HttpResponseParser(self._callbacks)
-        seen.clear()
-        headers.clear()
-        return found
 
 
 class Body(Protocol):
@@ -261,7 +254,7 @@ class Chunks:
         self._after_size = False  # what comes now and is no payload is a trailer
         self._tail = b"..."  # the last three bytes, in which the final empty line may begin
         self._seen: list[bytes | bytearray] = []  # what llhttp reports of one read: payload and marks
-        callbacks = _Callbacks()  # no bound methods: they would be slower, and a reference cycle
+        callbacks = Callbacks()  # no bound methods: they would be slower, and a reference cycle
         callbacks.on_body = self._seen.append
         callbacks.on_chunk_header = partial(self._seen.append, _SIZE_LINE)
         callbacks.on_chunk_complete = partial(self._seen.append, _CHUNK_END)

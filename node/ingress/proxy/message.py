@@ -6,7 +6,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from functools import lru_cache
 
@@ -14,7 +14,7 @@ from store.component.http_syntax import (
     UNTIL_CLOSE,
     BadMessage,
     ParsedHead,
-    parse_request_head,
+    parse_headers,
     parse_response_head,
     response_length,
 )
@@ -24,7 +24,6 @@ MAX_KNOWN_HEADS = 128  # of requests and of responses, that are kept as they wer
 
 # Not left to llhttp: it knows a fixed list of methods and only ASCII targets, and backends know more.
 _REQUEST_LINE = re.compile(rb"([!#$%&'*+.^_`|~0-9A-Za-z-]+) ([\x21-\x7e\x80-\xff]+) HTTP/1\.([01])")
-_CONTROL = re.compile(rb"[\x00-\x08\x0a-\x1f\x7f]")
 _HOST = re.compile(rb"(\[[0-9A-Fa-f:.]+\]|[0-9A-Za-z._~%!$&'()*+,;=-]*)(?::\d{0,5})?")
 _ABSOLUTE = re.compile(rb"https?://([^/?#]+)([^#]*)", re.IGNORECASE)
 
@@ -121,23 +120,27 @@ def read_response(head: bytes, method: bytes) -> Response:
 @lru_cache(MAX_KNOWN_HEADS)
 def _request_fields(minor: bytes, rest: bytes) -> tuple[int, _Fields]:
     """Cached without the request line, because a client sends the same headers with most of its requests."""
-    head = parse_request_head(b"GET / HTTP/1." + minor + rest)
+    head = parse_headers(rest, is_http_10=minor == b"0")
+    if len(head.values(b"host")) > 1:
+        raise BadMessage(400, "the header Host is repeated")
     return head.length or 0, _fields(head, _TAKEN_OUT)
 
 
 @lru_cache(MAX_KNOWN_HEADS)
 def _response_fields(raw: bytes) -> tuple[ParsedHead, bytes, int, _Fields]:
     head = parse_response_head(raw)
-    start = b"HTTP/1.1 %d %b" % (head.status, _CONTROL.sub(b"", head.reason))
+    start = b"HTTP/1.1 %d %b" % (head.status, head.reason)
     return head, start, response_length(head), _fields(head, _ANSWER_TAKEN_OUT)
 
 
 def _fields(head: ParsedHead, taken_out: frozenset[bytes]) -> _Fields:
     """Return the lines that go on, the values by name, and the connection's options."""
-    lines = [name + b": " + value for name, value in head.fields if name.lower() not in taken_out]
     taken = head.headers
-    if len(taken) < len(head.fields):
-        taken = {name: b",".join(head.values(name)) for name in taken_out & taken.keys()}
+    names: Iterable[bytes] = taken
+    if len(taken) < len(head.lines):
+        names = [name.lower() for name, _ in head.fields()]
+        taken = {name: b",".join(head.values(name)) for name in taken_out.intersection(taken)}
+    lines = [line for line, name in zip(head.lines, names, strict=True) if name not in taken_out]
     options = _options(taken)
     return tuple(_without(lines, options)), taken, options
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from itertools import product
+
 import pytest
 
 from store.component.http_syntax import CHUNKED, BadMessage, Chunks, Counted, parse_response_head
@@ -10,6 +12,7 @@ OK = b"HTTP/1.1 200 OK\r\n"
 LAX = {
     "bare LF": (b"HTTP/1.1 200 OK\nA: b\nEmpty:\nC: d ", {b"a": b"b", b"empty": b"", b"c": b"d"}, None),
     "no reason": (b"HTTP/1.1 200", {}, None),
+    "another version": (b"HTTP/1.2 200 OK", {}, None),
     "two spaces": (b"HTTP/1.1  200 OK", {}, None),
     "folded": (OK + b"A: b\r\n  c\r\n\td", {b"a": b"b c d"}, None),
     "a space in a name": (OK + b"Content-Length : 2", {}, None),
@@ -107,3 +110,16 @@ def test_empty_lines_in_and_after_chunks(payload: bytes) -> None:
 def test_many_small_chunks_in_one_read() -> None:
     data = b"1\r\nx\r\n" * 50_000 + b"0\r\n\r\n"
     assert Chunks().feed(data) == len(data)
+
+
+def test_a_head_leaves_nothing_to_the_next_one() -> None:
+    lines = [
+        b"Content-Length: 9999999999",
+        b"Transfer-Encoding: chunked",
+        b"Connection: close",
+        b"Upgrade: x",
+    ]
+    for pair in product(lines, repeat=2):
+        assert [parse_response_head(OK + line).lines[0] for line in pair] == list(pair)
+        with pytest.raises(BadMessage):
+            parse_response_head(OK + b"no colon")
