@@ -9,7 +9,7 @@ ARGS ?=
 # Where this is set, as in many containers, each command would compile a thousand files anew.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: help up down status check test test-integration test-e2e test-upgrade test-all test-machines
+.PHONY: help up down status check test test-integration test-e2e test-upgrade test-all test-peers test-machines
 .PHONY: sim chaos fuzz format bench clean
 
 help: ## list the targets
@@ -85,6 +85,9 @@ test-all: .venv/.dev ## run all four tiers, one after the other
 		case $$tier in quick|integration) workers="$(PARALLEL)" ;; *) workers= ;; esac; \
 		$(BIN)/pytest --tier=$$tier --all-tiers $$workers $(ARGS) || [ $$? = 5 ] || failed="$$failed $$tier"; \
 	done; [ -z "$$failed" ] || { echo "tiers that failed:$$failed" >&2; exit 1; }
+
+test-peers: .venv/.dev ## compare Balsa with the real programs, such as kube-apiserver and containerd
+	@$(BIN)/pytest --tier=peers $(ARGS)
 
 test-machines: .venv/.dev ## go through a user's first hour in a Debian machine under QEMU
 	@$(BIN)/python -m tests.machines $(ARGS)

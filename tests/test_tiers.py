@@ -20,6 +20,7 @@ SUITE = {
     "test_page.py": "from tests.browser import page\ndef test_with_a_harness(): ...",
     "e2e/test_whole.py": "def test_in_a_folder(): ...",
     "compatibility/test_old.py": "def test_of_old_data(): ...",
+    "peers/test_both.py": "from tests.browser import page\ndef test_on_both(): ...",
 }
 
 
@@ -44,7 +45,8 @@ def run(tmp_path):
         ("--tier=integration", {"test_with_a_fixture", "test_with_a_harness"}),
         ("--tier=e2e", {"test_in_a_folder"}),
         ("--tier=upgrade", {"test_of_old_data"}),
-        ("-mcluster", {"test_in_a_folder", "test_of_old_data"}),
+        ("--tier=peers", {"test_on_both"}),
+        ("-mcluster", {"test_in_a_folder", "test_of_old_data", "test_on_both"}),
     ],
 )
 def test_every_test_is_in_one_tier(run, choice, expected):

@@ -4,6 +4,7 @@
     integration  real stores, API servers, containers and foreign programs, without a whole cluster; long searches
     e2e          whole clusters, one at a time
     upgrade      earlier releases write, and today's code reads
+    peers        the same cases on Balsa and on the real programs; run by neither CI nor `make test-all`
 
 Nobody marks a test. Its tier follows from its folder, or else from the harnesses that its file imports or that its
 fixtures come from. Hypothesis draws other examples in each run, and hundreds of them: its tests are not quick.
@@ -22,7 +23,8 @@ from types import ModuleType
 
 import pytest
 
-QUICK, INTEGRATION, E2E, UPGRADE = TIERS = ("quick", "integration", "e2e", "upgrade")
+QUICK, INTEGRATION, E2E, UPGRADE = TIERS = ("quick", "integration", "e2e", "upgrade")  # those of `make test-all`
+PEERS = "peers"
 HERE = Path(__file__).parent
 
 BY_PATH = {
@@ -46,6 +48,7 @@ BY_PATH = {
     "e2e": E2E,
     "examples": E2E,
     "compatibility": UPGRADE,
+    "peers": PEERS,
 }
 BY_HARNESS = {
     "tests.browser": INTEGRATION,
@@ -72,7 +75,7 @@ _started: list[str] = []  # command lines, since the running test began
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addoption("--tier", choices=TIERS, help="run only the tests of this tier (see tests/tiers.py)")
+    parser.addoption("--tier", choices=(*TIERS, PEERS), help="run only this tier (see tests/tiers.py)")
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -86,7 +89,7 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
         return None
     if (tier := _by_path(collection_path)) is not None:
         return tier != wanted or None
-    return (wanted == UPGRADE and collection_path != HERE) or None
+    return (wanted in (UPGRADE, PEERS) and collection_path != HERE) or None
 
 
 @pytest.hookimpl(wrapper=True)
@@ -107,7 +110,7 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
         tier = tier_of(item)
         if tier != QUICK:
             item.add_marker(pytest.mark.slow)
-        if tier in (E2E, UPGRADE) or _by_path(item.path) == QUICK:
+        if tier in (E2E, UPGRADE, PEERS) or _by_path(item.path) == QUICK:
             item.add_marker(pytest.mark.cluster)
         if wanted in (None, tier):
             kept.append(item)
