@@ -18,7 +18,7 @@ def main() -> int:
     sys.path.insert(0, str(INSTALLED if INSTALLED.is_dir() else CHECKOUT))
     from balsa_compat import hook
 
-    hook.install(adapts=False)
+    hook.leave_out()
     from cluster.cli import main as run
 
     return run()

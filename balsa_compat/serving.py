@@ -1,4 +1,4 @@
-"""How the hook serves the rows of `table`. What a row points to is imported at its first use, never before."""
+"""The import hook, which serves the rows of `table`. What a row points to is imported at its first use."""
 
 from __future__ import annotations
 
@@ -12,12 +12,31 @@ from types import CodeType, ModuleType
 from typing import Any
 
 from balsa_compat.hook import OURS
-from balsa_compat.table import CALLS, NAMES
+from balsa_compat.table import CALLS, MODULES, NAMES
 
 Function = Callable[..., Any]
 
 
-def moved(name: str, today: str) -> ModuleSpec | None:
+class Finder:
+    """Finds the modules that have moved, and completes those that have lost a name or changed a call."""
+
+    def find_spec(self, name: str, path: Sequence[str] | None, target: object = None) -> ModuleSpec | None:
+        if (today := name_today(name)) != name:
+            return _moved(name, today)
+        return _completed(name, path) if name in NAMES or name in CALLS else None
+
+
+def name_today(name: str) -> str:
+    """Follow the rows of a module, or else those of the nearest package around it."""
+    package = name
+    while package:
+        if package in MODULES:
+            return name_today(MODULES[package] + name.removeprefix(package))
+        package = package.rpartition(".")[0]
+    return name
+
+
+def _moved(name: str, today: str) -> ModuleSpec | None:
     """Make the spec of an old name, whose import gives today's module."""
     found = find_spec(today)
     if found is None:
@@ -27,7 +46,7 @@ def moved(name: str, today: str) -> ModuleSpec | None:
     return spec
 
 
-def completed(name: str, path: Sequence[str] | None) -> ModuleSpec | None:
+def _completed(name: str, path: Sequence[str] | None) -> ModuleSpec | None:
     """Make the spec of a module of today, whose import also gives it its rows of NAMES and CALLS."""
     spec = PathFinder.find_spec(name, path)
     if spec is not None and spec.origin is not None:

@@ -1,4 +1,4 @@
-"""Where the names of earlier releases are today. Plain data: every process imports it.
+"""Where the names of earlier releases are today.
 
 Moved a module? Add `old: new` to MODULES, and rename it in the other rows. A package's row covers its modules.
 Moved or removed a function, class or method? Add it to NAMES; what today's code does not need lives here.

@@ -16,7 +16,7 @@ import tempfile
 
 from balsa_compat import hook
 
-hook.install(adapts=False)  # measure the code as Balsa's own processes run it
+hook.leave_out()  # measure the code as Balsa's own processes run it
 
 os.environ["BALSA_OFFLINE"] = "1"
 os.environ["BALSA_IMAGES"] = tempfile.mkdtemp(prefix="balsa-images-")

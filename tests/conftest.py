@@ -11,7 +11,7 @@ from hypothesis import HealthCheck, settings
 
 from balsa_compat import hook
 
-hook.install(adapts=False)  # the tests run the code as Balsa's own processes do
+hook.leave_out()  # the tests run the code as Balsa's own processes do
 
 os.environ["BALSA_OFFLINE"] = "1"
 os.environ["BALSA_IMAGES"] = tempfile.mkdtemp(prefix="balsa-images-")

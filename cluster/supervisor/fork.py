@@ -35,7 +35,7 @@ BOOT = """\
 import sys
 sys.path.insert(0, sys.argv.pop(1))
 from balsa_compat import hook
-hook.install(adapts=False)
+hook.leave_out()
 from cluster.cli import main
 sys.exit(main())
 """  # with -m a user's own `cluster` could be taken for ours

@@ -85,29 +85,27 @@ def test_a_program(program: str) -> None:
     python("-c", dedent(program))
 
 
-def test_a_moved_module_runs_as_a_program() -> None:
-    program = """
-        import runpy, cluster
-        from balsa_compat.table import MODULES
-        MODULES["cluster.former_cli"] = "cluster.cli"
-        runpy.run_module("cluster.former_cli", run_name="__main__", alter_sys=True)
-    """
-    assert "usage: balsa" in python("-c", dedent(program), "--help").stdout
+def test_a_moved_module_runs_as_a_program(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The table gets a row for the command line as Python starts."""
+    row = "from balsa_compat.table import MODULES; MODULES['cluster.former_cli'] = 'cluster.cli'"
+    (tmp_path / "sitecustomize.py").write_text(row)
+    monkeypatch.setenv("PYTHONPATH", f"{tmp_path}:{ROOT}")
+    assert "usage: balsa" in python("-m", "cluster.former_cli", "--help").stdout
 
 
 @pytest.mark.parametrize(
-    "words",
+    ("words", "more"),
     [
-        ["-m", "balsa_cluster", "up", "--help"],
-        ["balsa_cluster/command.py", "up", "--help"],
-        ["-m", "cluster.cli", "down", "--help"],
-        ["-S", "-c", "import node.runtime.process.shim.spawner"],
+        (["-m", "balsa_cluster", "up", "--help"], set()),
+        (["balsa_cluster/command.py", "up", "--help"], set()),
+        (["-m", "cluster.cli", "down", "--help"], {"balsa_compat.table"}),
+        (["-S", "-E", "-c", "import node.runtime.process.shim.spawner"], set()),
     ],
-    ids=" ".join,
+    ids=["the package", "the command", "a module", "a shim"],
 )
-def test_our_own_processes_import_only_the_hook_and_the_table(words: list[str]) -> None:
+def test_our_own_processes_run_without_the_hook(words: list[str], more: set[str]) -> None:
     imported = {
         line.rpartition("|")[2].strip() for line in python("-X", "importtime", *words).stderr.splitlines()
     }
     ours = {name for name in imported if name.startswith("balsa_compat")}
-    assert ours == {"balsa_compat", "balsa_compat.hook", "balsa_compat.table"}
+    assert ours == {"balsa_compat", "balsa_compat.hook", *more}
