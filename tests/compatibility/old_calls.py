@@ -11,6 +11,7 @@ import dataclasses
 import json
 import os
 import re
+import socket
 import tempfile
 from pathlib import Path
 from types import SimpleNamespace as Double
@@ -18,12 +19,13 @@ from urllib.parse import urlsplit
 
 from cryptography.hazmat.primitives.serialization import Encoding
 
+from certs import tls
 from certs.ca import CertificateAuthority
 from cluster import commands, pki, plan, readiness, spec as specs
 from cluster.home import Home
 from control_plane.api import protobuf_special
 from control_plane.api.validation import environment, placement, volumes as claim_checks
-from control_plane.apiserver import cel, messages, rules as kind_rules
+from control_plane.apiserver import cel, messages, proxy, rules as kind_rules
 from control_plane.apiserver.admission import pod_resources
 from control_plane.apiserver.admission.policies import authorizer
 from control_plane.apiserver.aggregator import registration
@@ -37,8 +39,10 @@ from control_plane.apiserver.crd import call_costs, costs, kind, openapi, rule, 
 from control_plane.apiserver.patch.apply import declared
 from control_plane.apiserver.services import fields
 from control_plane.apiserver.storage import codec
+from control_plane.client.clock import SystemClock
 from control_plane.controllers import context, node_fit, revisions, taint_eviction
 from control_plane.controllers.cronjob.schedule import parse_duration_s
+from control_plane.controllers.garbage_collector import graph
 from control_plane.scheduler.cache import Cache
 from control_plane.scheduler.framework import affinity
 from control_plane.scheduler.framework.pod_info import pod_info
@@ -52,14 +56,18 @@ from node.agent import (
     restart,
 )
 from node.agent.eviction import usage
+from node.agent.parts import Parts
+from node.agent.server import KubeletServer
 from node.agent.volumes import config_map, interface, payload, secret
+from node.proxy.userspace_udp import UdpListener
 from node.runtime.interface import ContainerConfig, Mount
 from node.runtime.process import images, spec as process_spec
 from store.api import join
 from store.client import codec as store_codec
 from store.client.endpoints import Endpoints
 from store.lease.clock import LeaseClock
-from store.raft import disk
+from store.raft import disk, measured, storage
+from store.raft.config import RaftConfig
 
 TAINT = {"key": "gpu", "value": "yes", "effect": "NoSchedule"}
 NODE = {"metadata": {"name": "a", "labels": {"zone": "z"}}}
@@ -131,10 +139,13 @@ def of_the_store(directory):
     clock = LeaseClock()
     clock.promote([Double(id=1, ttl_s=9, remaining_s=0)], 1.0)
     yield clock.next_deadline()
-    for file in disk.OsFile(directory / "log", os.O_WRONLY), disk.OsDisk().append(directory / "log"):
+    yield storage.has_log(RaftConfig("a", directory, {"a": []}), disk.OsDisk())
+    yield storage.Storage(1, 2, None, None, None, None, 3, 4).applied
+    log = directory / "log"
+    for file in disk.OsFile(log, os.O_WRONLY), disk.OsDisk().append(log), measured.MeasuredDisk().append(log):
         file.write(b"ab")
         file.close()
-    yield (directory / "log").read_text()
+    yield log.read_text()
 
 
 def of_the_api(directory):
@@ -156,6 +167,8 @@ def of_the_api_server(directory):
     yield fields.set_families(service, ["IPv4"]), service
     yield declared.message(foreign, None, ["spec.odd"], "shop"), service_accounts.user_info("a", "b", "c")
     yield messages.Connection("a", None, None, {"b": 1}).memo, messages.Connection().certificate_der()
+    target = Double(prefix="/proxy", backend=Double(authority="pod:80", host="pod"))
+    yield proxy.rewritten(location="http://pod:80/a?b", target=target)
     authorities = [CertificateAuthority.create(name) for name in ("other", "ours")]
     (client,) = x509.load_authorities(authorities[1].issue_client("ann", ["dev"]).cert_pem)
     trusted = x509.load_authorities(b"".join(each.cert_pem for each in authorities))
@@ -253,6 +266,7 @@ def of_control_loops(directory):
     owner = {**POD, "apiVersion": "apps/v1", "kind": "DaemonSet", "spec": {"template": {"metadata": {}}}}
     yield revisions.new(owner, []), context.Options(node_cidr_mask_size=26).node_cidr_mask_size
     yield context.Context(None, None, None, None, len).now("ab")
+    yield graph.Node(None, False, [{"uid": "o", "blockOwnerDeletion": True}]).blocks("o")
     clock = Double(monotonic=lambda: 0.0)
     cache = Cache(clock, 5.0)
     cache.assume(pod_info({**POD, "spec": {"containers": [], "nodeName": "a"}}))
@@ -300,6 +314,38 @@ def of_the_node(directory):
     for plugin in config_map.ConfigMapVolume(), secret.SecretVolume():
         log.parent.mkdir()
         yield plugin.field, asyncio.run(plugin.tear_down(log.parent)), log.parent.exists()
+
+
+def of_the_kubelet_api(directory):
+    """Administrators get as far as a path that does not exist; others are refused."""
+    authority = CertificateAuthority.create("ca")
+    ca, files = directory / "ca.crt", {}
+    authority.write(ca, directory / "ca.key")
+    pairs = {"node": authority.issue_server("node", ["127.0.0.1"])}
+    pairs |= {group: authority.issue_client("ann", [group]) for group in ("system:masters", "dev")}
+    for name, pair in pairs.items():
+        files[name] = directory / f"{name}.crt", directory / f"{name}.key"
+        pair.write(*files[name])
+    parts = Parts(*[None] * 8, directory, list, dict, cluster_dns=["a"])
+    yield parts.cluster_dns, parts.cluster_domain, parts.services(), parts.node()
+
+    async def status(group, is_required):
+        server = KubeletServer("node", parts, None, None, SystemClock(), lambda: None)
+        with socket.create_server(("127.0.0.1", 0)) as listener:
+            url = f"https://127.0.0.1:{listener.getsockname()[1]}/none"
+            await server.start(listener, tls.server_context(*files["node"], ca, is_required))
+            answer = await asyncio.to_thread(readiness.get, url, tls.client_context(ca, *files[group]))
+            await server.stop()
+        return answer[0]
+
+    for is_required in True, False:
+        yield [asyncio.run(status(group, is_required)) for group in ("system:masters", "dev")]
+
+
+def of_the_proxy(directory):
+    asked = []
+    listener = UdpListener(Double(pick=asked.append), None)
+    yield listener.received(b"a", ("10.0.0.1", 9)), listener.answer(b"b", ("10.0.0.1", 9)), asked
 
 
 if __name__ == "__main__":

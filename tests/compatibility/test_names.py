@@ -1,6 +1,15 @@
 """What the releases offered can be imported under its name of then, and takes the arguments that it took.
 
-The names are read from the releases' own code. Who is told of a broken one adds a row to `balsa_compat/table.py`.
+The names are read from the releases' own code. A broken one needs a row in `balsa_compat/table.py`.
+
+Where the two releases contradict each other, the second one holds:
+
+- the positional arguments in `BY_NAME_FROM`;
+- results of the same call that changed their type between them: `OpenAPI.v2` and the `v2` of its additions,
+  `crd.follower.serves`, `Follower.sync` (now awaited), `Feed.sizes`, `VolumeSide.reconcile`, `Limiter.change`,
+  `Outbox.flush`, `Outbox.flush_early`, `Replica.release`, and the trees of `cel.parser.parse` (macros are unfolded);
+- a program's own implementation of a protocol (`Disk`, `Runtime`, `Network`, `Additions`, a volume `Plugin`) needs
+  the methods and parameters that the second release calls.
 """
 
 from __future__ import annotations
