@@ -7,7 +7,7 @@ Where the two releases contradict each other, the second one holds:
 - the positional arguments in `BY_NAME_FROM`;
 - results of the same call that changed their type between them: `OpenAPI.v2` and the `v2` of its additions,
   `crd.follower.serves`, `Follower.sync` (now awaited), `Feed.sizes`, `VolumeSide.reconcile`, `Limiter.change`,
-  `Outbox.flush`, `Outbox.flush_early`, `Replica.release`, and the trees of `cel.parser.parse` (macros are unfolded);
+  `Outbox.flush`, `Outbox.flush_early`, `Replica.release`, and the trees of `cel.parser.parse`;
 - a program's own implementation of a protocol (`Disk`, `Runtime`, `Network`, `Additions`, a volume `Plugin`) needs
   the methods and parameters that the second release calls.
 """
