@@ -58,8 +58,7 @@ class Namespace:
 
     def list(self, kind: str, selector: str = "") -> Objects:
         query = f"?{urlencode({'labelSelector': selector})}" if selector else ""
-        items: Objects = self._api.get(self._kinds.called(kind).path(self.name) + query)["items"]
-        return items
+        return _items(self._api.get(self._kinds.called(kind).path(self.name) + query))
 
     def delete(self, target: str, timeout_s: float = TIMEOUT_S) -> None:
         """Return when it is gone, or was never there; with a timeout of 0 at once. Raises NotReached."""
@@ -158,7 +157,7 @@ class Namespace:
         query = {"fieldSelector": f"metadata.name={name}"}
         while True:
             found = self._api.get(f"{kind.path(self.name)}?{urlencode(query)}")
-            yield next(iter(found["items"]), None)
+            yield next(iter(_items(found)), None)
             left_s = deadline - time.monotonic()
             if left_s <= 0:
                 return
@@ -173,3 +172,9 @@ class Namespace:
                     yield None if event["type"] == "DELETED" else event["object"]
             except FAILURES:
                 time.sleep(PAUSE_S)
+
+
+def _items(listed: Object) -> Objects:
+    """Return the objects of a list with their apiVersion and kind, which servers leave out."""
+    typed = {"apiVersion": listed["apiVersion"], "kind": listed["kind"].removesuffix("List")}
+    return [typed | each for each in listed["items"]]

@@ -6,7 +6,7 @@ schemas            sources, build, schema_table; schema, schema_nodes, schema_ty
 decoding           body, decode, json_errors, raw_json, protobuf, protobuf_wire, protobuf_special
 a write            defaults/, strategy/, validation/, conversion, former_versions, errors
 kubectl get        tables/
-values             meta, copying, names, quantity, selectors, protocols, formats, patterns, uris, pem
+values             meta, field_order, copying, names, quantity, selectors, protocols, formats, patterns, uris, pem
 rules of kinds     placement, pod_resources, pod_templates, profiles, quota/, flowcontrol, device_taints,
                    service_accounts, legacy_tokens, ingress_classes, ingress_status, load_balancers
 """

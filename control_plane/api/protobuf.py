@@ -111,3 +111,4 @@ def _json_from(fields: Object) -> Any:
 
 
 special.CODECS.update(dict.fromkeys(special.JSON_MESSAGES, special.Codec(_json_from, special.json_to)))
+special.CODECS[special.FIELDS_V1] = special.Codec(_json_from, special.fields_to)

@@ -13,6 +13,8 @@ from datetime import UTC, datetime, timedelta
 from functools import lru_cache
 from typing import Any
 
+import orjson
+
 from control_plane.api import raw_json
 from control_plane.api.meta import written
 from store.component import durations
@@ -84,6 +86,11 @@ def json_to(value: Any) -> Fields:
     return {"-": b64encode(raw_json.dumps(value)).decode("ascii")}
 
 
+def fields_to(value: Any) -> Fields:
+    """Give a set of fields the very bytes that it has in JSON."""
+    return {"-": orjson.dumps(value)}
+
+
 def _duration_from(fields: Fields) -> str:
     return durations.written(fields.get("duration", 0))
 
@@ -112,8 +119,9 @@ def _schema_or_bool_to(value: Any) -> Fields:
     return {"allows": True, "schema": value} if isinstance(value, dict) else {"allows": bool(value)}
 
 
+FIELDS_V1 = f"{_META}FieldsV1"
 JSON_MESSAGES = (  # hold any JSON value, or an object in protobuf: `protobuf` has their codec
-    f"{_META}FieldsV1",
+    FIELDS_V1,
     "k8s.io.apimachinery.pkg.runtime.RawExtension",
     f"{_EXTENSIONS}JSON",
 )

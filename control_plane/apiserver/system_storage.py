@@ -5,7 +5,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from control_plane.api import errors, meta
+from control_plane.api import errors, field_order, meta
 from control_plane.api.registry import Resource
 from control_plane.apiserver import hooks, patch_schema, rules
 from control_plane.apiserver.core import Core
@@ -40,6 +40,7 @@ class SystemStorage:
         rules.default(described, obj)
         now = meta.rfc3339(core.clock())
         track_create(obj, patch_schema.node_of(described), MANAGER, now, "status")
+        field_order.put_in_order(obj)
         rules.prepare_for_create(described, obj)
         metadata["uid"] = core.new_uid()
         metadata["creationTimestamp"] = now

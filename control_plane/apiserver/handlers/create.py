@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from control_plane.api import errors
+from control_plane.api import errors, field_order
 from control_plane.api.copying import copied
 from control_plane.apiserver import conversion, hooks, rules
 from control_plane.apiserver.admission.interface import Operation
@@ -41,6 +41,7 @@ async def create_object(ctx: Context, obj: Object, options: WriteOptions) -> Obj
         ctx, Operation.CREATE, obj, None, options.dry_run, _options_object(options), metadata.get("name", "")
     )
     await ctx.core.admission.mutate(request)
+    field_order.put_in_order(obj)
     lifecycle.begin(obj, ctx.core.new_uid(), ctx.core.clock())
     base = metadata.get("generateName", "") if not metadata.get("name") else ""
     if base:

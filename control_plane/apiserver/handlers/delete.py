@@ -16,7 +16,7 @@ from control_plane.apiserver import conversion, hooks, rules
 from control_plane.apiserver.admission.interface import Operation
 from control_plane.apiserver.core import Context
 from control_plane.apiserver.handlers import body, lifecycle, respond, write
-from control_plane.apiserver.handlers.list import list_kind, page_of, selection_of
+from control_plane.apiserver.handlers.list import as_item, list_kind, page_of, selection_of
 from control_plane.apiserver.handlers.options import (
     DeleteOptions,
     check_list,
@@ -127,7 +127,7 @@ async def delete_collection(ctx: Context) -> Response:
     found = [codec.decode(raw) for raw in page.raws]
     gate = asyncio.Semaphore(COLLECTION_WORKERS)
     await asyncio.gather(*(_delete_one(ctx, obj, options, gate) for obj in found))
-    items = [conversion.to_version(obj, ctx.resource) for obj in found]
+    items = [as_item(ctx, conversion.to_version(obj, ctx.resource)) for obj in found]
     whole = {
         "kind": list_kind(ctx),
         "apiVersion": ctx.resource.api_version,

@@ -200,7 +200,7 @@ async def _answer(ctx: Context, target: Target, page: Page, options: ListOptions
         return (
             tables.shown_row(resource, obj, version, options.include_object, now_s)
             if target.transform
-            else obj
+            else as_item(ctx, obj)
         )
 
     items = await _in_turns(page.raws, shown)
@@ -222,6 +222,14 @@ async def _in_turns(raws: Sequence[bytes], make: Callable[[bytes], Object]) -> l
     return made
 
 
+def as_item(ctx: Context, obj: Object) -> Object:
+    """Take apiVersion and kind from an object of a built-in kind, as in kube-apiserver's lists: Go's typed clients
+    clear them in single objects only, and would find the two unequal."""
+    if not ctx.resource.custom:
+        del obj["apiVersion"], obj["kind"]
+    return obj
+
+
 def list_kind(ctx: Context) -> str:
     return ctx.resource.list_kind or f"{ctx.resource.kind}List"
 
@@ -229,4 +237,8 @@ def list_kind(ctx: Context) -> str:
 def raw_list(ctx: Context, page: Page) -> bytes:
     """The list's JSON, put together from the objects' own bytes."""
     head = {"kind": list_kind(ctx), "apiVersion": ctx.resource.api_version, "metadata": page.metadata()}
-    return b"".join((orjson.dumps(head)[:-1], b',"items":[', b",".join(page.raws), b"]}\n"))
+    if ctx.resource.custom or not page.raws:
+        items = [b",".join(page.raws)]
+    else:
+        items = [b"{", b",{".join(map(codec.without_kind, page.raws))]
+    return b"".join((orjson.dumps(head)[:-1], b',"items":[', *items, b"]}\n"))

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from control_plane.api import errors
+from control_plane.api import errors, field_order
 from control_plane.api.copying import copied
 from control_plane.api.errors import StatusError
 from control_plane.apiserver import hooks, rules
@@ -78,6 +78,7 @@ async def plan(
     lifecycle.carry_over(new, old)
     rules.prepare_for_update(ctx, new, old)
     await managers.record(ctx, new, old, options)
+    field_order.put_in_order(new)
     rules.check(ctx, await rules.validate_update(ctx, new, old), ctx.info.name)
     for warning in rules.warnings(ctx, new, old):
         ctx.warn(warning)

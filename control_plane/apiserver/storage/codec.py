@@ -17,7 +17,7 @@ from typing import Any
 
 import orjson
 
-from control_plane.api import former_versions, protobuf
+from control_plane.api import field_order, former_versions, protobuf
 from control_plane.api.raw_json import dumps_object
 
 Object = dict[str, Any]
@@ -54,6 +54,20 @@ def with_revision(stored: bytes, revision: int) -> bytes:
     if at > 0 and _is_ours(stored[:at]):
         return _spliced(stored, at, revision)
     return encode_with_revision(_parse(stored), revision)
+
+
+def in_order(raw: bytes) -> bytes:
+    """Return `raw` (as `with_revision` made it) with its managedFields in order, which earlier releases did not
+    keep. Raises Undecodable."""
+    if b'"fieldsV1"' not in raw:
+        return raw
+    obj = _parse(raw)
+    return dumps_object(obj) if field_order.put_in_order(obj) else raw
+
+
+def without_kind(raw: bytes) -> memoryview:
+    """Return `raw` (as `with_revision` made it) from its metadata on, without the opening brace."""
+    return memoryview(raw)[raw.index(_METADATA) :]
 
 
 def encode_with_revision(obj: Object, revision: int) -> bytes:
@@ -102,6 +116,7 @@ def decode(raw: bytes) -> Object:
 def decode_stored(stored: bytes, revision: int) -> Object:
     """A fresh object, with its resourceVersion, of the store's bytes. Raises Undecodable."""
     obj = _parse(stored)
+    field_order.put_in_order(obj)
     obj["metadata"]["resourceVersion"] = str(revision)
     return obj
 

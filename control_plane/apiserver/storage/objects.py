@@ -139,7 +139,7 @@ class Objects:
         found = [
             (
                 kv.key[len(prefix) :].decode(),
-                codec.with_revision(kv.value, kv.mod_revision),
+                codec.in_order(codec.with_revision(kv.value, kv.mod_revision)),
                 kv.mod_revision,
             )
             for kv in page.kvs

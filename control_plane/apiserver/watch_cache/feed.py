@@ -239,6 +239,8 @@ class Feed:
     def _entry(self, prefix: bytes, key: bytes, value: bytes, revision: int) -> Entry | None:
         try:
             raw = codec.with_revision(value, revision)
+            if revision <= self._present:  # an earlier release may have written it
+                raw = codec.in_order(raw)
             normal = self._normals.get(prefix)
             return Entry(raw, revision) if normal is None else NormalizedEntry(raw, revision, normal)
         except codec.Undecodable as error:

@@ -9,7 +9,7 @@ from control_plane.api import meta
 from control_plane.api.schema import Node
 from control_plane.apiserver.patch.apply import fields, trees
 from control_plane.apiserver.patch.apply.fields import NOTHING, Paths
-from control_plane.apiserver.patch.apply.tracking import APPLY, UPDATE
+from control_plane.apiserver.patch.apply.tracking import APPLY, UPDATE, in_places
 
 Object = dict[str, Any]
 
@@ -54,7 +54,7 @@ class Managers:
         return found
 
     def entries(self) -> list[Object]:
-        return [_entry(manager, owned) for manager, owned in self.owned.items() if owned.paths]
+        return in_places([_entry(manager, owned) for manager, owned in self.owned.items() if owned.paths])
 
     def others(self, manager: Manager) -> dict[Manager, Owned]:
         return {each: owned for each, owned in self.owned.items() if each != manager}

@@ -57,7 +57,7 @@ def track_create(new: Object, node: Node | None, manager: str, now: str, reset: 
     if owned:
         entries.append(_entry((manager, UPDATE, new["apiVersion"], ""), owned, now))
     if entries:
-        metadata["managedFields"] = sorted(entries, key=_place)
+        metadata["managedFields"] = in_places(entries)
 
 
 async def track(
@@ -132,7 +132,7 @@ def _tracked(entries: list[Object], writer: Identity, changes: Changes, now: str
         moved = bool(changed) or left != before
         time = now if moved or own is None else own.get("time", "")
         found.append(_entry(writer, left, time))
-    return sorted(_bounded(found), key=_place)
+    return in_places(_bounded(found))
 
 
 def _disowned(entries: list[Object], changed: Tree, removed: Tree) -> list[Object]:
@@ -210,6 +210,11 @@ def _identity(entry: Object) -> Identity:
         entry.get("apiVersion", ""),
         entry.get("subresource", ""),
     )
+
+
+def in_places(entries: list[Object]) -> list[Object]:
+    """Sort entries as kube-apiserver does."""
+    return sorted(entries, key=_place)
 
 
 def _place(entry: Object) -> tuple[str, str, str, str, str]:

@@ -164,8 +164,8 @@ class TestApplies:
     def test_agreeing_is_no_conflict(self) -> None:
         live = managed(v2(host="h", port="1"), entry("bob", "x/v1", OWNS_V1))
         assert kept(ssa(live, v2(port="1"))) == [
-            ("bob", "x/v1", OWNS_V1),
             ("ann", "x/v2", {"f:spec": {"f:port": {}}}),
+            ("bob", "x/v1", OWNS_V1),
         ]
 
     def test_a_version_that_is_gone(self) -> None:

@@ -1,0 +1,77 @@
+"""The one order of the keys of `fieldsV1`: that in which structured-merge-diff writes a set.
+
+Go's clients keep `fieldsV1` as bytes and compare those, so another order is a change to them. First comes `.`, then
+fields by name, elements of keyed lists by their keys, values of sets, and indexes; numbers count as numbers.
+"""
+
+from __future__ import annotations
+
+from functools import lru_cache
+from typing import Any
+
+import orjson
+
+Object = dict[str, Any]
+
+REMEMBERED_SETS = 256  # the objects of one kind and one writer have the same few sets
+MAX_REMEMBERED_BYTES = 8 * 1024  # of one
+
+_KINDS = {".": 0, "f": 1, "k": 2, "v": 3, "i": 4}
+_TYPES = {int: 0, float: 0, str: 1, bool: 2, list: 3, dict: 4, type(None): 5}
+
+
+def put_in_order(obj: Object) -> bool:
+    """Order the sets of the object's managedFields, replacing entries instead of changing them. Return whether any
+    was in another order."""
+    metadata = obj["metadata"]
+    entries = metadata.get("managedFields")
+    if not isinstance(entries, list):
+        return False
+    ordered = [_entry_in_order(each) for each in entries]
+    metadata["managedFields"] = ordered
+    return any(new is not old for new, old in zip(ordered, entries, strict=True))
+
+
+def _entry_in_order(entry: Any) -> Any:
+    if not isinstance(entry, dict) or "fieldsV1" not in entry:
+        return entry
+    given = orjson.dumps(entry["fieldsV1"])
+    wanted = _remembered(given) if len(given) <= MAX_REMEMBERED_BYTES else _reordered(given)
+    return entry if wanted is None else {**entry, "fieldsV1": orjson.loads(wanted)}
+
+
+def _reordered(given: bytes) -> bytes | None:
+    """Return the set's JSON in order; None if it is."""
+    wanted = orjson.dumps(_sorted(orjson.loads(given)))
+    return None if wanted == given else wanted
+
+
+_remembered = lru_cache(maxsize=REMEMBERED_SETS)(_reordered)
+
+
+def _sorted(tree: Any) -> Any:
+    if not tree or not isinstance(tree, dict):
+        return tree
+    keys = sorted(tree)
+    if not keys[-1].startswith("f:"):  # names of fields, which most are, sort as texts
+        keys.sort(key=_rank)
+    return {key: _sorted(below) if (below := tree[key]) else below for key in keys}
+
+
+def _rank(key: str) -> tuple[int, Any]:
+    kind = key[:1]
+    if kind not in ("k", "v", "i"):
+        return _KINDS.get(kind, len(_KINDS)), key
+    try:
+        return _KINDS[kind], _value_rank(orjson.loads(key[2:]))
+    except (ValueError, RecursionError):  # a client may send anything
+        return len(_KINDS), key
+
+
+def _value_rank(value: Any) -> tuple[int, Any]:
+    rank = _TYPES[type(value)]
+    if isinstance(value, dict):
+        return rank, [(name, _value_rank(value[name])) for name in sorted(value)]
+    if isinstance(value, list):
+        return rank, [_value_rank(each) for each in value]
+    return rank, value
