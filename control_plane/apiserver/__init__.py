@@ -9,6 +9,6 @@ storage            storage/, watch_cache/, reader, system_storage; recording/ an
 special resources  crd/, services/ (cluster IPs and node ports), reviews, metrics_api with node_usage
 outgoing requests  egress (dialling into the cluster), kubelet, proxy with proxied_pages and html_links, tunnels
                    (exec, attach, port-forward), aggregator/, review_client (webhooks for authn and authz)
-other paths        documents (discovery, OpenAPI, version), health, zpages, profiling
+other paths        documents (discovery, OpenAPI, version), health with checks, zpages, profiling
 observability      metrics, series, tracing/
 """

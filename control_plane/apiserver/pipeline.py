@@ -52,7 +52,7 @@ from store.client.errors import (
     TooManyRequests,
     Unavailable,
 )
-from store.component import logs
+from store.component import durations, logs
 from store.component.deadlines import Deadlines
 
 REQUEST_TIMEOUT_S = 60.0
@@ -124,6 +124,7 @@ class Pipeline:
         return resource is not None and (not info.subresource or info.subresource in resource.subresources)
 
     async def _serve(self, request: Request, info: RequestInfo) -> Response:
+        _timeout_s(request, info)  # a bad one is refused on every path, whoever asks
         probes = request.path.partition("/")[2].partition("/")[0] in ALWAYS_ALLOWED
         if probes and self._authenticator.admits_anonymous(request):
             return await self._paths(request, info, UserInfo(ANONYMOUS))
@@ -178,7 +179,7 @@ class Pipeline:
         if info.is_long_running:
             return await self._handle(request, info, user)
         try:
-            with self._deadlines.within(REQUEST_TIMEOUT_S):
+            with self._deadlines.within(_timeout_s(request, info)):
                 return await self._handle(request, info, user)
         except TimeoutError as error:
             raise errors.timeout("request did not complete within the allotted timeout") from error
@@ -244,6 +245,17 @@ class Pipeline:
             request.warnings.extend(for_read(resource))
         ctx = Context(self._core, request, info, user, resource, request.warnings)
         return await resource_handler(ctx)(ctx)
+
+
+def _timeout_s(request: Request, info: RequestInfo) -> float:
+    """Return how long the request may take: `?timeout=` can only shorten that. Raises StatusError BadRequest."""
+    if "timeout" not in request.query or info.is_long_running:
+        return REQUEST_TIMEOUT_S
+    try:
+        asked_s = durations.parse_ns(request.first("timeout") or "0") / 1e9
+    except ValueError as error:
+        raise errors.bad_request(f"invalid timeout specified in the request URL - {error}") from error
+    return asked_s if 0 < asked_s < REQUEST_TIMEOUT_S else REQUEST_TIMEOUT_S
 
 
 def audit_id(request: Request) -> str:

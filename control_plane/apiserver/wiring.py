@@ -30,6 +30,7 @@ from control_plane.apiserver.authn.build import Authentication, build_authentica
 from control_plane.apiserver.authz.build import Authorization, build_authorizer, build_structured
 from control_plane.apiserver.authz.escalation import EscalationCheck
 from control_plane.apiserver.bootstrap import PostStartHooks
+from control_plane.apiserver.checks import checks
 from control_plane.apiserver.config import Config
 from control_plane.apiserver.core import Core, Object
 from control_plane.apiserver.crd.parts import CustomResources, custom_resources
@@ -63,7 +64,6 @@ from control_plane.apiserver.watch_cache.feed import Feed
 from control_plane.apiserver.watch_cache.freshness import Freshness
 from store.client.client import StoreClient
 from store.component import faults, logs
-from store.component.health import Check
 from store.component.process import FatalError
 
 if TYPE_CHECKING:
@@ -157,9 +157,9 @@ def build(config: Config) -> Server:
         flow = flow_control(core, config.max_reads + config.max_writes, in_flight)
         limits = flow.fairness
     hooks = PostStartHooks(
-        {**_hooks(config, kubernetes_service, aggregation), **(flow.hooks if flow else {})}
+        {**_hooks(config, kubernetes_service, aggregation, custom), **(flow.hooks if flow else {})}
     )
-    live, ready = _checks(core, hooks)
+    live, ready = checks(core, hooks)
     if encryption is not None:
         ready["encryption-provider-config"] = encryption.values.check
         ready["kms-providers"] = encryption.healthy
@@ -287,13 +287,14 @@ def _kubelet_context(config: Config) -> ssl.SSLContext | None:
 
 
 def _hooks(
-    config: Config, kubernetes_service: KubernetesService, aggregation: Aggregator
+    config: Config, kubernetes_service: KubernetesService, aggregation: Aggregator, custom: CustomResources
 ) -> Mapping[str, bootstrap.Hook]:
     """Every post-start hook of the server."""
     client_ca = config.authentication.client_ca_file
     client_ca_pem = client_ca.read_text() if client_ca is not None else ""
     return {
         "start-system-namespaces-controller": bootstrap.system_namespaces,
+        "crd-informer-synced": lambda _: custom.follower.sync(),
         "bootstrap-controller": kubernetes_service.hook,
         "dns/kube-dns-service": ensure_dns_service,
         "scheduling/bootstrap-system-priority-classes": bootstrap.priority_classes,
@@ -305,20 +306,6 @@ def _hooks(
             client_ca_pem, config.requestheader
         ),
     }
-
-
-def _checks(core: Core, hooks: PostStartHooks) -> tuple[dict[str, Check], dict[str, Check]]:
-    live: dict[str, Check] = {"ping": lambda: None, "log": lambda: None}
-    store: dict[str, Check] = {"etcd": lambda: core.freshness.failure}
-    ready: dict[str, Check] = {
-        **live,
-        **store,
-        "etcd-readiness": store["etcd"],
-        "informer-sync": lambda: None if core.feed.synced.is_set() else "the caches are not filled yet",
-        **hooks.checks(),
-        "shutdown": lambda: "the server is stopping" if core.draining.is_set() else None,
-    }
-    return {**live, **store, **hooks.checks()}, ready
 
 
 def _debug(config: Config, flow: FlowControl | None) -> Mapping[str, Page]:

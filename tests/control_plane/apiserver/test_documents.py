@@ -68,8 +68,20 @@ def test_health(api: Harness, path: str) -> None:
     assert "[+]ping ok" in verbose
     assert "[+]etcd ok" in verbose
     assert "[+]poststarthook/rbac/bootstrap-roles ok" in verbose
+    for name in ("crd-informer-synced", "start-service-ip-repair-controllers", "storage-readiness"):
+        assert f"[+]poststarthook/{name} ok" in verbose
+    assert "[+]autoregister-completion ok" in verbose
     assert api.request("GET", path + "/etcd").status == 200
     assert api.request("GET", path + "/none").status == 404
+
+
+@pytest.mark.parametrize("path", ["/version", "/healthz", "/api/v1/namespaces", "/nothing"])
+def test_a_bad_timeout_is_refused_on_every_path(api: Harness, path: str) -> None:
+    refused = api.request("GET", path + "?timeout=invalid")
+    assert refused.status == 400
+    assert refused.body["message"].startswith("invalid timeout specified in the request URL")
+    for good in ("3m", "0s", "30s", ""):
+        assert api.request("GET", f"{path}?timeout={good}").status == api.request("GET", path).status
 
 
 def test_checks_can_be_left_out(api: Harness) -> None:
