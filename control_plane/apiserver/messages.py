@@ -18,7 +18,7 @@ from certs.client_certificates import shown_by_client
 from control_plane.client.streams.duplex import Duplex
 
 MAX_BODY_SIZE_BYTES = 3 * 1024 * 1024  # kube-apiserver's limit for a resource request
-MAX_QUERY_FIELDS = 1000
+MAX_QUERY_FIELDS = 10_000  # Go's; each word of the command of `kubectl exec` is one
 REMEMBERED_QUERIES, MAX_REMEMBERED_QUERY_CHARS = 128, 256
 
 JSON = "application/json"

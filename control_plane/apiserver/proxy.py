@@ -18,6 +18,7 @@ from yarl import URL
 
 from control_plane.api import errors
 from control_plane.apiserver.egress import CONNECT_TIMEOUT_S, Egress, ServiceResolver, unverified
+from control_plane.apiserver.http1.requests import MAX_LINE_BYTES
 from control_plane.apiserver.messages import Request, Response, Write
 from control_plane.apiserver.proxied_pages import MAX_PAGE_BYTES, is_page, rewritten_link, rewritten_page
 from control_plane.apiserver.tunnels import HOP_BY_HOP, passed_on
@@ -64,6 +65,8 @@ class Proxy:
                 timeout=aiohttp.ClientTimeout(total=None, sock_connect=CONNECT_TIMEOUT_S),
                 auto_decompress=False,
                 cookie_jar=aiohttp.DummyCookieJar(),
+                max_line_size=MAX_LINE_BYTES,
+                max_field_size=MAX_LINE_BYTES,
             )
         return self._session
 

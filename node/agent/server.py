@@ -36,6 +36,7 @@ from node.runtime.interface import ContainerState, ContainerStatus, NotFound
 from store.component import health
 
 CLOSE_TIMEOUT_S = 1.0
+MAX_LINE_BYTES = 1024 * 1024  # as at the API server: the command of `kubectl exec` is part of the URL
 
 Check = Callable[[str], str | None]  # from the name of a check to why it fails
 
@@ -74,7 +75,12 @@ class KubeletServer:
         app.router.add_get("/containerLogs/{namespace}/{pod}/{container}", self._logs)
         StreamingServer(self._manager, self._parts.runtime, self._network).add_to(app)
         self._runner = web.AppRunner(
-            app, access_log=None, handler_cancellation=True, shutdown_timeout=CLOSE_TIMEOUT_S
+            app,
+            access_log=None,
+            handler_cancellation=True,
+            shutdown_timeout=CLOSE_TIMEOUT_S,
+            max_line_size=MAX_LINE_BYTES,
+            max_field_size=MAX_LINE_BYTES,
         )
         await self._runner.setup()
         await self.serve_on(sock, context)

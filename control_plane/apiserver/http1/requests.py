@@ -11,9 +11,9 @@ from collections import deque
 import httptools
 from multidict import CIMultiDict
 
-MAX_LINE_BYTES = 64 * 1024
 MAX_HEADERS = 128
 MAX_HEAD_BYTES = 1024 * 1024  # Go's; it also bounds what stands between the chunks of a body
+MAX_LINE_BYTES = MAX_HEAD_BYTES  # the command of `kubectl exec` is part of the URL
 
 
 class Incoming:

@@ -40,6 +40,11 @@ def test_exec_carries_a_mebibyte_in_and_out(box: Kubectl) -> None:
     assert done.stdout == PAYLOAD
 
 
+def test_exec_takes_a_long_command(box: Kubectl) -> None:
+    words = ["x" * 100_000] * 8 + ["y"] * 2000
+    assert box("exec", "box", "--", "sh", "-c", "echo $# ${#8}", "sh", *words).split() == ["2008", "100000"]
+
+
 def test_exec_ends_input_before_output(box: Kubectl) -> None:
     done = run_bytes(box, "exec", "-i", "box", "--", "sha256sum", input=PAYLOAD)
     assert done.stdout.split()[0].decode() == hashlib.sha256(PAYLOAD).hexdigest()
