@@ -7,7 +7,7 @@ being deleted. `claim` carries the plan out and returns what is ours.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 
 from control_plane.api import meta
@@ -71,15 +71,22 @@ async def claim(
     selector: LabelSelector,
     objects: Iterable[Object],
     may_adopt: Callable[[Object], bool] = lambda _: True,
+    finalizers: Sequence[str] = (),
 ) -> list[Object]:
-    """What is `owner`'s now. Before it adopts, it asks the API whether the owner is still the one it knows."""
+    """What is `owner`'s now. Before it adopts, it asks the API whether the owner is still the one it knows.
+    `finalizers` are given to what it adopts, and taken from what it releases."""
     planned = plan(owner, selector, objects, may_adopt)
+    added, dropped = (
+        {key: list(finalizers)} if finalizers else {}
+        for key in ("finalizers", "$deleteFromPrimitiveList/finalizers")
+    )
     for obj in planned.release:
-        await _patch_owner(client, gvr, obj, [{"$patch": "delete", "uid": meta.uid_of(owner)}])
+        await _patch_owner(client, gvr, obj, [{"$patch": "delete", "uid": meta.uid_of(owner)}], dropped)
     if not planned.adopt or not await _is_current(client, owner_gvr, owner):
         return planned.keep
     adopted = [
-        await _patch_owner(client, gvr, obj, [meta.controller_reference(owner)]) for obj in planned.adopt
+        await _patch_owner(client, gvr, obj, [meta.controller_reference(owner)], added)
+        for obj in planned.adopt
     ]
     return [*planned.keep, *(obj for obj in adopted if obj is not None)]
 
@@ -89,9 +96,11 @@ async def _is_current(client: Client, gvr: GVR, owner: Object) -> bool:
     return meta.uid_of(fresh) == meta.uid_of(owner) and not meta.is_deleting(fresh)
 
 
-async def _patch_owner(client: Client, gvr: GVR, obj: Object, references: list[Object]) -> Object | None:
+async def _patch_owner(
+    client: Client, gvr: GVR, obj: Object, references: list[Object], more: Object
+) -> Object | None:
     """None when the object has gone, or is another one of that name, meanwhile."""
-    patch = {"metadata": {"uid": meta.uid_of(obj), "ownerReferences": references}}
+    patch = {"metadata": {"uid": meta.uid_of(obj), "ownerReferences": references, **more}}
     try:
         return await client.patch(gvr, meta.name_of(obj), patch, meta.namespace_of(obj), "strategic")
     except StatusError as error:

@@ -8,6 +8,7 @@ import os
 import subprocess
 import sys
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
@@ -15,6 +16,7 @@ import pytest
 
 from tests import kubectl as kubectls
 from tests import leftovers
+from tests.conformance.client import Client
 from tests.kubectl import Kubectl
 from tests.waiting import until
 
@@ -75,9 +77,26 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     made.balsa("up")
     try:
         yield made
+        _wait_for_namespaces_to_end(made)
     finally:
         made.balsa("down", check=False)
     assert leftovers.of_cluster(made.home) == []
+
+
+def _wait_for_namespaces_to_end(cluster: Cluster) -> None:
+    """Fail if something holds a namespace that a test has deleted. Pods lose their grace period, not their
+    finalizers."""
+
+    def left() -> list[tuple[str, list[str]]]:
+        found = []
+        for each in client.of("v1", "namespaces", "Namespace").list(fieldSelector="status.phase=Terminating"):
+            name, conditions = each["metadata"]["name"], each["status"].get("conditions", ())
+            client.call("DELETE", f"/api/v1/namespaces/{name}/pods?gracePeriodSeconds=0")
+            found.append((name, [one["message"] for one in conditions if one["status"] == "True"]))
+        return found
+
+    with closing(Client(cluster.kubeconfig, dynamic=True)) as client:
+        until(left, "the end of the tests' namespaces", wanted=lambda found: not found)
 
 
 _numbers = itertools.count(1)

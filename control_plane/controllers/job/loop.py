@@ -22,6 +22,7 @@ from control_plane.controllers.job.plan import Plan
 from control_plane.controllers.pod_control import PodControl
 
 MANAGED_BY = "kubernetes.io/job-controller"
+ORPHAN = "orphan:"  # begins the key of a pod, among those of jobs
 
 
 class JobController(Controller):
@@ -38,14 +39,18 @@ class JobController(Controller):
         ownership.index_by_owner(self.pods)
         self.reconcile_each(self.jobs)
         self.reconcile_owner(self.pods, "Job")
+        self.pods.add_handler(on_add=self._pod_seen, on_update=lambda _, new: self._pod_seen(new))
+        self.jobs.add_handler(on_delete=self._job_gone, on_update=self._job_changed)
 
     async def reconcile(self, key: str) -> float | None:
+        if key.startswith(ORPHAN):
+            await self._release_orphan(key.removeprefix(ORPHAN))
+            return None
         if not self.statuses.satisfied(key):
             return LOOK_AGAIN_S
         job = named(self.jobs, key)
         if job is None:
             self.expectations.forget(key)
-            await self._release_orphans(key)
             return None
         if job["spec"].get("managedBy", MANAGED_BY) != MANAGED_BY:
             return None
@@ -80,7 +85,9 @@ class JobController(Controller):
     async def _owned(self, job: Object) -> list[Object]:
         selector = selectors.from_label_selector(job["spec"].get("selector"))
         candidates = ownership.candidates(self.pods, job)
-        return await ownership.claim(self.client, PODS, JOBS, job, selector, candidates, pods.is_active)
+        return await ownership.claim(
+            self.client, PODS, JOBS, job, selector, candidates, pods.is_active, [FINALIZER]
+        )
 
     async def _write_status(self, key: str, job: Object, wanted: dict[str, Any]) -> None:
         current = job.get("status") or {}
@@ -114,19 +121,42 @@ class JobController(Controller):
             *(self._drop_finalizer(pod) for pod in finished if FINALIZER in meta.finalizers(pod))
         )
 
-    async def _drop_finalizer(self, pod: Object) -> None:
-        patch = {"metadata": {"uid": meta.uid_of(pod), "$deleteFromPrimitiveList/finalizers": [FINALIZER]}}
+    async def _drop_finalizer(self, pod: Object, **expected: str) -> None:
+        expected["uid"] = meta.uid_of(pod)
+        patch = {"metadata": {**expected, "$deleteFromPrimitiveList/finalizers": [FINALIZER]}}
         with missing_is_fine():
             await self.client.patch(PODS, meta.name_of(pod), patch, meta.namespace_of(pod), "strategic")
 
-    async def _release_orphans(self, key: str) -> None:
-        """The job is gone: its pods must not be held by a finalizer that nobody serves any more."""
-        namespace, name = meta.split_key(key)
-        await self._release(
-            pod
-            for pod in self.pods.list(namespace)
-            if (owner := meta.controller_of(pod)) and owner["kind"] == "Job" and owner["name"] == name
-        )
+    # Pods that no job will count must not be held by a finalizer that nobody serves any more.
+
+    def _pod_seen(self, pod: Object) -> None:
+        if self._is_orphan(pod):
+            self.queue.add(ORPHAN + meta.key_of(pod))
+
+    def _job_changed(self, old: Object, new: Object) -> None:
+        if meta.uid_of(old) != meta.uid_of(new):  # deleted and made anew between two lists
+            self._job_gone(old)
+
+    def _job_gone(self, job: Object) -> None:
+        for pod in ownership.children(self.pods, job):
+            self._pod_seen(pod)
+
+    def _is_orphan(self, pod: Object) -> bool:
+        """Tell whether the pod has the finalizer, and no controller or a job that is gone."""
+        if FINALIZER not in meta.finalizers(pod):
+            return False
+        owner = meta.controller_of(pod)
+        if owner is None:
+            return True
+        job = self.jobs.get(meta.namespace_of(pod), owner["name"])
+        is_of_job = (owner.get("apiVersion"), owner["kind"]) == ("batch/v1", "Job")
+        return is_of_job and (job is None or meta.uid_of(job) != owner["uid"])
+
+    async def _release_orphan(self, key: str) -> None:
+        """Name the version that was seen: a job may have adopted the pod since."""
+        pod = named(self.pods, key)
+        if pod is not None and self._is_orphan(pod):
+            await self._drop_finalizer(pod, resourceVersion=meta.resource_version_of(pod))
 
 
 def pod_for(job: Object, index: int | None, owned: Sequence[Object] = ()) -> Object:

@@ -16,7 +16,19 @@ VOLUME_FINALIZER = "kubernetes.io/pv-protection"
 
 def uses(pod: Object, claim: Object) -> bool:
     """A pod that no node has yet does not count: no node starts one whose claim is being deleted."""
-    return bool(pod["spec"].get("nodeName")) and meta.key_of(claim) in claim_keys(pod)
+    if not pod["spec"].get("nodeName") or meta.key_of(claim) not in claim_keys(pod):
+        return False
+    if any(
+        meta.nested(volume, "persistentVolumeClaim", "claimName") == meta.name_of(claim)
+        for volume in pod["spec"]["volumes"]
+    ):
+        return True
+    # The claim of an ephemeral volume: a pod that is deleted in the foreground waits for it in turn.
+    return meta.is_controlled_by(claim, pod) and not _is_shut_down(pod)
+
+
+def _is_shut_down(pod: Object) -> bool:
+    return meta.is_deleting(pod) and meta.metadata(pod).get("deletionGracePeriodSeconds") == 0
 
 
 class ClaimProtectionController(Controller):
@@ -29,7 +41,7 @@ class ClaimProtectionController(Controller):
         self.pods = self.informer(PODS)
         self.pods.add_index(BY_CLAIM, claim_keys)
         self.reconcile_each(self.claims)
-        self.pods.add_handler(on_delete=self._pod_gone)
+        self.pods.add_handler(on_update=self._pod_changed, on_delete=self._pod_gone)
 
     async def reconcile(self, key: str) -> float | None:
         claim = named(self.claims, key)
@@ -49,6 +61,10 @@ class ClaimProtectionController(Controller):
             return True
         listed = await self.client.list(PODS, meta.namespace_of(claim))
         return any(uses(pod, claim) for pod in listed.items)
+
+    def _pod_changed(self, _: Object, pod: Object) -> None:
+        if _is_shut_down(pod):
+            self._pod_gone(pod)
 
     def _pod_gone(self, pod: Object) -> None:
         for key in claim_keys(pod):
