@@ -255,7 +255,8 @@ class DeploymentController(Controller):
             await self.client.update(DEPLOYMENTS, {**deployment, "status": wanted}, "status")
 
     async def _copy_revision(self, rollout: Rollout) -> None:
-        """The deployment carries the revision of its new set, as `kubectl rollout` reads it."""
+        """The deployment carries the revision of its new set, as `kubectl rollout` reads it. Written through the
+        status, the annotation does not raise the generation."""
         if rollout.new is None:
             return
         current = meta.annotations(rollout.new).get(revision.REVISION)
@@ -263,7 +264,7 @@ class DeploymentController(Controller):
         if current and meta.annotations(deployment).get(revision.REVISION) != current:
             annotations = {**meta.annotations(deployment), revision.REVISION: current}
             changed = {**deployment, "metadata": {**deployment["metadata"], "annotations": annotations}}
-            rollout.deployment = await self.client.update(DEPLOYMENTS, changed)
+            rollout.deployment = await self.client.update(DEPLOYMENTS, changed, "status")
 
     async def _clean_up(self, rollout: Rollout) -> None:
         for each in revision.to_clean_up(rollout.deployment, rollout.old):
