@@ -44,7 +44,7 @@ async def _main(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
     except (CertsError, OSError, ValueError) as error:
         raise FatalError(str(error)) from error
     may_mount = bool(args.disk_directory) and mounts.separate()
-    async with Client(config, user_agent=f"balsa-{COMPONENT}") as client:
+    async with Client(config, user_agent=COMPONENT) as client:
         wanted = _wanted(args, client, may_mount)
         await serve(
             args,

@@ -32,7 +32,7 @@ class Controller(ABC):
     def __init__(self, context: Context) -> None:
         self.context = context
         client = context.client_for(self.account)
-        self.client = client.named(f"{client.user_agent}/{self.name}", f"{self.name}-controller")
+        self.client = client.named(f"{client.user_agent}/{self.name}")  # manages fields as the program
         self.record = context.recorder(self.client, self.source or f"{self.name}-controller")
         self.queue: WorkQueue[str] = WorkQueue(context.client.clock, max_delay_s=RETRY_LIMIT_S)
         self.informers: list[Informer] = []

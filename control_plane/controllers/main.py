@@ -175,7 +175,7 @@ async def _main(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
         wanted = registry.enabled(args.controllers)
     except (CertsError, OSError, ValueError) as error:
         raise FatalError(str(error)) from error
-    async with Client(config, user_agent="balsa-controller-manager") as client:
+    async with Client(config, user_agent="kube-controller-manager") as client:
         bare = HttpTransport(config.server, replace(config, cert_data=b"").ssl_context(), TokenSource())
         shown = bare if args.use_service_account_credentials else None
         try:

@@ -46,7 +46,7 @@ class ServiceAccountTokenController(Controller):
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)
-        self.client = context.client.named("balsa-controller-manager/tokens-controller", "tokens-controller")
+        self.client = context.client.named(f"{context.client.user_agent}/tokens-controller")
         self.key = context.options.service_account_key
         self.accounts = self.informer(SERVICE_ACCOUNTS)
         self.secrets = context.informers.informer(SECRETS, field_selector=f"type={TOKEN_TYPE}")

@@ -32,7 +32,7 @@ from store.component import health, process
 from store.component.flags import Parser
 from store.component.process import FatalError, Lifecycle
 
-USER_AGENT = "balsa-scheduler"
+USER_AGENT = "kube-scheduler"
 LEASE_NAME = "kube-scheduler"
 DEFAULT_PORT = 10259
 

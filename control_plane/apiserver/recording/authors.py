@@ -21,7 +21,7 @@ SELF = ("system:apiserver", "", "kube-apiserver")
 MAX_AGENT_CHARS = 64
 LEASES = b"/registry/leases/"
 
-# kubectl/v1.32.4 (linux/amd64) kubernetes/…    balsa-controller-manager/replicaset
+# kubectl/v1.32.4 (linux/amd64) kubernetes/…    kube-controller-manager/replicaset
 _VERSION = re.compile(r"/v?\d.*|[ (].*")
 
 WORKING: ContextVar[tuple[Request, RequestInfo, UserInfo] | None] = ContextVar("working", default=None)
