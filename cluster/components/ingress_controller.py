@@ -36,6 +36,8 @@ def _flags(place: Place) -> tuple[str, ...]:
         f"--client-ca-file={pki}/ca.crt",
         f"--cluster-signing-cert-file={pki}/ca.crt",
         f"--cluster-signing-key-file={pki}/ca.key",
+        f"--cluster-ranges={place.spec.cluster_cidrs()},{place.spec.service_cidrs()}",
+        *(flag for flag in place.spec.flags.get("node", ()) if flag.startswith("--egress=")),
         *place.egress,
     )
 

@@ -26,9 +26,9 @@ class Point(NamedTuple):
 
 
 def written(points: Iterable[Point]) -> list[Object]:
-    """`status.loadBalancer.ingress`."""
+    """Build `status.loadBalancer.ingress`. The cluster's own address comes first, since pods reach it too."""
     by_address: dict[str, list[Object]] = {}
-    for each in sorted(points):
+    for each in sorted(points, key=lambda each: (each.address == LOCALHOST, each)):
         port: Object = {"port": each.port, "protocol": "TCP"}
         if each.at != each.port:
             port["error"] = load_balancers.elsewhere(each.at)
@@ -52,6 +52,7 @@ def shown(ingress: Object) -> list[str]:
         each.address: each.at for each in read(ingress) if each.port == HTTP and each.at != each.port
     }
     points = {str(each.get("ip") or each.get("hostname") or "") for each in load_balancers.ingress(ingress)}
+    points -= elsewhere.keys() - {LOCALHOST}  # to a person it offers nothing that LOCALHOST does not
     return sorted(f"{each}:{elsewhere[each]}" if each in elsewhere else each for each in points if each)
 
 

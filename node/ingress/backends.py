@@ -4,11 +4,13 @@ service proxy."""
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterable
 from typing import Any
 
 from control_plane.client.gvr import ENDPOINT_SLICES, SERVICES
 from control_plane.client.informer import Informer, InformerFactory
+from node.dns.names import CLUSTER_DOMAIN
 from node.ingress.routes import Destination
 from node.proxy.balancer import Balancer
 from node.proxy.rules import DEFAULT_AFFINITY_TIMEOUT_S, SERVICE_NAME_LABEL, Backend, Rule
@@ -16,6 +18,7 @@ from node.proxy.rules import DEFAULT_AFFINITY_TIMEOUT_S, SERVICE_NAME_LABEL, Bac
 BY_SERVICE = "service"
 MAX_SERVICES = 10_000  # that are remembered
 HTTP2 = ("kubernetes.io/h2c", "h2c", "grpc")  # values of appProtocol
+_OF_SERVICE = re.compile(rf"([^.]+)\.([^.]+)\.svc(?:\.{re.escape(CLUSTER_DOMAIN)})?")
 
 Object = dict[str, Any]
 Admits = Callable[[str, Backend], bool]
@@ -29,6 +32,7 @@ class Backends:
         self._slices: Informer = informers.informer(ENDPOINT_SLICES)
         self._slices.add_index(BY_SERVICE, _service_of)
         self._balancers: dict[str, dict[int | str, Balancer]] = {}  # by service and port
+        self._aliases: dict[str, set[str]] = {}  # by service: the ExternalName services that name it
         self._services.add_handler(self._changed, lambda _, new: self._changed(new), self._changed)
         self._slices.add_handler(self._slice_changed, self._slice_moved, self._slice_changed)
 
@@ -42,6 +46,7 @@ class Backends:
         if of_service is None:
             if len(self._balancers) >= MAX_SERVICES:
                 self._balancers.clear()
+                self._aliases.clear()
             of_service = self._balancers[service] = {}
         found = of_service.get(destination.port)
         if found is None:
@@ -50,12 +55,19 @@ class Backends:
         return found
 
     def _renew(self, service: str) -> None:
-        for port, balancer in self._balancers.get(service, {}).items():
-            balancer.update(self._rule(service, port))
+        for each in (service, *self._aliases.pop(service, ())):
+            for port, balancer in self._balancers.get(each, {}).items():
+                balancer.update(self._rule(each, port))
 
     def _rule(self, service: str, port: int | str) -> Rule:
-        slices = self._slices.by_index(BY_SERVICE, service)
-        return rule_of(self._services.get(*service.split("/")), slices, port)
+        found = self._services.get(*service.split("/"))
+        if found is not None and (external := external_backend(found, port)) is not None:
+            if not (alias := _OF_SERVICE.fullmatch(external.address)):
+                return Rule(service, (external,))
+            target, port = f"{alias[2]}/{alias[1]}", external.port
+            self._aliases.setdefault(target, set()).add(service)
+            service, found = target, self._services.get(alias[2], alias[1])
+        return rule_of(found, self._slices.by_index(BY_SERVICE, service), port)
 
     def _changed(self, service: Object) -> None:
         self._renew(f"{service['metadata']['namespace']}/{service['metadata']['name']}")
@@ -73,6 +85,15 @@ def port_of(service: Object, port: int | str) -> Object | None:
     """The service's port of this number or name."""
     key = "port" if isinstance(port, int) else "name"
     return next((each for each in service["spec"].get("ports") or () if each.get(key) == port), None)
+
+
+def external_backend(service: Object, port: int | str) -> Backend | None:
+    """Return the name and port behind an ExternalName service, which need not list a port that has a number."""
+    if service["spec"].get("type") != "ExternalName":
+        return None
+    listed = port_of(service, port) or {}
+    numbers = [each for each in (listed.get("targetPort"), listed.get("port"), port) if isinstance(each, int)]
+    return Backend(service["spec"]["externalName"].removesuffix("."), numbers[0]) if numbers else None
 
 
 def speaks_http2(port: Object) -> bool:

@@ -147,7 +147,6 @@ class IngressController:
             Point(place.address, port, place.port)
             for port in (HTTP, HTTPS)
             for place in self._doors.places(port)
-            if place.address == ingress_status.LOCALHOST or place.port == port
         ]
         status = ingress_status.written(points)
         told = {}

@@ -3,7 +3,7 @@
 Browsers take every name under `.localhost` for 127.0.0.1, so HTTP and HTTPS have a port there, which is the
 cluster's own. Besides, all ports are at an address of the cluster in 127.0.0.0/8, under their own numbers where
 this machine gives them away (ports below 1024 are root's on most), and STEP further up otherwise. What is refused
-is tried again every RETRY_S.
+is tried again every RETRY_S. Pods reach that address too, always under the ports' own numbers.
 """
 
 from __future__ import annotations
@@ -15,7 +15,9 @@ from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 
+from node.ingress.inside import Inside
 from node.ingress.proxy.client_side import Entrance, Proxy
+from node.network.errors import NetworkError
 from node.network.namespaces import LISTEN_BACKLOG, bound_socket
 from store.component import logs
 
@@ -34,13 +36,20 @@ class Place:
 
 class Doors:
     def __init__(
-        self, proxy: Proxy, context: Callable[[], ssl.SSLContext], address: str, fixed: Mapping[int, int]
+        self,
+        proxy: Proxy,
+        context: Callable[[], ssl.SSLContext],
+        address: str,
+        fixed: Mapping[int, int],
+        inside: Inside | None = None,
     ) -> None:
         """`address`: the cluster's own; empty: none. `fixed`: by port of routes, the one at LOCALHOST."""
         self._proxy = proxy
         self._context = context
         self.address = address
         self._fixed = fixed
+        self._inside = inside
+        self._for_pods: dict[int, asyncio.Server] = {}
         self._wanted: dict[int, str] = {}
         self._open: dict[int, dict[str, tuple[Place, asyncio.Server]]] = {}  # by port of routes, and address
         self._numbers: dict[str, dict[int, int]] = defaultdict(dict)  # by address: where it has which port
@@ -62,6 +71,8 @@ class Doors:
             for port in [each for each in self._open if each not in self._wanted]:
                 for _, server in self._open.pop(port).values():
                     server.close()
+                if port in self._for_pods:
+                    self._for_pods.pop(port).close()
             for port, scheme in self._wanted.items():
                 await self._open_port(port, scheme)
             return before != {port: self.places(port) for port in self._open}
@@ -72,6 +83,8 @@ class Doors:
             for _, server in places.values():
                 server.close()
         self._open.clear()
+        while self._for_pods:
+            self._for_pods.popitem()[1].close()
 
     async def _open_port(self, port: int, scheme: str) -> None:
         places = self._open.setdefault(port, {})
@@ -79,6 +92,7 @@ class Doors:
             await self._serve(places, port, scheme, LOCALHOST, [self._fixed[port]])
         if not self.address:
             return
+        await self._open_for_pods(port, scheme)
         there = places.get(self.address)
         if there is not None and there[0].port == port:
             return
@@ -101,16 +115,29 @@ class Doors:
             except OSError as error:
                 log.debug("port refused", address=address, port=number, error=error.strerror)
                 continue
-            entrance = Entrance(scheme, number, port, numbers_there)
-            server = await asyncio.get_running_loop().create_server(
-                self._proxy.accept(entrance),
-                sock=listening,
-                backlog=LISTEN_BACKLOG,
-                ssl=self._context() if scheme == "https" else None,
-            )
+            server = await self._accept(listening, Entrance(scheme, number, port, numbers_there))
             before = places.get(address)
             places[address], numbers_there[port] = (Place(address, number), server), number
             if before is not None:
                 before[1].close()
             log.info("listening", address=address, port=number, for_port=port)
             return
+
+    async def _open_for_pods(self, port: int, scheme: str) -> None:
+        if self._inside is None or port in self._for_pods:
+            return
+        try:
+            listening = await self._inside.listen(self.address, port)
+        except (OSError, NetworkError) as error:
+            log.warning("pods cannot reach this port", port=port, error=str(error))
+            return
+        if listening is not None:
+            self._for_pods[port] = await self._accept(listening, Entrance(scheme, port, port))
+
+    async def _accept(self, listening: socket.socket, entrance: Entrance) -> asyncio.Server:
+        return await asyncio.get_running_loop().create_server(
+            self._proxy.accept(entrance),
+            sock=listening,
+            backlog=LISTEN_BACKLOG,
+            ssl=self._context() if entrance.scheme == "https" else None,
+        )

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
 from typing import Any
 
-from node.ingress.backends import port_of, speaks_http2
+from node.ingress.backends import external_backend, port_of, speaks_http2
 from node.ingress.routes import Destination, Kind, Refusal, Route
 
 Object = dict[str, Any]
@@ -98,10 +98,7 @@ class _Reader:
         found = self.service(self.namespace, name)
         if found is None:
             return self._problem(503, "ServiceNotFound", f"there is no service {self.namespace}/{name}")
-        if found["spec"].get("type") == "ExternalName":
-            text = f"service {name} is of type ExternalName, which has no endpoints to send to"
-            return self._problem(503, "UnsupportedBackend", text)
-        if port_of(found, port) is None:
+        if port_of(found, port) is None and external_backend(found, port) is None:
             known = ", ".join(_shown(each) for each in found["spec"].get("ports") or ()) or "none"
             text = f"service {name} has no port {port}; it has {known}"
             return self._problem(503, "ServicePortNotFound", text)

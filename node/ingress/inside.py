@@ -8,8 +8,12 @@ from __future__ import annotations
 
 import asyncio
 import socket
+from ipaddress import IPv4Network
 
-from node.network.namespaces import Visitor, unbound_socket
+from node.network import balancer_routes
+from node.network.links import FABRIC_BRIDGE
+from node.network.namespaces import Visitor, bound_socket, unbound_socket
+from node.network.rtnetlink import Rtnetlink
 
 STOCK = 16  # sockets that are made in one visit
 
@@ -33,6 +37,12 @@ class Inside:
             raise
         return made
 
+    async def listen(self, address: str, port: int) -> socket.socket | None:
+        """Bind a loopback address that nodes route here; None where pods share this machine's. Raises OSError."""
+        if not self._path:
+            return None
+        return await self._visitor.run_in(self._path, lambda: _bound_for_pods(address, port))
+
     def close(self) -> None:
         for stock in self._stock.values():
             for each in stock:
@@ -51,3 +61,9 @@ class Inside:
 
 def _some(address: str) -> list[socket.socket]:
     return [unbound_socket(address, socket.SOCK_STREAM) for _ in range(STOCK)]
+
+
+def _bound_for_pods(address: str, port: int) -> socket.socket:
+    with Rtnetlink() as ip:
+        balancer_routes.set_up_node(ip, FABRIC_BRIDGE, IPv4Network(address))
+    return bound_socket(address, port, socket.SOCK_STREAM)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import asyncio
+from ipaddress import ip_network
 from pathlib import Path
 
 from certs.errors import CertsError
@@ -11,6 +12,7 @@ from certs.kubeconfig import KubeConfig
 from control_plane.client.client import Client
 from control_plane.client.renewal import keep_renewed
 from node.ingress.server import IngressServer, Settings
+from node.network.egress.policy import Egress
 from store.component import process
 from store.component.flags import Parser
 from store.component.process import FatalError, Lifecycle
@@ -50,6 +52,14 @@ def parser() -> Parser:
         metavar="PATH",
         help="network namespace from which pods are reached; without it, that of this machine",
     )
+    add(
+        "--cluster-ranges",
+        type=lambda text: tuple(map(ip_network, text.split(","))),
+        default=(),
+        metavar="CIDRS",
+        help="ranges of pods and services; backends elsewhere are reached from this machine",
+    )
+    add("--egress", type=Egress, choices=list(Egress), default=Egress.ON, help="as the flag of a node")
     add_serving_flags(parser, DEFAULT_PORT)
     return parser
 
@@ -60,7 +70,13 @@ async def _main(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
     except (CertsError, OSError, ValueError) as error:
         raise FatalError(str(error)) from error
     settings = Settings(
-        args.http_port, args.https_port, args.address, _authority(args), args.egress_network_namespace
+        args.http_port,
+        args.https_port,
+        args.address,
+        _authority(args),
+        args.egress_network_namespace,
+        args.egress,
+        args.cluster_ranges,
     )
     async with Client(config, user_agent=f"balsa-{COMPONENT}", field_manager=COMPONENT) as client:
         server = IngressServer(client, settings)

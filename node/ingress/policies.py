@@ -9,6 +9,8 @@ from typing import TYPE_CHECKING, Any
 
 from control_plane.client.gvr import NAMESPACES, NETWORK_POLICIES, PODS
 from control_plane.client.informer import Informer, InformerFactory
+from node.ingress.outside import is_address
+from node.network.addresses import HOST_ADDRESS
 from node.proxy.rules import Backend
 from store.component import logs
 
@@ -36,7 +38,10 @@ class Policies:
 
     def admits(self, client: str, backend: Backend) -> bool:
         table = self._tables.get(6 if ":" in backend.address else 4)
-        return table is None or table.admits(client, backend.address, "TCP", backend.port)
+        if table is None:
+            return True
+        server = backend.address if is_address(backend.address) else HOST_ADDRESS  # a name is outside
+        return table.admits(client, server, "TCP", backend.port)
 
     async def wait_synced(self) -> None:
         """What is forbidden already is so from the first request on."""

@@ -2,13 +2,27 @@
 
 from __future__ import annotations
 
+import math
+import string
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
+from urllib.parse import quote
 
 from node.ingress.proxy.client_side import Answer, Entrance
 from node.ingress.proxy.exchange import Forward
 from node.ingress.proxy.message import Request
-from node.ingress.routes import Asked, Destination, HeaderChanges, NewPath, Redirect, Route, Table, path_of
+from node.ingress.routes import (
+    NO_CHANGES,
+    Asked,
+    Destination,
+    HeaderChanges,
+    NewPath,
+    Redirect,
+    Route,
+    Table,
+    after_prefix,
+    path_of,
+)
 from node.proxy.balancer import Balancer
 
 ANSWER_TIMEOUT_S = 300.0
@@ -32,16 +46,20 @@ class Router:
         table = self.tables.get(entrance.listener)
         route = table.find(asked) if table is not None else None
         if route is None:
-            return Answer(404, f"no rule routes {entrance.scheme}://{request.host}{asked.path} to a service")
+            return Answer(
+                404, f"no rule routes {entrance.scheme}://{request.host}{_printable(path)} to a service"
+            )
         if route.refusal is not None:
             return Answer(*route.refusal)
         if route.redirect is not None:
-            return _redirected(route, route.redirect, asked, entrance)
+            return _redirected(route, route.redirect, request, entrance)
         destination = _chosen(route.destinations, self._chance)
         if destination is None:
             return Answer(500, f"{route.about} has no backend for this request")
         if destination.refusal is not None:
             return Answer(*destination.refusal)
+        if destination.redirect is not None:
+            return _redirected(route, destination.redirect, request, entrance)
         return self._forward(request, route, destination, path, told)
 
     def has_host(self, name: str) -> bool:
@@ -51,19 +69,21 @@ class Router:
     def _forward(
         self, request: Request, route: Route, destination: Destination, path: str, told: bytes
     ) -> Forward:
-        changes, lines = route.changes, request.lines
-        authority, target = request.authority, request.target
-        if changes.host:
-            authority = changes.host.encode()
-        if changes.path is not None:
-            new = renamed(path, route, changes.path).encode("utf-8", "surrogateescape")
-            target = new + target[len(target.partition(b"?")[0]) :]
-        if changes.request:
-            lines = changed(lines, changes.request)
-        answer_changes = [changes.response] if changes.response else []
-        if destination.changes is not None:
-            lines = changed(lines, destination.changes.request)
-            answer_changes.append(destination.changes.response)
+        authority, target, lines = request.authority, request.target, request.lines
+        answer_changes: list[HeaderChanges] = []
+        mirrors: tuple[Destination, ...] = ()
+        for changes in (route.changes, destination.changes):
+            if changes is None or changes is NO_CHANGES:
+                continue
+            if changes.host:
+                authority = changes.host.encode()
+            if changes.path is not None:
+                target = _with_path(request.target, renamed(path, route, changes.path))
+            if changes.request:
+                lines = changed(lines, changes.request)
+            if changes.response:
+                answer_changes.append(changes.response)
+            mirrors += changes.mirrors
         head = b"%b %b HTTP/1.1\r\nHost: %b\r\n%bX-Forwarded-Host: %b\r\n" % (
             request.method, target, authority, told, request.authority,
         )  # fmt: skip
@@ -77,15 +97,16 @@ class Router:
             route.timeout_s or ANSWER_TIMEOUT_S,
             f"service {destination.namespace}/{destination.name}",
             partial(_all_changed, answer_changes) if answer_changes else None,
-            self._copies(changes.mirrors, head) if changes.mirrors and not request.upgrade else (),
+            self._copies(mirrors, head) if mirrors and not request.upgrade else (),
             destination.http2,
+            route.timeout_s if route.timeout_s < math.inf else 0.0,
         )
 
     def _copies(self, mirrors: Sequence[Destination], head: bytes) -> tuple[Forward, ...]:
         return tuple(
             Forward(self._balancer(each), head, ANSWER_TIMEOUT_S, f"service {each.namespace}/{each.name}")
             for each in mirrors
-            if each.refusal is None
+            if each.refusal is None and self._chance() < each.share
         )
 
 
@@ -124,18 +145,29 @@ def renamed(path: str, route: Route, new: NewPath) -> str:
     """A prefix ends between two elements: /old/a becomes /new/a, and /old becomes /new."""
     if not new.of_prefix:
         return new.text
-    return new.text.rstrip("/") + path[len(route.path.rstrip("/")) :] or "/"
+    return new.text.rstrip("/") + after_prefix(path, route.path) or "/"
 
 
-def _redirected(route: Route, redirect: Redirect, asked: Asked, entrance: Entrance) -> Answer:
-    """Its port is one that routes name, which this machine may have elsewhere."""
+def _with_path(target: bytes, path: str) -> bytes:
+    _, mark, query = target.partition(b"?")
+    return path.encode("utf-8", "surrogateescape") + mark + query
+
+
+def _redirected(route: Route, redirect: Redirect, request: Request, entrance: Entrance) -> Answer:
+    """Answer with the path as it was sent, and with the port at which this machine serves the one that is meant."""
     scheme = redirect.scheme or entrance.scheme
     listener = redirect.port or (WELL_KNOWN[scheme] if redirect.scheme else entrance.listener)
     port = entrance.at(listener)
-    authority = redirect.host or asked.host
+    authority = redirect.host or request.host
     if port != WELL_KNOWN[scheme]:
         authority = f"{authority}:{port}"
-    path = renamed(asked.path, route, redirect.path) if redirect.path else asked.path
-    query = f"?{asked.query}" if asked.query else ""
-    location = f"{scheme}://{authority}{path}{query}".encode("utf-8", "surrogateescape")
+    target = request.target
+    if redirect.path is not None:
+        path = target.partition(b"?")[0].decode("utf-8", "surrogateescape")
+        target = _with_path(target, renamed(path, route, redirect.path))
+    location = f"{scheme}://{authority}".encode() + target
     return Answer(redirect.status, "", b"Location: " + location + b"\r\n")
+
+
+def _printable(path: str) -> str:
+    return quote(path, safe=string.punctuation, errors="surrogateescape")

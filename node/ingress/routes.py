@@ -11,6 +11,7 @@ Hosts of a table: shop.example.com, *.example.com (one label more), **.example.c
 from __future__ import annotations
 
 import posixpath
+import re
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -20,6 +21,7 @@ from urllib.parse import parse_qsl, unquote
 
 Fits = Callable[[str], Any]  # whether a text matches
 Refusal = tuple[int, str]  # an HTTP status, and why
+_ELEMENT = re.compile(r"(?:/|%2[fF])((?:(?!%2[fF])[^/])*)")
 
 
 class Kind(IntEnum):
@@ -48,6 +50,8 @@ class Destination:
     refusal: Refusal | None = None
     changes: Changes | None = None  # for what goes there, after the route's own
     http2: bool = False  # whether the servers speak it
+    share: float = 1.0  # of the requests that a mirror gets
+    redirect: Redirect | None = None  # instead of going there
 
 
 @dataclass(frozen=True, slots=True)
@@ -112,9 +116,10 @@ class Route:
     changes: Changes = NO_CHANGES
     redirect: Redirect | None = None
     refusal: Refusal | None = None
-    timeout_s: float = 0.0
+    timeout_s: float = 0.0  # for the whole response; 0: only the usual one for its head; infinite: none
     age: tuple[Any, ...] = ()
     last: bool = False  # only for what no other route of this host wants
+    other_hosts: tuple[str, ...] = ()  # of more specific listeners, whose requests it never gets
 
     def order(self) -> tuple[Any, ...]:
         return not self.method, -len(self.headers), -len(self.query), self.age
@@ -180,11 +185,11 @@ class _Host:
             if route.last:
                 self._last.append(route)
             elif route.kind is Kind.EXACT:
-                self._exact[route.path].append(route)
+                self._exact[path_of(route.path)].append(route)
             elif route.kind is Kind.PATTERN:
                 self._patterns.append(route)
             else:
-                self._prefix[route.path.rstrip("/")].append(route)
+                self._prefix[path_of(route.path).rstrip("/")].append(route)
         self._patterns.sort(key=lambda route: -len(route.path))
 
     def find(self, asked: Asked) -> Route | None:
@@ -210,6 +215,8 @@ class _Host:
 def _holds(route: Route, asked: Asked) -> bool:
     if route.method and route.method != asked.method:
         return False
+    if route.other_hosts and any(covers(each, asked.host) for each in route.other_hosts):
+        return False
     for each in route.headers:
         value = asked.header(each.name)
         if value is None or not each.fits(value):
@@ -231,3 +238,24 @@ def path_of(target: str) -> str:
         path = "/" + posixpath.normpath(path).lstrip("/")
         path = path if path == "/" else path + ending
     return path
+
+
+def after_prefix(path: str, prefix: str) -> str:
+    """Return the rest of a path as it was sent, after the elements that `path_of` makes this prefix of."""
+    wanted, depth, end = path_of(prefix).rstrip("/").count("/"), 0, 0
+    for element in _ELEMENT.finditer(path):
+        name = unquote(element[1])
+        if name == "..":
+            depth -= 1
+            if depth < wanted:  # the prefix is still to come, and the rest never leads out of it
+                depth, end = max(depth, 0), element.end()
+        elif name not in ("", "."):
+            depth += 1
+            end = element.end() if depth == wanted else end
+    rest = path[end:]
+    return "/" + rest[3:] if rest.startswith("%") else rest
+
+
+def covers(wide: str, narrow: str) -> bool:
+    """Match a hostname of the Gateway API, where a star stands for any number of labels."""
+    return wide in ("", narrow) or (wide.startswith("*.") and narrow.endswith(wide[1:]))

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import random
 from dataclasses import dataclass
+from ipaddress import ip_network
 from pathlib import Path
 
 from control_plane.api.ingress_status import HTTP, HTTPS
@@ -16,10 +17,15 @@ from node.ingress.certificates import Certificates
 from node.ingress.controller import IngressController
 from node.ingress.doors import Doors
 from node.ingress.inside import Inside
+from node.ingress.outside import Dialer
 from node.ingress.policies import Policies
 from node.ingress.proxy.client_side import Proxy
 from node.ingress.proxy.server_side import Pool
 from node.ingress.router import Router
+from node.network.egress.policy import Egress, Network, Policy
+from node.offline import is_offline
+
+EVERYWHERE = (ip_network("0.0.0.0/0"), ip_network("::/0"))
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,6 +39,8 @@ class Settings:
     address: str = ""
     authority: tuple[Path, Path] | None = None
     namespace: str = ""
+    egress: Egress = Egress.ON
+    ranges: tuple[Network, ...] = ()  # of pods and services; none: every backend is inside the cluster
 
 
 class IngressServer:
@@ -43,10 +51,11 @@ class IngressServer:
         self._policies = Policies(self._informers, lambda: self._proxy.end_forbidden())
         backends = Backends(self._informers, asyncio.get_running_loop().time, self._policies.admits)
         router = Router(backends.balancer, random.random)
-        self._proxy = Proxy(router.decide, Pool(self._inside.dial))
+        policy = Policy(settings.egress, settings.ranges or EVERYWHERE, offline=is_offline())
+        self._proxy = Proxy(router.decide, Pool(Dialer(self._inside, policy, offline=is_offline()).dial))
         certificates = Certificates(settings.authority, router.has_host)
         fixed = {HTTP: settings.http_port, HTTPS: settings.https_port}
-        self._doors = Doors(self._proxy, certificates.context, settings.address, fixed)
+        self._doors = Doors(self._proxy, certificates.context, settings.address, fixed, self._inside)
         self.controller = IngressController(
             client, self._informers, backends, router, certificates, self._doors, self._recorder
         )

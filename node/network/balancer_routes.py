@@ -36,6 +36,12 @@ def set_up_node(ip: Rtnetlink, pods: str, balancers: IPv4Network) -> None:
     _guard_loopback(ip, pods)
 
 
+def route_to_ingress(ip: Rtnetlink, uplink: str, gateway: str, address: str, balancers: IPv4Network) -> None:
+    """In a node: send on the last address, at which the ingress controller listens in the cluster's network."""
+    _guard_loopback(ip, uplink)
+    ip.route_via(f"{balancers[-1]}/32", gateway, source=address, table=TABLE_LOCAL)
+
+
 def _guard_loopback(ip: Rtnetlink, interface: str) -> None:
     """Nothing is open at any time: the interface is told last."""
     ip.add_rule(OTHERS, None, to=LOOPBACK, interface=interface)

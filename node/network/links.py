@@ -94,6 +94,7 @@ def set_up_node(
         _bridge(ip, POD_BRIDGE, ipaddress.IPv4Interface(f"{pods[1]}/{pods.prefixlen}"))
         if balancers is not None:
             balancer_routes.set_up_node(ip, POD_BRIDGE, balancers)
+            balancer_routes.route_to_ingress(ip, UPLINK, gateway, str(address.ip), balancers)
     sysctl("net/ipv4/ip_forward", "1")
 
 

@@ -47,6 +47,19 @@ def test_a_service_in_the_browser(cluster: Cluster, newest: Kubectl, tmp_path: P
     authority.write_bytes(base64.b64decode(config["clusters"][0]["cluster"]["certificate-authority-data"]))
     assert "Directory listing" in fetch("--cacert", str(authority), f"https://shop.localhost:{number}/")
 
+    if cluster.status()["network"] == "netns":
+        from_a_pod = ("exec", "deployment/web", "--", "curl", "-sS", "-m5", "-HHost: shop.localhost")
+        assert "Directory listing" in newest(*from_a_pod, secure[0]["ip"])
+    newest(
+        "create",
+        "service",
+        "externalname",
+        "alias",
+        f"--external-name=web.{newest.namespace}.svc.cluster.local",
+    )
+    newest("create", "ingress", "more", "--rule=alias.localhost/*=alias:80")
+    until(lambda: "Directory listing" in fetch(f"http://alias.localhost:{port}/"), "the alias answers")
+
     newest("scale", "deployment", "web", "--replicas=0")
     until(lambda: "has no ready endpoints" in fetch(url), "no pods")
     assert "service/web" in cluster.balsa("why", "ingress/web", "-n", newest.namespace, check=False)

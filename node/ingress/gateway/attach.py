@@ -5,7 +5,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 from certs.ca import KeyPair
@@ -14,7 +14,7 @@ from node.ingress.gateway.conditions import Condition
 from node.ingress.gateway.http_rules import FindService
 from node.ingress.gateway.listeners import FindPair, Listener
 from node.ingress.gateway.references import GATEWAY, GROUP, Grants, Kind
-from node.ingress.routes import Route
+from node.ingress.routes import Route, covers
 
 Object = dict[str, Any]
 
@@ -79,8 +79,19 @@ def _attach(served: Served, world: World, route: Object, kind: Kind) -> Iterator
         for listener, hosts in found if accepted.ok else ():
             listener.attached += 1
             if listener.works:
+                others = _more_specific(listener, of_gateway)
+                routes = [replace(each, other_hosts=others) for each in rules.routes]
                 for host in hosts:
-                    served.routes[listener.port][pattern(host)] += rules.routes
+                    served.routes[listener.port][pattern(host)] += routes
+
+
+def _more_specific(listener: Listener, of_gateway: Iterable[Listener]) -> tuple[str, ...]:
+    """Return the hostnames that the Gateway's other listeners take away from this one (listener isolation)."""
+    return tuple(
+        each.host
+        for each in of_gateway
+        if each.port == listener.port and each.host != listener.host and covers(listener.host, each.host)
+    )
 
 
 def _of_gateway(
@@ -127,14 +138,10 @@ def _common(listener: str, hosts: Sequence[str]) -> Iterator[str]:
     if not hosts:
         yield listener
     for host in hosts:
-        if not listener or _covers(listener, host):
+        if covers(listener, host):
             yield host
-        elif _covers(host, listener):
+        elif covers(host, listener):
             yield listener
-
-
-def _covers(wide: str, narrow: str) -> bool:
-    return wide == narrow or (wide.startswith("*.") and narrow.endswith(wide[1:]))
 
 
 def pattern(host: str) -> str:

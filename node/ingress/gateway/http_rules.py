@@ -3,10 +3,12 @@ is answered with 500, for the share of requests that would have gone there."""
 
 from __future__ import annotations
 
+import math
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any
+from urllib.parse import quote
 
 import re2
 
@@ -14,6 +16,7 @@ from node.ingress.backends import port_of, speaks_http2
 from node.ingress.gateway.conditions import Condition
 from node.ingress.gateway.references import GRPC_ROUTE, SERVICE, Grants, Kind
 from node.ingress.routes import (
+    NO_CHANGES,
     Changes,
     Destination,
     Fits,
@@ -28,6 +31,7 @@ from store.component import durations
 
 PATH_KINDS = {"Exact": PathKind.EXACT, "PathPrefix": PathKind.PREFIX, "RegularExpression": PathKind.PATTERN}
 EVERYTHING: Mapping[str, Any] = {}
+_CONTROL = re.compile(r"[\x00-\x08\x0a-\x1f\x7f]")
 _OWN_HEADERS = frozenset(("connection", "content-length", "transfer-encoding", "upgrade", "host"))
 
 Object = dict[str, Any]
@@ -62,6 +66,12 @@ class _Reader:
         self.found = Rules()
 
     def read(self, rule: Object, number: int) -> None:
+        try:
+            self._read(rule, number)
+        except ValueError as error:
+            self._refuse(str(error))
+
+    def _read(self, rule: Object, number: int) -> None:
         changes, redirect = self._filters(rule.get("filters") or ())
         made = Route(
             self._about,
@@ -104,10 +114,8 @@ class _Reader:
         kind = Kind(reference.get("group") or "", reference.get("kind") or "Service")
         namespace, name = reference.get("namespace") or self._namespace, reference["name"]
         port, weight = reference.get("port") or 0, reference.get("weight", 1)
-        changes, _ = self._filters(reference.get("filters") or ())
-        made = Destination(
-            namespace, name, port, weight, changes=changes if reference.get("filters") else None
-        )
+        changes, redirect = self._filters(reference.get("filters") or ())
+        made = Destination(namespace, name, port, weight, changes=changes, redirect=redirect)
         if kind != SERVICE:
             return self._unresolved(made, "InvalidKind", f"{kind.kind} {name} is no Service")
         if not self._grants.permit(self._kind, self._namespace, SERVICE, namespace, name):
@@ -116,6 +124,8 @@ class _Reader:
         service = self._service(namespace, name)
         if service is None:
             return self._unresolved(made, "BackendNotFound", f"there is no service {namespace}/{name}")
+        if service["spec"].get("type") == "ExternalName":  # as the API advises, for CVE-2021-25740
+            return self._unresolved(made, "InvalidKind", f"service {name} is of type ExternalName")
         if (found := port_of(service, port)) is None:
             return self._unresolved(made, "BackendNotFound", f"service {namespace}/{name} has no port {port}")
         return replace(made, http2=self._kind == GRPC_ROUTE or speaks_http2(found))
@@ -127,7 +137,7 @@ class _Reader:
     # ---- what is changed on the way
 
     def _filters(self, filters: Iterable[Object]) -> tuple[Changes, Redirect | None]:
-        changes, redirect = Changes(), None
+        changes, redirect = NO_CHANGES, None
         for each in filters:
             match each["type"]:
                 case "RequestHeaderModifier":
@@ -137,12 +147,15 @@ class _Reader:
                 case "URLRewrite":
                     wanted = each["urlRewrite"]
                     changes = replace(
-                        changes, host=wanted.get("hostname") or "", path=_new_path(wanted.get("path"))
+                        changes,
+                        host=_one_line(wanted.get("hostname") or changes.host),
+                        path=_new_path(wanted.get("path")),
                     )
                 case "RequestRedirect":
                     redirect = _redirect(each["requestRedirect"])
                 case "RequestMirror":
                     mirror = self._destination(each["requestMirror"]["backendRef"])
+                    mirror = replace(mirror, share=_share(each["requestMirror"]))
                     changes = replace(changes, mirrors=(*changes.mirrors, mirror))
                 case other:
                     self._refuse(f"the filter {other} is not supported")
@@ -181,7 +194,7 @@ def _with_headers(changes: Changes, wanted: Object) -> Changes:
     host = next(
         (each["value"] for each in wanted.get("set") or () if each["name"].lower() == "host"), changes.host
     )
-    return replace(changes, request=_headers(wanted), host=host)
+    return replace(changes, request=_headers(wanted), host=_one_line(host))
 
 
 def _headers(wanted: Object) -> HeaderChanges:
@@ -190,7 +203,7 @@ def _headers(wanted: Object) -> HeaderChanges:
     def pairs(key: str) -> Iterator[tuple[str, str]]:
         for each in wanted.get(key) or ():
             if each["name"].lower() not in _OWN_HEADERS:
-                yield each["name"], each["value"]
+                yield _one_line(each["name"]), _one_line(each["value"])
 
     gone = frozenset(name.lower() for name in wanted.get("remove") or ())
     return HeaderChanges(tuple(pairs("set")), tuple(pairs("add")), gone)
@@ -200,24 +213,40 @@ def _new_path(wanted: Object | None) -> NewPath | None:
     if not wanted:
         return None
     if wanted["type"] == "ReplaceFullPath":
-        return NewPath(wanted.get("replaceFullPath") or "/", of_prefix=False)
-    return NewPath(wanted.get("replacePrefixMatch") or "", of_prefix=True)
+        return NewPath(_escaped(wanted.get("replaceFullPath") or "/"), of_prefix=False)
+    return NewPath(_escaped(wanted.get("replacePrefixMatch") or ""), of_prefix=True)
+
+
+def _one_line(text: str) -> str:
+    """Raise ValueError for what would end a header line; the CRDs let it through."""
+    if _CONTROL.search(text):
+        raise ValueError(f"a header cannot contain control characters, as {text!r} does")
+    return text
+
+
+def _escaped(path: str) -> str:
+    """Escape what a request line cannot hold, and begin with a slash; what is escaped already stays."""
+    return quote(path if path[:1] in ("", "/") else f"/{path}", safe="/%:@!$&'()*+,;=?")
 
 
 def _redirect(wanted: Object) -> Redirect:
     return Redirect(
         wanted.get("statusCode") or 302,
         wanted.get("scheme") or "",
-        wanted.get("hostname") or "",
+        _one_line(wanted.get("hostname") or ""),
         wanted.get("port") or 0,
         _new_path(wanted.get("path")),
     )
 
 
+def _share(mirror: Object) -> float:
+    if (fraction := mirror.get("fraction")) is not None:
+        return float(fraction["numerator"] / (fraction.get("denominator") or 100))
+    return float(mirror.get("percent", 100) / 100)
+
+
 def _timeout_s(timeouts: Object) -> float:
-    """0: the usual one."""
-    text = timeouts.get("request") or timeouts.get("backendRequest") or ""
-    try:
-        return max(0, durations.parse_ns(text)) / 1e9
-    except ValueError:
-        return 0
+    """Return the shorter of the two, since a request has one backend request; see `Route.timeout_s`. Raises
+    ValueError."""
+    given = [timeouts[name] for name in ("request", "backendRequest") if timeouts.get(name)]
+    return min((max(0, durations.parse_ns(each)) / 1e9 or math.inf for each in given), default=0.0)

@@ -103,6 +103,7 @@ class _Call:
         self._over_http1: OverHttp1 | None = None
         self._connecting: asyncio.Task[None] | None = None
         self._waiting: list[tuple[bytes, bool]] = []
+        self._timer: asyncio.TimerHandle | None = None
         self.answered = False
 
     def is_forbidden(self) -> bool:
@@ -129,6 +130,8 @@ class _Call:
         if plan.http2:
             work = self._lead(plan, end)
             self._connecting = asyncio.get_running_loop().create_task(work)
+            if plan.deadline_s:
+                self._timer = asyncio.get_running_loop().call_later(plan.deadline_s, self._expire, plan)
         else:
             self._over_http1 = OverHttp1(
                 self._client.address, self.stream, request, plan, self._client.proxy.pool
@@ -149,7 +152,19 @@ class _Call:
         elif self._server is not None:
             self._server.took(size)
 
+    def stop_timer(self) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+
+    def _expire(self, plan: Forward) -> None:
+        self.reset(ErrorCode.CANCEL)
+        if self.answered:
+            self.stream.reset(ErrorCode.CANCEL)
+        else:
+            self.say(504, f"no answer within {plan.deadline_s:g} s")
+
     def reset(self, code: int) -> None:
+        self.stop_timer()
         if self._connecting is not None:
             self._connecting.cancel()
         if self._over_http1 is not None:
@@ -182,6 +197,7 @@ class _Call:
         self.say(503, f"{plan.about}: {why}")
 
     def say(self, status: int, text: str, lines: bytes = b"") -> None:
+        self.stop_timer()
         body = f"{text}\n".encode()
         headers = [(b":status", b"%d" % status), (b"content-type", b"text/plain; charset=utf-8")]
         headers += [_pair(line) for line in lines.split(b"\r\n") if line]
@@ -202,15 +218,20 @@ class _Answer:
             lines = [name + b": " + value for name, value in headers if not name.startswith(b":")]
             headers = [*status, *map(_pair, plan.answer_lines(lines))]
         self._call.answered = True
+        if end:
+            self._call.stop_timer()
         self._call.stream.send_headers(headers, end)
 
     def data(self, data: bytes, end: bool) -> None:
+        if end:
+            self._call.stop_timer()
         self._call.stream.send_data(data, end)
 
     def sent(self, size: int) -> None:
         self._call.stream.took(size)
 
     def reset(self, code: int) -> None:
+        self._call.stop_timer()
         self._call.stream.reset(code)
 
 

@@ -37,7 +37,7 @@ REPEATABLE = frozenset((b"GET", b"HEAD", b"OPTIONS", b"TRACE"))
 class Forward:
     """Where a request goes. `head`: as the server gets it, but for what says how long the body is. `answer_lines`:
     changes the headers of the answer. `timeout_s`: until its first byte. `mirrors`: where copies go. `http2`:
-    whether the server speaks it, to who does so too."""
+    whether the server speaks it, to who does so too. `deadline_s`: until the last byte of the answer; 0: none."""
 
     balancer: Balancer
     head: bytes
@@ -46,6 +46,7 @@ class Forward:
     answer_lines: AnswerLines | None = None
     mirrors: tuple[Forward, ...] = ()
     http2: bool = False
+    deadline_s: float = 0.0
 
 
 class AnswerLines(Protocol):
@@ -74,7 +75,7 @@ class Client(Protocol):
 class Exchange:
     __slots__ = (
         "_answer", "_answer_body", "_attempts", "_body", "_client", "_connecting", "_early", "_failed", "_plan",
-        "_pool", "_request", "_server", "_waiting", "_why", "is_tunnel",
+        "_pool", "_request", "_server", "_timer", "_waiting", "_why", "is_tunnel",
     )  # fmt: skip
 
     def __init__(self, client: Client, request: Request, plan: Forward, pool: Pool) -> None:
@@ -92,6 +93,7 @@ class Exchange:
         self._early = b""
         self._answer: Response | None = None
         self._answer_body: Body | None = None
+        self._timer: asyncio.TimerHandle | None = None
         self.is_tunnel = False
 
     @property
@@ -118,6 +120,8 @@ class Exchange:
         taken = self._body.feed(data) if data and not self._body.done else 0
         if taken:
             self._waiting.append(data[:taken])
+        if self._plan.deadline_s:
+            self._timer = asyncio.get_running_loop().call_later(self._plan.deadline_s, self._expire)
         self._find_server()
         return data[taken:]
 
@@ -140,6 +144,7 @@ class Exchange:
 
     def cancel(self) -> None:
         """The client is gone."""
+        self._stop_timer()
         if self._connecting is not None:
             self._connecting.cancel()
         server, self._server = self._server, None
@@ -149,6 +154,20 @@ class Exchange:
     def client_is_slow(self, slow: bool) -> None:
         if self._server is not None:
             (self._server.transport.pause_reading if slow else self._server.transport.resume_reading)()
+
+    def _expire(self) -> None:
+        """End an exchange that is still under way at its deadline; a tunnel has had its whole answer."""
+        if self.is_tunnel or (self._server is None and self._connecting is None):
+            return
+        self.cancel()
+        if self._answer is None:
+            self._client.refuse(504, f"no answer within {self._plan.deadline_s:g} s")
+        else:
+            self._client.abort()
+
+    def _stop_timer(self) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
 
     # ---- the way to a server
 
@@ -178,6 +197,7 @@ class Exchange:
         self._send(server)
 
     def _no_server(self) -> None:
+        self._stop_timer()
         if self._why:
             self._client.refuse(502, f"{self._plan.about} does not answer: {self._why}")
         elif self._plan.balancer.rule.backends:
@@ -276,6 +296,7 @@ class Exchange:
             self._done(reusable=not surplus)
 
     def _done(self, reusable: bool) -> None:
+        self._stop_timer()
         server, self._server = self._server, None
         assert self._answer is not None
         if server is not None:

@@ -91,7 +91,7 @@ def test_the_older_ingress_keeps_what_two_want() -> None:
         (backend("none", 80), "503", "there is no service default/none"),
         (backend("api", 80), "503", "service api has no port 80; it has 8080"),
         (backend("web", "https"), "503", "service web has no port https; it has 80 (http), 9090 (metrics)"),
-        (backend("elsewhere", 80), "503", "ExternalName"),
+        (backend("elsewhere", "web"), "503", "service elsewhere has no port web"),
         ({"resource": {"kind": "Bucket", "name": "icons"}}, "501", "Bucket/icons is no Service"),
     ],
     ids=lambda each: str(each) if isinstance(each, str) else "",
@@ -143,3 +143,9 @@ def test_whose_it_is(wanted: str, annotation: str, default: bool, ours: bool) ->
 
 def test_a_new_cluster_has_the_default_class() -> None:
     assert ingress_classes.is_default(ingress_classes.made())
+
+
+def test_an_external_name_is_a_backend_at_any_port() -> None:
+    assert (
+        leads_to(serve(ingress("web", defaultBackend=backend("elsewhere", 81))), "x", "/") == "elsewhere:81"
+    )

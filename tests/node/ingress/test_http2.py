@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator
+from dataclasses import replace
 from typing import Any
 
 import grpc
@@ -14,7 +15,7 @@ import h2.connection
 import h2.events
 import pytest
 
-from node.ingress.routes import Destination, Route
+from node.ingress.routes import Destination, Route, Table
 from node.proxy.rules import Backend
 from store.component import http2_frames as frames
 from tests.node.ingress.rig import Rig, Talker, echo
@@ -151,3 +152,9 @@ async def test_who_breaks_the_rules_is_sent_away(rig: Rig, data: bytes) -> None:
     for kind, _, _, _ in frames.split(received):
         kinds.append(kind)
     assert kinds[-1] == frames.GOAWAY
+
+
+async def test_a_route_s_timeout_ends_a_stream(rig: Rig, channel: grpc.aio.Channel) -> None:
+    rig.router.tables = {80: Table({"": [replace(GRPC, timeout_s=0.2)]})}
+    call = channel.stream_stream("/Shop/Chat")(timeout=20)
+    assert await call.code() == grpc.StatusCode.UNAVAILABLE  # what gRPC makes of a 504

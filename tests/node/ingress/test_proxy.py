@@ -376,3 +376,16 @@ async def test_a_lax_response_is_passed_on_in_strict_form(rig: Rig, answer: byte
     client.send(GET)
     assert (await client.until(b"\r\n")).startswith(b"HTTP/1.1 200 ")
     assert await client.until(b"hi\n") == b"A: b c\r\nContent-Length: 3\r\n\r\nhi\n"
+
+
+@pytest.mark.parametrize("begun", [b"", b"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\npart"])
+async def test_a_route_s_timeout_covers_the_whole_answer(rig: Rig, begun: bytes) -> None:
+    async def server(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        await reader.readuntil(b"\r\n\r\n")
+        writer.write(begun)
+        await reader.read()
+
+    await rig.start(server, route=Route("httproute default/web", timeout_s=0.3))
+    client = await rig.connect()
+    client.send(head_of("GET / HTTP/1.1", "Connection: close"))
+    assert (await client.rest()).endswith((b"no answer within 0.3 s\n", b"\r\n\r\npart")[: 1 + bool(begun)])

@@ -10,7 +10,7 @@ from node.ingress.proxy.client_side import Answer, Entrance
 from node.ingress.proxy.exchange import Forward
 from node.ingress.proxy.message import read_request
 from node.ingress.router import Router, header_of, renamed
-from node.ingress.routes import Destination, NewPath, Redirect, Route, Table
+from node.ingress.routes import Changes, Destination, NewPath, Redirect, Route, Table
 from node.proxy.balancer import Balancer
 from node.proxy.rules import Rule
 
@@ -93,3 +93,44 @@ def test_answers_of_our_own(route: Route, status: int) -> None:
 def test_repeated_headers_are_one_list() -> None:
     assert header_of([b"A: 1", b"B: 2", b"a:3"], "a") == "1,3"
     assert header_of([b"AB: 1"], "a") is None
+
+
+@pytest.mark.parametrize(
+    "target", ["/my%20file.pdf", "/g/a%2Fb", "/what%3F/c%23?", "/x%0D%0AX-Added:%20yes", "//a/./b"]
+)
+def test_a_redirect_keeps_the_path_as_it_was_sent(target: str) -> None:
+    answer = decide(Route("route", redirect=Redirect(scheme="https")), target, LOW)
+    assert answer.lines == f"Location: https://a.com{target}\r\n".encode()
+
+
+@pytest.mark.parametrize(
+    ("prefix", "target", "rest"),
+    [
+        ("/~me", "/%7Eme/a%0D%0Ab", "/a%0D%0Ab"),
+        ("/a%20b", "/a%20b/c", "/c"),
+        ("/a/b", "//a/./b//c/", "//c/"),
+        ("/a", "/x/../a/c", "/c"),
+        ("/a", "/a/../a/c", "/c"),
+        ("/a", "/a/%2e%2e/a/c", "/c"),
+        ("/a", "/a%2Fc%2Fd", "/c%2Fd"),
+        ("/", "/../c", "/c"),
+    ],
+)
+def test_a_prefix_is_replaced_in_any_spelling(prefix: str, target: str, rest: str) -> None:
+    new = NewPath("/new", of_prefix=True)
+    answer = decide(Route("route", prefix, redirect=Redirect(path=new)), target, LOW)
+    assert answer.lines == f"Location: http://a.com/new{rest}\r\n".encode()
+    to_web = Destination("default", "web", 80, changes=Changes(path=new, host="b.com"))
+    head = decide(Route("route", prefix, destinations=(to_web,)), f"{target}?q").head
+    assert head.startswith(f"GET /new{rest}?q HTTP/1.1\r\nHost: b.com\r\n".encode())
+
+
+def test_a_path_that_is_no_text_is_answered() -> None:
+    assert decide(Route("route", "/a"), "/%ff").text == "no rule routes http://a.com/%ff to a service"
+
+
+@pytest.mark.parametrize(("share", "copies"), [(0.0, 0), (0.2, 0), (0.4, 1), (1.0, 1)])
+def test_a_mirror_gets_its_share(share: float, copies: int) -> None:
+    changes = Changes(mirrors=(Destination("default", "copy", 80, share=share),))
+    route = Route("route", destinations=(Destination("default", "web", 80),), changes=changes)
+    assert len(decide(route, chance=0.3).mirrors) == copies

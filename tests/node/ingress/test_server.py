@@ -157,7 +157,7 @@ async def test_from_an_ingress_to_an_answer(world: World) -> None:
     assert world.events()["Serving"] == f"Serving http://shop.localhost:{world.http_port}/"
     found = world.api.get(INGRESSES, "web", "default")
     assert found is not None
-    (at_home, *_) = found["status"]["loadBalancer"]["ingress"]
+    (*_, at_home) = found["status"]["loadBalancer"]["ingress"]
     assert at_home == {
         "ip": "127.0.0.1",
         "ports": [

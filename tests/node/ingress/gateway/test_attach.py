@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from typing import Any
 
 import pytest
@@ -198,3 +199,53 @@ def test_methods_of_grpc() -> None:
     assert leads_to(served, "x/pkg.Shop/Look", method="POST") == "web"
     assert leads_to(served, "x/pkg.Shop/Buy", method="POST") == "api"
     assert leads_to(served, "x/pkg.Other/Buy", method="POST") == ""
+
+
+@pytest.mark.parametrize(
+    ("timeouts", "timeout_s"),
+    [
+        ({}, 0),
+        ({"request": "0s"}, math.inf),
+        ({"request": "10s", "backendRequest": "1s"}, 1),
+        ({"request": "0s", "backendRequest": "500ms"}, 0.5),
+    ],
+)
+def test_the_shorter_timeout_counts_and_zero_is_none(timeouts: Object, timeout_s: float) -> None:
+    assert found(serve([gateway()], [route(to("web", timeouts=timeouts))]), "x/").timeout_s == timeout_s
+
+
+@pytest.mark.parametrize(
+    ("said_", "share"),
+    [({}, 1), ({"percent": 0}, 0), ({"fraction": {"numerator": 1, "denominator": 8}}, 0.125)],
+)
+def test_the_share_of_a_mirror(said_: Object, share: float) -> None:
+    mirror = {"type": "RequestMirror", "requestMirror": {"backendRef": {"name": "api", "port": 80}, **said_}}
+    served = serve([gateway()], [route(to("web", filters=[mirror]))])
+    assert [each.share for each in found(served, "x/").changes.mirrors] == [share]
+
+
+def test_a_header_of_two_lines_is_refused() -> None:
+    wanted = {"set": [{"name": "a", "value": "b\r\nX-Added: yes"}]}
+    filters = [{"type": "ResponseHeaderModifier", "responseHeaderModifier": wanted}]
+    served = serve([gateway()], [route(to("web", filters=filters))])
+    assert said(served)[0]["Accepted"] == "UnsupportedValue"
+    assert leads_to(served, "x/") == ""
+
+
+def test_a_new_path_is_escaped() -> None:
+    new = {"type": "ReplaceFullPath", "replaceFullPath": "/a b/%41\r\n"}
+    served = serve(
+        [gateway()], [route(to("web", filters=[{"type": "URLRewrite", "urlRewrite": {"path": new}}]))]
+    )
+    assert found(served, "x/").changes.path.text == "/a%20b/%41%0D%0A"
+
+
+def test_a_listener_has_its_hostname_for_itself() -> None:
+    listeners = listener("any"), listener("wild", hostname="*.a.com"), listener("shop", hostname="shop.a.com")
+    routes = [
+        route(to("web"), name="any", parents=[{"name": "gateway", "sectionName": "any"}]),
+        route(to("api", path("/api")), name="wild", parents=[{"name": "gateway", "sectionName": "wild"}]),
+    ]
+    served = serve([gateway(*listeners)], routes)
+    urls = "b.com/api", "x.a.com/api", "x.a.com/", "shop.a.com/api"
+    assert [leads_to(served, url) for url in urls] == ["web", "api", "", ""]

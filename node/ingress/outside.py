@@ -1,0 +1,55 @@
+"""Connections to backends outside the cluster: ExternalName services, and endpoints that were written by hand.
+
+They are made from this machine, under the same egress policy as those of pods.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+import socket
+from ipaddress import ip_address
+
+from node.dns.names import HOST_NAME
+from node.ingress.inside import Inside
+from node.network.addresses import HOST_ADDRESS
+from node.network.egress.policy import Egress, Policy
+
+
+class Dialer:
+    def __init__(self, inside: Inside, policy: Policy, *, offline: bool) -> None:
+        self._inside = inside
+        self._outside = Inside("")
+        self._policy = policy
+        self._resolves = not offline and policy.egress is not Egress.OFF
+
+    async def dial(self, address: str, port: int, timeout_s: float) -> socket.socket:
+        """Connect to an address or a name, inside the cluster or outside. Raises OSError, TimeoutError."""
+        if is_address(address) and any(ip_address(address) in each for each in self._policy.inside):
+            return await self._inside.dial(address, port, timeout_s)
+        failure: OSError = OSError(errno.EACCES, "the cluster's egress setting does not allow it")
+        async with asyncio.timeout(timeout_s):
+            for target in filter(None, map(self._policy.target, await self._addresses(address, port))):
+                try:
+                    return await self._outside.dial(target, port, timeout_s)
+                except OSError as error:
+                    failure = error
+        raise failure
+
+    async def _addresses(self, name: str, port: int) -> list[str]:
+        if is_address(name):
+            return [name]
+        if name == HOST_NAME:
+            return [HOST_ADDRESS]
+        if not self._resolves:
+            return []
+        found = await asyncio.get_running_loop().getaddrinfo(name, port, type=socket.SOCK_STREAM)
+        return [str(each[4][0]) for each in found]
+
+
+def is_address(text: str) -> bool:
+    try:
+        ip_address(text)
+    except ValueError:
+        return False
+    return True

@@ -1,0 +1,41 @@
+"""Backends outside the cluster are reached as pods would reach them."""
+
+from __future__ import annotations
+
+import socket
+from ipaddress import ip_network
+
+import pytest
+
+from node.ingress.backends import external_backend
+from node.ingress.inside import Inside
+from node.ingress.outside import Dialer
+from node.network.addresses import HOST_ADDRESS
+from node.network.egress.policy import Egress, Policy
+from node.proxy.rules import Backend
+
+
+def dialer(egress):
+    policy = Policy(egress, [ip_network("10.244.0.0/16")], offline=True, own_addresses=set)
+    return Dialer(Inside(""), policy, offline=True)
+
+
+@pytest.mark.parametrize("host", [HOST_ADDRESS, "host.balsa.internal"])
+async def test_this_machine_is_reached_unless_egress_is_off(host):
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        with await dialer(Egress.ON).dial(host, server.getsockname()[1], 10) as made:
+            assert made.getpeername() == server.getsockname()
+        with pytest.raises(PermissionError, match="egress"):
+            await dialer(Egress.OFF).dial(host, server.getsockname()[1], 10)
+
+
+async def test_no_name_is_resolved_offline():
+    with socket.create_server(("127.0.0.1", 0)) as server, pytest.raises(PermissionError):
+        await dialer(Egress.ON).dial("localhost", server.getsockname()[1], 10)
+
+
+@pytest.mark.parametrize(("port", "number"), [(81, 81), (80, 8080), ("web", 8080), ("other", None)])
+def test_the_port_of_an_external_name(port, number):
+    ports = [{"name": "web", "port": 80, "targetPort": 8080}]
+    service = {"spec": {"type": "ExternalName", "externalName": "shop.test.", "ports": ports}}
+    assert external_backend(service, port) == (number and Backend("shop.test", number))
