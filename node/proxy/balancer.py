@@ -25,6 +25,10 @@ class Balancer:
         self._clients: OrderedDict[str, tuple[Backend, float]] = OrderedDict()
         self.rule = rule
 
+    def share_clients(self, other: Balancer) -> None:
+        """Keep clients together with another address of the same service port."""
+        self._clients = other._clients
+
     def update(self, rule: Rule) -> None:
         self.rule = rule
         if not rule.affinity_timeout_s:

@@ -4,8 +4,9 @@
     the same, with a number which that chain draws  ─ backends ─▶ address and port that the packet is led to
 
 So a change of a service is a change of a few entries: chains are made once for each number of backends, and stay.
-With affinity, the number leads to a backend's lasting id (`ids`), `clients` keeps each client's id, and `members`
-leads from there to the backend for as long as it exists. What has no door ends at this node, which owns the
+With affinity, the number leads to a backend's lasting id (`ids`), `clients` keeps each client's id for the service
+port (`ports`: the same at all of its addresses), and `members` leads from there to the backend for as long as it
+exists. What has no door ends at this node, which owns the
 addresses of services, and is refused.
 
 Upstream has a chain for each service and each endpoint (pkg/proxy/nftables/proxier.go). This decides the same.
@@ -107,7 +108,8 @@ class NftTable:
         batch.add_map(self.name, "backends", (*DOOR, NUMBER), (ADDRESS, PORT))
         batch.add_map(self.name, "ids", (*DOOR, NUMBER), (NUMBER,))
         batch.add_map(self.name, "members", (*DOOR, NUMBER), (ADDRESS, PORT))
-        batch.add_map(self.name, "clients", (ADDRESS, *DOOR), (NUMBER,), most_grown=MAX_CLIENTS)
+        batch.add_map(self.name, "ports", DOOR, (NUMBER,))
+        batch.add_map(self.name, "clients", (ADDRESS, NUMBER), (NUMBER,), most_grown=MAX_CLIENTS)
         batch.add_map(self.name, "hairpins", (ADDRESS, ADDRESS))
         batch.add_map(self.name, "sockets", DOOR)
         loopback = ip_network("127.0.0.0/8" if self._family == IPV4 else "::1/128")
@@ -163,7 +165,7 @@ class NftTable:
             if listener in come:
                 self._prepare(batch, listener, come[listener])
                 after.update(self._entries(listener, come[listener]))
-        for name in ("node-ports", "doors", "ids", "members", "backends"):
+        for name in ("node-ports", "doors", "ports", "ids", "members", "backends"):
             old = [key for (of, key), value in before.items() if of == name and after.get((of, key)) != value]
             new = {
                 key: value
@@ -178,6 +180,8 @@ class NftTable:
         key = door(listener)
         kind = len(rule.backends), rule.affinity_timeout_s
         yield ("doors", key), self._guards[_chain(*kind), rule.clients] if rule.clients else _chain(*kind)
+        if rule.affinity_timeout_s:
+            yield ("ports", key), struct.pack("=I", zlib.crc32(rule.service.encode()))
         for number, backend in enumerate(rule.backends):
             target = packed(backend.address) + _port(backend.port)
             yield ("backends", key + struct.pack("=I", number)), target
@@ -236,12 +240,18 @@ class NftTable:
         batch.add_chain(self.name, name)
         if affinity_s:
             client = source(self._family, self._client)
-            known = follow("clients", self._client, target), *through_mark(target)
-            new = random_below(count, target), follow("ids", self._server, target), *through_mark(target)
+            port = follow("ports", self._server, self._server), *through_mark(self._server)
+            known = *port, follow("clients", self._client, target), *through_mark(target)
+            new = (
+                random_below(count, target),
+                follow("ids", self._server, target),
+                *through_mark(target),
+                *port,
+            )
             keep = remember("clients", self._client, target, affinity_s)
-            member = follow("members", self._server, target)
+            member = *server, follow("members", self._server, target)
             for chosen in (known, (*new, forget("clients", self._client, target))):
-                batch.add_rule(self.name, name, client, *server, *chosen, keep, member, lead)
+                batch.add_rule(self.name, name, client, *server, *chosen, keep, *member, lead)
         batch.add_rule(self.name, name, *drawn, lead)
         first = load(bytes(4), target), follow("backends", self._server, target)
         batch.add_rule(self.name, name, *server, *first, lead)  # the number has become smaller just now

@@ -66,7 +66,16 @@ class Userspace:
                 await self._open(listener, rule)
             elif running.balancer.rule is not rule:
                 running.balancer.update(rule)
+        self._share_affinity()
         return dict(self._failed)
+
+    def _share_affinity(self) -> None:
+        first: dict[tuple[str, str], Balancer] = {}
+        for listener, running in self._running.items():
+            if (rule := running.balancer.rule).affinity_timeout_s:
+                running.balancer.share_clients(
+                    first.setdefault((rule.service, listener.family), running.balancer)
+                )
 
     def end_forbidden(self) -> None:
         for running in (*self._running.values(), *self._closing):

@@ -138,11 +138,14 @@ def test_host_ports(town: Town) -> None:
 
 
 def test_affinity_is_switched_on_and_off(town: Town) -> None:
-    addresses, _ = town.serve("all")
+    addresses, node_port = town.serve("all")
     often = 40 * tcp(PORT, addresses[1])
     town.soon("bob", often, *PODS)
     town.serve("all", sessionAffinity="ClientIP")
     until(lambda: town.who("bob", often) in [{each} for each in PODS], "one pod answers")
+    for client, node in (("ann", NODE_1), ("bob", NODE_1), ("cem", NODE_2)):
+        for both in zip(tcp(PORT, *addresses), tcp(node_port, *node), strict=True):
+            until(lambda: len(town.who(client, 3 * list(both))) == 1, "one pod answers at both")  # noqa: B023
     town.serve("all", sessionAffinity="None")
     town.soon("bob", often, *PODS)
 
