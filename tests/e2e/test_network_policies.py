@@ -103,6 +103,26 @@ def test_a_new_pod_has_its_walls_from_the_start(town: Town) -> None:
     assert town.kubectl("logs", "new").strip() == "closed"
 
 
+def test_a_new_pod_that_is_admitted_is_not_refused_first(town: Town) -> None:
+    """Its first act is to connect, before the server's node has heard of it."""
+    town.policy("web", "web", ingress=[{"from": [{"podSelector": {"matchLabels": {"app": "job"}}}]}])
+    town.soon("stranger", (town.service,), [False])
+    here = town.kubectl("get", "pod", "web", "-o", "jsonpath={.spec.nodeName}")
+    command = ["bash", "-c", f"exec 3<>/dev/tcp/{town.pod}/8080"]
+    spec = {"nodeName": "node-2" if here == "node-1" else "node-1", "restartPolicy": "Never"}
+    for name in ("one", "two", "three"):
+        containers = [{"name": "c", "image": "python:3", "command": command}]
+        town.apply("v1", "Pod", name, {**spec, "containers": containers}, {"app": "job"})
+
+    def phases() -> set[str]:
+        return set(
+            town.kubectl("get", "pods", "-lapp=job", "-o", "jsonpath={.items[*].status.phase}").split()
+        )
+
+    until(lambda: phases() <= {"Succeeded", "Failed"}, "they have ended")
+    assert phases() == {"Succeeded"}
+
+
 def test_by_namespace(town: Town) -> None:
     namespace = town.kubectl.namespace
     selector = {"matchLabels": {"team": "blue"}}

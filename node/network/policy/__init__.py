@@ -2,6 +2,7 @@
 
     table.py     policies, pods and namespaces -> what each pod may send and receive; pure
     rules.py     the same for the kernel, inside a pod's own namespace
+    newcomers.py keeps refusals from pods that this node has not heard of yet
     enforcer.py  keeps the rules of this node's pods equal to the table
     gate.py      what others ask; loads all of this when the first policy exists
 

@@ -23,7 +23,7 @@ from node.network.interface import Network, PodNetwork
 from node.network.namespaces import Visitor
 from node.network.netfilter import connections
 from node.network.netfilter.batch import Batch
-from node.network.policy import led, rules
+from node.network.policy import led, newcomers, rules
 from node.network.policy.family import NODE_PORTS, Family
 from node.network.policy.surroundings import Surroundings
 from node.network.policy.table import OPEN, Address, Openings, Pod, Walls
@@ -51,6 +51,7 @@ class Enforcer:
         """`judges_led`: whether the node itself leads connections to services."""
         self._judges_led = judges_led
         self._led: list[dict[Address, Openings]] = []  # the node's walls, by family
+        self._newcomers: object = None  # what the node's table of them was made from
         self._network = network
         self._surroundings = surroundings
         self._changed = changed
@@ -135,6 +136,7 @@ class Enforcer:
             if self._judges_led():
                 await self._judge_led([pod.ips for pod in local.values()])
             await self._build(local, wanted)
+            await self._spare_newcomers([pod.ips for pod in local.values()])
         self._changed()
 
     async def _build(self, local: dict[str, PodNetwork], wanted: dict[str, tuple[Walls, ...]]) -> None:
@@ -164,6 +166,17 @@ class Enforcer:
             assert self._network.host_netns_path is not None
             await self._visitor.run_in(self._network.host_netns_path, partial(_commit, batches, False))
             self._led = wanted
+
+    async def _spare_newcomers(self, local: Sequence[Sequence[str]]) -> None:
+        """After the pods' own rules, so that a client is refused only by rules that know it."""
+        wanted = [each.newcomers(local) for each in self.families]
+        if wanted != self._newcomers and not self._problem:
+            batches = [
+                newcomers.table(*each, of.version) for each, of in zip(wanted, self.families, strict=True)
+            ]
+            assert self._network.host_netns_path is not None
+            await self._visitor.run_in(self._network.host_netns_path, partial(_commit, batches, False))
+            self._newcomers = wanted
 
     def _batches(self, walls: tuple[Walls, ...]) -> list[Batch]:
         return [rules.table(each, of.version) for each, of in zip(walls, self.families, strict=True)]

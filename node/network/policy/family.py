@@ -40,6 +40,7 @@ class Family:
     balancers: tuple[Network, ...] = ()
     table: Table = field(default_factory=lambda: Table((), (), {}))
     _starting: dict[Address, Pod] = field(default_factory=dict)  # until the API knows their addresses
+    _pods: frozenset[Address] = frozenset()
     _asking: tuple[Network, ...] = ()  # addresses where the service proxy asks the table itself
 
     @property
@@ -75,6 +76,7 @@ class Family:
             if address in here and address not in known
         }
         found += self._starting.values()
+        self._pods = frozenset(pod.address for pod in found)
         servers = self._name_servers(found, name_servers)
         self._asking = tuple(without(self.services, *(ip_network(each.address) for each in servers)))
         nodes = (self.nodes, ip_network(self.gateway), self.services)
@@ -92,6 +94,14 @@ class Family:
         """Of those that have walls on the way out, what the policies open."""
         found = {address: self.table.walls(address).egress for each in pods if (address := self.own(each))}
         return {address: openings for address, openings in found.items() if openings is not None}
+
+    def newcomers(
+        self, pods: Iterable[Iterable[str]]
+    ) -> tuple[frozenset[Address], frozenset[Address | Network]]:
+        """Return which of these pods are isolated for ingress and, if any is, all clients that are known."""
+        addresses = filter(None, map(self.own, pods))
+        isolated = frozenset(each for each in addresses if self.table.walls(each).ingress is not None)
+        return isolated, frozenset((*self._pods, self.nodes, self.services) if isolated else ())
 
     def walls(self, addresses: Iterable[str]) -> Walls:
         """Of the pod that has these, with an opening for nodes: they ask before they speak for somebody."""
