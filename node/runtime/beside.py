@@ -126,6 +126,10 @@ class WithBuiltIn:
     async def pod_sandbox_status(self, sandbox_id: str) -> SandboxStatus:
         return await self._of(sandbox_id).pod_sandbox_status(sandbox_id)
 
+    def sandbox_root(self, sandbox_id: str) -> Path:
+        root: Path = getattr(self._of(sandbox_id), "sandbox_root")(sandbox_id)  # noqa: B009 - both have it
+        return root
+
     # ---- containers
 
     async def create_container(self, sandbox_id: str, config: ContainerConfig) -> str:
@@ -137,8 +141,8 @@ class WithBuiltIn:
     async def start_container(self, container_id: str) -> None:
         await self._of(container_id).start_container(container_id)
 
-    async def stop_container(self, container_id: str, timeout_s: float) -> None:
-        await self._of(container_id).stop_container(container_id, timeout_s)
+    async def stop_container(self, container_id: str, timeout_s: float, quick: bool = False) -> None:
+        await self._of(container_id).stop_container(container_id, timeout_s, quick)
 
     async def update_container(
         self, container_id: str, resources: Resources, annotations: Mapping[str, str]

@@ -130,6 +130,7 @@ class SandboxConfig:
     memory_volumes: Sequence[MemoryVolume] = ()
     own_users: bool = False  # root of its containers is nobody outside
     handler: str = ""  # of its RuntimeClass: in which way its containers run; empty: as usual here
+    host_ipc: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -317,8 +318,10 @@ class Runtime(Protocol):
 
     async def start_container(self, container_id: str) -> None: ...
 
-    async def stop_container(self, container_id: str, timeout_s: float) -> None:
-        """SIGTERM (or the stop signal), then SIGKILL after `timeout_s`; returns when it has ended."""
+    async def stop_container(self, container_id: str, timeout_s: float, quick: bool = False) -> None:
+        """Send SIGTERM (or the stop signal), then SIGKILL after `timeout_s`; return when it has ended. `quick`: a
+        runtime that can tell does not wait for a program that never sees the signal. Raises CreateError for a stop
+        signal that does not exist, unless `timeout_s` is 0."""
 
     async def update_container(
         self, container_id: str, resources: Resources, annotations: Mapping[str, str]
@@ -342,7 +345,7 @@ class Runtime(Protocol):
 
     async def attach(self, container_id: str, streams: Streams) -> None:
         """Join the container's own streams until it ends; being cancelled leaves it alone. The end of `stdin`
-        ends the container's when it was created with stdin_once."""
+        ends the container's when it was created with stdin_once and without a terminal; else it ends the call."""
 
     async def image_status(self, image: str, has_command: bool, handler: str = "") -> ImageStatus | None:
         """None: it is not here. `has_command` and `handler` as for `pull_image`. Raises ImageError for what is no

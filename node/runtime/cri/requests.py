@@ -151,7 +151,7 @@ def resources(wanted: Resources) -> Fields:
 
 def _namespaces(pod: SandboxConfig, of_node: bool) -> Fields:
     processes = NODE if pod.host_pid else POD if pod.share_process_namespace else CONTAINER
-    return {"network": NODE if of_node else POD, "pid": processes, "ipc": POD}
+    return {"network": NODE if of_node else POD, "pid": processes, "ipc": NODE if pod.host_ipc else POD}
 
 
 def _security(wanted: SecurityContext) -> Fields:

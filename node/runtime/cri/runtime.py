@@ -227,6 +227,10 @@ class CriRuntime:
         network = (await self._network.allocated()).get(sandbox_id)
         return answers.sandbox(answer["status"], config, network.ips if network else None)
 
+    def sandbox_root(self, sandbox_id: str) -> Path:
+        """Return the path below which we see the sandbox's mounts. Raises OSError."""
+        return Path(f"/proc/{surroundings.owner_of(self._endpoint)}/root")
+
     # containers
 
     async def create_container(self, sandbox_id: str, config: ContainerConfig) -> str:
@@ -284,11 +288,17 @@ class CriRuntime:
         except Refused as error:
             raise StartError(str(error)) from error
 
-    async def stop_container(self, container_id: str, timeout_s: float) -> None:
+    async def stop_container(self, container_id: str, timeout_s: float, quick: bool = False) -> None:
         seconds = math.ceil(max(timeout_s, 0.0))
         request = {"container_id": container_id, "timeout": seconds}
-        with contextlib.suppress(NotFound):
+        try:
             await self._service.call("StopContainer", request, timeout_s=seconds + KILL_SLACK_S)
+        except NotFound:
+            return
+        except Refused as error:
+            if "failed to parse stop signal" in str(error):
+                raise CreateError(str(error)) from error
+            raise
 
     async def update_container(
         self, container_id: str, resources: Resources, annotations: Mapping[str, str]
@@ -350,7 +360,7 @@ class CriRuntime:
 
     async def attach(self, container_id: str, streams: Streams) -> None:
         await self._check_running(container_id)
-        await self._commands.attach(container_id, streams, self._known(container_id).config.stdin_once)
+        await self._commands.attach(container_id, streams, True)
 
     async def _check_running(self, container_id: str) -> None:
         if (await self.container_status(container_id)).state is not ContainerState.RUNNING:

@@ -37,7 +37,7 @@ async def mount_memory(endpoint: Path, volumes: Iterable[MemoryVolume]) -> None:
     def mount() -> None:
         flags = linux.MS_NOSUID | linux.MS_NODEV
         for each in volumes:
-            mode = f"mode=2777,gid={each.group}" if each.group else "mode=0777"
+            mode = f"mode=3777,gid={each.group}" if each.group else "mode=1777"
             linux.mount("tmpfs", each.host_path, "tmpfs", flags, f"size={each.size_bytes},{mode}")
 
     await asyncio.to_thread(_run_beside, endpoint, mount)

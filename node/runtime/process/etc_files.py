@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import posixpath
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -25,7 +26,7 @@ def of(sandbox: SandboxConfig, ips: Sequence[str], config: ContainerConfig) -> d
         "/etc/hosts": _hosts(sandbox, ips),
         "/etc/resolv.conf": _resolv_conf(sandbox),
     }
-    mounted = {mount.container_path for mount in config.mounts}
+    mounted = {posixpath.normpath(mount.container_path) for mount in config.mounts}
     return {path: text for path, text in files.items() if path not in mounted}
 
 

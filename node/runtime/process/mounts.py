@@ -21,6 +21,7 @@ from typing import Any
 from node.images.interface import UnpackedImage
 from node.runtime.interface import ContainerConfig, CreateError, Device, Mount
 from node.runtime.process import image_files
+from node.runtime.process.shim.rootfs import depth
 
 HOST_FILES = "/usr"  # of an image that is only a name here: this machine's programs
 
@@ -46,7 +47,7 @@ def mounts_of(
         found = _of_image(mount, others) if mount.image else {"source": source_of(mount, pod_uid, hidden)}
         made.append({**found, "target": mount.container_path, "read_only": mount.read_only})
     made += map(_device, config.devices)
-    return sorted(made, key=lambda each: str(each["target"]).rstrip("/").count("/"))
+    return sorted(made, key=depth)
 
 
 def _device(device: Device) -> dict[str, Any]:

@@ -74,8 +74,11 @@ class ProcessRuntime:
         network: Network,
         hidden: Sequence[Path] = (),
         images: ImageStore | None = None,
+        quick_stop: bool = False,
     ) -> None:
-        """`root` is this runtime's own directory; `hidden` is what pods must not see besides it."""
+        """`root` is this runtime's own directory; `hidden` is what pods must not see besides it. `quick_stop`: see
+        shim/quick_stop.py."""
+        self._quick_stop = quick_stop
         self._root = root
         self._network = network
         self._hidden = (root, *hidden)
@@ -186,6 +189,10 @@ class ProcessRuntime:
     async def pod_sandbox_status(self, sandbox_id: str) -> SandboxStatus:
         return _sandbox_status(self._sandbox(sandbox_id))
 
+    def sandbox_root(self, sandbox_id: str) -> Path:
+        """Return the path below which we see the sandbox's mounts."""
+        return Path(f"/proc/{self._sandbox(sandbox_id).shim.pid()}/root")
+
     # containers
 
     async def create_container(self, sandbox_id: str, config: ContainerConfig) -> str:
@@ -216,22 +223,24 @@ class ProcessRuntime:
         answer = await self._sandbox(container.record.sandbox_id).shim.request("start", cid=container_id)
         container.update(answer["status"])
 
-    async def stop_container(self, container_id: str, timeout_s: float) -> None:
+    async def stop_container(self, container_id: str, timeout_s: float, quick: bool = False) -> None:
         container = self._containers.get(container_id)
         if container is None or container.state != ContainerState.RUNNING:
             return
-        number = spec.stop_signal(container.record.config, container.record.image_config)
-        shim = self._sandbox(container.record.sandbox_id).shim
-        timeout_s = max(timeout_s, 0.0)
+        record, timeout_s, quick = container.record, max(timeout_s, 0.0), quick or self._quick_stop
+        number = spec.stop_signal(record.config, record.image_config) if timeout_s else signal.SIGKILL
+        shim = self._sandbox(record.sandbox_id).shim
         with contextlib.suppress(NotFound, ShimGone):
-            request = shim.request("stop", cid=container_id, signal=int(number), timeout_s=timeout_s)
+            request = shim.request(
+                "stop", cid=container_id, signal=int(number), timeout_s=timeout_s, quick=quick
+            )
             answer = await asyncio.wait_for(request, timeout_s + stretched(KILL_SLACK_S))
             container.update(answer["status"])
 
     async def signal_container(self, container_id: str, number: signal.Signals) -> None:
         container = self._container(container_id)
         shim = self._sandbox(container.record.sandbox_id).shim
-        await shim.request("signal", cid=container_id, signal=int(number))
+        await shim.request("signal", cid=container_id, signal=int(number), quick=self._quick_stop)
 
     async def update_container(
         self, container_id: str, resources: Resources, annotations: Mapping[str, str]
@@ -294,7 +303,9 @@ class ProcessRuntime:
         return await streaming.exec_(self._running(container_id), container_id, command, streams)
 
     async def attach(self, container_id: str, streams: Streams) -> None:
-        await streaming.attach(self._running(container_id), container_id, streams)
+        config = self._container(container_id).record.config
+        ends_with_input = not config.stdin_once or config.tty
+        await streaming.attach(self._running(container_id), container_id, streams, ends_with_input)
 
     # images and events
 

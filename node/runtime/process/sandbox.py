@@ -121,6 +121,7 @@ class Sandbox:
             "hostname": config.hostname[:64],
             "netns_path": self.record.netns_path,
             "share_pid": config.share_process_namespace and not config.host_pid,
+            "host_ipc": config.host_ipc,
             "sysctls": dict(config.sysctls),
             "lifeline_pid": lifeline_pid,
             "first_user": self.record.first_user,

@@ -73,6 +73,7 @@ def build(
         "ids": own_users.COUNT if first_user else host.isolation.ids,
         "first_user": first_user,
         "host_pid": sandbox.host_pid,
+        "host_ipc": sandbox.host_ipc,
         "share_pid": sandbox.share_process_namespace or bool(config.target_container_id),
         "target": config.target_container_id,
         "layers": list(image.layers),
@@ -172,7 +173,8 @@ def _no_new_privs(config: ContainerConfig, image: UnpackedImage) -> bool:
 
 
 def stop_signal(config: ContainerConfig, image_config: Mapping[str, Any]) -> int:
-    """By name, `SIGRTMIN+3`, or number; SIGTERM when neither the pod nor the image says otherwise."""
+    """Read it as moby does: a number, or a name such as `RTMIN+3` in any case, with or without `SIG`. SIGTERM when
+    neither the pod nor the image says otherwise. Raises CreateError."""
     name = config.stop_signal or str(image_config.get("StopSignal") or "SIGTERM")
     try:
         number = _signal_number(name)
@@ -184,7 +186,9 @@ def stop_signal(config: ContainerConfig, image_config: Mapping[str, Any]) -> int
 
 
 def _signal_number(name: str) -> int:
-    if name.isdigit():
+    if name.removeprefix("+").isdigit():
         return int(name)
-    base, sign, offset = name.partition("+" if "+" in name else "-")
-    return signal.Signals[base] + int(f"{sign}{offset}" or 0)
+    plain = name.upper().removeprefix("SIG")
+    if plain.startswith(("RTMIN+", "RTMAX-")):
+        return signal.Signals[f"SIG{plain[:5]}"] + int(plain[5:])
+    return signal.Signals[f"SIG{plain}"]

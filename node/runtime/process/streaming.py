@@ -126,8 +126,15 @@ async def _exit_code(conversation: Conversation, ended: asyncio.Event) -> int:
     return int(answer["exit_code"])
 
 
-async def attach(shim: ShimClient, container_id: str, streams: Streams) -> None:
-    with _ends() as ends:
+class _InputEnded(Exception):
+    """The caller sends no more, and that ends its attachment."""
+
+
+async def attach(
+    shim: ShimClient, container_id: str, streams: Streams, ends_with_input: bool = False
+) -> None:
+    """`ends_with_input`: the end of the caller's input detaches it, and the container goes on."""
+    with _ends() as ends, contextlib.suppress(_InputEnded):
         wanted: list[tuple[str, Sink]] = []
         if streams.stdout is not None:
             wanted.append(("stdout", streams.stdout))
@@ -142,7 +149,7 @@ async def attach(shim: ShimClient, container_id: str, streams: Streams) -> None:
             _, fds = await _or_close(conversation.receive(), works)
             feeds: list[Work] = []
             if fds:
-                _input(ends, ends.ours(fds[0]), container_id, conversation, streams, feeds)
+                _input(ends, ends.ours(fds[0]), container_id, conversation, streams, feeds, ends_with_input)
             elif streams.stdin is not None:
                 feeds.append(pumps.nowhere(streams.stdin))
             over = asyncio.ensure_future(conversation.receive())
@@ -152,19 +159,25 @@ async def attach(shim: ShimClient, container_id: str, streams: Streams) -> None:
 
 
 def _input(
-    ends: _Ends, fd: int, container_id: str, conversation: Conversation, streams: Streams, feeds: list[Work]
+    ends: _Ends,
+    fd: int,
+    container_id: str,
+    conversation: Conversation,
+    streams: Streams,
+    feeds: list[Work],
+    ends_with_input: bool,
 ) -> None:
     async def feed() -> None:
-        await _feed(ends, streams, fd)
+        assert streams.stdin is not None
+        await pumps.into(streams.stdin, fd)
+        if ends_with_input:
+            raise _InputEnded
+        ends.close(fd)
         conversation.tell("close_stdin", cid=container_id)
 
-    if streams.tty:
-        assert streams.stdin is not None
-        feeds.append(pumps.into(streams.stdin, fd))
-        if streams.sizes is not None:
-            feeds.append(pumps.resize(fd, streams.sizes))
-    else:
-        feeds.append(feed())
+    feeds.append(feed())
+    if streams.tty and streams.sizes is not None:
+        feeds.append(pumps.resize(fd, streams.sizes))
 
 
 def _begin(shim: ShimClient, op: str, ends: _Ends, works: list[Work], fields: dict[str, Any]) -> Conversation:

@@ -102,7 +102,7 @@ async def test_states_of_a_container(pods: Pods, runtime: Runtime) -> None:
     ("script", "timeout_s", "exit_code", "at_least_s", "at_most_s"),
     [
         pytest.param("trap 'exit 7' TERM; echo up; while :; do sleep 0.05; done", 10, 7, 0, 5, id="handler"),
-        pytest.param("echo up; sleep 60", 10, 143, 0, 5, id="default-action"),
+        pytest.param("echo up; sleep 60", 0.5, 137, 0.5, 6, id="no-handler"),
         pytest.param("trap '' TERM; echo up; while :; do sleep 1; done", 0.5, 137, 0.5, 6, id="ignored"),
         pytest.param("trap '' TERM; echo up; while :; do sleep 1; done", 0, 137, 0, 5, id="at-once"),
     ],
@@ -373,3 +373,20 @@ async def test_devices(pods: Pods, isolated: None) -> None:
     assert "taken" in text
     with pytest.raises(RuntimeError_, match="device"):
         await pods.output("true", devices=[Device("/dev/first", "/etc/hosts")])
+
+
+async def test_the_files_of_etc_lie_above_a_volume_there(pods: Pods, tmp_path: Path) -> None:
+    (tmp_path / "etc").mkdir()
+    sandbox = await pods.sandbox(dns_servers=["10.96.0.10"])
+    script = "cat /etc/resolv.conf /etc/hosts /etc/hostname"
+    text = await pods.output(script, sandbox, mounts=[Mount("/etc", str(tmp_path / "etc"))])
+    assert "nameserver 10.96.0.10" in text
+    assert "localhost" in text
+
+
+@pytest.mark.parametrize("host_ipc", [False, True])
+async def test_pods_share_ipc_only_with_the_host(pods: Pods, host_ipc: bool) -> None:
+    script = "ls -l /proc/self/ns/ipc; stat -c %d /dev/shm"
+    text = await pods.output(script, await pods.sandbox(host_ipc=host_ipc))
+    assert (str(Path("/proc/self/ns/ipc").readlink()) in text) is host_ipc
+    assert (text.split()[-1] == str(Path("/dev/shm").stat().st_dev)) is host_ipc

@@ -81,6 +81,7 @@ def test_an_unknown_capability_is_a_create_error() -> None:
 
 
 SIGNALS = {"": 15, "SIGUSR1": 10, "9": 9, "SIGCLD": 17, "SIGRTMIN": 34, "SIGRTMIN+3": 37, "SIGRTMAX-14": 50}
+SIGNALS |= {"QUIT": 3, "RTMIN+3": 37, "sigint": 2, "Winch": 28, "+3": 3}
 
 
 @pytest.mark.parametrize(("name", "number"), SIGNALS.items(), ids=SIGNALS)
@@ -89,7 +90,7 @@ def test_stop_signals(name: str, number: int) -> None:
 
 
 @pytest.mark.parametrize(
-    "name", ["SIGODD", "0", "65", "SIGRTMAX+1", "SIGTERM+", "SIGTERM+x", "+3", "SIGRTMIN+3-1"]
+    "name", ["SIGODD", "0", "65", "SIGRTMAX+1", "SIGTERM+", "SIGTERM+x", "SIGTERM+1", "SIGRTMIN+3-1"]
 )
 def test_what_is_no_stop_signal(name: str) -> None:
     with pytest.raises(CreateError, match="unknown signal"):

@@ -157,10 +157,10 @@ async def test_attach_joins_input_and_output(runtime: ProcessRuntime, pods: Pods
     assert "a line" in log_text(await runtime.container_status(container))
 
 
-async def hang_up_after(runtime: ProcessRuntime, container: str, line: bytes, *, ends: bool) -> None:
+async def hang_up_after(runtime: ProcessRuntime, container: str, line: bytes) -> None:
     """Attaches, and leaves when the container has echoed the line."""
     out = Taken()
-    task = asyncio.create_task(runtime.attach(container, Streams(Given(line, ends=ends), out)))
+    task = asyncio.create_task(runtime.attach(container, Streams(Given(line, ends=False), out)))
     await eventually(lambda: _true(out.data == line))
     task.cancel()
     await asyncio.gather(task, return_exceptions=True)
@@ -168,16 +168,18 @@ async def hang_up_after(runtime: ProcessRuntime, container: str, line: bytes, *,
 
 async def test_input_outlives_an_attach_unless_it_is_for_one(runtime: ProcessRuntime, pods: Pods) -> None:
     container = await pods.start("read a; echo $a; read b; echo $a$b", stdin=True)
-    await hang_up_after(runtime, container, b"one\n", ends=True)
+    async with asyncio.timeout(DEADLINE_S):  # the end of its input ends the attachment, not the container
+        await runtime.attach(container, Streams(Given(b"one\n"), Taken()))
+    await pods.logged(container, "one")
     out = Taken()
     async with asyncio.timeout(DEADLINE_S):
-        await runtime.attach(container, Streams(Given(b"two\n"), out))
+        await runtime.attach(container, Streams(Given(b"two\n", ends=False), out))
     assert bytes(out.data) == b"onetwo\n"
 
 
 async def test_hanging_up_ends_input_for_one(runtime: ProcessRuntime, pods: Pods) -> None:
     container = await pods.start("cat; exit 6", stdin=True, stdin_once=True)
-    await hang_up_after(runtime, container, b"a line\n", ends=False)
+    await hang_up_after(runtime, container, b"a line\n")
     assert (await pods.ended(container)).exit_code == 6
 
 
@@ -189,7 +191,7 @@ async def test_two_are_attached_and_one_is_slow(runtime: ProcessRuntime, pods: P
     tasks = [asyncio.create_task(runtime.attach(container, Streams(None, slow)))]
     await eventually(lambda: _true(slow.data == b"ready\n"))
     slow.data.clear()
-    tasks.append(asyncio.create_task(runtime.attach(container, Streams(Given(b"\n"), quick))))
+    tasks.append(asyncio.create_task(runtime.attach(container, Streams(Given(b"\n", ends=False), quick))))
     async with asyncio.timeout(DEADLINE_S):
         await asyncio.gather(*tasks)
     assert (len(quick.data), len(slow.data)) == (3_000_000, 3_000_000)
@@ -200,7 +202,7 @@ async def test_attach_to_a_terminal(runtime: ProcessRuntime, pods: Pods) -> None
     container = await pods.start("stty -echo; tty; read a; stty size; echo got $a", stdin=True, tty=True)
     await pods.logged(container, "/dev/pts")
     out = Taken()
-    streams = Streams(Given(b"line\n"), out, tty=True, sizes=_sizes(TerminalSize(80, 24)))
+    streams = Streams(Given(b"line\n", ends=False), out, tty=True, sizes=_sizes(TerminalSize(80, 24)))
     async with asyncio.timeout(DEADLINE_S):
         await runtime.attach(container, streams)
     assert b"got line\r\n" in out.data

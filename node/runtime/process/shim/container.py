@@ -13,6 +13,7 @@ import json
 import os
 import select
 import signal
+import socket
 import time
 from typing import Any
 
@@ -60,6 +61,7 @@ class Container:
         self.is_recorded = True  # else whoever finds no end takes it for a machine that was restarted
         self.change_of_user = -1  # can be read when the program does that where it cannot be (one_user.py)
         self._last_output = b""  # only where there is one user
+        self.mounts = -1  # its mount namespace, by which its processes are known where it shares PIDs
         self.killed_for = 0  # the signal whose default action we carried out
         self.is_over_limit = False  # the memory watch has killed it
         self.status: dict[str, Any] = {
@@ -76,6 +78,22 @@ class Container:
     @property
     def running(self) -> bool:
         return bool(self.status["state"] == "running")
+
+    @property
+    def has_own_pids(self) -> bool:
+        """Whether its first process is the first of a PID namespace."""
+        return bool(self.spec["isolated"] and not self.spec["host_pid"] and not self.spec["share_pid"])
+
+    def keep_mounts(self, sender: socket.socket) -> None:
+        """Take the namespace that its first process has sent. While we hold it, no other gets its number."""
+        _, fds, _, _ = socket.recv_fds(sender, 1, 1)
+        self.mounts = fds[0]
+        os.set_inheritable(self.mounts, False)
+
+    def release_mounts(self) -> None:
+        if self.mounts >= 0:
+            os.close(self.mounts)
+            self.mounts = -1
 
     def open_pipes(self) -> tuple[int, int, int]:
         """Make the standard streams; returns the container's ends."""

@@ -1,9 +1,4 @@
-"""What a shim does to processes: start a container, run a command in one, signal, kill.
-
-A process that is the first of its PID namespace never sees a signal it has no handler for: the kernel drops it
-(pid_namespaces(7)). Elsewhere the default action would have ended it. `signal_or_default` carries out that
-default action, so that a program without a handler ends on SIGTERM instead of after the grace period.
-"""
+"""What a shim does to processes: start a container, run a command in one, kill."""
 
 from __future__ import annotations
 
@@ -14,6 +9,7 @@ import select
 import signal
 import socket
 import time
+from collections.abc import Iterable, Iterator
 from typing import Any
 
 from node import linux
@@ -25,18 +21,8 @@ CLONE_PARENT = 0x8000
 START_TIMEOUT_MS = 30_000  # for a child that gets nowhere
 START_ROUNDS = 20  # of that length, for one that is only slow
 NO_STDIO = (-1, -1, -1)
-MASKS = ("SigPnd", "ShdPnd", "SigBlk", "SigIgn", "SigCgt")
-NO_DEFAULT_END = (  # signals whose default action does not end a process
-    signal.SIGCHLD,
-    signal.SIGCONT,
-    signal.SIGURG,
-    signal.SIGWINCH,
-    signal.SIGSTOP,
-    signal.SIGTSTP,
-    signal.SIGTTIN,
-    signal.SIGTTOU,
-)
 MAX_WALK = 4096  # processes looked at when killing a tree
+KILL_PASSES = 50  # for processes that fork while they are being killed
 MOVE_PASSES = 50  # who still makes new processes by then makes them inside: all their parents were moved
 
 
@@ -49,14 +35,16 @@ def start_container(container: Container, shm: str, pid_owner: int, users: int) 
     stdio = NO_STDIO if console else container.open_pipes()
     reader, status = os.pipe()
     doors = socket.socketpair() if spec["one_user"] else None
+    mounts = socket.socketpair() if spec["isolated"] and not container.has_own_pids else None
+
+    def steps() -> None:
+        if mounts:
+            socket.send_fds(mounts[1], [b"0"], [os.open("/proc/self/ns/mnt", os.O_RDONLY)])
+        inside = console.inside if console else None
+        launch.container_steps(spec, container.directory, shm, stdio, inside, doors and doors[1], users)
 
     def child() -> None:
-        inside = console.inside if console else None
-        work = container.directory
-        launch.run_child(
-            status,
-            lambda: launch.container_steps(spec, work, shm, stdio, inside, doors and doors[1], users),
-        )
+        launch.run_child(status, steps)
 
     try:
         if not spec["isolated"]:
@@ -79,10 +67,12 @@ def start_container(container: Container, shm: str, pid_owner: int, users: int) 
             container.take_terminal(console.master())
         if doors:
             container.change_of_user = one_user.take(doors[0])
+        if mounts:
+            container.keep_mounts(mounts[0])
     finally:
         if console:
             console.outside.close()
-        for door in doors or ():
+        for door in (*(doors or ()), *(mounts or ())):
             door.close()
     return pid
 
@@ -245,71 +235,45 @@ def _move(root: int, plan: dict[str, Any]) -> None:
             return
 
 
-def signal_or_default(container: Container, number: int) -> bool:
-    """Send a signal to the container's first process; see the module's docstring. True: look again soon
-    (`recheck`), because the process blocks the signal just now, as shells do for a moment when they fork."""
-    if not container.spec["isolated"] or number == signal.SIGKILL or number in NO_DEFAULT_END:
-        _kill(container.pid, number)
-        return False
-    masks = _signal_masks(container.pid)
-    bit = 1 << (number - 1)
-    if bit & (masks["SigCgt"] | masks["SigIgn"]):
-        _kill(container.pid, number)
-        return False
-    if bit & masks["SigBlk"]:
-        _kill(container.pid, number)
-        return True
-    _carry_out_default(container, number)
-    return False
-
-
-def recheck(container: Container, number: int) -> bool:
-    """The signal was blocked when it was sent. Still pending: True. Taken by sigwait, or by a handler set
-    meanwhile: nothing to do. Unblocked without a handler: the kernel has dropped it."""
-    masks = _signal_masks(container.pid)
-    bit = 1 << (number - 1)
-    if bit & (masks["ShdPnd"] | masks["SigPnd"]):
-        return True
-    if not bit & (masks["SigBlk"] | masks["SigCgt"] | masks["SigIgn"]):
-        _carry_out_default(container, number)
-    return False
-
-
-def _carry_out_default(container: Container, number: int) -> None:
-    container.killed_for = number
-    _kill(container.pid, signal.SIGKILL)
-
-
-def _kill(pid: int, number: int) -> None:
-    with contextlib.suppress(ProcessLookupError):
-        os.kill(pid, number)
-
-
-def _signal_masks(pid: int) -> dict[str, int]:
-    """All ones for a process that has ended: nothing is to be done about it."""
-    masks = dict.fromkeys(MASKS, -1)
-    with contextlib.suppress(OSError), open(f"/proc/{pid}/status") as file:
-        for line in file:
-            name, _, value = line.partition(":")
-            if name in masks:
-                masks[name] = int(value, 16)
-    return masks
-
-
 def kill_everything(container: Container) -> None:
     """SIGKILL the first process and, where no PID namespace does that for us, all that came from it."""
-    victims = [container.pid]
-    if not container.spec["isolated"] or container.spec["host_pid"] or container.spec["share_pid"]:
-        victims += descendants(container.pid)
-    for pid in victims:
+    _kill_all([container.pid, *([] if container.has_own_pids else descendants(container.pid))])
+
+
+def kill_survivors(container: Container) -> None:
+    """SIGKILL what a container without a PID namespace of its own has left running. Daemons have neither its
+    session nor a parent in it, but its mount namespace or its cgroups."""
+    killed: set[int] = {container.pid}
+    for _ in range(KILL_PASSES):
+        found = {*descendants(container.pid), *_members(container)} - killed
+        if not found:
+            break
+        _kill_all(found)
+        killed |= found
+    container.release_mounts()
+
+
+def _members(container: Container) -> Iterator[int]:
+    for path in container.spec["cgroup_files"]:
+        with contextlib.suppress(OSError), open(path) as file:
+            yield from (pid for pid in map(int, file) if pid > 0)  # 0: one that we cannot see
+    if container.mounts < 0:
+        return
+    own = os.fstat(container.mounts)
+    for name in filter(str.isdigit, os.listdir("/proc")):
+        with contextlib.suppress(OSError):
+            if os.path.samestat(os.stat(f"/proc/{name}/ns/mnt"), own):
+                yield int(name)
+
+
+def _kill_all(pids: Iterable[int]) -> None:
+    for pid in pids:
         with contextlib.suppress(ProcessLookupError, PermissionError):
             os.kill(pid, signal.SIGKILL)
 
 
 def kill_tree(root: int) -> None:
-    for pid in (*descendants(root), root):
-        with contextlib.suppress(ProcessLookupError, PermissionError):
-            os.kill(pid, signal.SIGKILL)
+    _kill_all((*descendants(root), root))
 
 
 def descendants(root: int) -> list[int]:

@@ -1,8 +1,8 @@
 """The file tree a container sees, built inside its own new mount namespace.
 
 Its root is an image's layers, or the view of the host's files (host_view.py), with the container's writable layer
-above (layers.py). These are its own: /proc, /sys, /dev (kernel_files.py), the files of /etc that the pod brings,
-and a directory for each volume that the image declares.
+above (layers.py). These are its own: /proc, /sys, /dev (kernel_files.py), and a directory for each volume that the
+image declares. The files of /etc that the pod brings are mounts, which its containers share.
 
 `hidden` paths (the state directory above all) are covered in the host's view and in every volume that would
 show them.
@@ -38,18 +38,20 @@ class Tree:
         self.new = work + "/rootfs"
         self.shm = shm
         self.users = users
+        self.mounts: list[dict[str, Any]] = []
 
     def enter(self) -> None:
         """Build the tree and make it the root of this process."""
         os.umask(0o022)  # what is made here is for every user of the container
         linux.mount(None, "/", None, linux.MS_REC | linux.MS_PRIVATE)
-        sources = [self._open(number, mount) for number, mount in enumerate(self.spec["mounts"])]
+        self.mounts = sorted([*self._etc_files(), *self.spec["mounts"]], key=depth)
+        sources = [self._open(number, mount) for number, mount in enumerate(self.mounts)]
         layer = WritableLayer(f"{self.work}/{WRITABLE}", self.spec["writable"], self.users)
         if self.spec["layers"]:
             layer.overlay(self.spec["layers"], self.new)
         else:
             os.makedirs(self.new, exist_ok=True)
-            targets = [os.path.normpath(mount["target"]) for mount in self.spec["mounts"]]
+            targets = [os.path.normpath(mount["target"]) for mount in self.mounts]
             HostView(layer, self.new, self.spec["hidden"], targets).make()
         kernel_files.mount(self.spec, self.new, self.shm)
         kernel_files.make_place(f"{self.new}/{OLD_ROOT}")
@@ -64,9 +66,9 @@ class Tree:
         linux.mount("tmpfs", "/" + OLD_ROOT, "tmpfs", SAFE | linux.MS_RDONLY, "mode=0,size=4k")
         if not self.spec["layers"]:
             self._hide("", "/")
-        self._place_etc_files()
+            self._unlink_etc_links()
         own = _mounts_of_root() if self.spec["read_only_root"] else []
-        for mount, source in zip(self.spec["mounts"], sources, strict=True):
+        for mount, source in zip(self.mounts, sources, strict=True):
             target = self._mount_volume(mount, source)
             own = [point for point in own if point != target]
         for _ in ("its cover", "the old root"):
@@ -85,7 +87,7 @@ class Tree:
             os.makedirs(own)
             return os.open(own, os.O_PATH)
         if "layers" not in mount:
-            if self.users < 0 or "device" in mount:
+            if self.users < 0 or mount.keys() & {"device", "of_pod"}:
                 return os.open(mount["source"], os.O_PATH)
             return own_users.mapped(mount["source"], self.users)
         place = f"{self.work}/image-{number}"
@@ -95,20 +97,24 @@ class Tree:
         layers.show(mount["layers"], place + "/links", place + "/files", options, self.users)
         return os.open(place + "/files" + mount["source"], os.O_PATH)
 
-    def _place_etc_files(self) -> None:
-        for name, text in self.spec["etc_files"].items():
-            folder = os.path.realpath(os.path.dirname(name))
-            path = f"{folder}/{os.path.basename(name)}"
-            os.makedirs(folder, exist_ok=True)
-            try:
-                with contextlib.suppress(FileNotFoundError):
-                    os.unlink(path)
-                _write(path, text)
-            except OSError:  # bound read-only: cover it instead
-                copy = "/dev/.etc"
-                _write(copy, text)
-                linux.mount(copy, path, None, linux.MS_BIND)
-                os.unlink(copy)
+    def _etc_files(self) -> list[dict[str, Any]]:
+        """Write the pod's files of /etc, and return their mounts. As under a kubelet, each start renews `hosts`,
+        and a read-only root leaves it writable."""
+        folder, mounts = os.path.normpath(self.work + "/../../etc"), []
+        os.makedirs(folder, exist_ok=True)
+        for target, text in self.spec["etc_files"].items():
+            source, is_hosts = f"{folder}/{os.path.basename(target)}", target == "/etc/hosts"
+            if is_hosts or not os.path.exists(source):
+                _write(source, text)
+            read_only = self.spec["read_only_root"] and not is_hosts
+            mounts.append({"source": source, "target": target, "read_only": read_only, "of_pod": True})
+        return mounts
+
+    def _unlink_etc_links(self) -> None:
+        """The host's resolv.conf may be a link into /run, which a volume can cover."""
+        for path in filter(os.path.islink, self.spec["etc_files"]):
+            with contextlib.suppress(OSError):  # bound read-only
+                os.unlink(path)
 
     def _mount_volume(self, mount: dict[str, Any], source: int) -> str:
         target: str = os.path.realpath(mount["target"])
@@ -121,7 +127,7 @@ class Tree:
                 touch(target)
         elif "own" in mount:
             copying.copy_directory(target, f"/proc/self/fd/{source}")
-        if self.users < 0 or mount.keys() & {"own", "layers", "device"}:
+        if self.users < 0 or mount.keys() & {"own", "layers", "device", "of_pod"}:
             linux.mount(f"/proc/self/fd/{source}", target, None, linux.MS_BIND | linux.MS_REC)
         else:
             linux.move_mount(source, target)
@@ -156,6 +162,15 @@ def _mounts_of_root() -> list[str]:
     return [point for point, _ in linux.mounts() if not (point + "/").startswith(kernel)]
 
 
+def depth(mount: dict[str, Any]) -> int:
+    """Order mounts so that parents come before what is mounted below them."""
+    return str(os.path.normpath(mount["target"])).rstrip("/").count("/")
+
+
 def _write(path: str, text: str) -> None:
-    with open(path, "w") as file:
-        file.write(text)
+    """Leave a file alone that has this text: other containers may be reading it."""
+    with open(path, "a+", errors="replace") as file:
+        file.seek(0)
+        if file.read() != text:
+            file.truncate(0)
+            file.write(text)

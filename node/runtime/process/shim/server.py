@@ -3,8 +3,8 @@
 Requests and answers are one JSON object per message of a SOCK_SEQPACKET connection:
 
     start {cid}                          -> {status}                  when the program runs (exec succeeded)
-    stop {cid, signal, timeout_s}        -> {status}                  when the container has ended
-    signal {cid, signal}                 -> {}
+    stop {cid, signal, timeout_s, quick} -> {status}                  when the container has ended
+    signal {cid, signal, quick}          -> {}
     update {cid, cgroups}                -> {watched}                 other limits, while it runs
     exec {cid, argv, tty} + 3 fds        -> {exit_code}               when it has ended; hanging up kills it
          with tty, without fds           -> {started} + the terminal's master, then {exit_code}
@@ -29,7 +29,7 @@ import time
 import traceback
 from typing import Any
 
-from node.runtime.process.shim import cgroups, one_user, processes
+from node.runtime.process.shim import cgroups, one_user, processes, quick_stop
 from node.runtime.process.shim.attachment import Attachment
 from node.runtime.process.shim.clients import Clients, Refused
 from node.runtime.process.shim.container import Container
@@ -129,7 +129,7 @@ class Shim:
         try:
             cgroups.create(container.spec["cgroups"])
             pid = processes.start_container(
-                container, self.directory + "/shm", self._pid_owner(container), self.users
+                container, self._shm(container), self._pid_owner(container), self.users
             )
         except (LaunchError, OSError) as error:
             message = str(error)
@@ -146,6 +146,9 @@ class Shim:
             )
         self._publish(container)
         return {"status": container.status}
+
+    def _shm(self, container: Container) -> str:
+        return "/dev/shm" if container.spec.get("host_ipc") else self.directory + "/shm"  # noqa: S108
 
     def _refuse_change_of_user(self, container: Container) -> None:
         """The descriptor stays open until the container has ended: closing it lets the waiting program go on."""
@@ -183,13 +186,13 @@ class Shim:
         deadline = time.monotonic() + request["timeout_s"]
         self.deadlines[container.id] = min(deadline, self.deadlines.get(container.id, deadline))
         if request["timeout_s"] > 0:
-            self._signal(container, request["signal"])
+            self._signal(container, request)
         return None
 
     def _do_signal(self, client: socket.socket, request: dict[str, Any], fds: list[int]) -> dict[str, Any]:
         container = self._container(request)
         if container.running:
-            self._signal(container, request["signal"])
+            self._signal(container, request)
         return {}
 
     def _do_update(self, client: socket.socket, request: dict[str, Any], fds: list[int]) -> dict[str, Any]:
@@ -207,9 +210,11 @@ class Shim:
         self.memory.limit(container.id, watched)
         return {"watched": bool(watched)}
 
-    def _signal(self, container: Container, number: int) -> None:
-        if processes.signal_or_default(container, number):
-            self.blocked[container.id] = number
+    def _signal(self, container: Container, request: dict[str, Any]) -> None:
+        if not request.get("quick"):
+            quick_stop.send(container.pid, request["signal"])
+        elif quick_stop.signal_or_default(container, request["signal"]):
+            self.blocked[container.id] = request["signal"]
 
     def _do_exec(self, client: socket.socket, request: dict[str, Any], fds: list[int]) -> None:
         container = self._container(request)
@@ -290,8 +295,8 @@ class Shim:
         # Anything else is an orphan of a container, or a helper that has done its work.
 
     def _container_ended(self, container: Container, status: int) -> None:
-        if not container.spec["isolated"]:
-            processes.kill_everything(container)
+        if not container.has_own_pids:
+            processes.kill_survivors(container)
         self.output.stop(container)
         self._forget_change_of_user(container)
         container.exited(status, cgroups.oom_killed(container.spec["cgroups"]))
@@ -327,7 +332,7 @@ class Shim:
     def _look_again(self) -> None:
         for cid, number in list(self.blocked.items()):
             container = self.containers.get(cid)
-            if container is None or not container.running or not processes.recheck(container, number):
+            if container is None or not container.running or not quick_stop.recheck(container, number):
                 del self.blocked[cid]
 
     def _kill_overdue(self) -> None:

@@ -100,7 +100,8 @@ def _enter_namespaces(directory: str, config: dict[str, Any]) -> None:
         namespace = os.open(config["netns_path"], os.O_RDONLY | os.O_CLOEXEC)
         linux.setns(namespace, linux.CLONE_NEWNET)
         os.close(namespace)
-    linux.unshare(linux.CLONE_NEWUTS | linux.CLONE_NEWIPC | linux.CLONE_NEWNS)
+    ipc = 0 if config.get("host_ipc") else linux.CLONE_NEWIPC
+    linux.unshare(linux.CLONE_NEWUTS | ipc | linux.CLONE_NEWNS)
     socket.sethostname(config["hostname"])
     linux.mount(None, "/", None, linux.MS_REC | linux.MS_SLAVE)
     shm = directory + "/shm"
@@ -119,9 +120,9 @@ def _mount_memory(path: str, size_bytes: int, group: int) -> None:
     flags = linux.MS_NOSUID | linux.MS_NODEV
     if group:
         with contextlib.suppress(OSError):
-            linux.mount("tmpfs", path, "tmpfs", flags, f"size={size_bytes},mode=2777,gid={group}")
+            linux.mount("tmpfs", path, "tmpfs", flags, f"size={size_bytes},mode=3777,gid={group}")
             return
-    linux.mount("tmpfs", path, "tmpfs", flags, f"size={size_bytes},mode=0777")
+    linux.mount("tmpfs", path, "tmpfs", flags, f"size={size_bytes},mode=1777")
 
 
 if __name__ == "__main__":

@@ -1,0 +1,64 @@
+"""How containers end: the stop signal, the node's --quick-stop, and what a container leaves behind."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from node.runtime.interface import CreateError
+from node.runtime.process.runtime import ProcessRuntime
+from tests.node.runtime.pods import Pods, log_text
+from tests.waiting import eventually
+
+pytestmark = pytest.mark.usefixtures("isolated")
+
+# As tini does: it has no handler, and takes the signal with sigwait.
+IN_SIGWAIT = """exec python3 -uSc '
+import signal
+signal.pthread_sigmask(signal.SIG_BLOCK, [15]); print("up"); signal.sigwait([15]); print("saved")'"""
+
+
+@pytest.mark.parametrize("quick", [False, True], ids=["default", "quick"])
+async def test_a_program_in_sigwait_gets_its_signal(pods: Pods, runtime: ProcessRuntime, quick: bool) -> None:
+    container = await pods.start(IN_SIGWAIT)
+    await pods.logged(container, "up")
+    await runtime.stop_container(container, 30, quick)
+    status = await runtime.container_status(container)
+    assert (status.exit_code, log_text(status)) == (0, "up\nsaved\n")
+
+
+async def test_a_quick_stop_ends_a_program_without_a_handler(pods: Pods, runtime: ProcessRuntime) -> None:
+    container = await pods.start("echo up; sleep 600")
+    await pods.logged(container, "up")
+    await runtime.stop_container(container, 30, quick=True)
+    assert (await runtime.container_status(container)).exit_code == 143
+
+
+async def test_a_container_with_an_unknown_stop_signal_can_be_killed(
+    pods: Pods, runtime: ProcessRuntime
+) -> None:
+    container = await pods.start("sleep 600", stop_signal="SIGODD")
+    with pytest.raises(CreateError, match="unknown signal"):
+        await runtime.stop_container(container, 30)
+    await runtime.stop_container(container, 0)
+    assert (await runtime.container_status(container)).exit_code == 137
+
+
+@pytest.mark.parametrize(
+    "shared", [{"share_process_namespace": True}, {"host_pid": True}], ids=["pod", "host"]
+)
+async def test_daemons_end_with_their_container_and_no_others(
+    pods: Pods, runtime: ProcessRuntime, shared: dict[str, Any]
+) -> None:
+    sandbox = await pods.sandbox(**shared)
+    other = await pods.start("sleep 600", sandbox)
+    daemon = "setsid sh -c 'echo $$; exec sleep 600 >/dev/null' &"
+    pid = (await pods.output(f"({daemon}) | cat", sandbox)).strip()
+    assert pid.isdigit()
+
+    async def is_gone() -> bool:
+        return (await runtime.exec_sync(other, ["test", "-e", f"/proc/{pid}"], 10)).exit_code == 1
+
+    await eventually(is_gone)
+    assert (await runtime.container_status(other)).state == "running"
