@@ -98,5 +98,6 @@ class Plugins:
         return cdi.edits(names, self.places)
 
     async def _register_devices(self, request: Obj) -> None:
+        """Register a device plugin. It is asked for its options, whatever the request says of them."""
         name, endpoint = request.get("resource_name", ""), request.get("endpoint", "")
-        await self.devices.register(name, endpoint, [request.get("version", "")], request.get("options", {}))
+        await self.devices.register(name, endpoint, [request.get("version", "")])

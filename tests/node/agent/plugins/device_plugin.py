@@ -25,7 +25,9 @@ class DevicePlugin:
         self._server: grpc.aio.Server | None = None
 
     async def start(self) -> None:
+        options = {"pre_start_required": True, "get_preferred_allocation_available": True}
         methods = {
+            "GetDevicePluginOptions": ("Empty", "DevicePluginOptions", lambda _: options),
             "GetPreferredAllocation": (
                 "PreferredAllocationRequest", "PreferredAllocationResponse", self._prefer
             ),
@@ -41,12 +43,10 @@ class DevicePlugin:
             await self._server.stop(None)
 
     async def register(self, **other: Any) -> None:
-        options = {"pre_start_required": True, "get_preferred_allocation_available": True}
         request = {
             "version": "v1beta1",
             "endpoint": "dongle.sock",
             "resource_name": RESOURCE,
-            "options": options,
         }
         connection = Connection(self.places.device_plugins / "kubelet.sock", DEVICES)
         try:
