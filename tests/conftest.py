@@ -14,6 +14,7 @@ from balsa_compat import hook
 hook.leave_out()  # the tests run the code as Balsa's own processes do
 
 os.environ["BALSA_OFFLINE"] = "1"
+os.environ["BALSA_QUICK_STOP"] = "1"  # most pods here sleep, and would use up their grace period
 os.environ["BALSA_IMAGES"] = tempfile.mkdtemp(prefix="balsa-images-")
 atexit.register(shutil.rmtree, os.environ["BALSA_IMAGES"], ignore_errors=True)
 os.environ.pop("PYTHONDONTWRITEBYTECODE", None)

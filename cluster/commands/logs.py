@@ -88,7 +88,11 @@ def run(args: Namespace) -> int:
 
 
 def _is_pod_or_component(name: str) -> bool:
-    return "/" in name or name in COMPONENTS or any(Home.find().nodes.glob(f"*/logs/*/*_{name}_*"))
+    if "/" in name or name in COMPONENTS:
+        return True
+    return any(
+        each.is_dir() for each in Home.find().nodes.glob(f"*/logs/*/*_{name}_*") if not each.is_symlink()
+    )
 
 
 def _lines_or_namespace(text: str) -> int | str:

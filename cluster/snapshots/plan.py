@@ -16,6 +16,7 @@ from control_plane.apiserver.storage import codec
 
 ROOT = b"/registry/"
 PODS = b"/registry/pods/"
+QUICK_STOP = "balsa.dev/quick-stop"  # nodes do not wait for a program that has no handler for its stop signal
 KEPT = tuple(
     ROOT + each
     for each in (b"leases/", b"events/", b"minions/", b"csinodes/", b"resourceslices/", b"masterleases/")
@@ -102,7 +103,8 @@ def _end(plan: Plan, key: bytes, value: bytes, now: str) -> None:
     if pod is not None and _is_mirror(pod):
         return
     if pod is not None and (pod.get("spec") or {}).get("nodeName"):
-        gone = {"deletionTimestamp": now, "deletionGracePeriodSeconds": 0}
+        annotations = {**(pod["metadata"].get("annotations") or {}), QUICK_STOP: "true"}
+        gone = {"deletionTimestamp": now, "deletionGracePeriodSeconds": 0, "annotations": annotations}
         plan.mark[key] = codec.encode({**pod, "metadata": {**pod["metadata"], **gone}})
     plan.delete.add(key)
 

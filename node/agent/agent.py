@@ -208,11 +208,14 @@ class Agent:
             return
         await self._server.serve_on(door, context)
 
-    async def stop(self) -> None:
-        """Pods go on; what was decided about them is written, within a moment."""
+    async def stop(self, with_containers: bool = False) -> None:
+        """Let go of everything. Containers go on, unless the whole node stops (`with_containers`); what was decided
+        about pods is written, within a moment."""
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
+        if with_containers:
+            await self._stop_containers()
         if self._proxy is not None:
             await self._proxy.stop()
         await self._manager.close()
@@ -225,6 +228,15 @@ class Agent:
         await self._events.close()
         await self._runtime.close()
         await self._network.close()
+
+    async def _stop_containers(self) -> None:
+        """Stop them while services and names still work, and nothing starts them again."""
+        from node.agent import node_shutdown  # needed once at most
+
+        await self._informers.stop()
+        pods = self._manager.pods()
+        await self._manager.close()
+        await node_shutdown.stop_containers(self._parts, pods)
 
     @property
     def tasks(self) -> list[asyncio.Task[None]]:
@@ -275,6 +287,7 @@ class Agent:
             attached=self._attached,
             volumes_changed=lambda: self._node_status.changed(),
             let_go=getattr(self._runtime, "let_go", kept_by_nobody),  # of one with mounts of its own
+            netns_path=lambda: self._network.host_netns_path,
         )
 
     async def _local_volume(self, name: str) -> Obj | None:

@@ -42,6 +42,7 @@ def sandbox(
         annotations={} if grace is None else {GRACE_ANNOTATION: str(grace)},
         host_network=bool(spec.get("hostNetwork")),
         host_pid=bool(spec.get("hostPID")),
+        host_ipc=bool(spec.get("hostIPC")),
         share_process_namespace=bool(spec.get("shareProcessNamespace")),
         dns_servers=dns.servers,
         dns_searches=dns.searches,

@@ -1,26 +1,62 @@
 """What the agent keeps on disk for a container: its log, and the file for its last words.
 
 <log root>/<namespace>_<pod>_<uid>/<container>/<attempt>.log
+<log root>/../containers/<pod>_<namespace>_<container>-<id>.log     a link to it, as pods see /var/log/pods
 <root>/pods/<uid>/containers/<container>/<attempt>/termination-log
+<root>/pods/<uid>/containers/<container>/<attempt>/taken-down       it was stopped with its node
 """
 
 from __future__ import annotations
 
+import os
+import posixpath
 import shutil
+from contextlib import suppress
 from pathlib import Path
 
 from node.agent import cri_log, ended_logs
 from node.agent.pod_spec import Obj, name, namespace, uid
-from node.runtime.interface import ContainerStatus, Mount
+from node.runtime.interface import ContainerConfig, ContainerStatus, Mount
 
 MAX_MESSAGE_BYTES = 4096
 FALLBACK_LINES = 80
 FALLBACK_BYTES = 2048
 DEFAULT_MESSAGE_PATH = "/dev/termination-log"
+POD_LOGS = Path("/var/log/pods")
+LINKS = "containers"
+MAX_NAME_BYTES = 255
 
 
 def log_directory(log_root: Path, pod: Obj) -> Path:
     return log_root / f"{namespace(pod)}_{name(pod)}_{uid(pod)}"
+
+
+def link_log(log_root: Path, pod: Obj, config: ContainerConfig, container_id: str) -> None:
+    """Make the link by which log collectors find a container's log. The container starts without it, too."""
+    link = _link(log_root, pod, config.name, container_id)
+    with suppress(OSError):
+        if not link.parent.is_dir():
+            link.parent.mkdir(parents=True)
+            link.parent.chmod(0o755)
+        link.symlink_to(log_directory(POD_LOGS, pod) / config.log_path)
+
+
+def unlink_log(log_root: Path, pod: Obj, removed: ContainerStatus) -> None:
+    _link(log_root, pod, removed.config.name, removed.id).unlink(missing_ok=True)
+
+
+def _link(log_root: Path, pod: Obj, container_name: str, container_id: str) -> Path:
+    stem = f"{name(pod)}_{namespace(pod)}_{container_name}-{container_id}"
+    return log_root.with_name(LINKS) / f"{stem[: MAX_NAME_BYTES - len('.log')]}.log"
+
+
+def _unlink_logs(log_root: Path, pod: Obj) -> None:
+    """Remove a pod's links, but not those of its successor of the same name."""
+    links, begin = log_root.with_name(LINKS), f"{name(pod)}_{namespace(pod)}_"[: MAX_NAME_BYTES - len(".log")]
+    for link in links.iterdir() if links.is_dir() else ():
+        with suppress(OSError):
+            if link.name.startswith(begin) and link.readlink().is_relative_to(log_directory(POD_LOGS, pod)):
+                link.unlink()
 
 
 def message_file(pod_directory: Path, container_name: str, attempt: int) -> Path:
@@ -33,7 +69,24 @@ def prepare_message(pod_directory: Path, container: Obj, attempt: int) -> Mount:
     path.parent.mkdir(parents=True, exist_ok=True)
     path.touch(mode=0o666)
     path.chmod(0o666)
-    return Mount(container.get("terminationMessagePath") or DEFAULT_MESSAGE_PATH, str(path))
+    return Mount(
+        posixpath.join("/", container.get("terminationMessagePath") or DEFAULT_MESSAGE_PATH), str(path)
+    )
+
+
+def mark_taken_down(pod_directory: Path, running: ContainerStatus) -> None:
+    """Note that the container is being stopped with its node. Raises OSError."""
+    path = _taken_down(pod_directory, running)
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.touch()
+
+
+def was_taken_down(pod_directory: Path, ended: ContainerStatus) -> bool:
+    return _taken_down(pod_directory, ended).exists()
+
+
+def _taken_down(pod_directory: Path, status: ContainerStatus) -> Path:
+    return message_file(pod_directory, status.config.name, status.config.attempt).with_name("taken-down")
 
 
 def last_words(pod_directory: Path, container: Obj, ended: ContainerStatus) -> str:
@@ -50,6 +103,7 @@ def last_words(pod_directory: Path, container: Obj, ended: ContainerStatus) -> s
 def _read(path: Path) -> str:
     try:
         with path.open("rb") as file:
+            file.seek(max(0, file.seek(0, os.SEEK_END) - MAX_MESSAGE_BYTES))  # last words come last
             return file.read(MAX_MESSAGE_BYTES).decode(errors="replace")
     except OSError:
         return ""
@@ -68,6 +122,7 @@ def remove_attempt(pod_directory: Path, dead: ContainerStatus) -> None:
 
 def put_logs_away(log_root: Path, pod: Obj, now_s: float, keep_s: float) -> None:
     """The pod is gone; who looks for the reason comes later."""
+    _unlink_logs(log_root, pod)
     directory = log_directory(log_root, pod)
     if directory.exists():
         ended_logs.keep(log_root, pod, directory, now_s, keep_s)

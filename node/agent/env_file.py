@@ -75,7 +75,7 @@ def _assignments(text: str) -> Iterator[tuple[str, str]]:
 def _read(volume: Path, path: str) -> str:
     """Links are followed inside the volume only, whoever changes them meanwhile."""
     root = volume.resolve()
-    handle = os.open(root / path.lstrip("/"), os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC)
+    handle = os.open(volume / path.lstrip("/"), os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC)
     try:
         if not Path(f"/proc/self/fd/{handle}").readlink().is_relative_to(root):
             raise ValueError("the file is outside of its volume")

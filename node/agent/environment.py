@@ -63,6 +63,11 @@ def expand(text: str, variables: Mapping[str, str]) -> str:
     return _REFERENCE.sub(replace, text)
 
 
+def referred_to(text: str) -> list[str]:
+    """List the names that `expand` looks up."""
+    return [token[1:-1] for token in _REFERENCE.findall(text) if token != "$"]  # noqa: S105
+
+
 def _env_from(pod: Obj, source: Obj, lookup: Lookup) -> dict[str, str]:
     prefix = source.get("prefix") or ""
     kind = "ConfigMap" if "configMapRef" in source else "Secret"

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import argparse
 import asyncio
+import os
+import signal
 import socket
 import time
 from collections.abc import Callable, Sequence
@@ -36,7 +38,7 @@ from node.network.egress.policy import Egress, Policy
 from node.network.interface import Network
 from node.network.loopback import LoopbackNetwork
 from node.network.netns import NetnsNetwork
-from node.offline import is_offline
+from node.offline import NO, is_offline
 from node.runtime import leftovers
 from node.runtime.interface import Runtime, RuntimeError_
 from node.runtime.process.runtime import ProcessRuntime
@@ -48,6 +50,7 @@ log = logs.get("node")
 
 DESCRIPTION = "Run the pods and the service proxy of one node."
 DEFAULT_PORT = 10250
+QUICK_STOP_VARIABLE = "BALSA_QUICK_STOP"
 NODE_PORT_LOCK = "node-ports.lock"  # beside the nodes' directories: the agents of one cluster share it
 
 
@@ -125,6 +128,12 @@ def parser() -> Parser:
         "--seccomp-default",
         False,
         "give the profile RuntimeDefault to containers that ask for no seccomp profile",
+    )
+    flags.add_bool(
+        "--quick-stop",
+        os.environ.get(QUICK_STOP_VARIABLE, "").lower() not in NO,
+        "end a container at once if its first process has no handler for the stop signal, instead of after its "
+        f"grace period as in Kubernetes; off by default, unless ${QUICK_STOP_VARIABLE} is set",
     )
     add(
         "--allowed-unsafe-sysctls",
@@ -317,6 +326,7 @@ async def _run(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
     options = replace(_options(args, root, network, runtime), client_authorities=authorities)
     agent = Agent(options, client, runtime, network)
     reloader = asyncio.create_task(_reload(context, args))
+    node_stops = _listen_for_shutdown(lifecycle)
     try:
         starting = asyncio.create_task(agent.start(_listening(args), context))
         await lifecycle.until_stopped(starting)
@@ -324,8 +334,20 @@ async def _run(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
         await lifecycle.until_stopped(*agent.tasks)
     finally:
         reloader.cancel()
-        await agent.stop()
+        await agent.stop(with_containers=node_stops.is_set())
         await client.close()
+
+
+def _listen_for_shutdown(lifecycle: Lifecycle) -> asyncio.Event:
+    """SIGTERM stops the agent alone; SIGUSR1 says that the whole node stops, with its containers."""
+    told = asyncio.Event()
+
+    def shut_down() -> None:
+        told.set()
+        lifecycle.stopping.set()
+
+    asyncio.get_running_loop().add_signal_handler(signal.SIGUSR1, shut_down)
+    return told
 
 
 async def _ended(starting: asyncio.Task[None]) -> None:
@@ -513,7 +535,9 @@ async def _runtime(args: argparse.Namespace, root: Path, network: Network) -> Ru
         return await _cri_runtime(args, root, network, hidden)
     leftovers.end_containerd(root)
 
-    return ProcessRuntime(root / leftovers.BUILT_IN, network, hidden, image_flags.images(args, root))
+    return ProcessRuntime(
+        root / leftovers.BUILT_IN, network, hidden, image_flags.images(args, root), args.quick_stop
+    )
 
 
 def _built_in(args: argparse.Namespace, root: Path, network: Network, hidden: Sequence[Path]) -> Runtime:
@@ -521,7 +545,9 @@ def _built_in(args: argparse.Namespace, root: Path, network: Network, hidden: Se
     from node.runtime.beside import PartOfNetwork
 
     none: Any = PartOfNetwork(network, lambda _: True)
-    return ProcessRuntime(root / leftovers.BUILT_IN, none, hidden, image_flags.images(args, root))
+    return ProcessRuntime(
+        root / leftovers.BUILT_IN, none, hidden, image_flags.images(args, root), args.quick_stop
+    )
 
 
 async def _cri_runtime(

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Literal, Protocol
@@ -45,7 +45,9 @@ class Volumes(Protocol):
 
     async def tear_down(self, pod_uid: str) -> None: ...
 
-    def mounts(self, pod: Obj, container: Obj, env: dict[str, str]) -> list[Mount]: ...
+    def mounts(
+        self, pod: Obj, container: Obj, env: dict[str, str], seen: Mapping[Path, Path] | None = None
+    ) -> list[Mount]: ...
 
     def devices(self, pod: Obj, container: Obj) -> list[Device]: ...
 

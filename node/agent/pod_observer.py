@@ -17,13 +17,14 @@ from node.runtime.interface import (
 )
 
 DEAD_KEPT = 1  # per container, besides the newest of all
+EXIT_WITH_NODE, REASON_WITH_NODE = 255, "Unknown"  # as runtimes report a container after a reboot
 
 
 class PodObserver:
     def __init__(self, parts: Parts, sandbox_ids: tuple[str, ...]) -> None:
         self._parts = parts
         self._sandbox_ids = list(sandbox_ids)
-        self._messages: dict[str, str] = {}  # container id -> its last words
+        self._ended: dict[str, tuple[int, str, str]] = {}  # container id -> exit code, reason, last words
         self._sandboxes: tuple[SandboxStatus, ...] = ()
         self._containers: tuple[ContainerStatus, ...] = ()
 
@@ -62,12 +63,15 @@ class PodObserver:
     def _with_last_words(self, pod: Obj, status: ContainerStatus) -> ContainerStatus:
         if status.state is not ContainerState.EXITED:
             return status
-        if status.id not in self._messages:
+        if status.id not in self._ended:
             found = find_container(pod, status.config.name)
             directory = self._parts.volumes.pod_directory(uid(pod))
+            if container_files.was_taken_down(directory, status):
+                status = replace(status, exit_code=EXIT_WITH_NODE, reason=REASON_WITH_NODE)
             words = container_files.last_words(directory, found[1], status) if found else ""
-            self._messages[status.id] = words or status.message
-        return replace(status, message=self._messages[status.id])
+            self._ended[status.id] = status.exit_code, status.reason, words or status.message
+        exit_code, reason, message = self._ended[status.id]
+        return replace(status, exit_code=exit_code, reason=reason, message=message)
 
     async def _collect(self, pod: Obj) -> None:
         """Remove dead containers beyond the last of each name and one before it, and dead empty sandboxes."""
@@ -81,7 +85,8 @@ class PodObserver:
                 if dead.state is ContainerState.EXITED:
                     await self._parts.runtime.remove_container(dead.id)
                     container_files.remove_attempt(self._parts.volumes.pod_directory(uid(pod)), dead)
-                    self._messages.pop(dead.id, None)
+                    container_files.unlink_log(self._parts.log_root, pod, dead)
+                    self._ended.pop(dead.id, None)
                 else:
                     keep.append(dead)
         self._containers = tuple(keep)

@@ -5,8 +5,9 @@ The events and their wording are kubelet's (pkg/kubelet/kuberuntime, pkg/kubelet
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
+from pathlib import Path
 
 from node.agent import (
     confinement,
@@ -23,6 +24,7 @@ from node.agent.image_pulls import Wanted
 from node.agent.parts import Parts
 from node.agent.plugins.edits import Edits
 from node.agent.pod_spec import Obj, full_name, grace_s, uid
+from node.agent.stopper import Stopper
 from node.agent.view import Problem, StartContainer
 from node.runtime.interface import (
     ContainerConfig,
@@ -75,7 +77,9 @@ class Starter:
             config = edits.apply(await self._config(pod, spec, action, sandbox, image))
             if old is not None and old.state is ContainerState.CREATED:
                 await self.parts.runtime.remove_container(old.id)
+                container_files.unlink_log(self.parts.log_root, pod, old)
             container_id = await self._create(pod, spec, sandbox, config)
+            container_files.link_log(self.parts.log_root, pod, config, container_id)
             await self._start(pod, spec, container_id)
             if config.security.apparmor:
                 await self._check_confinement(pod, spec, container_id)
@@ -126,8 +130,10 @@ class Starter:
             self.parts.objects.retain(uid(pod), refs)
             for ref in refs:
                 await self.parts.objects.get(ref)
-            sources = self._sources(pod, sandbox)
-            mounts = self._mounts(pod, spec, action.attempt, dict(environment.make(pod, spec, sources)))
+            seen = self._memory_volumes(sandbox)
+            sources = self._sources(pod, sandbox, seen)
+            env = dict(environment.make(pod, spec, sources))
+            mounts = self._mounts(pod, spec, action.attempt, env, seen)
             target, user = await self._target(spec, sandbox), run_as.user(pod, spec, image)
             security = confinement.security_context(pod, spec, user, self.parts.seccomp)
             made = container_config.container(
@@ -149,7 +155,20 @@ class Starter:
             raise ConfigError(f"unable to find target container {wanted}")
         return max(found, key=lambda each: each.created_at_ns).id
 
-    def _sources(self, pod: Obj, sandbox: SandboxStatus) -> environment.Sources:
+    def _memory_volumes(self, sandbox: SandboxStatus) -> dict[Path, Path]:
+        """Say where we see the volumes that only the sandbox has mounted. Raises OSError."""
+        paths = [Path(each.host_path) for each in sandbox.config.memory_volumes]
+        root_of = getattr(self.parts.runtime, "sandbox_root", None)  # a runtime without it has mounted none
+        if not paths or root_of is None:
+            return {}
+        root = root_of(sandbox.id)
+        return {each: root / each.relative_to("/") for each in paths}
+
+    def _sources(self, pod: Obj, sandbox: SandboxStatus, seen: Mapping[Path, Path]) -> environment.Sources:
+        def volume(name: str) -> Path | None:
+            path = self.parts.volumes.path(uid(pod), name)
+            return path and seen.get(path, path)
+
         host_ips = self.parts.host.ips
         pod_ips = host_ips if sandbox.config.host_network else sandbox.ips
         return environment.Sources(
@@ -158,13 +177,15 @@ class Starter:
             pod_ips=pod_ips,
             host_ips=host_ips,
             node=self.parts.node(),
-            volume=lambda volume: self.parts.volumes.path(uid(pod), volume),
+            volume=volume,
             says_pod_ip=self.parts.says_pod_ip,
         )
 
-    def _mounts(self, pod: Obj, spec: Obj, attempt: int, env: dict[str, str]) -> Sequence[Mount]:
+    def _mounts(
+        self, pod: Obj, spec: Obj, attempt: int, env: dict[str, str], seen: Mapping[Path, Path]
+    ) -> Sequence[Mount]:
         directory = self.parts.volumes.pod_directory(uid(pod))
-        mounts = self.parts.volumes.mounts(pod, spec, env)
+        mounts = self.parts.volumes.mounts(pod, spec, env, seen)
         return [*mounts, container_files.prepare_message(directory, spec, attempt)]
 
     async def _create(self, pod: Obj, spec: Obj, sandbox: SandboxStatus, config: ContainerConfig) -> str:
@@ -199,7 +220,7 @@ class Starter:
             return
         self._warn(pod, spec, "FailedPostStartHook", f"PostStartHook failed: {result.output}")
         self._tell(pod, spec, "Killing", "FailedPostStartHook")
-        await self.parts.runtime.stop_container(container_id, float(grace_s(pod)))
+        await Stopper(self.parts).signal(pod, container_id, spec["name"], float(grace_s(pod)))
         raise Failed("PostStartHookError", f"PostStartHook failed: {result.output}")
 
     def _problem(self, container: str, failed: Failed, before: Problem | None) -> Problem:

@@ -12,7 +12,11 @@ from node.agent.parts import Parts
 from node.agent.pod_spec import Obj, find_container
 from node.agent.termination import MIN_GRACE_S
 from node.agent.view import PrepareStop, StopContainer
-from node.runtime.interface import NotFound
+from node.runtime.interface import CreateError, NotFound
+
+QUICK_STOP_ANNOTATION = (
+    "balsa.dev/quick-stop"  # as --quick-stop, for one pod; a restore gives it to those it ends
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,10 +49,21 @@ class Stopper:
         elif action.container_id in self._hooks:
             await self._hook_ended(action)
         left_s = max(action.deadline_s - self.parts.clock.wall(), MIN_GRACE_S)
+        with suppress(NotFound):
+            await self.signal(pod, action.container_id, action.name, left_s)
+
+    async def signal(self, pod: Obj, container_id: str, name: str, grace_s: float) -> None:
+        """Send the stop signal, and return when the container has ended. One whose image names a signal that does
+        not exist is killed."""
+        runtime = self.parts.runtime
         try:
-            await self.parts.runtime.stop_container(action.container_id, left_s)
-        except NotFound:
-            return
+            if QUICK_STOP_ANNOTATION in (pod["metadata"].get("annotations") or {}):
+                await runtime.stop_container(container_id, grace_s, quick=True)
+            else:
+                await runtime.stop_container(container_id, grace_s)
+        except CreateError as error:
+            self.parts.warn(pod, "FailedKillPod", f"error killing pod: {error}", name)
+            await runtime.stop_container(container_id, 0)
 
     async def _hook_ended(self, action: StopContainer) -> None:
         with suppress(TimeoutError):

@@ -11,13 +11,16 @@ from __future__ import annotations
 import contextlib
 import os
 import stat
-import threading
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from typing import TypeVar
 
 from node import linux
 
-CLONE_FS = 0x200
+T = TypeVar("T")
 
+CLONE_FS = 0x200
 
 _separated = [False]  # of this process
 
@@ -54,6 +57,21 @@ def fetch(pid: int, seen: str, own: Path) -> None:
         os.close(tree)
 
 
+def mount_sysfs(netns_path: str, place: Path) -> bool:
+    """Mount the sysfs of a network namespace here, unless it is there. Say whether the kernel allows it."""
+
+    def mount() -> None:
+        with open(netns_path) as namespace:  # noqa: PTH123
+            linux.setns(namespace.fileno(), linux.CLONE_NEWNET)
+        linux.mount("sysfs", str(place), "sysfs", linux.MS_NOSUID | linux.MS_NODEV | linux.MS_NOEXEC)
+
+    if _separated[0] and not is_mounted(place):
+        with contextlib.suppress(OSError):
+            place.mkdir(exist_ok=True)
+            _in_thread(mount)
+    return is_mounted(place)
+
+
 def release(path: Path) -> None:
     """Whatever is mounted there."""
     while is_mounted(path):
@@ -65,25 +83,16 @@ def _namespace(pid: int | str) -> str:
 
 
 def _clone(pid: int, seen: str) -> int:
-    """By a thread that goes there and ends."""
-    found: list[int] = []
-    failure: list[OSError] = []
-    space = os.open(f"/proc/{pid}/ns/mnt", os.O_RDONLY | os.O_CLOEXEC)
-
-    def body() -> None:
-        try:
+    def clone() -> int:
+        with open(f"/proc/{pid}/ns/mnt") as namespace:  # noqa: PTH123
             linux.unshare(CLONE_FS)  # threads share their root directory, which this one changes
-            linux.setns(space, linux.CLONE_NEWNS)
-            found.append(linux.clone_mounts(seen))
-        except OSError as error:
-            failure.append(error)
+            linux.setns(namespace.fileno(), linux.CLONE_NEWNS)
+        return linux.clone_mounts(seen)
 
-    try:
-        thread = threading.Thread(target=body, name="mounts")
-        thread.start()
-        thread.join()
-    finally:
-        os.close(space)
-    if failure:
-        raise failure[0]
-    return found[0]
+    return _in_thread(clone)
+
+
+def _in_thread(work: Callable[[], T]) -> T:
+    """Run what enters a namespace in a thread that ends there."""
+    with ThreadPoolExecutor(1, "mounts") as thread:
+        return thread.submit(work).result()

@@ -45,6 +45,23 @@ class Places:
     def cdi(self) -> Path:
         return self.root / "cdi"
 
+    @property
+    def host(self) -> Path:
+        """The root of the hostPath volumes that the machine does not have."""
+        return self.root / "host"
+
+    @property
+    def pod_logs(self) -> Path:
+        return self.root / "logs" / "pods"
+
+    @property
+    def container_logs(self) -> Path:
+        return self.root / "logs" / "containers"
+
+    @property
+    def sysfs(self) -> Path:
+        return self.root / "sysfs"
+
     def make(self) -> None:
         for each in (self.registry, self.device_plugins, self.pods, self.kubelet / "plugins", self.cdi):
             each.mkdir(mode=MODE, parents=True, exist_ok=True)

@@ -151,16 +151,19 @@ async def publish(request: Request, source: Source) -> Volume:
         if not source.is_inline and driver.can(STAGES):
             staged = staging_path(services.places.staging, source.driver, source.handle)
             await _stage(services, driver, source, call, staged)
-        attributes = {**source.attributes, **await _about_pod(request, described, source)}
+        attributes = {**source.attributes, **_about_pod(request.pod, described, source)}
+        secrets = await _secrets(services, source.publish_secret)
+        with_tokens = secrets if described["spec"].get("serviceAccountTokenInSecrets") else attributes
+        with_tokens.update(await _tokens(request, described))
         call |= {
             "readonly": source.read_only,
             "volume_context": attributes,
-            "secrets": await _secrets(services, source.publish_secret),
+            "secrets": secrets,
             **({"staging_target_path": driver.view(staged)} if staged else {}),
         }
         await _mount(driver, source, call, place / MOUNT)
     if not driver.can(TAKES_GROUP) and _takes_group(described, source):
-        await asyncio.to_thread(ownership.apply, request.pod, place / MOUNT)
+        await asyncio.to_thread(ownership.apply_by_policy, request.pod, place / MOUNT)
     again_s = services.now_s() + REPUBLISH_S if described["spec"].get("requiresRepublish") else None
     return Volume(place / MOUNT, source.read_only, is_block=source.is_block, renew_at_s=again_s)
 
@@ -224,31 +227,30 @@ def _takes_group(described: Obj, source: Source) -> bool:
     policy = described["spec"].get("fsGroupPolicy") or "ReadWriteOnceWithFSType"
     if policy == "None" or source.read_only or source.is_block:
         return False
-    return policy == "File" or bool(
-        source.fs_type and "ReadWriteOnce" in source.modes and not source.is_inline
-    )
+    has_one_node = not {"ReadWriteOnce", "ReadWriteOncePod"}.isdisjoint(source.modes)
+    return policy == "File" or (bool(source.fs_type) and has_one_node)
 
 
-async def _about_pod(request: Request, described: Obj, source: Source) -> dict[str, str]:
-    """As far as the driver wants to know."""
-    pod, spec, found = request.pod, described["spec"], {}
-    account = pod["spec"].get("serviceAccountName") or "default"
-    if spec.get("podInfoOnMount"):
-        found = {
-            "csi.storage.k8s.io/pod.name": name(pod),
-            "csi.storage.k8s.io/pod.namespace": namespace(pod),
-            "csi.storage.k8s.io/pod.uid": uid(pod),
-            "csi.storage.k8s.io/serviceAccount.name": account,
-            "csi.storage.k8s.io/ephemeral": "true" if source.is_inline else "false",
-        }
+def _about_pod(pod: Obj, described: Obj, source: Source) -> dict[str, str]:
+    """Describe the pod, if the driver wants to know."""
+    if not described["spec"].get("podInfoOnMount"):
+        return {}
+    return {
+        "csi.storage.k8s.io/pod.name": name(pod),
+        "csi.storage.k8s.io/pod.namespace": namespace(pod),
+        "csi.storage.k8s.io/pod.uid": uid(pod),
+        "csi.storage.k8s.io/serviceAccount.name": pod["spec"].get("serviceAccountName") or "default",
+        "csi.storage.k8s.io/ephemeral": "true" if source.is_inline else "false",
+    }
+
+
+async def _tokens(request: Request, described: Obj) -> dict[str, str]:
     tokens = {}
-    for wanted in spec.get("tokenRequests") or ():
+    for wanted in described["spec"].get("tokenRequests") or ():
         audience, life_s = wanted.get("audience", ""), wanted.get("expirationSeconds") or DEFAULT_TOKEN_S
-        token = await request.services.token(pod, audience, life_s)
+        token = await request.services.token(request.pod, audience, life_s)
         tokens[audience] = {"token": token.value, "expirationTimestamp": times.rfc3339(token.expires_at_s)}
-    if tokens:
-        found["csi.storage.k8s.io/serviceAccount.tokens"] = json.dumps(tokens)
-    return found
+    return {"csi.storage.k8s.io/serviceAccount.tokens": json.dumps(tokens)} if tokens else {}
 
 
 def _secret(reference: Obj | None, default: str) -> tuple[str, str] | None:

@@ -1,8 +1,8 @@
 """emptyDir: a directory that lives as long as the pod on this node.
 
 With `medium: Memory` the sandbox keeps it in memory, bounded (`in_memory`), where the runtime can: its files are
-then gone with the sandbox, and nobody on the host sees them. A volume that is mounted by a subPath or has files of
-variables stays on disk, since the agent makes the subPath's directory and reads the files.
+then gone with the sandbox, and nobody on the host sees them. The agent reaches them through the sandbox's root
+(see subpath.py).
 """
 
 from __future__ import annotations
@@ -10,9 +10,9 @@ from __future__ import annotations
 from pathlib import Path
 
 from control_plane.api.quantity import ZERO, Quantity, parse
-from node.agent import env_file, qos
+from node.agent import qos
 from node.agent.pod_spec import Obj, containers_by_role
-from node.agent.volumes import cleanup
+from node.agent.volumes import cleanup, ownership
 from node.agent.volumes.interface import Request, Services, Volume
 from node.runtime.interface import MemoryVolume
 
@@ -25,9 +25,13 @@ class EmptyDirVolume:
     changes = False
 
     async def set_up(self, request: Request) -> Volume:
+        """Make it once: from then on its owners and modes are the pod's business."""
         if not request.directory.is_dir():
-            request.directory.mkdir(parents=True)
-            request.directory.chmod(MODE)
+            draft = request.directory.with_name(f".{request.directory.name}")
+            draft.mkdir(parents=True, exist_ok=True)
+            draft.chmod(MODE)
+            ownership.apply(request.pod, draft)
+            draft.rename(request.directory)
         return Volume(request.directory)
 
     async def tear_down(self, directory: Path, services: Services) -> None:
@@ -44,12 +48,11 @@ def in_memory(pod: Obj, pod_directory: Path, memory_bytes: int) -> list[MemoryVo
         each for _, container in containers_by_role(pod) for each in container.get("volumeMounts") or []
     ]
     used = {each["name"] for each in mounts}
-    by_path = {each["name"] for each in mounts if each.get("subPath") or each.get("subPathExpr")}
     group = int((pod["spec"].get("securityContext") or {}).get("fsGroup") or 0)
     made = []
     for volume in pod["spec"].get("volumes") or []:
         source = volume.get("emptyDir") or {}
-        if source.get("medium") == "Memory" and volume["name"] in used - by_path - env_file.volumes(pod):
+        if source.get("medium") == "Memory" and volume["name"] in used:
             path = pod_directory / "volumes" / PLUGIN.directory / volume["name"]
             sizes = [memory_bytes, _limit(pod), parse(source.get("sizeLimit") or 0).value()]
             size = min((each for each in sizes if each > 0), default=0)

@@ -1,5 +1,7 @@
-"""hostPath: a path of the node, checked or made as its type asks. It is never removed. A kubelet's directories are
-the node's own (see plugins/places.py)."""
+"""hostPath: a path of the node (see node_paths.py), checked or made as its type asks. It is never removed.
+
+Without a type, what is missing becomes a directory, as container runtimes have it.
+"""
 
 from __future__ import annotations
 
@@ -7,8 +9,11 @@ from collections.abc import Callable
 from pathlib import Path
 
 from node.agent.errors import VolumeError
+from node.agent.pod_spec import Obj
 from node.agent.volumes.interface import Request, Services, Volume
+from node.agent.volumes.node_paths import NodePaths, make_directory
 
+FILE_MODE = 0o644
 _CHECKS: dict[str, tuple[Callable[[Path], bool], str]] = {
     "Directory": (Path.is_dir, "a directory"),
     "DirectoryOrCreate": (Path.is_dir, "a directory"),
@@ -26,28 +31,43 @@ class HostPathVolume:
     changes = False
 
     async def set_up(self, request: Request) -> Volume:
-        places = request.services.places
-        own = places.of_node(request.source["path"]) if places else None
-        path = own or Path(request.source["path"])
-        check(path, request.source.get("type") or "")
-        return Volume(path, of_node=own is not None)
+        return of_source(request.source, request.services)
 
     async def tear_down(self, directory: Path, services: Services) -> None:
         """The path belongs to the node."""
 
 
-def check(path: Path, kind: str) -> None:
+def of_source(source: Obj, services: Services) -> Volume:
+    """Set up the `hostPath` of a pod or of a PersistentVolume. Raises VolumeError, OSError."""
+    found, kind = find(source["path"], services), source.get("type") or ""
+    if kind == "FileOrCreate" and find(str(Path(source["path"]).parent), services).path.is_dir():
+        make_directory(found.path.parent)  # the node's counterpart of a directory of the machine
+    check(found.path, kind, source["path"])
+    return found
+
+
+def find(path: str, services: Services) -> Volume:
+    """Raises VolumeError, OSError."""
+    if services.places is None:
+        return Volume(Path(path))
+    return NodePaths(services.places, services.netns_path()).find(path)
+
+
+def check(path: Path, kind: str, shown: str = "") -> None:
+    """Make what `kind` asks for, and check it. `shown` is the path as the pod has named it. Raises VolumeError."""
+    failed = f"hostPath type check failed: {shown or path}"
     try:
-        if kind == "DirectoryOrCreate":
-            path.mkdir(mode=0o755, parents=True, exist_ok=True)
-        elif kind == "FileOrCreate":
-            path.touch(mode=0o644, exist_ok=True)
+        if kind in ("", "DirectoryOrCreate") and not path.exists():
+            make_directory(path)
+        elif kind == "FileOrCreate" and not path.exists():
+            path.touch()
+            path.chmod(FILE_MODE)
     except OSError as error:
-        raise VolumeError(f"hostPath type check failed: {path}: {error.strerror}") from error
+        raise VolumeError(f"{failed}: {error.strerror}") from error
     if kind and kind not in _CHECKS:
         raise VolumeError(f"hostPath type check failed: unknown type {kind}")
     if kind and not _CHECKS[kind][0](path):
-        raise VolumeError(f"hostPath type check failed: {path} is not {_CHECKS[kind][1]}")
+        raise VolumeError(f"{failed} is not {_CHECKS[kind][1]}")
 
 
 PLUGIN = HostPathVolume()

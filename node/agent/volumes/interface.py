@@ -7,8 +7,8 @@ latest. `tear_down` removes what `set_up` made. Both raise VolumeError with the 
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
+from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Protocol
 
@@ -51,6 +51,7 @@ class Services:
     attached: Callable[[], set[str]] = set  # volumes that their drivers have attached to this node
     volumes_changed: Callable[[], None] = lambda: None  # the node has begun or ceased to use one of a driver
     let_go: Callable[[Path], Awaitable[None]] = kept_by_nobody  # what is mounted there is about to go
+    netns_path: Callable[[], str | None] = lambda: None  # of the node; None: it has the machine's network
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,6 +77,7 @@ class Volume:
     of_node: bool = False  # data of a persistent volume that the agent keeps in its own directory
     is_block: bool = False  # `path` is a device, without a file system
     renew_at_s: float | None = None
+    inner: Mapping[str, Volume] = field(default_factory=dict)  # what is mounted in it, by relative path
 
 
 class Plugin(Protocol):

@@ -7,13 +7,14 @@ restarted agent tears down what it has never set up itself.
 from __future__ import annotations
 
 import asyncio
+import posixpath
 from collections.abc import Collection, Mapping
 from pathlib import Path
 
 from node.agent import env_file
 from node.agent.errors import MountError, NotAttached, VolumeError
 from node.agent.pod_spec import Obj, containers_by_role, uid
-from node.agent.volumes import cleanup, csi, nested, ownership, subpath
+from node.agent.volumes import cleanup, csi, nested, subpath
 from node.agent.volumes.interface import Request, Services, Volume
 from node.agent.volumes.registry import BY_DIRECTORY, PLUGINS
 from node.agent.volumes.usage import VolumeUsage
@@ -63,18 +64,23 @@ class VolumeManager:
         due = [each.renew_at_s for each in self._volumes.get(pod_uid, {}).values() if each.renew_at_s]
         return min(due, default=None)
 
-    def mounts(self, pod: Obj, container: Obj, env: Mapping[str, str]) -> list[Mount]:
-        """Raises VolumeError for a mount without its volume, or a subPath that leaves it."""
+    def mounts(
+        self, pod: Obj, container: Obj, env: Mapping[str, str], seen: Mapping[Path, Path] | None = None
+    ) -> list[Mount]:
+        """`seen`: where we see the volumes that only the sandbox has mounted. Raises VolumeError for a mount
+        without its volume, or a subPath that leaves it."""
         ready = self._volumes.get(uid(pod), {})
         wanted = container.get("volumeMounts") or []
-        mounts = [self._mount(ready, each, env) for each in wanted]
+        made = [_mounts(ready, each, env, seen or {}) for each in wanted]
+        mounts = [each[0] for each in made]
         of_api = {
             each["name"] for each in pod["spec"].get("volumes") or [] if _plugin_field(each) in _CHANGING
         }
         for each, mount in zip(wanted, mounts, strict=True):
             if each["name"] in of_api:
                 nested.make_places(mount, mounts)
-        return mounts
+        taken = {posixpath.normpath(each.container_path) for each in mounts}
+        return [*mounts, *(inner for each in made for inner in each[1:] if inner.container_path not in taken)]
 
     def devices(self, pod: Obj, container: Obj) -> list[Device]:
         """Of its volumes without a file system."""
@@ -133,30 +139,41 @@ class VolumeManager:
             )
         directory = self.pod_directory(uid(pod)) / "volumes" / plugin.directory / name
         try:
-            made = await plugin.set_up(Request(pod, volume, directory, self._services))
+            return await plugin.set_up(Request(pod, volume, directory, self._services))
         except (MountError, NotAttached):
             raise
         except (VolumeError, OSError) as error:
             raise VolumeError(f'MountVolume.SetUp failed for volume "{name}" : {error}') from error
-        if made.path == directory and not made.read_only:
-            ownership.apply(pod, directory)
-        return made
-
-    def _mount(self, ready: Mapping[str, Volume], mount: Obj, env: Mapping[str, str]) -> Mount:
-        volume = ready.get(mount["name"])
-        if volume is None:
-            raise VolumeError(f'cannot find volume "{mount["name"]}" to mount into container')
-        if volume.image:
-            return Mount(mount["mountPath"], subpath.wanted(mount, env), read_only=True, image=volume.image)
-        host = subpath.resolve(volume.path, mount, env)
-        read_only = bool(mount.get("readOnly")) or volume.read_only
-        return Mount(mount["mountPath"], str(host), read_only, volume.of_node)
 
     def _lock(self, pod_uid: str) -> asyncio.Lock:
         return self._locks.setdefault(pod_uid, asyncio.Lock())
 
 
 _CHANGING = {field for field, plugin in PLUGINS.items() if plugin.changes}
+
+
+def _mounts(
+    ready: Mapping[str, Volume], mount: Obj, env: Mapping[str, str], seen: Mapping[Path, Path]
+) -> list[Mount]:
+    """Return the mount of a volume, and then those of what is mounted in it."""
+    volume = ready.get(mount["name"])
+    if volume is None:
+        raise VolumeError(f'cannot find volume "{mount["name"]}" to mount into container')
+    target, below = posixpath.join("/", mount["mountPath"]), Path(subpath.wanted(mount, env))
+    if volume.image:
+        return [Mount(target, subpath.wanted(mount, env), read_only=True, image=volume.image)]
+    read_only = bool(mount.get("readOnly")) or volume.read_only
+    for place, inner in volume.inner.items():
+        if below.is_relative_to(place):
+            rest = {"name": mount["name"], "subPath": str(below.relative_to(place))}
+            return [Mount(target, str(subpath.resolve(inner.path, rest, {})), read_only, inner.of_node)]
+    host = subpath.resolve(volume.path, mount, env, seen.get(volume.path))
+    inside = (
+        Mount(str(target / Path(place).relative_to(below)), str(inner.path), read_only, inner.of_node)
+        for place, inner in volume.inner.items()
+        if Path(place).is_relative_to(below) and inner.path.exists()  # a log may be rotated away
+    )
+    return [Mount(target, str(host), read_only, volume.of_node), *inside]
 
 
 def _plugin_field(volume: Obj) -> str:

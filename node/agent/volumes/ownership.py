@@ -7,6 +7,7 @@ processes run as the agent's user they can use it all the same.
 from __future__ import annotations
 
 import os
+import stat
 from contextlib import suppress
 from functools import cache
 from pathlib import Path
@@ -16,6 +17,7 @@ from node import linux
 from node.agent.pod_spec import Obj, init_containers, main_containers
 
 SETGID = 0o2000
+OF_FILE, OF_DIRECTORY = 0o660, 0o770 | SETGID  # the bits that each gets
 
 
 @cache
@@ -46,14 +48,23 @@ def user_of(pod: Obj) -> int | None:
     return user if exists(user) else None
 
 
+def apply_by_policy(pod: Obj, directory: Path) -> None:
+    """Apply fsGroup to a persistent volume, unless `fsGroupChangePolicy` is content with its root."""
+    if (pod["spec"].get("securityContext") or {}).get("fsGroupChangePolicy") == "OnRootMismatch":
+        root = directory.stat()
+        if root.st_gid == group_of(pod) and root.st_mode & OF_DIRECTORY == OF_DIRECTORY:
+            return
+    apply(pod, directory)
+
+
 def apply(pod: Obj, directory: Path) -> None:
-    """To a volume that the pod may write to."""
+    """Apply fsGroup to a volume that the pod may write to."""
     group = group_of(pod)
     if group is None:
         return
-    for path in [directory, *directory.rglob("*")]:
+    for path in [directory.resolve(), *directory.rglob("*")]:
         with suppress(OSError):
+            mode = path.lstat().st_mode  # before chown takes set-user-ID away
             os.lchown(path, -1, group)
-            if not path.is_symlink():
-                mode = path.stat().st_mode & 0o7777
-                path.chmod(mode | 0o070 | SETGID if path.is_dir() else mode | (mode & 0o600) >> 3)
+            if not stat.S_ISLNK(mode):
+                path.chmod(stat.S_IMODE(mode) | (OF_DIRECTORY if stat.S_ISDIR(mode) else OF_FILE))

@@ -3,12 +3,16 @@ Directories of the built-in provisioner are made and kept by the agent (see loca
 
 from __future__ import annotations
 
+import asyncio
+from dataclasses import replace
 from pathlib import Path
 
 from node.agent.errors import VolumeError
 from node.agent.pod_spec import Obj, name, namespace, uid
-from node.agent.volumes import csi, host_path, local_path
+from node.agent.volumes import csi, host_path, local_path, ownership
 from node.agent.volumes.interface import Request, Services, Volume
+
+IN_USE = "local-path"  # a link in the directory of a pod's volume, to the `local` volume that it has
 
 
 class ClaimVolume:
@@ -64,7 +68,7 @@ async def _mount(request: Request, claim_name: str, read_only: bool, owner: str 
     own = local_path.own_directory(volume, request.services.local_volumes)
     if own is not None:
         return Volume(own, read_only, of_node=True)
-    return Volume(_path(volume), read_only)
+    return await _of_node(request, volume, read_only)
 
 
 def _device(volume: Obj) -> Path:
@@ -77,18 +81,31 @@ def _device(volume: Obj) -> Path:
     return path
 
 
-def _path(volume: Obj) -> Path:
+async def _of_node(request: Request, volume: Obj, read_only: bool) -> Volume:
     spec = volume["spec"]
     if "hostPath" in spec:
-        path = Path(spec["hostPath"]["path"])
-        host_path.check(path, spec["hostPath"].get("type") or "")
-        return path
-    if "local" in spec:
-        path = Path(spec["local"]["path"])
-        if not path.exists():
-            raise VolumeError(f'path "{path}" does not exist')
-        return path
-    raise VolumeError(f"no volume plugin matched name: {volume['metadata']['name']}")
+        return replace(host_path.of_source(spec["hostPath"], request.services), read_only=read_only)
+    if "local" not in spec:
+        raise VolumeError(f"no volume plugin matched name: {volume['metadata']['name']}")
+    found = host_path.find(spec["local"]["path"], request.services)
+    if not found.path.exists():
+        raise VolumeError(f'path "{spec["local"]["path"]}" does not exist')
+    await _use_local(request, found.path, read_only)
+    return replace(found, read_only=read_only)
+
+
+async def _use_local(request: Request, path: Path, read_only: bool) -> None:
+    """Apply fsGroup at the volume's first mount, and never under a pod that uses it."""
+    mark, pods = request.directory / IN_USE, request.directory.parents[3]
+    if mark.is_symlink():
+        return
+    marks = (
+        each / IN_USE for kind in (PLUGIN, EPHEMERAL) for each in pods.glob(f"*/volumes/{kind.directory}/*")
+    )
+    if not read_only and not any(each.is_symlink() and each.readlink() == path for each in marks):
+        await asyncio.to_thread(ownership.apply_by_policy, request.pod, path)
+    request.directory.mkdir(parents=True, exist_ok=True)
+    mark.symlink_to(path)
 
 
 PLUGIN = ClaimVolume()

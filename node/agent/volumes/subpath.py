@@ -2,53 +2,82 @@
 
 from __future__ import annotations
 
+import os
 import stat
+from collections import deque
 from collections.abc import Mapping
+from contextlib import suppress
 from pathlib import Path
 
 from node.agent import environment
 from node.agent.errors import VolumeError
 from node.agent.pod_spec import Obj
 
+MAX_LINKS = 40  # as the kernel's
 
-def resolve(volume: Path, mount: Obj, env: Mapping[str, str]) -> Path:
-    """The host's path to mount; a missing directory is made. Links are followed now, and must stay inside."""
+
+def resolve(volume: Path, mount: Obj, env: Mapping[str, str], seen: Path | None = None) -> Path:
+    """Return the host's path to mount; a missing directory is made. Links are followed now, and must stay inside.
+    `seen`: where we see the files of a volume that only its sandbox has mounted. Raises VolumeError."""
     path = wanted(mount, env)
     if not path:
         return volume
     root = volume.resolve()
-    target = (root / path).resolve()
-    if target != root and root not in target.parents:
-        raise VolumeError(f"subPath {path!r} is outside of its volume")
-    if not target.exists():
-        try:
-            _make_like(root, target)
-        except OSError as error:
-            raise VolumeError(f"failed to create subPath directory for volumeMount: {error}") from error
-    return target
+    try:
+        below = _without_links(seen or root, root, path)
+        _make_like(seen or root, below)
+        if seen is not None:
+            _stand_in(root / below, (seen / below).is_dir())
+    except OSError as error:
+        raise VolumeError(
+            f'failed to create subPath directory for volumeMount "{mount["name"]}": {error}'
+        ) from error
+    return root / below
 
 
-def _make_like(root: Path, target: Path) -> None:
+def _without_links(seen: Path, root: Path, path: str) -> Path:
+    """Resolve `path` in the volume at `root`, whose files we see at `seen`."""
+    done, rest, links = Path(), deque(Path(path).parts), 0
+    while rest:
+        done = Path(os.path.normpath(done / rest.popleft()))
+        if done.is_absolute() or ".." in done.parts or links > MAX_LINKS:
+            raise VolumeError(f"subPath {path!r} is outside of its volume")
+        if (seen / done).is_symlink():
+            target, done, links = (seen / done).readlink(), done.parent, links + 1
+            if target.is_relative_to(root):
+                target, done = target.relative_to(root), Path()
+            rest.extendleft(reversed(target.parts))
+    return done
+
+
+def _make_like(root: Path, below: Path) -> None:
     """Whoever may write to the volume may write to what is made in it, whatever the agent's umask."""
     mode = stat.S_IMODE(root.stat().st_mode)
     made = root
-    for part in target.relative_to(root).parts:
+    for part in below.parts:
         made /= part
         if not made.exists():
             made.mkdir()
             made.chmod(mode)
 
 
+def _stand_in(path: Path, is_directory: bool) -> None:
+    """Make the path exist under the sandbox's mount too: runtimes check it from outside."""
+    with suppress(OSError):  # one of another type is there
+        (path if is_directory else path.parent).mkdir(parents=True, exist_ok=True)
+        path.touch()
+
+
 def wanted(mount: Obj, env: Mapping[str, str]) -> str:
-    """What the mount shows of its volume; empty: all of it."""
-    path = mount.get("subPath") or _expanded(mount.get("subPathExpr") or "", env)
+    """Return what the mount shows of its volume; empty: all of it. Raises VolumeError."""
+    path: str = mount.get("subPath") or _expanded(mount.get("subPathExpr") or "", env)
     if path.startswith("/") or ".." in path.split("/"):
         raise VolumeError(f"subPath {path!r} must be relative and not contain '..'")
     return path
 
 
 def _expanded(text: str, env: Mapping[str, str]) -> str:
-    value = environment.expand(text, env)
-    if "$(" in value:
-        raise VolumeError(f"cannot expand subPathExpr {text!r}: a variable is missing")
-    return value
+    """Refuse a variable that is empty, too: one tenant's mount would show the files of all."""
+    if missing := sorted({name for name in environment.referred_to(text) if not env.get(name)}):
+        raise VolumeError(f"missing value for {', '.join(missing)}")
+    return environment.expand(text, env)

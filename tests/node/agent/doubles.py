@@ -235,7 +235,7 @@ class FakeVolumes:
     async def tear_down(self, pod_uid: str) -> None:
         self.torn_down.append(pod_uid)
 
-    def mounts(self, pod: Obj, container: Obj, env: dict[str, str]) -> list[Mount]:
+    def mounts(self, pod: Obj, container: Obj, env: dict[str, str], seen: object = None) -> list[Mount]:
         return []
 
     def devices(self, pod: Obj, container: Obj) -> list[Device]:

@@ -108,9 +108,9 @@ async def test_a_container_gets_what_an_earlier_one_has_written(world: World) ->
     assert ("A", "value") in started.config.env
 
 
-def test_a_volume_with_variables_stays_where_the_agent_can_read_it(tmp_path: Path) -> None:
+def test_a_volume_with_variables_is_kept_in_memory_too(tmp_path: Path) -> None:
     volume = {"name": "v", "emptyDir": {"medium": "Memory"}}
     writer = {"name": "init", "volumeMounts": [{"name": "v", "mountPath": "/v"}]}
     reader = {"name": "main", "env": [{"name": "A", "valueFrom": {"fileKeyRef": source("file")}}]}
     assert empty_dir.in_memory(make_pod(containers=[writer], volumes=[volume]), tmp_path, 0)
-    assert not empty_dir.in_memory(make_pod(containers=[writer, reader], volumes=[volume]), tmp_path, 0)
+    assert empty_dir.in_memory(make_pod(containers=[writer, reader], volumes=[volume]), tmp_path, 0)

@@ -306,3 +306,24 @@ def test_every_user_can_enter_a_volume_whatever_the_umask(tmp_path: Path) -> Non
     finally:
         os.umask(before)
     assert {(tmp_path / each).stat().st_mode & 0o777 for each in ("v", "v/..data", "v/x")} == {0o755}
+
+
+@pytest.mark.parametrize("expression", ["$(EMPTY)", "$(UNSET)", "data/$(EMPTY)"])
+async def test_a_sub_path_needs_a_value_for_each_variable(cluster: Cluster, expression: str) -> None:
+    pod = pod_with({"emptyDir": {}}, subPathExpr=expression)
+    await cluster.manager.set_up(pod)
+    with pytest.raises(VolumeError, match=r"missing value for (EMPTY|UNSET)$"):
+        cluster.manager.mounts(pod, pod["spec"]["containers"][0], {"EMPTY": ""})
+
+
+async def test_a_sub_path_is_found_and_made_where_the_sandbox_has_the_volume(
+    cluster: Cluster, tmp_path: Path
+) -> None:
+    volume, memory = await cluster.mount({"emptyDir": {}}), tmp_path / "memory"
+    memory.mkdir()
+    memory.chmod(0o1777)
+    (memory / "link").symlink_to("a")
+    pod = pod_with({"emptyDir": {}}, subPath="link/b", mountPath="etc/app")
+    (made,) = cluster.manager.mounts(pod, pod["spec"]["containers"][0], {}, {volume: memory})
+    assert (made.container_path, made.host_path) == ("/etc/app", str(volume / "a/b"))
+    assert stat.S_IMODE((memory / "a/b").stat().st_mode) == 0o1777

@@ -238,3 +238,31 @@ async def test_a_device_that_is_mounted_as_files(node: Node, driver: StorageDriv
         lambda: [each for each in node.api.list(gvr.EVENTS) if each["reason"] == "FailedMount"]
     )
     assert event["message"] == "volume data has volumeMode Block, but is specified in volumeMounts"
+
+
+@pytest.mark.parametrize(
+    ("source", "expected"),
+    [
+        pytest.param({"modes": ["ReadWriteOncePod"]}, True, id="one pod"),
+        pytest.param({"is_inline": True}, True, id="inline"),
+        pytest.param({"modes": ["ReadWriteMany"]}, False, id="many nodes"),
+    ],
+)
+def test_which_volumes_get_the_pods_group(source: Obj, expected: bool) -> None:
+    assert csi._takes_group({"spec": {}}, csi.Source("v", NAME, "h", {}, "ext4", **source)) is expected
+
+
+@pytest.mark.parametrize(("in_secrets", "field"), [(False, "volume_context"), (True, "secrets")])
+async def test_tokens_go_where_the_driver_wants_them(
+    node: Node, driver: StorageDriver, monkeypatch: pytest.MonkeyPatch, in_secrets: bool, field: str
+) -> None:
+    async def tokens(*_: object) -> dict[str, str]:
+        return {"tokens": "t"}
+
+    monkeypatch.setattr(csi, "_tokens", tokens)
+    node.api.create(gvr.CSI_DRIVERS, described(serviceAccountTokenInSecrets=in_secrets))
+    await driver.registrar.told.get()
+    node.api.create(gvr.PODS, wanted("web", **claimed(node)))
+    await eventually(lambda: node.phase("web") == "Running")
+    (published,) = driver.of("NodePublishVolume")
+    assert [each for each in ("volume_context", "secrets") if "tokens" in published.get(each, {})] == [field]

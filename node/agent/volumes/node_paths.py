@@ -1,0 +1,118 @@
+"""Where the path of a hostPath volume lies. A machine has several nodes, and nothing of it is ours to change.
+
+/var/lib/kubelet, /var/run/cdi            the node's (plugins/places.py)
+/var/log/pods, /var/log/containers        the node's
+/var/log                                  the node's, with those two and the machine's logs mounted in it
+/sys/class/net, /sys/devices/virtual/net  those of the node's network namespace, also inside /sys
+any other path that the machine has       the machine's
+any other path                            below `<node>/host`
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+
+from node.agent.errors import VolumeError
+from node.agent.plugins import mounts
+from node.agent.plugins.places import Places
+from node.agent.volumes.interface import Volume
+
+LOGS, SYS = Path("/var/log"), Path("/sys")
+INTERFACES = (SYS / "class/net", SYS / "devices/virtual/net")
+MAX_LINKS = 40  # as the kernel's
+MAX_MACHINE_LOGS = 128  # entries of the machine's /var/log that a node's shows: each is a mount
+MODE = 0o755
+
+
+@dataclass(frozen=True, slots=True)
+class NodePaths:
+    places: Places
+    netns_path: str | None = None  # None: the node has the machine's network
+
+    def find(self, path: str) -> Volume:
+        """Return what a volume of that path shows. It may not exist yet. Raises VolumeError, OSError."""
+        for _ in range(MAX_LINKS):
+            if special := self._special(Path(os.path.normpath(path))):
+                return special
+            if os.path.exists(path):  # noqa: PTH110 - False too where we may not look
+                return Volume(Path(path))
+            real = Path(os.path.realpath(path))
+            if special := self._special(real):
+                return special
+            if (linked := self._behind_link(real)) is None:
+                return Volume(self._own(real), of_node=True)
+            path = linked
+        raise VolumeError(f"{path}: too many levels of symbolic links")
+
+    def _special(self, path: Path) -> Volume | None:
+        if own := self.places.of_node(str(path)):
+            return Volume(own, of_node=True)
+        for named, own in self._log_folders():
+            if path.is_relative_to(named):
+                make_directory(own)
+                return Volume(own / path.relative_to(named), of_node=True)
+        if path == LOGS:
+            return self._logs()
+        return self._of_sys(path) if path.is_relative_to(SYS) else None
+
+    def _own(self, path: Path) -> Path:
+        return self.places.host / path.relative_to("/")
+
+    def _behind_link(self, path: Path) -> str | None:
+        """Follow the first link that a pod has left on the way: its target is a path of the node too."""
+        for part in (*reversed(path.parents), path):
+            if self._own(part).is_symlink():
+                return str(part.parent / self._own(part).readlink() / path.relative_to(part))
+        return None
+
+    def _log_folders(self) -> Iterator[tuple[Path, Path]]:
+        yield LOGS / "pods", self.places.pod_logs
+        yield LOGS / "containers", self.places.container_logs
+
+    def _logs(self) -> Volume:
+        inner = {each.name: Volume(each) for each in _logs_of_machine()}
+        for named, own in self._log_folders():
+            make_directory(own)
+            inner[named.name] = Volume(own, of_node=True)
+        directory = self._own(LOGS)
+        make_directory(directory)
+        for name, each in inner.items():  # no runtime can make them in a read-only mount
+            if each.path.is_dir():
+                make_directory(directory / name)
+            elif not os.path.lexists(directory / name):
+                (directory / name).touch()
+        return Volume(directory, of_node=True, inner=inner)
+
+    def _of_sys(self, path: Path) -> Volume | None:
+        around = [each for each in INTERFACES if each.is_relative_to(path)]
+        is_inside = any(path.is_relative_to(each) for each in INTERFACES)
+        if not (around or is_inside) or self.netns_path is None:
+            return None
+        if not mounts.mount_sysfs(self.netns_path, self.places.sysfs):
+            return None
+
+        def of_node(each: Path) -> Volume:
+            return Volume(self.places.sysfs / each.relative_to(SYS), of_node=True)
+
+        if is_inside:
+            return Volume(of_node(path).path.resolve(), of_node=True)
+        return Volume(path, inner={str(each.relative_to(path)): of_node(each) for each in around})
+
+
+def make_directory(path: Path) -> None:
+    """Make it with its parents, for every user to enter whatever the agent's umask. Raises OSError."""
+    if not path.is_dir():
+        make_directory(path.parent)
+        path.mkdir(exist_ok=True)
+        path.chmod(MODE)
+
+
+def _logs_of_machine() -> list[Path]:
+    try:
+        found = [each for each in LOGS.iterdir() if not each.is_symlink()]
+    except OSError:
+        return []
+    return sorted(found, key=lambda each: (len(each.suffixes), each))[:MAX_MACHINE_LOGS]  # rotated ones last

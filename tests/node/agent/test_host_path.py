@@ -1,0 +1,159 @@
+"""hostPath and `local` volumes: which paths are the machine's, which the node's, and who owns their files."""
+
+from __future__ import annotations
+
+import os
+import stat
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from node.agent import container_files
+from node.agent.errors import VolumeError
+from node.agent.plugins.places import Places
+from node.agent.pod_spec import Obj
+from node.agent.volumes.manager import VolumeManager
+from node.runtime.interface import ContainerConfig, Mount
+from tests.node.agent.conftest import make_pod
+from tests.node.agent.test_volumes import Cluster, as_root, pod_with
+
+
+@pytest.fixture
+def places(tmp_path: Path) -> Places:
+    return Places(tmp_path / "node")
+
+
+@pytest.fixture
+def cluster(places: Places) -> Cluster:
+    made = Cluster(places.root)
+    made.manager = VolumeManager(places.root, replace(made.manager._services, places=places))
+    return made
+
+
+def claim(cluster: Cluster, **source: Any) -> Obj:
+    metadata = {"name": "c", "uid": "u"}
+    cluster.claims["c"] = {"metadata": metadata, "spec": {"volumeName": "pv"}, "status": {"phase": "Bound"}}
+    cluster.persistent["pv"] = {"metadata": {"name": "pv"}, "spec": {**source, "claimRef": {"uid": "u"}}}
+    return {"persistentVolumeClaim": {"claimName": "c"}}
+
+
+async def mounts(cluster: Cluster, source: Obj, **mount: Any) -> dict[str, Mount]:
+    pod = pod_with(source, **mount)
+    await cluster.manager.set_up(pod)
+    return {
+        each.container_path: each for each in cluster.manager.mounts(pod, pod["spec"]["containers"][0], {})
+    }
+
+
+@pytest.mark.parametrize("is_claimed", [False, True], ids=["pod", "claim"])
+@pytest.mark.parametrize(
+    ("kind", "mode"), [("", 0o40755), ("DirectoryOrCreate", 0o40755), ("FileOrCreate", 0o100644)]
+)
+async def test_what_the_machine_lacks_is_made_in_the_node(
+    cluster: Cluster, places: Places, tmp_path: Path, kind: str, mode: int, is_claimed: bool
+) -> None:
+    source = {"hostPath": {"path": str(tmp_path / "new"), "type": kind}}
+    made = await cluster.mount(claim(cluster, **source) if is_claimed else source)
+    assert made == places.host / tmp_path.relative_to("/") / "new"
+    assert made.stat().st_mode == mode
+    assert not (tmp_path / "new").exists()
+
+
+async def test_a_later_pod_finds_what_was_made(cluster: Cluster, tmp_path: Path) -> None:
+    path = str(tmp_path / "a/b")
+    made = await cluster.mount({"hostPath": {"path": path}})
+    assert await cluster.mount({"hostPath": {"path": path, "type": "Directory"}}) == made
+    assert await cluster.mount(claim(cluster, local={"path": path})) == made
+
+
+async def test_a_file_is_made_only_in_a_directory_that_exists(cluster: Cluster, tmp_path: Path) -> None:
+    with pytest.raises(VolumeError, match=f"check failed: {tmp_path}/none/file: No such file"):
+        await cluster.mount({"hostPath": {"path": str(tmp_path / "none/file"), "type": "FileOrCreate"}})
+
+
+async def test_what_the_machine_has_is_used_and_left_alone(cluster: Cluster, tmp_path: Path) -> None:
+    file = tmp_path / "file"
+    file.touch()
+    os.utime(file, (1, 1))
+    assert await cluster.mount({"hostPath": {"path": str(file), "type": "FileOrCreate"}}) == file
+    assert file.stat().st_mtime == 1
+
+
+async def test_a_link_in_the_nodes_files_makes_nothing_on_the_machine(
+    cluster: Cluster, places: Places, tmp_path: Path
+) -> None:
+    (await cluster.mount({"hostPath": {"path": str(tmp_path / "own")}}) / "link").symlink_to(tmp_path)
+    made = await cluster.mount({"hostPath": {"path": str(tmp_path / "own/link/new")}})
+    assert made == places.host / tmp_path.relative_to("/") / "new"
+    assert not (tmp_path / "new").exists()
+
+
+async def test_var_log_has_the_logs_of_the_nodes_pods(cluster: Cluster, places: Places) -> None:
+    found = await mounts(cluster, {"hostPath": {"path": "/var/log"}}, readOnly=True)
+    assert found["/v"] == Mount("/v", str(places.host / "var/log"), True, True)
+    assert found["/v/pods"] == Mount("/v/pods", str(places.pod_logs), True, True)
+    assert found["/v/containers"].host_path == str(places.container_logs)
+    assert all((places.host / "var/log" / Path(each).name).exists() for each in found.keys() - {"/v"})
+    assert (
+        await cluster.mount({"hostPath": {"path": "/var/log/pods/", "type": "Directory"}}) == places.pod_logs
+    )
+    assert (
+        await cluster.mount({"hostPath": {"path": "/var/log"}}, subPath="containers") == places.container_logs
+    )
+
+
+def test_a_containers_log_has_a_link_while_its_pod_is_there(places: Places) -> None:
+    pod, successor = make_pod(), make_pod()
+    successor["metadata"]["uid"] = "other"
+    config = ContainerConfig("main", 2, "busybox", [], [], [], "main/2.log")
+    container_files.link_log(places.pod_logs, pod, config, "abc")
+    container_files.link_log(places.pod_logs, successor, config, "def")
+    link = places.container_logs / "web_default_main-abc.log"
+    assert str(link.readlink()) == "/var/log/pods/default_web_uid-web/main/2.log"
+    container_files.put_logs_away(places.pod_logs, pod, 0, 0)
+    assert [each.name for each in places.container_logs.iterdir()] == ["web_default_main-def.log"]
+
+
+def with_group(name: str, source: Obj, **security: Any) -> Obj:
+    pod = pod_with(source)
+    pod["metadata"]["uid"] = name
+    pod["spec"]["securityContext"] = {"fsGroup": 2000, **security}
+    return pod
+
+
+def owned(path: Path) -> tuple[int, int]:
+    return path.stat().st_gid, stat.S_IMODE(path.stat().st_mode)
+
+
+@as_root
+async def test_a_local_volume_gets_the_group_while_no_pod_uses_it(cluster: Cluster, tmp_path: Path) -> None:
+    disk, key = tmp_path / "disk", tmp_path / "disk/key"
+    disk.mkdir(mode=0o700)
+    key.touch(mode=0o400)
+    source = claim(cluster, local={"path": str(disk)})
+    await cluster.manager.set_up(with_group("first", source))
+    assert (owned(disk), owned(key)) == ((2000, 0o2770), (2000, 0o660))
+    key.chmod(0o600)
+    for name in ("first", "second"):
+        await cluster.manager.set_up(with_group(name, source))
+    for name in ("first", "second"):
+        await cluster.manager.tear_down(name)
+    await cluster.manager.set_up(with_group("third", source, fsGroupChangePolicy="OnRootMismatch"))
+    assert owned(key) == (2000, 0o600)
+    await cluster.manager.tear_down("third")
+    await cluster.manager.set_up(with_group("fourth", source))
+    assert owned(key) == (2000, 0o660)
+
+
+@as_root
+async def test_an_empty_dir_gets_the_group_once(cluster: Cluster, places: Places) -> None:
+    pod = with_group("web", {"emptyDir": {}})
+    await cluster.manager.set_up(pod)
+    volume = cluster.manager.path("web", "v")
+    assert volume is not None
+    assert owned(volume) == (2000, 0o2777)
+    (volume / "key").touch(mode=0o600)
+    await Cluster(places.root).manager.set_up(pod)
+    assert owned(volume / "key") == (2000, 0o600)
