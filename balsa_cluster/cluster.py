@@ -65,7 +65,7 @@ class Cluster(Namespace):
         """Delete it with all its data."""
         self.close()
         try:
-            self._balsa.run("down", "--delete")
+            self._balsa.run("down", "--delete", "--now")
         finally:
             if self._own_home:
                 shutil.rmtree(self._balsa.home, ignore_errors=True)

@@ -4,7 +4,8 @@
     {"op": "signal", "process": "store-1", "signal": "SIGKILL"}   → {}
                          … "SIGSTOP", "for_s": 5}   → {"pid": 42}, and it is resumed by then
     {"op": "inject" | "heal" | "faults", …}       see cluster/faults/leases.py
-    {"op": "stop"}                                → {} and the supervisor begins to stop everything
+    {"op": "stop", "now": false}                  → {} and the supervisor begins to stop everything; with `now`,
+                                                    containers are killed without their stop signal
 
 An error answers {"error": "..."}. The socket is in the state directory, which only its owner can enter.
 Only the standard library is used, so that a cluster can be stopped where nothing is installed any more.

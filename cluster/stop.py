@@ -21,13 +21,14 @@ TIMEOUT_S = 40.0
 POLL_INTERVAL_S = 0.02
 
 
-def stop(home: Home) -> bool:
-    """Say whether there was anything to stop. Returns when the last process is gone. Raises ClusterError."""
+def stop(home: Home, now: bool = False) -> bool:
+    """Stop the cluster, and say whether there was anything to stop. `now`: kill containers instead of stopping them
+    gracefully. Returns when the last process is gone. Raises ClusterError."""
     if not home.is_running():
         return False
     pid = home.supervisor_pid()
     try:
-        control.call(home, {"op": "stop"})
+        control.call(home, {"op": "stop", "now": now})
     except ClusterError:  # it has only begun to start, is too busy to answer, or is ending already
         _terminate(home, pid)
     deadline = Deadline(TIMEOUT_S)

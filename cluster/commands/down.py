@@ -24,13 +24,18 @@ def arguments(parser: ArgumentParser) -> None:
         action="store_true",
         help="delete the cluster with all its data; other files in the directory are kept",
     )
+    parser.add_argument(
+        "--now",
+        action="store_true",
+        help="kill containers at once; otherwise they get preStop hook, stop signal and up to 5 seconds",
+    )
 
 
 def run(args: Namespace) -> int:
     home = Home.resolve() if args.delete else Home.find()
     if args.delete:
         _check_deletable(home)
-    was_running = stop.stop(home)
+    was_running = stop.stop(home, args.now)
     past_server.end(home.past)
     if layout.is_removable(home):
         network.clean_leftovers(home)

@@ -82,7 +82,7 @@ def _cluster(wish: ChangeRequest, *, exec_: bool) -> Iterator[tuple[Home, Mappin
 
 
 def _delete(home: Home) -> None:
-    stop.stop(home)
+    stop.stop(home, now=True)
     if layout.is_removable(home):
         network.clean_leftovers(home)
         layout.remove(home)

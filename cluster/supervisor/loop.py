@@ -66,6 +66,7 @@ class Supervisor:
     leases: Leases | None = None  # of faults; None until somebody asks for one
     stopping: bool = False
     hurried: bool = False
+    is_graceful: bool = True  # at the end, nodes stop their containers before these are killed
     wakeup: socket.socket = field(init=False)
     selector: selectors.BaseSelector = field(default_factory=selectors.DefaultSelector)
 
@@ -113,7 +114,8 @@ class Supervisor:
         """Stop when the owner has exited, unless somebody has taken the cluster over."""
         if self.owner is not None and self.owner.has_ended():
             self.selector.unregister(self.owner)
-            self.stopping = self.stopping or self.owner.is_owner()
+            if not self.stopping and self.owner.is_owner():  # nothing of the cluster is kept
+                self.stopping, self.is_graceful = True, False
             self.owner = None
 
     def _listen_for_signals(self) -> socket.socket:
@@ -236,7 +238,7 @@ class Supervisor:
             case "start":
                 return self._start_besides(str(request["program"]), list(request["argv"]))
             case "stop":
-                self.stopping = True
+                self.stopping, self.is_graceful = True, not request.get("now")
                 return {}
             case other:
                 raise ClusterError(f"unknown operation {other!r}")
@@ -370,7 +372,8 @@ class Supervisor:
         for child in children:
             if child.pid:
                 os.kill(child.pid, signal.SIGCONT)
-                os.kill(child.pid, signal.SIGTERM)
+                with_containers = self.is_graceful and child.process.component == "node"
+                os.kill(child.pid, signal.SIGUSR1 if with_containers else signal.SIGTERM)
         deadline = time.monotonic() + stretched(STOP_GRACE_S)
         while any(child.pid for child in children) and time.monotonic() < deadline and not self.hurried:
             self._wait(0.05)
