@@ -50,11 +50,32 @@ def make(view: View, container: Obj, role: Role, old: Obj | None, ended_for_good
 def _is_hidden(view: View, container: Obj, role: Role, latest: ContainerStatus, old: Obj) -> bool:
     """A restart that is under way, or has yet to last for a moment."""
     before = view.previous(container["name"])
-    if role not in (Role.MAIN, Role.SIDECAR) or before is None or "running" in old["state"]:
+    if role not in (Role.MAIN, Role.SIDECAR):
+        return False
+    if "running" in old["state"]:
+        return _is_being_replaced(view, container, role, latest, old)
+    if before is None:
         return False
     if latest.state is ContainerState.CREATED:
         return container["name"] in view.starting and before.sandbox_id == latest.sandbox_id
     return is_running(latest) and settling.is_hidden(container, latest, before, view.now_s)
+
+
+def _is_being_replaced(view: View, container: Obj, role: Role, latest: ContainerStatus, old: Obj) -> bool:
+    """Report whether the container shown is being replaced for a new image or size. A kubelet does that within one
+    sync, and reports only what came of it."""
+    shown = next(
+        (each for each in view.containers if old.get("containerID", "").endswith(f"://{each.id}")), None
+    )
+    if shown is None or not has_exited(shown) or not resize.is_outdated(container, shown):
+        return False
+    if container["name"] in view.problems or view.in_sandbox(container["name"]) is None:
+        return False
+    if latest is shown:
+        return _will_restart(view, container, role, latest)
+    return latest.state is ContainerState.CREATED or (
+        is_running(latest) and settling.is_hidden(container, latest, shown, view.now_s)
+    )
 
 
 def _declared(container: Obj, latest: ContainerStatus) -> Obj:
@@ -65,8 +86,7 @@ def _declared(container: Obj, latest: ContainerStatus) -> Obj:
         extra["user"] = {"linux": {"uid": user.uid, "gid": user.gid, "supplementalGroups": groups}}
     allocated = container.get("resources") or {}
     given = resize.actuated(latest) if is_running(latest) else None
-    if resources := allocated if given is None else given:
-        extra["resources"] = resources
+    extra["resources"] = allocated if given is None else given
     if requests := allocated.get("requests"):
         extra["allocatedResources"] = requests
     mounts = [_mount(each) for each in container.get("volumeMounts") or []]

@@ -12,7 +12,7 @@ from typing import Any
 from control_plane.api.pod_resources import Resources, add, of_container, of_containers, of_pod_level, parse
 from control_plane.api.quantity import ZERO, Quantity
 from control_plane.api.strategy import qos
-from node.agent.pod_spec import Obj, main_containers, sidecars
+from node.agent.pod_spec import Obj, init_containers, main_containers, sidecars
 from node.runtime.interface import PodResources
 from node.runtime.interface import Resources as RuntimeResources
 
@@ -67,15 +67,22 @@ def runtime_resources(pod: Obj, container: Obj, node_memory_bytes: int) -> Runti
 
 
 def _pod_resources(pod: Obj) -> PodResources | None:
-    requests, limits = _pod_level_requests(pod), pod_limits(pod)
-    if not requests:
+    if not _pod_level_requests(pod):
         return None
+    limits = {**_limits_of_all_containers(pod), **pod_limits(pod)}
     return PodResources(
         _shares(pod_requests(pod).get("cpu", ZERO)),
         _quota_us(limits.get("cpu", ZERO)),
         PERIOD_US,
         limits.get("memory", ZERO).value(),
     )
+
+
+def _limits_of_all_containers(pod: Obj) -> Resources:
+    """Sum up the limits that every container has."""
+    each = [of_container(container, "limits") for container in (*init_containers(pod), *main_containers(pod))]
+    total = of_containers(pod["spec"], lambda container: of_container(container, "limits"))
+    return {name: amount for name, amount in total.items() if all(name in limits for limits in each)}
 
 
 def _memory_request(pod: Obj, container: Obj) -> int:

@@ -208,6 +208,12 @@ def needs_restart(container: Obj, status: ContainerStatus) -> bool:
     )
 
 
+def is_outdated(container: Obj, status: ContainerStatus) -> bool:
+    """Report whether the spec now asks for another image, or for a size that needs a restart."""
+    has_other_size = actuated(status) is not None and needs_restart(container, status)
+    return has_other_size or status.config.image != container.get("image", "")
+
+
 def trouble_message(container_name: str, error: RuntimeError_) -> str:
     if not isinstance(error, BelowUsage):
         return str(error)

@@ -10,8 +10,8 @@ starts again at once, as after a reboot under a kubelet, and as if for the first
 
 from __future__ import annotations
 
-from node.agent import rounds
-from node.agent.pod_spec import Obj, Role, restart_policy
+from node.agent import resize, rounds
+from node.agent.pod_spec import Obj, Role, find_container, restart_policy
 from node.agent.times import NS_PER_S
 from node.agent.view import BACKOFF_ANNOTATION, View
 from node.runtime.interface import ContainerStatus
@@ -53,7 +53,10 @@ def _carried_s(view: View, ended: ContainerStatus) -> int:
 
 
 def _did_not_crash(view: View, ended: ContainerStatus) -> bool:
-    """It was taken down with its node, or with the others of its round."""
+    """It was taken down with its node or with the others of its round, or its definition has changed since."""
+    found = find_container(view.pod, ended.config.name)
+    if found is not None and resize.is_outdated(found[1], ended):
+        return True
     return ended.sandbox_id in view.ended_with_node or view.was_reset(ended)
 
 

@@ -11,7 +11,7 @@ who waits for a restart count may take it for ready then.
 
 from __future__ import annotations
 
-from node.agent import rounds
+from node.agent import resize, rounds
 from node.agent.pod_spec import Obj
 from node.agent.times import NS_PER_S
 from node.runtime.interface import ContainerStatus
@@ -57,9 +57,11 @@ def changes_at_s(
 
 
 def _short_life_s(container: Obj, status: ContainerStatus, before: ContainerStatus | None) -> float:
-    """How long the one before lived, if it was ready and that was short; what ended with its sandbox or with its
-    round did not end by itself."""
+    """How long the one before lived, if it was ready and that was short; what ended with its sandbox or its
+    round, or was replaced, did not end by itself."""
     if before is None or before.sandbox_id != status.sandbox_id or not before.started_at_ns:
+        return 0.0
+    if resize.is_outdated(container, before):
         return 0.0
     if rounds.of(before) < rounds.of(status) and not rounds.ends_round(container, before):
         return 0.0

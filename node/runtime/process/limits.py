@@ -84,13 +84,15 @@ class Limiter:
         whoever comes first makes the group."""
         own = self._within(container_id)
         settings, bounds, parents = self._control(), [own._bound("", resources)], [self]
+        last: Settings = []
         if resources.pod is not None:
             pod = self._within(f"pod{pod_uid}")
             own = pod._within(container_id)
             settings += pod._settings(resources.pod, set_all=True) + pod._control()
             bounds = [pod._bound("pod", resources.pod), own._bound("", resources)]
             parents = [pod, self]
-        settings += own._own_cpuset() + own._settings(resources, set_all)
+            last = [each for each in settings if each[0] == pod.cpu / "cpu.cfs_quota_us"]
+        settings += own._own_cpuset() + own._settings(resources, set_all) + last
         if self.version == 2 and self.enforces("memory") and (resources.memory_limit_bytes or set_all):
             settings.append((own.memory / "memory.oom.group", 1))
         oom = "memory.events" if self.version == 2 else "memory.oom_control"
@@ -101,6 +103,7 @@ class Limiter:
             "oom": str(own.memory / oom),
             "procs": [str(each / "cgroup.procs") for each in own._directories()],
             "bounds": bounds,
+            **({"after_children": str(last[0][0])} if last else {}),
         }
 
     def rlimits(self, resources: Resources) -> dict[str, int]:

@@ -166,3 +166,19 @@ def test_a_container_in_a_new_sandbox_does_not_answer_for_the_end_of_the_old_one
     world.settle()
     world.now_s += SETTLED_AFTER_S
     assert is_ready(world)
+
+
+def test_a_new_image_is_shown_in_one_step_and_without_backoff() -> None:
+    world = begun(make_pod())
+    for count, image in enumerate(("second", "third"), 1):
+        world.now_s += 3
+        world.step()
+        assert is_ready(world)
+        world.pod["spec"]["containers"][0]["image"] = image
+        for _ in range(20):
+            world.step()
+            assert is_ready(world)
+            world.work()
+            world.now_s += 0.1
+        (shown,) = world.status["containerStatuses"]
+        assert (shown["image"], shown["restartCount"], shown["resources"]) == (image, count, {})

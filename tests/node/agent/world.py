@@ -6,6 +6,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from node.agent import pod_state, pod_status, rounds
+from node.agent.pod_spec import find_container
 from node.agent.times import NS_PER_S
 from node.agent.view import (
     BACKOFF_ANNOTATION,
@@ -167,8 +168,9 @@ class PodWorld:
         sandbox = self.sandboxes[-1]
         container_id = f"{action.name}-{action.attempt}"
         annotations = {BACKOFF_ANNOTATION: str(action.backoff_s), rounds.ANNOTATION: str(action.round)}
+        image = find_container(self.pod, action.name)[1]["image"]
         config = ContainerConfig(
-            action.name, action.attempt, "busybox", ["run"], [], [], "x", annotations=annotations
+            action.name, action.attempt, image, ["run"], [], [], "x", annotations=annotations
         )
         status = ContainerStatus(
             container_id, sandbox.id, config, ContainerState.RUNNING, self._ns(), self._ns(), pid=1

@@ -233,6 +233,18 @@ async def test_a_pods_limits_change_in_place(pods: Pods, runtime: ProcessRuntime
     assert not (runtime._host.limiter.memory / group).exists()
 
 
+async def test_a_pods_quota_shrinks_with_those_of_its_containers(
+    pods: Pods, runtime: ProcessRuntime, version: int
+) -> None:
+    """Version 1 refuses a quota below that of a child."""
+    before, after = (Resources(cpu_quota_us=each, pod=PodResources(2, each)) for each in (50_000, 20_000))
+    sandbox = await pods.sandbox()
+    both = [await pods.start(sandbox=sandbox, resources=before, command=["sleep", "60"]) for _ in range(2)]
+    for container in both:
+        await runtime.update_container(container, after, {})
+    assert [quota_us(runtime, of_pod(runtime, sandbox, each)) for each in ("", *both)] == ["20000"] * 3
+
+
 async def test_an_adopted_container_remembers_its_pods_limits(
     pods: Pods, runtime: ProcessRuntime, version: int
 ) -> None:

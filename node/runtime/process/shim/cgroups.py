@@ -5,6 +5,8 @@ A plan is made by the agent's side (see node/runtime/process/limits.py) and carr
 "oom": file with an oom_kill counter or "", "procs": files that take a process in,
 "bounds": [["pod" or "", memory limit in bytes, file with what is used, file with inactive_file], ...]}`.
 Where no cgroup limits memory, it also has `"watch": [the container's limit, the pod's]` for memory_watch.py.
+`"after_children"` names a pod's CPU quota in version 1, which cannot go below that of any of its containers:
+each container sets it before and after its own, and the last one to shrink succeeds.
 """
 
 from __future__ import annotations
@@ -48,8 +50,13 @@ def create(plan: dict[str, Any]) -> None:
     for directory in plan["directories"]:
         _make_group(directory)
     for path, value in plan["settings"]:
-        with contextlib.suppress(FileNotFoundError):  # not in every kernel
+        try:
             write(path, value)
+        except FileNotFoundError:  # not in every kernel
+            continue
+        except OSError as error:
+            if error.errno != errno.EINVAL or path != plan.get("after_children"):
+                raise
 
 
 def _make_group(directory: str) -> None:
