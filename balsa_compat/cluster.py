@@ -1,4 +1,4 @@
-"""What `cluster` offered in c7c3ed4."""
+"""What `cluster` offered in earlier releases."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from argparse import ArgumentParser, Namespace
 from collections.abc import Callable, Mapping
 from contextlib import redirect_stdout
 from dataclasses import asdict, dataclass
+from selectors import BaseSelector
 from typing import Any, TextIO
 
 from balsa_compat.adapters import Function, has, took, when
@@ -36,6 +37,14 @@ def up(
 
 def run_inside(today: Function, home: Home, command: list[str]) -> Any:
     return today(home, spec_file.load(home) or ClusterSpec(), command, NetworkMode.NETNS)
+
+
+supervisor = when(has(BaseSelector, 16))(
+    took(
+        "self home children sockets facts exec_= housekeeping= plan= objection= is_at_home= owner= numbers= "
+        "look_at= leases= stopping= hurried= selector="
+    )
+)
 
 
 @dataclass(frozen=True, slots=True)

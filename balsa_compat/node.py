@@ -86,7 +86,10 @@ cluster_dns = property(lambda self: (self.dns() if callable(self.dns) else self.
 cluster_domain = property(lambda self: (self.dns() if callable(self.dns) else self.dns).domain)
 proxy = property(lambda self: self.proxy_mode != "none")
 sources = when(has(bool, 6))(took("self lookup services pod_ips host_ips node says_pod_ip="))
-backoff = took("ended", view=SimpleNamespace(ended_with_node=(), was_reset=lambda _: False))
+_EVERY_END_IS_A_CRASH = SimpleNamespace(
+    pod={"spec": {"containers": []}}, ended_with_node=(), was_reset=lambda _: False
+)
+backoff = took("ended", view=_EVERY_END_IS_A_CRASH)
 
 
 def kubelet_server(

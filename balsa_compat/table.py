@@ -403,6 +403,10 @@ NAMES = {
         "MAX_WAITING": "node.network.datagrams",
     },
     "node.runtime.process.set_images": {"Image.rootfs": "balsa_compat.node"},
+    "node.runtime.process.shim.processes": {
+        "signal_or_default": "node.runtime.process.shim.quick_stop",
+        "recheck": "node.runtime.process.shim.quick_stop",
+    },
     "node.runtime.process.shim.rootfs": {
         "MAX_CHILDREN": "node.runtime.process.shim.host_view",
         "OWN_TOP_LEVEL": "node.runtime.process.shim.host_view",
@@ -456,6 +460,7 @@ CALLS = {
     "cluster.commands": {"Command.__new__": "balsa_compat.cluster:command"},
     "cluster.lifecycle.up": {"up": "balsa_compat.cluster"},
     "cluster.state.pki": {"leaves": "balsa_compat.cluster", "ensure": "balsa_compat.cluster"},
+    "cluster.supervisor.loop": {"Supervisor.__init__": "balsa_compat.cluster:supervisor"},
     "cluster.supervisor.network": {"run_inside": "balsa_compat.cluster"},
     "control_plane.api.validation.environment": {
         "variable": "balsa_compat.api",

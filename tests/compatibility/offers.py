@@ -54,6 +54,7 @@ def _parameters(function: Any) -> Parameters | None:
         (each.name, each.kind, each.default is not each.empty)
         for each in found
         if each.kind not in (each.VAR_POSITIONAL, each.VAR_KEYWORD)
+        and not (each.name.startswith("_") and each.default is not each.empty)  # private state
     ]
 
 
