@@ -565,7 +565,8 @@ async def _cri_runtime(
             usual = await choice.at(endpoint, root, own, hidden)
         else:
             sources = image_flags.store(args), image_flags.engines(args)
-            usual = choice.own_containerd(root, own, usual_address(args.service_cidr), hidden, *sources)
+            name_server = usual_address(args.service_cidr)
+            usual = choice.own_containerd(root, own, name_server, hidden, *sources, args.node_name)
         return beside.WithBuiltIn(usual, lambda: _built_in(args, root, network, hidden), has_pods)
     except RuntimeError_ as error:
         flag = "--container-runtime-endpoint" if endpoint else "--container-runtime=containerd"

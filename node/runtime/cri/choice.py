@@ -24,6 +24,7 @@ def own_containerd(
     hidden: Sequence[Path],
     store: Store | None,
     engines: Sequence[Engine],
+    node_name: str = "",
 ) -> CriRuntime:
     """`name_server`: in the node's network. `hidden`: what pods must not see. Raises RuntimeError_ where there can
     be none."""
@@ -33,7 +34,7 @@ def own_containerd(
         raise RuntimeError_(why)
     if network.name != "netns":
         raise RuntimeError_("containerd needs a node with network namespaces (--network=netns)")
-    containerd = local.Containerd(node_root / CONTAINERD, network, name_server, store, engines)
+    containerd = local.Containerd(node_root / CONTAINERD, network, name_server, store, engines, node_name)
     return CriRuntime(
         node_root / DIRECTORY,
         containerd.endpoint,

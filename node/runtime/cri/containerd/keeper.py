@@ -5,6 +5,7 @@ live. It starts containerd, and starts it again when it dies, while the containe
     mounts      those of images and containers are nobody else's, and end with the last process; the machine's /run,
                 where containerd has fixed paths, is covered, so that another containerd there is not touched
     network     the node's: what containerd pulls, serves and gives to pods in the host's network is the node's
+    host name   the node's, for those pods too
 
 An agent starts it and may die; it ends with its lifeline, the process that holds the cluster's network.
 Standard library only: it is small, and one runs on each node.
@@ -17,6 +18,7 @@ import fcntl
 import os
 import select
 import signal
+import socket
 import sys
 import time
 
@@ -26,7 +28,7 @@ LOCK, PID, LOG = "keeper.lock", "keeper.pid", "containerd.log"
 DOOR = "door"  # the directory of containerd's socket, here under a short path: those of sockets are limited
 DOOR_INSIDE = "/run/balsa"
 SOCKET = "containerd.sock"
-RESOLV_CONF = "resolv.conf"
+RESOLV_CONF, HOSTNAME = "resolv.conf", "hostname"
 RESTART_DELAY_S, RESTART_DELAY_LIMIT_S, STABLE_S = 0.1, 10.0, 30.0
 
 
@@ -51,6 +53,7 @@ def main(program: str, directory: str, network: str, lifeline_pid: int) -> int:
     try:
         linux.prctl_name("balsa-ctrd")
         _cover_host(directory)
+        _take_name(directory)
         _keep([program, "--config", f"{directory}/config.toml"], lifeline)
         status = 0
     except BaseException as error:
@@ -71,6 +74,13 @@ def _cover_host(directory: str) -> None:
             os.makedirs(os.path.dirname(resolv_conf), exist_ok=True)
             os.close(os.open(resolv_conf, os.O_RDONLY | os.O_CREAT, 0o644))
         linux.mount(f"{directory}/{RESOLV_CONF}", resolv_conf, None, linux.MS_BIND)
+
+
+def _take_name(directory: str) -> None:
+    with contextlib.suppress(FileNotFoundError), open(f"{directory}/{HOSTNAME}") as file:
+        if name := file.read(64):
+            linux.unshare(linux.CLONE_NEWUTS)
+            socket.sethostname(name)
 
 
 def _keep(command: list[str], lifeline: int) -> None:

@@ -53,6 +53,7 @@ class Containerd:
         name_server: str = "",
         store: Store | None = None,
         engines: Sequence[Engine] = (),
+        node_name: str = "",
     ) -> None:
         """`name_server`: in the node's network, for names of registries. `store` and `engines` have the images
         that the user has loaded or built."""
@@ -60,6 +61,7 @@ class Containerd:
         self.cgroup_parent = _cgroup_of(directory)
         self.log = directory / keeper.LOG
         self._network = network
+        self._node_name = node_name
         self._name_server = name_server
         self._images = LocalImages(store, engines, partial(load_image, directory)) if store else None
         self._registries = LocalRegistries(network)
@@ -83,6 +85,7 @@ class Containerd:
         )
         resolv_conf = f"nameserver {self._name_server}\n" if self._name_server and not is_offline() else ""
         (self.directory / keeper.RESOLV_CONF).write_text(resolv_conf)
+        (self.directory / keeper.HOSTNAME).write_text(self._node_name)
         program, arguments = (
             shutil.which("containerd") or "",
             [str(self.directory), self._network.host_netns_path],
