@@ -13,7 +13,13 @@ from control_plane.api import pod_resources, quantity
 from control_plane.api.pod_resources import Resources
 from control_plane.api.quantity import Quantity
 from control_plane.api.quota import scopes
-from control_plane.api.quota.usage import LEGACY_COUNTS, STORAGE_CLASS_SUFFIX, usage
+from control_plane.api.quota.usage import (
+    DEVICE_CLASS_SUFFIX,
+    LEGACY_COUNTS,
+    RESOURCE_CLAIMS,
+    STORAGE_CLASS_SUFFIX,
+    usage,
+)
 
 Object = dict[str, Any]
 Lister = Callable[[str, str], Iterable[Object]]  # the namespace's objects of a (group, resource)
@@ -95,6 +101,8 @@ def counts_in(name: str, group: str, resource: str) -> bool:
     """Whether objects of this kind can use the named resource of a quota."""
     if name.startswith("count/"):
         return name == (f"count/{resource}.{group}" if group else f"count/{resource}")
+    if name.endswith(DEVICE_CLASS_SUFFIX):
+        return (group, resource) == RESOURCE_CLAIMS
     if group:
         return False
     if resource == "services":

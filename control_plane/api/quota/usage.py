@@ -1,7 +1,7 @@
 """What one object uses of a quota, by resource name.
 
 Every object counts as `count/<resource>.<group>`; some have older names as well (`pods`, `configmaps`). Pods
-use what they request and limit, services ports and load balancers, claims storage per class.
+use what they request and limit, services ports and load balancers, claims storage or devices per class.
 """
 
 from __future__ import annotations
@@ -26,6 +26,9 @@ LEGACY_COUNTS = frozenset(
     }
 )
 STORAGE_CLASS_SUFFIX = ".storageclass.storage.k8s.io/"
+RESOURCE_CLAIMS = ("resource.k8s.io", "resourceclaims")
+DEVICE_CLASS_SUFFIX = ".deviceclass.resource.k8s.io/devices"
+MAX_DEVICES = 32  # of one allocation
 CLAIM_CLASS_ANNOTATION = "volume.beta.kubernetes.io/storage-class"
 ONE = quantity.from_units(1)
 
@@ -36,6 +39,8 @@ def count_name(group: str, resource: str) -> str:
 
 def usage(group: str, resource: str, obj: Object, now_s: float) -> Resources:
     used: Resources = {count_name(group, resource): ONE}
+    if (group, resource) == RESOURCE_CLAIMS:
+        used.update(_devices(obj))
     if group:
         return used
     if resource == "pods":
@@ -101,6 +106,19 @@ def _claim(claim: Object) -> Resources:
         used["requests.storage"] = storage
         if storage_class:
             used[prefix + "requests.storage"] = storage
+    return used
+
+
+def _devices(claim: Object) -> Resources:
+    """Count the most devices of each class that a claim can be given."""
+    used: Resources = {}
+    for request in meta.nested(claim, "spec", "devices", "requests") or ():
+        most: Resources = {}
+        for each in request.get("firstAvailable") or filter(None, [request.get("exactly")]):
+            name = each.get("deviceClassName", "") + DEVICE_CLASS_SUFFIX
+            count = MAX_DEVICES if each.get("allocationMode") == "All" else each.get("count", 1)
+            most[name] = max(most.get(name, quantity.ZERO), quantity.from_units(count))
+        pod_resources.add(used, most)
     return used
 
 

@@ -25,8 +25,6 @@ async def create(ctx: Context) -> Response:
     respond.target_of(ctx)
     obj = await body.read_object(ctx, ctx.resource.gvk, options.field_validation)
     write.check_namespace(ctx, obj)
-    if obj["metadata"].get("resourceVersion"):
-        raise errors.bad_request("resourceVersion should not be set on objects to be created")
     stored = await create_object(ctx, obj, options)
     return respond.stored_object(ctx, stored, 201)
 
@@ -42,6 +40,7 @@ async def create_object(ctx: Context, obj: Object, options: WriteOptions) -> Obj
     )
     await ctx.core.admission.mutate(request)
     field_order.put_in_order(obj)
+    has_version = bool(metadata.get("resourceVersion")) and ctx.info.verb == "create"
     lifecycle.begin(obj, ctx.core.new_uid(), ctx.core.clock())
     base = metadata.get("generateName", "") if not metadata.get("name") else ""
     if base:
@@ -53,6 +52,8 @@ async def create_object(ctx: Context, obj: Object, options: WriteOptions) -> Obj
     for warning in rules.warnings(ctx, obj):
         ctx.warn(warning)
     await ctx.core.admission.validate(request)
+    if has_version:  # after admission, as storage finds it upstream
+        raise errors.bad_request("resourceVersion should not be set on objects to be created")
     return await _insert(ctx, obj, base, options.dry_run)
 
 

@@ -284,7 +284,10 @@ class Encoder:
             metadata["annotations"] = annotations
         obj: Object = {"kind": resource.kind, "apiVersion": resource.api_version, "metadata": metadata}
         if self._target.transform == "Table":
+            row = {"cells": [], "object": tables.partial(obj, self._target.version)}
             obj = self._table([], {"resourceVersion": str(revision)})
+            if annotations:  # a client finds the end of the initial events there
+                obj["rows"] = [row]
         elif self._target.transform:
             obj = tables.partial(obj, self._target.version)
         return self._encode(BOOKMARK, obj)
@@ -307,7 +310,7 @@ class Encoder:
         now_s = self._ctx.core.clock()
         whole = tables.table(self._ctx.resource, items, metadata, self._target.version, include, now_s)
         if self._columns_sent:
-            whole["columnDefinitions"] = []
+            whole["columnDefinitions"] = None
         self._columns_sent = True
         return whole
 

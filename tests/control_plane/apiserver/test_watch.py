@@ -176,8 +176,15 @@ def test_a_table_watch_sends_its_columns_once(api: Harness, path: str) -> None:
         second = watch.next()
     assert first["object"]["kind"] == second["object"]["kind"] == "Table"
     assert first["object"]["columnDefinitions"]
-    assert not second["object"]["columnDefinitions"]
+    assert second["object"]["columnDefinitions"] is None
     assert second["object"]["rows"][0]["cells"][0] == "a"
+
+
+def test_a_table_watch_says_where_its_initial_events_end(api: Harness, path: str) -> None:
+    query = "sendInitialEvents=true&resourceVersionMatch=NotOlderThan&allowWatchBookmarks=true"
+    with watching(api, path, query, accept=TABLE) as watch:
+        (row,) = watch.next()["object"]["rows"]
+    assert row["object"]["metadata"]["annotations"] == {"k8s.io/initial-events-end": "true"}
 
 
 def test_a_partial_watch(api: Harness, path: str) -> None:

@@ -16,7 +16,7 @@ from weakref import WeakValueDictionary
 from control_plane.api import errors, meta
 from control_plane.api.pod_resources import Resources
 from control_plane.api.quota import ledger, scopes
-from control_plane.api.quota.usage import LEGACY_COUNTS, usage
+from control_plane.api.quota.usage import DEVICE_CLASS_SUFFIX, LEGACY_COUNTS, RESOURCE_CLAIMS, usage
 from control_plane.apiserver.admission.interface import AdmissionRequest, Object, Operation
 from control_plane.apiserver.admission.plugin import Dependencies, Plugin, forbidden
 
@@ -135,6 +135,9 @@ def _concerns(request: AdmissionRequest) -> bool:
     if not request.namespace or request.object is None or kind in NOT_COUNTED or kind == ("", "namespaces"):
         return False
     if kind == ("", "pods"):
+        if (request.operation, request.subresource) == (Operation.UPDATE, ""):  # a deadline changes its scope
+            new, old = (each.get("spec") or {} for each in (request.object, request.old_object or {}))
+            return scopes.is_terminating(new) != scopes.is_terminating(old)
         return (request.operation, request.subresource) in (
             (Operation.CREATE, ""),
             (Operation.UPDATE, "resize"),
@@ -148,6 +151,6 @@ def _concerns(request: AdmissionRequest) -> bool:
 
 def _kind_of_count(name: str) -> tuple[str, str] | None:
     if not name.startswith("count/"):
-        return None
+        return RESOURCE_CLAIMS if name.endswith(DEVICE_CLASS_SUFFIX) else None
     resource, _, group = name.removeprefix("count/").partition(".")
     return group, resource

@@ -26,7 +26,7 @@ async def prune(merged: Object, last: Owned, managers: Managers, versions: Versi
         return merged
     there, node = shown
     owned = managers.by_version()
-    applied = fields.with_containers(last.paths)
+    applied = fields.with_containers(last.paths) - {("f:metadata",)}  # the name and the UID have no owner
     gone = applied - fields.with_containers(owned.pop(last.api_version, ()))
     pruned = remove(there, gone, node)
     if owned:

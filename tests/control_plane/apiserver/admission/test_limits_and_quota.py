@@ -11,6 +11,7 @@ from control_plane.api import meta, pod_resources, quantity
 from control_plane.api.errors import StatusError
 from control_plane.api.quota import ledger, scopes
 from control_plane.api.quota.usage import usage
+from control_plane.apiserver.admission.interface import Operation
 from control_plane.apiserver.admission.plugins.limit_ranger import LimitRanger
 from control_plane.apiserver.admission.plugins.resource_quota import ResourceQuota
 from tests.control_plane.apiserver.admission.helpers import UPDATE, FakeWriter, dependencies, request
@@ -285,6 +286,22 @@ class TestResourceQuota:
             "limited: requests.cpu=2"
         )
         assert world.writer.writes == 0
+
+    async def test_a_deadline_moves_a_pod_into_the_terminating_scope(self) -> None:
+        world = World(quota({"pods": "2"}, scopes=["Terminating"]))
+        before, after = pod(container()), pod(container(), activeDeadlineSeconds=60)
+        await world.create("pods", after, operation=Operation.UPDATE, old=before)
+        assert world.used() == {"pods": "1"}
+
+    async def test_claims_are_charged_the_most_devices_that_they_can_get(self) -> None:
+        gold = "gold.deviceclass.resource.k8s.io/devices"
+        world = World(quota({gold: "40"}))
+        some, every = (
+            {"deviceClassName": "gold", **each} for each in ({"count": 2}, {"allocationMode": "All"})
+        )
+        spec = {"devices": {"requests": [{"exactly": some}, {"firstAvailable": [some, every]}]}}
+        await world.create("resourceclaims.resource.k8s.io", {**obj("x"), "spec": spec})
+        assert world.used() == {gold: "34"}
 
     async def test_what_is_counted_must_be_said(self) -> None:
         world = World(quota({"limits.cpu": "2", "requests.memory": "1Gi"}))
