@@ -50,20 +50,19 @@ def make(view: View, container: Obj, role: Role, old: Obj | None, ended_for_good
 def _is_hidden(view: View, container: Obj, role: Role, latest: ContainerStatus, old: Obj) -> bool:
     """A restart that is under way, or has yet to last for a moment."""
     before = view.previous(container["name"])
-    if role not in (Role.MAIN, Role.SIDECAR):
-        return False
-    if "running" in old["state"]:
-        return _is_being_replaced(view, container, role, latest, old)
-    if before is None:
+    if role not in (Role.MAIN, Role.SIDECAR) or before is None or "running" in old["state"]:
         return False
     if latest.state is ContainerState.CREATED:
         return container["name"] in view.starting and before.sandbox_id == latest.sandbox_id
     return is_running(latest) and settling.is_hidden(container, latest, before, view.now_s)
 
 
-def _is_being_replaced(view: View, container: Obj, role: Role, latest: ContainerStatus, old: Obj) -> bool:
+def is_being_replaced(view: View, container: Obj, role: Role, old: Obj | None) -> bool:
     """Report whether the container shown is being replaced for a new image or size. A kubelet does that within one
     sync, and reports only what came of it."""
+    latest = view.latest(container["name"])
+    if latest is None or old is None or "running" not in old["state"]:
+        return False
     shown = next(
         (each for each in view.containers if old.get("containerID", "").endswith(f"://{each.id}")), None
     )

@@ -6,6 +6,7 @@ from node.agent import container_status, outcome, pod_conditions, pod_phase, qos
 from node.agent.pod_spec import (
     Obj,
     Role,
+    containers_by_role,
     ephemeral_containers,
     host_network,
     init_containers,
@@ -23,6 +24,8 @@ def make(view: View, old: Obj) -> Obj:
     """Only fields the agent owns are in it, but for conditions, where those of others are kept."""
     decided = outcome.decide(view)
     ended = decided is not None or is_deleting(view.pod) or view.gone
+    if not ended and _is_replacing(view, old):
+        return old
     init = [_container(view, each, _init_role(each), old, ended) for each in init_containers(view.pod)]
     main = [_container(view, each, Role.MAIN, old, ended) for each in main_containers(view.pod)]
     debug = [_container(view, each, Role.EPHEMERAL, old, ended) for each in ephemeral_containers(view.pod)]
@@ -60,9 +63,20 @@ def _init_role(container: Obj) -> Role:
 
 
 def _container(view: View, container: Obj, role: Role, old: Obj, ended: bool) -> Obj:
-    listed = [each for key in STATUS_LISTS for each in old.get(key) or []]
-    before = next((each for each in listed if each.get("name") == container["name"]), None)
-    return container_status.make(view, container, role, before, ended)
+    return container_status.make(view, container, role, _shown(old, container), ended)
+
+
+def _is_replacing(view: View, old: Obj) -> bool:
+    return any(
+        container_status.is_being_replaced(view, container, role, _shown(old, container))
+        for role, container in containers_by_role(view.pod)
+        if role in (Role.MAIN, Role.SIDECAR)
+    )
+
+
+def _shown(status: Obj, container: Obj) -> Obj | None:
+    listed = (each for key in STATUS_LISTS for each in status.get(key) or [])
+    return next((each for each in listed if each.get("name") == container["name"]), None)
 
 
 def _addresses(view: View, old: Obj) -> Obj:
