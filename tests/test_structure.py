@@ -3,19 +3,39 @@
 from __future__ import annotations
 
 import ast
+import pkgutil
+import re
 from collections.abc import Iterator
 from graphlib import CycleError, TopologicalSorter
 from pathlib import Path
 
 import grimp
+import pytest
+
+from control_plane.api import version
 
 ROOT = Path(__file__).parents[1]
 PACKAGES = ("certs", "store", "control_plane", "node", "cluster")
+# Each pair is two halves of one connection, which call each other.
+TYPE_ONLY_BACK_REFERENCES = (
+    ("store.api.grpc.call", "store.api.grpc.server"),
+    ("node.ingress.http2.relay", "node.ingress.proxy.client_side"),
+)
+MAPPED = (
+    "node/agent",
+    "control_plane/api",
+    "control_plane/apiserver",
+    "control_plane/scheduler",
+    "store/api",
+)
 
 
 def test_no_modules_import_one_another_in_a_circle() -> None:
-    """Imports inside functions count; those for types alone do not."""
-    graph = grimp.build_graph(*PACKAGES, exclude_type_checking_imports=True, cache_dir=None)
+    """Imports inside functions and for types count too."""
+    graph = grimp.build_graph(*PACKAGES, cache_dir=None)
+    for importer, imported in TYPE_ONLY_BACK_REFERENCES:
+        assert graph.direct_import_exists(importer=importer, imported=imported)
+        graph.remove_import(importer=importer, imported=imported)
     imports = {module: graph.find_modules_directly_imported_by(module) for module in graph.modules}
     circle: list[str] = []
     try:
@@ -23,6 +43,41 @@ def test_no_modules_import_one_another_in_a_circle() -> None:
     except CycleError as error:
         circle = error.args[1]
     assert circle == []
+
+
+def test_every_package_says_what_it_is() -> None:
+    inits = [path for package in PACKAGES for path in (ROOT / package).rglob("__init__.py")]
+    assert [path for path in inits if not ast.get_docstring(ast.parse(path.read_text()))] == []
+
+
+@pytest.mark.parametrize("folder", MAPPED)
+def test_the_map_of_a_large_folder_names_everything_in_it(folder: str) -> None:
+    named = set(re.findall(r"\w+", ast.get_docstring(ast.parse((ROOT / folder / "__init__.py").read_text()))))
+    there = {each.name for each in pkgutil.iter_modules([ROOT / folder])} - {"__main__"}
+    assert there - named == set()
+
+
+def test_the_release_of_kubernetes_is_named_in_one_place() -> None:
+    """Docstrings may say which release a rule was taken from."""
+    spelled = re.compile(rf"(?<![\d.]){re.escape(version.RELEASE)}(?!\d)")
+    found = [
+        f"{path.relative_to(ROOT)}:{node.lineno}"
+        for package in PACKAGES
+        for path in (ROOT / package).rglob("*.py")
+        if spelled.search(text := path.read_text())
+        for node in _literals(ast.parse(text))
+        if spelled.search(str(node.value))
+    ]
+    assert found == []
+    pins = re.findall(
+        r'"(?:kubernetes-validate|lightkube-models)==(\d+\.\d+)', (ROOT / "pyproject.toml").read_text()
+    )
+    assert pins == [version.RELEASE] * 2
+
+
+def _literals(tree: ast.Module) -> list[ast.Constant]:
+    docstrings = {node.value for node in ast.walk(tree) if isinstance(node, ast.Expr)}
+    return [node for node in ast.walk(tree) if isinstance(node, ast.Constant) and node not in docstrings]
 
 
 def test_private_names_stay_in_their_module() -> None:

@@ -5,4 +5,6 @@ no client can write. `plan` decides, purely, what has to be written; `restore` w
 cluster's own loops have seen it.
 """
 
-DEFAULT_NAME = "default"
+from cluster.state.unfinished_restore import DEFAULT_SNAPSHOT
+
+DEFAULT_NAME = DEFAULT_SNAPSHOT

@@ -12,7 +12,8 @@ from pathlib import Path
 
 from certs.files import write_atomic
 from cluster.home import Home
-from cluster.snapshots import DEFAULT_NAME
+
+DEFAULT_SNAPSHOT = "default"
 
 
 def path(home: Home) -> Path:
@@ -56,5 +57,5 @@ def warning(home: Home) -> str:
         return (
             f"a restore by a test suite {mixed}; run `balsa restore` with a snapshot of your own, or {accept}"
         )
-    command = "balsa restore" if name == DEFAULT_NAME else f"balsa restore {name}"
+    command = "balsa restore" if name == DEFAULT_SNAPSHOT else f"balsa restore {name}"
     return f"the restore of the snapshot {name!r} {mixed}; run `{command}` again, or {accept}"

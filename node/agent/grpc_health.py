@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import socket
 
+from control_plane.api.version import RELEASE
 from store.component import http2_frames as frames
 from store.component import protobuf
 
@@ -38,7 +39,7 @@ def _call(service: str, authority: str) -> bytes:
     fields = [
         (":method", "POST"), (":scheme", "http"), (":path", "/grpc.health.v1.Health/Check"),
         (":authority", authority), ("content-type", "application/grpc"), ("te", "trailers"),
-        ("user-agent", "kube-probe/1.36"),
+        ("user-agent", f"kube-probe/{RELEASE}"),
     ]  # fmt: skip
     block = b"".join(frames.literal(name.encode(), value.encode()) for name, value in fields)
     message = protobuf.text_field(1, service)
