@@ -52,6 +52,10 @@ class Images:
             is_local=is_local,
         )
 
+    async def describe(self, image: str) -> Fields:
+        """Return what the runtime says of it; nothing if it is not here. Raises ImageError."""
+        return await self._describe(_normalised(image))
+
     async def _describe(self, reference: str) -> Fields:
         return (await self._call("ImageStatus", {"image": {"image": reference}})).get("image") or {}
 

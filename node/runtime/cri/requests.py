@@ -105,7 +105,9 @@ def container(
     mounts: Sequence[Mount],
     labels: dict[str, str],
     of_node: bool,
+    image: Fields | None = None,
 ) -> Fields:
+    """`image`: what the runtime says of the container's image."""
     spaces = _namespaces(pod, of_node)
     if config.target_container_id:
         spaces |= {"pid": TARGET, "target_id": config.target_container_id}
@@ -127,7 +129,11 @@ def container(
         "stop_signal": _signal(config.stop_signal),
         "linux": {
             "resources": resources(config.resources),
-            "security_context": {**_security(config.security), "namespace_options": spaces},
+            "security_context": {
+                **_user_of(image or {}, config.security),
+                **_security(config.security),
+                "namespace_options": spaces,
+            },
         },
     }
 
@@ -152,6 +158,16 @@ def resources(wanted: Resources) -> Fields:
 def _namespaces(pod: SandboxConfig, of_node: bool) -> Fields:
     processes = NODE if pod.host_pid else POD if pod.share_process_namespace else CONTAINER
     return {"network": NODE if of_node else POD, "pid": processes, "ipc": NODE if pod.host_ipc else POD}
+
+
+def _user_of(image: Fields, wanted: SecurityContext) -> Fields:
+    """Name the image's user, as a kubelet does. Without one, containerd refuses `runAsGroup`, and 1.6.20 gives
+    the image's user the groups of root."""
+    if wanted.run_as_user is not None:
+        return {}
+    if image.get("username"):
+        return {"run_as_username": image["username"]}
+    return {"run_as_user": {"value": (image.get("uid") or {}).get("value", 0)}}
 
 
 def _security(wanted: SecurityContext) -> Fields:

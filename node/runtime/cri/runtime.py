@@ -241,9 +241,10 @@ class CriRuntime:
         pod = await self.pod_sandbox_status(sandbox_id)
         of_node = self._is_of_node(pod.config)
         mounts = [*self._volumes.mounts(config.mounts, pod.config.uid), *self._hosts_file(pod, config)]
+        image = await self._images.describe(config.image)
         request = {
             "pod_sandbox_id": sandbox_id,
-            "config": requests.container(config, pod.config, mounts, self._inventory.labels, of_node),
+            "config": requests.container(config, pod.config, mounts, self._inventory.labels, of_node, image),
             "sandbox_config": requests.sandbox(
                 pod.config, self._inventory.labels, self._cgroup_of(pod.config), of_node
             ),

@@ -1,6 +1,7 @@
 """As whom a container runs: user, groups and home, by what its image's /etc/passwd and /etc/group say.
 
-The rules are containerd's, but for one: it forgets the group of an image's `USER 1000:2000`, we do not.
+The rules are those of a kubelet with containerd and runc, but for one: they forget the group of an image's
+`USER 1000:2000`, and we do not. So a group that the image does not have is no error either.
 """
 
 from __future__ import annotations
@@ -14,6 +15,7 @@ from node.runtime.process import image_files
 
 Entries = Sequence[Sequence[str]]
 HOST_LAYERS = ("/",)
+FIELDS = 7  # of a line of /etc/passwd; those that a line lacks are empty
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,56 +30,57 @@ class Identity:
 class _User:
     uid: int
     gid: int = 0
-    home: str = "/"
     name: str = ""
 
 
 def identity_of(config: ContainerConfig, image: UnpackedImage) -> Identity:
     """Raises CreateError."""
     layers, security = image.layers or HOST_LAYERS, config.security
-    wanted, _, group = str(image.config.get("User") or "").partition(":")
+    wanted, group, *_ = f"{image.config.get('User') or ''}:".split(":")
     if security.run_as_user is not None:
         wanted, group = str(security.run_as_user), ""
-    user = _find_user(_entries(layers, "passwd"), wanted or "0")
-    groups = _entries(layers, "group")
-    gid = _find_group(groups, group) if group else user.gid
-    if security.run_as_group is not None:
-        gid = security.run_as_group
+    users, groups = _entries(layers, "passwd"), _entries(layers, "group")
+    user = _find_user(users, wanted or "0")
+    gid = _find_group(groups, group, user.gid) if security.run_as_group is None else security.run_as_group
     more = set() if security.only_given_groups or not image.layers else _groups_of(groups, user)
     given = tuple(security.supplemental_groups)
-    return Identity(user.uid, gid, (*given, *sorted(more - {*given, gid})), user.home)
+    home = next(
+        (each[5] for each in users if _number(each[2]) == user.uid), "/"
+    )  # of the first with that uid
+    return Identity(user.uid, gid, (*given, *sorted(more - {*given, gid})), home)
 
 
 def _find_user(entries: Entries, wanted: str) -> _User:
-    """By name or number; a number needs no entry."""
-    for fields in entries:
-        if len(fields) > 5 and wanted in (fields[0], fields[2]):
-            return _User(int(fields[2]), int(fields[3]), fields[5] or "/", fields[0])
-    if not wanted.isdigit():
+    """Look it up by number, which needs no entry, or else by name."""
+    for name, _, uid, gid, *_ in entries:
+        if _number(uid) == int(wanted) if wanted.isdecimal() else name == wanted:
+            return _User(_number(uid), _number(gid), name)
+    if not wanted.isdecimal():
         raise CreateError(f"unable to find user {wanted}: no matching entries in passwd file")
     return _User(int(wanted))
 
 
-def _find_group(entries: Entries, wanted: str) -> int:
-    for fields in entries:
-        if len(fields) > 2 and wanted in (fields[0], fields[2]):
-            return int(fields[2])
-    if not wanted.isdigit():
-        raise CreateError(f"unable to find group {wanted}: no matching entries in group file")
-    return int(wanted)
+def _find_group(entries: Entries, wanted: str, default: int) -> int:
+    if wanted.isdecimal():
+        return int(wanted)
+    return next((_number(each[2]) for each in entries if wanted and each[0] == wanted), default)
 
 
 def _groups_of(entries: Entries, user: _User) -> set[int]:
-    """Those that the image makes the user a member of."""
-    return {
-        int(each[2]) for each in entries if len(each) > 3 and user.name in each[3].split(",") if user.name
-    }
+    """Find those that the image makes the user a member of, but for the group of the user's own name."""
+    others = (each for each in entries if user.name and each[0] != user.name)
+    return {_number(each[2]) for each in others if user.name in each[3].split(",")}
+
+
+def _number(text: str) -> int:
+    """Read an id as runc does: what is no number is 0."""
+    return int(text) if text.isdecimal() else 0
 
 
 def _entries(layers: Sequence[str], name: str) -> Entries:
     path = image_files.find(layers, f"etc/{name}")
     try:
-        lines = path.read_text(errors="replace").splitlines() if path else []
+        lines = map(str.strip, path.read_text(errors="replace").splitlines() if path else [])
     except OSError:
         return []
-    return [line.split(":") for line in lines]
+    return [(line + ":" * FIELDS).split(":") for line in lines if line and not line.startswith("#")]

@@ -38,8 +38,7 @@ def mounts_of(
     declared = (image.config.get("Volumes") or {}) if image.layers else {}
     made = [
         {"own": True, "target": path, "read_only": False}
-        for path in sorted(declared)
-        if path.startswith("/") and os.path.normpath(path) not in taken
+        for path in sorted({os.path.normpath("/" + each.lstrip("/")) for each in declared} - taken)
     ]
     for mount in config.mounts:
         if not mount.container_path.startswith("/"):

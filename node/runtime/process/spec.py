@@ -103,6 +103,8 @@ def _writable(isolation: Isolation) -> dict[str, Any]:
 def argv_of(config: ContainerConfig, image: UnpackedImage) -> list[str]:
     """The rules of the API reference: a command replaces the image's entrypoint and drops its arguments."""
     entrypoint, arguments = image.config.get("Entrypoint") or [], image.config.get("Cmd") or []
+    if entrypoint == [""]:  # how a Dockerfile takes back that of its base image
+        entrypoint = []
     if config.command:
         argv = [*config.command, *config.args]
     else:
@@ -116,13 +118,16 @@ def environment(
     sandbox: SandboxConfig, config: ContainerConfig, image: UnpackedImage, identity: Identity
 ) -> dict[str, str]:
     env = {"PATH": DEFAULT_PATH if image.layers else _host_path(), "HOSTNAME": sandbox.hostname}
-    env["HOME"] = identity.home
     if config.tty:
         env["TERM"] = "xterm"
     for entry in image.config.get("Env") or ():
-        name, _, value = entry.partition("=")
-        env[name] = value
+        name, has_value, value = entry.partition("=")
+        if name and has_value:
+            env[name] = value
+        else:
+            env.pop(name, None)
     env.update(config.env)
+    env["HOME"] = env.get("HOME") or identity.home
     return env
 
 
@@ -134,12 +139,9 @@ def _host_path() -> str:
 
 def _capabilities(config: ContainerConfig) -> int:
     security = config.security
-    try:
-        return capabilities.container_mask(
-            security.privileged, security.add_capabilities, security.drop_capabilities
-        )
-    except KeyError as error:
-        raise CreateError(f"unknown capability {error.args[0]!r}") from None
+    return capabilities.container_mask(
+        security.privileged, security.add_capabilities, security.drop_capabilities
+    )
 
 
 def _seccomp(config: ContainerConfig) -> str:

@@ -21,6 +21,8 @@ from node.runtime.process.shim_client import Conversation, ShimClient
 
 Work = Coroutine[Any, Any, None]
 
+LAST_ANSWER_S = 1.0  # an attachment that ends with its input passes on output for that long
+
 
 class _Ends:
     """Descriptors of one exec or attach: ours, and those that go to the shim."""
@@ -171,6 +173,7 @@ def _input(
         assert streams.stdin is not None
         await pumps.into(streams.stdin, fd)
         if ends_with_input:
+            await asyncio.sleep(LAST_ANSWER_S)
             raise _InputEnded
         ends.close(fd)
         conversation.tell("close_stdin", cid=container_id)

@@ -390,3 +390,24 @@ async def test_pods_share_ipc_only_with_the_host(pods: Pods, host_ipc: bool) -> 
     text = await pods.output(script, await pods.sandbox(host_ipc=host_ipc))
     assert (str(Path("/proc/self/ns/ipc").readlink()) in text) is host_ipc
     assert (text.split()[-1] == str(Path("/dev/shm").stat().st_dev)) is host_ipc
+
+
+async def test_a_program_that_the_kernel_refuses_has_started_and_failed(pods: Pods, tmp_path: Path) -> None:
+    (tmp_path / "script").write_text("#!/bin/none\n")
+    (tmp_path / "script").chmod(0o755)
+    status = await pods.run("", command=["/script"], mounts=[Mount("/script", str(tmp_path / "script"))])
+    assert (status.exit_code, status.reason) == (1, "Error")
+
+
+@pytest.mark.parametrize(
+    "options",
+    [{"working_dir": "tmp"}, {"working_dir": "/bin", "env": [("PATH", "")]}],
+    ids=["relative working directory", "empty PATH"],
+)
+async def test_nothing_is_found_by_a_relative_path(pods: Pods, options: dict[str, object]) -> None:
+    with pytest.raises(StartError):
+        await pods.start("true", **options)
+
+
+async def test_the_usual_devices_can_be_mounted_as_volumes(pods: Pods) -> None:
+    await pods.output("echo >/sink", mounts=[Mount("/sink", "/dev/null")])

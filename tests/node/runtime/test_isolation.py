@@ -106,14 +106,17 @@ async def test_files_of_the_kernel(pods: Pods) -> None:
     text = await pods.output(
         "cat /proc/keys /proc/timer_list /proc/interrupts | wc -c; ls -A /sys/firmware | wc -l; "
         "cat /proc/sys/kernel/ostype; for each in /proc/sysrq-trigger /proc/sys/kernel/domainname; do "
-        "test -w $each || echo $each; done; df -m /dev/shm | tail -1; readlink /dev/core; ls /dev | tr '\\n' ' '"
+        "test -w $each || echo $each; done; df -m /dev/shm | tail -1; echo $(readlink /dev/core); ls /dev | tr '\\n' ' '"
     )
     lines = text.splitlines()
     assert lines[:3] == ["0", "0", "Linux"]
     assert lines[3:5] == ["/proc/sysrq-trigger", "/proc/sys/kernel/domainname"]
     assert lines[5].split()[1] == "64"
-    assert lines[6] == "/proc/kcore"
-    devices = "core fd full mqueue null ptmx pts random shm stderr stdin stdout tty urandom zero"
+    has_core = Path("/proc/kcore").exists()
+    assert lines[6] == "/proc/kcore" * has_core
+    devices = (
+        "core " * has_core + "fd full mqueue null ptmx pts random shm stderr stdin stdout tty urandom zero"
+    )
     assert lines[7].strip() == devices
 
 
@@ -294,9 +297,11 @@ async def test_where_no_overlay_can_write_to_the_disk(
 async def test_what_a_killed_agent_has_not_deleted_goes_at_the_next_start(
     pods: Pods, runtime: ProcessRuntime
 ) -> None:
-    left = runtime._root / "removed/left"
-    (left / "work/work").mkdir(parents=True)
-    (left / "work/work").chmod(0)
+    draft, left = runtime._root / "draft", runtime._root / "removed/left"
+    (draft / "work/work").mkdir(parents=True)
+    (draft / "work/work").chmod(0)
+    left.parent.mkdir(exist_ok=True)
+    draft.rename(left)  # as a whole: the fixture's runtime may still be emptying that folder
     again = ProcessRuntime(runtime._root, runtime._network, runtime._hidden)
     await again.start()
 

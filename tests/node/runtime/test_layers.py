@@ -158,6 +158,22 @@ async def test_what_a_layer_deletes_is_not_asked_for_users(
         await pods.create("true", image=IMAGE)
 
 
+async def test_the_root_is_open_whatever_a_layer_says(
+    pods: Pods, runtime: ProcessRuntime, base: Path
+) -> None:
+    base.chmod(0o700)
+    image_tree.install(runtime, IMAGE, [base])
+    assert await pods.output("stat -c %a /", image=IMAGE) == "755\n"
+
+
+async def test_a_user_starts_a_program_that_only_root_may_execute(
+    pods: Pods, runtime: ProcessRuntime, base: Path
+) -> None:
+    (base / "bin/id").chmod(0o744)
+    image_tree.install(runtime, IMAGE, [base], User="app")
+    assert await pods.output("", command=["id", "-u"], image=IMAGE) == "1500\n"
+
+
 async def test_the_working_directory_is_made(pods: Pods, runtime: ProcessRuntime, base: Path) -> None:
     image_tree.install(runtime, IMAGE, [base], WorkingDir="/deep/down", Env=["GREETING=hello"])
     assert await pods.output("pwd; echo $GREETING $PATH", image=IMAGE) == (

@@ -14,7 +14,6 @@ from node.runtime.interface import (
     PodResources,
     Resources,
     SandboxConfig,
-    SecurityContext,
 )
 from node.runtime.process import spec
 from node.runtime.process.limits import NO_PLAN, Cpuset, Limiter, weight_of
@@ -66,7 +65,9 @@ def test_the_pods_variables_win_over_the_images() -> None:
     [
         pytest.param(False, [], [], capabilities.mask_of(capabilities.DEFAULT), id="default"),
         pytest.param(True, [], ["ALL"], capabilities.ALL, id="privileged"),
-        pytest.param(False, ["CAP_SYS_TIME"], ["all"], 1 << 25, id="one"),
+        pytest.param(False, ["sys_time"], ["all"], 1 << 25, id="one"),
+        pytest.param(False, ["SYS_TIME"], ["ALL", "SYS_TIME"], 0, id="drop-wins"),
+        pytest.param(False, ["FLY", "CAP_SYS_TIME"], ["ALL"], 0, id="unknown"),
         pytest.param(False, ["ALL"], [], capabilities.ALL, id="all"),
         pytest.param(False, ["ALL"], ["CHOWN"], capabilities.ALL & ~1, id="all-but-one"),
     ],
@@ -75,9 +76,45 @@ def test_capabilities(privileged: bool, add: list[str], drop: list[str], expecte
     assert capabilities.container_mask(privileged, add, drop) == expected
 
 
-def test_an_unknown_capability_is_a_create_error() -> None:
-    with pytest.raises(CreateError, match="unknown capability 'FLY'"):
-        spec._capabilities(config(security=SecurityContext(add_capabilities=["FLY"])))
+def image(root: Path | str = "/rootfs", **configuration: Any) -> UnpackedImage:
+    return UnpackedImage("", "x", "", (str(root),), configuration, 0)
+
+
+def test_an_entrypoint_of_one_empty_word_is_none() -> None:
+    assert spec.argv_of(config(), image(Entrypoint=[""], Cmd=["run"])) == ["run"]
+
+
+def test_odd_variables_of_an_image() -> None:
+    sandbox = SandboxConfig("default", "pod", "uid", 0, "pod", "/logs")
+    odd = image(Env=["", "A", "HOSTNAME", "HOME=", "PATH=/bin"])
+    assert spec.environment(sandbox, config(), odd, spec.Identity(0, 0, (), "/h")) == {
+        "PATH": "/bin",
+        "HOME": "/h",
+    }
+
+
+def test_the_volumes_of_an_image_need_not_be_absolute() -> None:
+    found = spec.mounts.mounts_of(config(), image(Volumes={"data": {}, "/data/": {}}), {}, "uid", [])
+    assert [each["target"] for each in found] == ["/data"]
+
+
+@pytest.mark.parametrize(
+    ("user", "expected"),
+    [
+        pytest.param("app", (7, 8, (9,), "/h"), id="blanks, and no group of its own name"),
+        pytest.param("007", (7, 8, (9,), "/h"), id="leading zeros"),
+        pytest.param("alias", (7, 0, (), "/h"), id="the home of the first with its uid"),
+        pytest.param("42", (42, 0, (), "/"), id="a number is no name"),
+        pytest.param("short:ghosts", (5, 6, (), ""), id="a short line, an unknown group"),
+    ],
+)
+def test_odd_users_of_an_image(tmp_path: Path, user: str, expected: tuple[Any, ...]) -> None:
+    (tmp_path / "etc").mkdir()
+    (tmp_path / "etc/passwd").write_text(
+        "# users\n\n app:x:7:8::/h:\nalias:x:7:::/a:\n42:x:1:1::/n:\nshort:x:5:6"
+    )
+    (tmp_path / "etc/group").write_text("app:x:77:app\ng:x:9:app\nbroken")
+    assert spec.identity_of(config(), image(tmp_path, User=user)) == spec.Identity(*expected)
 
 
 SIGNALS = {"": 15, "SIGUSR1": 10, "9": 9, "SIGCLD": 17, "SIGRTMIN": 34, "SIGRTMIN+3": 37, "SIGRTMAX-14": 50}

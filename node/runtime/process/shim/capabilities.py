@@ -80,17 +80,10 @@ def mask_of(names: Iterable[str]) -> int:
 
 
 def container_mask(privileged: bool, add: Iterable[str], drop: Iterable[str]) -> int:
-    """The bounding set of a container, by securityContext's rules: drop ALL, then add wins over drop.
-
-    Raises KeyError for an unknown name.
-    """
+    """Compute a container's bounding set as containerd does: add ALL, drop ALL, add the named, drop the named.
+    Unknown names are passed over, and so are those with the prefix `CAP_`."""
     if privileged:
         return ALL
-    added, dropped = [_plain(name) for name in add], [_plain(name) for name in drop]
-    mask = ALL if "ALL" in added else mask_of(DEFAULT)
-    mask &= 0 if "ALL" in dropped else ~mask_of(dropped)
-    return mask | mask_of(name for name in added if name != "ALL")
-
-
-def _plain(name: str) -> str:
-    return name.upper().removeprefix("CAP_")
+    added, dropped = set(map(str.upper, add)), set(map(str.upper, drop))
+    mask = 0 if "ALL" in dropped else ALL if "ALL" in added else mask_of(DEFAULT)
+    return (mask | mask_of(added & NUMBERS.keys())) & ~mask_of(dropped & NUMBERS.keys())

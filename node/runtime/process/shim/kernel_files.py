@@ -116,7 +116,16 @@ def _mount_dev(spec: dict[str, Any], dev: str, shm: str) -> None:
     with contextlib.suppress(OSError):
         linux.mount("mqueue", dev + "/mqueue", "mqueue", linux.MS_NOEXEC | SAFE)
     for name, to in LINKS.items():
-        os.symlink(to, f"{dev}/{name}")
+        if name != "core" or os.path.exists(to):
+            os.symlink(to, f"{dev}/{name}")
+
+
+def is_usual_device(path: str) -> bool:
+    """Say whether it is one of the devices that every container may open."""
+    found = os.stat(path)
+    return stat.S_ISCHR(found.st_mode) and any(
+        found.st_rdev == os.stat(f"/dev/{each}").st_rdev for each in DEVICES
+    )
 
 
 def _all_devices() -> Iterator[str]:

@@ -27,6 +27,7 @@ from node.runtime.process.shim.rootfs import Tree
 APPARMOR_FILES = ("/proc/self/attr/apparmor/exec", "/proc/self/attr/exec")
 CONTAINERDS_PROFILE = "cri-containerd.apparmor.d"
 EXIT_START_ERROR = 128  # what the kubelet shows for a program that could not be started
+EXIT_NOT_EXECUTED = 1
 # User last: what we may do to the others ends with it.
 NAMESPACES_OF_CONTAINER = ("cgroup", "mnt", "pid", "user")
 
@@ -188,6 +189,8 @@ def _close_directories() -> None:
 
 
 def _enter_working_directory(path: str, may_make_it: bool) -> None:
+    if not path.startswith("/"):
+        raise LaunchError("StartError", f"the working directory {path!r} must be an absolute path")
     try:
         if may_make_it:  # nothing is made on the host
             os.makedirs(path, exist_ok=True)
@@ -216,7 +219,7 @@ def _take_identity(spec: dict[str, Any], in_own_user_namespace: bool) -> None:
         os.setresgid(spec["gid"], spec["gid"], spec["gid"])
         os.setresuid(spec["uid"], spec["uid"], spec["uid"])
     linux.prctl(linux.PR_CAP_AMBIENT, linux.PR_CAP_AMBIENT_CLEAR_ALL)
-    linux.set_capabilities(held if spec["uid"] == 0 else 0, held, 0)
+    linux.set_capabilities(held, held, 0)
     if spec["no_new_privs"]:
         linux.prctl(linux.PR_SET_NO_NEW_PRIVS, 1)
         _filter_system_calls(spec)
@@ -285,20 +288,29 @@ def _reset_signals() -> None:
 
 
 def _execute(argv: list[str], env: dict[str, str]) -> None:
-    name = argv[0]
-    program = name if "/" in name else _find(name, env.get("PATH", ""))
+    """As with runc, a program that is there has started, even if the kernel then refuses it: a missing interpreter
+    or a wrong format is told in the log, with exit code 1."""
+    program = _find(argv[0], env.get("PATH", ""))
     try:
         os.execve(program, argv, env)
-    except FileNotFoundError as error:
-        raise LaunchError("StartError", f'exec: "{name}": no such file or directory') from error
     except OSError as error:
-        raise LaunchError("StartError", f'exec: "{name}": {(error.strerror or "").lower()}') from error
+        os.write(2, f"exec {program}: {(error.strerror or '').lower()}\n".encode(errors="replace"))
+        os._exit(EXIT_NOT_EXECUTED)
 
 
 def _find(name: str, search_path: str) -> str:
-    """As container runtimes look a program up: what may not be executed, or looked into, is passed over."""
+    """Look a program up as container runtimes do: what may not be executed, or looked into, is passed over."""
+    if "/" in name:
+        if not _is_executable(name):
+            why = "permission denied" if os.path.exists(name) else "no such file or directory"
+            raise LaunchError("StartError", f'exec: "{name}": {why}')
+        return name
     for directory in search_path.split(":"):
-        candidate = f"{directory or '.'}/{name}"
-        if os.path.isfile(candidate) and os.access(candidate, os.X_OK):
+        candidate = os.path.normpath(os.path.join(directory, name))
+        if directory.startswith("/") and _is_executable(candidate):
             return candidate
     raise LaunchError("StartError", f'exec: "{name}": executable file not found in $PATH')
+
+
+def _is_executable(path: str) -> bool:
+    return os.path.isfile(path) and os.access(path, os.X_OK, effective_ids=True)

@@ -49,6 +49,7 @@ class Tree:
         layer = WritableLayer(f"{self.work}/{WRITABLE}", self.spec["writable"], self.users)
         if self.spec["layers"]:
             layer.overlay(self.spec["layers"], self.new)
+            self._reset_root()
         else:
             os.makedirs(self.new, exist_ok=True)
             targets = [os.path.normpath(mount["target"]) for mount in self.mounts]
@@ -60,6 +61,13 @@ class Tree:
         self._furnish(sources)
         if not self.spec["privileged"] and not self.spec["unmasked_proc"]:
             kernel_files.mask()
+
+    def _reset_root(self) -> None:
+        """Give an image's root directory the owner and mode that it has in every runtime, whatever a layer says."""
+        first = self.spec.get("first_user", 0)
+        with contextlib.suppress(OSError):  # an owner that this user namespace does not have
+            os.chown(self.new, first, first)
+            os.chmod(self.new, 0o755)  # noqa: S103
 
     def _furnish(self, sources: list[int]) -> None:
         """What is mounted by now is the root."""
@@ -138,7 +146,7 @@ class Tree:
             self._hide(mount["source"], target)
         if mount["read_only"] or "layers" in mount:  # nothing may change an image, which others use too
             linux.make_read_only(target)
-        if not self.spec["privileged"] and "device" not in mount:
+        if not (self.spec["privileged"] or "device" in mount or kernel_files.is_usual_device(target)):
             linux.restrict(target, SAFE)
         return target
 

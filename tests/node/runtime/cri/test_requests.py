@@ -59,3 +59,15 @@ def test_stop_signals_have_numbers_of_cris_own(name: str, number: int) -> None:
 def test_profiles_of_system_calls(security: SecurityContext, profile: dict[str, object]) -> None:
     linux: dict[str, dict[str, object]] = _sent(security=security)["linux"]  # type: ignore[assignment]
     assert linux["security_context"]["seccomp"] == profile
+
+
+@pytest.mark.parametrize(
+    ("image", "expected"),
+    [({}, {"run_as_user": {"value": 0}}), ({"username": "app"}, {"run_as_username": "app"})],
+    ids=["root", "name"],
+)
+def test_the_images_user_is_named_unless_the_pod_has_one(
+    image: dict[str, str], expected: dict[str, object]
+) -> None:
+    assert requests._user_of(image, SecurityContext(run_as_group=3)) == expected
+    assert requests._user_of(image, SecurityContext(run_as_user=3)) == {}
