@@ -11,7 +11,7 @@ from typing import Any
 from node.agent.errors import AgentError
 from node.runtime.interface import RuntimeError_, Source, Streams, TerminalSize
 
-MAX_COMMAND_WORDS = 1024
+MAX_COMMAND_WORDS = 10_000  # as many as the API server lets through
 MAX_SIZE_DOCUMENT_BYTES = 1024
 
 Obj = dict[str, Any]

@@ -27,7 +27,7 @@ from node.runtime.interface import (
     StartError,
     UpdateError,
 )
-from node.runtime.process.shim.clients import MAX_MESSAGE_BYTES
+from node.runtime.process.shim.clients import IN_A_FILE, MAX_MESSAGE_BYTES
 from store.component.overload import stretched
 
 SOURCE_ROOT = Path(__file__).resolve().parents[3]
@@ -124,7 +124,7 @@ class ShimClient:
         """Ask and wait for the answer; raises the runtime's errors, ShimGone when the shim is not there."""
         connection = self._connect()
         try:
-            socket.send_fds(connection, [json.dumps({"op": op, **fields}).encode()], list(fds))
+            _send_request(connection, {"op": op, **fields}, fds)
             message = await _receive(connection)
         except OSError as error:
             raise ShimGone(str(error)) from error
@@ -141,7 +141,7 @@ class ShimClient:
         """Ask for what has more than one answer; raises ShimGone."""
         connection = self._connect()
         try:
-            socket.send_fds(connection, [json.dumps({"op": op, **fields}).encode()], list(fds))
+            _send_request(connection, {"op": op, **fields}, fds)
         except OSError as error:
             connection.close()
             raise ShimGone(str(error)) from error
@@ -275,6 +275,18 @@ async def _readable(fd: int) -> None:
         await ready
     finally:
         loop.remove_reader(fd)
+
+
+def _send_request(connection: socket.socket, request: dict[str, Any], fds: Sequence[int]) -> None:
+    """Send it as one message, or in a file in memory if it is too long for that. Raises OSError."""
+    data = json.dumps(request).encode()
+    if len(data) <= MAX_MESSAGE_BYTES:
+        socket.send_fds(connection, [data], list(fds))
+        return
+    with open(os.memfd_create("request"), "wb") as file:
+        file.write(data)
+        file.flush()
+        socket.send_fds(connection, [IN_A_FILE], [*fds, file.fileno()])
 
 
 async def _receive(connection: socket.socket) -> bytes:

@@ -40,8 +40,8 @@ HOST = b"Host: x\r\n"
     [
         b"nonsense\r\n\r\n",
         b"GET / HTTP/9.9\r\n" + HOST + b"\r\n",
-        b"GET /" + b"a" * 100_000 + b" HTTP/1.1\r\n" + HOST + b"\r\n",
-        b"GET / HTTP/1.1\r\n" + HOST + b"X: " + b"a" * 100_000 + b"\r\n\r\n",
+        b"GET /" + b"a" * 1_100_000 + b" HTTP/1.1\r\n" + HOST + b"\r\n",
+        b"GET / HTTP/1.1\r\n" + HOST + b"X: " + b"a" * 1_100_000 + b"\r\n\r\n",
         b"POST /api/v1/namespaces/default/configmaps HTTP/1.1\r\n"
         + HOST
         + b"Transfer-Encoding: chunked\r\n\r\nzz\r\n",

@@ -16,6 +16,8 @@ from typing import Any
 from node.runtime.process.shim.launch import LaunchError
 
 MAX_MESSAGE_BYTES = 128 * 1024
+IN_A_FILE = b"file"  # in place of a longer request, which is in the last of the descriptors
+MAX_FILE_BYTES = 8 * 1024 * 1024  # the longest command of `kubectl exec`, however JSON escapes it
 MAX_CLIENTS = 256
 
 Message = dict[str, Any]
@@ -57,12 +59,15 @@ class Clients:
         if client not in self._connected:  # hung up in the same turn
             return
         try:
-            message, fds, _, _ = socket.recv_fds(client, MAX_MESSAGE_BYTES, 3)
+            message, fds, _, _ = socket.recv_fds(client, MAX_MESSAGE_BYTES, 4)
             for fd in fds:
                 os.set_inheritable(fd, False)
             if not message:
                 self.hang_up(client)
                 return
+            if message == IN_A_FILE:
+                message = os.pread(fds[-1], min(os.fstat(fds[-1]).st_size, MAX_FILE_BYTES), 0)
+                os.close(fds.pop())
             answer = self._handle(client, json.loads(message), fds)
             if answer is not None:
                 self.answer(client, answer)
