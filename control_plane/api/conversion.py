@@ -55,6 +55,8 @@ def _autoscaler_to_v2(obj: Object) -> Object:
     if target is not None:
         metrics.append(_cpu_metric(target))
     current = status.pop("currentCPUUtilizationPercentage", None)
+    if status.get("currentReplicas") == 0:
+        del status["currentReplicas"]
     stash = _unstash(obj)
     metrics += stash.pop("metrics", [])
     if metrics:
@@ -98,6 +100,8 @@ def _autoscaler_to_v1(obj: Object) -> Object:
             rest.append(metric)
     if rest:
         stash["current-metrics"] = rest
+    if status:
+        status.setdefault("currentReplicas", 0)
     if "conditions" in status:
         stash["conditions"] = status.pop("conditions")
     if stash:

@@ -22,10 +22,11 @@ Flags = dict[str, str]
 
 _META = "io.k8s.apimachinery.pkg.apis.meta.v1."
 _EXTENSIONS = "io.k8s.apiextensions-apiserver.pkg.apis.apiextensions.v1."
+_RAW_EXTENSION = "io.k8s.apimachinery.pkg.runtime.RawExtension"
 _SPECIAL = {
     "io.k8s.apimachinery.pkg.api.resource.Quantity": Type.QUANTITY,
     "io.k8s.apimachinery.pkg.util.intstr.IntOrString": Type.INT_OR_STRING,
-    "io.k8s.apimachinery.pkg.runtime.RawExtension": Type.ANY,
+    _RAW_EXTENSION: Type.ANY,
     f"{_META}Time": Type.TIME,
     f"{_META}MicroTime": Type.MICRO_TIME,
     f"{_META}Duration": Type.STRING,
@@ -96,6 +97,8 @@ def _spec(prop: Definition) -> Spec:
 
 def _type(prop: Definition) -> Spec:
     reference = prop.get("$ref")
+    if reference == _RAW_EXTENSION:
+        return {"t": int(Type.ANY), "mt": "atomic"}
     if reference in _SPECIAL:
         return {"t": int(_SPECIAL[reference])}
     if reference:

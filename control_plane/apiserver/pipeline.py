@@ -241,8 +241,7 @@ class Pipeline:
             return await self._paths(request, info, user)
         if resource.custom_kind is not None and resource.custom_kind.deprecation:
             request.warnings.append(resource.custom_kind.deprecation)
-        if request.method in ("GET", "DELETE"):  # what is written is looked at more closely
-            request.warnings.extend(for_read(resource))
+        request.warnings.extend(for_read(resource))
         ctx = Context(self._core, request, info, user, resource, request.warnings)
         return await resource_handler(ctx)(ctx)
 

@@ -6,10 +6,13 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import Any
 
-from control_plane.api import errors
+from control_plane.api import errors, field_order, meta
 from control_plane.api.registry import Registry, Resource
+from control_plane.apiserver import patch_schema
+from control_plane.apiserver.patch.apply import track
 from control_plane.apiserver.storage import keys
 from control_plane.apiserver.storage.objects import Changed, Objects
+from control_plane.apiserver.system_storage import MANAGER
 from control_plane.apiserver.watch_cache.feed import Feed
 from control_plane.apiserver.watch_cache.freshness import Freshness
 from store.client.errors import StoreError
@@ -48,11 +51,15 @@ class CacheReader:
         name, namespace = metadata["name"], metadata.get("namespace", "")
         expected = int(metadata["resourceVersion"])
         described = self._resource(group, resource)
+        if (cached := self.get(group, resource, namespace, name)) is not None:
+            before, obj = {**obj, "status": cached.get("status", {})}, {**obj, "metadata": dict(metadata)}
+            await track(before, obj, patch_schema.node_of(described), MANAGER, meta.now_rfc3339(), "status")
+            field_order.put_in_order(obj)
         try:
             revision = await self._objects.swap(described, namespace, name, expected, obj)
         except Changed as error:
             raise errors.conflict(group, resource, name) from error
-        return {**obj, "metadata": {**metadata, "resourceVersion": str(revision)}}
+        return {**obj, "metadata": {**obj["metadata"], "resourceVersion": str(revision)}}
 
     def _resource(self, group: str, resource: str) -> Resource:
         found = self._registry.find(group, resource)

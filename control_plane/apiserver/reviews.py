@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import replace
 from typing import Any
 
-from control_plane.api import errors, meta
+from control_plane.api import errors, field_order, meta
 from control_plane.api.registry import Resource
 from control_plane.apiserver import tables
 from control_plane.apiserver.authn.interface import Unauthenticated
@@ -14,7 +14,7 @@ from control_plane.apiserver.authn.union import with_authenticated_group
 from control_plane.apiserver.authn.user import UserInfo
 from control_plane.apiserver.authz.interface import Attributes, Decision
 from control_plane.apiserver.core import Context
-from control_plane.apiserver.handlers import body, respond, write
+from control_plane.apiserver.handlers import body, managers, respond, write
 from control_plane.apiserver.handlers.options import write_options
 from control_plane.apiserver.messages import Response
 from control_plane.apiserver.subresources import binding
@@ -29,7 +29,10 @@ def handler(resource: Resource) -> Handler | None:
 
 async def _read(ctx: Context) -> Object:
     options = write_options(ctx.request, "CreateOptions")
-    return await body.read_object(ctx, ctx.resource.gvk, options.field_validation)
+    review = await body.read_object(ctx, ctx.resource.gvk, options.field_validation)
+    managers.record_create(ctx, review, options)
+    field_order.put_in_order(review)
+    return review
 
 
 def _answer(ctx: Context, review: Object, status: Object) -> Response:
@@ -113,6 +116,7 @@ async def self_subject_rules(ctx: Context) -> Response:
     namespace = (review.get("spec") or {}).get("namespace", "")
     if not namespace:
         raise errors.bad_request("no namespace on request")
+    review |= {"metadata": {}, "spec": {}}
     return _answer(ctx, review, ctx.core.rules_of.status(ctx.user, namespace))
 
 

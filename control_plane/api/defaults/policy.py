@@ -20,6 +20,12 @@ def namespace(obj: Object) -> None:
 
 @defaults("v1", "Node")
 def node(obj: Object) -> None:
+    spec = obj.get("spec") or {}
+    cidrs = spec.get("podCIDRs") or []
+    if first := spec.get("podCIDR") or next(
+        iter(cidrs), ""
+    ):  # where the two disagree, the older field counts
+        spec |= {"podCIDR": first, "podCIDRs": cidrs if cidrs[:1] == [first] else [first]}
     status = struct(obj, "status")
     resource_lists(status, "allocatable", "capacity")
     if status.get("capacity") and not status.get("allocatable"):

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from base64 import b64encode
+
 from control_plane.api.defaults.pod import VOLUMES, claim_spec
 from control_plane.api.defaults.registry import Object, defaults, fill, resource_lists, struct
 
@@ -27,6 +29,15 @@ def persistent_volume_claim(obj: Object) -> None:
 @defaults("v1", "Secret")
 def secret(obj: Object) -> None:
     fill(obj, {"type": "Opaque"})
+    merge_string_data(obj)
+
+
+def merge_string_data(secret: Object) -> None:
+    """`stringData` is written only: it overrides `data` and is gone afterwards."""
+    plain = secret.pop("stringData", None)
+    if plain:
+        encoded = {key: b64encode(value.encode()).decode("ascii") for key, value in plain.items()}
+        secret["data"] = {**(secret.get("data") or {}), **encoded}
 
 
 @defaults("storage.k8s.io/v1", "StorageClass")

@@ -17,6 +17,8 @@ _SCALE_UP = {
 }
 _SCALE_DOWN = {"selectPolicy": "Max", "policies": [{"type": "Percent", "value": 100, "periodSeconds": 15}]}
 
+TEMPLATE_GENERATION = "deprecated.daemonset.template.generation"
+
 
 @defaults("v1", "ReplicationController")
 def replication_controller(obj: Object) -> None:
@@ -54,6 +56,7 @@ def deployment(obj: Object) -> None:
 
 @defaults("apps/v1", "DaemonSet")
 def daemon_set(obj: Object) -> None:
+    fill(struct(struct(obj, "metadata"), "annotations"), {TEMPLATE_GENERATION: "0"})  # the strategy counts it
     spec = struct(obj, "spec")
     fill(spec, {"revisionHistoryLimit": 10})
     strategy = struct(spec, "updateStrategy")
@@ -135,6 +138,9 @@ def cron_job(obj: Object) -> None:
 @defaults("autoscaling/v1", "HorizontalPodAutoscaler")
 def autoscaler_v1(obj: Object) -> None:
     fill(struct(obj, "spec"), {"minReplicas": 1})
+    annotations = (obj.get("metadata") or {}).get("annotations") or {}
+    if "autoscaling.alpha.kubernetes.io/metrics" not in annotations:
+        fill(obj["spec"], {"targetCPUUtilizationPercentage": 80})
 
 
 @defaults("autoscaling/v2", "HorizontalPodAutoscaler")

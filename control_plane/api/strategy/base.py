@@ -28,7 +28,8 @@ _GENERATION = {
     "networking.k8s.io": {"ingresses", "ingressclasses", "networkpolicies"},
     "discovery.k8s.io": {"endpointslices"},
     "scheduling.k8s.io": {"priorityclasses"},
-    "resource.k8s.io": {"devicetaintrules"},
+    "resource.k8s.io": {"deviceclasses", "devicetaintrules", "resourceslices"},
+    "storage.k8s.io": {"csidrivers"},
     "apiextensions.k8s.io": {"customresourcedefinitions"},
     "admissionregistration.k8s.io": {
         "mutatingadmissionpolicies",
@@ -42,12 +43,31 @@ _GENERATION = {
 }
 """The resources whose metadata.generation counts changes of what users ask for."""
 
+_FROM_GENERATION_0 = {"csidrivers.storage.k8s.io"}
+_STAYS_AT_GENERATION_1 = {"priorityclasses.scheduling.k8s.io"}
+_METADATA_COUNTS = {  # a change of this is a new generation too, since a controller copies or selects by it
+    "deployments.apps": "annotations",
+    "endpointslices.discovery.k8s.io": "labels",
+}
+_OWN_METADATA = ("labels", "annotations", "finalizers", "ownerReferences")  # of whoever writes the object
+_REQUESTS = "certificatesigningrequests.certificates.k8s.io"
+_UNOWNED = {  # by resource and subresource, where it is not the status alone
+    ("customresourcedefinitions.apiextensions.k8s.io", "status"): tuple(
+        ("metadata", key) for key in _OWN_METADATA
+    ),
+    ("persistentvolumes", "status"): (("status", "lastPhaseTransitionTime"),),
+    (_REQUESTS, ""): (("spec",), ("status",)),
+    (_REQUESTS, "status"): (("status", "conditions"),),
+    (_REQUESTS, "approval"): (("spec",), ("status", "certificate")),
+}
+
 _CREATE_ON_UPDATE = {
     "endpoints",
     "events",
     "events.events.k8s.io",
     "leases.coordination.k8s.io",
     "limitranges",
+    "runtimeclasses.node.k8s.io",
     "services",
     "clusterrolebindings.rbac.authorization.k8s.io",
     "clusterroles.rbac.authorization.k8s.io",
@@ -56,17 +76,18 @@ _CREATE_ON_UPDATE = {
 }
 _CONDITIONAL_UPDATE_ONLY = {
     "apiservices.apiregistration.k8s.io",
+    "clustertrustbundles.certificates.k8s.io",
     "csidrivers.storage.k8s.io",
     "csinodes.storage.k8s.io",
+    "csistoragecapacities.storage.k8s.io",
     "customresourcedefinitions.apiextensions.k8s.io",
-    "flowschemas.flowcontrol.apiserver.k8s.io",
     "leases.coordination.k8s.io",
     "mutatingadmissionpolicies.admissionregistration.k8s.io",
     "mutatingadmissionpolicybindings.admissionregistration.k8s.io",
     "mutatingwebhookconfigurations.admissionregistration.k8s.io",
     "poddisruptionbudgets.policy",
-    "prioritylevelconfigurations.flowcontrol.apiserver.k8s.io",
     "runtimeclasses.node.k8s.io",
+    "storageversionmigrations.storagemigration.k8s.io",
     "validatingadmissionpolicies.admissionregistration.k8s.io",
     "validatingadmissionpolicybindings.admissionregistration.k8s.io",
     "validatingwebhookconfigurations.admissionregistration.k8s.io",
@@ -75,7 +96,6 @@ _CONDITIONAL_UPDATE_ONLY = {
 _ORPHAN_BY_DEFAULT = {"replicationcontrollers", "jobs.batch"}
 _STATUS_ON_CREATE = {"nodes"}  # a kubelet registers with what it knows
 _SERVER_METADATA = ("generation", "deletionTimestamp", "deletionGracePeriodSeconds", "selfLink")
-_OWN_METADATA = ("labels", "annotations", "finalizers", "ownerReferences")  # of whoever writes the object
 _KEPT_BY_STATUS = {  # a write of the status leaves them as they are
     "apiservices.apiregistration.k8s.io": _OWN_METADATA,
     "deployments.apps": ("labels",),
@@ -102,7 +122,8 @@ class Strategy:
         metadata = obj.setdefault("metadata", {})
         for key in _SERVER_METADATA:
             metadata.pop(key, None)
-        if self.resource.custom or self.counts_generation:
+        counts = self.resource.custom or self.counts_generation
+        if counts and self.resource.group_resource not in _FROM_GENERATION_0:
             metadata["generation"] = 1
         if self.resource.has_status and self.resource.group_resource not in _STATUS_ON_CREATE:
             self._reset_status(obj)
@@ -128,6 +149,11 @@ class Strategy:
         if self.resource.custom:
             return _OWN_METADATA
         return _KEPT_BY_STATUS.get(self.resource.group_resource, ())
+
+    def unowned(self, subresource: str) -> tuple[tuple[str, ...], ...]:
+        """Return the fields that a write through this subresource, or through none, gives no manager."""
+        usual = (("status",),) if self.resource.has_status and not subresource else ()
+        return _UNOWNED.get((self.resource.group_resource, subresource), usual)
 
     def prepare_for_status_update(self, new: Object, old: Object) -> None:
         """Only the status may change; for most kinds metadata may, too."""
@@ -163,8 +189,8 @@ class Strategy:
             obj["status"] = schema.complete(status, {})
 
     def _count_generation(self, new: Object, old: Object) -> None:
-        generation = (old.get("metadata") or {}).get("generation") or 0
-        new["metadata"]["generation"] = generation + 1 if self._wish_changed(new, old) else generation
+        if self.resource.group_resource not in _STAYS_AT_GENERATION_1 and self._wish_changed(new, old):
+            new["metadata"]["generation"] = ((old.get("metadata") or {}).get("generation") or 0) + 1
 
     def _wish_changed(self, new: Object, old: Object) -> bool:
         ignored = {"metadata", "status", "apiVersion", "kind"}
@@ -173,9 +199,8 @@ class Strategy:
         keys = (set(new) | set(old)) - ignored
         if any(new.get(key) != old.get(key) for key in keys):
             return True
-        if self.resource.group_resource == "deployments.apps":  # its controller copies annotations
-            return bool(_annotations(new) != _annotations(old))
-        return False
+        key = _METADATA_COUNTS.get(self.resource.group_resource)
+        return key is not None and _of_metadata(new, key) != _of_metadata(old, key)
 
     def _keep_server_metadata(self, new: Object, old: Object) -> None:
         metadata = new.setdefault("metadata", {})
@@ -216,5 +241,5 @@ def _keep(new: Object, old: Object, key: str) -> None:
         new.pop(key, None)
 
 
-def _annotations(obj: Object) -> dict[str, str]:
-    return (obj.get("metadata") or {}).get("annotations") or {}
+def _of_metadata(obj: Object, key: str) -> dict[str, str]:
+    return (obj.get("metadata") or {}).get(key) or {}

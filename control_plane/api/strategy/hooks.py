@@ -7,6 +7,8 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from control_plane.api import meta
+from control_plane.api.defaults.storage import merge_string_data
+from control_plane.api.defaults.workloads import TEMPLATE_GENERATION
 from control_plane.api.strategy import certificates, claims, devices, label_keys, service
 from control_plane.api.strategy.qos import qos_class
 
@@ -14,7 +16,6 @@ Object = dict[str, Any]
 
 CONTROLLER_UID = "batch.kubernetes.io/controller-uid"
 JOB_NAME = "batch.kubernetes.io/job-name"
-TEMPLATE_GENERATION = "deprecated.daemonset.template.generation"
 NAMESPACE_FINALIZER = "kubernetes"
 
 
@@ -133,7 +134,9 @@ def _finalize_namespace(new: Object, old: Object) -> None:
     finalizers = (new.get("spec") or {}).get("finalizers") or []
     before: Object = old.get("spec") or {}
     new["status"] = old.get("status") or {}
-    new["spec"] = {**before, "finalizers": finalizers}
+    new["spec"] = {key: value for key, value in before.items() if key != "finalizers"}
+    if finalizers:
+        new["spec"]["finalizers"] = finalizers
 
 
 def _create_job(job: Object) -> None:
@@ -173,27 +176,27 @@ def _annotate(obj: Object, key: str, value: str) -> None:
 
 
 def _create_secret(secret: Object) -> None:
-    _merge_string_data(secret)
+    merge_string_data(secret)
 
 
 def _update_secret(new: Object, old: Object) -> None:
     if not new.get("type"):
         new["type"] = old.get("type", "Opaque")
-    _merge_string_data(new)
-
-
-def _merge_string_data(secret: Object) -> None:
-    """`stringData` is written only: it overrides `data` and is gone afterwards."""
-    from base64 import b64encode
-
-    plain = secret.pop("stringData", None)
-    if plain:
-        encoded = {key: b64encode(value.encode()).decode("ascii") for key, value in plain.items()}
-        secret["data"] = {**(secret.get("data") or {}), **encoded}
+    merge_string_data(new)
 
 
 def _create_volume(volume: Object) -> None:
-    volume["status"] = {"phase": "Pending"}
+    volume["status"] = {"phase": "Pending", "lastPhaseTransitionTime": meta.now_rfc3339()}
+
+
+def _update_volume_status(new: Object, old: Object) -> None:
+    """Stamp a change of the phase, unless the writer has."""
+    status, before = new.setdefault("status", {}), old.get("status") or {}
+    given, known = status.get("lastPhaseTransitionTime"), before.get("lastPhaseTransitionTime")
+    if status.get("phase") != before.get("phase") and given in (None, known):
+        status["lastPhaseTransitionTime"] = meta.now_rfc3339()
+    elif known and not given:
+        status["lastPhaseTransitionTime"] = known
 
 
 def _create_claim(claim: Object) -> None:
@@ -244,7 +247,7 @@ HOOKS: Mapping[str, Hooks] = {
     ),
     "services": Hooks(create=service.prepare, update=service.prepare_update),
     "secrets": Hooks(create=_create_secret, update=_update_secret),
-    "persistentvolumes": Hooks(create=_create_volume),
+    "persistentvolumes": Hooks(create=_create_volume, status_update=_update_volume_status),
     "persistentvolumeclaims": Hooks(create=_create_claim, update=claims.prepare),
     "jobs.batch": Hooks(create=_create_job),
     "daemonsets.apps": Hooks(create=_create_daemon_set, update=_update_daemon_set),

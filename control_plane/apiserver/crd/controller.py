@@ -12,14 +12,17 @@ from collections.abc import Awaitable, Callable
 from copy import deepcopy
 from typing import Any
 
-from control_plane.api import meta
+from control_plane.api import field_order, meta
 from control_plane.api.errors import StatusError
 from control_plane.api.registry import Resource
+from control_plane.apiserver import patch_schema
 from control_plane.apiserver.core import Core
 from control_plane.apiserver.crd import cleanup, naming
 from control_plane.apiserver.crd.follower import GROUP, RESOURCE, Follower
 from control_plane.apiserver.crd.served import NAMES_ACCEPTED, is_served, storage_resource
+from control_plane.apiserver.patch.apply import track
 from control_plane.apiserver.storage.objects import Changed
+from control_plane.apiserver.system_storage import MANAGER
 from control_plane.apiserver.turns import Turns
 from control_plane.apiserver.watch_cache.cache import ResourceCache
 from store.client.errors import StoreError
@@ -100,7 +103,14 @@ class Controller:
         current = self._current(meta.name_of(definition))
         if current is None or meta.resource_version_of(current) != meta.resource_version_of(definition):
             return True  # it has changed, and will be looked at again
-        return await self._write({**current, "status": status})
+        return await self._write(await self._tracked(current, {**current, "status": status}))
+
+    async def _tracked(self, old: Object, new: Object) -> Object:
+        """Return `new` with the server as the manager of what it changes in the status."""
+        new = {**new, "metadata": dict(new["metadata"])}
+        await track(old, new, patch_schema.node_of(self._definitions()), MANAGER, self._now(), "status")
+        field_order.put_in_order(new)
+        return new
 
     async def _write(self, definition: Object) -> bool:
         """Replace the definition; whether that is settled (a lost race is: the winner's write wakes us)."""
@@ -172,6 +182,7 @@ class Controller:
             change(changed)
             if changed == stored.object:
                 return
+            changed = await self._tracked(stored.object, changed)
             try:
                 if not meta.finalizers(changed):
                     await self._core.objects.remove(self._definitions(), "", name, stored.revision)

@@ -7,10 +7,12 @@ import asyncio
 from collections import deque
 from typing import Any
 
-from control_plane.api import errors, meta
+from control_plane.api import errors, field_order, meta
 from control_plane.api.flowcontrol import GROUP, SCHEMAS
+from control_plane.api.schema import lookup
 from control_plane.apiserver.flowcontrol.fairness import Fairness, level_of
 from control_plane.apiserver.flowcontrol.maintenance import Storage, maintain
+from control_plane.apiserver.patch.apply import apply
 from control_plane.apiserver.watch_cache.cache import ResourceCache
 from store.client.errors import StoreError
 from store.component import logs
@@ -18,6 +20,7 @@ from store.component import logs
 BORROWING_PERIOD_S = 10.0
 MAINTENANCE_PERIOD_S = 60.0
 MAX_STATUS_UPDATES = 6  # of one schema in STATUS_WINDOW_S: two servers that disagree must not write for ever
+MANAGER = "api-priority-and-fairness-config-consumer-v1"
 STATUS_WINDOW_S = 60.0
 STATUS_PERIOD_S = 1.0  # what was missed is seen then
 
@@ -97,12 +100,22 @@ class Controller:
             return False
         written.append(now_s)
         try:
-            await self._storage.update(GROUP, SCHEMAS, changed)
+            await self._storage.update(GROUP, SCHEMAS, await _managed(schema, changed))
         except (StoreError, errors.StatusError) as error:
             if not (errors.is_conflict(error) or errors.is_not_found(error)):
                 log.warning("cannot write a status", flowschema=name, reason=error)
             return False
         return True
+
+
+async def _managed(schema: Object, changed: Object) -> Object:
+    """Return `changed` with the managedFields that it would have if its condition had been applied."""
+    kind = {key: schema.get(key, "") for key in ("apiVersion", "kind")}
+    config = kind | {"status": {"conditions": [meta.condition(changed, "Dangling")]}}
+    node = lookup(GROUP, "v1", "FlowSchema")
+    applied = await apply(schema, config, node, MANAGER, True, meta.now_rfc3339(), "status")
+    field_order.put_in_order(applied)
+    return {**changed, "metadata": applied["metadata"]}
 
 
 def with_condition(schema: Object, found: bool, now: str) -> Object | None:

@@ -5,6 +5,7 @@ An apply to a name that does not exist creates the object, for which its author 
 
 from __future__ import annotations
 
+from contextlib import suppress
 from copy import deepcopy
 from typing import Any
 
@@ -45,9 +46,10 @@ async def applied(ctx: Context, patch_body: bytes, live: Object | None, options:
         options.force,
         meta.rfc3339(ctx.core.clock()),
         ctx.info.subresource,
-        _reset(ctx),
+        _reset(ctx) if live is not None else NOTHING,  # a node is created with its status
         conversion.shows(ctx.core.registry, ctx.resource),
         ctx.resource.custom,
+        _unowned(ctx),
     )
     _check_duplicates(ctx, patch_body, options)
     return result
@@ -112,8 +114,7 @@ def _check_duplicates(ctx: Context, patch_body: bytes, options: WriteOptions) ->
 def read(patch_body: bytes, gvk: GVK) -> Object:
     """The configuration. Raises StatusError BadRequest for what is none, or one of another kind."""
     try:
-        is_json = patch_body.lstrip()[:1] == b"{"
-        config, _ = parse_json(patch_body) if is_json else parse_yaml(patch_body)
+        config = _parse(patch_body)
     except BodyError as error:
         raise errors.bad_request(f"error decoding patch: {error}") from error
     if not isinstance(config, dict) or not isinstance(config.get("metadata", {}), dict):
@@ -132,12 +133,25 @@ def read(patch_body: bytes, gvk: GVK) -> Object:
     return config
 
 
+def _parse(patch_body: bytes) -> Any:
+    """Read YAML. Most configurations are JSON, which has a faster parser. Raises BodyError."""
+    if patch_body.lstrip()[:1] == b"{":
+        with suppress(BodyError):
+            return parse_json(patch_body)[0]
+    return parse_yaml(patch_body)[0]
+
+
 def _reset(ctx: Context) -> Paths:
     """The fields that this endpoint does not write."""
     if ctx.info.subresource == "status":
         kept = () if ctx.resource.custom else strategy_for(ctx.resource).kept_by_status
         return frozenset({("f:spec",), *(("f:metadata", f"f:{key}") for key in kept)})
     return frozenset({("f:status",)}) if "status" in ctx.resource.subresources else NOTHING
+
+
+def _unowned(ctx: Context) -> Paths:
+    paths = strategy_for(ctx.stored_resource).unowned(ctx.info.subresource)
+    return frozenset(tuple(f"f:{name}" for name in path) for path in paths)
 
 
 async def _check_may_create(ctx: Context) -> None:

@@ -9,7 +9,7 @@ import asyncio
 from dataclasses import replace
 from typing import Any
 
-from control_plane.api import errors
+from control_plane.api import errors, meta
 from control_plane.api.copying import copied
 from control_plane.api.errors import StatusError
 from control_plane.apiserver import conversion, hooks, rules
@@ -31,6 +31,11 @@ COLLECTION_WORKERS = 8
 
 Object = dict[str, Any]
 
+_PODS_STAY = (
+    "child pods are preserved by default when jobs are deleted; set propagationPolicy=Background to remove them "
+    "or set propagationPolicy=Orphan to suppress this warning"
+)
+
 # Kinds whose deletion answers with the object, as kube-apiserver's do.
 _RETURNED = frozenset(
     {
@@ -45,7 +50,12 @@ _RETURNED = frozenset(
         "volumeattachments.storage.k8s.io",
         "csidrivers.storage.k8s.io",
         "csinodes.storage.k8s.io",
+        "volumeattributesclasses.storage.k8s.io",
+        "deviceclasses.resource.k8s.io",
+        "devicetaintrules.resource.k8s.io",
         "resourceclaims.resource.k8s.io",
+        "resourceclaimtemplates.resource.k8s.io",
+        "resourceslices.resource.k8s.io",
     }
 )
 
@@ -53,6 +63,8 @@ _RETURNED = frozenset(
 async def delete(ctx: Context) -> Response:
     respond.target_of(ctx)
     options = await read_options(ctx)
+    if ctx.resource.group_resource == "jobs.batch" and not options.propagation:
+        ctx.warn(_PODS_STAY)
     outcome = await delete_object(ctx, options)
     if not outcome.removed:
         return respond.stored_object(ctx, outcome.object, 202 if options.explicitly_cascading else 200)
@@ -98,17 +110,20 @@ async def _admit(ctx: Context, current: Stored, options: DeleteOptions) -> None:
 
 
 def check_preconditions(ctx: Context, current: Stored, options: DeleteOptions) -> None:
-    resource, uid = ctx.resource, current.object["metadata"].get("uid", "")
-    if options.uid and options.uid != uid:
-        why = f"Precondition failed: UID in precondition: {options.uid}, UID in object meta: {uid}"
-    elif options.resource_version and options.resource_version != str(current.revision):
-        why = (
-            f"Precondition failed: ResourceVersion in precondition: {options.resource_version}, "
-            f"ResourceVersion in object meta: {current.revision}"
+    resource, name = ctx.stored_resource, ctx.info.name
+    for what, wanted, found, guess in (
+        ("UID", options.uid, meta.uid_of(current.object), "deleted and then recreated"),
+        ("ResourceVersion", options.resource_version, str(current.revision), "modified"),
+    ):
+        if not wanted or wanted == found:
+            continue
+        if resource.group_resource in ("namespaces", rules.DEFINITIONS):  # their own deletion has other words
+            why = f"Precondition failed: {what} in precondition: {wanted}, {what} in object meta: {found}"
+            raise errors.conflict(resource.group, resource.resource, name, why)
+        why = f"the {what} in the precondition ({wanted}) does not match the {what} in record ({found})"
+        raise errors.conflict(
+            resource.group, resource.kind, name, f"{why}. The object might have been {guess}"
         )
-    else:
-        return
-    raise errors.conflict(resource.group, resource.resource, ctx.info.name, why)
 
 
 def _success(ctx: Context, obj: Object) -> Object:

@@ -30,6 +30,8 @@ FOREGROUND_FINALIZER = "foregroundDeletion"
 _SUFFIX_CHARS = "bcdfghjklmnpqrstvwxz2456789"  # no vowels, and nothing that looks like another
 _SUFFIX_LENGTH = 5
 _MAX_GENERATED_BASE = 63 - _SUFFIX_LENGTH
+# These get the time, and neither a grace period nor a new generation.
+_MARKED_ONLY = (("v1", "Namespace"), ("apiextensions.k8s.io/v1", "CustomResourceDefinition"))
 _SET_BY_SERVER = ("selfLink", "uid", "creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds")
 _KEPT = ("uid", "creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds", "generateName")
 
@@ -88,6 +90,8 @@ def deletion(obj: Object, strategy: Strategy, options: DeleteOptions, now_s: flo
     grace_s = strategy.grace_period_s(obj, options.grace_period_s)
     held = bool(finalizers) or _has_spec_finalizers(obj)
     if not held and grace_s == 0:
+        if strategy.hooks.grace:  # the answer shows a pod as marked
+            _mark(obj, 0, now_s)
         return Deletion(obj, remove=True, changed=False)
     if was_marked and not _shortens(metadata, options, grace_s):
         if not held and not metadata.get("deletionGracePeriodSeconds"):
@@ -108,13 +112,15 @@ def _has_spec_finalizers(obj: Object) -> bool:
 
 def _mark(obj: Object, grace_s: int, now_s: float) -> None:
     metadata = obj["metadata"]
+    is_first = not metadata.get("deletionTimestamp")
     metadata["deletionTimestamp"] = meta.rfc3339(now_s + grace_s)
-    metadata["deletionGracePeriodSeconds"] = grace_s
-    if metadata.get("generation"):
-        metadata["generation"] += 1
     if obj["kind"] == "Namespace":
         obj.setdefault("status", {})["phase"] = "Terminating"
-        metadata.pop("deletionGracePeriodSeconds")
+    if (obj.get("apiVersion"), obj["kind"]) in _MARKED_ONLY:
+        return
+    metadata["deletionGracePeriodSeconds"] = grace_s
+    if is_first and metadata.get("generation"):
+        metadata["generation"] += 1
 
 
 def _shortens(metadata: Object, options: DeleteOptions, grace_s: int) -> bool:

@@ -6,6 +6,7 @@ from typing import Any
 
 from control_plane.api import meta
 from control_plane.api.errors import StatusError
+from control_plane.api.strategy import strategy_for
 from control_plane.apiserver import conversion, patch_schema
 from control_plane.apiserver.core import Context
 from control_plane.apiserver.handlers.options import WriteOptions
@@ -25,9 +26,8 @@ def record_create(ctx: Context, new: Object, options: WriteOptions) -> None:
     """Give a new object, of the version of the request, its managedFields, unless it is applied."""
     if is_apply(ctx):
         return
-    reset = "status" if "status" in ctx.resource.subresources else ""
     node = patch_schema.node_of(ctx.resource)
-    server_side.track_create(new, node, _manager(ctx, options), _now(ctx), reset)
+    server_side.track_create(_owned_part(ctx, new), node, _manager(ctx, options), _now(ctx))
 
 
 async def record(ctx: Context, new: Object, old: Object, options: WriteOptions) -> None:
@@ -36,7 +36,7 @@ async def record(ctx: Context, new: Object, old: Object, options: WriteOptions) 
     if is_apply(ctx):
         return
     resource = ctx.resource
-    before, after = (conversion.to_version(each, resource) for each in (old, new))
+    before, after = (_owned_part(ctx, conversion.to_version(each, resource)) for each in (old, new))
     show = conversion.shows(ctx.core.registry, resource)
     try:
         await server_side.track(
@@ -52,6 +52,20 @@ async def record(ctx: Context, new: Object, old: Object, options: WriteOptions) 
     except StatusError:  # no answer, or none of use, from a conversion webhook
         after["metadata"].pop("managedFields", None)
     _carry_over(after["metadata"], new["metadata"])
+
+
+def _owned_part(ctx: Context, obj: Object) -> Object:
+    """Leave out what this endpoint gives no manager. Metadata that stays whole is not copied."""
+    for path in strategy_for(ctx.stored_resource).unowned(ctx.info.subresource):
+        obj = _without(obj, path)
+    return obj
+
+
+def _without(obj: Object, path: tuple[str, ...]) -> Object:
+    first, rest = path[0], path[1:]
+    if not rest:
+        return {key: value for key, value in obj.items() if key != first}
+    return {**obj, first: _without(obj.get(first) or {}, rest)}
 
 
 def _carry_over(metadata: Object, to: Object) -> None:

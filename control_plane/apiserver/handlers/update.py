@@ -74,10 +74,14 @@ async def plan(
     lifecycle.carry_over(new, old)
     if prepare is not None:
         prepare(new, old)
+    is_whole = ctx.info.subresource in ("", "scale")
+    if is_whole:  # what admission and the strategy add is not the writer's
+        await managers.record(ctx, new, old, options)
     await ctx.core.admission.mutate(request)
     lifecycle.carry_over(new, old)
     rules.prepare_for_update(ctx, new, old)
-    await managers.record(ctx, new, old, options)
+    if not is_whole:  # only the strategy knows what a subresource lets through
+        await managers.record(ctx, new, old, options)
     field_order.put_in_order(new)
     rules.check(ctx, await rules.validate_update(ctx, new, old), ctx.info.name)
     for warning in rules.warnings(ctx, new, old):
@@ -103,7 +107,7 @@ def _check_preconditions(ctx: Context, new: Object, current: Stored) -> None:
         raise errors.conflict(resource.group, resource.resource, name, why)
     if not version and not rules.strategy(ctx).allow_unconditional_update:
         problem = errors.invalid_value("metadata.resourceVersion", 0, "must be specified for an update")
-        raise errors.invalid(resource.group, resource.kind, name, [problem])
+        raise errors.invalid(resource.group, resource.resource, name, [problem])
 
 
 def _may_create(ctx: Context, obj: Object, error: StatusError) -> bool:

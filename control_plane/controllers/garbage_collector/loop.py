@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 from collections import deque
 from collections.abc import Coroutine
 from contextlib import suppress
@@ -41,6 +42,8 @@ UNSEEN_OWNER_PERIOD_S = 5.0
 IGNORED = frozenset({("", "events"), ("events.k8s.io", "events")})
 ORPHAN_WORK = "orphan:"
 SYNC = "sync"
+
+_OTHER_UID = re.compile("UID in (the )?precondition")  # the words of the handler, or of the storage
 
 log = logs.get("garbage-collector")
 
@@ -311,7 +314,7 @@ class GarbageCollector(Controller):
         try:
             await call
         except StatusError as error:
-            if is_conflict(error) and "Precondition failed: UID" not in str(error):
+            if is_conflict(error) and not _OTHER_UID.search(str(error)):
                 raise
             if not (is_not_found(error) or is_conflict(error)):
                 raise

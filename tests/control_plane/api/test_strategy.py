@@ -121,7 +121,7 @@ def test_a_namespace_is_held_by_its_finalizer() -> None:
     assert new["spec"] == {"finalizers": ["kubernetes"]}
     new["spec"] = {}
     strategy_for(kind).prepare_for_subresource_update("finalize", new, namespace)
-    assert new["spec"]["finalizers"] == []
+    assert new["spec"] == {}
 
 
 def test_string_data_becomes_data() -> None:
@@ -283,7 +283,7 @@ def test_autoscalers_convert_without_loss() -> None:
     }
     v1 = convert(v2, "autoscaling/v1")
     assert v1["spec"] == {"maxReplicas": 3, "targetCPUUtilizationPercentage": 80}
-    assert v1["status"] == {"currentCPUUtilizationPercentage": 5}
+    assert v1["status"] == {"currentCPUUtilizationPercentage": 5, "currentReplicas": 0}
     assert convert(v1, "autoscaling/v2") == v2
 
 

@@ -51,7 +51,7 @@ def test_preconditions_of_a_deletion(api: Harness, namespace: str, precondition:
     options = {"preconditions": {precondition: "7"}}
     answer = api.request("DELETE", path_of(namespace, name="a"), options)
     assert answer.status == 409
-    assert "Precondition failed" in answer.body["message"]
+    assert "in the precondition" in answer.body["message"]
     options = {"preconditions": {precondition: made["metadata"][precondition]}}
     assert api.request("DELETE", path_of(namespace, name="a"), options).status == 200
 

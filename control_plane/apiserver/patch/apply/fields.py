@@ -38,6 +38,11 @@ def is_atomic(node: Node | None, value: Any) -> bool:
     return not (isinstance(value, list) and node is not None and node.list_type in ("map", "set"))
 
 
+def is_container(flattened: Any) -> bool:
+    """Tell whether `flatten` found a place for fields, instead of a value."""
+    return flattened is _PRESENT
+
+
 def flatten(value: Any, node: Node | None, path: Path = ()) -> dict[Path, Any]:
     """Every path of the value, with what stands there."""
     found: dict[Path, Any] = {}

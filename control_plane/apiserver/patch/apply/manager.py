@@ -7,18 +7,18 @@ without bookkeeping holds belongs, at its first apply, to `before-first-apply`.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from typing import Any
 
 from control_plane.api import errors, meta
 from control_plane.api.schema import Node
 from control_plane.apiserver.patch.apply import fields, last_applied
-from control_plane.apiserver.patch.apply.fields import NOTHING, Paths
+from control_plane.apiserver.patch.apply.fields import NOTHING, Path, Paths
 from control_plane.apiserver.patch.apply.merge import merge, remove
 from control_plane.apiserver.patch.apply.owners import Manager, Managers, Owned
 from control_plane.apiserver.patch.apply.prune import prune
-from control_plane.apiserver.patch.apply.tracking import APPLY, UNMANAGED_METADATA, UPDATE
+from control_plane.apiserver.patch.apply.tracking import APPLY, UNMANAGED_METADATA, UPDATE, fields_of
 from control_plane.apiserver.patch.apply.versions import Pair, Show, Versions, unmanaged
 from control_plane.apiserver.patch.errors import MalformedPatch
 from control_plane.apiserver.patch.values import same
@@ -47,14 +47,15 @@ async def apply(
     reset: Paths = NOTHING,
     show: Show | None = None,
     schema_changes: bool = False,
+    unowned: Paths = NOTHING,
 ) -> Object:
     """The object after the configuration is applied, with its managedFields.
 
     `live` is None for an object that is not there yet. Both are of the version of the request; without `show`
     all versions look the same. `reset` are the fields that this endpoint does not write (`("f:status",)`, or
     `("f:spec",)` for the status): they are ignored. `schema_changes`: the schema may be another one than when the
-    managedFields were made. Raises StatusError: 400 for a bad configuration, 409 for
-    conflicts, and what a conversion raises.
+    managedFields were made. `unowned` are fields that are applied and get no owner. Raises StatusError: 400 for a
+    bad configuration, 409 for conflicts, and what a conversion raises.
     """
     if meta.metadata(config).get("managedFields"):
         raise errors.bad_request("metadata.managedFields must be nil")
@@ -63,9 +64,11 @@ async def apply(
     versions = Versions(api_version, node, show)
     try:
         managers = await _managers(live or {}, versions, schema_changes)
-        return await _apply(
-            live, remove(config, set(reset), node), node, manager, force, now, managers, versions
-        )
+        if live is not None and not managers.owned:
+            _remember_before(managers, live, node, now, reset | unowned)
+        config = remove(config, set(reset), node)
+        wanted = _outside(unowned, fields.flatten(config, node)) - UNMANAGED
+        return await _apply(live or {}, config, wanted, node, manager, force, now, managers, versions)
     except MalformedPatch as error:
         raise errors.bad_request(f"error decoding patch: {error}") from error
     except RecursionError as error:
@@ -73,8 +76,9 @@ async def apply(
 
 
 async def _apply(
-    live: Object | None,
+    present: Object,
     config: Object,
+    wanted: Paths,
     node: Node | None,
     manager: Manager,
     force: bool,
@@ -82,11 +86,7 @@ async def _apply(
     managers: Managers,
     versions: Versions,
 ) -> Object:
-    present = live or {}
-    if live is not None and not managers.owned:
-        _remember_before(managers, live, node, now)
     last = managers.owned.get(manager, Owned(NOTHING))
-    wanted = frozenset(fields.flatten(config, node)) - UNMANAGED
     merged = merge(unmanaged(present), config, node)
     managers.take(manager, wanted, config.get("apiVersion", ""), now)
     pruned = await prune(merged, last, managers, versions)
@@ -110,10 +110,14 @@ async def _managers(live: Object, versions: Versions, schema_changes: bool) -> M
     return managers
 
 
-def _remember_before(managers: Managers, live: Object, node: Node | None, now: str) -> None:
-    paths = frozenset(fields.flatten(unmanaged(live), node)) - UNMANAGED
+def _remember_before(managers: Managers, live: Object, node: Node | None, now: str, unowned: Paths) -> None:
+    paths = _outside(unowned, fields.from_fields_v1(fields_of({"metadata": {}, **live}, node)))
     api_version = live.get("apiVersion", "")
     managers.owned[Manager(BEFORE_FIRST_APPLY, UPDATE, api_version)] = Owned(paths, api_version, now)
+
+
+def _outside(parts: Paths, paths: Iterable[Path]) -> Paths:
+    return frozenset(path for path in paths if not any(path[: len(part)] == part for part in parts))
 
 
 def _conflicts(pairs: Mapping[str, Pair], managers: Managers, manager: Manager) -> dict[Manager, Paths]:
@@ -133,7 +137,9 @@ def _changed(live: Object, new: Object, node: Node | None) -> Paths:
     """The paths that the write adds or gives another value."""
     before, after = (fields.flatten(each, node) for each in (live, new))
     changed = (p for p, value in after.items() if p not in before or not _equal(before[p], value))
-    return frozenset(changed) - UNMANAGED
+    added = frozenset(changed) - UNMANAGED
+    emptied = {path for path in added if path not in before and fields.is_container(after[path])}
+    return added - (emptied & fields.with_containers(before)) if emptied else added
 
 
 def _equal(one: Any, other: Any) -> bool:
@@ -141,13 +147,16 @@ def _equal(one: Any, other: Any) -> bool:
 
 
 def _forget_missing(managers: Managers, pairs: Mapping[str, Pair]) -> None:
-    """Nobody owns what is not there, or anything of a version that is gone."""
+    """Nobody owns what the write has removed, or anything of a version that is gone."""
     there = {
         version: fields.with_containers(fields.flatten(new, node))
         for version, (_, new, node) in pairs.items()
     }
     for manager, owned in managers.owned.items():
         left = owned.paths & there.get(owned.api_version, NOTHING)
+        if left != owned.paths and owned.api_version in pairs:
+            old, _, node = pairs[owned.api_version]
+            left |= owned.paths - fields.with_containers(fields.flatten(old, node))
         managers.owned[manager] = replace(owned, paths=left)
 
 

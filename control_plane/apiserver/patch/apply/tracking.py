@@ -43,14 +43,21 @@ UNMANAGED_METADATA = frozenset(
 _UNMANAGED = frozenset({"apiVersion", "kind", "metadata"})
 
 
+def fields_of(obj: Object, node: Node | None) -> Tree:
+    """Return the fields that the creator of the object would own. Raises MalformedPatch."""
+    managed = _managed(obj)
+    if not managed["metadata"]:
+        del managed["metadata"]
+    return trees.created(managed, node)
+
+
 def track_create(new: Object, node: Node | None, manager: str, now: str, reset: str = "") -> None:
     """Set the managedFields of an object that is about to be created. `reset` is a field that the endpoint does
     not write (`status`)."""
     metadata = new["metadata"]
     sent = metadata.pop("managedFields", None)
-    fields = _managed({key: value for key, value in new.items() if key != reset})
     try:
-        owned = trees.created(fields, node)
+        owned = fields_of({key: value for key, value in new.items() if key != reset}, node)
     except (MalformedPatch, RecursionError):
         return  # a list that breaks its own rules is for validation to refuse
     entries = _disowned(sent, owned, {}) if _is_list_of_entries(sent) else []
@@ -181,9 +188,9 @@ def _merged(known: Object, entry: Object) -> Object:
 def _managed(obj: Object) -> Object:
     """What of an object has managers."""
     found = {key: value for key, value in obj.items() if key not in _UNMANAGED}
-    metadata = {key: value for key, value in obj["metadata"].items() if key not in UNMANAGED_METADATA}
-    if metadata:
-        found["metadata"] = metadata
+    found["metadata"] = {
+        key: value for key, value in obj["metadata"].items() if key not in UNMANAGED_METADATA
+    }
     return found
 
 

@@ -12,6 +12,7 @@ from hypothesis import strategies as st
 
 from control_plane.api.errors import StatusError
 from control_plane.api.schema import Node, lookup
+from control_plane.apiserver.handlers.apply import read
 from control_plane.apiserver.patch.apply import apply
 from control_plane.apiserver.patch.apply.fields import flatten, from_fields_v1, show, to_fields_v1
 from tests.control_plane.apiserver.patch.drive import drive
@@ -161,7 +162,7 @@ class TestConflicts:
         with pytest.raises(StatusError, match=r'conflict with "before-first-apply" using v1: \.data\.a'):
             ssa(live, config_map({"a": "2"}), CONFIG_MAP)
         made = ssa(live, config_map({"a": "2"}), CONFIG_MAP, force=True)
-        assert owners(made) == {"ann": {".data.a"}}
+        assert owners(made) == {"ann": {".data.a"}, "before-first-apply": {".data"}}
 
 
 class TestComingFromClientSideApply:
@@ -300,3 +301,20 @@ def test_alone_lists_follow_the_last_configuration(first: Any, second: Any) -> N
     made = ssa(ssa(None, deployment(*first), DEPLOYMENT), deployment(*second), DEPLOYMENT)
     result = made.get("spec", {}).get("template", {}).get("spec", {}).get("containers", [])
     assert {c["name"]: c for c in result} == {c["name"]: c for c in second}
+
+
+def test_metadata_stays_when_its_last_applied_field_goes() -> None:
+    live = ssa(None, config_map(finalizers=["a/b"]), CONFIG_MAP)
+    live["metadata"] |= {"uid": "u", "resourceVersion": "5"}
+    assert ssa(live, config_map(), CONFIG_MAP)["metadata"] == {
+        "name": "c",
+        "uid": "u",
+        "resourceVersion": "5",
+    }
+
+
+def test_a_configuration_in_flow_style_is_yaml() -> None:
+    config = read(
+        b'{"apiVersion": "v1", kind: ConfigMap, "metadata": {"name": "c",},}', ("", "v1", "ConfigMap")
+    )
+    assert config == config_map()
