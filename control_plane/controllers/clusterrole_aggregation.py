@@ -7,6 +7,7 @@ from collections.abc import Iterable
 from control_plane.api import meta, selectors
 from control_plane.api.meta import Object
 from control_plane.client.gvr import CLUSTER_ROLES
+from control_plane.controllers.applying import apply_fields
 from control_plane.controllers.context import Context
 from control_plane.controllers.controller import Controller, named
 
@@ -39,7 +40,7 @@ class ClusterRoleAggregationController(Controller):
         role = named(self.roles, key)
         rules = aggregate(role, self.roles.list()) if role else None
         if role is not None and rules is not None and rules != (role.get("rules") or []):
-            await self.client.update(CLUSTER_ROLES, {**role, "rules": rules})
+            await apply_fields(self.client, CLUSTER_ROLES, role, {"rules": rules}, self.account)
 
     def _changed(self, _: Object) -> None:
         for role in self.roles.list():

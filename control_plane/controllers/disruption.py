@@ -61,13 +61,14 @@ def status(budget: Object, matching: Sequence[Object], wanted: Expected, now: fl
         for pod in matching
     )
     allowed = max(healthy - wanted.healthy, 0) if wanted.pods > 0 else 0
+    generation = meta.metadata(budget).get("generation", 0)
     made: dict[str, Any] = {
         "currentHealthy": healthy,
         "desiredHealthy": wanted.healthy,
         "expectedPods": wanted.pods,
         "disruptionsAllowed": allowed,
-        "observedGeneration": meta.metadata(budget).get("generation", 0),
-        "conditions": _conditions(old.get("conditions") or [], allowed, now),
+        "observedGeneration": generation,
+        "conditions": _conditions(old.get("conditions") or [], allowed, generation, now),
     }
     return {**made, "disruptedPods": disrupted} if disrupted else made
 
@@ -81,7 +82,7 @@ def _still_waited_for(disrupted: Mapping[str, str], matching: Sequence[Object], 
     }
 
 
-def _conditions(old: list[Object], allowed: int, now: float) -> list[Object]:
+def _conditions(old: list[Object], allowed: int, generation: int, now: float) -> list[Object]:
     value, reason = ("True", "SufficientPods") if allowed > 0 else ("False", "InsufficientPods")
     current = next((each for each in old if each["type"] == "DisruptionAllowed"), None)
     since = current["lastTransitionTime"] if current and current["status"] == value else meta.rfc3339(now)
@@ -90,6 +91,7 @@ def _conditions(old: list[Object], allowed: int, now: float) -> list[Object]:
         "status": value,
         "reason": reason,
         "message": "",
+        "observedGeneration": generation,
         "lastTransitionTime": since,
     }
     return [*(each for each in old if each["type"] != "DisruptionAllowed"), made]

@@ -169,7 +169,7 @@ class ReplicaSetController(ReplicaController):
 
 class ReplicationControllerController(ReplicaController):
     name = "replicationcontroller"
-    account = "replication-controller"
+    account = source = "replication-controller"
     gvr = REPLICATION_CONTROLLERS
     kind = "ReplicationController"
 

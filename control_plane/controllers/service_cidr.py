@@ -9,10 +9,12 @@ from collections.abc import Iterable
 from control_plane.api import meta
 from control_plane.api.meta import Object
 from control_plane.client.gvr import IP_ADDRESSES, SERVICE_CIDRS
+from control_plane.controllers.applying import apply_fields
 from control_plane.controllers.context import Context
 from control_plane.controllers.controller import Controller, named
 
 FINALIZER = "networking.k8s.io/service-cidr-finalizer"
+MANAGER = "service-cidr-controller"
 RETRY_S = 5.0
 STILL_USED = (
     "There are still IPAddresses referencing the ServiceCIDR, please remove them or create a new ServiceCIDR"
@@ -90,7 +92,8 @@ class ServiceCIDRController(Controller):
 
     async def _write_status(self, cidr: Object, wanted: Object) -> None:
         if wanted is not cidr:
-            await self.client.update(SERVICE_CIDRS, wanted, "status")
+            ready = {"status": {"conditions": [meta.condition(wanted, "Ready")]}}
+            await apply_fields(self.client, SERVICE_CIDRS, cidr, ready, MANAGER, "status")
 
     def _look_at_deleted(self) -> None:
         for cidr in self.cidrs.list():

@@ -191,7 +191,6 @@ class HorizontalPodAutoscalerController(Controller):
     ) -> dict[str, Any]:
         old = autoscaler.get("status") or {}
         made: dict[str, Any] = {
-            "observedGeneration": meta.metadata(autoscaler).get("generation", 0),
             "currentReplicas": int(meta.nested(scale, "status", "replicas", default=0)),
             "desiredReplicas": desired,
             "currentMetrics": decision.metrics,

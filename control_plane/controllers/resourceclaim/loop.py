@@ -6,6 +6,7 @@ from control_plane.api import meta
 from control_plane.api.errors import StatusError, is_already_exists, missing_is_fine
 from control_plane.api.meta import Object
 from control_plane.client.gvr import PODS, RESOURCE_CLAIM_TEMPLATES, RESOURCE_CLAIMS
+from control_plane.controllers.applying import apply_fields
 from control_plane.controllers.context import WARNING, Context
 from control_plane.controllers.controller import Controller
 from control_plane.controllers.resourceclaim import plan
@@ -101,9 +102,8 @@ class ResourceClaimController(Controller):
             for name in generated
             if name in made
         ]
-        patch = {"metadata": {"uid": meta.uid_of(pod)}, "status": {"resourceClaimStatuses": statuses}}
-        namespace = meta.namespace_of(pod)
-        await self.client.patch(PODS, meta.name_of(pod), patch, namespace, "strategic", "status")
+        fields = {"status": {"resourceClaimStatuses": statuses}}
+        await apply_fields(self.client, PODS, pod, fields, "ResourceClaimController", "status")
 
     async def _reserve(self, pod: Object, name: str) -> None:
         claim = self.claims.get(meta.namespace_of(pod), name) if name else None

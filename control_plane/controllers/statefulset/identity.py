@@ -46,8 +46,7 @@ def claim_templates(stateful_set: Object) -> list[Object]:
 def make_pod(stateful_set: Object, template: Object, number: int, revision: str) -> Object:
     """The pod of an ordinal, of the revision of this name whose template is given."""
     name = pod_name(stateful_set, number)
-    pod = pods.from_template(template, stateful_set, "")
-    del pod["metadata"]["generateName"]
+    pod = pods.from_template(template, stateful_set, f"{meta.name_of(stateful_set)}-")
     pod["metadata"]["name"] = name
     for key, value in (
         (POD_NAME_LABEL, name),

@@ -10,7 +10,7 @@ from control_plane.api.errors import StatusError, is_already_exists
 from control_plane.api.meta import Object
 from control_plane.client.gvr import CONTROLLER_REVISIONS, PERSISTENT_VOLUME_CLAIMS, PODS, STATEFUL_SETS
 from control_plane.controllers import ownership, pods, revisions
-from control_plane.controllers.context import Context
+from control_plane.controllers.context import NORMAL, WARNING, Context
 from control_plane.controllers.controller import Controller, named
 from control_plane.controllers.expectations import LOOK_AGAIN_S
 from control_plane.controllers.pod_control import PodControl, Words
@@ -19,10 +19,10 @@ from control_plane.controllers.statefulset import plan as planning
 from control_plane.controllers.statefulset.plan import Plan
 
 WORDS = Words(
-    created="create Pod {pod} in StatefulSet {owner} successful",
-    not_created="create Pod {pod} in StatefulSet {owner} failed error: {error}",
-    deleted="delete Pod {pod} in StatefulSet {owner} successful",
-    not_deleted="delete Pod {pod} in StatefulSet {owner} failed error: {error}",
+    created="Create Pod {pod} in StatefulSet {owner} successful",
+    not_created="Create Pod {pod} in StatefulSet {owner} failed error: {error}",
+    deleted="Delete Pod {pod} in StatefulSet {owner} successful",
+    not_deleted="Delete Pod {pod} in StatefulSet {owner} failed error: {error}",
 )
 
 
@@ -137,11 +137,20 @@ class StatefulSetController(Controller):
             known = self.claims.get(meta.namespace_of(claim), meta.name_of(claim))
             if known is not None:
                 continue
+            what = f"Create Claim {meta.name_of(claim)}"
+            whose = (
+                f"Pod {identity.pod_name(stateful_set, number)} in StatefulSet {meta.name_of(stateful_set)}"
+            )
             try:
                 await self.client.create(PERSISTENT_VOLUME_CLAIMS, claim)
             except StatusError as error:
                 if not is_already_exists(error):
+                    self.record(
+                        stateful_set, WARNING, "FailedCreate", f"{what} for {whose} failed error: {error}"
+                    )
                     raise
+            else:
+                self.record(stateful_set, NORMAL, "SuccessfulCreate", f"{what} {whose} success")
 
     async def _clean_up(
         self,
