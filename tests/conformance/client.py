@@ -119,9 +119,9 @@ class Client:
         headers = {"Accept": JSON if self.dynamic else f"{PROTOBUF},{JSON}", "User-Agent": "e2e.test"}
         sent: bytes | None = None
         if body is not None and content_type:
-            sent, headers["Content-Type"] = json.dumps(body).encode(), content_type
+            sent, headers["Content-Type"] = _compact(body), content_type
         elif body is not None:
-            sent = json.dumps(body).encode() if self.dynamic else wire.encode(body)
+            sent = _compact(body) if self.dynamic else wire.encode(body)
             headers["Content-Type"] = JSON if self.dynamic else PROTOBUF
         code, answered, content = self.raw(
             method, f"{path}?{urlencode(query)}" if query else path, sent, headers
@@ -132,6 +132,10 @@ class Client:
         """A document that is no object, in JSON: discovery, version."""
         code, answered, content = self.raw("GET", path, headers={"Accept": JSON})
         return answer(code, answered, content)
+
+
+def _compact(body: Any) -> bytes:
+    return json.dumps(body, separators=(",", ":")).encode()
 
 
 def answer(code: int, headers: Mapping[str, str], content: bytes) -> Object:

@@ -1,0 +1,74 @@
+"""What differs between two answers, apart from what no two clusters have in common: times, UIDs and versions."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from typing import Any
+
+Object = dict[str, Any]
+
+ABSENT = "absent"
+_DRAWN = (
+    (re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?Z"), "<time>"),
+    (re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}"), "<uid>"),
+    (re.compile(r"kube-api-access-\w{5}"), "kube-api-access-*"),
+    (re.compile(r"SHA256=\w{64}|^eyJ[\w.-]+$"), "<credential>"),
+)
+
+
+def plain(value: Any, key: str = "") -> Any:
+    """Replace what is drawn by chance, and key managedFields and conditions by what they are about."""
+    if key == "resourceVersion":
+        return "<version>"
+    if key == "managedFields":
+        return {_manager(each): list(_paths(plain(each["fieldsV1"]))) for each in value}
+    if key == "conditions" and isinstance(value, list):
+        return {each["type"]: plain(each) for each in value}
+    if key in ("resourceRules", "nonResourceRules"):
+        return sorted(value, key=lambda rule: sorted(rule.items()))
+    if isinstance(value, dict):
+        return {plain(name): plain(inner, name) for name, inner in value.items()}
+    if isinstance(value, list):
+        return [plain(each) for each in value]
+    if isinstance(value, str):
+        for pattern, word in _DRAWN:
+            value = pattern.sub(word, value)
+    return value
+
+
+def _manager(entry: Object) -> str:
+    return " ".join(filter(None, map(entry.get, ("manager", "operation", "apiVersion", "subresource"))))
+
+
+def _paths(fields: Object, above: str = "") -> Iterator[str]:
+    for key, below in fields.items():
+        path = above if key == "." else f"{above}/{key.removeprefix('f:')}"
+        yield from _paths(below, path) if below else [path]
+
+
+def differences(real: Any, ours: Any, path: str = "") -> Iterator[str]:
+    """Yield a line for each: `path: what Kubernetes has ≠ what Balsa has`."""
+    if real == ours:
+        return
+    if isinstance(real, dict) and isinstance(ours, dict) and real.get("code") != ours.get("code"):
+        yield f"{path}.code: {real.get('code')} {real.get('message')} ≠ {ours.get('code')} {ours.get('message')}"
+    elif path.endswith(".managedFields"):
+        yield from _of_managers(*({} if each == ABSENT else each for each in (real, ours)), path)
+    elif isinstance(real, dict) and isinstance(ours, dict):
+        for key in real | ours:
+            yield from differences(real.get(key, ABSENT), ours.get(key, ABSENT), f"{path}.{key}")
+    elif isinstance(real, list) and isinstance(ours, list) and len(real) == len(ours):
+        for index, pair in enumerate(zip(real, ours, strict=True)):
+            yield from differences(*pair, f"{path}[{index}]")
+    else:
+        yield f"{path}: {real} ≠ {ours}"
+
+
+def _of_managers(real: Object, ours: Object, path: str) -> Iterator[str]:
+    for manager in real | ours:
+        theirs, mine = real.get(manager, []), ours.get(manager, [])
+        yield from (f"{path}[{manager}] {each}: owned ≠ {ABSENT}" for each in theirs if each not in mine)
+        yield from (f"{path}[{manager}] {each}: {ABSENT} ≠ owned" for each in mine if each not in theirs)
+        if [each for each in theirs if each in mine] != [each for each in mine if each in theirs]:
+            yield f"{path}[{manager}] in order: {theirs} ≠ {mine}"

@@ -1,0 +1,44 @@
+"""The differences that may stay. Each is a pattern for lines of `comparing.differences`.
+
+Those of version are between kube-apiserver 1.34 and Kubernetes 1.36, and name the file of 1.36 that shows it.
+Those on purpose are in docs/compatibility.md too.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+
+OF_VERSION: dict[str, str] = {
+    r"^\S+ ServiceCIDR .*(status through the object|\[(update status|merge) Update)": (
+        "pkg/registry/networking/servicecidr/strategy.go: a write of the object leaves the status alone"
+    ),
+    r"^\S+ ResourceClaim .*\[(update status|merge) Update .*\] /metadata/labels": (
+        "pkg/registry/resource/resourceclaim/strategy.go: a write of the status owns no metadata"
+    ),
+    r"terminatingReplicas: absent ≠": "pkg/features/kube_features.go: its gate is on since 1.35",
+    r"Event/StatefulSet/.*: ((create|delete) .*: seen ≠ absent|(Create|Delete) .*: absent ≠ seen)$": (
+        "pkg/controller/statefulset/stateful_pod_control.go: messages begin with a capital"
+    ),
+}
+ON_PURPOSE: dict[str, str] = {
+    r": None ≠ absent$": "what Go writes as null is left out",
+    r"/last(Heartbeat|Probe|Update)Time: owned ≠ absent$": "and so nobody owns it",
+    r"CustomResourceDefinition .* /status/conditions: absent ≠ owned$": "and so who fills it adds it",
+    r"EndpointSlice/.*(\.(endpoints|ports): None ≠ \[\]|/(endpoints|ports): absent ≠ owned)$": "or is empty",
+    r"\.(EndpointSlice|ResourceClaim)/.*generateName: \S+ ≠ absent$": "their names follow from their purpose",
+    r"\.(get when changed|delete|release)\.metadata\.managedFields\[creator .*\] in order": (
+        "the keys of fieldsV1 keep their order after an apply of the scale"
+    ),
+}
+BY_CHANCE: dict[str, str] = {
+    r'CustomResourceDefinition .*"Terminating"}/lastTransitionTime: ': "it changes if a second has begun meanwhile",
+}
+
+
+def unexplained(lines: Iterable[str]) -> list[str]:
+    return [
+        line
+        for line in lines
+        if not any(re.search(each, line) for each in OF_VERSION | ON_PURPOSE | BY_CHANCE)
+    ]
