@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -176,4 +177,33 @@ def test_a_node_whose_agent_hangs_is_called_unknown_and_comes_back(
         until(lambda: readiness("node-1") == "True", "node-1 is ready again", 30)
     finally:
         one.balsa("down", check=False)
+    assert leftovers.of_cluster(one.home) == []
+
+
+def test_down_stops_containers_gracefully_unless_it_is_now(tmp_path: Path) -> None:
+    """A job that exits with 0 when it is told to stop is not done, and runs again."""
+    one, said = Cluster(tmp_path / "cluster"), tmp_path / "said"
+    said.touch()
+    script = "trap 'echo saved >>/said; exit 0' TERM; echo up >>/said; while :; do sleep 0.1; done"
+    container = {
+        "name": "main",
+        "image": "busybox",
+        "command": ["sh", "-c", script],
+        "lifecycle": {"preStop": {"exec": {"command": ["sh", "-c", "echo hook >>/said"]}}},
+        "volumeMounts": [{"name": "said", "mountPath": "/said"}],
+    }
+    volumes = [{"name": "said", "hostPath": {"path": str(said)}}]
+    job = pod(
+        "job", [container], restartPolicy="OnFailure", terminationGracePeriodSeconds=30, volumes=volumes
+    )
+    one.balsa("up", "--nodes=1", "--stores=1", "--apiservers=1", "--schedulers=1", "--controller-managers=1")
+    try:
+        Kubectl(kubectls.found()[-1], one.kubeconfig, one.home / "cache")("apply", "-f", "-", input=job)
+        until(lambda: said.read_text() == "up\n", "it runs")
+        one.balsa("down")
+        one.balsa("up")
+        until(lambda: said.read_text().count("up") == 2, "it runs again")
+    finally:
+        one.balsa("down", "--now", check=False)
+    assert said.read_text().split() == ["up", "hook", "saved", "up"]
     assert leftovers.of_cluster(one.home) == []

@@ -64,7 +64,8 @@ def test_debug_adds_a_container_to_a_running_pod(box: Kubectl) -> None:
     script = "hostname; read line; echo you said $line"
     words = ("debug", "box", "--image=x", "-i", "--container=dbg", "--", "sh", "-c", script)
     done = box.run(*words, input="hi\n")
-    assert "you said hi" in done.stdout, done.stderr
+    assert done.returncode == 0, done.stderr
+    until(lambda: "you said hi" in box("logs", "box", "--container=dbg"), "its answer")
     statuses = box.json("get", "pod", "box")["status"]["ephemeralContainerStatuses"]
     assert [each["name"] for each in statuses] == ["dbg"]
     until(
@@ -80,7 +81,15 @@ def test_debug_of_a_node(box: Kubectl) -> None:
     done = box.run(
         "debug", f"node/{node}", "--image=x", "-i", "--", "sh", "-c", "read a; ls -d /host$a", input="/etc\n"
     )
-    assert "/host/etc" in done.stdout, done.stderr
     name = re.search(r"node-debugger-\S+", done.stdout + done.stderr)
-    assert name is not None
+    assert name is not None, done.stderr
+    until(lambda: "/host/etc" in box("logs", name[0]), "its answer")
     box("delete", "pod", name[0], "--now")
+
+
+def test_an_attachment_ends_with_its_input_and_the_container_goes_on(box: Kubectl) -> None:
+    box("run", "open", "-i", "--leave-stdin-open", "--image=x", "--command", "--", "cat", input="a line\n")
+    until(lambda: "a line" in box("logs", "open"), "its answer")
+    (status,) = box.json("get", "pod", "open")["status"]["containerStatuses"]
+    assert ("running" in status["state"], status["restartCount"]) == (True, 0)
+    box("delete", "pod", "open", "--now")

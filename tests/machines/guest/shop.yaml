@@ -7,6 +7,7 @@ spec:
   template:
     metadata:
       labels: { app: shop }
+      annotations: { balsa.dev/quick-stop: "true" } # httpd has no handler for SIGTERM
     spec:
       containers:
         - name: shop
