@@ -84,6 +84,7 @@ MODULES = {
     "control_plane.apiserver.admission.policies.names": "control_plane.cel.policies.names",
     "control_plane.apiserver.admission.policies.type_checking": "control_plane.cel.policies.type_checking",
     "control_plane.apiserver.admission.quota": "control_plane.api.quota",
+    "control_plane.apiserver.series": "store.component.series",
     "control_plane.apiserver.authn.legacy_tokens": "control_plane.api.legacy_tokens",
     "control_plane.apiserver.authn.service_accounts": "control_plane.api.service_accounts",
     "control_plane.apiserver.cel": "control_plane.cel",

@@ -10,5 +10,5 @@ special resources  crd/, services/ (cluster IPs and node ports), reviews, metric
 outgoing requests  egress (dialling into the cluster), kubelet, proxy with proxied_pages and html_links, tunnels
                    (exec, attach, port-forward), aggregator/, review_client (webhooks for authn and authz)
 other paths        documents (discovery, OpenAPI, version), health with checks, zpages, profiling
-observability      metrics, series, tracing/
+observability      metrics, tracing/
 """

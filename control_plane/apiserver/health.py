@@ -15,9 +15,9 @@ from prometheus_client import CollectorRegistry, generate_latest
 
 from control_plane.api import errors
 from control_plane.apiserver.messages import TEXT, Request, Response
-from control_plane.apiserver.series import Counts, Levels
 from store.component import logs
 from store.component.health import Check
+from store.component.series import Counts, Levels
 
 SLIS = CollectorRegistry()
 _HEALTH = Levels("kubernetes_healthcheck", "Whether the last check was passed.", ("name", "type"), SLIS)

@@ -11,12 +11,15 @@ from urllib.parse import quote, urlencode, urlsplit
 import aiohttp
 
 from control_plane.api import errors
+from control_plane.api.kubelet_port import HOST_PORT_ANNOTATION, KUBELET_PORT
 from control_plane.apiserver.messages import Write
 from control_plane.client.streams.duplex import Duplex, SocketDuplex
 from store.component.overload import stretched
 
 DEFAULT_ADDRESS_TYPES = ("ExternalIP", "InternalIP", "Hostname")
-DEFAULT_PORT = 10250
+DEFAULT_PORT = KUBELET_PORT
+LOOPBACK = "127.0.0.1"
+MAX_PORT = 65535
 CONNECT_TIMEOUT_S = 10.0
 CHUNK_SIZE_BYTES = 64 * 1024
 MAX_ERROR_SIZE_BYTES = 64 * 1024
@@ -41,14 +44,12 @@ class KubeletClient:
     def base_url(self, node: Object) -> str:
         """Raises StatusError when the node has no usable address."""
         status = node.get("status") or {}
-        port = ((status.get("daemonEndpoints") or {}).get("kubeletEndpoint") or {}).get(
-            "Port"
-        ) or DEFAULT_PORT
         addresses = status.get("addresses") or []
         for wanted in self._address_types:
             for address in addresses:
                 if address.get("type") == wanted and address.get("address"):
                     host = address["address"]
+                    port = _host_port(node) if host == LOOPBACK else announced_port(node)
                     return f"https://[{host}]:{port}" if ":" in host else f"https://{host}:{port}"
         name = node["metadata"]["name"]
         raise errors.internal(f"no preferred addresses found; known addresses: {addresses} (node {name})")
@@ -97,6 +98,17 @@ class KubeletClient:
                 "no client certificate for kubelets is configured (--kubelet-client-certificate)"
             )
         return self._context
+
+
+def announced_port(node: Object) -> int:
+    endpoints = (node.get("status") or {}).get("daemonEndpoints") or {}
+    return int((endpoints.get("kubeletEndpoint") or {}).get("Port") or DEFAULT_PORT)
+
+
+def _host_port(node: Object) -> int:
+    text = (node["metadata"].get("annotations") or {}).get(HOST_PORT_ANNOTATION, "")
+    is_port = text.isascii() and text.isdigit() and 0 < int(text[:6]) <= MAX_PORT and len(text) < 6
+    return int(text) if is_port and announced_port(node) == KUBELET_PORT else announced_port(node)
 
 
 async def copy(response: aiohttp.ClientResponse, write: Write) -> None:

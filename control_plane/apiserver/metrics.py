@@ -11,7 +11,7 @@ from prometheus_client.registry import Collector
 
 from control_plane.apiserver.messages import Request
 from control_plane.apiserver.routes import RequestInfo
-from control_plane.apiserver.series import Buckets, Counts, Histograms, Labels, Levels
+from store.component.series import Buckets, Counts, Histograms, Labels, Levels
 
 _SECONDS = (
     0.005,

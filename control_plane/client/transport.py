@@ -14,6 +14,7 @@ from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppres
 from pathlib import Path
 from typing import Protocol
 
+from control_plane.client import request_metrics
 from control_plane.client.errors import ConnectionFailed
 from control_plane.client.pool import Headers, Pool
 from control_plane.client.types import Response
@@ -106,6 +107,7 @@ class HttpTransport:
 
     def __init__(self, server: str, ssl_context: ssl.SSLContext | None, token: TokenSource) -> None:
         self._server = server.rstrip("/")
+        self._host = self._server.rpartition("://")[2].partition("/")[0]
         self.ssl_context = ssl_context
         self._token = token
         self._pool: Pool | None = None
@@ -124,7 +126,14 @@ class HttpTransport:
         body: bytes | None,
         timeout_s: float,
     ) -> Response:
-        return await self._opened().request(method, target, self._authorized(headers), body, timeout_s)
+        began_s = time.monotonic()
+        try:
+            answer = await self._opened().request(method, target, self._authorized(headers), body, timeout_s)
+        except ConnectionFailed:
+            request_metrics.observe(self._host, method, request_metrics.NO_ANSWER, time.monotonic() - began_s)
+            raise
+        request_metrics.observe(self._host, method, answer.status, time.monotonic() - began_s)
+        return answer
 
     @asynccontextmanager
     async def stream(
@@ -138,6 +147,7 @@ class HttpTransport:
                     head = await body.begun()
             except (ConnectionLost, TimeoutError) as error:
                 raise ConnectionFailed(f"{method} {target}: {str(error) or 'no answer in time'}") from error
+            request_metrics.observe(self._host, method, head.status)
             yield _HttpStream(body, head, idle_timeout_s, self._deadlines)
         finally:
             self._streams.discard(body)

@@ -14,6 +14,7 @@ probes and hooks  probes, probe_state, settling, handlers, http_get, grpc_health
 pod status        pod_status, pod_phase, pod_conditions, container_status, waiting_events; status_manager and
                   status_patch write it
 logs              container_files, cri_log, log_request, log_reader, ended_logs
-the kubelet API   server, access (authentication and authorization), stats, resource_metrics; streaming/
+the kubelet API   server, access (authentication and authorization), configz; streaming/
+its figures       metrics, stats, resource_metrics
 drivers           plugins/ (CSI, device plugins, DRA), dynamic_resources
 """

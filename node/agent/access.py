@@ -6,7 +6,7 @@ about (TokenReview). What the caller may do follows from the path, as a right on
 (SubjectAccessReview). Answers are remembered as long as a kubelet remembers them; errors are not.
 
 The API server's own client and administrators are let through without a question, so that `kubectl logs` and
-`kubectl exec` cost none, and health is for everybody who is somebody.
+`kubectl exec` cost none.
 """
 
 from __future__ import annotations
@@ -36,7 +36,6 @@ TOKEN_TTL_S = 120.0
 ALLOWED_TTL_S = 300.0
 DENIED_TTL_S = 30.0
 MAX_REMEMBERED = 1024
-HEALTH = "/healthz"
 
 _VERBS = {
     "GET": "get",
@@ -50,6 +49,8 @@ _SUBRESOURCES = {
     "/stats": ("stats",),
     "/metrics": ("metrics",),
     "/logs": ("log",),
+    "/healthz": ("healthz", "proxy"),
+    "/configz": ("configz", "proxy"),
     "/pods": ("pods", "proxy"),
     "/runningpods": ("pods", "proxy"),
 }
@@ -87,7 +88,7 @@ class Access:
         caller = self._by_certificate(shown) or await self._by_token(authorization)
         if caller is None:
             raise Unauthorized("Unauthorized")
-        if caller.is_trusted or is_below(path, HEALTH):
+        if caller.is_trusted:
             return
         verb, subresources = _VERBS.get(method, ""), subresources_of(path)
         for each in subresources:

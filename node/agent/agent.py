@@ -24,7 +24,7 @@ from control_plane.client.errors import ConnectionFailed
 from control_plane.client.events import EventRecorder
 from control_plane.client.gvr import GVR
 from control_plane.client.informer import InformerFactory
-from node.agent import ended_logs, image_pulls, machine
+from node.agent import configz, ended_logs, image_pulls, machine, metrics
 from node.agent.access import Access
 from node.agent.confinement import SeccompProfiles
 from node.agent.dns import DnsSettings
@@ -140,7 +140,7 @@ class Agent:
         access = Access(name, options.client_authorities, client.create, client.clock)
         self._server = KubeletServer(
             name, self._parts, self._manager, network, client.clock, self._unhealthy, access,
-            self._dns.metrics if self._dns else tuple,
+            self._dns.metrics if self._dns else tuple, lambda: configz.document(options, self._dns_settings()),
         )  # fmt: skip
 
     async def start(self, sock: socket.socket, context: ssl.SSLContext) -> None:
@@ -199,14 +199,18 @@ class Agent:
         return f"{limits}; this API server refuses the addresses of these pods as endpoints of services"
 
     async def _serve_inside(self, context: ssl.SSLContext) -> None:
-        """Where the node's object says that its kubelet API is."""
+        """Serve the kubelet API at the node's own addresses. Not at 0.0.0.0, which has those of services too."""
         settings = self._options.settings
-        try:
-            door = await self._network.listen(settings.node_ip, settings.port, socket.SOCK_STREAM)
-        except OSError as error:
-            log.warning("the kubelet API is on the host's side only", node=settings.name, reason=str(error))
-            return
-        await self._server.serve_on(door, context)
+        places = {(settings.node_ip, settings.port)}
+        if settings.has_own_network:
+            places |= {(each, settings.announced_port) for each in (*settings.node_ips, "127.0.0.1")}
+        for address, port in sorted(places):
+            try:
+                listener = await self._network.listen(address, port, socket.SOCK_STREAM)
+            except OSError as error:
+                log.warning("cannot serve the kubelet API", address=address, port=port, reason=str(error))
+            else:
+                await self._server.serve_on(listener, context)
 
     async def stop(self, with_containers: bool = False) -> None:
         """Let go of everything. Containers go on, unless the whole node stops (`with_containers`); what was decided
@@ -247,12 +251,12 @@ class Agent:
 
     def _make_parts(self) -> Parts:
         return Parts(
-            runtime=self._runtime,
+            runtime=metrics.measured(self._runtime),
             volumes=self._volumes,
             objects=self._objects,
             status=self._status,
             events=self._events,
-            prober=Handlers(self._runtime, self._network),
+            prober=Handlers(metrics.measured(self._runtime), self._network),
             clock=self._client.clock,
             host=self._host(),
             log_root=self._options.root / "logs" / "pods",

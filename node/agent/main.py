@@ -384,6 +384,7 @@ def _options(args: argparse.Namespace, root: Path, network: Network, runtime: Ru
         second_ip=str(network.second.node.ip) if network.second else "",
         second_pod_cidr=str(network.second.pods) if network.second else "",
         port=args.port,
+        has_own_network=network.name == "netns",
         max_pods=args.max_pods,
         labels=dict(_pairs(args.node_labels)),
         taints=_taints(args.register_with_taints),

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
+from control_plane.api.kubelet_port import HOST_PORT_ANNOTATION, KUBELET_PORT
 from control_plane.api.quantity import ZERO, Quantity, from_milli
 from control_plane.api.version import GIT_VERSION
 from node.agent.eviction.thresholds import MEMORY, NODE_DISK, Threshold, hard_amount, parse_thresholds
@@ -54,7 +55,7 @@ class Settings:
     name: str
     node_ip: str
     pod_cidr: str = ""
-    port: int = 10250
+    port: int = KUBELET_PORT  # of the kubelet API on the host's loopback
     max_pods: int = 110
     labels: dict[str, str] = field(default_factory=dict)
     taints: Sequence[Obj] = ()
@@ -67,6 +68,15 @@ class Settings:
     provider_id: str = ""  # under which a cloud knows the machine
     second_ip: str = ""  # these two: of IPv6, in a cluster with both families
     second_pod_cidr: str = ""
+    has_own_network: bool = False  # then the usual ports are free at its addresses
+
+    @property
+    def announced_port(self) -> int:
+        return KUBELET_PORT if self.has_own_network else self.port
+
+    @property
+    def port_annotation(self) -> dict[str, str]:
+        return {HOST_PORT_ANNOTATION: str(self.port)} if self.has_own_network else {}
 
     @property
     def node_ips(self) -> tuple[str, ...]:
@@ -99,6 +109,7 @@ def make(settings: Settings, machine: Machine, health: Health, now_s: float, old
             "annotations": {
                 "volumes.kubernetes.io/controller-managed-attach-detach": "true",
                 **settings.annotations,
+                **settings.port_annotation,
             },
         },
         "spec": spec,
@@ -140,7 +151,7 @@ def status(settings: Settings, machine: Machine, health: Health, now_s: float, o
             for each in machine.images[:MAX_IMAGES]
         ],
         "volumesInUse": list(machine.volumes_in_use),
-        "daemonEndpoints": {"kubeletEndpoint": {"Port": settings.port}},
+        "daemonEndpoints": {"kubeletEndpoint": {"Port": settings.announced_port}},
         "nodeInfo": {
             "machineID": machine.machine_id,
             "systemUUID": machine.system_uuid,

@@ -67,7 +67,7 @@ class NodeStatus:
             return
         was_ready, self.node = _is_ready(self.node), node
         rested = self._client.clock.monotonic() - self._written_at_s >= MIN_INTERVAL_S
-        if was_ready and not _is_ready(node) and rested:
+        if rested and ((was_ready and not _is_ready(node)) or self._lacks_port()):
             self._changed.set()
 
     async def register(self) -> None:
@@ -99,7 +99,7 @@ class NodeStatus:
                 raise
             self.node = await self._client.get(gvr.NODES, self._settings.name)
             await self._reconcile(wanted)
-        if not _is_written(self.node, wanted):
+        if self._lacks_port() or not _is_written(self.node, wanted):
             await self._write_status(force=True)
         self._written_at_s = self._client.clock.monotonic()
 
@@ -129,13 +129,20 @@ class NodeStatus:
             self._changed.clear()
             await self._persist("node status not written", self._write_status)
 
+    def _lacks_port(self) -> bool:
+        """Say whether the annotation by which the API server finds this agent is missing or outdated."""
+        annotations = self.node["metadata"].get("annotations") or {}
+        return not self._settings.port_annotation.items() <= annotations.items()
+
     async def _write_status(self, force: bool = False) -> None:
         old = self.node.get("status") or {}
         wanted = self._make(old)["status"]
         due = self._client.clock.monotonic() - self._written_at_s >= REPORT_INTERVAL_S
-        if not force and not due and not node_object.changed(old, wanted):
+        if not force and not due and not self._lacks_port() and not node_object.changed(old, wanted):
             return
         patch = {"status": {**wanted, **_with_removals(old, wanted)}}
+        if self._lacks_port():
+            patch["metadata"] = {"annotations": self._settings.port_annotation}
         try:
             self.node = await self._client.patch(
                 gvr.NODES, self._settings.name, patch, patch_type="strategic", subresource="status"

@@ -5,7 +5,7 @@ from __future__ import annotations
 from contextlib import suppress
 from dataclasses import replace
 
-from node.agent import container_files
+from node.agent import container_files, metrics
 from node.agent.parts import Parts
 from node.agent.pod_spec import Obj, find_container, uid
 from node.runtime.interface import (
@@ -27,6 +27,7 @@ class PodObserver:
         self._ended: dict[str, tuple[int, str, str]] = {}  # container id -> exit code, reason, last words
         self._sandboxes: tuple[SandboxStatus, ...] = ()
         self._containers: tuple[ContainerStatus, ...] = ()
+        self._looked_at_s: float | None = None
 
     def add(self, sandbox_id: str) -> None:
         self._sandbox_ids.append(sandbox_id)
@@ -48,17 +49,25 @@ class PodObserver:
     async def look(self, pod: Obj) -> tuple[tuple[SandboxStatus, ...], tuple[ContainerStatus, ...]]:
         sandboxes: list[SandboxStatus] = []
         containers: list[ContainerStatus] = []
+        began_s = self._parts.clock.monotonic()
         for sandbox_id in list(self._sandbox_ids):
             try:
                 sandboxes.append(await self._parts.runtime.pod_sandbox_status(sandbox_id))
                 containers += await self._parts.runtime.list_containers(sandbox_id)
             except NotFound:
                 self._sandbox_ids.remove(sandbox_id)
+        self._measure(began_s)
         sandboxes.sort(key=lambda each: (each.config.attempt, each.created_at_ns), reverse=True)
         self._sandboxes = tuple(sandboxes)
         self._containers = tuple(self._with_last_words(pod, each) for each in containers)
         await self._collect(pod)
         return self._sandboxes, self._containers
+
+    def _measure(self, began_s: float) -> None:
+        metrics.RELIST_S.observe((), self._parts.clock.monotonic() - began_s)
+        if self._looked_at_s is not None:
+            metrics.RELIST_INTERVAL_S.observe((), began_s - self._looked_at_s)
+        self._looked_at_s = began_s
 
     def _with_last_words(self, pod: Obj, status: ContainerStatus) -> ContainerStatus:
         if status.state is not ContainerState.EXITED:

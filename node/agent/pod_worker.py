@@ -13,7 +13,7 @@ from collections.abc import Coroutine, Iterable
 from contextlib import suppress
 from dataclasses import replace
 
-from node.agent import container_files, pod_state, pod_status, termination
+from node.agent import container_files, metrics, pod_state, pod_status, termination
 from node.agent.errors import AgentError, Rejected
 from node.agent.image_pulls import Wanted
 from node.agent.parts import Parts
@@ -143,6 +143,7 @@ class PodWorker:
         try:
             while not self.finished.is_set():
                 self._wake.clear()
+                began_s = self._parts.clock.monotonic()
                 try:
                     wake_at_s = await self._step()
                     failures = 0
@@ -150,6 +151,7 @@ class PodWorker:
                     failures += 1
                     log.warning("pod step failed", pod=full_name(self.pod), error=repr(error))
                     wake_at_s = self._parts.clock.wall() + retry_s(failures)
+                metrics.POD_WORKER_S.observe(("sync",), self._parts.clock.monotonic() - began_s)
                 if not self.finished.is_set():
                     await self._sleep(wake_at_s)
         finally:
@@ -165,7 +167,9 @@ class PodWorker:
             self._kill_at_s = view.now_s
         if not self.gone:
             old = self._parts.status.current(self.pod)
-            self._parts.status.set(self.pod, pod_status.make(view, old))
+            new = pod_status.make(view, old)
+            metrics.observe_status(old, new, view.now_s - self._started_at_s)
+            self._parts.status.set(self.pod, new)
         for action in plan.actions:
             await self._perform(action, view)
         if self._kill_at_s is not None:

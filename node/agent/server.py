@@ -1,6 +1,7 @@
 """The kubelet API: what the apiserver, and whoever else may (`access`), ask of a node. HTTPS.
 
-    /healthz  /metrics  /metrics/resource  /pods  /stats/summary
+    /healthz  /configz  /pods  /stats/summary
+    /metrics  /metrics/cadvisor  /metrics/probes  /metrics/resource  /metrics/slis
     /containerLogs/{namespace}/{pod}/{container}
     /exec  /attach  /portForward            see streaming/
 
@@ -22,7 +23,7 @@ from prometheus_client import CONTENT_TYPE_LATEST, REGISTRY, generate_latest
 
 from certs.client_certificates import shown_by_client
 from control_plane.client.clock import Clock
-from node.agent import log_reader, log_request, resource_metrics, stats
+from node.agent import log_reader, log_request, metrics, resource_metrics, stats
 from node.agent.access import Access
 from node.agent.errors import Forbidden, LogError, Unauthorized
 from node.agent.log_request import LogOptions
@@ -52,6 +53,7 @@ class KubeletServer:
         healthy: Check,
         access: Access,
         more_metrics: Callable[[], Iterable[str]] = tuple,
+        configuration: Callable[[], dict[str, Any]] = dict,
     ) -> None:
         self._node_name = node_name
         self._parts = parts
@@ -61,6 +63,8 @@ class KubeletServer:
         self._healthy = healthy
         self._access = access
         self._more_metrics = more_metrics
+        self._configuration = configuration
+        self._slis = health.Slis()
         self._rates = stats.Rates()
         self._runner: web.AppRunner | None = None
 
@@ -70,7 +74,10 @@ class KubeletServer:
         app.router.add_get("/healthz/{name}", self._healthz)
         app.router.add_get("/metrics", self._metrics)
         app.router.add_get("/metrics/resource", self._resource_metrics)
+        app.router.add_get("/metrics/slis", self._health_metrics)
+        app.router.add_get("/configz", self._configz)
         app.router.add_get("/pods", self._pods)
+        app.router.add_get("/pods/", self._pods)
         app.router.add_get("/stats/summary", self._summary)
         app.router.add_get("/containerLogs/{namespace}/{pod}/{container}", self._logs)
         StreamingServer(self._manager, self._parts.runtime, self._network).add_to(app)
@@ -98,9 +105,17 @@ class KubeletServer:
 
     async def _healthz(self, request: web.Request) -> web.Response:
         why = self._healthy(request.match_info.get("name", ""))
+        if "name" not in request.match_info:
+            self._slis.observe("healthz", "syncloop", why is None)
         return web.Response(
             text="ok" if why is None else f"[-]node failed: {why}\n", status=500 if why else 200
         )
+
+    async def _health_metrics(self, request: web.Request) -> web.Response:
+        return health.metrics(request, self._slis.registry)
+
+    async def _configz(self, request: web.Request) -> web.Response:
+        return _json(self._configuration())
 
     async def _metrics(self, request: web.Request) -> web.Response:
         if "name[]" in request.query:
@@ -121,7 +136,8 @@ class KubeletServer:
         )
         volumes = [each for pod in pods for each in await self._parts.volumes.usage(pod)]
         own += usage.metrics(volumes)
-        body = "".join((own, *self._more_metrics())).encode() + generate_latest(REGISTRY)
+        body = "".join((own, *self._more_metrics())).encode()
+        body += generate_latest(metrics.REGISTRY) + generate_latest(REGISTRY)
         return web.Response(body=body, headers={"Content-Type": CONTENT_TYPE_LATEST})
 
     async def _resource_metrics(self, request: web.Request) -> web.Response:

@@ -10,6 +10,7 @@ nftables.py         has the kernel lead them (nft_table.py: what its packet filt
 
 refusals.py         has the kernel refuse what NetworkPolicies forbid, before the userspace proxy would accept it
 health_check.py     says whether a service has endpoints on this node
+status.py           kube-proxy's ports 10256 and 10249: health, mode, and what metrics.py counts
 host_ports.py       node ports and load balancers on the host's loopback, which one agent of the cluster owns
 local_addresses.py  the addresses of services belong to the node
 """

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import time
 from collections.abc import Callable, Container, Iterable
 from pathlib import Path
 from typing import Any, Protocol
@@ -18,12 +19,13 @@ from control_plane.client.informer import Informer, InformerFactory
 from node.network.errors import FilterError
 from node.network.interface import Network
 from node.network.policy.gate import PolicyGate
-from node.proxy import nftables, pod_ports, rules
+from node.proxy import metrics, nftables, pod_ports, rules
 from node.proxy.host_ports import HostOwner
 from node.proxy.local_addresses import LocalAddresses
 from node.proxy.nftables import Nftables
 from node.proxy.refusals import Refusals
 from node.proxy.rules import Listener, Rule, Table, Where
+from node.proxy.status import Progress, StatusServer
 from node.proxy.userspace import Userspace
 from store.component import logs
 
@@ -106,15 +108,20 @@ class ServiceProxy:
         self._wake = asyncio.Event()
         self._owner = HostOwner(host_lock) if host_lock is not None else None
         self._tasks: list[asyncio.Task[None]] = []
+        self._progress = Progress(queued_at_s=time.time())
+        self._started_at_s = time.time()
+        self._triggers: dict[Key, float] = {}  # by EndpointSlice: when what the next sync brings has happened
+        self._status: StatusServer | None = None
 
     async def start(self) -> None:
         """Serve from now on; the informers may be started before or after."""
         await self._addresses.start()
         await self._choose()
+        await self._serve_status()
         self._services.add_handler(
             self._service_changed, lambda _, new: self._service_changed(new), self._service_changed
         )
-        self._slices.add_handler(self._slice_changed, self._slice_changed, self._slice_changed)
+        self._slices.add_handler(self._slice_changed, self._slice_updated, self._slice_changed)
         self._node.add_handler(self._node_changed, self._node_changed)
         self._pods.add_handler(self._pod_changed, lambda _, new: self._pod_changed(new), self._pod_deleted)
         loop = asyncio.get_running_loop()
@@ -127,6 +134,8 @@ class ServiceProxy:
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
+        if self._status is not None:
+            await self._status.close()
         await self._proxier.close()
         if self._stand_in is not None:
             await self._stand_in.close()
@@ -147,6 +156,13 @@ class ServiceProxy:
                     self._policies.judge_led()
                 return
         await nftables.clean_up(self._network)
+
+    async def _serve_status(self) -> None:
+        """Take kube-proxy's ports, unless they would be the host's."""
+        if self._network.host_netns_path is not None:
+            mode = USERSPACE if self._proxier is self._userspace else NFTABLES
+            self._status = StatusServer(mode, self._progress, lambda: self._node.get("", self._node_name))
+            await self._status.start(self._network)
 
     def listeners(self) -> dict[Listener, Rule]:
         """What is served now."""
@@ -177,6 +193,12 @@ class ServiceProxy:
             namespace, _, name = value.partition("/")
             self._mark((namespace, name))
 
+    def _slice_updated(self, old: dict[str, Any], new: dict[str, Any]) -> None:
+        at_s = metrics.triggered_at_s(new)
+        if at_s is not None and at_s >= int(self._started_at_s) and at_s != metrics.triggered_at_s(old):
+            self._triggers.setdefault((new["metadata"]["namespace"], new["metadata"]["name"]), at_s)
+        self._slice_changed(old, new)
+
     def _pod_changed(self, pod: dict[str, Any]) -> None:
         self._set_host_ports(pod, pod_ports.for_pod(pod, *self._where().node_ips))
 
@@ -195,6 +217,7 @@ class ServiceProxy:
 
     def _mark(self, key: Key) -> None:
         self._dirty.add(key)
+        self._progress.queued_at_s = self._progress.queued_at_s or time.time()
         self._wake.set()
 
     # the loop
@@ -218,6 +241,16 @@ class ServiceProxy:
                 log.exception("sync failed")
 
     async def sync(self) -> None:
+        began_s, triggers, self._triggers = time.time(), self._triggers, {}
+        await self._apply()
+        now_s = self._progress.synced_at_s = time.time()
+        self._progress.queued_at_s = began_s if self._dirty else None
+        metrics.SYNC_S.observe((), now_s - began_s)
+        metrics.SYNCED_AT.set((), now_s)
+        for at_s in triggers.values():
+            metrics.PROGRAMMING_S.observe((), max(now_s - at_s, 0.0))
+
+    async def _apply(self) -> None:
         dirty, self._dirty = self._dirty, set()
         where = self._where()
         for key in dirty:

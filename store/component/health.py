@@ -13,15 +13,39 @@ from collections.abc import Callable, Mapping
 from aiohttp import web
 from prometheus_client import CONTENT_TYPE_LATEST, REGISTRY, CollectorRegistry, generate_latest
 
+from store.component.series import Counts, Levels
+
 Check = Callable[[], str | None]
 
 
-def report(path: str, checks: Mapping[str, Check], verbose: bool) -> tuple[int, str]:
+class Slis:
+    """The results of health checks, as `/metrics/slis` has them."""
+
+    def __init__(self) -> None:
+        self.registry = CollectorRegistry(auto_describe=True)
+        self._last = Levels(
+            "kubernetes_healthcheck", "A check's last result.", ("name", "type"), self.registry
+        )
+        self._all = Counts(
+            "kubernetes_healthchecks", "All results.", ("name", "status", "type"), self.registry
+        )
+
+    def observe(self, endpoint: str, name: str, is_well: bool) -> None:
+        self._last.set((name, endpoint), int(is_well))
+        self._all.add((name, "success" if is_well else "error", endpoint))
+
+
+def report(
+    path: str, checks: Mapping[str, Check], verbose: bool, slis: Slis | None = None
+) -> tuple[int, str]:
     """Status and body for `path` ("/readyz", "/readyz/store")."""
     endpoint, _, only = path.strip("/").partition("/")
     if only and only not in checks:
         return 404, "404 page not found\n"
     results = {name: check() for name, check in checks.items() if not only or name == only}
+    if slis is not None:
+        for name, reason in results.items():
+            slis.observe(endpoint, name, reason is None)
     failed = any(reason is not None for reason in results.values())
     if not failed and not verbose:
         return 200, "ok"
@@ -53,6 +77,7 @@ class HealthServer:
         self._live = {"ping": lambda: None, **(live or {})}
         self._ready = {**self._live, **(ready or {})}
         self._registry = registry
+        self._slis = Slis()
         self._runner: web.ServerRunner | None = None
 
     async def start(self) -> None:
@@ -67,10 +92,12 @@ class HealthServer:
     async def _handle(self, request: web.BaseRequest) -> web.StreamResponse:
         if request.path == "/metrics":
             return metrics(request, self._registry)
+        if request.path == "/metrics/slis":
+            return metrics(request, self._slis.registry)
         checks = self._checks(request.path)
         if checks is None:
             return web.Response(status=404, text="404 page not found\n")
-        status, text = report(request.path, checks, "verbose" in request.query)
+        status, text = report(request.path, checks, "verbose" in request.query, self._slis)
         return web.Response(status=status, text=text)
 
     def _checks(self, path: str) -> Mapping[str, Check] | None:

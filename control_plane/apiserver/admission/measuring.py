@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from time import perf_counter
 
 from control_plane.apiserver.admission.interface import AdmissionRequest, Kind, Operation
-from control_plane.apiserver.series import Buckets, Histograms
+from store.component.series import Buckets, Histograms
 
 Run = Callable[[AdmissionRequest], Awaitable[None]]
 

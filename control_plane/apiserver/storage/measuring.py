@@ -7,10 +7,10 @@ from time import perf_counter
 from typing import TypeVar
 
 from control_plane.apiserver import metrics
-from control_plane.apiserver.series import Labels
 from control_plane.apiserver.storage import keys
 from control_plane.apiserver.tracing.context import CURRENT, child, outgoing
 from store.client.transport import EXTRA_HEADERS
+from store.component.series import Labels
 
 T = TypeVar("T")
 

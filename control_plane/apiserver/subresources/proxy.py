@@ -19,6 +19,7 @@ from control_plane.api import errors
 from control_plane.apiserver.core import Context
 from control_plane.apiserver.egress import ready_endpoints
 from control_plane.apiserver.handlers.get import read_raw
+from control_plane.apiserver.kubelet import announced_port
 from control_plane.apiserver.messages import Response
 from control_plane.apiserver.proxy import Backend, Target, hand_on
 from control_plane.apiserver.storage import codec
@@ -143,7 +144,7 @@ def _check_address(text: str) -> None:
 async def _to_node(ctx: Context, node: Object, scheme: str, port: str, path: str, prefix: str) -> Response:
     kubelet = ctx.core.kubelet
     url = urlsplit(kubelet.base_url(node))
-    if port and int(_port_number(port)) != url.port:
+    if port and _port_number(port) not in (url.port, announced_port(node)):
         target = Target(Backend(scheme or "http", url.hostname or "", int(port)), path, prefix)
         return await _pass(ctx, target)
     target = Target(Backend("https", url.hostname or "", url.port or 0), path, prefix)

@@ -11,7 +11,7 @@ import posixpath
 from collections.abc import Collection, Mapping
 from pathlib import Path
 
-from node.agent import env_file
+from node.agent import env_file, metrics
 from node.agent.errors import MountError, NotAttached, VolumeError
 from node.agent.pod_spec import Obj, containers_by_role, uid
 from node.agent.volumes import cleanup, csi, nested, subpath
@@ -113,7 +113,8 @@ class VolumeManager:
             plugin = BY_DIRECTORY.get(plugin_directory.name)
             for directory in sorted(plugin_directory.iterdir()):
                 if plugin is not None:
-                    await plugin.tear_down(directory, self._services)
+                    with metrics.storage_operation("volume_unmount", plugin.directory):
+                        await plugin.tear_down(directory, self._services)
 
     async def tear_down_orphans(self, known: Collection[str]) -> None:
         """What drivers have mounted for pods that are gone, while they or the agent were away."""
@@ -139,7 +140,8 @@ class VolumeManager:
             )
         directory = self.pod_directory(uid(pod)) / "volumes" / plugin.directory / name
         try:
-            return await plugin.set_up(Request(pod, volume, directory, self._services))
+            with metrics.storage_operation("volume_mount", plugin.directory):
+                return await plugin.set_up(Request(pod, volume, directory, self._services))
         except (MountError, NotAttached):
             raise
         except (VolumeError, OSError) as error:

@@ -101,7 +101,7 @@ async def test_a_token_that_nobody_knows_and_none_at_all(door: Door) -> None:
     assert await door.ask("/metrics", "bad") == 401
     assert await door.ask("/metrics") == 401
     assert await door.ask("/healthz") == 401
-    assert await door.ask("/healthz", "good") == 200
+    assert await door.ask("/healthz", "good") == 403
 
 
 async def test_answers_are_remembered_for_a_while(door: Door) -> None:

@@ -8,8 +8,8 @@ from time import perf_counter
 from control_plane.apiserver.admission.interface import AdmissionRequest
 from control_plane.apiserver.admission.webhooks.errors import CallFailed
 from control_plane.apiserver.admission.webhooks.review import Answer
-from control_plane.apiserver.series import Counts, Histograms
 from control_plane.apiserver.tracing.context import child
+from store.component.series import Counts, Histograms
 
 _PREFIX = "apiserver_admission_webhook_"
 _WEBHOOK = ("name", "type", "operation")

@@ -11,7 +11,12 @@ from collections.abc import Iterator, Sequence
 from typing import ClassVar
 
 from prometheus_client import REGISTRY, CollectorRegistry
-from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily
+from prometheus_client.core import (
+    CounterMetricFamily,
+    GaugeMetricFamily,
+    HistogramMetricFamily,
+    UnknownMetricFamily,
+)
 from prometheus_client.metrics_core import Metric
 from prometheus_client.registry import Collector
 
@@ -54,7 +59,7 @@ class _Series(Collector):
 class _Values(_Series):
     """One number for each combination of labels."""
 
-    family: ClassVar[type[CounterMetricFamily] | type[GaugeMetricFamily]]
+    family: ClassVar[type[CounterMetricFamily] | type[GaugeMetricFamily] | type[UnknownMetricFamily]]
 
     def __init__(
         self, name: str, text: str, labels: Labels, registry: CollectorRegistry | None = REGISTRY
@@ -76,6 +81,12 @@ class Counts(_Values):
     """A counter; the name is without `_total`."""
 
     family = CounterMetricFamily
+
+
+class BareCounts(_Values):
+    """A counter whose name Kubernetes spells without `_total`. It has no type, or the library would add that."""
+
+    family = UnknownMetricFamily
 
 
 class Levels(_Values):

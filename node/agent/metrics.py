@@ -1,0 +1,143 @@
+"""What the agent counts and times, under the kubelet's names. Levels are read when `/metrics` is asked for.
+
+A kubelet relists all pods of its runtime every second (PLEG). This agent lists one pod at a time, whenever
+something has happened to it and at least once a minute; the `kubelet_pleg_*` metrics time those listings.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager
+from functools import partial
+from typing import Any, cast
+
+from prometheus_client import CollectorRegistry
+
+from node.agent.pod_spec import Obj
+from node.runtime.interface import Runtime
+from store.component.series import Counts, Histograms
+
+SECONDS = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10)
+_LONG_S = (*SECONDS, 30, 60, 120, 300, 600)
+_CONTAINER_TYPES = {
+    "containerStatuses": "container",
+    "initContainerStatuses": "init_container",
+    "ephemeralContainerStatuses": "ephemeral_container",
+}
+_OPERATIONS = {
+    "run_pod_sandbox": "run_podsandbox",
+    "stop_pod_sandbox": "stop_podsandbox",
+    "remove_pod_sandbox": "remove_podsandbox",
+    "list_pod_sandboxes": "list_podsandbox",
+    "pod_sandbox_status": "podsandbox_status",
+    **{
+        name: name
+        for name in (
+            "create_container", "start_container", "stop_container", "update_container", "remove_container",
+            "list_containers", "container_status", "exec_sync", "image_status", "pull_image",
+        )
+    },
+}  # fmt: skip
+
+REGISTRY = CollectorRegistry()
+_counts = partial(Counts, registry=REGISTRY)
+_times = partial(Histograms, bounds=_LONG_S, registry=REGISTRY)
+
+_TYPE = ("operation_type",)
+OPERATIONS = _counts("kubelet_runtime_operations", "Calls of the container runtime.", _TYPE)
+OPERATION_ERRORS = _counts("kubelet_runtime_operations_errors", "Those that failed.", _TYPE)
+OPERATION_S = _times("kubelet_runtime_operations_duration_seconds", "Their time.", _TYPE)
+POD_START_S = _times("kubelet_pod_start_duration_seconds", "From first seeing a pod until it runs.", ())
+POD_WORKER_S = _times("kubelet_pod_worker_duration_seconds", "Time to sync one pod.", _TYPE)
+RELIST_S = _times("kubelet_pleg_relist_duration_seconds", "Time to list a pod's containers.", ())
+RELIST_INTERVAL_S = _times("kubelet_pleg_relist_interval_seconds", "Between two listings of a pod.", ())
+STARTED_PODS = _counts("kubelet_started_pods", "Pods that have begun to run.", ())
+STARTED = _counts("kubelet_started_containers", "Containers that were started.", ("container_type",))
+TERMINATED = _counts(
+    "kubelet_terminated_containers", "Containers that have ended.", ("container_type", "exit_code", "reason")
+)
+STORAGE_S = _times(
+    "storage_operation_duration_seconds",
+    "Time to set up or tear down a volume.",
+    ("migrated", "operation_name", "status", "volume_plugin"),
+)
+STORAGE_ERRORS = _counts(
+    "storage_operation_errors", "Those that failed.", ("operation_name", "volume_plugin")
+)
+
+
+def observe_status(old: Obj, new: Obj, age_s: float) -> None:
+    """Count what has happened between two statuses of a pod that the agent has known for `age_s`."""
+    if old.get("phase", "Pending") == "Pending" and new.get("phase") == "Running":
+        STARTED_PODS.add(())
+        POD_START_S.observe((), age_s)
+    for field, kind in _CONTAINER_TYPES.items():
+        before, now = old.get(field) or (), new.get(field) or ()
+        if before == now:
+            continue
+        if started := len(_started(now) - _started(before)):
+            STARTED.add((kind,), started)
+        known = _ended(before)
+        for key, end in _ended(now).items():
+            if key not in known:
+                TERMINATED.add((kind, str(end.get("exitCode", 0)), end.get("reason", "")))
+
+
+def _started(statuses: Any) -> set[str]:
+    return {each["containerID"] for each in statuses if each.get("containerID")}
+
+
+def _ended(statuses: Any) -> dict[tuple[str, str], Obj]:
+    """Return the ends by container and attempt. One that is restarted at once shows its end in `lastState` only."""
+    return {
+        (each["name"], end.get("containerID", "")): end
+        for each in statuses
+        for state in ("lastState", "state")
+        if (end := (each.get(state) or {}).get("terminated"))
+    }
+
+
+@contextmanager
+def storage_operation(name: str, plugin_directory: str) -> Iterator[None]:
+    plugin, began_s, has_failed = plugin_name(plugin_directory), time.monotonic(), True
+    try:
+        yield
+        has_failed = False
+    finally:
+        status = "fail-unknown" if has_failed else "success"
+        STORAGE_S.observe(("false", name, status, plugin), time.monotonic() - began_s)
+        STORAGE_ERRORS.add((name, plugin), int(has_failed))
+
+
+def plugin_name(directory: str) -> str:
+    return directory.replace("~", "/")
+
+
+def measured(runtime: Runtime) -> Runtime:
+    """Wrap a runtime, so that its calls are counted and timed."""
+    return cast(Runtime, _Measured(runtime))
+
+
+class _Measured:
+    def __init__(self, runtime: Runtime) -> None:
+        self._runtime = runtime
+
+    def __getattr__(self, name: str) -> Any:
+        found = getattr(self._runtime, name)
+        return partial(_call, found, (_OPERATIONS[name],)) if name in _OPERATIONS else found
+
+
+async def _call(
+    method: Callable[..., Awaitable[Any]], labels: tuple[str], /, *args: Any, **named: Any
+) -> Any:
+    began_s, errors = time.monotonic(), 0
+    try:
+        return await method(*args, **named)
+    except Exception:
+        errors = 1
+        raise
+    finally:
+        OPERATIONS.add(labels)
+        OPERATION_ERRORS.add(labels, errors)
+        OPERATION_S.observe(labels, time.monotonic() - began_s)
