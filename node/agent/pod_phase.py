@@ -16,7 +16,7 @@ from node.agent.view import View
 def make(view: View, main: Sequence[Obj], init: Sequence[Obj]) -> str:
     decided = outcome.decide(view)
     stopped = not view.running and not view.starting and not view.stopping
-    if decided is not None and (stopped or not view.containers):
+    if decided is not None and (stopped or not (view.containers or view.starting)):
         return decided.phase
     if stopped and (is_deleting(view.pod) or view.gone):
         return _phase_of_deleted(main)

@@ -5,7 +5,9 @@ The events and their wording are kubelet's (pkg/kubelet/kuberuntime, pkg/kubelet
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+import asyncio
+from collections.abc import Coroutine, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 
@@ -48,6 +50,8 @@ CONFIG_RETRY_S = 2.0
 MAX_CONFIG_RETRY_S = 20.0
 MAX_IMAGE_BACKOFF_S = 300.0
 HOOK_TIMEOUT_S = 3600.0  # a postStart hook may take its time; the pod's deletion ends it
+
+START_ANSWER_TIMEOUT_S = 30.0
 
 
 class Failed(Exception):
@@ -199,7 +203,7 @@ class Starter:
 
     async def _start(self, pod: Obj, spec: Obj, container_id: str) -> None:
         try:
-            await self.parts.runtime.start_container(container_id)
+            await _to_its_end(self.parts.runtime.start_container(container_id))
         except (StartError, RuntimeError_) as error:
             self._warn(pod, spec, "Failed", f"Error: {error}")
             raise Failed("RunContainerError", str(error)) from error
@@ -238,3 +242,19 @@ class Starter:
 
     def _warn(self, pod: Obj, spec: Obj, reason: str, message: str) -> None:
         self.parts.warn(pod, reason, message, spec["name"])
+
+
+async def _to_its_end(call: Coroutine[None, None, None]) -> None:
+    """Put a cancellation off until the runtime has answered. It would start the container all the same, after its
+    pod has been reported as ended."""
+    task = asyncio.create_task(call)
+    try:
+        await asyncio.shield(task)
+    except asyncio.CancelledError:
+        deadline_s = asyncio.get_running_loop().time() + START_ANSWER_TIMEOUT_S
+        while not task.done() and (left_s := deadline_s - asyncio.get_running_loop().time()) > 0:
+            with suppress(asyncio.CancelledError):
+                await asyncio.wait([task], timeout=left_s)
+        task.cancel()
+        await asyncio.gather(task, return_exceptions=True)
+        raise

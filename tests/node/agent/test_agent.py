@@ -42,6 +42,36 @@ async def test_a_pod_runs_and_is_deleted(node: Node) -> None:
     await client.close()
 
 
+async def test_a_pod_is_not_reported_as_ended_while_the_runtime_starts_it(
+    node: Node, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The runtime goes on with a start whose caller has given up."""
+    asked, may_start, start = asyncio.Event(), asyncio.Event(), node.runtime.start_container
+    phases, caller = [], []
+
+    async def slowly(container_id: str) -> None:
+        await may_start.wait()
+        phases.append(node.phase("web"))
+        await start(container_id)
+
+    async def start_container(container_id: str) -> None:
+        caller.extend(each for each in asyncio.all_tasks() if each.get_name() == "pod default/web")
+        asked.set()
+        await asyncio.shield(slowly(container_id))
+
+    monkeypatch.setattr(node.runtime, "start_container", start_container)
+    node.api.create(gvr.PODS, wanted())
+    await asked.wait()
+    client = node.api.client("user")
+    await client.delete(gvr.PODS, "web", "default")
+    await eventually(lambda: any(each.cancelling() for each in caller))
+    assert not all(each.done() for each in caller)
+    may_start.set()
+    await eventually(lambda: not node.pod("web") and phases)
+    assert phases == ["Pending"]
+    await client.close()
+
+
 async def test_a_pod_that_disappears_is_stopped(node: Node) -> None:
     node.api.create(gvr.PODS, wanted())
     await eventually(lambda: node.phase("web") == "Running")
