@@ -22,7 +22,12 @@ def form(indexes: Iterable[int]) -> str:
             runs[-1][1] = index
         else:
             runs.append([index, index])
-    return ",".join(str(first) if first == last else f"{first}-{last}" for first, last in runs)
+    return ",".join(_run(first, last) for first, last in runs)
+
+
+def _run(first: int, last: int) -> str:
+    """Write two neighbours as a list, as Kubernetes does."""
+    return str(first) if first == last else f"{first}{',' if last == first + 1 else '-'}{last}"
 
 
 def first_free(taken: set[int], completions: int, count: int) -> list[int]:

@@ -36,6 +36,10 @@ def test_indexes_are_read_within_the_range(text: str, expected: set[int]) -> Non
     assert indexes.parse(text, 10) == expected
 
 
+def test_a_range_has_at_least_three_indexes() -> None:
+    assert indexes.form({0, 1, 3, 4, 5, 7}) == "0,1,3-5,7"
+
+
 def test_a_pod_is_counted_once_over_three_rounds() -> None:
     ended = job_pod("a", "Succeeded")
     first = counting.count(job(), [ended])
