@@ -37,6 +37,7 @@ class Target:
 class Result:
     ok: bool
     output: str
+    is_warning: bool = False  # it counts as a success, and is reported
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,8 +92,11 @@ class Handlers:
             return Result(False, f'Get "{url}": {HTTP_TIMEOUT_MESSAGE}')
         except OSError as error:
             return Result(False, f'Get "{url}": {_dial_error(address, port, error)}')
-        if 200 <= answer.status < 400:
-            return Result(True, answer.body.decode(errors="replace"))
+        body = answer.body.decode(errors="replace")
+        if 300 <= answer.status < 400:
+            return Result(True, f"Probe terminated redirects, Response body: {body}", is_warning=True)
+        if 200 <= answer.status < 300:
+            return Result(True, body)
         return Result(False, f"HTTP probe failed with statuscode: {answer.status}")
 
     async def _tcp(self, action: Obj, target: Target, timeout_s: float) -> Result:

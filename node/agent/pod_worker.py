@@ -70,7 +70,7 @@ class PodWorker:
         self._parts = parts
         self._observer = PodObserver(parts, sandbox_ids)
         self.ended_with_node = ended_with_node
-        self._probes = PodProbes(parts.prober, parts.clock, self.wake, self._probe_failed)
+        self._probes = PodProbes(parts.prober, parts.clock, self.wake, self._probe_failed, self._probe_warned)
         self._probes.remember(pod.get("status") or {})
         self._ground = PodGround(parts, self._observer, self.reject)
         self._starts = StartQueue(parts, self._observer, self.wake)
@@ -319,6 +319,9 @@ class PodWorker:
 
     def _probe_failed(self, container: str, kind: Kind, output: str) -> None:
         self._warn("Unhealthy", f"{kind.label} probe failed: {output}", container)
+
+    def _probe_warned(self, container: str, kind: Kind, output: str) -> None:
+        self._warn("ProbeWarning", f"{kind.label} probe warning: {output}", container)
 
     def _warn(self, reason: str, message: str, container: str = "") -> None:
         self._parts.warn(self.pod, reason, message, container)

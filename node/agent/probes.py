@@ -34,11 +34,19 @@ OnFailure = Callable[[str, Kind, str], None]  # container name, which probe, wha
 class PodProbes:
     """`sync` after every look at the pod; `results` are the View's probes."""
 
-    def __init__(self, prober: Prober, clock: Clock, on_change: OnChange, on_failure: OnFailure) -> None:
+    def __init__(
+        self,
+        prober: Prober,
+        clock: Clock,
+        on_change: OnChange,
+        on_failure: OnFailure,
+        on_warning: OnFailure = lambda *_: None,
+    ) -> None:
         self._prober = prober
         self._clock = clock
         self._on_change = on_change
         self._on_failure = on_failure
+        self._on_warning = on_warning
         self._tasks: dict[tuple[str, Kind], asyncio.Task[None]] = {}
         self.results: dict[str, Probes] = {}
 
@@ -97,6 +105,8 @@ class PodProbes:
             result = await self._prober.run(probe, target, timing.timeout_s)
             if not result.ok:
                 self._on_failure(target.container["name"], kind, result.output)
+            elif result.is_warning:
+                self._on_warning(target.container["name"], kind, result.output)
             before, state = state, probe_state.count(timing, state, result.ok)
             if state.verdict is not before.verdict:
                 self._tell(status.id, kind, state.verdict)

@@ -52,6 +52,14 @@ async def test_http_by_status(status: int, ok: bool) -> None:
         assert result.output == f"HTTP probe failed with statuscode: {status}"
 
 
+async def test_a_redirect_to_another_host_is_a_success_with_a_warning() -> None:
+    async with serving(
+        b"HTTP/1.1 302 X\r\nContent-Length: 2\r\nLocation: http://127.0.0.2/\r\n\r\nhi"
+    ) as port:
+        result = await run({"httpGet": {"port": port}})
+    assert result == Result(True, "Probe terminated redirects, Response body: hi", is_warning=True)
+
+
 async def test_http_follows_redirects_of_its_own_host() -> None:
     async with serving(b"HTTP/1.1 500 No\r\nContent-Length: 0\r\n\r\n") as bad:
         answer = f"HTTP/1.1 302 X\r\nContent-Length: 0\r\nLocation: http://127.0.0.1:{bad}/\r\n\r\n".encode()
