@@ -6,6 +6,7 @@ from typing import Any
 
 from control_plane.api import meta
 from control_plane.api.errors import StatusError
+from control_plane.api.schema import Node
 from control_plane.api.strategy import strategy_for
 from control_plane.apiserver import conversion, patch_schema
 from control_plane.apiserver.core import Context
@@ -22,12 +23,13 @@ def is_apply(ctx: Context) -> bool:
     return ctx.request.method == "PATCH" and ctx.request.content_type() == APPLY_YAML
 
 
-def record_create(ctx: Context, new: Object, options: WriteOptions) -> None:
-    """Give a new object, of the version of the request, its managedFields, unless it is applied."""
+def record_create(ctx: Context, new: Object, options: WriteOptions, node: Node | None = None) -> None:
+    """Give a new object, of the version of the request, its managedFields, unless it is applied. `node` is its
+    schema, where a subresource takes another kind."""
     if is_apply(ctx):
         return
-    node = patch_schema.node_of(ctx.resource)
-    server_side.track_create(_owned_part(ctx, new), node, _manager(ctx, options), _now(ctx))
+    node, owned = node or patch_schema.node_of(ctx.resource), _owned_part(ctx, new)
+    server_side.track_create(owned, node, _manager(ctx, options), _now(ctx), subresource=ctx.info.subresource)
 
 
 async def record(ctx: Context, new: Object, old: Object, options: WriteOptions) -> None:

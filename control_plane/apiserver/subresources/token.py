@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from control_plane.api import defaults, errors, field_order, meta, schema
 from control_plane.apiserver.admission.interface import Operation
 from control_plane.apiserver.core import Context
-from control_plane.apiserver.handlers import body, respond, write
+from control_plane.apiserver.handlers import body, managers, respond, write
 from control_plane.apiserver.handlers.get import not_found
 from control_plane.apiserver.handlers.options import write_options
 from control_plane.apiserver.messages import Response
@@ -17,10 +18,18 @@ async def create(ctx: Context) -> Response:
     wanted = await body.read_object(ctx, TOKEN_REQUEST_GVK, options.field_validation)
     wanted["metadata"]["name"] = ctx.info.name
     wanted["metadata"]["namespace"] = ctx.namespace
+    defaults.apply(*TOKEN_REQUEST_GVK, wanted)
+    managers.record_create(ctx, wanted, options, schema.lookup(*TOKEN_REQUEST_GVK))
+    field_order.put_in_order(wanted)
     request = write.admission_request(ctx, Operation.CREATE, wanted, None, options.dry_run)
     await ctx.core.admission.mutate(request)
     await ctx.core.admission.validate(request)
     account, _ = await write.current_object(ctx)
     if account is None:
         raise not_found(ctx)
+    uid = meta.uid_of(account.object)
+    if (asked := meta.uid_of(wanted)) and asked != uid:
+        why = f"the UID in the token request ({asked}) does not match the UID of the service account ({uid})"
+        raise errors.conflict("authentication.k8s.io", "TokenRequest", ctx.info.name, why)
+    wanted["metadata"]["uid"] = uid
     return respond.plain_object(ctx, await ctx.core.tokens.create(account.object, wanted), 201)

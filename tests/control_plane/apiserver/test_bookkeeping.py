@@ -133,3 +133,10 @@ def test_answers_to_deletions(api: Harness, namespace: str) -> None:
         {"metadata": {"name": "j"}, "spec": {"template": {"spec": POD["spec"] | {"restartPolicy": "Never"}}}},
     )
     assert "child pods are preserved by default" in api.request("DELETE", f"{jobs}/j").warnings[0]
+
+
+def test_a_token_is_for_the_account_of_that_uid(api: Harness, namespace: str) -> None:
+    account = f"/api/v1/namespaces/{namespace}/serviceaccounts/default"
+    uid = api.get(account)["metadata"]["uid"]
+    assert api.create(f"{account}/token", {"spec": {}})["metadata"]["uid"] == uid
+    assert api.request("POST", f"{account}/token", {"metadata": {"uid": "another"}, "spec": {}}).status == 409

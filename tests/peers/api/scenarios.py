@@ -180,7 +180,13 @@ def service(stage: Stage) -> Steps:
     stage.create("Service", "web", spec={"clusterIP": "10.96.0.200", "selector": LABELS, "ports": ports})
     stage.until("EndpointSlice", bool)
     yield "empty"
-    stage.create("Pod", "web", **TEMPLATE)
+    stage.api("Node").create({"metadata": {"name": stage.namespace}})  # not ready, so no DaemonSet takes it
+    stage.create(
+        "Pod",
+        "web",
+        metadata={"labels": LABELS},
+        spec={"containers": CONTAINERS, "nodeName": stage.namespace},
+    )
     stage.run(1)
     stage.until("Endpoints", lambda found: found[0].get("subsets"))
     yield "served"

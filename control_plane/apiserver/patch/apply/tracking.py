@@ -51,7 +51,9 @@ def fields_of(obj: Object, node: Node | None) -> Tree:
     return trees.created(managed, node)
 
 
-def track_create(new: Object, node: Node | None, manager: str, now: str, reset: str = "") -> None:
+def track_create(
+    new: Object, node: Node | None, manager: str, now: str, reset: str = "", subresource: str = ""
+) -> None:
     """Set the managedFields of an object that is about to be created. `reset` is a field that the endpoint does
     not write (`status`)."""
     metadata = new["metadata"]
@@ -62,7 +64,7 @@ def track_create(new: Object, node: Node | None, manager: str, now: str, reset: 
         return  # a list that breaks its own rules is for validation to refuse
     entries = _disowned(sent, owned, {}) if _is_list_of_entries(sent) else []
     if owned:
-        entries.append(_entry((manager, UPDATE, new["apiVersion"], ""), owned, now))
+        entries.append(_entry((manager, UPDATE, new["apiVersion"], subresource), owned, now))
     if entries:
         metadata["managedFields"] = in_places(entries)
 
