@@ -102,7 +102,7 @@ class Agent:
         self._pods = self._informers.informer(gvr.PODS, field_selector=f"spec.nodeName={name}")
         self._services = self._informers.informer(gvr.SERVICES)
         self._nodes = self._informers.informer(gvr.NODES, field_selector=f"metadata.name={name}")
-        self._events = EventRecorder(client.named("balsa-node", "kubelet"), "kubelet", name)
+        self._events = EventRecorder(client.named("kubelet", "kubelet"), "kubelet", name)
         self._status = StatusManager(client, lambda pod: self._manager.object_of(pod))
         self._tokens = TokenCache(client, client.clock)
         self._objects = ObjectCache(client, self._object_changed)
