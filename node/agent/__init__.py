@@ -15,6 +15,6 @@ pod status        pod_status, pod_phase, pod_conditions, container_status, waiti
                   status_patch write it
 logs              container_files, cri_log, log_request, log_reader, ended_logs
 the kubelet API   server, access (authentication and authorization), configz; streaming/
-its figures       metrics, stats, resource_metrics
+its figures       metrics, pod_metrics, stats, resource_metrics, cadvisor with container_usage
 drivers           plugins/ (CSI, device plugins, DRA), dynamic_resources
 """

@@ -21,7 +21,7 @@ from node.agent.pod_ground import PodGround, retry_s
 from node.agent.pod_observer import PodObserver
 from node.agent.pod_spec import Obj, full_name, is_terminal, name, namespace, uid
 from node.agent.probe_state import Kind
-from node.agent.probes import PodProbes
+from node.agent.probes import PodProbes, Tally
 from node.agent.resize import Allocation
 from node.agent.resizer import Resizer
 from node.agent.start_queue import StartQueue
@@ -330,6 +330,10 @@ class PodWorker:
     def containers(self) -> list[ContainerStatus]:
         """As last seen."""
         return self._observer.containers
+
+    @property
+    def probe_tallies(self) -> dict[tuple[str, Kind], Tally]:
+        return self._probes.tallies
 
     @property
     def is_released(self) -> bool:

@@ -9,18 +9,20 @@ from __future__ import annotations
 
 import asyncio
 import random
+from collections import Counter
 from collections.abc import Callable, Mapping
-from dataclasses import replace
+from dataclasses import dataclass, field, replace
 from typing import Protocol
 
 from control_plane.client.clock import Clock
-from node.agent import probe_state
+from node.agent import metrics, probe_state
 from node.agent.handlers import Result, Target
 from node.agent.pod_spec import Obj, Role, containers_by_role
 from node.agent.probe_state import Count, Kind, Timing
 from node.agent.times import NS_PER_S
 from node.agent.view import Probes, View
 from node.runtime.interface import ContainerStatus
+from store.component.series import Buckets
 
 
 class Prober(Protocol):
@@ -29,6 +31,14 @@ class Prober(Protocol):
 
 OnChange = Callable[[], None]
 OnFailure = Callable[[str, Kind, str], None]  # container name, which probe, what it said
+
+
+@dataclass(frozen=True, slots=True)
+class Tally:
+    """All runs of one probe, over the restarts of its container."""
+
+    results: Counter[bool] = field(default_factory=Counter)
+    durations: Buckets = field(default_factory=lambda: Buckets(metrics.SECONDS))
 
 
 class PodProbes:
@@ -49,6 +59,7 @@ class PodProbes:
         self._on_warning = on_warning
         self._tasks: dict[tuple[str, Kind], asyncio.Task[None]] = {}
         self.results: dict[str, Probes] = {}
+        self.tallies: dict[tuple[str, Kind], Tally] = {}  # by the container's name
 
     def remember(self, status: Obj) -> None:
         """After a restart of the agent, containers stay as ready as the API says they are."""
@@ -100,9 +111,12 @@ class PodProbes:
             probe_state.first_at_s(timing, status.started_at_ns / NS_PER_S, now_s) - now_s
         )
         state = Count(verdict=_verdict(self.results.get(status.id, Probes()), kind))
+        tally = self.tallies.setdefault((target.container["name"], kind), Tally())
         while True:
             began_s = self._clock.monotonic()
             result = await self._prober.run(probe, target, timing.timeout_s)
+            tally.results[result.ok] += 1
+            tally.durations.observe(self._clock.monotonic() - began_s)
             if not result.ok:
                 self._on_failure(target.container["name"], kind, result.output)
             elif result.is_warning:

@@ -11,6 +11,7 @@ from within the cluster.
 
 from __future__ import annotations
 
+import asyncio
 import socket
 import ssl
 from collections.abc import Awaitable, Callable, Iterable
@@ -23,7 +24,7 @@ from prometheus_client import CONTENT_TYPE_LATEST, REGISTRY, generate_latest
 
 from certs.client_certificates import shown_by_client
 from control_plane.client.clock import Clock
-from node.agent import log_reader, log_request, metrics, resource_metrics, stats
+from node.agent import log_reader, log_request, metrics, pod_metrics, resource_metrics, stats
 from node.agent.access import Access
 from node.agent.errors import Forbidden, LogError, Unauthorized
 from node.agent.log_request import LogOptions
@@ -74,6 +75,8 @@ class KubeletServer:
         app.router.add_get("/healthz/{name}", self._healthz)
         app.router.add_get("/metrics", self._metrics)
         app.router.add_get("/metrics/resource", self._resource_metrics)
+        app.router.add_get("/metrics/cadvisor", self._cadvisor)
+        app.router.add_get("/metrics/probes", self._probes)
         app.router.add_get("/metrics/slis", self._health_metrics)
         app.router.add_get("/configz", self._configz)
         app.router.add_get("/pods", self._pods)
@@ -137,13 +140,20 @@ class KubeletServer:
         volumes = [each for pod in pods for each in await self._parts.volumes.usage(pod)]
         own += usage.metrics(volumes)
         body = "".join((own, *self._more_metrics())).encode()
-        body += generate_latest(metrics.REGISTRY) + generate_latest(REGISTRY)
-        return web.Response(body=body, headers={"Content-Type": CONTENT_TYPE_LATEST})
+        body += pod_metrics.volumes(self._manager.workers(), self._parts.volumes)
+        return _metrics(body + generate_latest(metrics.REGISTRY) + generate_latest(REGISTRY))
+
+    async def _cadvisor(self, request: web.Request) -> web.Response:
+        from node.agent import cadvisor  # few clusters are monitored
+
+        return _metrics(await asyncio.to_thread(cadvisor.text, self._containers(), self._parts.log_root))
+
+    async def _probes(self, request: web.Request) -> web.Response:
+        return _metrics(pod_metrics.probes(self._manager.workers()))
 
     async def _resource_metrics(self, request: web.Request) -> web.Response:
         """What metrics-server reads."""
-        text = resource_metrics.text(await self._measured())
-        return web.Response(body=text.encode(), headers={"Content-Type": CONTENT_TYPE_LATEST})
+        return _metrics(resource_metrics.text(await self._measured()).encode())
 
     async def _summary(self, request: web.Request) -> web.Response:
         found = await self._measured()
@@ -154,12 +164,15 @@ class KubeletServer:
         return _json(found)
 
     async def _measured(self) -> dict[str, Any]:
+        return stats.summary(self._node_name, self._containers(), self._rates, self._clock.wall())
+
+    def _containers(self) -> list[tuple[dict[str, Any], list[ContainerStatus]]]:
         pods = []
         for pod in self._manager.pods():
             worker = self._manager.worker(pod["metadata"]["namespace"], pod["metadata"]["name"])
             if worker is not None:
                 pods.append((pod, worker.containers))
-        return stats.summary(self._node_name, pods, self._rates, self._clock.wall())
+        return pods
 
     async def _pods(self, request: web.Request) -> web.Response:
         items = [{**pod, "status": self._parts.status.current(pod)} for pod in self._manager.pods()]
@@ -228,6 +241,10 @@ def _guard(access: Access) -> Any:
         return await handler(request)
 
     return guard
+
+
+def _metrics(body: bytes) -> web.Response:
+    return web.Response(body=body, headers={"Content-Type": CONTENT_TYPE_LATEST})
 
 
 def _json(body: Any) -> web.Response:

@@ -54,20 +54,25 @@ def _read(pid: str) -> Process | None:
 
 
 def usage_of(root: int, processes: Mapping[int, Process]) -> Usage:
-    """Of `root` and everything below it."""
+    """Sum the usage of `root` and everything below it."""
+    found = [processes[pid] for pid in family_of(root, children_of(processes))] if root in processes else []
+    return Usage(sum(each.cpu_ns for each in found), sum(each.memory_bytes for each in found), len(found))
+
+
+def children_of(processes: Mapping[int, Process]) -> dict[int, list[int]]:
     children: dict[int, list[int]] = {}
     for pid, process in processes.items():
         children.setdefault(process.parent, []).append(pid)
-    cpu_ns = memory_bytes = count = 0
-    pending = [root]
+    return children
+
+
+def family_of(root: int, children: Mapping[int, list[int]]) -> list[int]:
+    """List `root` and everything below it."""
+    found, pending = [], [root]
     while pending:
-        pid = pending.pop()
-        if (found := processes.get(pid)) is not None:
-            cpu_ns += found.cpu_ns
-            memory_bytes += found.memory_bytes
-            count += 1
-            pending += children.get(pid, [])
-    return Usage(cpu_ns, memory_bytes, count)
+        found.append(pending.pop())
+        pending += children.get(found[-1], [])
+    return found
 
 
 class Rates:
@@ -96,7 +101,7 @@ def summary(
     processes = read_processes()
     time = rfc3339(now_s)
     shown = [_pod(pod, containers, processes, rates, now_s) for pod, containers in pods]
-    whole = _node_usage()
+    whole = node_usage()
     rates.keep(
         {"node"} | {f"{each['podRef']['uid']}/{c['name']}" for each in shown for c in each["containers"]}
     )
@@ -152,7 +157,7 @@ def _memory(time: str, used: int) -> Obj:
     return {"time": time, "usageBytes": used, "workingSetBytes": used, "rssBytes": used}
 
 
-def _node_usage() -> Usage:
+def node_usage() -> Usage:
     first = Path("/proc/stat").read_text().splitlines()[0].split()[1:]
     user, nice, system, _idle, _iowait, irq, softirq = (int(each) for each in first[:7])
     cpu_ns = (user + nice + system + irq + softirq) * NS // TICKS_PER_S

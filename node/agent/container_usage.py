@@ -1,0 +1,200 @@
+"""What a running container has used, read from the kernel when somebody asks. The same for every runtime.
+
+CPU time and memory come from the container's cgroup, of either version. Without one they are sums over its
+processes, as is disk I/O where no cgroup counts it. A figure that the kernel does not give is absent.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Iterable, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+
+PROC, CGROUPS = Path("/proc"), Path("/sys/fs/cgroup")
+TICKS_PER_S = os.sysconf("SC_CLK_TCK")
+US, NS = 1e6, 1e9
+UNIFIED = ""  # the controller that /proc/PID/cgroup names for version 2
+
+Figures = dict[str, float]  # by cAdvisor's name, without `container_`
+Keys = Mapping[
+    str, tuple[str, float]
+]  # a file's key -> the figure, and the file's units in one of the figure's
+
+_THROTTLING: Keys = {
+    "nr_periods": ("cpu_cfs_periods_total", 1),
+    "nr_throttled": ("cpu_cfs_throttled_periods_total", 1),
+    "throttled_usec": ("cpu_cfs_throttled_seconds_total", US),
+    "throttled_time": ("cpu_cfs_throttled_seconds_total", NS),
+}
+_CPU_V2: Keys = {
+    "usage_usec": ("cpu_usage_seconds_total", US),
+    "user_usec": ("cpu_user_seconds_total", US),
+    "system_usec": ("cpu_system_seconds_total", US),
+}
+_CPU_V1: Keys = {
+    "user": ("cpu_user_seconds_total", TICKS_PER_S),
+    "system": ("cpu_system_seconds_total", TICKS_PER_S),
+}
+_MEMORY_V2: Keys = {
+    "anon": ("memory_rss", 1),
+    "file": ("memory_cache", 1),
+    "file_mapped": ("memory_mapped_file", 1),
+}
+_MEMORY_V1: Keys = {
+    "total_rss": ("memory_rss", 1),
+    "total_cache": ("memory_cache", 1),
+    "total_mapped_file": ("memory_mapped_file", 1),
+    "total_swap": ("memory_swap", 1),
+}
+_OOM: Keys = {"oom_kill": ("oom_events_total", 1)}
+_STATUS: Keys = {
+    "VmRSS": ("memory_working_set_bytes", 1 / 1024),
+    "RssAnon": ("memory_rss", 1 / 1024),
+    "VmSwap": ("memory_swap", 1 / 1024),
+    "Threads": ("threads", 1),
+}
+_PROCESS_IO: Keys = {"read_bytes": ("fs_reads_bytes_total", 1), "write_bytes": ("fs_writes_bytes_total", 1)}
+_IO_V2: Keys = {
+    "rbytes": ("fs_reads_bytes_total", 1),
+    "wbytes": ("fs_writes_bytes_total", 1),
+    "rios": ("fs_reads_total", 1),
+    "wios": ("fs_writes_total", 1),
+}
+_IO_V1 = {"blkio.throttle.io_service_bytes": "_bytes_total", "blkio.throttle.io_serviced": "_total"}
+_NETWORK_COLUMNS = {
+    offset + column: f"network_{direction}_{what}_total"
+    for direction, offset in (("receive", 0), ("transmit", 8))
+    for column, what in enumerate(("bytes", "packets", "errors", "packets_dropped"))
+}
+
+
+@dataclass(frozen=True, slots=True)
+class ContainerUsage:
+    cgroup: str = ""
+    figures: Figures = field(default_factory=dict)
+    disks: dict[str, Figures] = field(default_factory=dict)  # by MAJOR:MINOR; "": the kernel does not say
+
+
+@dataclass(frozen=True, slots=True)
+class Kernel:
+    proc: Path = PROC
+    cgroups: Path = CGROUPS
+
+    def container(self, container_id: str, pids: list[int], cpu_s: float) -> ContainerUsage:
+        """`pids` are its processes, the first one first, and `cpu_s` is what these have used."""
+        paths = own_cgroups(_text(self.proc / str(pids[0]) / "cgroup"), container_id)
+        groups = {controller: self.cgroups / controller / path[1:] for controller, path in paths.items()}
+        figures = {"cpu_usage_seconds_total": cpu_s, "processes": len(pids)}
+        figures |= self._sum(pids, "status", _STATUS)
+        figures |= _unified(groups[UNIFIED]) if UNIFIED in groups else {}
+        figures |= _hierarchies(groups)
+        disks = _disks(groups) or {"": self._sum(pids, "io", _PROCESS_IO)}
+        return ContainerUsage(paths.get("memory") or paths.get(UNIFIED, ""), figures, disks)
+
+    def network(self, pid: int) -> dict[str, Figures]:
+        """Return the traffic of a process's interfaces; none where it shares ours, which are the machine's."""
+        with suppress(OSError):
+            if (self.proc / str(pid) / "ns/net").readlink() == (self.proc / "self/ns/net").readlink():
+                return {}
+        rows = (line.partition(":") for line in _text(self.proc / str(pid) / "net/dev").splitlines())
+        return {
+            name.strip(): {figure: int(rest.split()[column]) for column, figure in _NETWORK_COLUMNS.items()}
+            for name, colon, rest in rows
+            if colon and name.strip() != "lo"
+        }
+
+    def _sum(self, pids: Iterable[int], file: str, keys: Keys) -> Figures:
+        total: Figures = {}
+        for pid in pids:
+            for name, value in _named(_pairs(self.proc / str(pid) / file), keys).items():
+                total[name] = total.get(name, 0) + value
+        return total
+
+
+def own_cgroups(listing: str, container_id: str) -> dict[str, str]:
+    """Pick from /proc/PID/cgroup, by controller, the groups that are this container's alone. The process may have
+    moved to one below."""
+    found = {}
+    for line in listing.splitlines():
+        _, controllers, path = line.split(":", 2)
+        above, name, below = path.partition(container_id)
+        if name:
+            found |= dict.fromkeys(controllers.split(","), above + name + below.partition("/")[0])
+    return found
+
+
+def _unified(group: Path) -> Figures:
+    stat = _pairs(group / "cpu.stat")
+    has_quota = _text(group / "cpu.max")[:1].isdigit()
+    return {
+        **_named(stat, _CPU_V2),
+        **(_named(stat, _THROTTLING) if has_quota else {}),
+        **_memory(group, "memory.current", "inactive_file", _MEMORY_V2),
+        **_single(group / "memory.swap.current", "memory_swap"),
+        **_single(group / "memory.peak", "memory_max_usage_bytes"),
+        **_named(_pairs(group / "memory.events"), _OOM),
+    }
+
+
+def _hierarchies(groups: Mapping[str, Path]) -> Figures:
+    found: Figures = {}
+    if group := groups.get("cpuacct"):
+        found |= _single(group / "cpuacct.usage", "cpu_usage_seconds_total", NS)
+        found |= _named(_pairs(group / "cpuacct.stat"), _CPU_V1)
+    if (group := groups.get("cpu")) and _text(group / "cpu.cfs_quota_us")[:1].isdigit():
+        found |= _named(_pairs(group / "cpu.stat"), _THROTTLING)
+    if group := groups.get("memory"):
+        found |= _memory(group, "memory.usage_in_bytes", "total_inactive_file", _MEMORY_V1)
+        found |= _single(group / "memory.max_usage_in_bytes", "memory_max_usage_bytes")
+        found |= _named(_pairs(group / "memory.oom_control"), _OOM)
+    return found
+
+
+def _memory(group: Path, usage_file: str, inactive: str, keys: Keys) -> Figures:
+    """The working set is all but the file pages that have not been used lately."""
+    stat, found = _pairs(group / "memory.stat"), _single(group / usage_file, "memory_usage_bytes")
+    if found:
+        found["memory_working_set_bytes"] = max(found["memory_usage_bytes"] - stat.get(inactive, 0), 0)
+    return found | _named(stat, keys)
+
+
+def _disks(groups: Mapping[str, Path]) -> dict[str, Figures]:
+    found: dict[str, Figures] = {}
+    if group := groups.get(UNIFIED):
+        for device, *counts in _rows(group / "io.stat", lambda words: len(words) > 1):
+            pairs = (each.partition("=") for each in counts)
+            found[device] = _named({key: int(value) for key, _, value in pairs if value.isdigit()}, _IO_V2)
+    if group := groups.get("blkio"):
+        for file, ending in _IO_V1.items():
+            for device, operation, count in _rows(group / file, lambda words: len(words) == 3):
+                if operation in ("Read", "Write"):
+                    found.setdefault(device, {})[f"fs_{operation.lower()}s{ending}"] = int(count)
+    return found
+
+
+def _named(values: Mapping[str, int], keys: Keys) -> Figures:
+    return {name: values[key] / units for key, (name, units) in keys.items() if key in values}
+
+
+def _single(file: Path, name: str, units: float = 1) -> Figures:
+    text = _text(file).strip()
+    return {name: int(text) / units} if text.isdecimal() else {}
+
+
+def _pairs(file: Path) -> dict[str, int]:
+    rows = _rows(file, lambda words: len(words) > 1 and words[1].isdecimal())
+    return {words[0].rstrip(":"): int(words[1]) for words in rows}
+
+
+def _rows(file: Path, is_wanted: Callable[[list[str]], bool]) -> list[list[str]]:
+    return [words for line in _text(file).splitlines() if is_wanted(words := line.split())]
+
+
+def _text(file: Path) -> str:
+    """Read a file that this kernel may lack, of a process that may have ended."""
+    try:
+        return file.read_text(errors="replace")
+    except OSError:
+        return ""

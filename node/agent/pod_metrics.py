@@ -1,0 +1,47 @@
+"""Metrics that are read from the pods' workers when they are asked for, and so end with their pods."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable
+
+from prometheus_client import CollectorRegistry, generate_latest
+
+from node.agent import metrics
+from node.agent.parts import Volumes
+from node.agent.pod_spec import name, namespace
+from node.agent.pod_worker import PodWorker
+from node.agent.volumes.registry import PLUGINS
+from store.component.series import Counts, Histograms, Levels
+
+_PROBE = ("container", "namespace", "pod", "probe_type")
+DESIRED, ACTUAL = "desired_state_of_world", "actual_state_of_world"
+
+
+def probes(workers: Iterable[PodWorker]) -> bytes:
+    """Render /metrics/probes."""
+    registry = CollectorRegistry()
+    results = Counts("prober_probe", "Probes by their result.", (*_PROBE, "pod_uid", "result"), registry)
+    times = Histograms("prober_probe_duration_seconds", "Their time.", _PROBE, metrics.SECONDS, registry)
+    for worker in workers:
+        for (container, kind), tally in worker.probe_tallies.items():
+            labels = (container, namespace(worker.pod), name(worker.pod), kind.label)
+            times.values[labels] = tally.durations
+            for is_well, count in tally.results.items():
+                results.add((*labels, worker.uid, "successful" if is_well else "failed"), count)
+    return generate_latest(registry)
+
+
+def volumes(workers: Iterable[PodWorker], of_node: Volumes) -> bytes:
+    """Render how many volumes the pods want, and how many of them are set up."""
+    counts: Counter[tuple[str, ...]] = Counter()
+    for worker in (each for each in workers if not each.is_released):
+        for volume in worker.pod["spec"].get("volumes") or ():
+            for plugin in (PLUGINS[field] for field in volume if field in PLUGINS):
+                plugin_name = metrics.plugin_name(plugin.directory)
+                counts[plugin_name, DESIRED] += 1
+                counts[plugin_name, ACTUAL] += of_node.path(worker.uid, volume["name"]) is not None
+    registry = CollectorRegistry()
+    levels = Levels("volume_manager_total_volumes", "Volumes of pods.", ("plugin_name", "state"), registry)
+    levels.values.update(counts)
+    return generate_latest(registry)
