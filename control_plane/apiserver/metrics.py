@@ -11,7 +11,7 @@ from prometheus_client.registry import Collector
 
 from control_plane.apiserver.messages import Request
 from control_plane.apiserver.routes import RequestInfo
-from store.component.series import Buckets, Counts, Histograms, Labels, Levels
+from store.component.series import BareCounts, Buckets, Counts, Histograms, Labels, Levels
 
 _SECONDS = (
     0.005,
@@ -85,9 +85,9 @@ STORE_DURATIONS = Histograms(
     ("operation", "group", "resource"),
     _SECONDS,
 )
-AUTHENTICATIONS = Counts("authentication_attempts", "Authenticated requests.", ("result",))
+AUTHENTICATIONS = BareCounts("authentication_attempts", "Authenticated requests.", ("result",))
 AUTHENTICATION_S = Histograms("authentication_duration_seconds", "Their time.", ("result",), _AUTH_S)
-USERS = Counts("authenticated_user_requests", "Requests by user.", ("username",))
+USERS = BareCounts("authenticated_user_requests", "Requests by user.", ("username",))
 AUTHORIZATIONS = Counts("authorization_attempts", "Authorized requests.", ("result",))
 AUTHORIZATION_S = Histograms("authorization_duration_seconds", "Their time.", ("result",), _AUTH_S)
 

@@ -23,6 +23,7 @@ from typing import Generic, TypeVar
 from control_plane.client import causes
 from control_plane.client.clock import Clock, SystemClock, Timer
 from control_plane.client.errors import ShutDown
+from control_plane.client.queue_metrics import QueueMeter
 
 BASE_DELAY_S = 0.005  # client-go's DefaultControllerRateLimiter
 MAX_DELAY_S = 1000.0
@@ -36,8 +37,11 @@ class WorkQueue(Generic[K]):
         clock: Clock | None = None,
         base_delay_s: float = BASE_DELAY_S,
         max_delay_s: float = MAX_DELAY_S,
+        name: str = "",
     ) -> None:
+        """A queue with a name is among the process's metrics."""
         self._clock = clock or SystemClock()
+        self._meter = QueueMeter(name, self._clock.monotonic) if name else None
         self._base_delay_s = base_delay_s
         self._max_delay_s = max_delay_s
         self._order: deque[K] = deque()
@@ -65,6 +69,8 @@ class WorkQueue(Generic[K]):
         if self._shut_down or key in self._dirty:
             return
         self._dirty.add(key)
+        if self._meter is not None:
+            self._meter.added(key)
         if causes.waking:
             self._causes[key] = causes.waking
         if key not in self._processing:
@@ -74,6 +80,8 @@ class WorkQueue(Generic[K]):
         """Add it then; of several delays of one key the shortest counts."""
         if self._shut_down:
             return
+        if self._meter is not None:
+            self._meter.retried()
         if delay_s <= 0:
             self.add(key)
             return
@@ -105,11 +113,15 @@ class WorkQueue(Generic[K]):
         self._dirty.discard(key)
         causes.CAUSE.set(self._causes.pop(key, ""))
         self._processing.add(key)
+        if self._meter is not None:
+            self._meter.taken(key)
         self._idle.clear()
         return key
 
     def done(self, key: K) -> None:
         self._processing.discard(key)
+        if self._meter is not None:
+            self._meter.done(key)
         if key in self._dirty:
             self._enqueue(key)
         elif not self._processing and not self._order:

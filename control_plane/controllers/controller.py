@@ -34,7 +34,9 @@ class Controller(ABC):
         client = context.client_for(self.account)
         self.client = client.named(f"{client.user_agent}/{self.name}")  # manages fields as the program
         self.record = context.recorder(self.client, self.source or f"{self.name}-controller")
-        self.queue: WorkQueue[str] = WorkQueue(context.client.clock, max_delay_s=RETRY_LIMIT_S)
+        self.queue: WorkQueue[str] = WorkQueue(
+            context.client.clock, max_delay_s=RETRY_LIMIT_S, name=self.name
+        )
         self.informers: list[Informer] = []
 
     @abstractmethod

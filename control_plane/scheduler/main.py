@@ -13,6 +13,8 @@ import socket
 from collections.abc import Callable, Mapping
 from functools import cache
 
+from prometheus_client import REGISTRY
+
 from certs import tls
 from certs.errors import CertsError
 from certs.kubeconfig import KubeConfig
@@ -162,4 +164,5 @@ def _health(args: argparse.Namespace, scheduler: Scheduler, metrics: Metrics) ->
             f"cannot listen on {args.bind_address}:{args.secure_port}: {error.strerror}"
         ) from error
     checks = {"informer-sync": lambda: "informers are not synced" if scheduler.is_syncing else None}
+    metrics.registry.register(REGISTRY)  # the process's own, and those of its client
     return health.HealthServer(sock, context, ready=checks, registry=metrics.registry)

@@ -25,6 +25,7 @@ from control_plane.apiserver.storage.objects import Changed
 from control_plane.apiserver.system_storage import MANAGER
 from control_plane.apiserver.turns import Turns
 from control_plane.apiserver.watch_cache.cache import ResourceCache
+from control_plane.client.queue_metrics import QueueMeter
 from store.client.errors import StoreError
 from store.component import logs
 
@@ -50,6 +51,7 @@ class Controller:
             str, Object
         ] = {}  # to be looked at, or without all of their names; without schemas
         self._taken = naming.Taken()
+        self._meter = QueueMeter("crd_naming_condition_controller", core.monotonic)
 
     @property
     def _cache(self) -> ResourceCache:
@@ -73,16 +75,21 @@ class Controller:
         await self._notice()
         settled = True
         for definition in sorted(self._waiting.values(), key=_age):
-            name, status = meta.name_of(definition), naming.status_of(definition, self._taken, self._now())
-            self._taken.add(definition, status)
-            if status != (definition.get("status") or {}):
-                settled = await self._write_status(definition, status) and settled
-                continue
-            if cleanup.is_due(definition):
-                self._clean(name)
-            if meta.condition_is_true(definition, NAMES_ACCEPTED):
-                self._waiting.pop(name, None)
+            self._meter.taken(meta.name_of(definition))
+            settled = await self._settle_one(definition) and settled
+            self._meter.done(meta.name_of(definition))
         return settled
+
+    async def _settle_one(self, definition: Object) -> bool:
+        name, status = meta.name_of(definition), naming.status_of(definition, self._taken, self._now())
+        self._taken.add(definition, status)
+        if status != (definition.get("status") or {}):
+            return await self._write_status(definition, status)
+        if cleanup.is_due(definition):
+            self._clean(name)
+        if meta.condition_is_true(definition, NAMES_ACCEPTED):
+            self._waiting.pop(name, None)
+        return True
 
     async def _notice(self) -> None:
         """Which definitions are new, changed or gone."""
@@ -95,6 +102,7 @@ class Controller:
             if self._seen.get(name) != entry.revision and (definition := self._current(name)) is not None:
                 self._seen[name] = int(meta.resource_version_of(definition))
                 self._waiting[name] = _without_schemas(definition)
+                self._meter.added(name)
                 self._taken.forget(name)
                 self._taken.add(definition, definition.get("status") or {})
                 await turns.spend(len(entry.raw))

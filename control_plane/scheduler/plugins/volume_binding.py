@@ -30,6 +30,7 @@ from control_plane.scheduler.framework.interface import (
 from control_plane.scheduler.framework.node_info import NodeInfo
 from control_plane.scheduler.framework.pod_info import PodInfo
 from control_plane.scheduler.framework.status import SKIP, Status, error, unresolvable
+from control_plane.scheduler.metrics import VOLUME_S
 from control_plane.scheduler.volumes import binding
 from control_plane.scheduler.volumes.binding import Claims, Plan
 
@@ -89,6 +90,12 @@ class VolumeBinding(PreFilterPlugin, FilterPlugin, ReservePlugin, PreBindPlugin)
         plan = self._plan(state, node_name)
         if not plan.static and not plan.provision:
             return None
+        began_s = self.handle.clock.monotonic()
+        status = await self._bind(plan, node_name)
+        VOLUME_S.observe(("bind",), self.handle.clock.monotonic() - began_s)
+        return status
+
+    async def _bind(self, plan: Plan, node_name: str) -> Status | None:
         try:
             for claim, volume in plan.static:
                 await self._claim_volume(claim, volume)

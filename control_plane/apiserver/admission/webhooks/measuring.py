@@ -9,7 +9,7 @@ from control_plane.apiserver.admission.interface import AdmissionRequest
 from control_plane.apiserver.admission.webhooks.errors import CallFailed
 from control_plane.apiserver.admission.webhooks.review import Answer
 from control_plane.apiserver.tracing.context import child
-from store.component.series import Counts, Histograms
+from store.component.series import BareCounts, Counts, Histograms
 
 _PREFIX = "apiserver_admission_webhook_"
 _WEBHOOK = ("name", "type", "operation")
@@ -19,11 +19,11 @@ DURATIONS = Histograms(
     _PREFIX + "admission_duration_seconds", "Time of a call.", (*_WEBHOOK, "rejected"), _BOUNDS_S
 )
 REQUESTS = Counts(_PREFIX + "request", "Calls, by what came back.", (*_WEBHOOK, "code", "rejected"))
-REJECTIONS = Counts(
+REJECTIONS = BareCounts(
     _PREFIX + "rejection_count", "Refusals and failures.", (*_WEBHOOK, "error_type", "rejection_code")
 )
 
-FAIL_OPEN = Counts(
+FAIL_OPEN = BareCounts(
     _PREFIX + "fail_open_count", "Requests let through as a webhook could not be asked.", ("name", "type")
 )
 
