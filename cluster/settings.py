@@ -21,6 +21,7 @@ from cluster.cluster_spec import Bounds, ClusterSpec, IpFamily, NetworkMode
 from cluster.components import COMPONENTS
 from cluster.components.component import Count
 from cluster.home import HOME_VARIABLE
+from control_plane.cloud.local.instances import ZONES
 from node.images.interface import PullMode
 from node.network.egress.policy import Egress
 
@@ -190,6 +191,13 @@ SETTINGS: list[Setting] = [
         default="nftables, where the kernel has it",
         help="how the service proxy forwards connections: by DNAT in the kernel, which keeps the client's "
         "address, or through each node's agent",
+    ),
+    ComponentFlag(
+        name="zones",
+        components=("cloud-controller-manager",),
+        metavar="ZONE,...",
+        default=",".join(ZONES),
+        help="zones of the nodes, which get them in turn",
     ),
 ]
 

@@ -57,7 +57,7 @@ def parser() -> Parser:
         type=_zones,
         default=",".join(ZONES),
         metavar="NAME,...",
-        help="zones of new nodes, which get them in turn",
+        help="zones of the nodes, which get them in turn",
     )
     add(
         "--disk-directory",

@@ -19,6 +19,7 @@ from control_plane.controllers.context import NORMAL, Context
 from control_plane.controllers.controller import Controller, named
 
 RETRY_S = 5.0
+GIVEN_ZONE = "balsa.dev/given-zone"  # the zone that the cloud has named last
 _RESERVED = re.compile(r"(^|\.)(kubernetes|k8s)\.io/")  # labels that a cloud does not invent
 
 
@@ -43,6 +44,18 @@ def initialized(node: Object, instance: Instance) -> Object:
     if labels == before and wanted == spec:
         return node
     return {**node, "metadata": {**node["metadata"], "labels": labels}, "spec": wanted}
+
+
+def moved(node: Object, instance: Instance) -> Object:
+    """Follow a machine into another zone. A label that somebody else has set stays."""
+    given = meta.annotations(node).get(GIVEN_ZONE, instance.default_zone)
+    if not instance.default_zone or instance.zone == given:
+        return node
+    labels = dict(meta.labels(node))
+    if labels.get(ZONE, given) == given:
+        labels[ZONE] = instance.zone
+    annotations = {**meta.annotations(node), GIVEN_ZONE: instance.zone}
+    return {**node, "metadata": {**node["metadata"], "labels": labels, "annotations": annotations}}
 
 
 def addresses(node: Object, told: Sequence[Object]) -> list[Object] | None:
@@ -89,6 +102,7 @@ class CloudNodeController(Controller):
             return None
         self._remember(uid, now_s)
         wanted = initialized(node, instance)
+        wanted = moved(wanted, instance)
         if wanted is not node:
             node = await self.client.update(NODES, wanted)
             self.record(node, NORMAL, "Synced", "Node synced successfully")

@@ -40,6 +40,7 @@ class Instance:
     region: str = ""
     addresses: Sequence[Object] = ()  # of the Node's status
     labels: Mapping[str, str] = field(default_factory=dict)
+    default_zone: str = ""  # where machines can change zones: that of one which never has
 
 
 class Instances(Protocol):

@@ -38,7 +38,9 @@ class LocalInstances:
 
     async def describe(self, node: Object) -> Instance:
         """Addresses are left to the node, which knows them."""
-        return Instance(provider_id(_name(node)), TYPE, self._zone(_name(node)), REGION)
+        return Instance(
+            provider_id(_name(node)), TYPE, self._zone(_name(node)), REGION, default_zone=ZONES[0]
+        )
 
     def _zone(self, name: str) -> str:
         number = re.search(r"\d+$", name)
