@@ -125,7 +125,8 @@ class Controller:
                 await storage.ensure(each)
         for service in self._cache(registration.GROUP, registration.RESOURCE).objects():
             name = meta.name_of(service)
-            if registration.is_continuous(service) and name not in wanted:
+            is_unwanted = registration.is_continuous(service) and name not in wanted
+            if is_unwanted or registration.is_leftover(service):
                 try:
                     await storage.delete(registration.GROUP, registration.RESOURCE, "", name)
                 except errors.StatusError as error:

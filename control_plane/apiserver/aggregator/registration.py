@@ -14,6 +14,7 @@ from control_plane.apiserver.aggregator import priorities
 
 GROUP, RESOURCE = "apiregistration.k8s.io", "apiservices"
 LABEL = "kube-aggregator.kubernetes.io/automanaged"
+METRICS_GROUP = "metrics.k8s.io"
 ON_START, CONTINUOUSLY = "onstart", "true"
 
 Object = dict[str, Any]
@@ -24,8 +25,13 @@ def name_of(group: str, version: str) -> str:
 
 
 def builtin(registry: Registry) -> list[Object]:
-    """Those of the built-in groups. apiregistration.k8s.io itself has none, as upstream."""
-    served = {(each.group, each.version) for each in registry if not each.custom and each.group != GROUP}
+    """Those of the built-in groups. apiregistration.k8s.io itself has none, as upstream. Nor has metrics.k8s.io:
+    Helm would refuse to install metrics-server, which brings that object."""
+    served = {
+        (each.group, each.version)
+        for each in registry
+        if not each.custom and each.group not in (GROUP, METRICS_GROUP)
+    }
     return [
         _local(
             group,
@@ -53,6 +59,16 @@ def custom(definition: Object) -> dict[str, Object]:
             )
             found[meta.name_of(local)] = local
     return found
+
+
+def is_leftover(service: Object) -> bool:
+    """Say whether this is metrics.k8s.io as earlier releases registered it, and nobody has taken it over."""
+    spec = service.get("spec") or {}
+    return (
+        spec.get("group") == METRICS_GROUP
+        and meta.labels(service).get(LABEL) == ON_START
+        and not spec.get("service")
+    )
 
 
 def is_continuous(service: Object) -> bool:
