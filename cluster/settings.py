@@ -21,6 +21,7 @@ from cluster.cluster_spec import Bounds, ClusterSpec, IpFamily, NetworkMode
 from cluster.components import COMPONENTS
 from cluster.components.component import Count
 from cluster.home import HOME_VARIABLE
+from control_plane.api import feature_gates
 from control_plane.cloud.local.instances import ZONES
 from node.images.interface import PullMode
 from node.network.egress.policy import Egress
@@ -81,6 +82,13 @@ class ComponentFlag(Setting):
 
     def _flag(self) -> str:
         return self.flag or f"--{self.name}"
+
+
+@dataclass(frozen=True, kw_only=True)
+class FeatureGates(ComponentFlag):
+    def parse(self, text: str) -> str:
+        feature_gates.parse(text)
+        return text
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -198,6 +206,13 @@ SETTINGS: list[Setting] = [
         metavar="ZONE,...",
         default=",".join(ZONES),
         help="zones of the nodes, which get them in turn",
+    ),
+    FeatureGates(
+        name="feature-gates",
+        components=("apiserver",),
+        metavar="NAME=BOOL,...",
+        default="those of Kubernetes",
+        help="feature gates; those that Balsa does not know or cannot switch are named, and nothing is changed",
     ),
 ]
 

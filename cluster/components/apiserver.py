@@ -1,4 +1,4 @@
-"""The apiservers, which accept on one socket."""
+"""The apiservers, which accept on one socket. In the cluster's network each also has an address of its own."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from cluster import control
 from cluster.client import FAILURES, REQUEST_TIMEOUT_S, ClusterClient
 from cluster.cluster_spec import ClusterSpec
 from cluster.components.component import LOCAL, Component, Count, Leaf, Place, Stage, StopPhase
+from node.network import addresses
 from store.component.overload import stretched
 
 API_NAMES = (
@@ -27,6 +28,7 @@ _UP = re.compile(r"^Up: (\d+) hr (\d+) min (\d+) sec", re.MULTILINE)
 def _flags(place: Place) -> tuple[str, ...]:
     pki, spec = place.home.pki, place.spec
     address, port = place.advertise
+    has_own = address == FABRIC_ADDRESS
     return (
         f"--etcd-servers={','.join(spec.store_endpoints())}",
         f"--etcd-cafile={pki}/store-ca.crt",
@@ -40,7 +42,8 @@ def _flags(place: Place) -> tuple[str, ...]:
         "--service-account-issuer=https://kubernetes.default.svc.cluster.local",
         f"--service-cluster-ip-range={spec.service_cidrs()}",
         f"--service-node-port-range={spec.node_port_range}",
-        f"--advertise-address={address}",
+        f"--advertise-address={addresses.of_api_server(place.number) if has_own else address}",
+        *(["--listen-on-advertise-address=true"] if has_own else []),
         f"--secure-port={port}",
         f"--kubelet-client-certificate={pki}/apiserver-kubelet-client.crt",
         f"--kubelet-client-key={pki}/apiserver-kubelet-client.key",
@@ -58,7 +61,8 @@ def _flags(place: Place) -> tuple[str, ...]:
 
 
 def _leaves(spec: ClusterSpec) -> list[Leaf]:
-    names = (*LOCAL, *API_NAMES, spec.service_address(), FABRIC_ADDRESS)
+    own = (addresses.of_api_server(number) for number in range(1, spec.bounds("apiservers").most + 1))
+    names = (*LOCAL, *API_NAMES, spec.service_address(), *own)
     return [
         Leaf("apiserver", "ca", "kube-apiserver", sans=names),
         Leaf("apiserver-kubelet-client", "ca", "kube-apiserver-kubelet-client", ("system:masters",)),

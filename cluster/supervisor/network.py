@@ -19,9 +19,10 @@ from cluster.errors import ClusterError
 from cluster.home import Home
 from node import linux
 from node.dns.names import CLUSTER_DOMAIN, usual_address
-from node.network import fabric, ipv6
+from node.network import addresses, fabric, ipv6, links
 from node.network.errors import NetworkError
 from node.network.fabric import Capabilities, Fabric, Mode
+from node.network.namespaces import run_in
 from node.runtime.leftovers import end_pods
 
 API_PORT = 6443
@@ -38,7 +39,7 @@ HOW = {
 
 @dataclass(slots=True)
 class ClusterNetwork:
-    """`api_socket`: the apiserver's listener on the inside."""
+    """`api_socket`: the listener that the API servers share on the inside."""
 
     mode: NetworkMode
     reason: str
@@ -66,10 +67,9 @@ class ClusterNetwork:
         fabric.enter(allowed)
         try:
             made = Fabric.create(home.network)
-            listener = made.listen(made.address, API_PORT)
+            listener = run_in(made.path, lambda: _shared_listener(made.address))
         except (NetworkError, OSError) as error:
             raise ClusterError(f"cannot set up the cluster's network: {error}") from error
-        listener.listen(BACKLOG)
         return cls(NetworkMode.NETNS, HOW[allowed.mode], home, made, listener)
 
     def without_ipv6(self) -> str:
@@ -109,6 +109,16 @@ class ClusterNetwork:
         if self.fabric is not None:
             self.fabric.destroy()
         _end_pods(self.home)
+
+
+def _shared_listener(gateway: str) -> socket.socket:
+    """Listen at the addresses of all API servers. The kernel prefers the listener that a server has at its own, so
+    this one gets the clients of a server that is gone, for any other to accept."""
+    for each in addresses.API_SERVERS:
+        links.make_local(str(each), gateway)
+    listener = socket.create_server(("", API_PORT), backlog=BACKLOG, reuse_port=True)
+    listener.setblocking(False)
+    return listener
 
 
 def ranges(wanted: str) -> dict[str, str]:

@@ -1,7 +1,8 @@
 """What the Kubernetes API is, as data and pure functions. Servers and clients share it; nothing here does I/O but
 the build.
 
-what is served     version, resources, registry, custom, releases (--emulated-version), discovery, openapi/
+what is served     version, resources, registry, custom, releases (--emulated-version), discovery, openapi/,
+                   feature_gates
 schemas            sources, build, schema_table; schema, schema_nodes, schema_types, schema_extensions
 decoding           body, decode, json_errors, raw_json, protobuf, protobuf_wire, protobuf_special
 a write            defaults/, strategy/, validation/, conversion, former_versions, errors

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from functools import cache
 from pathlib import Path
 
-from control_plane.api import releases
+from control_plane.api import feature_gates, releases
 from control_plane.api.resources import OFF_BY_DEFAULT
 from control_plane.apiserver import config_access as access
 from control_plane.apiserver.audit import options as audit_options
@@ -57,6 +57,7 @@ class Config:
     watch_grace_s: float = 0.0
     requestheader: dict[str, str] = field(default_factory=dict)
     egress_network_namespace: str = ""
+    listens_on_advertised: bool = False
     proxy_client_cert_file: Path | None = None
     proxy_client_key_file: Path | None = None
     authorization_webhook: WebhookOptions = field(default_factory=WebhookOptions)
@@ -104,6 +105,12 @@ def parser() -> Parser:
         help="file descriptor of a listening socket, used instead of a port; can be repeated",
     )
     add("--advertise-address", default="", help="address at which pods reach this server")
+    flags.add_bool(
+        "--listen-on-advertise-address",
+        False,
+        "besides --listen-fd, listen alone at --advertise-address and --secure-port in "
+        "--egress-network-namespace, so that this server can be scraped by itself",
+    )
     access.add_flags(flags)
     add(
         "--authorization-mode",
@@ -187,6 +194,7 @@ def parser() -> Parser:
     flags.add_bool("--profiling", True, "serve profiles of this process under /debug/pprof/")
     audit_options.add_flags(flags)
     journal_options.add_flags(flags)
+    feature_gates.add_flag(flags)
     return flags
 
 
@@ -243,18 +251,24 @@ def config(args: argparse.Namespace) -> Config:
         audit=audit,
         profiling=args.profiling,
         emulated_minor=releases.MINORS.get(args.emulated_version, releases.NEWEST),
-        runtime_config=args.runtime_config,
+        runtime_config=_optional_apis(args),
         tracing_config_file=args.tracing_config_file,
         journal=journal_options.options(args),
         flags={name.replace("_", "-"): value for name, value in vars(args).items()},
         encryption_config_file=args.encryption_provider_config,
         encryption_reload=args.encryption_provider_config_automatic_reload,
         requestheader=access.requestheader(args),
+        listens_on_advertised=args.listen_on_advertise_address and bool(args.listen_fd),
         egress_network_namespace=args.egress_network_namespace,
         proxy_client_cert_file=args.proxy_client_cert_file,
         proxy_client_key_file=args.proxy_client_key_file,
         authorization_webhook=access.authorization_webhook(args),
     )
+
+
+def _optional_apis(args: argparse.Namespace) -> tuple[tuple[str, str], ...]:
+    of_gates = (api for gate, api in feature_gates.APIS.items() if gate in args.feature_gates)
+    return tuple(dict.fromkeys((*args.runtime_config, *of_gates)))
 
 
 def _runtime_config(text: str) -> tuple[tuple[str, str], ...]:

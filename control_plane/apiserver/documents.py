@@ -19,7 +19,7 @@ from control_plane.api.version import GIT_VERSION, MINOR
 from control_plane.apiserver import metrics, negotiation
 from control_plane.apiserver.authn.user import UserInfo
 from control_plane.apiserver.health import Health, slis
-from control_plane.apiserver.messages import JSON, Request, Response, Write
+from control_plane.apiserver.messages import JSON, TEXT, Request, Response, Write
 from control_plane.apiserver.negotiation import Packer, accepts_gzip, gzip_packer
 from control_plane.apiserver.routes import RequestInfo
 
@@ -57,7 +57,10 @@ class Documents:
         health: Health,
         issuer: Mapping[str, Callable[[], bytes]] | None = None,
         debug: Mapping[str, Page] | None = None,
+        own_address: str = "",
     ) -> None:
+        """`own_address`: where this server is scraped, if others have such addresses too."""
+        self._own_address = own_address
         self._discovery = discovery
         self._openapi = openapi
         self._health = health
@@ -88,6 +91,10 @@ class Documents:
                 return Response(200, orjson.dumps(_version(self._discovery.minor)))
             case ["healthz" | "livez" | "readyz", *_]:
                 return self._health.serve(request, parts)
+            case ["metrics", *_] if self._stands_in(request):
+                return Response(
+                    503, b"the API server of this address is away\n", TEXT, {"Connection": "close"}
+                )
             case ["metrics", "slis"]:
                 return Response(200, slis(), metrics.CONTENT_TYPE)
             case ["metrics"]:
@@ -103,6 +110,11 @@ class Documents:
                 page = serve(request)
                 return page if isinstance(page, Response) else await page
         raise errors.path_not_found()
+
+    def _stands_in(self, request: Request) -> bool:
+        """Say whether the client wanted another server, whose counters it would take ours for."""
+        local = request.connection.local
+        return bool(self._own_address) and local != self._own_address and not local.startswith("127.")
 
     def _discover(self, request: Request, core: bool) -> Response:
         for clause in negotiation.parse_accept(request.headers.get("Accept", "")):

@@ -220,6 +220,20 @@ def socket_to(namespace: str, info: AddrInfo) -> socket.socket:
     return made
 
 
+def listener_in(namespace: str, address: str, port: int) -> socket.socket:
+    """Bind an address of the cluster's network, beside a listener for all addresses. Raises OSError."""
+    info = (socket.AF_INET6 if ":" in address else socket.AF_INET, socket.SOCK_STREAM, 0, "", (address, port))
+    made = _socket_in(namespace, info) if namespace else socket.socket(*info[:3])
+    try:
+        for option in (socket.SO_REUSEADDR, socket.SO_REUSEPORT):
+            made.setsockopt(socket.SOL_SOCKET, option, 1)
+        made.bind((address, port))
+    except OSError:
+        made.close()
+        raise
+    return made
+
+
 def _is_of_a_node(address: str) -> bool:
     """No one reaches the host's own servers, or a cloud's, in this way."""
     found = ipaddress.ip_address(address.partition("%")[0])

@@ -12,12 +12,15 @@ import asyncio
 import gc
 import signal
 import socket
+from collections.abc import Callable
+from functools import partial
 
 from certs.errors import CertsError
-from control_plane.api import schema
+from control_plane.api import feature_gates, schema
 from control_plane.api.registry import Registry
 from control_plane.apiserver.config import Config, config, parser
 from control_plane.apiserver.core import Core
+from control_plane.apiserver.egress import listener_in
 from control_plane.apiserver.server import HTTPServer
 from control_plane.apiserver.siblings import Siblings, StoreMonitor
 from control_plane.apiserver.storage.compactor import Compactor
@@ -44,12 +47,13 @@ def preload() -> None:
 
 async def _main(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
     settings = config(args)
+    feature_gates.switch_on(args.feature_gates)
     try:
         server = build(settings)
     except CertsError as error:
         raise FatalError(str(error)) from error
     sockets = _sockets(settings)
-    http = HTTPServer(server.pipeline, sockets, server.tls_context)
+    http = HTTPServer(server.pipeline, sockets, server.tls_context, _own_socket(settings))
     await http.start()
     if settings.listen_fds:
         asyncio.get_running_loop().add_signal_handler(signal.SIGUSR1, http.part)
@@ -144,6 +148,14 @@ def _sockets(settings: Config) -> list[socket.socket]:
         raise FatalError(
             f"cannot listen on {settings.bind_address}:{settings.secure_port}: {error.strerror}"
         ) from error
+
+
+def _own_socket(settings: Config) -> Callable[[], socket.socket] | None:
+    if not settings.listens_on_advertised:
+        return None
+    return partial(
+        listener_in, settings.egress_network_namespace, settings.advertise_address, settings.secure_port
+    )
 
 
 def _inherited(descriptor: int) -> socket.socket:

@@ -5,12 +5,12 @@ from __future__ import annotations
 import asyncio
 import socket
 import ssl
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any
 
 from control_plane.apiserver.http1.connection import Handler, HttpConnection, Serving
-from store.component import tls_layer
+from store.component import logs, tls_layer
 from store.component.deadlines import Alarm
 
 KEEPALIVE_TIMEOUT_S = 180.0  # without a whole head of a request
@@ -19,11 +19,21 @@ BACKLOG = 1024
 DRAIN_TIMEOUT_S = 5.0
 STAND_BACK_S, ACCEPT_S = 0.5, 0.005  # a server that stands back takes connections for a hundredth of the time
 
+log = logs.get("apiserver")
+
 
 class HTTPServer:
     """Serves `handler` on listening sockets. `stop` drains: no new connection, requests under way finish."""
 
-    def __init__(self, handler: Handler, sockets: Sequence[socket.socket], context: ssl.SSLContext) -> None:
+    def __init__(
+        self,
+        handler: Handler,
+        sockets: Sequence[socket.socket],
+        context: ssl.SSLContext,
+        bind_own: Callable[[], socket.socket] | None = None,
+    ) -> None:
+        """`bind_own` makes a socket that no other server shares. It exists only while this one wants clients."""
+        self._bind_own = bind_own
         self._serving = Serving(handler)
         self._sockets = sockets
         self._context = context
@@ -32,12 +42,14 @@ class HTTPServer:
         self._sweep = Alarm(self._close_forgotten)
 
     async def start(self) -> None:
-        await self._listen()
+        await self._listen([*self._shared(), *self._own()])
         self._sweep.set(asyncio.get_running_loop().time() + KEEPALIVE_TIMEOUT_S)
 
     async def stand_back(self, until: asyncio.Future[Any]) -> None:
         """Send clients to others that accept on the same sockets. Connections that nobody else takes are still
         taken, so that they get an error instead of silence."""
+        if until.done():
+            return
         self._serving.draining = True
         self._close_idle(float("inf"))
         while not until.done():
@@ -45,14 +57,26 @@ class HTTPServer:
             await asyncio.wait([until], timeout=STAND_BACK_S)
             if self._has_parted:
                 return
-            await self._listen()
+            await self._listen(self._shared())
             await asyncio.sleep(ACCEPT_S)
         self._serving.draining = self._is_ending
+        if not self._has_parted:
+            await self._listen(self._own())
 
-    async def _listen(self) -> None:
+    def _shared(self) -> list[socket.socket]:
+        return [each.dup() for each in self._sockets]
+
+    def _own(self) -> list[socket.socket]:
+        try:
+            return [self._bind_own()] if self._bind_own is not None else []
+        except OSError as error:
+            log.warning("cannot listen at this server's own address", reason=error)
+            return []
+
+    async def _listen(self, sockets: Sequence[socket.socket]) -> None:
         loop = asyncio.get_running_loop()
         accept = tls_layer.accepting(partial(HttpConnection, self._serving), self._context)
-        for sock in [each.dup() for each in self._sockets]:
+        for sock in sockets:
             self._listeners.append(await loop.create_server(accept, sock=sock, backlog=BACKLOG))
 
     def _stop_listening(self) -> None:

@@ -166,7 +166,10 @@ def build(config: Config) -> Server:
     openapi = lru_cache(maxsize=1)(lambda: OpenAPI(aggregation.openapi, config.runtime_config))
     debug = _debug(config, flow)
     metrics.StorageCollector(feed.sizes)
-    documents = Documents(discovery, openapi, Health(live, ready), _issuer(authentication), debug)
+    own_address = config.advertise_address if config.listens_on_advertised else ""
+    documents = Documents(
+        discovery, openapi, Health(live, ready), _issuer(authentication), debug, own_address
+    )
     audit = _audit(config)
     auditor = audit.auditor if audit is not None else None
     tracing = _tracing(config)

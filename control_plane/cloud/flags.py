@@ -7,7 +7,7 @@ from functools import cache
 from ipaddress import IPv4Network, IPv6Network, ip_network
 from pathlib import Path
 
-from control_plane.api import load_balancers, names
+from control_plane.api import feature_gates, load_balancers, names
 from control_plane.client.leader_flags import add_leader_flags
 from control_plane.cloud.local.instances import ZONES
 from store.component.flags import Parser, parse_duration
@@ -75,6 +75,7 @@ def parser() -> Parser:
     _add_period_flags(parser)
     add_leader_flags(parser, COMPONENT)
     add_serving_flags(parser, DEFAULT_PORT)
+    feature_gates.add_flag(parser)
     return parser
 
 

@@ -12,6 +12,7 @@ from certs.ca import CertificateAuthority
 from certs.errors import CertsError
 from certs.kubeconfig import KubeConfig
 from certs.serviceaccount import load_private_key
+from control_plane.api import feature_gates
 from control_plane.client.client import Client
 from control_plane.client.leader_flags import add_leader_flags
 from control_plane.client.transport import HttpTransport, TokenSource
@@ -165,6 +166,7 @@ def parser() -> Parser:
         metavar="N",
         help="number of ended pods beyond which the oldest are deleted",
     )
+    feature_gates.add_flag(parser)
     return parser
 
 

@@ -18,6 +18,7 @@ from prometheus_client import REGISTRY
 from certs import tls
 from certs.errors import CertsError
 from certs.kubeconfig import KubeConfig
+from control_plane.api import feature_gates
 from control_plane.client.attention import always
 from control_plane.client.client import Client
 from control_plane.client.errors import LeadershipLost
@@ -62,6 +63,7 @@ def parser() -> Parser:
     )
     flags.add_argument("--kube-api-burst", type=int, default=0, help="largest number of requests at once")
     add_leader_flags(flags, LEASE_NAME)
+    feature_gates.add_flag(flags)
     return flags
 
 

@@ -20,6 +20,7 @@ from cryptography import x509
 from certs import tls
 from certs.errors import CertsError
 from certs.kubeconfig import KubeConfig
+from control_plane.api import feature_gates
 from control_plane.api.quantity import ZERO, Quantity, QuantityError, parse
 from control_plane.client.client import Client
 from node.agent import dns, ended_logs, image_flags
@@ -144,6 +145,7 @@ def parser() -> Parser:
     add("--pod-manifest-path", default="", metavar="DIR", help="directory with manifests of static pods")
     _resource_flags(flags)
     _network_flags(flags)
+    feature_gates.add_flag(flags)
     return flags
 
 

@@ -13,6 +13,9 @@ from node.network.errors import NoAddress
 
 FABRIC_ADDRESS = "172.30.0.1/24"  # nodes are in this range
 HOST_ADDRESS = "172.30.0.254"  # host.balsa.internal: leads to the host's loopback; no node has it
+API_SERVERS = tuple(  # of the API servers after the first, which has the fabric's
+    ipaddress.IPv4Network(each) for each in ("172.30.0.128/26", "172.30.0.192/27", "172.30.0.224/28")
+)
 RESERVED = 2  # the network's own address and the gateway
 
 Range = ipaddress.IPv4Network | ipaddress.IPv6Network
@@ -31,6 +34,11 @@ def without(whole: Range, *holes: Range) -> list[Range]:
 def of_node(number: int, fabric: ipaddress.IPv4Interface | None = None) -> str:
     """172.30.0.1N for node N."""
     return str((fabric or ipaddress.IPv4Interface(FABRIC_ADDRESS)).network[10 + number])
+
+
+def of_api_server(number: int) -> str:
+    """Return the address at which API server `number`, counted from 1, listens alone."""
+    return FABRIC_ADDRESS.partition("/")[0] if number == 1 else str(API_SERVERS[0][0] + number)
 
 
 class AddressPool:

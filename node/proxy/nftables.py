@@ -16,7 +16,7 @@ from typing import TypeVar
 
 from control_plane.api.protocols import FORWARDED, NUMBERS
 from node.network import ipv6, links
-from node.network.addresses import FABRIC_ADDRESS, HOST_ADDRESS, without
+from node.network.addresses import API_SERVERS, FABRIC_ADDRESS, HOST_ADDRESS, without
 from node.network.errors import FilterError
 from node.network.interface import Network
 from node.network.namespaces import Visitor
@@ -256,7 +256,7 @@ def _forget_flows(change: Change, place: Place) -> None:
 def _places(network: Network) -> list[Place]:
     """The node's, by family; IPv4 first."""
     gateway, host = (ip_network(each) for each in (FABRIC_ADDRESS.partition("/")[0], HOST_ADDRESS))
-    nodes = without(ip_network(FABRIC_ADDRESS, strict=False), gateway, host)
+    nodes = without(ip_network(FABRIC_ADDRESS, strict=False), gateway, host, *API_SERVERS)
     found = [Place(network.node_ip, ip_network(network.pod_cidr), tuple(nodes))]
     if network.second is not None:
         nodes = without(ipv6.FABRIC_ADDRESS.network, ip_network(ipv6.FABRIC_ADDRESS.ip))
@@ -265,5 +265,5 @@ def _places(network: Network) -> list[Place]:
 
 
 def _gateways() -> tuple[IPv4Network | IPv6Network, ...]:
-    """Where the API server is."""
-    return ip_network(FABRIC_ADDRESS.partition("/")[0]), ip_network(ipv6.FABRIC_ADDRESS.ip)
+    """Return where the API servers are."""
+    return ip_network(FABRIC_ADDRESS.partition("/")[0]), ip_network(ipv6.FABRIC_ADDRESS.ip), *API_SERVERS

@@ -3,7 +3,7 @@
 Whoever sends such a field gets an object without it. Where the object has it already, wherever in it, it is in use:
 then it stays, and may change. A path leads from the object through structs and, by `[]`, through the items of lists.
 
-A gate that opens is a row that goes.
+A gate that opens by default is a row that goes; `feature_gates` has those that a user can switch on.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from itertools import groupby
 from typing import Any
 
+from control_plane.api import feature_gates
 from control_plane.api.pod_templates import TEMPLATES
 
 Object = dict[str, Any]
@@ -60,7 +61,9 @@ def drop_disabled(resource: str, new: Object, old: Object | None = None) -> None
 
 
 def _drop(fields: Sequence[Gated], new: Object, old: Object | None) -> None:
-    for _, same_gate in groupby(fields, lambda field: field.gate):
+    for gate, same_gate in groupby(fields, lambda field: field.gate):
+        if feature_gates.is_switched_on(gate):
+            continue
         together = list(same_gate)
         if not any(_is_used(old, field.path.split(".")) for field in together):
             for field in together:

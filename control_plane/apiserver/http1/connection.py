@@ -53,6 +53,7 @@ class HttpConnection(asyncio.Protocol):
         self.wire = Wire(cast(asyncio.Transport, transport))  # uvloop's are no subclass of it
         peer = transport.get_extra_info("peername")
         self._client = Connection(str(peer[0]) if peer else "", transport.get_extra_info("ssl_object"))
+        self._client.local = str((transport.get_extra_info("sockname") or ("",))[0])
         self._serving.connections.add(self)
 
     def connection_lost(self, exc: Exception | None) -> None:

@@ -17,11 +17,12 @@ from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_add
 from typing import Any
 
 from control_plane.api.selectors import LabelSelector, from_label_selector
-from node.network.addresses import without
+from node.network.addresses import API_SERVERS, of_api_server, without
 
 Address = IPv4Address | IPv6Address
 Network = IPv4Network | IPv6Network
 
+_FIRST_API_SERVER = IPv4Network(of_api_server(1))
 ANYWHERE: Mapping[int, tuple[Network, ...]] = {  # by IP version
     4: (IPv4Network("0.0.0.0/0"),),
     6: (IPv6Network("::/0"),),
@@ -251,4 +252,6 @@ def _block(block: Object, version: int) -> list[Network]:
     """What is left of it without its exceptions. Nobody in a table has an address of the other version."""
     whole = ip_network(block["cidr"], strict=False)
     holes = [ip_network(each, strict=False) for each in block.get("except") or ()]
+    if whole == _FIRST_API_SERVER and version == 4:  # a connection to the API may be led to any of them
+        return [whole, *API_SERVERS]
     return without(whole, *holes) if whole.version == version else []
