@@ -151,7 +151,7 @@ def test_empty_dir(client: Client, namespace: str, medium: str, user: int) -> No
     printed = run(
         client, namespace, script, {"emptyDir": {"medium": medium}}, securityContext={"runAsUser": user}
     )
-    assert printed[:4] == ["777", "644", "666", "777"]
+    assert printed[:4] == ["1777" if medium else "777", "644", "666", "777"]  # a tmpfs is sticky
     assert (printed[4] == "tmpfs") == (medium == "Memory")
 
 

@@ -98,7 +98,7 @@ class Slow:
             self.heard.append("interrupted")
             raise
 
-    async def stop(self) -> None:
+    async def stop(self, with_containers: bool) -> None:
         self.heard.append("stopped")
 
 
