@@ -15,6 +15,7 @@ from tests.peers.runtime.case import Case, Obj
 
 CASES = [*cases_of_images.CASES, *cases_of_pods.CASES, *cases_of_volumes.CASES]
 RUNTIMES = ("process", "containerd")
+TIMEOUT_S = 1200  # the first test waits for all cases, which take five minutes on a busy machine
 
 
 @pytest.fixture(scope="module")
@@ -35,6 +36,7 @@ def outcomes(
         return [observe.run(each, chosen, root / "machine") for each in RUNTIMES]
 
 
+@pytest.mark.timeout(TIMEOUT_S)
 @pytest.mark.parametrize("case", CASES, ids=lambda case: case.id)
 def test_outcome(outcomes: list[dict[str, Obj]], case: Case) -> None:
     ours, containerds = (each[case.id] for each in outcomes)
