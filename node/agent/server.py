@@ -1,6 +1,6 @@
 """The kubelet API: what the apiserver, and whoever else may (`access`), ask of a node. HTTPS.
 
-    /healthz  /configz  /pods  /stats/summary
+    /healthz  /configz  /logs/  /pods  /stats/summary
     /metrics  /metrics/cadvisor  /metrics/probes  /metrics/resource  /metrics/slis
     /containerLogs/{namespace}/{pod}/{container}
     /exec  /attach  /portForward            see streaming/
@@ -82,6 +82,7 @@ class KubeletServer:
         app.router.add_get("/pods", self._pods)
         app.router.add_get("/pods/", self._pods)
         app.router.add_get("/stats/summary", self._summary)
+        _add_node_logs(app, self._parts.log_root)
         app.router.add_get("/containerLogs/{namespace}/{pod}/{container}", self._logs)
         StreamingServer(self._manager, self._parts.runtime, self._network).add_to(app)
         self._runner = web.AppRunner(
@@ -249,3 +250,14 @@ def _metrics(body: bytes) -> web.Response:
 
 def _json(body: Any) -> web.Response:
     return web.Response(body=orjson.dumps(body), content_type="application/json")
+
+
+def _add_node_logs(app: web.Application, pods: Path) -> None:
+    """Serve the node's own part of /var/log. Links that lead out of it are not followed."""
+
+    async def index(_: web.Request) -> web.Response:
+        return web.Response(text='<pre>\n<a href="pods/">pods/</a>\n</pre>\n', content_type="text/html")
+
+    pods.mkdir(parents=True, exist_ok=True)
+    app.router.add_get("/logs/", index)
+    app.router.add_static("/logs/pods", pods, show_index=True)

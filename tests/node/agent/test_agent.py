@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import base64
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -70,6 +71,17 @@ async def test_a_pod_is_not_reported_as_ended_while_the_runtime_starts_it(
     await eventually(lambda: not node.pod("web") and phases)
     assert phases == ["Pending"]
     await client.close()
+
+
+async def test_the_logs_of_the_node_are_served_and_nothing_beside_them(node: Node, tmp_path: Path) -> None:
+    node.api.create(gvr.PODS, wanted())
+    await eventually(lambda: node.phase("web") == "Running")
+    (folder,) = node.root.rglob("default_web_*")
+    (tmp_path / "secret").write_text("secret")
+    (folder / "link").symlink_to(tmp_path / "secret")
+    admin = node.certificates.client("admin", "system:masters")
+    paths = "/logs/", f"/logs/pods/{folder.name}/", f"/logs/pods/{folder.name}/link"
+    assert [(await node.get(path, admin))[0] for path in paths] == [200, 200, 404]
 
 
 async def test_a_pod_that_disappears_is_stopped(node: Node) -> None:
