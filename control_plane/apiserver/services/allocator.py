@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import ipaddress
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from random import Random
 from typing import Any
 
@@ -52,6 +53,7 @@ class ServiceAllocator:
         self._new_uid = new_uid
         self._random = random
         self._addresses = feed.cache("networking.k8s.io", "ipaddresses")
+        self._cidrs = feed.cache("networking.k8s.io", "servicecidrs")
         self._ports = feed.cache(*keys.NODE_PORTS)
 
     async def allocate(self, service: Object, old: Object | None) -> Also | None:
@@ -83,25 +85,40 @@ class ServiceAllocator:
         given = cluster_ips(spec)
         chosen = []
         for index, family in enumerate(spec["ipFamilies"]):
-            network = next(network for network in self.networks if f"IPv{network.version}" == family)
+            networks = self._ranges(family)
             if index < len(given) and given[index]:
-                self._check_address(service, given[index], network, held)
+                self._check_address(service, given[index], networks, held)
                 chosen.append(given[index])
-                continue
-            try:
-                chosen.append(choose_address(network, self._addresses.__contains__, self._random))
-            except Exhausted as error:
-                raise errors.internal(f"failed to allocate a serviceIP: range is full ({network})") from error
+            else:
+                chosen.append(self._free_address(networks))
         spec["clusterIPs"] = chosen
         spec["clusterIP"] = chosen[0]
 
-    def _check_address(self, service: Object, address: str, network: Network, held: set[str]) -> None:
+    def _ranges(self, family: str) -> list[Network]:
+        """Return the server's own range, then those of the ServiceCIDRs that are not being deleted."""
+        added = (
+            ipaddress.ip_network(cidr)
+            for each in self._cidrs.objects()
+            if not meta.is_deleting(each)
+            for cidr in each["spec"].get("cidrs") or ()
+        )
+        return [each for each in dict.fromkeys((*self.networks, *added)) if f"IPv{each.version}" == family]
+
+    def _free_address(self, networks: Sequence[Network]) -> str:
+        for network in networks:
+            with suppress(Exhausted):
+                return choose_address(network, self._addresses.__contains__, self._random)
+        raise errors.internal(f"failed to allocate a serviceIP: range is full ({_listed(networks)})")
+
+    def _check_address(
+        self, service: Object, address: str, networks: Sequence[Network], held: set[str]
+    ) -> None:
         try:
-            inside = ipaddress.ip_address(address) in network
+            inside = any(ipaddress.ip_address(address) in each for each in networks)
         except ValueError:
             inside = False
         if not inside:
-            why = f"provided IP is not in the valid range. The range of valid IPs is {network}"
+            why = f"provided IP is not in the valid range. The range of valid IPs is {_listed(networks)}"
         elif (name := _canonical(address)) not in held and name in self._addresses:
             why = "provided IP is already allocated"
         else:
@@ -216,6 +233,10 @@ def _released(addresses: set[str], ports: set[int]) -> list[Operation]:
 def _held_addresses(service: Object) -> list[str]:
     spec = service.get("spec") or {}
     return [] if is_external(spec) else [_canonical(ip) for ip in cluster_ips(spec) if ip and ip != HEADLESS]
+
+
+def _listed(networks: Sequence[Network]) -> str:
+    return ", ".join(map(str, networks))
 
 
 def _canonical(address: str) -> str:

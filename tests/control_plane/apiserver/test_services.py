@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from tests.control_plane.apiserver.harness import Harness
+from tests.waiting import until
 
 Object = dict[str, Any]
 MERGE = {"Content-Type": "application/merge-patch+json"}
@@ -89,6 +90,19 @@ def test_what_is_out_of_range(api: Harness, path: str, spec: Object, message: st
     answer = api.request("POST", path, service("s", **spec))
     assert answer.status == 422
     assert message in answer.body["message"]
+
+
+def test_a_service_cidr_adds_addresses(api: Harness, path: str) -> None:
+    cidrs = "/apis/networking.k8s.io/v1/servicecidrs"
+    more = {"metadata": {"name": "more"}, "spec": {"cidrs": ["203.0.113.0/24"]}}
+    api.create(cidrs, {"apiVersion": "networking.k8s.io/v1", "kind": "ServiceCIDR", **more})
+    until(lambda: api.request("POST", path, service("s", clusterIP="203.0.113.10")).status == 201)
+    api.request("DELETE", f"{cidrs}/more")
+    until(
+        lambda: (
+            api.request("POST", f"{path}?dryRun=All", service("t", clusterIP="203.0.113.11")).status == 422
+        )
+    )
 
 
 def test_headless_and_external_services_take_nothing(api: Harness, path: str) -> None:
