@@ -140,7 +140,7 @@ class Agent:
         access = Access(name, options.client_authorities, client.create, client.clock)
         self._server = KubeletServer(
             name, self._parts, self._manager, network, client.clock, self._unhealthy, access,
-            self._dns.metrics if self._dns else tuple, lambda: configz.document(options, self._dns_settings()),
+            self._dns.metrics if self._dns else tuple, self._configuration,
         )  # fmt: skip
 
     async def start(self, sock: socket.socket, context: ssl.SSLContext) -> None:
@@ -355,6 +355,13 @@ class Agent:
             return given
         own = [self._dns.address] if self._dns.address else []
         return replace(given, servers=given.servers or own, host_server=self._dns.host_server)
+
+    def _configuration(self) -> Obj:
+        options = self._options
+        return configz.document(
+            options.settings, self._dns_settings(), options.update_interval_s, options.seccomp_default,
+            options.unsafe_sysctls, options.manifests,
+        )  # fmt: skip
 
     def _make_static(self) -> StaticPods | None:
         directory = self._options.manifests

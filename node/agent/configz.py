@@ -2,17 +2,22 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Sequence
+from pathlib import Path
 
 from node.agent.dns import DnsSettings
+from node.agent.node_object import Settings
 from node.agent.pod_spec import Obj
 
-if TYPE_CHECKING:
-    from node.agent.agent import Options
 
-
-def document(options: Options, dns: DnsSettings) -> Obj:
-    settings = options.settings
+def document(
+    settings: Settings,
+    dns: DnsSettings,
+    update_interval_s: float,
+    seccomp_default: bool,
+    unsafe_sysctls: Sequence[str],
+    manifests: Path | None,
+) -> Obj:
     configuration = {
         "apiVersion": "kubelet.config.k8s.io/v1beta1",
         "kind": "KubeletConfiguration",
@@ -26,11 +31,10 @@ def document(options: Options, dns: DnsSettings) -> Obj:
         "maxPods": settings.max_pods,
         "podCIDR": settings.pod_cidr,
         "providerID": settings.provider_id,
-        "registerNode": options.register,
-        "nodeStatusUpdateFrequency": f"{options.update_interval_s:g}s",
+        "nodeStatusUpdateFrequency": f"{update_interval_s:g}s",
         "nodeLeaseDurationSeconds": settings.lease_duration_s,
-        "seccompDefault": options.seccomp_default,
-        "allowedUnsafeSysctls": list(options.unsafe_sysctls),
-        "staticPodPath": str(options.manifests or ""),
+        "seccompDefault": seccomp_default,
+        "allowedUnsafeSysctls": list(unsafe_sysctls),
+        "staticPodPath": str(manifests or ""),
     }
     return {"kubeletconfig": configuration}
