@@ -22,6 +22,12 @@ WAS_READY_S = 1.0  # by then; what ended earlier ends before the next one is rea
 SLACK_S = 5.0  # a start that lies further ahead than this was before the clock was set back
 
 
+def is_exempt(pod: Obj) -> bool:
+    """Report whether no controller owns the pod, so that no rollout depends on it. Its first containers are then
+    running and ready in one status, which clients of a kubelet rely on."""
+    return not any(each.get("controller") for each in pod["metadata"].get("ownerReferences") or ())
+
+
 def ready_at_s(container: Obj, status: ContainerStatus, before: ContainerStatus | None) -> float:
     """`before`: the container of this name that ran last, if the runtime still has it."""
     started_s = status.started_at_ns / NS_PER_S

@@ -166,7 +166,10 @@ class View:
             return False
         if container.get("readinessProbe"):
             return bool(self.probes_of(status).readiness)
-        return settling.is_settled(container, status, self.previous(container["name"]), self.now_s)
+        before = self.previous(container["name"])
+        if before is None and settling.is_exempt(self.pod):
+            return True
+        return settling.is_settled(container, status, before, self.now_s)
 
     @property
     def running(self) -> list[ContainerStatus]:

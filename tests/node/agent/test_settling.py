@@ -19,6 +19,7 @@ Obj = dict[str, Any]
 
 def begun(pod: Obj) -> PodWorld:
     """Its containers have been started in this moment."""
+    pod["metadata"]["ownerReferences"] = [{"kind": "ReplicaSet", "controller": True}]
     world = PodWorld(pod)
     world.settle()
     return world
@@ -182,3 +183,9 @@ def test_a_new_image_is_shown_in_one_step_and_without_backoff() -> None:
             world.now_s += 0.1
         (shown,) = world.status["containerStatuses"]
         assert (shown["image"], shown["restartCount"], shown["resources"]) == (image, count, {})
+
+
+def test_a_pod_without_a_controller_is_ready_as_soon_as_it_runs() -> None:
+    world = PodWorld(make_pod())
+    world.settle()
+    assert is_ready(world)
