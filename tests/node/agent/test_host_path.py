@@ -14,7 +14,9 @@ from node.agent import container_files
 from node.agent.errors import VolumeError
 from node.agent.plugins.places import Places
 from node.agent.pod_spec import Obj
+from node.agent.volumes.interface import Volume
 from node.agent.volumes.manager import VolumeManager
+from node.agent.volumes.node_paths import NodePaths
 from node.runtime.interface import ContainerConfig, Mount
 from tests.node.agent.conftest import make_pod
 from tests.node.agent.test_volumes import Cluster, as_root, pod_with
@@ -157,3 +159,14 @@ async def test_an_empty_dir_gets_the_group_once(cluster: Cluster, places: Places
     (volume / "key").touch(mode=0o600)
     await Cluster(places.root).manager.set_up(pod)
     assert owned(volume / "key") == (2000, 0o600)
+
+
+def test_sys_has_the_interfaces_of_the_node(places: Places, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("node.agent.plugins.mounts.mount_sysfs", lambda *_: True)
+    paths = NodePaths(places, "/netns")
+    inner = paths.find("/sys").inner
+    assert {name: each.path for name, each in inner.items()} == {
+        name: places.sysfs / name for name in ("class/net", "devices/virtual/net")
+    }
+    assert paths.find("/sys/class/net").path == places.sysfs / "class/net"
+    assert paths.find("/sys/fs") == Volume(Path("/sys/fs"))
