@@ -116,7 +116,7 @@ class Kernel:
 def own_cgroups(listing: str, container_id: str) -> dict[str, str]:
     """Pick from /proc/PID/cgroup, by controller, the groups that are this container's alone. The process may have
     moved to one below."""
-    found = {}
+    found: dict[str, str] = {}
     for line in listing.splitlines():
         _, controllers, path = line.split(":", 2)
         above, name, below = path.partition(container_id)

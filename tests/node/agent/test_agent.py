@@ -146,7 +146,9 @@ async def test_a_secret_that_comes_later_lets_the_pod_start(node: Node) -> None:
         pytest.param("kube-apiserver-kubelet-client", (), "/pods", 200, id="the apiserver"),
         pytest.param("admin", ("system:masters",), "/pods", 200, id="an administrator"),
         pytest.param("somebody", ("system:nodes",), "/pods", 403, id="somebody else"),
-        pytest.param("somebody", (), "/healthz", 200, id="health is for everybody"),
+        pytest.param("somebody", (), "/healthz", 403, id="health needs a right too"),
+        pytest.param("admin", ("system:masters",), "/configz", 200, id="configz"),
+        pytest.param("admin", ("system:masters",), "/metrics/probes", 200, id="probes"),
         pytest.param("somebody", ("system:nodes",), "/exec/default/web/main", 403, id="exec is for few"),
         pytest.param(
             "admin",
@@ -169,7 +171,8 @@ async def test_who_may_ask_what(
 async def test_an_agent_says_when_it_has_taken_its_pods(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
     """Until then its node may still be Ready from before the restart."""
     await node.stop()
-    reached, released, admin = asyncio.Event(), asyncio.Event(), node.certificates.client("admin")
+    reached, released = asyncio.Event(), asyncio.Event()
+    admin = node.certificates.client("admin", "system:masters")
 
     async def start_slowly() -> None:
         reached.set()
