@@ -101,6 +101,7 @@ class PodManager:
         worker = self._workers.get(uid(pod))
         if worker is not None:
             worker.remove(pod)
+            self.retry_resizes()
 
     def synced(self) -> None:
         """Every pod of this node has been told: what is left over here belongs to none."""
@@ -163,6 +164,8 @@ class PodManager:
             others = [each.pod for each in workers if each is not worker]
             if worker.resize(self._node(), others):
                 log.info("pod resized", pod=full_name(worker.pod))
+                self.retry_resizes()  # it may have given up one resource for another
+                return
 
     def _admit(self, worker: PodWorker) -> None:
         others: Iterable[Obj] = [each.pod for each in self._workers.values() if each.occupies]

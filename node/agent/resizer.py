@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterable
 from dataclasses import replace
 
@@ -20,6 +21,7 @@ class Resizer:
         self.desired = pod
         self.given: Allocation = resize.allocation(pod) if given is None else given
         self.state = Resizing()
+        self.pending_since_s = math.inf
         self._parts = parts
 
     def take(self, pod: Obj) -> Obj:
@@ -37,6 +39,8 @@ class Resizer:
         """Try to allocate what is desired; True when it was."""
         pending = resize.judge(self.desired, node, others)
         if pending is not None:
+            if self.state.pending is None:
+                self.pending_since_s = self._parts.clock.monotonic()
             if pending != self.state.pending:
                 what, error = pending.reason, pending.message
                 self._parts.warn(self.desired, f"Resize{what}", resize.event_text(what, self.desired, error))
@@ -83,8 +87,9 @@ class Resizer:
         self.state = replace(self.state, trouble=trouble, begun=True)
 
 
-def urgency(resizer: Resizer) -> tuple[bool, int, bool]:
-    """Who is served first: those that ask for no more, the important, the Guaranteed."""
+def urgency(resizer: Resizer) -> tuple[bool, int, bool, float]:
+    """Who is served first: those that ask for no more, the important, the Guaranteed, those that waited longest."""
     pod = resizer.desired
     priority = int(pod["spec"].get("priority") or 0)
-    return resize.grows(pod, resizer.given), -priority, qos.qos_class(pod) != "Guaranteed"
+    since_s = resizer.pending_since_s if resizer.state.pending else math.inf
+    return resize.grows(pod, resizer.given), -priority, qos.qos_class(pod) != "Guaranteed", since_s

@@ -336,6 +336,20 @@ async def test_a_resize_that_does_not_fit_waits(node: Node) -> None:
     await eventually(lambda: condition(node, "PodResizePending") is None)
 
 
+async def test_a_deferred_resize_gets_the_room_of_a_deleted_pod(node: Node) -> None:
+    await started(node)
+    (machine,) = node.api.list(gvr.NODES)
+    all_of_it = machine["status"]["allocatable"]["cpu"]
+    other = sized("other", cpu="100m")
+    del other["metadata"]["uid"]
+    node.api.create(gvr.PODS, other)
+    await eventually(lambda: node.phase("other") == "Running")
+    await asks(node, all_of_it)
+    assert (await eventually(lambda: condition(node, "PodResizePending")))["reason"] == "Deferred"
+    node.api.delete(gvr.PODS, "other", "default")
+    await eventually(lambda: shown(node)["resources"]["limits"]["cpu"] == all_of_it)
+
+
 async def test_a_restarted_agent_goes_on_with_what_was_given(node: Node) -> None:
     await started(node)
     await node.stop()
