@@ -23,7 +23,8 @@ from types import ModuleType
 
 import pytest
 
-QUICK, INTEGRATION, E2E, UPGRADE = TIERS = ("quick", "integration", "e2e", "upgrade")  # those of `make test-all`
+# Those of `make test-all`.
+QUICK, INTEGRATION, E2E, UPGRADE = TIERS = ("quick", "integration", "e2e", "upgrade")
 PEERS = "peers"
 HERE = Path(__file__).parent
 

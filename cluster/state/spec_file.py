@@ -125,7 +125,7 @@ def _with_later_components(home: Home, spec: ClusterSpec) -> ClusterSpec:
     if data is None:
         return spec
     try:
-        if (written := msgspec.json.decode(data, type=_Versioned).format) > COMPONENTS_FORMAT:
+        if (written := msgspec.json.decode(data, type=_Required).format) > COMPONENTS_FORMAT:
             raise _newer(home.components, written, COMPONENTS_FORMAT)
         later = msgspec.json.decode(data, type=ClusterSpec)
     except msgspec.MsgspecError as error:
@@ -140,8 +140,13 @@ def _with_later_components(home: Home, spec: ClusterSpec) -> ClusterSpec:
     return dataclasses.replace(spec, **fields)
 
 
-class _Versioned(msgspec.Struct):
+class _Required(msgspec.Struct):
+    """What components.json always has."""
+
     format: int
+    counts: dict[str, int]
+    ports: dict[str, int]
+    flags: dict[str, list[str]]
 
 
 def _read(path: Path) -> bytes | None:

@@ -1,7 +1,7 @@
 """The clusterTrustBundle source of projected volumes: authorities that the cluster publishes, as one PEM file.
 
-The API drops this field unless the gate ClusterTrustBundleProjection is switched on (`--feature-gates`); static pods
-do not pass through it.
+The API drops this field unless the gate ClusterTrustBundleProjection is switched on (`--feature-gates`); static
+pods do not pass through it.
 """
 
 from __future__ import annotations

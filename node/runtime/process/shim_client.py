@@ -18,6 +18,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any
 
+from node import linux
 from node.runtime.interface import (
     BelowUsage,
     CreateError,
@@ -283,7 +284,7 @@ def _send_request(connection: socket.socket, request: dict[str, Any], fds: Seque
     if len(data) <= MAX_MESSAGE_BYTES:
         socket.send_fds(connection, [data], list(fds))
         return
-    with open(os.memfd_create("request"), "wb") as file:
+    with os.fdopen(linux.memfd_create("request"), "wb") as file:
         file.write(data)
         file.flush()
         socket.send_fds(connection, [IN_A_FILE], [*fds, file.fileno()])

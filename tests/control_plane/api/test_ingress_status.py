@@ -9,7 +9,7 @@ import pytest
 from control_plane.api import ingress_status
 from control_plane.api.ingress_status import Point
 
-POINTS = [Point("127.0.0.1", 80, 20080), Point("127.0.0.1", 443, 20443), Point("127.7.0.255", 80, 80)]
+POINTS = [Point("127.7.0.255", 80, 80), Point("127.0.0.1", 80, 20080), Point("127.0.0.1", 443, 20443)]
 
 
 def ingress(*hosts: str, **spec: Any) -> dict[str, Any]:

@@ -10,6 +10,7 @@ from typing import Any
 
 import pytest
 
+from control_plane.api.protocols import FORWARDED
 from control_plane.cloud.local import load_balancers as local
 from control_plane.cloud.local.load_balancers import LocalLoadBalancers
 from control_plane.cloud.provider import CloudError
@@ -125,7 +126,7 @@ async def test_a_port_that_nobody_can_have() -> None:
 
 @pytest.mark.parametrize("protocol", ["TCP", "UDP"])
 def test_a_refusal_is_the_kernels(protocol: str) -> None:
-    with socket.socket(socket.AF_INET, local.KINDS[protocol]) as server:
+    with socket.socket(socket.AF_INET, FORWARDED[protocol]) as server:
         server.bind(("127.7.0.0", 0))
         if protocol == "TCP":
             server.listen()

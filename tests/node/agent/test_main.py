@@ -109,6 +109,7 @@ async def test_it_is_stopped_when_its_start_has_ended(
     flags: list[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(node, "Agent", Slow)
+    monkeypatch.setattr(node.mounts, "separate", lambda: None)  # it would move the tests' own process
     lifecycle = Lifecycle()
     arguments: Callable[[list[str]], argparse.Namespace] = node.parser().parse_args
     running = asyncio.ensure_future(node._run(arguments(flags), lifecycle))

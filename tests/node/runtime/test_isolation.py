@@ -106,7 +106,8 @@ async def test_files_of_the_kernel(pods: Pods) -> None:
     text = await pods.output(
         "cat /proc/keys /proc/timer_list /proc/interrupts | wc -c; ls -A /sys/firmware | wc -l; "
         "cat /proc/sys/kernel/ostype; for each in /proc/sysrq-trigger /proc/sys/kernel/domainname; do "
-        "test -w $each || echo $each; done; df -m /dev/shm | tail -1; echo $(readlink /dev/core); ls /dev | tr '\\n' ' '"
+        "test -w $each || echo $each; done; df -m /dev/shm | tail -1; "
+        "echo $(readlink /dev/core); ls /dev | tr '\\n' ' '"
     )
     lines = text.splitlines()
     assert lines[:3] == ["0", "0", "Linux"]

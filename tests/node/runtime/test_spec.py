@@ -218,6 +218,7 @@ def test_a_change_sets_what_is_not_limited_any_more(version: int, expected: dict
                 ("cpu/podu/cpu.cfs_quota_us", "-1"),
                 ("memory/podu/c/memory.limit_in_bytes", "67108864"),
                 ("cpu/podu/c/cpu.shares", "2"),
+                ("cpu/podu/cpu.cfs_quota_us", "-1"),
             ],
             ["memory/podu", "cpu/podu", "memory", "cpu"],
             id="v1",

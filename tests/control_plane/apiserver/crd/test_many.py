@@ -45,7 +45,7 @@ class Store:
         self.synced.set()
         self.registry = Registry.builtin()
         self.feed = self.objects = self
-        self.clock = lambda: 0.0
+        self.clock = self.monotonic = lambda: 0.0
 
     def cache(self, *_: object) -> ResourceCache:
         return self.definitions
