@@ -19,7 +19,7 @@ from dataclasses import dataclass, replace
 from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
 from typing import Any, NamedTuple
 
-from control_plane.api import load_balancers
+from control_plane.api import load_balancers, meta
 from control_plane.api.protocols import FORWARDED
 from node.proxy import endpoints
 from node.proxy.endpoints import Backend, Where
@@ -30,6 +30,7 @@ DEFAULT_AFFINITY_TIMEOUT_S = 10_800
 PROXY_NAME_LABEL = "service.kubernetes.io/service-proxy-name"
 SOURCE_RANGES_ANNOTATION = "service.beta.kubernetes.io/load-balancer-source-ranges"
 SERVICE_NAME_LABEL = "kubernetes.io/service-name"
+HEADLESS_LABEL = "service.kubernetes.io/headless"  # such a slice is for DNS alone
 HEALTH = "HEALTH"
 
 Object = dict[str, Any]
@@ -72,7 +73,7 @@ def for_service(service: Object, slices: Iterable[Object], where: Where) -> dict
     if not is_proxied(service):
         return {}
     found: dict[Listener, Rule] = {}
-    slices = list(slices)
+    slices = [each for each in slices if HEADLESS_LABEL not in (meta.labels(each))]
     for port in service["spec"].get("ports") or ():
         if port.get("protocol", "TCP") in FORWARDED:
             for family in map(family_of, _cluster_addresses(service["spec"])):

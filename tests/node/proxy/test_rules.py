@@ -279,3 +279,8 @@ def test_the_health_check_port_is_open_on_every_node(slices: list[dict[str, Any]
     found = for_service(service(type="LoadBalancer", healthCheckNodePort=30099), slices, HERE)
     rule = found[Listener("172.30.0.11", 30099, HEALTH)]
     assert (rule.service, len(rule.backends)) == ("default/web", here)
+
+
+def test_a_slice_that_is_labelled_headless_is_not_proxied() -> None:
+    labelled = {**slice_of(endpoint(1)), "metadata": {"labels": {"service.kubernetes.io/headless": ""}}}
+    assert lasts(for_service(service(), [labelled, slice_of(endpoint(2))], HERE)) == [2]
