@@ -55,4 +55,5 @@ def _is_pod(reference: Object, pod: Object) -> bool:
 
 def _reference(api_version: str, kind: str, owner: Object) -> Object:
     name, uid = meta.name_of(owner), meta.uid_of(owner)
-    return {"apiVersion": api_version, "kind": kind, "name": name, "uid": uid, "controller": True}
+    named = {"apiVersion": api_version, "kind": kind, "name": name, "uid": uid}
+    return {**named, "controller": True, "blockOwnerDeletion": True}

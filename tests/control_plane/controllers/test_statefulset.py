@@ -121,10 +121,9 @@ def test_ttl(ttl: int | None, ended: bool, expected: float | None) -> None:
     assert ttl_after_finished.due_in_s(job, NOW) == expected
 
 
-SET_OWNS = [
-    {"apiVersion": "apps/v1", "kind": "StatefulSet", "name": "db", "uid": "uid-db", "controller": True}
-]
-POD_OWNS = [{"apiVersion": "v1", "kind": "Pod", "name": "db-1", "uid": "uid-db-1", "controller": True}]
+CONTROLS = {"controller": True, "blockOwnerDeletion": True}
+SET_OWNS = [{"apiVersion": "apps/v1", "kind": "StatefulSet", "name": "db", "uid": "uid-db", **CONTROLS}]
+POD_OWNS = [{"apiVersion": "v1", "kind": "Pod", "name": "db-1", "uid": "uid-db-1", **CONTROLS}]
 OTHER_OWNS = [{"apiVersion": "v1", "kind": "ConfigMap", "name": "x", "uid": "uid-x"}]
 STRANGER_CONTROLS = [{**OTHER_OWNS[0], "controller": True}]
 
