@@ -134,7 +134,8 @@ class PersistentVolumeBinder(Controller):
             self.record(claim, WARNING, "FailedBinding", text)
             await self._write_claim_status(claim, "Pending")
             return RESYNC_S
-        if why := claims.mismatch(volume, claim):
+        # Whoever reserved the volume for this claim has decided that they fit.
+        if reference is None and (why := claims.mismatch(volume, claim)):
             self.record(claim, WARNING, "VolumeMismatch", f'Cannot bind to requested volume "{name}": {why}')
             await self._write_claim_status(claim, "Pending")
             return RESYNC_S

@@ -298,6 +298,19 @@ async def test_a_lost_volume_is_said_to_be_lost() -> None:
         assert world.phases() == ("Lost",)
 
 
+@pytest.mark.parametrize(
+    ("reserved", "phases"),
+    [({"claimRef": reference("c")}, ("Bound", "Bound")), ({}, ("Pending", "Available"))],
+)
+async def test_a_named_volume_of_another_class_is_bound_only_if_reserved(reserved, phases) -> None:
+    world = World()
+    async with loops(world):
+        world.api.create(PERSISTENT_VOLUMES, volume(**reserved))
+        world.api.create(PERSISTENT_VOLUME_CLAIMS, claim(volumeName="v", storageClassName="another"))
+        await world.clock.advance(1)
+        assert world.phases() == phases
+
+
 async def test_two_claims_never_share_a_volume() -> None:
     world = World()
     async with loops(world):
