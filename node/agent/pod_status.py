@@ -50,9 +50,10 @@ def make(view: View, old: Obj) -> Obj:
         status["initContainerStatuses"] = init
     if debug:
         status["ephemeralContainerStatuses"] = sorted(debug, key=lambda each: str(each["name"]))
-    if whole := resize.pod_level(view.pod):
+    if resize.pod_level(view.pod):
         status["resources"] = resize.actuated_pod_level(view.pod, view.latest)
-        status["allocatedResources"] = whole.get("requests") or {}
+    if requests := qos.pod_requests(view.pod):
+        status["allocatedResources"] = {name: str(amount) for name, amount in requests.items()}
     if generation := view.pod["metadata"].get("generation"):
         status["observedGeneration"] = generation
     return {**status, **_addresses(view, old), **_why(view, phase)}

@@ -259,7 +259,7 @@ def test_the_status_shows_what_runs_and_what_is_allocated() -> None:
     world.step()
     (status,) = world.status["containerStatuses"]
     assert status["resources"]["limits"]["cpu"] == "500m"
-    assert status["allocatedResources"]["cpu"] == "1"
+    assert status["allocatedResources"]["cpu"] == world.status["allocatedResources"]["cpu"] == "1"
 
 
 # ---- the whole agent
