@@ -3,6 +3,7 @@
 ClusterError               one line for the user, who can do something about it
 ├── AlreadyRunning
 ├── NotRunning
+├── Unavailable            it runs and cannot answer: no majority, no API server
 ├── WrongDirectory         it is used for something else, or cannot be used
 ├── StateDamaged           a file of the state directory cannot be used
 │   └── StateNewer         by this Balsa: a newer one has written it
@@ -25,6 +26,9 @@ class AlreadyRunning(ClusterError): ...
 
 
 class NotRunning(ClusterError): ...
+
+
+class Unavailable(ClusterError): ...
 
 
 class WrongDirectory(ClusterError): ...

@@ -1,0 +1,186 @@
+"""Say why a cluster cannot answer, from evidence and never from a timeout: a slow machine is not a broken one.
+
+The supervisor knows which processes are paused, dead or cut off, /proc which ones somebody else has stopped, and
+the members of the store say whether they have a leader.
+
+    trouble(home)          one look: a sentence, or "" when nothing speaks against an answer
+    require(home)          raises it, unless it passes at once
+    guarded(home, work)    does the same for as long as `work` runs
+
+With `api=False` they ask only for the store.
+"""
+
+from __future__ import annotations
+
+import queue
+import threading
+import time
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import Any, TypeVar
+
+import orjson
+
+from cluster import client, control
+from cluster.errors import ClusterError, Unavailable
+from cluster.home import Home
+from store.component.overload import Deadline
+
+LOOK_INTERVAL_S = 0.3  # what is over by the next look is no trouble: a restart, the pause of a restore
+ELECTION_S = 2.0  # for so long the store may be without a leader, and for longer on a busy machine
+PAUSED, STOPPED, CUT_OFF, DOWN = "paused", "stopped by a signal", "cut off", "down"
+
+Row = Mapping[str, Any]  # of a process, as the supervisor reports it
+T = TypeVar("T")
+
+
+def trouble(home: Home, *, api: bool = True) -> str:
+    """Say why the cluster cannot answer at this moment, or return "". Raises NotRunning, ClusterError."""
+    return diagnose(processes(home), api=api)
+
+
+def require(home: Home, *, api: bool = True) -> None:
+    """Raise Unavailable with the cause if the cluster cannot answer, and NotRunning if it is stopped."""
+    if trouble(home, api=api):
+        time.sleep(LOOK_INTERVAL_S)
+        if cause := trouble(home, api=api):
+            raise Unavailable(cause)
+
+
+def guarded(home: Home, work: Callable[[], T], *, api: bool = True) -> T:
+    """Return the result of `work`, or raise as `require` does as soon as the cluster cannot answer.
+
+    `work` runs in a daemon thread, which is then left behind: this is for commands, which end."""
+    require(home, api=api)
+    outcomes: queue.SimpleQueue[tuple[Any, BaseException | None]] = queue.SimpleQueue()
+    ended = threading.Event()
+
+    def report(function: Callable[[], object]) -> None:
+        try:
+            outcomes.put((function(), None))
+        except BaseException as error:
+            outcomes.put((None, error))
+
+    for function in (work, lambda: _watch(home, api, ended)):
+        threading.Thread(target=report, args=(function,), daemon=True).start()
+    try:
+        result, error = outcomes.get()
+    finally:
+        ended.set()
+    if error is None:
+        return result  # type: ignore[no-any-return]
+    if isinstance(error, ClusterError) and not isinstance(error, Unavailable):
+        require(home, api=api)  # the cause says more than its effect
+    raise error
+
+
+def _watch(home: Home, api: bool, ended: threading.Event) -> None:
+    """Look again and again until `ended` is set. Raises Unavailable, NotRunning."""
+    election = Deadline(ELECTION_S)
+    while not ended.wait(LOOK_INTERVAL_S):
+        require(home, api=api)
+        rows = processes(home)
+        cause = leaderless(rows, dict(store_statuses(home, rows)))
+        if not cause:
+            election = Deadline(ELECTION_S)
+        elif election.has_passed():
+            raise Unavailable(cause)
+
+
+# ---- evidence
+
+
+def processes(home: Home) -> list[dict[str, Any]]:
+    """Return the supervisor's rows. Raises NotRunning, ClusterError."""
+    rows: list[dict[str, Any]] = control.call(home, {"op": "status"})["processes"]
+    return with_signals(rows)
+
+
+def with_signals(rows: Sequence[Row]) -> list[dict[str, Any]]:
+    """Correct the state of the processes that were stopped past the supervisor, as by `kill -STOP`."""
+    return [
+        {**row, "state": STOPPED} if row["state"] == "running" and _is_stopped(row["pid"]) else dict(row)
+        for row in rows
+    ]
+
+
+def _is_stopped(pid: int) -> bool:
+    try:
+        return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] == "T"
+    except (OSError, IndexError):
+        return False
+
+
+def store_statuses(home: Home, rows: Sequence[Row]) -> Iterator[tuple[str, dict[str, Any]]]:
+    """Yield the name and etcd status of each member that answers. Those that cannot are not waited for."""
+    context = client.store_context(home)
+    for row in _members(rows):
+        if not absence(row):
+            url = f"https://127.0.0.1:{row['port']}/v3/maintenance/status"
+            with suppress(*client.FAILURES, orjson.JSONDecodeError):
+                status, body = client.request("POST", url, context, b"{}")
+                if status == 200:
+                    yield row["name"], orjson.loads(body)
+
+
+# ---- what follows from it; pure
+
+
+def absence(row: Row) -> str:
+    """Say why a process cannot answer, such as "paused", or return ""."""
+    if row["state"] in (PAUSED, STOPPED):
+        return str(row["state"])
+    if not row["pid"]:
+        return DOWN
+    return CUT_OFF if any(each.startswith("partition") for each in row.get("faults", ())) else ""
+
+
+def diagnose(rows: Sequence[Row], *, api: bool = True) -> str:
+    """Say what keeps a cluster with these processes from answering, or return ""."""
+    members = _members(rows)
+    running = sum(not absence(each) for each in members)
+    if members and running <= len(members) // 2:
+        return f"The store has no majority: {running} of {len(members)} members run. {_absent(members)}"
+    servers = [row for row in rows if row["component"] == "apiserver"]
+    if api and servers and all(map(absence, servers)):
+        return f"No API server runs. {_absent(servers)}"
+    return ""
+
+
+def leaderless(rows: Sequence[Row], statuses: Mapping[str, Mapping[str, Any]]) -> str:
+    """Say so if too many members know of no leader for the others to be a majority, or return ""."""
+    members = _members(rows)
+    lost = [name for name, status in statuses.items() if not int(status.get("leader") or 0)]
+    others = sum(not absence(each) for each in members) - len(lost)
+    if not lost or others > len(members) // 2:
+        return ""
+    return f"The store has no leader: {_listed(lost)} cannot elect one. `balsa logs store` may say why."
+
+
+def _members(rows: Sequence[Row]) -> list[Row]:
+    """Return the store's rows, without those of members that were removed from it."""
+    return [row for row in rows if row["component"] == "store" and row["state"] != "stopped"]
+
+
+def _absent(rows: Sequence[Row]) -> str:
+    """Name the processes that are missing, and what brings them back."""
+    groups: dict[tuple[str, str], list[str]] = {}
+    for row in filter(absence, rows):
+        groups.setdefault((absence(row), _remedy(row)), []).append(row["name"])
+    return " ".join(
+        f"{_listed(names)} {'are' if len(names) > 1 else 'is'} {state}; {remedy}."
+        for (state, remedy), names in groups.items()
+    )
+
+
+def _remedy(row: Row) -> str:
+    if row.get("faults"):
+        return "`balsa chaos heal` ends that"
+    if absence(row) == DOWN:
+        return f"`balsa logs {row['component']}` may say why"
+    return f"`balsa resume {row['component']}` ends that"
+
+
+def _listed(names: Sequence[str]) -> str:
+    return " and ".join(filter(None, (", ".join(names[:-1]), names[-1])))
