@@ -8,8 +8,6 @@ load it by its path.
 
 from __future__ import annotations
 
-import codecs
-import contextlib
 import json
 import math
 import re
@@ -28,28 +26,76 @@ _WORDS = {
     **dict.fromkeys(("n", "N", "no", "No", "NO", "false", "False", "FALSE", "off", "Off", "OFF"), False),
     **dict.fromkeys(("", "~", "null", "Null", "NULL")),
 }
-_TYPES = {"null": type(None), "bool": bool, "int": int, "float": float}
+_TYPES = {"null": (type(None),), "bool": (bool,), "int": (int,), "float": (int, float)}
 _NOT_FINITE = re.compile(r"[-+]?\.(inf|Inf|INF)|\.(nan|NaN|NAN)")
 _INT = re.compile(r"[-+]?(?:0[bB][01]+|0[xX][0-9a-fA-F]+|0[oO][0-7]+|(?P<octal>0[0-7]*)|[1-9][0-9]{0,19})")
 _FLOAT = re.compile(r"[-+]?(\.[0-9]+|[0-9]+(\.[0-9]*)?)([eE][-+]?[0-9]+)?")
 _EXPONENT_FROM = 1e21  # Go writes greater numbers with one
+_BOM, _REPLACEMENT = "\ufeff", "\ufffd"
+_ENCODINGS = (  # by a file's first bytes: a byte order mark, or the zeros of an ASCII character (YAML 1.2, 5.2)
+    (rb"\x00\x00(\xfe\xff|\x00.)", "utf-32-be"),
+    (rb"(\xff\xfe|.\x00)\x00\x00", "utf-32-le"),
+    (rb"\xfe\xff|\x00.", "utf-16-be"),
+    (rb"\xff\xfe|.\x00", "utf-16-le"),
+)
+_SEPARATOR = re.compile(r"^\ufeff?---[ \t\r]*(?:#.*)?\n", re.MULTILINE)
+_DIRECTIVES = re.compile(r"(?:(?:[%#].*|\r)?\n)*")  # what may stand before a separator and is no document
+_SPACE = re.compile(r"\s*")
 _Base: Any = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
 
 
+class BadYaml(yaml.YAMLError):
+    """Its text is one line that begins with the place: `line 3, column 5: ...`."""
+
+
+def decode(raw: bytes | str) -> str:
+    """Decode a file as people save it: UTF-8, UTF-16 or UTF-32, with or without a byte order mark.
+
+    Other bytes, as of a comment in Latin-1, become U+FFFD, as for kubectl. Line ends stay as they are."""
+    if isinstance(raw, str):
+        return raw.removeprefix(_BOM)
+    encoding = next((name for start, name in _ENCODINGS if re.match(start, raw, re.DOTALL)), "utf-8")
+    return raw.decode(encoding, errors="replace").removeprefix(_BOM)
+
+
 def load(raw: bytes | str) -> Any:
-    """Read the one document. Raises yaml.YAMLError."""
-    return yaml.load(raw, Loader)  # noqa: S506 - it makes only JSON's types
+    """Read the one document; empty ones, as after a last `---`, do not count. Raises yaml.YAMLError."""
+    return _single(Loader, raw)
+
+
+def load_settings(raw: bytes | str) -> Any:
+    """Read a file of Balsa's own settings, in which nothing is guessed. Raises yaml.YAMLError.
+
+    A scalar is None or its text as typed, so `010`, `1.10` and `no` stay so. A repeated key is an error."""
+    return _single(_SettingsLoader, raw)
 
 
 def load_all(raw: bytes | str) -> Iterator[Any]:
-    """Read the documents of a file of manifests, which may be JSON. Raises yaml.YAMLError."""
-    with contextlib.suppress(ValueError, RecursionError):
-        if isinstance(found := json.loads(raw), dict):  # YAML lacks JSON's escapes of surrogate pairs
-            return iter([found])
-    data = raw.encode() if isinstance(raw, str) else raw
-    for separator in (b"\n---\n", b"\n---\r\n"):  # files that were joined keep their byte order marks
-        data = data.replace(separator + codecs.BOM_UTF8, separator)
-    return yaml.load_all(data, Loader)
+    """Read the documents of a file of manifests, which may be JSON objects in a row. Raises yaml.YAMLError.
+
+    Like kubectl, it cuts the file at its `---` lines first, and ends the last line."""
+    text, lines_before = decode(raw), 0
+    for part in _SEPARATOR.split(text if text.endswith("\n") else f"{text}\n"):
+        content = part.removeprefix(_BOM)  # files that were joined keep theirs
+        if not _DIRECTIVES.fullmatch(content):
+            yield from _json_objects(content) or _documents(Loader, content, lines_before)
+        lines_before += part.count("\n") + 1
+
+
+def resolve(text: str) -> Any:
+    """Return what a scalar without quotes means to kubectl: `no` is False, and `0x10` is 16."""
+    if text in _WORDS:
+        return _WORDS[text]
+    if text[0] not in "+-.0123456789":
+        return text
+    digits = text.replace("_", "")
+    if found := _INT.fullmatch(digits):
+        number = int(digits, 8 if found["octal"] else 0)
+        if -(2**63) <= number < 2**64:
+            return number
+    if _FLOAT.fullmatch(digits) and math.isfinite(float(digits)):
+        return _whole(float(digits))
+    return math.nan if _NOT_FINITE.fullmatch(text) else text
 
 
 def dump(value: Any, **options: Any) -> str:
@@ -91,7 +137,7 @@ class Loader(_Base):  # type: ignore[misc]
             return self._aliased(event)
         before, self._nodes = self._nodes, self._nodes + 1
         if isinstance(event, yaml.ScalarEvent):
-            value = _scalar(event)
+            value = self._scalar(event)
         elif isinstance(event, yaml.MappingStartEvent):
             value = self._mapping(depth + 1)
         else:
@@ -101,6 +147,12 @@ class Loader(_Base):  # type: ignore[misc]
         if event.anchor is not None:
             self._anchors[event.anchor] = value, self._nodes - before
         return value
+
+    def _scalar(self, event: Any) -> Any:
+        return _scalar(event)
+
+    def _set_again(self, event: Any, name: str, is_merge: bool) -> None:
+        self.duplicates.append((event.start_mark.line + 1, name))
 
     def _aliased(self, event: Any) -> Any:
         """Share the anchor's value. It expands in JSON, so a few lines can stand for gigabytes."""
@@ -115,14 +167,29 @@ class Loader(_Base):  # type: ignore[misc]
     def _mapping(self, depth: int) -> dict[str, Any]:
         """Read up to the mapping's end. Unlike in the specification, `<<` overrides the keys before it."""
         mapping: dict[str, Any] = {}
+        merged: set[str] = set()
         while not isinstance(event := self.get_event(), yaml.MappingEndEvent):
             key, value = self._value(event, depth), self._value(self.get_event(), depth)
             merges = key == "<<" and isinstance(event, yaml.ScalarEvent) and not event.style
             for name, item in _merged(event, value) if merges else ((_key(event, key), value),):
                 if name in mapping:
-                    self.duplicates.append((event.start_mark.line + 1, name))
+                    self._set_again(event, name, merges or name in merged)
+                if merges:
+                    merged.add(name)
                 mapping[name] = item
         return mapping
+
+
+class _SettingsLoader(Loader):
+    def _scalar(self, event: Any) -> Any:
+        text: str = event.value
+        if _REPLACEMENT in text:
+            raise _refusal(event, f"{text!r} is not UTF-8; save the file in that encoding")
+        return None if event.tag is None and event.implicit[0] and resolve(text) is None else text
+
+    def _set_again(self, event: Any, name: str, is_merge: bool) -> None:
+        if not is_merge:
+            raise _refusal(event, f"the key {name!r} is given twice")
 
 
 class _Dumper(yaml.SafeDumper):
@@ -130,7 +197,43 @@ class _Dumper(yaml.SafeDumper):
         """Make the emitter quote a string that is none to go-yaml."""
         tag = super().resolve(kind, value, implicit)  # type: ignore[no-untyped-call]
         is_plain_string = kind is yaml.ScalarNode and implicit[0] and tag == f"{_TAG}str"
-        return None if is_plain_string and _plain(value) is not value else tag
+        return None if is_plain_string and resolve(value) is not value else tag
+
+
+def _single(loader: type[Loader], raw: bytes | str) -> Any:
+    found = [each for each in _documents(loader, decode(raw)) if each is not None]
+    if len(found) > 1:
+        raise BadYaml("expected one document, but found another document after `---`")
+    return found[0] if found else None
+
+
+def _documents(loader: type[Loader], text: str, lines_before: int = 0) -> Iterator[Any]:
+    try:
+        yield from yaml.load_all(text, loader)
+    except yaml.MarkedYAMLError as error:
+        mark, context = error.problem_mark, f" ({error.context})" if error.context else ""
+        place = f"line {lines_before + mark.line + 1}, column {mark.column + 1}: " if mark else ""
+        raise BadYaml(f"{place}{error.problem}{context}") from error
+    except yaml.reader.ReaderError as error:
+        line = lines_before + text.count("\n", 0, max(text.find(chr(error.character)), 0)) + 1
+        raise BadYaml(f"line {line}: {error.reason} (U+{error.character:04X})") from error
+
+
+def _json_objects(text: str) -> list[Any]:
+    """Read JSON objects in a row, or return none. YAML has no such rows, nor JSON's escapes of surrogate pairs."""
+    decoder, found, at = json.JSONDecoder(parse_float=resolve), [], 0
+    try:
+        while text.startswith("{", at := _after_space(text, at)):
+            value, at = decoder.raw_decode(text, at)
+            found.append(value)
+    except (ValueError, RecursionError):
+        return []
+    return found if at == len(text) else []
+
+
+def _after_space(text: str, at: int) -> int:
+    space = _SPACE.match(text, at)
+    return space.end() if space else at
 
 
 def _merged(event: Any, value: Any) -> list[tuple[str, Any]]:
@@ -151,34 +254,21 @@ def _key(event: Any, key: Any) -> str:
 def _scalar(event: Any) -> Any:
     text: str = event.value
     if event.tag is None:
-        value = _plain(text) if event.implicit[0] else text
+        value = resolve(text) if event.implicit[0] else text
     elif (kind := event.tag.removeprefix(_TAG)) in _TYPES:
-        value = _plain(text)
-        if type(value) is not _TYPES[kind] and (kind, type(value)) != ("float", int):
+        value = resolve(text)
+        is_integer = type(value) is int and _INT.fullmatch(text.replace("_", ""))
+        if not (is_integer if kind == "int" else type(value) in _TYPES[kind]):
             raise _refusal(event, f"cannot decode `{text}` as a !!{kind}")
     else:
         return _binary(event) if kind == "binary" else text
-    if not isinstance(value, float):
-        return value
-    if not math.isfinite(value):
+    if isinstance(value, float) and not math.isfinite(value):
         raise _refusal(event, f"unsupported value: {text}")
-    return int(value) if value.is_integer() and abs(value) < _EXPONENT_FROM else value
+    return value
 
 
-def _plain(text: str) -> Any:
-    """Resolve a scalar without quotes."""
-    if text in _WORDS:
-        return _WORDS[text]
-    if text[0] not in "+-.0123456789":
-        return text
-    digits = text.replace("_", "")
-    if found := _INT.fullmatch(digits):
-        number = int(digits, 8 if found["octal"] else 0)
-        if -(2**63) <= number < 2**64:
-            return number
-    if _FLOAT.fullmatch(digits) and math.isfinite(float(digits)):
-        return float(digits)
-    return math.nan if _NOT_FINITE.fullmatch(text) else text
+def _whole(number: float) -> float | int:
+    return int(number) if number.is_integer() and abs(number) < _EXPONENT_FROM else number
 
 
 def _binary(event: Any) -> str:

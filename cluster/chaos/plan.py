@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
+from certs import yaml_text
 from cluster.chaos import checks, words
 from cluster.chaos.checks import Check
 from cluster.chaos.settings import REPEATED, SINGLE
@@ -190,4 +191,6 @@ def _line(key: str, item: Any) -> str:
 def _text(key: str, value: Any) -> str:
     if not isinstance(value, str | int | float):
         raise BadPlan(f"a value of {key} is neither a text nor a number")
+    if key == "leader" and isinstance(value, str):  # which may be `yes`
+        value = yaml_text.resolve(value)
     return str(value).lower() if isinstance(value, bool) else str(value)

@@ -142,7 +142,9 @@ def _carry_out(args: Namespace, ask: ClusterClient, plan: Plan, rounds: Schedule
 def _settings(args: Namespace) -> Settings:
     try:
         settings = (
-            plans.settings_of(yaml_text.load(Path(args.plan).read_bytes())) if args.plan else Settings()
+            plans.settings_of(yaml_text.load_settings(Path(args.plan).read_bytes()))
+            if args.plan
+            else Settings()
         )
     except OSError as error:
         raise BadPlan(f"the plan {args.plan} cannot be read: {error.strerror}") from error

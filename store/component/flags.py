@@ -6,6 +6,7 @@ from __future__ import annotations
 
 import argparse
 import contextlib
+import json
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
@@ -69,7 +70,7 @@ class Parser(argparse.ArgumentParser):
 
     def _read(self, name: str) -> list[str]:
         try:
-            document = yaml_text.load(Path(name).read_bytes()) or {}
+            document = yaml_text.load_settings(Path(name).read_bytes()) or {}
         except (OSError, yaml.YAMLError) as error:
             self.error(f"cannot read {name}: {error}")
         if not isinstance(document, dict):
@@ -81,8 +82,11 @@ class Parser(argparse.ArgumentParser):
         if flag not in self._option_string_actions:
             self.error(f"{name}: unknown flag {key!r}")
         values = value if isinstance(value, list) else [value]
+        if any(isinstance(each, dict | list) for each in values):
+            self.error(f"{name}: {key} takes its value as on the command line, or a list of such values")
+        action = self._option_string_actions[flag]
         # `key:` with nothing is not given.
-        return [f"{flag}={_text(each)}" for each in values if each is not None]
+        return [f"{flag}={_text(action, each)}" for each in values if each is not None]
 
 
 def parse_bool(text: str) -> bool:
@@ -101,5 +105,17 @@ def parse_duration(text: str) -> float:
     raise argparse.ArgumentTypeError(f"{text!r} is not a duration such as 10s or 1m30s")
 
 
-def _text(value: Any) -> str:
-    return str(value).lower() if isinstance(value, bool) else str(value)
+def _text(action: argparse.Action, typed: str) -> str:
+    """Return a value as it was typed; but YAML's own spellings, such as `no` and `0x10`, where only those fit."""
+    meant = yaml_text.resolve(typed)
+    if isinstance(meant, str | None) or _takes(action, typed):
+        return typed
+    return json.dumps(meant) if _takes(action, json.dumps(meant)) else typed
+
+
+def _takes(action: argparse.Action, text: str) -> bool:
+    try:
+        value = action.type(text) if callable(action.type) else text
+    except (ValueError, argparse.ArgumentTypeError):
+        return False
+    return action.choices is None or value in action.choices

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 import yaml
 
-from certs.yaml_text import dump, load, load_all
+from certs.yaml_text import decode, dump, load, load_all, load_settings
 
 VALUES: dict[str, Any] = {
     "12:30": "12:30",
@@ -96,6 +96,12 @@ FILES = {
     "UTF-16": TEXT.encode("utf-16"),
     "UTF-16, big-endian": ("\ufeff" + TEXT).encode("utf-16-be"),
     "BOM of a second file": f"# nothing\n---\n\ufeff{TEXT}".encode(),
+    "UTF-16 without a BOM": TEXT.encode("utf-16-le"),
+    "UTF-32": TEXT.encode("utf-32"),
+    "a comment in Latin-1": b"# \xe4\n" + TEXT.encode(),
+    "no end of the last line": TEXT.rstrip().encode(),
+    "a directive": f"%YAML 1.1\n---\n{TEXT}".encode(),
+    "a comment close to the separator": f"---#x\n\ufeff{TEXT}".encode(),
     "empty documents": f"---\n# x\n--- # y\n{TEXT}...\n".encode(),
 }
 
@@ -121,3 +127,41 @@ def test_nesting_is_bounded() -> None:
 def test_what_is_written_is_read_back() -> None:
     value = {"strings": [*VALUES, ".inf"], "values": [*VALUES.values(), 1e-7], "keys": dict.fromkeys(VALUES)}
     assert load(dump(value)) == yaml.safe_load(dump(value)) == value
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-be", "utf-32", "utf-32-be"])
+def test_decoding(encoding: str) -> None:
+    assert decode("a: ä🚀\r\n".encode(encoding)) == "a: ä🚀\r\n"
+
+
+def test_json_objects_in_a_row() -> None:
+    assert repr(list(load_all('{"a": 1.0}{"b": 2}\n{"c": 1.5}'))) == "[{'a': 1}, {'b': 2}, {'c': 1.5}]"
+
+
+def test_an_error_names_its_line_in_the_whole_file() -> None:
+    with pytest.raises(yaml.YAMLError, match=r"^line 4, column 5: mapping values are not allowed"):
+        list(load_all("a: 1\n---\nb: 2\nc: d: e\n"))
+
+
+@pytest.mark.parametrize("read", [load, load_settings])
+def test_a_last_separator_begins_no_document(read: Any) -> None:
+    assert read(b"---\r\na: b\r\n---\r\n# end") == {"a": "b"}
+
+
+def test_settings_are_as_they_were_typed() -> None:
+    text = "a: [010, 1.10, no, ~, '~']\nb: {<<: {c: 1, d: 1}, c: 2}"
+    assert load_settings(text) == {"a": ["010", "1.10", "no", None, "~"], "b": {"c": "2", "d": "1"}}
+
+
+@pytest.mark.parametrize(
+    ("raw", "complaint"),
+    [
+        (b"a: 1\nb: 2\na: 3", "line 3, column 1: the key 'a' is given twice"),
+        (b"a: 1\n---\nb: 2", "found another document"),
+        (b"a: 1\nb: K\xf6ln", "line 2, column 4: .* is not UTF-8"),
+        (b"a: 1\nb: \x07", "line 2: .* not allowed"),
+    ],
+)
+def test_settings_that_are_not_guessed(raw: bytes, complaint: str) -> None:
+    with pytest.raises(yaml.YAMLError, match=complaint):
+        load_settings(raw)

@@ -29,6 +29,13 @@ def test_file_gives_values_and_the_command_line_wins(tmp_path: Path) -> None:
     assert (args.name, args.fast, args.peer) == ("from-flag", False, ["a", "b"])
 
 
+@pytest.mark.parametrize("name", ["010", "1.10", "no"])
+def test_values_of_a_file_are_as_they_were_typed(tmp_path: Path, name: str) -> None:
+    (tmp_path / "c.yaml").write_text(f"name: {name}\nfast: no\nv: 0x10\n---\n", "utf-16")
+    args = parser().parse([f"--config={tmp_path / 'c.yaml'}"])
+    assert (args.name, args.fast, args.v) == (name, False, 16)
+
+
 def test_a_key_without_a_value_is_not_given(tmp_path: Path) -> None:
     (tmp_path / "c.yaml").write_text("name:\nfast:\npeer: [a, ]\nv:\n")
     args = parser().parse([f"--config={tmp_path / 'c.yaml'}"])
@@ -43,6 +50,8 @@ def test_a_key_without_a_value_is_not_given(tmp_path: Path) -> None:
         pytest.param("nmae: x", "unknown flag 'nmae'", id="unknown key"),
         pytest.param("- a", "must hold a mapping", id="not a mapping"),
         pytest.param("a: [", "cannot read", id="not YAML"),
+        pytest.param("name: a\nname: b", "line 2, column 1: the key 'name' is given twice", id="twice"),
+        pytest.param("name: {a: b}", "takes its value as on the command line", id="mapping"),
         pytest.param("fast: maybe", "neither true nor false", id="bad value"),
     ],
 )
