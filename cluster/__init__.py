@@ -11,6 +11,7 @@ bottom, each layer imports only those below it:
     state/              the files of the state directory
     settings.py         every setting of `balsa up`, declared once
     components/         one declaration for each program that a cluster is made of
+    object_names.py     KIND/NAME, as kubectl reads it
     health.py           why a cluster cannot answer
     client.py, control.py, stop.py          HTTPS to the components; the supervisor's control socket
     home.py, cluster_spec.py, errors.py     the paths, the specification and the errors that all share
