@@ -7,7 +7,7 @@ import base64
 import os
 import ssl
 import tempfile
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
@@ -31,13 +31,16 @@ class KubeConfig:
     namespace: str = "default"
     server_name: str = ""  # that the server's certificate is for, where it is not the host's
     insecure: bool = False  # trust whoever answers
+    plugin: dict[str, Any] | None = field(
+        default=None, compare=False
+    )  # the user's `exec`; nothing here runs it
 
     @classmethod
-    def load(cls, path: str | os.PathLike[str]) -> KubeConfig:
-        """The current context of the file. Raises Unreadable."""
+    def load(cls, path: str | os.PathLike[str], context: str = "") -> KubeConfig:
+        """Read a context of the file, by default the current one. Raises Unreadable."""
         try:
             document = yaml_text.load(Path(path).read_bytes())
-            return _from_document(document, Path(path).parent)
+            return _from_document(document, Path(path), context)
         except (OSError, yaml.YAMLError, KeyError, TypeError, StopIteration, ValueError) as error:
             raise Unreadable(f"cannot read the kubeconfig {path}: {error!r}") from error
 
@@ -84,9 +87,11 @@ class KubeConfig:
         return context
 
 
-def _from_document(document: dict[str, Any], base: Path) -> KubeConfig:
-    contexts = {each["name"]: each["context"] for each in document["contexts"]}
-    context = contexts[document["current-context"]]
+def _from_document(document: dict[str, Any], path: Path, chosen: str) -> KubeConfig:
+    base, contexts = path.parent, {each["name"]: each["context"] for each in document["contexts"]}
+    if chosen and chosen not in contexts:
+        raise Unreadable(f"the kubeconfig {path} has no context {chosen!r}; it has {', '.join(contexts)}")
+    context = contexts[chosen or document["current-context"]]
     cluster = next(each["cluster"] for each in document["clusters"] if each["name"] == context["cluster"])
     user: dict[str, Any] = {}
     if name := context.get("user"):
@@ -101,13 +106,14 @@ def _from_document(document: dict[str, Any], base: Path) -> KubeConfig:
         namespace=context.get("namespace", "default"),
         server_name=cluster.get("tls-server-name", ""),
         insecure=cluster.get("insecure-skip-tls-verify") is True,
+        plugin=user.get("exec"),
     )
 
 
-def _data(section: dict[str, Any], field: str, base: Path) -> bytes:
-    if inline := section.get(f"{field}-data"):
+def _data(section: dict[str, Any], key: str, base: Path) -> bytes:
+    if inline := section.get(f"{key}-data"):
         return base64.b64decode(inline)
-    name: str = section.get(field, "")
+    name: str = section.get(key, "")
     if name:
         return (base / name).read_bytes()
     return b""
