@@ -18,6 +18,7 @@ MODULES = {
     "cluster.chaos.fault": "cluster.faults.kinds",
     "cluster.chaos.flags": "cluster.chaos.settings",
     "cluster.chaos.leases": "cluster.faults.leases",
+    "cluster.chaos.markup": "cluster.report.markup",
     "cluster.chaos.slow_cable": "cluster.faults.slow_cable",
     "cluster.cloud_command": "cluster.commands.cloud",
     "cluster.command_line": "cluster.commands.parser",

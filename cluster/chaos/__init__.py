@@ -3,7 +3,7 @@
 the plan             settings.py, words.py, plan.py, checks.py; schedule.py draws rounds from the seed (pure)
 a run                run.py; strikes.py injects, steady.py and probes.py watch
 the store's history  store_check.py, history.py, load.py, operations.py, linearizability.py
-the result           outcome.py (pure), changes.py, report.py, timeline.py
+the result           outcome.py (pure), changes.py, report.py and timeline.py, from the parts in `cluster/report/`
 
 The kinds of faults, and how the supervisor holds them, are in `cluster/faults/`.
 """

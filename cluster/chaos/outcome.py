@@ -3,12 +3,21 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
+from statistics import median
 
 from cluster.errors import EXIT_INTERRUPTED
 
 EXIT_HELD, EXIT_VIOLATED, EXIT_BAD_PLAN, EXIT_UNPROVEN = range(4)
 MAX_OUTAGES = 10_000  # of one check; after that, the last one grows
 MAX_REASON_CHARS = 300
+SLOW_FACTOR, SLOW_MARGIN_S = (
+    3.0,
+    0.05,
+)  # answers are slow when they take so many times the usual, and so much more
+API_NAME = "the Kubernetes API"  # of the check that every run has
+UNREADABLE = (
+    "the API server"  # begins the reason when an object could not be read, which says nothing about it
+)
 HEADLINES = {
     EXIT_HELD: "Everything held",
     EXIT_VIOLATED: "Something did not hold",
@@ -19,16 +28,17 @@ HEADLINES = {
 
 @dataclass(slots=True)
 class Outage:
-    """From the first try that failed to the next one that did not."""
+    """From the first try that failed, which ended at `noticed_s`, to the next one that did not."""
 
     from_s: float
     to_s: float
     reason: str
+    noticed_s: float = 0.0
 
 
 @dataclass(slots=True)
 class Record:
-    """Of one check. `trouble`: why its last try, which began at `tried_s`, has failed."""
+    """The tries of one check. `trouble`: why its last try, which began at `tried_s`, has failed."""
 
     name: str
     tolerate_s: float | None
@@ -38,13 +48,14 @@ class Record:
     trouble: str = ""
     outages: list[Outage] = field(default_factory=list)
     slowest_s: dict[int, float] = field(default_factory=dict)  # of good answers, in each second
+    asks_api: bool = False  # so its speed is the API server's
 
     def note(self, began_s: float, ended_s: float, trouble: str) -> None:
         trouble = trouble[:MAX_REASON_CHARS]
         if trouble:
             self.failures += 1
             if not self.trouble and len(self.outages) < MAX_OUTAGES:
-                self.outages.append(Outage(began_s, ended_s, trouble))
+                self.outages.append(Outage(began_s, ended_s, trouble, ended_s))
             self.outages[-1].to_s = ended_s
         else:
             if self.trouble:
@@ -57,6 +68,32 @@ class Record:
         failed_s = sum(min(each.to_s, to_s) - max(each.from_s, from_s) for each in inside)
         return Felt(self.name, failed_s, inside[0].reason, self.tolerate_s) if inside else None
 
+    def usual_s(self) -> float:
+        """Return the slowest answer of a calm second: the lower quartile, as faults may fill most of a run."""
+        ordered = sorted(self.slowest_s.values())
+        return ordered[len(ordered) // 4] if ordered else 0.0
+
+    def slowed(self, from_s: float, to_s: float, usual_s: float) -> Slow | None:
+        """Say so if most seconds of this time had slow answers."""
+        seconds = range(int(from_s), int(to_s) + 1)
+        took_s = median([self.slowest_s[each] for each in seconds if each in self.slowest_s] or [0.0])
+        return Slow(self.name, took_s, usual_s, self.asks_api) if is_slow(took_s, usual_s) else None
+
+
+def is_slow(took_s: float, usual_s: float) -> bool:
+    return took_s >= max(SLOW_FACTOR * usual_s, usual_s + SLOW_MARGIN_S)
+
+
+@dataclass(frozen=True, slots=True)
+class Slow:
+    check: str
+    took_s: float
+    usual_s: float
+    is_about_api: bool
+
+    def __str__(self) -> str:
+        return f"{self.check} was slow: {self.took_s * 1e3:,.0f} ms instead of {self.usual_s * 1e3:,.0f} ms"
+
 
 @dataclass(frozen=True, slots=True)
 class Felt:
@@ -68,6 +105,10 @@ class Felt:
     @property
     def is_too_long(self) -> bool:
         return self.tolerate_s is not None and self.failed_s > self.tolerate_s
+
+    @property
+    def is_about_api(self) -> bool:
+        return self.check == API_NAME or self.reason.startswith(UNREADABLE)
 
     def __str__(self) -> str:
         return f"{self.check} failed for {self.failed_s:.1f} s ({self.reason})"
@@ -97,6 +138,7 @@ class Round:
     felt: list[Felt] = field(default_factory=list)
     recovery_s: float | None = None  # from the end of its last fault until all was well
     remarks: list[str] = field(default_factory=list)
+    slow: list[Slow] = field(default_factory=list)
 
 
 @dataclass(frozen=True, slots=True)
@@ -129,10 +171,19 @@ class Outcome:
             return EXIT_INTERRUPTED
         return EXIT_VIOLATED if self.violations else EXIT_UNPROVEN if self.doubts else EXIT_HELD
 
+    @property
+    def headline(self) -> str:
+        is_tolerated = self.status == EXIT_HELD and self._failures()
+        return HEADLINES[self.status] + ", with outages within the tolerance" * bool(is_tolerated)
+
     def close(self, round_: Round, now_s: float) -> None:
+        """End a round, and judge it."""
         round_.to_s = now_s
         for blow in round_.blows:
             blow.to_s = min(blow.to_s, now_s)
+        for record in self.checks:
+            for outage in record.outages:
+                outage.from_s = _beginning_s(outage, round_)
         round_.felt = [felt for each in self.checks if (felt := each.felt(round_.from_s, now_s))]
         self.violations += [
             f"In round {round_.number}, {each}; {each.tolerate_s:g} s are tolerated."
@@ -140,12 +191,41 @@ class Outcome:
             if each.is_too_long
         ]
 
+    def finish(self, now_s: float) -> None:
+        """End the run. Only now is it known how quick the answers usually were."""
+        self.seconds = now_s
+        for record in self.checks:
+            usual_s = record.usual_s()
+            for round_ in self.rounds:
+                found = (record.slowed(each.from_s, each.to_s, usual_s) for each in round_.blows)
+                round_.slow += sorted(filter(None, found), key=lambda each: each.took_s)[-1:]
+
     def summary(self) -> str:
         faults = sum(len(each.blows) for each in self.rounds)
-        felt = sum(any(felt.tolerate_s is not None for felt in each.felt) for each in self.rounds)
         text = f"The run had {faults} fault{'s' * (faults != 1)} in {self.seconds:.0f} s."
         if self.rounds and any(each.tolerate_s is not None for each in self.checks):
-            text += f" Your checks failed in {felt} of {len(self.rounds)} rounds."
+            text += f" {self._about_checks()}"
+        if slow := sum(any(not one.is_about_api for one in each.slow) for each in self.rounds):
+            text += f" Your application was slow in {slow} round{'s' * (slow != 1)}."
         if self.linearizable_operations:
             text += f" {self.linearizable_operations:,} operations of the store were found linearizable."
         return text
+
+    def _failures(self) -> list[Felt]:
+        return [felt for each in self.rounds for felt in each.felt if felt.tolerate_s is not None]
+
+    def _about_checks(self) -> str:
+        if not (failures := self._failures()):
+            return "Your checks never failed."
+        rounds = sum(any(felt.tolerate_s is not None for felt in each.felt) for each in self.rounds)
+        worst = max(failures, key=lambda each: (each.is_too_long, each.failed_s))
+        return (
+            f"Your checks failed in {rounds} of {len(self.rounds)} rounds, for up to {worst.failed_s:.1f} s, "
+            f"{'longer than' if worst.is_too_long else 'within'} the tolerated {worst.tolerate_s:g} s."
+        )
+
+
+def _beginning_s(outage: Outage, round_: Round) -> float:
+    """Date an outage whose first try was under way when a fault or its round began, from that moment."""
+    moments_s = (round_.from_s, min((each.from_s for each in round_.blows), default=round_.from_s))
+    return max([outage.from_s, *(each for each in moments_s if each <= outage.noticed_s)])

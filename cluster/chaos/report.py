@@ -1,97 +1,97 @@
-"""The report of a run: one HTML file without scripts, which loads nothing."""
+"""The HTML report of a run. Every figure of an outage comes from its round, so that no two tables disagree."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
-from datetime import datetime
-from pathlib import Path
+from collections.abc import Iterable
 
-from cluster.chaos.markup import Markup, tag
-from cluster.chaos.outcome import HEADLINES, Outcome, Record, Round
-from cluster.chaos.timeline import Timeline, clock
+from cluster.chaos.outcome import API_NAME, EXIT_HELD, EXIT_VIOLATED, Felt, Outcome, Record, Round, Slow
+from cluster.chaos.timeline import Timeline
+from cluster.report import page as parts
+from cluster.report.chart import clock, duration, legend
+from cluster.report.markup import Markup, tag
 
-HEAD = Markup(
-    '<meta charset="utf-8"><meta name="viewport" content="width=device-width, initial-scale=1">'
-    """<meta http-equiv="Content-Security-Policy" content="default-src 'none'; style-src 'unsafe-inline'">"""
+KEYS = (
+    ("fault", "fault, with its round"),
+    ("series-2", "slowest answer of each second"),
+    ("slow", "much slower than usual"),
+    ("outage", "outage"),
 )
-LEGEND = (
-    "Green bars are answers, the higher the slower. Red stripes are failures. Amber bands are faults, with the "
-    "number of their round. Dots are pods and nodes that came or became ready (green), or the reverse (red)."
+MARK_KEYS = (("up", "created or ready"), ("down", "deleted or not ready"))
+CHECKS = (
+    "Check",
+    "Tries",
+    "Failed",
+    "Failing in all",
+    "In its worst round",
+    "Tolerated",
+    "Usual answer",
+    "Slowest",
 )
-REPLAY = "On a cluster with the same processes, this command injects the same faults in the same order:"
+ROUNDS = (
+    "Round",
+    "Start",
+    "Faults",
+    "What your application's users felt",
+    "What clients of the API felt",
+    "Recovery",
+)
+REPLAY = "On a cluster with the same processes, this command injects the same faults in the same order."
+TONES = {EXIT_HELD: parts.GOOD, EXIT_VIOLATED: parts.BAD}
 
 
 def page(outcome: Outcome) -> str:
-    headline = HEADLINES[outcome.status]
-    style = Markup(Path(__file__).with_name("report.css").read_text())
-    began = datetime.fromtimestamp(outcome.began).astimezone()
-    main = tag(
-        "main",
-        tag("p", f"balsa chaos · {began:%Y-%m-%d %H:%M:%S %Z} · seed {outcome.seed}", class_="muted"),
-        tag("h1", headline, class_="bad" if outcome.status else "good"),
-        tag("p", outcome.summary()),
-        *(tag("p", each, class_="finding") for each in (*outcome.violations, *outcome.doubts)),
-        tag("h2", "Timeline"),
-        Timeline(outcome).drawn(),
-        tag("p", LEGEND, class_="muted"),
-        tag("h2", "Checks"),
-        _table(
-            (
-                "Check",
-                "Tries",
-                "Failed",
-                "Failing in all",
-                "Longest outage",
-                "Slowest answer",
-                "Tolerated in a round",
-            ),
-            map(_check, outcome.checks),
-        ),
-        tag("h2", "Rounds"),
-        _table(
-            ("Round", "Start", "Faults", "What users felt", "Well again after"),
-            (_round(each, outcome) for each in outcome.rounds),
-        ),
-        tag("h2", "Replay"),
-        tag("p", REPLAY),
-        tag("pre", outcome.replay),
+    tone = TONES.get(outcome.status, parts.WARNING)
+    verdict = parts.Verdict(tone, outcome.headline, outcome.summary(), [*outcome.violations, *outcome.doubts])
+    rounds = parts.table(ROUNDS, (_round(each, outcome) for each in outcome.rounds), (2, 3, 4), "round")
+    return parts.document(
+        "chaos",
+        outcome.began,
+        [f"seed {outcome.seed}"],
+        verdict,
+        parts.card("Timeline", legend(KEYS + MARK_KEYS * bool(outcome.marks)), Timeline(outcome).drawn()),
+        parts.card("Rounds", rounds),
+        parts.card("Checks", parts.table(CHECKS, (_check(each, outcome) for each in outcome.checks))),
+        parts.card("Replay", parts.note(REPLAY), tag("pre", outcome.replay)),
     )
-    head = tag("head", HEAD, tag("title", f"{headline} · balsa chaos"), tag("style", style))
-    return "<!doctype html>\n" + tag("html", head, tag("body", main), lang="en")
 
 
-def _table(header: Sequence[str], rows: Iterable[Markup]) -> Markup:
-    head = tag("thead", tag("tr", *(tag("th", each, scope="col") for each in header)))
-    return tag("div", tag("table", head, tag("tbody", *rows)), class_="wide")
-
-
-def _check(record: Record) -> Markup:
-    outages_s = [each.to_s - each.from_s for each in record.outages]
-    cells = (
+def _check(record: Record, outcome: Outcome) -> list[str]:
+    felt = (record.felt(each.from_s, each.to_s) for each in outcome.rounds)
+    failed_s = [each.failed_s for each in felt if each]
+    answers_s = (record.usual_s(), max(record.slowest_s.values(), default=0.0))
+    return [
+        record.name,
         f"{record.tries:,}",
         f"{record.failures:,}",
-        f"{sum(outages_s):.1f} s",
-        f"{max(outages_s, default=0):.1f} s",
-        f"{max(record.slowest_s.values()) * 1000:,.0f} ms" if record.slowest_s else "none",
+        f"{sum(failed_s):.1f} s",
+        f"{max(failed_s, default=0):.1f} s",
         "any time" if record.tolerate_s is None else f"{record.tolerate_s:g} s",
-    )
-    return tag("tr", tag("td", record.name, class_="text"), *(tag("td", each) for each in cells))
+        *(duration(each * 1e3) if each else "none" for each in answers_s),
+    ]
 
 
-def _round(round_: Round, outcome: Outcome) -> Markup:
-    felt = [tag("div", each, class_="bad" if each.is_too_long else "") for each in round_.felt]
+def _round(round_: Round, outcome: Outcome) -> list[object]:
     remarks = [tag("div", each, class_="muted") for each in round_.remarks]
     if marks := [each for each in outcome.marks if round_.from_s <= each.at_s < round_.to_s]:
         lines = (tag("div", f"{clock(each.at_s)} {each.text}") for each in marks)
         remarks.append(
             tag("details", tag("summary", f"Changes of pods and nodes: {len(marks)}"), *lines, class_="muted")
         )
-    return tag(
-        "tr",
-        tag("td", round_.number),
-        tag("td", clock(round_.from_s)),
-        tag("td", *(tag("div", each) for each in round_.blows), *remarks, class_="text"),
-        tag("td", *felt or [tag("span", "no failure", class_="muted")], class_="text"),
-        tag("td", "not seen" if round_.recovery_s is None else f"{round_.recovery_s:.1f} s"),
-        id=f"round-{round_.number}",
-    )
+    seen: list[Felt | Slow] = [*round_.felt, *round_.slow]
+    is_checked = any(each.name != API_NAME for each in outcome.checks)
+    return [
+        round_.number,
+        clock(round_.from_s),
+        tag("div", *(tag("div", each) for each in round_.blows), *remarks),
+        _felt((each for each in seen if not each.is_about_api), "nothing" if is_checked else "not checked"),
+        _felt((each for each in seen if each.is_about_api), "nothing"),
+        "not seen" if round_.recovery_s is None else f"{round_.recovery_s:.1f} s",
+    ]
+
+
+def _felt(seen: Iterable[Felt | Slow], otherwise: str) -> Markup:
+    lines = [
+        tag("div", each, class_="bad" if isinstance(each, Felt) and each.is_too_long else "warning")
+        for each in seen
+    ]
+    return tag("div", *lines or [tag("span", otherwise, class_="muted")])

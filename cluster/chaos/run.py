@@ -16,6 +16,7 @@ from contextlib import AsyncExitStack, suppress
 from certs.kubeconfig import KubeConfig
 from cluster import control
 from cluster.chaos import probes, steady, strikes
+from cluster.chaos.checks import OBJECT
 from cluster.chaos.outcome import Blow, Outcome, Record, Round
 from cluster.chaos.plan import Entry, Plan
 from cluster.chaos.schedule import Strike
@@ -55,7 +56,7 @@ class Run:
             raise
         except (ClusterError, StoreError, *probes.FAILURES) as error:
             self._outcome.doubts.append(f"The run could not go on: {error}.")
-        self._outcome.seconds = self._clock()
+        self._outcome.finish(self._clock())
         return self._outcome
 
     async def _run(self, rounds: Iterable[Sequence[Strike]]) -> None:
@@ -85,7 +86,8 @@ class Run:
         client = await opened.enter_async_context(Client(KubeConfig.load(home.admin), "balsa-chaos"))
         for check in (*self._plan.checks, steady.API):
             probe = await opened.enter_async_context(probes.opened(check, home, client))
-            self._outcome.checks.append(record := Record(check.name, check.tolerate_s))
+            record = Record(check.name, check.tolerate_s, asks_api=check.kind == OBJECT)
+            self._outcome.checks.append(record)
             self._watching.append(asyncio.create_task(steady.watch(check, probe, record, self._clock)))
             opened.push_async_callback(_cancel, self._watching[-1])
 
@@ -114,15 +116,21 @@ class Run:
 
     async def _strike(self, strike: Strike, round_: Round) -> None:
         await asyncio.sleep(strike.after_s)
+        began: list[float] = []
         try:
             lease, struck = await asyncio.to_thread(
-                strikes.land, self._ask, strike, os.getpid(), self._plan.spare
+                strikes.land,
+                self._ask,
+                strike,
+                os.getpid(),
+                self._plan.spare,
+                lambda: began.append(self._clock()),
             )
         except ClusterError as error:
             round_.remarks.append(f"{strike} was left out: {error}")
             return
         self._leases.append(lease)
-        now_s = self._clock()
+        (now_s,) = began
         round_.blows.append(Blow(str(strike.fault), struck, strike.entry.leader, now_s, now_s + strike.for_s))
         self._say(f"{now_s:6.1f} s  round {round_.number}: {round_.blows[-1]}")
         await asyncio.sleep(strike.for_s)

@@ -8,16 +8,15 @@ from dataclasses import dataclass, field
 
 from cluster.chaos import checks, probes, strikes
 from cluster.chaos.checks import Check
-from cluster.chaos.outcome import Record
+from cluster.chaos.outcome import API_NAME, UNREADABLE, Record
 from cluster.chaos.plan import Entry
 from cluster.client import ClusterClient
 from cluster.components import COMPONENTS
 from cluster.errors import ClusterError
 from control_plane.api import meta
+from control_plane.api.errors import StatusError
 
-API = Check(
-    checks.OBJECT, "namespace/default", "the Kubernetes API", {"jsonpath": "{.kind}"}, 0.25, 2.0, None
-)
+API = Check(checks.OBJECT, "namespace/default", API_NAME, {"jsonpath": "{.kind}"}, 0.25, 2.0, None)
 """What users of kubectl feel. It is shown, and has to recover, but may fail meanwhile."""
 
 
@@ -29,11 +28,17 @@ async def watch(check: Check, probe: probes.Probe, record: Record, clock: Callab
             async with asyncio.timeout(check.timeout_s):
                 trouble = await probe()
         except TimeoutError:
-            trouble = f"no answer within {check.timeout_s:g} s"
+            trouble = f"{UNREADABLE} gave " * _reads_object(check) + f"no answer within {check.timeout_s:g} s"
         except probes.FAILURES as error:
-            trouble = str(error) or type(error).__name__
+            is_answer = isinstance(error, StatusError) and error.code == 404
+            trouble = f"{UNREADABLE} failed: " * (_reads_object(check) and not is_answer)
+            trouble += str(error) or type(error).__name__
         record.note(began_s, clock(), "".join(each if each.isprintable() else " " for each in trouble))
         await asyncio.sleep(began_s + check.every_s - clock())
+
+
+def _reads_object(check: Check) -> bool:
+    return check.kind == checks.OBJECT and check is not API
 
 
 def failing(records: Sequence[Record], since_s: float) -> str:

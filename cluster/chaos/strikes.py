@@ -5,7 +5,7 @@ from __future__ import annotations
 import dataclasses
 import random
 import time
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from typing import Any
 
 from cluster import control
@@ -29,11 +29,19 @@ def processes(home: Home) -> dict[str, dict[str, Any]]:
 
 
 def land(
-    ask: ClusterClient, strike: Strike, holder: int, spare: Collection[str] = ()
+    ask: ClusterClient,
+    strike: Strike,
+    holder: int,
+    spare: Collection[str] = (),
+    begins: Callable[[], object] = lambda: None,
 ) -> tuple[int, list[str]]:
-    """The id of the lease, which is 0 for pods, and who was struck."""
+    """Inject a fault; return the id of its lease, which is 0 for pods, and who was struck.
+
+    `begins` is called when the victims are known and nothing is broken yet: harm may show before this returns."""
     if strike.fault.kind == POD_KILL:
-        return 0, _kill_pods(ask, strike)
+        names = list(pods(ask, strike.entry))
+        begins()
+        return 0, _kill_pods(ask, strike, names)
     names = list(strike.processes) or [_leader(ask, strike.entry.target, spare)]
     asked = {
         "fault": dataclasses.asdict(strike.fault),
@@ -41,6 +49,7 @@ def land(
         "for_s": strike.for_s,
         "holder": holder,
     }
+    begins()
     return control.call(ask.home, {"op": "inject", **asked})["id"], names
 
 
@@ -78,8 +87,8 @@ def pods(ask: ClusterClient, entry: Entry) -> dict[str, bool]:
     return {name: name in ready for name in names}
 
 
-def _kill_pods(ask: ClusterClient, strike: Strike) -> list[str]:
-    names, killed, why = list(pods(ask, strike.entry)), [], ""
+def _kill_pods(ask: ClusterClient, strike: Strike, names: list[str]) -> list[str]:
+    killed, why = [], ""
     for name in random.Random(strike.lot).sample(names, min(strike.entry.count or 1, len(names))):
         try:
             _, why = ask.change(

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import dataclasses
-import os
 import random
 import secrets
 import sys
@@ -20,7 +19,7 @@ from certs import yaml_text
 from cluster import control
 from cluster.chaos import plan as plans
 from cluster.chaos import report, schedule, strikes, words
-from cluster.chaos.outcome import EXIT_BAD_PLAN, EXIT_UNPROVEN, HEADLINES, Outcome
+from cluster.chaos.outcome import EXIT_BAD_PLAN, EXIT_UNPROVEN, Outcome
 from cluster.chaos.plan import Plan, Settings
 from cluster.chaos.schedule import Schedule
 from cluster.chaos.settings import REPEATED, SINGLE
@@ -30,6 +29,7 @@ from cluster.commands.hints import as_typed
 from cluster.errors import ClusterError
 from cluster.faults.kinds import KINDS, OPTIONS, POD_KILL
 from cluster.lifecycle.progress import error_line
+from cluster.report import files
 from cluster.state import spec_file
 
 SEEDS = 1_000_000  # that are drawn: short enough to be typed
@@ -66,7 +66,10 @@ def arguments(parser: ArgumentParser) -> None:
             f"--{name}", dest=name, metavar=metavar, help=text + f" (default: {default})" * bool(default)
         )
     parser.add_argument(
-        "--report", metavar="FILE", default="report.html", help="the report (default: report.html)"
+        "--report",
+        metavar="FILE",
+        default="report.html",
+        help="the report; a file of yours is never replaced (default: report.html)",
     )
     parser.add_argument("--dry-run", action="store_true", help="print the rounds, and break nothing")
     parser.add_argument("-o", "--output", choices=["text", "json"], default="text", help="form of the output")
@@ -105,23 +108,25 @@ def run(args: Namespace) -> int:
 def _run(args: Namespace) -> int:
     settings = _settings(args)
     plan = plans.of(settings)
-    path = Path(args.report)
-    if (
-        path.is_dir()
-        or not path.parent.is_dir()
-        or not os.access(path if path.exists() else path.parent, os.W_OK)
-    ):
-        raise BadPlan(f"the report cannot be written to {path}; --report FILE names another place")
+    wanted = Path(args.report)
+    try:
+        path = files.place(wanted)
+    except ClusterError as error:
+        raise BadPlan(
+            f"the report cannot be written to {wanted}; --report FILE names another place"
+        ) from error
     ask = ClusterClient(*spec_file.existing())
     rounds = Schedule(plan, _components(ask))
     if args.dry_run:
         return _preview(args, plan, rounds)
+    if why := files.kept(wanted, path):
+        print(why, file=sys.stderr)
     outcome = _carry_out(args, ask, plan, rounds)
     outcome.replay = settings.replay(len(outcome.rounds))
     path.write_text(report.page(outcome), encoding="utf-8", errors="replace")
-    lines = ["", f"{HEADLINES[outcome.status]}. {outcome.summary()}", *outcome.violations, *outcome.doubts]
+    lines = ["", f"{outcome.headline}. {outcome.summary()}", *outcome.violations, *outcome.doubts]
     lines += [f"report: {path}", f"replay: {outcome.replay}"]
-    _print(args, {"status": outcome.status, **dataclasses.asdict(outcome)}, lines)
+    _print(args, {"status": outcome.status, "report": str(path), **dataclasses.asdict(outcome)}, lines)
     return outcome.status
 
 

@@ -1,0 +1,44 @@
+"""Choose where a result is written, without replacing a file that is the user's."""
+
+from __future__ import annotations
+
+import os
+import re
+from pathlib import Path
+
+from cluster.errors import ClusterError
+
+REPORT_MARK = re.compile(r"<!doctype html>.* · balsa \w+</title>".encode(), re.DOTALL)  # in every release
+HEAD_BYTES = 4096
+MAX_NUMBER = 100
+
+
+def place(wanted: Path, mark: re.Pattern[bytes] = REPORT_MARK) -> Path:
+    """Return `wanted`, or NAME-1.EXT and so on if it holds something without the mark of our files.
+    Raises ClusterError if nothing can be written there."""
+    if not wanted.is_dir() and wanted.parent.is_dir():
+        for number in range(MAX_NUMBER):
+            path = wanted.with_stem(f"{wanted.stem}-{number}") if number else wanted
+            if _is_replaceable(path, mark):
+                if os.access(path if path.exists() else path.parent, os.W_OK):
+                    return path
+                break
+    raise ClusterError(f"nothing can be written to {wanted}")
+
+
+def kept(wanted: Path, path: Path) -> str:
+    """Say why a result goes to another file than the one that was asked for; "" if it does not."""
+    return (
+        "" if path == wanted else f"{wanted} was not written by Balsa, so it is kept; writing {path} instead."
+    )
+
+
+def _is_replaceable(path: Path, mark: re.Pattern[bytes]) -> bool:
+    if not path.is_file():  # new, or a pipe or a device
+        return not path.is_dir()
+    try:
+        with path.open("rb") as file:
+            head = file.read(HEAD_BYTES)
+    except OSError:
+        return False
+    return not head or bool(mark.match(head))
