@@ -1,0 +1,54 @@
+"""Requests before and after a measurement, which are retried: a fault may have just ended."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Iterable
+from typing import Any, TypeVar
+
+from cluster.bench.connection import Client, Failed, Server
+from cluster.bench.generator import cancel
+from store.component.overload import Deadline
+
+RETRY_S, RETRY_INTERVAL_S = 15.0, 0.2
+WORKERS = 16
+# Of HTTP, and of gRPC; 0: there was no answer.
+TRANSIENT_CODES = (0, 429, 500, 502, 503, 504, 2, 4, 14)
+EXPIRED_CODES = (401, 16)
+
+T = TypeVar("T")
+C = TypeVar("C", bound=Client[Any])
+
+
+async def retried(client: Client[Any], send: Callable[[], Awaitable[T]]) -> T:
+    """Send until there is an answer that another try would not change. Raises Failed."""
+    deadline, renew = Deadline(RETRY_S), client.server.renew_token
+    while True:
+        try:
+            return await send()
+        except Failed as error:
+            if error.code in EXPIRED_CODES and renew:
+                client.server.token, renew = await asyncio.to_thread(renew), None
+                client.close()
+            elif error.code not in TRANSIENT_CODES or deadline.has_passed():
+                raise
+        await asyncio.sleep(RETRY_INTERVAL_S)
+
+
+async def for_each(
+    kind: type[C], server: Server, items: Iterable[T], do: Callable[[C, T], Awaitable[object]]
+) -> None:
+    """Do something for all items, with several clients at once. Raises the first failure."""
+    left = iter(items)
+
+    async def work(index: int) -> None:
+        client = kind(server, index)
+        with client:
+            for item in left:
+                await do(client, item)
+
+    tasks = [asyncio.create_task(work(each)) for each in range(WORKERS)]
+    try:
+        await asyncio.gather(*tasks)
+    finally:
+        await cancel(*tasks)

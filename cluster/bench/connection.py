@@ -1,0 +1,164 @@
+"""What the generator's two protocols share: a client that has one connection and one request at a time.
+
+Nothing is retried, since the generator counts what a client would see. After a failure, the next request opens a
+connection to the next URL. A general client would need about as much CPU time for a request as the server does.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import ssl
+import time
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+from typing import ClassVar, Generic, Self, TypeVar, cast
+from urllib.parse import urlsplit
+
+REQUEST_TIMEOUT_S = 10.0
+TIMEOUT, LOST = "timeout", "connection lost"
+
+
+class Failed(Exception):
+    """A request has failed. Errors are counted by `kind`; `code` is the HTTP or gRPC status of an answer."""
+
+    def __init__(self, kind: str, detail: str = "", code: int = 0) -> None:
+        super().__init__(f"{kind}: {detail}" if detail else kind)
+        self.kind, self.code = kind, code
+
+
+@dataclass(slots=True)
+class Server:
+    """The addresses of a server, and the credentials for it. `renew_token` fetches one that may have expired."""
+
+    urls: Sequence[str]
+    make_tls: Callable[[], ssl.SSLContext]
+    server_name: str = ""
+    token: str = ""
+    renew_token: Callable[[], str] | None = None
+    _contexts: dict[str, ssl.SSLContext] = field(default_factory=dict)
+
+    def tls(self, alpn: str) -> ssl.SSLContext:
+        if alpn not in self._contexts:
+            self._contexts[alpn] = self.make_tls()
+            self._contexts[alpn].set_alpn_protocols([alpn])
+        return self._contexts[alpn]
+
+
+class Connection(asyncio.Protocol):
+    """A connection that waits for one answer. One timer serves many requests, which saves CPU time."""
+
+    transport: asyncio.Transport
+
+    def __init__(self, timeout_s: float) -> None:
+        self.is_usable = True
+        self._timeout_s = timeout_s
+        self._loop = asyncio.get_running_loop()
+        self._answer: asyncio.Future[bytes] | None = None
+        self._deadline_s = 0.0
+        self._timer: asyncio.TimerHandle | None = None
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self.transport = cast(asyncio.Transport, transport)
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        self.abort(_failure(exc) if isinstance(exc, ssl.SSLError) else Failed(LOST))
+
+    def expect(self, has_deadline: bool = True) -> asyncio.Future[bytes]:
+        self._answer = self._loop.create_future()
+        self._deadline_s = time.monotonic() + self._timeout_s
+        if self._timer is None and has_deadline:
+            self._timer = self._loop.call_later(self._timeout_s, self._check_deadline)
+        return self._answer
+
+    def finish(self, answer: bytes | Failed) -> None:
+        waiting, self._answer = self._answer, None
+        if waiting is None or waiting.done():
+            return
+        if isinstance(answer, Failed):
+            waiting.set_exception(answer)
+        else:
+            waiting.set_result(answer)
+
+    def abort(self, why: Failed) -> None:
+        self.is_usable = False
+        if self._timer is not None:
+            self._timer.cancel()
+        self.finish(why)
+        self.transport.abort()
+
+    @property
+    def is_free(self) -> bool:
+        """Whether it can take a request: one that was cancelled may still be answered."""
+        return self.is_usable and self._answer is None
+
+    def _check_deadline(self) -> None:
+        self._timer = None
+        if self._answer is None:
+            return
+        if (left_s := self._deadline_s - time.monotonic()) > 0:
+            self._timer = self._loop.call_later(left_s, self._check_deadline)
+        else:
+            self.abort(Failed(TIMEOUT, f"no answer within {self._timeout_s:.2g} s"))
+
+
+C = TypeVar("C", bound=Connection)
+
+
+class Client(Generic[C]):
+    """`index` spreads clients over the server's URLs."""
+
+    ALPN: ClassVar[str]
+
+    def __init__(self, server: Server, index: int = 0, timeout_s: float = REQUEST_TIMEOUT_S) -> None:
+        self.server = server
+        self._next = index
+        self._timeout_s = timeout_s
+        self._connection: C | None = None
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def close(self) -> None:
+        if self._connection is not None:
+            self._connection.abort(Failed(LOST))
+            self._connection = None
+
+    async def connected(self) -> C:
+        """Return the connection, which is opened if there is none. Raises Failed."""
+        if self._connection is None or not self._connection.is_free:
+            self.close()
+            self._next += 1
+            self._connection = await self._open(self.server.urls[(self._next - 1) % len(self.server.urls)])
+        return self._connection
+
+    async def _open(self, url: str) -> C:
+        parts = urlsplit(url)
+        tls = self.server.tls(self.ALPN) if parts.scheme == "https" else None
+        try:
+            async with asyncio.timeout(self._timeout_s):
+                _, connection = await asyncio.get_running_loop().create_connection(
+                    lambda: self._new_connection(url),
+                    parts.hostname or "",
+                    parts.port or (443 if tls else 80),
+                    ssl=tls,
+                    server_hostname=(self.server.server_name or parts.hostname) if tls else None,
+                )
+        except TimeoutError as error:
+            raise Failed(TIMEOUT, f"no connection within {self._timeout_s:.2g} s") from error
+        except OSError as error:
+            raise _failure(error) from error
+        return connection
+
+    def _new_connection(self, url: str) -> C:
+        raise NotImplementedError
+
+
+def _failure(error: OSError) -> Failed:
+    if isinstance(error, ssl.SSLError):
+        return Failed("TLS error", getattr(error, "verify_message", "") or error.reason or str(error))
+    text = os.strerror(error.errno) if error.errno and error.errno > 0 else error.strerror
+    return Failed(text.lower() if text else LOST)

@@ -1,0 +1,84 @@
+"""The faults of `balsa chaos` during a measurement: one after another, with calm before, between and after them."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import random
+from collections.abc import Sequence
+from contextlib import suppress
+from time import monotonic
+
+from cluster import control
+from cluster.bench.tally import Tally
+from cluster.chaos import plan, schedule, steady, strikes, words
+from cluster.chaos.outcome import Blow
+from cluster.chaos.plan import Entry
+from cluster.client import ClusterClient
+from cluster.errors import ClusterError
+from cluster.faults.kinds import POD_KILL
+from store.component.overload import Deadline
+
+RECOVERY_TIMEOUT_S, RECOVERY_INTERVAL_S = 60.0, 0.2
+
+
+def entries(texts: Sequence[str], seconds: float) -> list[Entry]:
+    """Read faults. Each has an equal part of the time, and by default lasts its middle third. Raises BadPlan."""
+    return [plan.entry(words.split(each), default_for=f"{seconds / len(texts) / 3:.3f}s") for each in texts]
+
+
+class Faults:
+    """Those of one measurement. `blows` has their times, in seconds of the measurement."""
+
+    def __init__(self, ask: ClusterClient, planned: Sequence[Entry]) -> None:
+        """Draw the victims. Raises BadPlan if the cluster has none."""
+        self._ask = ask
+        rows = strikes.processes(ask.home)
+        processes = {name: row["component"] for name, row in rows.items() if row["state"] != "stopped"}
+        self._strikes = [_drawn(each, processes) for each in planned]
+        self._landings: list[asyncio.Future[tuple[int, list[str]]]] = []
+        self.blows: list[Blow] = []
+        self.left_out: list[str] = []
+
+    async def inject(self, tally: Tally) -> None:
+        part_s = tally.seconds / len(self._strikes)
+        for number, strike in enumerate(self._strikes):
+            await asyncio.sleep(tally.from_s + (number + 1 / 3) * part_s - monotonic())
+            try:
+                await self._land(strike, tally.from_s)
+            except ClusterError as error:
+                self.left_out.append(f"The fault {strike.fault} could not be injected: {error}.")
+
+    async def _land(self, strike: schedule.Strike, zero_s: float) -> None:
+        began: list[float] = []
+        landing = asyncio.to_thread(
+            strikes.land, self._ask, strike, os.getpid(), begins=lambda: began.append(monotonic())
+        )
+        self._landings.append(asyncio.ensure_future(landing))
+        _, struck = await asyncio.shield(
+            self._landings[-1]
+        )  # a thread cannot be cancelled, and `heal` needs its lease
+        from_s = began[0] - zero_s
+        self.blows.append(Blow(str(strike.fault), struck, strike.entry.leader, from_s, from_s + strike.for_s))
+
+    async def heal(self) -> None:
+        landed = await asyncio.gather(*self._landings, return_exceptions=True)
+        if leases := [each[0] for each in landed if isinstance(each, tuple)]:
+            with suppress(ClusterError):  # the leases end with this process anyway
+                control.call(self._ask.home, {"op": "heal", "ids": leases})
+
+    async def until_well(self) -> str:
+        """Wait until all that was struck is back; return what is still wrong after the time for that."""
+        struck, deadline = {name for each in self.blows for name in each.struck}, Deadline(RECOVERY_TIMEOUT_S)
+        while True:
+            why = await asyncio.to_thread(steady.unwell, self._ask, struck)
+            if not why or deadline.has_passed():
+                return why
+            await asyncio.sleep(RECOVERY_INTERVAL_S)
+
+
+def _drawn(entry: Entry, processes: schedule.Processes) -> schedule.Strike:
+    rng = random.SystemRandom()
+    names = [] if entry.kind == POD_KILL else schedule.candidates(entry, processes)
+    count = 0 if entry.leader or not names else entry.count or (len(names) if entry.target == "all" else 1)
+    return schedule.drawn(entry, sorted(rng.sample(names, count)), rng)

@@ -1,0 +1,172 @@
+"""The generator's gRPC client: as much of HTTP/2 as one call at a time needs, flow control included."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from urllib.parse import unquote, urlsplit
+
+import hpack
+
+from cluster.bench.connection import LOST, Client, Connection, Failed
+from store.api.grpc.hpack_decoder import BadBlock, HpackDecoder
+from store.component import http2_frames as h2
+
+WINDOW_BYTES = 2**30
+MAX_HEADERS_BYTES = 64 * 1024
+MAX_MESSAGE_BYTES = 256 * 1024 * 1024
+PREFIX_BYTES = 5  # of a message: a flag and its length
+UNKNOWN = 2
+
+OnMessage = Callable[[bytes], None]
+
+
+class GrpcConnection(Connection):
+    def __init__(self, url: str, token: str, timeout_s: float) -> None:
+        super().__init__(timeout_s)
+        parts = urlsplit(url)
+        self._headers = [
+            (":scheme", parts.scheme),
+            (":authority", parts.netloc),
+            ("content-type", "application/grpc"),
+            ("te", "trailers"),
+            *([("token", token)] if token else []),
+        ]
+        self._encoder, self._decoder = hpack.Encoder(), HpackDecoder(MAX_HEADERS_BYTES)
+        self._blocks: dict[str, bytes] = {}
+        self._frames, self._messages = bytearray(), bytearray()
+        self._block, self._ends_stream = b"", False
+        self._stream = -1
+        self._on_message: OnMessage | None = None
+        self._unsent = b""
+        self._window = self._stream_window = self._first_window = h2.DEFAULT_WINDOW_BYTES
+        self._received_bytes = 0
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        super().connection_made(transport)
+        settings = h2.settings({h2.SETTING_INITIAL_WINDOW_SIZE: WINDOW_BYTES})
+        self.transport.write(h2.PREFACE + settings + h2.window_update(0, WINDOW_BYTES))
+
+    def call(self, method: str, message: bytes, on_message: OnMessage | None) -> asyncio.Future[bytes]:
+        """Begin a call. With `on_message` it is a stream, which stays open and has no deadline."""
+        self._stream += 2
+        self.is_usable = self._stream + 2 < h2.MAX_STREAM_ID
+        self._on_message, self._stream_window = on_message, self._first_window
+        self._messages.clear()
+        self._unsent = b"\0" + len(message).to_bytes(4, "big") + message
+        answer = self.expect(has_deadline=on_message is None)
+        self.transport.write(h2.headers(self._stream, self._header_block(method), False) + self._sendable())
+        return answer
+
+    def _header_block(self, method: str) -> bytes:
+        """Encode the headers as Go's client does: once in full, and then as indexes of HPACK's table."""
+        if block := self._blocks.get(method):
+            return block
+        block = self._encoder.encode([(":method", "POST"), (":path", method), *self._headers])
+        if all(byte & 0x80 for byte in block):
+            self._blocks[method] = block
+        else:  # the table has grown, so the indexes have moved
+            self._blocks.clear()
+        return block
+
+    def _sendable(self) -> bytes:
+        frames = []
+        while (size := min(len(self._unsent), self._window, self._stream_window, h2.MAX_FRAME_BYTES)) > 0:
+            part, self._unsent = self._unsent[:size], self._unsent[size:]
+            self._window -= size
+            self._stream_window -= size
+            is_last = not self._unsent and self._on_message is None
+            frames.append(h2.frame(h2.DATA, h2.END_STREAM * is_last, self._stream, part))
+        return b"".join(frames)
+
+    def data_received(self, data: bytes) -> None:
+        self._frames += data
+        try:
+            for kind, flags, stream, payload in h2.split(self._frames):
+                if kind == h2.DATA:
+                    self._on_data(stream, len(payload), h2.without_padding(flags, payload))
+                elif kind in (h2.HEADERS, h2.CONTINUATION):
+                    self._on_headers(kind, flags, stream, payload)
+                else:
+                    self._on_control(kind, flags, stream, payload)
+        except (h2.Http2Error, BadBlock, ValueError):
+            self.abort(Failed("malformed answer", "the server does not speak gRPC"))
+        except Failed as error:
+            self.abort(error)
+
+    def _on_data(self, stream: int, counted_bytes: int, data: bytes) -> None:
+        self._received_bytes += counted_bytes
+        if self._received_bytes > WINDOW_BYTES // 2:
+            for each in (0, stream) if self._on_message else (0,):
+                self.transport.write(h2.window_update(each, self._received_bytes))
+            self._received_bytes = 0
+        if stream != self._stream:
+            return
+        messages = self._messages
+        messages += data
+        while self._on_message and len(messages) >= PREFIX_BYTES:
+            end = PREFIX_BYTES + int.from_bytes(messages[1:PREFIX_BYTES], "big")
+            if len(messages) < end:
+                break
+            self._on_message(bytes(messages[PREFIX_BYTES:end]))
+            del messages[:end]
+        if len(messages) > MAX_MESSAGE_BYTES:
+            raise Failed("answer too large")
+
+    def _on_headers(self, kind: int, flags: int, stream: int, payload: bytes) -> None:
+        if kind == h2.HEADERS:
+            self._block, self._ends_stream = b"", bool(flags & h2.END_STREAM)
+            payload = h2.without_padding(flags, payload)[5 if flags & h2.HAS_PRIORITY else 0 :]
+        self._block += payload
+        if len(self._block) > MAX_HEADERS_BYTES:
+            raise Failed("answer too large")
+        if not flags & h2.END_HEADERS:
+            return
+        fields = self._decoder.decode(self._block)
+        if self._ends_stream and stream == self._stream:
+            self._unsent = b""
+            self.finish(_refusal(dict(fields)) or bytes(self._messages[PREFIX_BYTES:]))
+
+    def _on_control(self, kind: int, flags: int, stream: int, payload: bytes) -> None:
+        if kind == h2.WINDOW_UPDATE and stream == 0:
+            self._window += h2.number(payload)
+        elif kind == h2.WINDOW_UPDATE and stream == self._stream:
+            self._stream_window += h2.number(payload)
+        elif kind == h2.SETTINGS and not flags & h2.ACK:
+            size = dict(h2.read_settings(payload)).get(h2.SETTING_INITIAL_WINDOW_SIZE, self._first_window)
+            self._stream_window += size - self._first_window
+            self._first_window = size
+            self.transport.write(h2.SETTINGS_ACK)
+        elif kind == h2.PING and not flags & h2.ACK:
+            self.transport.write(h2.frame(h2.PING, h2.ACK, 0, payload))
+        elif kind == h2.GOAWAY:
+            self.is_usable = False
+        elif kind == h2.RST_STREAM and stream == self._stream:
+            self._unsent = b""
+            self.finish(Failed("stream reset"))
+        if self._unsent:
+            self.transport.write(self._sendable())
+
+
+class GrpcClient(Client[GrpcConnection]):
+    ALPN = "h2"
+
+    async def call(self, method: str, message: bytes) -> bytes:
+        """Send one message, and return the one that answers it. Raises Failed."""
+        return await (await self.connected()).call(method, message, None)
+
+    async def stream(self, method: str, message: bytes, on_message: OnMessage) -> None:
+        """Send one message, and hand on all that answer it. Raises Failed when the stream ends."""
+        await (await self.connected()).call(method, message, on_message)
+        raise Failed(LOST)
+
+    def _new_connection(self, url: str) -> GrpcConnection:
+        return GrpcConnection(url, self.server.token, self._timeout_s)
+
+
+def _refusal(trailers: dict[bytes, bytes]) -> Failed | None:
+    code = int(trailers.get(b"grpc-status", UNKNOWN))
+    if not code:
+        return None
+    message = unquote(trailers.get(b"grpc-message", b"").decode(errors="replace"))
+    return Failed("".join(filter(str.isprintable, message))[:120] or f"gRPC status {code}", code=code)

@@ -1,0 +1,93 @@
+"""The keys and leases of a run, which hold all that its store workloads make; and a store's free room."""
+
+from __future__ import annotations
+
+import itertools
+import re
+from contextlib import suppress
+
+from cluster.bench import chores, etcd, owner
+from cluster.bench.connection import Failed, Server
+from cluster.bench.grpc import GrpcClient
+from cluster.bench.http1 import HttpClient
+from store.client.types import prefix_end
+
+ROOT = b"/balsa-bench/"
+MAX_ABANDONED = 100  # that are found at a time
+FILL_KEYS, FILL_BYTES = 100, 512 * 1024  # in one transaction; etcd takes 128 operations and 1.5 MiB
+DEFAULT_QUOTA_BYTES = 2 * 1024**3
+ROOM_TIMEOUT_S = 2.0
+_QUOTA = re.compile(rb"^etcd_server_quota_backend_bytes ([0-9.e+]+)$", re.MULTILINE)
+
+
+async def ask(client: GrpcClient, method: str, message: bytes) -> bytes:
+    """Make a call that is not measured. Raises Failed."""
+    return await chores.retried(client, lambda: client.call(method, message))
+
+
+async def abandoned(server: Server, timeout_s: float) -> list[KeySpace]:
+    """Find the keys that killed runs have left. It tries once, and so proves that the store has a leader."""
+    found, start = [], ROOT
+    with GrpcClient(server, timeout_s=timeout_s) as client:
+        for _ in range(MAX_ABANDONED):
+            key = etcd.read_bytes(
+                await client.call(etcd.RANGE, etcd.range_(start, prefix_end(ROOT), 1)), 2, 1
+            )
+            if not key:
+                break
+            run, slash, _rest = key.removeprefix(ROOT).partition(b"/")
+            if slash and owner.is_abandoned(run.decode(errors="replace")):
+                found.append(KeySpace(server, run.decode()))
+            start = prefix_end(ROOT + run + slash) if slash else key + b"\0"
+    return found
+
+
+async def room_bytes(server: Server) -> int | None:
+    """Return how far a store is below its quota; None if it does not tell."""
+    quota_bytes = DEFAULT_QUOTA_BYTES
+    with HttpClient(server, timeout_s=ROOM_TIMEOUT_S) as web, suppress(Failed):
+        if found := _QUOTA.search(await web.request("GET", "/metrics", accept="text/plain", keep=True)):
+            quota_bytes = int(float(found[1])) or quota_bytes
+    with GrpcClient(server, timeout_s=ROOM_TIMEOUT_S) as client:
+        for _ in server.urls:
+            with suppress(Failed):
+                return max(0, quota_bytes - etcd.read_number(await client.call(etcd.STATUS, b""), 3))
+    return None
+
+
+class KeySpace:
+    def __init__(self, server: Server, run: str) -> None:
+        self.server = server
+        self.prefix = ROOT + run.encode() + b"/"
+        self.end = prefix_end(self.prefix)
+        self.leases: set[int] = set()  # that may be granted and are not revoked
+
+    def __str__(self) -> str:
+        return f"the keys below {self.prefix.decode()}"
+
+    def key(self, number: int) -> bytes:
+        return b"%b%08d" % (self.prefix, number)
+
+    async def fill(self, count: int, value: bytes) -> None:
+        async def write(client: GrpcClient, first: int) -> None:
+            keys = map(self.key, range(first, min(first + at_once, count)))
+            await ask(client, etcd.TXN, etcd.puts(zip(keys, itertools.repeat(value))))
+
+        at_once = max(1, min(FILL_KEYS, FILL_BYTES // (len(value) + 1)))
+        await chores.for_each(GrpcClient, self.server, range(0, count, at_once), write)
+
+    async def remove(self) -> None:
+        """Revoke its leases and delete its keys. Raises Failed."""
+        await chores.for_each(GrpcClient, self.server, list(self.leases), self._revoke)
+        with GrpcClient(self.server) as client:
+            await ask(client, etcd.DELETE_RANGE, etcd.range_(self.prefix, self.end))
+
+    empty = remove
+
+    async def _revoke(self, client: GrpcClient, lease: int) -> None:
+        try:
+            await ask(client, etcd.REVOKE, etcd.lease_id(lease))
+        except Failed as error:
+            if error.code != etcd.NOT_FOUND:
+                raise
+        self.leases.discard(lease)

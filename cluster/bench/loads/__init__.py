@@ -1,0 +1,44 @@
+"""The requests of each workload of `plan.WORKLOADS`: store.py, api.py, and pods.py for those that wait for a pod.
+
+watching.py is what the two watch workloads share, and api_stream.py reads the API's events.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+from cluster.bench import objects
+from cluster.bench.generator import Load
+from cluster.bench.key_space import KeySpace
+from cluster.bench.loads import api, pods, store
+from cluster.bench.namespace import Namespace
+from cluster.bench.plan import JSON, Step
+
+OF_STORE: dict[str, type[store.StoreLoad[Any]]] = {
+    "store-put": store.Put,
+    "store-range": store.Range,
+    "store-txn": store.Txn,
+    "store-watch": store.Watch,
+    "store-lease": store.Lease,
+}
+OF_GATEWAY: dict[str, type[store.StoreLoad[Any]]] = {
+    "store-put": store.JsonPut,
+    "store-range": store.JsonRange,
+}
+OF_API: dict[str, type[api.ApiLoad]] = {
+    "api-create": api.Create,
+    "api-get": api.Get,
+    "api-list": api.List,
+    "api-patch": api.Patch,
+    "api-apply": api.Apply,
+    "api-watch": api.Watch,
+}
+
+
+def of(step: Step, place: KeySpace | Namespace, image: str = objects.PAUSE_IMAGE) -> Load[Any]:
+    """Make the load of a step, which keeps what it writes in this place."""
+    if isinstance(place, KeySpace):
+        return (OF_GATEWAY if step.encoding == JSON else OF_STORE)[step.workload](place, step)
+    if step.workload == "scheduling":
+        return pods.Scheduling(place)
+    return pods.PodStart(place, image) if step.workload == "pod-start" else OF_API[step.workload](place, step)

@@ -1,0 +1,137 @@
+"""The namespace of a run, which holds all that its API workloads make, and goes with it."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Collection
+from typing import Any
+
+import orjson
+
+from cluster.bench import chores, objects, owner
+from cluster.bench.connection import Failed, Server
+from cluster.bench.http1 import JSON, HttpClient
+from store.component.overload import Deadline
+
+PREFIX = "balsa-bench-"
+NAMESPACES = "/api/v1/namespaces"
+METADATA_ONLY = f"{JSON};as=PartialObjectMetadataList;v=v1;g=meta.k8s.io,{JSON}"
+PAGE = 500
+REMOVAL_TIMEOUT_S, REMOVAL_INTERVAL_S = 60.0, 0.1
+NOT_FOUND, CONFLICT = 404, 409
+
+
+async def ask(
+    client: HttpClient,
+    method: str,
+    path: str,
+    body: Any = None,
+    ignored: Collection[int] = (),
+    accept: str = JSON,
+) -> Any:
+    """Send a request that is not measured, and return its answer; None for an ignored status. Raises Failed."""
+    data = body if isinstance(body, bytes) else b"" if body is None else orjson.dumps(body)
+    try:
+        answer = await chores.retried(
+            client, lambda: client.request(method, path, data, JSON, accept, keep=True)
+        )
+    except Failed as error:
+        if error.code in ignored:
+            return None
+        raise
+    return _document(answer)
+
+
+def _document(answer: bytes) -> dict[str, Any]:
+    try:
+        document = orjson.loads(answer)
+    except orjson.JSONDecodeError:
+        document = None
+    if not isinstance(document, dict) or "kind" not in document:
+        raise Failed("malformed answer", "this is no Kubernetes API server")
+    return document
+
+
+async def abandoned(server: Server, timeout_s: float) -> list[Namespace]:
+    """Find the namespaces that killed runs have left. It tries once, and so proves that the API answers."""
+    with HttpClient(server, timeout_s=timeout_s) as client:
+        listed = _document(
+            await client.request("GET", f"{NAMESPACES}?labelSelector={objects.LABEL}", keep=True)
+        )
+    runs = {each["metadata"]["name"]: each["metadata"]["labels"][objects.LABEL] for each in listed["items"]}
+    return [
+        Namespace(server, run)
+        for name, run in runs.items()
+        if name == PREFIX + run and owner.is_abandoned(run)
+    ]
+
+
+class Namespace:
+    def __init__(self, server: Server, run: str) -> None:
+        self.server, self.run = server, run
+        self.name = PREFIX + run
+        self._path = f"{NAMESPACES}/{self.name}"
+
+    def __str__(self) -> str:
+        return f"the namespace {self.name}"
+
+    def collection(self, kind: str) -> str:
+        return f"{'/apis/apps/v1' if kind == 'deployment' else '/api/v1'}/namespaces/{self.name}/{kind}s"
+
+    async def create(self) -> None:
+        """Create it with a service account, since pods need one and there may be no controller to make it."""
+        labels = {objects.LABEL: self.run}
+        with HttpClient(self.server) as client:
+            for path, name in (
+                (NAMESPACES, self.name),
+                (self.collection("serviceaccount"), objects.SERVICE_ACCOUNT),
+            ):
+                await ask(client, "POST", path, {"metadata": {"name": name, "labels": labels}}, [CONFLICT])
+
+    async def fill(self, kind: str, template: objects.Template, numbers: range) -> None:
+        async def create(client: HttpClient, number: int) -> None:
+            await ask(client, "POST", self.collection(kind), template.body(number), [CONFLICT])
+
+        await chores.for_each(HttpClient, self.server, numbers, create)
+
+    async def empty(self) -> None:
+        """Delete what a workload has made. A single request for a large collection could time out."""
+        with HttpClient(self.server) as client:
+            for kind in ("deployment", "pod", "configmap"):
+                await self._delete_all(client, self.collection(kind))
+
+    async def _delete_all(self, client: HttpClient, collection: str) -> None:
+        async def delete(worker: HttpClient, name: str) -> None:
+            await ask(worker, "DELETE", f"{collection}/{name}?gracePeriodSeconds=0", ignored=[NOT_FOUND])
+
+        query = f"{collection}?labelSelector={objects.LABEL}%3D{self.run}&limit={PAGE}"
+        while True:
+            listed = await ask(client, "GET", query, accept=METADATA_ONLY)
+            found = [each["metadata"] for each in listed["items"] or ()]
+            names = [each["name"] for each in found if each.get("deletionGracePeriodSeconds") != 0]
+            if not names:  # what is left has a finalizer, which is somebody else's to remove
+                return
+            await chores.for_each(HttpClient, self.server, names, delete)
+
+    async def remove(self) -> None:
+        """Delete it, and wait until it is gone. Raises Failed."""
+        accounts = self.collection("serviceaccount")
+        with HttpClient(self.server) as client:
+            if await ask(client, "GET", self._path, ignored=[NOT_FOUND, 403]) is None:
+                return
+            has_controllers = await ask(client, "GET", f"{accounts}/default", ignored=[NOT_FOUND]) is not None
+            await self.empty()
+            await ask(client, "DELETE", self._path, ignored=[NOT_FOUND, CONFLICT])
+            deadline = Deadline(REMOVAL_TIMEOUT_S)
+            while namespace := await ask(client, "GET", self._path, ignored=[NOT_FOUND]):
+                if deadline.has_passed():
+                    raise Failed("it is still terminating")
+                if not has_controllers:
+                    await self._finalize(client, namespace)
+                await asyncio.sleep(REMOVAL_INTERVAL_S)
+
+    async def _finalize(self, client: HttpClient, namespace: dict[str, Any]) -> None:
+        """Do the work of the namespace controller, for an API server that runs without one."""
+        for kind in ("deployment", "pod", "configmap", "serviceaccount", "event"):
+            await ask(client, "DELETE", f"{self.collection(kind)}?gracePeriodSeconds=0", ignored=[NOT_FOUND])
+        await ask(client, "PUT", f"{self._path}/finalize", {**namespace, "spec": {}}, [NOT_FOUND, CONFLICT])

@@ -1,0 +1,71 @@
+"""The places in a target where runs keep what they make: a namespace in the API, a prefix in the store."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Collection
+from dataclasses import replace
+
+from cluster.bench import etcd, key_space, namespace
+from cluster.bench.connection import Failed, Server
+from cluster.bench.grpc import GrpcClient
+from cluster.bench.key_space import KeySpace
+from cluster.bench.namespace import Namespace
+from cluster.bench.plan import API, STORE
+from cluster.bench.targets import Target
+from cluster.errors import ClusterError
+from store.component.overload import stretched
+
+Place = KeySpace | Namespace
+
+ANSWER_TIMEOUT_S = 1.8  # with the start of the command, less than 3 s
+
+
+async def reach(target: Target, sides: Collection[str], remarks: list[str]) -> list[Place]:
+    """Make sure that the target answers, and return what killed runs have left. Raises ClusterError."""
+    await asyncio.to_thread(target.require, API in sides)
+    timeout_s, found = stretched(ANSWER_TIMEOUT_S), list[Place]()
+    if target.store and STORE in sides:
+        found += await _reach_store(target, target.store, timeout_s, remarks)
+    if target.api and API in sides:
+        try:
+            found += await namespace.abandoned(target.api, timeout_s)
+        except Failed as error:
+            raise ClusterError(
+                f"the API server at {target.api.urls[0]} cannot be measured: {error}"
+            ) from error
+    return found
+
+
+async def _reach_store(target: Target, store: Server, timeout_s: float, remarks: list[str]) -> list[KeySpace]:
+    """Ask all members at once, and leave out those that do not answer: their clients would only count timeouts."""
+
+    async def ask(url: str) -> list[KeySpace] | Failed:
+        member = replace(store, urls=[url])
+        try:
+            if target.login:
+                with GrpcClient(member, timeout_s=timeout_s) as client:
+                    answer = await client.call(etcd.AUTHENTICATE, etcd.authenticate(*target.login))
+                store.token = member.token = etcd.read_bytes(answer, 2).decode()
+            return await key_space.abandoned(member, timeout_s)
+        except Failed as error:
+            return error
+
+    answers = dict(zip(store.urls, await asyncio.gather(*map(ask, store.urls)), strict=True))
+    causes = [f"{url}: {each}" for url, each in answers.items() if isinstance(each, Failed)]
+    good = {url: each for url, each in answers.items() if not isinstance(each, Failed)}
+    if not good:
+        raise ClusterError(f"the store cannot be measured: {'; '.join(causes)}")
+    remarks += [f"A member of the store was left out: {each}." for each in causes]
+    store.urls = list(good)
+    return next(iter(good.values()))
+
+
+async def remove(target: Target, place: Place) -> str:
+    """Remove a place with all in it; return why that is not possible, or ""."""
+    try:
+        await asyncio.to_thread(target.require, isinstance(place, Namespace))
+        await place.remove()
+    except (Failed, ClusterError) as error:
+        return str(error).rstrip(".")
+    return ""

@@ -1,0 +1,162 @@
+"""The workloads, and the steps that a command line makes of them. Pure."""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from difflib import get_close_matches
+
+from cluster.errors import ClusterError
+
+STORE, API = "store", "api"
+PROTOBUF, JSON, TABLE = ENCODINGS = ("protobuf", "json", "table")
+POD, CONFIG_MAP = KINDS = ("pod", "configmap")
+CLIENTS, SECONDS, FAULT_SECONDS = 16, 10.0, 15.0
+VALUE_BYTES = 256
+TOUR = ("store-put", "store-range", "api-create", "api-get")  # of a plain `balsa bench`
+TOUR_SECONDS = 3.0  # for each of its six steps, which with warm-up and cleanup makes about 30 s
+
+
+class BadUsage(ClusterError):
+    """What was asked for makes no sense; nothing has been measured."""
+
+
+@dataclass(frozen=True, slots=True)
+class Workload:
+    """The first encoding and kind are the defaults. An option that is empty or 0 here does not apply."""
+
+    help: str
+    side: str = API
+    encodings: tuple[str, ...] = (PROTOBUF, JSON)
+    kinds: tuple[str, ...] = KINDS
+    has_size: bool = True
+    objects: int = 0
+    watchers: int = 0
+    clients: int = CLIENTS
+
+
+def _store(text: str, objects: int = 0, watchers: int = 0, clients: int = CLIENTS) -> Workload:
+    return Workload(text, STORE, (PROTOBUF,), (), True, objects, watchers, clients)
+
+
+WORKLOADS = {
+    "store-put": Workload("write a key", STORE, kinds=(), objects=10_000),
+    "store-range": Workload("read a key, linearizably", STORE, kinds=(), objects=1000),
+    "store-txn": _store("compare a key's revision and write it, as an API server does", objects=1000),
+    "store-watch": _store("write keys that are watched; counts events", objects=1000, watchers=10, clients=1),
+    "store-lease": _store("grant a lease, attach a key, keep it alive, revoke it"),
+    "api-create": Workload("create a pod of 3 KiB, which no scheduler takes"),
+    "api-get": Workload("read a pod", encodings=ENCODINGS, objects=50),
+    "api-list": Workload(
+        "list 1,000 pods; the first list is timed apart", API, ENCODINGS, objects=1000, clients=1
+    ),
+    "api-patch": Workload("change an annotation of a pod, by a strategic merge patch", objects=50),
+    "api-apply": Workload("change a paused Deployment, by server-side apply", kinds=(), objects=50),
+    "api-watch": Workload("create pods that are watched; counts events", watchers=10, clients=1),
+    "scheduling": Workload("create a pod and wait until it has a node; it never runs", API, (), (), False),
+    "pod-start": Workload("create a pod and wait until it runs", API, (), (), False, clients=1),
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Step:
+    """One measurement. Those that are equal can be compared. `size_bytes` 0: an object's natural size."""
+
+    workload: str
+    clients: int
+    encoding: str = ""
+    kind: str = ""
+    size_bytes: int = 0
+    objects: int = 0
+    watchers: int = 0
+    rate: float = 0.0
+
+    @property
+    def title(self) -> str:
+        """Name the workload, and whatever of it but the number of clients is worth saying."""
+        usual = step(self.workload)
+        is_store = WORKLOADS[self.workload].side == STORE
+        words = (
+            self.workload,
+            self.kind * (self.kind != usual.kind),
+            self.encoding * (not is_store or self.encoding != usual.encoding),
+            f"{self.size_bytes:,} B" * (self.size_bytes != usual.size_bytes),
+            f"{self.objects:,} objects" * (self.objects != usual.objects),
+            f"{self.watchers:,} watcher{'s' * (self.watchers != 1)}" * bool(self.watchers),
+            f"at {self.rate:g}/s" * bool(self.rate),
+        )
+        return ", ".join(filter(None, words))
+
+    def __str__(self) -> str:
+        return f"{self.title}, {self.clients} client{'s' * (self.clients != 1)}"
+
+
+def step(name: str) -> Step:
+    """Make a workload's step with all defaults."""
+    it = WORKLOADS[name]
+    encoding, kind = (next(iter(each), "") for each in (it.encodings, it.kinds))
+    return Step(name, it.clients, encoding, kind, VALUE_BYTES * (it.side == STORE), it.objects, it.watchers)
+
+
+@dataclass(frozen=True, slots=True)
+class Choices:
+    """The options of a command line; empty or 0 where it has none."""
+
+    clients: Sequence[int] = ()
+    encoding: Sequence[str] = ()
+    kind: Sequence[str] = ()
+    size: int = 0
+    objects: int = 0
+    watchers: Sequence[int] = ()
+    rate: float = 0.0
+
+
+def steps(names: Sequence[str], choices: Choices, sides: Sequence[str] = (STORE, API)) -> list[Step]:
+    """Make a step of each combination. `sides`: those that the target has. Raises BadUsage."""
+    for name in names:
+        _check(name, sides)
+    chosen = names or [name for name in TOUR if WORKLOADS[name].side in sides]
+    found = [each for name in chosen for each in _combinations(name, choices, is_tour=not names)]
+    used = {
+        "encoding": any(each.encoding for each in found),
+        "kind": any(each.kind for each in found),
+        "size": any(each.size_bytes for each in found),
+        "objects": any(each.objects for each in found),
+        "watchers": any(each.watchers for each in found),
+    }
+    for option, is_used in used.items():
+        if getattr(choices, option) and not is_used:
+            raise BadUsage(f"--{option} means nothing for {', '.join(chosen)}")
+    return found
+
+
+def _check(name: str, sides: Sequence[str]) -> None:
+    if name not in WORKLOADS:
+        close = "".join(f" Did you mean {each}?" for each in get_close_matches(name, WORKLOADS, 1))
+        raise BadUsage(f"there is no workload {name!r}; `balsa bench --list` shows them.{close}")
+    if (side := WORKLOADS[name].side) not in sides:
+        given, needed = ("--kubeconfig", "--endpoints")[:: 1 if side == STORE else -1]
+        raise BadUsage(f"{name} cannot measure what {given} names; it needs {needed}, or neither flag")
+
+
+def _combinations(name: str, choices: Choices, is_tour: bool) -> list[Step]:
+    it, usual = WORKLOADS[name], step(name)
+    encodings = choices.encoding or ((PROTOBUF, JSON) if is_tour and it.side == API else [usual.encoding])
+    if it.encodings and (others := set(encodings) - set(it.encodings)):
+        raise BadUsage(f"{name} has no encoding {min(others)}; it has {', '.join(it.encodings)}")
+    same = replace(
+        usual,
+        size_bytes=(choices.size or usual.size_bytes) * it.has_size,
+        objects=it.objects and (choices.objects or it.objects),
+        rate=choices.rate,
+    )
+    return [
+        replace(same, kind=kind, encoding=encoding, watchers=watchers, clients=clients)
+        for kind, encoding, watchers, clients in itertools.product(
+            (it.kinds and choices.kind) or [usual.kind],
+            encodings if it.encodings else [""],
+            (choices.watchers if it.watchers else ()) or [it.watchers],
+            choices.clients or [it.clients],
+        )
+    ]

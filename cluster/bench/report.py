@@ -1,0 +1,138 @@
+"""The HTML report of a run: a card with the figures and charts of each measurement."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from cluster.bench import text, verdict
+from cluster.bench.result import PERCENTILES, Outcome, Result
+from cluster.report import page as parts
+from cluster.report.chart import AREA, BARS, Band, Series, TimeAxis, duration, duration_tick, number
+from cluster.report.markup import Markup, tag
+
+LOG_RANGE = 30  # latencies that differ by more than this factor get a logarithmic scale
+
+
+def page(outcome: Outcome, baseline: Outcome | None = None) -> str:
+    cards = [_overview(outcome, baseline)] if len(outcome.results) > 1 else []
+    for at, result in enumerate(outcome.results, 1):
+        other = baseline.result_of(result.step) if baseline else None
+        cards.append(parts.card(str(result.step), *_measurement(result, other), id=f"step-{at}"))
+    machine = (
+        f"The generator had {outcome.cores} cores, whose load was {outcome.load_average:.1f} at the start."
+    )
+    notes = [
+        *outcome.remarks,
+        *([f"The baseline is {baseline.target}: {baseline.command}"] if baseline else []),
+        machine,
+    ]
+    cards.append(parts.card("This run", tag("pre", outcome.command), tag("div", *map(parts.note, notes))))
+    return parts.document("bench", outcome.began, [outcome.target], verdict.of(outcome), *cards)
+
+
+def _overview(outcome: Outcome, baseline: Outcome | None) -> Markup:
+    header = ["Workload", "Clients", "Per second", "p50", "p99", "Errors"]
+    rows = (
+        [
+            tag("a", each.step.title, href=f"#step-{at}"),
+            *(each.step.clients, number(each.per_s), text.latency(each, "p50"), text.latency(each, "p99")),
+            f"{each.failed:,}",
+            *(text.compared(each, baseline) if baseline else ()),
+        ]
+        for at, each in enumerate(outcome.results, 1)
+    )
+    return parts.card(
+        "Overview", parts.table(header + ["Baseline", "Ratio", "p99 ratio"] * bool(baseline), rows)
+    )
+
+
+def _measurement(result: Result, other: Result | None) -> Iterator[Markup]:
+    yield _figures(result, other)
+    if result.series:
+        yield _charts(result, other)
+    compared = {"This run": result, **({"Baseline": other} if other else {})}
+    rows = ([name, *(text.latency(each, one) for one in PERCENTILES)] for name, each in compared.items())
+    yield parts.table(["Latency", *PERCENTILES], rows)
+    if result.faults:
+        yield _faults(result)
+    if result.errors:
+        yield parts.table(["Error", "Count"], ((kind, f"{count:,}") for kind, count in result.errors.items()))
+
+
+def _figures(result: Result, other: Result | None) -> Markup:
+    def latency(name: str, meaning: str) -> tuple[str, str, str]:
+        return (
+            f"Latency {name}",
+            text.latency(result, name),
+            f"baseline {text.latency(other, name)}" if other else meaning,
+        )
+
+    counted = f"{result.succeeded:,} in {result.seconds:.3g} s"
+    if other and other.per_s:
+        counted = f"{result.per_s / other.per_s:.2f} × baseline"
+    items = [
+        (f"{result.unit.capitalize()} per second", number(result.per_s), counted),
+        latency("p50", "half were quicker"),
+        latency("p99", "1 in 100 was slower"),
+    ]
+    if result.first_ms is not None:
+        items.append(("First list", duration(result.first_ms), "before the warm-up"))
+    if result.faults:
+        items.append(
+            (
+                "Longest pause",
+                duration(max(each.pause_s for each in result.faults) * 1e3),
+                "without a success",
+            )
+        )
+    share = f"{result.failed / (result.failed + result.succeeded):.2%} of all" if result.failed else "none"
+    items += [
+        ("Errors", f"{result.failed:,}", share),
+        ("Generator", f"{result.generator_cpu_share:.0%}", "of one core"),
+    ]
+    return parts.figures(*items)
+
+
+def _charts(result: Result, other: Result | None) -> Markup:
+    axis, points = TimeAxis(result.seconds), result.series
+    throughput = [
+        Series("succeeded", "series-1", [(each.from_s, each.to_s, each.per_s) for each in points], AREA),
+        Series(
+            "failed",
+            "failed",
+            [(each.from_s, each.to_s, n) for each in points if (n := each.failed_per_s)],
+            BARS,
+        ),
+        Series("baseline", "baseline", [(0, result.seconds, other.per_s)] if other else []),
+    ]
+    latencies = [
+        Series("p50", "series-2", [(each.from_s, each.to_s, each.p50_ms) for each in points]),
+        Series("p99", "series-3", [(each.from_s, each.to_s, each.p99_ms) for each in points]),
+    ]
+    values = [value for each in latencies for _, _, value in each.points if value] or [1.0]
+    is_log = max(values) > LOG_RANGE * min(values)
+    shades = [Band("shade", each.from_s, each.to_s, each.fault) for each in result.faults]
+    lanes = (
+        axis.lane("fault", [axis.band(Band("fault", each.from_s, each.to_s, each.fault, each.fault))])
+        for each in result.faults
+    )
+    return tag(
+        "div",
+        *lanes,
+        axis.chart(f"{result.unit.capitalize()} per second", throughput, shades),
+        axis.labels(),
+        axis.chart("Latency" + ", logarithmic" * is_log, latencies, shades, duration_tick, is_log),
+        axis.labels(),
+        class_="charts",
+    )
+
+
+def _faults(result: Result) -> Markup:
+    rows = (
+        (
+            *(each.fault, f"{each.from_s:.1f} s", f"{each.to_s:.1f} s", duration(each.pause_s * 1e3)),
+            *map(text.rate, (each.before_per_s, each.during_per_s, each.after_per_s)),
+        )
+        for each in result.faults
+    )
+    return parts.table(["Fault", "From", "To", "Longest pause", "Per second before", "During", "After"], rows)

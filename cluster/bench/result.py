@@ -1,0 +1,163 @@
+"""What a run has measured. `-o json` and `--save` write it, and `--compare` reads it. Pure."""
+
+from __future__ import annotations
+
+import json
+import math
+import re
+from collections.abc import Iterator, Sequence
+from itertools import pairwise
+
+import msgspec
+
+from cluster.bench.generator import Measured
+from cluster.bench.histogram import Histogram
+from cluster.bench.plan import BadUsage, Step
+from cluster.bench.tally import Tally
+from cluster.chaos.outcome import Blow
+
+FORMAT = 1
+FILE_MARK = re.compile(rb'\{\s*"balsa_bench":')
+PERCENTILES = {"p50": 50, "p90": 90, "p99": 99, "p99.9": 99.9, "max": 100}
+POINT_SAMPLES, LEAST_POINTS = (
+    10,
+    10,
+)  # slices are joined until a point has so many samples, while so many points stay
+
+
+class Point(msgspec.Struct):
+    """A stretch of a measurement. It has no latencies if nothing succeeded in it."""
+
+    from_s: float
+    to_s: float
+    per_s: float
+    failed_per_s: float
+    p50_ms: float | None
+    p99_ms: float | None
+
+
+class Impact(msgspec.Struct):
+    """What one fault did. `pause_s`: the longest time without a success, from its beginning to the next fault.
+    A throughput is None if the measurement has no time for it."""
+
+    fault: str
+    from_s: float
+    to_s: float
+    pause_s: float
+    before_per_s: float | None
+    during_per_s: float | None
+    after_per_s: float | None
+
+
+class Result(msgspec.Struct, kw_only=True):
+    step: Step
+    unit: str
+    seconds: float
+    succeeded: int
+    per_s: float
+    latency_ms: dict[str, float]  # by the names of PERCENTILES; empty if nothing succeeded
+    first_ms: float | None = None
+    failed: int
+    errors: dict[str, int]
+    unsent: int
+    generator_cpu_share: float
+    generator_busy_share: float
+    faults: list[Impact] = []
+    series: list[Point] = []
+
+
+class Outcome(msgspec.Struct, kw_only=True):
+    """Of a whole run. `failures`: what went wrong beside requests. `remarks`: what else the user should know."""
+
+    balsa_bench: int = FORMAT
+    command: str
+    target: str
+    began: float  # since the epoch
+    cores: int
+    load_average: float  # of the generator's machine, when the run began
+    results: list[Result] = []
+    failures: list[str] = []
+    remarks: list[str] = []
+    interrupted: bool = False
+
+    def result_of(self, step: Step) -> Result | None:
+        return next((each for each in self.results if each.step == step and each.succeeded), None)
+
+
+def of(
+    step: Step, unit: str, measured: Measured, first_s: float | None = None, blows: Sequence[Blow] = ()
+) -> Result:
+    tally = measured.tally
+    succeeded = sum(each.succeeded for each in tally.slices)
+    return Result(
+        step=step,
+        unit=unit,
+        seconds=round(tally.seconds, 3),
+        succeeded=succeeded,
+        per_s=round(succeeded / tally.seconds, 2) if tally.seconds else 0.0,
+        latency_ms=percentiles_ms(Histogram(each.latencies for each in tally.slices)),
+        first_ms=None if first_s is None else round(first_s * 1e3, 3),
+        failed=tally.errors.total(),
+        errors=dict(tally.errors.most_common()),
+        unsent=measured.unsent,
+        generator_cpu_share=round(measured.cpu_share, 2),
+        generator_busy_share=round(measured.busy_share, 2),
+        faults=list(_impacts(tally, blows)),
+        series=list(_points(tally, succeeded)),
+    )
+
+
+def percentiles_ms(latencies: Histogram) -> dict[str, float]:
+    if not latencies:
+        return {}
+    found_s = {name: latencies.percentile_s(percent) for name, percent in PERCENTILES.items()}
+    return {name: round(each * 1e3, 3) for name, each in (found_s | {"max": latencies.max_s}).items()}
+
+
+def _points(tally: Tally, succeeded: int) -> Iterator[Point]:
+    count = len(tally.slices)
+    joined = max(1, min(math.ceil(POINT_SAMPLES * count / max(succeeded, 1)), count // LEAST_POINTS))
+    for first in range(0, count if tally.seconds else 0, joined):
+        slices = tally.slices[first : first + joined]
+        from_s, to_s = first * tally.slice_s, min((first + len(slices)) * tally.slice_s, tally.seconds)
+        latency_ms = percentiles_ms(Histogram(each.latencies for each in slices))
+        yield Point(
+            round(from_s, 3),
+            round(to_s, 3),
+            round(sum(each.succeeded for each in slices) / (to_s - from_s), 2),
+            round(sum(each.failed for each in slices) / (to_s - from_s), 2),
+            latency_ms.get("p50"),
+            latency_ms.get("p99"),
+        )
+
+
+def _impacts(tally: Tally, blows: Sequence[Blow]) -> Iterator[Impact]:
+    calm_from_s = 0.0
+    for blow, following in pairwise([*blows, None]):
+        if blow is None or blow.from_s >= tally.seconds:
+            return
+        to_s, next_s = min(blow.to_s, tally.seconds), following.from_s if following else tally.seconds
+        rates = (tally.per_s(*each) for each in pairwise((calm_from_s, blow.from_s, to_s, next_s)))
+        yield Impact(
+            f"{blow.fault} {', '.join(blow.struck)}{' (the leader)' * blow.leader}",
+            round(blow.from_s, 3),
+            round(to_s, 3),
+            round(tally.longest_pause_s(blow.from_s, next_s), 3),
+            *(None if each is None else round(each, 2) for each in rates),
+        )
+        calm_from_s = to_s
+
+
+def encode(outcome: Outcome) -> bytes:
+    return msgspec.json.format(msgspec.json.encode(outcome)) + b"\n"
+
+
+def decode(data: bytes, name: str) -> Outcome:
+    """Read a saved run, in any encoding of Unicode. Raises BadUsage."""
+    try:
+        document = json.loads(data)
+        if (written := document["balsa_bench"]) != FORMAT:
+            raise BadUsage(f"{name} has format {written}, and this version of Balsa reads {FORMAT}")
+        return msgspec.convert(document, Outcome)
+    except (ValueError, KeyError, TypeError, RecursionError, msgspec.ValidationError) as error:
+        raise BadUsage(f"{name} is not what `balsa bench --save` writes") from error

@@ -1,0 +1,198 @@
+"""One run: reach the target; for each step prepare, measure and tidy; then remove all that the run has made.
+
+SIGINT, SIGTERM and SIGHUP end the measurement, whose figures so far count, and the cleanup follows. A second signal
+ends the cleanup too. Then, as whenever the cleanup fails, the outcome says what is left.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+import signal
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from time import monotonic
+from typing import Any
+
+from cluster.bench import budget, key_space, loads, owner, places, result
+from cluster.bench.budget import Budget
+from cluster.bench.connection import Failed
+from cluster.bench.faults import Faults
+from cluster.bench.generator import Generator, Load, Measured, Pace, cancel
+from cluster.bench.key_space import KeySpace
+from cluster.bench.namespace import Namespace
+from cluster.bench.places import Place
+from cluster.bench.plan import API, STORE, WORKLOADS, Step
+from cluster.bench.result import Outcome, Result
+from cluster.bench.targets import Target
+from cluster.chaos.plan import Entry
+from cluster.errors import ClusterError
+from cluster.report.chart import number
+
+SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
+CLEAN = "`balsa bench --clean`"
+
+
+@dataclass(frozen=True, slots=True)
+class Settings:
+    steps: Sequence[Step]
+    seconds: float
+    warm_up_s: float
+    faults: Sequence[Entry]
+    image: str
+    max_write_bytes: int = 0
+
+
+class Run:
+    """Fills in an outcome, and hands each result to `measured` as soon as it has it."""
+
+    def __init__(
+        self, target: Target, settings: Settings, outcome: Outcome, measured: Callable[[Result], None]
+    ) -> None:
+        self._target, self._settings, self._outcome, self._measured = target, settings, outcome, measured
+        self._id = owner.new_id()
+        self._places: dict[str, Place] = {}
+        self._budget = Budget(settings.max_write_bytes)
+        self._stop = asyncio.Event()
+        self._cancellable: asyncio.Future[Any] | None = None  # what a signal ends
+        self._doing = "connecting"
+        self._load: Load[Any] | None = None  # while it is measured
+
+    def progress(self) -> str:
+        """Say what the run is doing."""
+        if (load := self._load) is None:
+            return self._doing
+        tally = load.tally
+        if (passed_s := min(monotonic() - tally.from_s, tally.seconds)) <= 0:
+            return f"{self._doing}: warming up"
+        per_s = sum(each.succeeded for each in tally.slices) / passed_s
+        return f"{self._doing}: {passed_s:.0f} of {tally.seconds:.0f} s, {number(per_s)}/s"
+
+    async def run(self) -> None:
+        """Raises ClusterError if the target cannot be measured at all."""
+        await self._reach()
+        for each in SIGNALS:
+            asyncio.get_running_loop().add_signal_handler(each, self._interrupt)
+        steps = self._cancellable = asyncio.create_task(self._steps())
+        try:
+            await asyncio.wait([steps])
+        finally:
+            await self._clean()
+        if not steps.cancelled():
+            steps.result()
+
+    async def _reach(self) -> None:
+        sides, remarks = (
+            {WORKLOADS[each.workload].side for each in self._settings.steps},
+            self._outcome.remarks,
+        )
+        left = await places.reach(self._target, sides, remarks)
+        remarks += [f"An earlier run has left {each}; {CLEAN} removes that." for each in left]
+        self._faults()  # which refuses those that cannot strike
+
+    def _interrupt(self) -> None:
+        is_first, self._outcome.interrupted = not self._stop.is_set(), True
+        self._stop.set()
+        if self._cancellable and not (is_first and (self._load or self._doing == "cleaning up")):
+            self._cancellable.cancel()
+
+    async def _steps(self) -> None:
+        for step in self._settings.steps:
+            try:
+                await self._step(step)
+            except (Failed, ClusterError) as error:
+                self._outcome.failures.append(f"{step}: {str(error).rstrip('.')}.")
+                return
+            if self._stop.is_set():
+                return
+
+    async def _step(self, step: Step) -> None:
+        self._doing = f"{step}: preparing"
+        place = await self._place(WORKLOADS[step.workload].side)
+        load = loads.of(step, place, self._settings.image)
+        allowance_bytes = await self._allowance_bytes(place)
+        if load.fill_bytes + load.write_bytes > allowance_bytes:
+            raise ClusterError(f"it would write {budget.exceeded(allowance_bytes)}")
+        most = (allowance_bytes - load.fill_bytes) // load.write_bytes if load.write_bytes else math.inf
+        self._budget.spent_bytes += load.fill_bytes
+        pace = Pace(step.clients, self._settings.seconds, self._settings.warm_up_s, step.rate, most)
+        faults = self._faults()
+        async with load:
+            self._doing = str(step)
+            measured = await self._measure(load, pace, faults)
+        self._budget.spent_bytes += measured.sent * load.write_bytes
+        self._outcome.results.append(
+            result.of(step, load.unit, measured, load.first_s, faults.blows if faults else ())
+        )
+        self._measured(self._outcome.results[-1])
+        if measured.sent >= most:
+            ended = f"{step} ended after {measured.tally.seconds:.1f} s"
+            said = self._outcome.remarks if measured.tally.seconds else self._outcome.failures
+            said.append(f"{ended}, or it would have written {budget.exceeded(allowance_bytes)}.")
+        if not self._stop.is_set():
+            await self._tidy(step, place, faults)
+
+    async def _measure(self, load: Load[Any], pace: Pace, faults: Faults | None) -> Measured:
+        generator = Generator(load, pace, self._stop)
+
+        async def inject() -> None:
+            await generator.started.wait()
+            if faults:
+                await faults.inject(load.tally)
+                await asyncio.sleep(load.tally.to_s - monotonic())
+                await faults.heal()  # so that the last requests are answered
+
+        self._load, injecting = load, asyncio.create_task(inject())
+        try:
+            return await generator.run()
+        finally:
+            self._load = None
+            await cancel(injecting)
+            if faults:
+                await faults.heal()
+
+    async def _tidy(self, step: Step, place: Place, faults: Faults | None) -> None:
+        if faults:
+            self._doing = f"{step}: waiting for the recovery"
+            self._outcome.failures += faults.left_out
+            if why := await faults.until_well():
+                raise ClusterError(f"the cluster has not recovered from the fault: {why}")
+        self._doing = f"{step}: deleting"
+        await place.empty()
+
+    async def _place(self, side: str) -> Place:
+        if side not in self._places:
+            server = self._target.store if side == STORE else self._target.api
+            assert server is not None
+            place = self._places[side] = (
+                KeySpace(server, self._id) if side == STORE else Namespace(server, self._id)
+            )
+            if isinstance(place, Namespace):
+                await place.create()
+        return self._places[side]
+
+    async def _allowance_bytes(self, place: Place) -> int:
+        """Ask the store for its room, unless it may be another one than that of the API server."""
+        store = self._target.store if self._target.own or isinstance(place, KeySpace) else None
+        return self._budget.allowance_bytes(await key_space.room_bytes(store) if store else None)
+
+    def _faults(self) -> Faults | None:
+        return (
+            Faults(self._target.own, self._settings.faults)
+            if self._target.own and self._settings.faults
+            else None
+        )
+
+    async def _clean(self) -> None:
+        self._doing = "cleaning up"
+        removals = {
+            each: asyncio.create_task(places.remove(self._target, each)) for each in self._places.values()
+        }
+        self._cancellable = asyncio.gather(*removals.values(), return_exceptions=True)
+        await asyncio.gather(self._cancellable, return_exceptions=True)
+        for place, removal in removals.items():
+            if why := "the cleanup was interrupted" if removal.cancelled() else removal.result():
+                self._outcome.failures.append(f"The run has left {place}: {why}. {CLEAN} removes that.")
+        self._outcome.remarks += self._budget.remarks(
+            has_journal=bool(self._target.own) and API in self._places
+        )

@@ -1,0 +1,135 @@
+"""What is measured: the user's own cluster, or a Kubernetes or an etcd that a flag names.
+
+No variable of the environment chooses a target. KUBECONFIG often names a cluster that must not be loaded.
+"""
+
+from __future__ import annotations
+
+import os
+import ssl
+import subprocess
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any
+from urllib.parse import urlsplit
+
+import orjson
+
+from certs import tls
+from certs.errors import CertsError
+from certs.kubeconfig import KubeConfig
+from cluster import client, health
+from cluster.bench.connection import Server
+from cluster.bench.plan import BadUsage
+from cluster.client import ClusterClient
+from cluster.errors import ClusterError
+from cluster.state import spec_file
+
+PLUGIN_TIMEOUT_S = 120.0  # it may wait for a login in the browser
+
+
+@dataclass(frozen=True, slots=True)
+class Target:
+    """`own`: the cluster, if it is Balsa's and so can take faults. `login`: the user and password of an etcd."""
+
+    name: str
+    api: Server | None = None
+    store: Server | None = None
+    own: ClusterClient | None = None
+    login: tuple[str, str] | None = None
+
+    def require(self, api: bool) -> None:
+        """Raise the cause, if the supervisor knows that the cluster cannot answer."""
+        if self.own:
+            health.require(self.own.home, api=api)
+
+
+def own() -> Target:
+    """Find the cluster that every other command means. Raises ClusterError."""
+    home, spec = spec_file.existing()
+    api = replace(KubeConfig.load(home.admin), server=spec.server())
+    store = Server(spec.store_endpoints(), lambda: client.store_context(home))
+    members = f"{len(store.urls)} store member{'s' * (len(store.urls) != 1)}"
+    return Target(f"Balsa with {members}", api_server(api), store, ClusterClient(home, spec))
+
+
+def kubernetes(path: Path, context: str = "") -> Server:
+    """Read a kubeconfig as kubectl does, and run its credential plugin if it has one. Raises ClusterError."""
+    try:
+        config = KubeConfig.load(path, context)
+        config = replace(config, server=_url(config.server, "https"))
+        server = api_server(_with_credentials(config, path.parent))
+        server.make_tls()
+    except (CertsError, OSError) as error:
+        raise ClusterError(str(error)) from error
+    server.renew_token = lambda: api_server(_with_credentials(config, path.parent)).token
+    return server
+
+
+def api_server(config: KubeConfig) -> Server:
+    token = f"Bearer {config.token.strip()}" if config.token else ""
+    return Server([config.server], config.ssl_context, config.server_name, token)
+
+
+def etcd(endpoints: Sequence[str], cacert: str = "", cert: str = "", key: str = "") -> Server:
+    """Take what etcdctl takes: a bare address has TLS if a certificate is given. Raises ClusterError."""
+
+    def make_tls() -> ssl.SSLContext:
+        context = tls.client_context(cacert) if cacert else tls.client_context_of()
+        if cert:
+            tls.load_chain(context, cert, key or cert)
+        return context
+
+    try:
+        make_tls()
+    except CertsError as error:
+        raise ClusterError(str(error)) from error
+    return Server([_url(each, "https" if cacert or cert else "http") for each in endpoints], make_tls)
+
+
+def _url(address: str, scheme: str) -> str:
+    url = address if "://" in address else f"{scheme}://{address}"
+    try:
+        parts = urlsplit(url)
+        if parts.scheme in ("http", "https") and parts.hostname and parts.port != 0:
+            return url
+    except ValueError:
+        pass
+    raise BadUsage(f"{address!r} is no address such as https://127.0.0.1:2379")
+
+
+def _with_credentials(config: KubeConfig, directory: Path) -> KubeConfig:
+    if config.token_file:
+        return replace(config, token=Path(config.token_file).read_text())
+    if not config.plugin or config.token or config.cert_data:
+        return config
+    try:
+        status = _run_plugin(config.plugin, config.server, directory)
+        return replace(
+            config,
+            token=status.get("token", ""),
+            cert_data=status.get("clientCertificateData", "").encode(),
+            key_data=status.get("clientKeyData", "").encode(),
+        )
+    except (OSError, subprocess.SubprocessError, ValueError, KeyError, TypeError, AttributeError) as error:
+        raise ClusterError(f"the credential plugin of the kubeconfig has failed: {error}") from error
+
+
+def _run_plugin(plugin: dict[str, Any], server: str, directory: Path) -> Any:
+    """Return the status of the ExecCredential that a plugin prints."""
+    spec = {
+        "interactive": os.isatty(0),
+        **({"cluster": {"server": server}} if plugin.get("provideClusterInfo") else {}),
+    }
+    info = {"apiVersion": plugin["apiVersion"], "kind": "ExecCredential", "spec": spec}
+    variables = {each["name"]: each["value"] for each in plugin.get("env") or ()}
+    command = str(directory.absolute() / plugin["command"]) if "/" in plugin["command"] else plugin["command"]
+    done = subprocess.run(
+        [command, *(plugin.get("args") or ())],
+        env={**os.environ, **variables, "KUBERNETES_EXEC_INFO": orjson.dumps(info).decode()},
+        stdout=subprocess.PIPE,
+        timeout=PLUGIN_TIMEOUT_S,
+        check=True,
+    )
+    return orjson.loads(done.stdout)["status"]

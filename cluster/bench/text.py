@@ -1,0 +1,73 @@
+"""The results as a table for the terminal, a row as soon as it is measured. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from cluster.bench import verdict
+from cluster.bench.plan import Step
+from cluster.bench.result import Impact, Outcome, Result
+from cluster.report.chart import duration, number
+
+COLUMNS = {"CLIENTS": 7, "PER SECOND": 10, "P50": 8, "P99": 8, "MAX": 8, "ERRORS": 6}
+COMPARED = {"BASELINE/S": 10, "RATIO": 6, "P99 RATIO": 9}
+NONE = "-"
+
+
+class Table:
+    def __init__(self, steps: Sequence[Step], baseline: Outcome | None) -> None:
+        self._baseline = baseline
+        self._width = max(len(each.title) for each in steps)
+        self._columns = COLUMNS | (COMPARED if baseline else {})
+
+    def header(self) -> str:
+        return self._line("WORKLOAD", list(self._columns))
+
+    def rows(self, result: Result) -> Iterator[str]:
+        latencies = (latency(result, each) for each in ("p50", "p99", "max"))
+        cells = [str(result.step.clients), number(result.per_s), *latencies, f"{result.failed:,}"]
+        yield self._line(
+            result.step.title, cells + (compared(result, self._baseline) if self._baseline else [])
+        )
+        if result.first_ms is not None:
+            yield f"  the first list took {duration(result.first_ms)}"
+        yield from (f"  {_impact(each)}" for each in result.faults)
+        if result.errors:
+            yield f"  errors: {verdict.errors(result)}"
+
+    def _line(self, title: str, cells: Sequence[str]) -> str:
+        padded = (cell.rjust(width) for cell, width in zip(cells, self._columns.values(), strict=True))
+        return "  ".join((title.ljust(self._width), *padded))
+
+
+def latency(result: Result, name: str) -> str:
+    return duration(result.latency_ms[name]) if name in result.latency_ms else NONE
+
+
+def rate(per_s: float | None) -> str:
+    return NONE if per_s is None else number(per_s)
+
+
+def compared(result: Result, baseline: Outcome) -> list[str]:
+    """Write the baseline's throughput, and this throughput and p99 as multiples of the baseline's."""
+    other = baseline.result_of(result.step)
+    if other is None:
+        return [NONE] * len(COMPARED)
+    pairs = ((result.per_s, other.per_s), (result.latency_ms.get("p99"), other.latency_ms.get("p99")))
+    return [
+        number(other.per_s),
+        *(f"{ours / theirs:.2f} ×" if ours and theirs else NONE for ours, theirs in pairs),
+    ]
+
+
+def _impact(impact: Impact) -> str:
+    return (
+        f"{impact.fault} from {impact.from_s:.1f} to {impact.to_s:.1f} s: longest pause "
+        f"{duration(impact.pause_s * 1e3)}; per second {rate(impact.before_per_s)} before, "
+        f"{rate(impact.during_per_s)} during, {rate(impact.after_per_s)} after"
+    )
+
+
+def ending(outcome: Outcome) -> list[str]:
+    judged = verdict.of(outcome)
+    return ["", f"{judged.headline}.", *judged.findings, *outcome.remarks]

@@ -1,0 +1,96 @@
+"""What follows from a run's results: its one verdict, its exit status, and why a figure may mislead. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from cluster.bench.result import Impact, Outcome, Result
+from cluster.errors import EXIT_INTERRUPTED
+from cluster.report.chart import duration, number
+from cluster.report.page import BAD, GOOD, WARNING, Verdict
+
+EXIT_MEASURED, EXIT_FAILED, EXIT_BAD_USAGE = range(3)
+SATURATED_SHARE = 0.9  # of the time, in which the generator ran or waited for a core
+BEHIND_SHARE = 0.01  # of the requests that were due, never sent
+RECOVERED_SHARE = 0.5  # of the throughput before a fault
+
+
+def status(outcome: Outcome) -> int:
+    """Errors during a fault are what the run is about, and no failure."""
+    if outcome.interrupted:
+        return EXIT_INTERRUPTED
+    return EXIT_FAILED if outcome.failures or any(map(_failure, outcome.results)) else EXIT_MEASURED
+
+
+def of(outcome: Outcome) -> Verdict:
+    results = outcome.results
+    failures = [f"{each.step}: {why}." for each in results if (why := _failure(each))] + outcome.failures
+    doubts = [f"{each.step}: {why}." for each in results for why in _doubts(each)]
+    impacts = [impact for each in results for impact in each.faults]
+    if outcome.interrupted:
+        tone, headline = WARNING, "The run was interrupted"
+    elif failures:
+        tone, headline = BAD, _what_failed(outcome)
+    elif impacts:
+        tone, headline = _recovery(impacts)
+    else:
+        tone, headline = GOOD, "Measured without errors"
+    if doubts and tone == GOOD:
+        tone, headline = WARNING, f"{headline}, but read the figures with care"
+    return Verdict(tone, headline, _summary(outcome), failures + doubts)
+
+
+def errors(result: Result) -> str:
+    return ", ".join(f"{count:,} × {kind}" for kind, count in result.errors.items())
+
+
+def _failure(result: Result) -> str:
+    if result.faults:
+        return "nothing succeeded after the fault" if result.faults[-1].after_per_s == 0 else ""
+    if result.failed:
+        return f"failed with {errors(result)}"
+    return "" if result.latency_ms or not result.seconds else "nothing succeeded"
+
+
+def _what_failed(outcome: Outcome) -> str:
+    failed = [each for each in outcome.results if _failure(each)]
+    if any(each.faults for each in failed):
+        return "The cluster did not recover"
+    return "Requests failed" if failed else "The run did not end as planned"
+
+
+def _recovery(impacts: list[Impact]) -> tuple[str, str]:
+    if any(each.after_per_s is None for each in impacts):
+        return WARNING, "The fault lasted too long to see a recovery"
+    if any((each.after_per_s or 0) < RECOVERED_SHARE * (each.before_per_s or 0) for each in impacts):
+        return WARNING, "The cluster answers again, but less than half as fast"
+    pause_s = max(each.pause_s for each in impacts)
+    return GOOD, f"The cluster recovered; the longest pause was {duration(pause_s * 1e3)}"
+
+
+def _doubts(result: Result) -> Iterator[str]:
+    if result.generator_busy_share >= SATURATED_SHARE and result.seconds:
+        yield (
+            f"the generator was the bottleneck, so the target can do more. It used {result.generator_cpu_share:.0%} "
+            f"of a core, and was idle for {1 - result.generator_busy_share:.0%} of the time"
+        )
+    if result.unsent > max(result.step.clients, BEHIND_SHARE * result.step.rate * result.seconds):
+        yield (
+            f"the rate was not reached: {result.unsent:,} requests were due and never sent. "
+            "It takes more --clients, or is more than the target can do"
+        )
+    if result.latency_ms and not result.succeeded:
+        yield "no answer came within the time; it takes more --seconds"
+
+
+def _summary(outcome: Outcome) -> str:
+    results = outcome.results
+    failed = sum(each.failed for each in results)
+    count = f"{failed:,} error{'s' * (failed != 1)}" if failed else "no errors"
+    if len(results) != 1:
+        return f"{len(results)} measurements, {count}." if results else "Nothing was measured."
+    (only,) = results
+    latency = "".join(
+        f", {each} {duration(only.latency_ms[each])}" for each in ("p50", "p99") if only.latency_ms
+    )
+    return f"{only.step}: {number(only.per_s)} {only.unit} per second{latency}, {count}."

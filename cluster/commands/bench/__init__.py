@@ -1,0 +1,192 @@
+"""`balsa bench`: measure the cluster, or any Kubernetes or etcd."""
+
+from __future__ import annotations
+
+import math
+import re
+import sys
+from argparse import ArgumentParser, ArgumentTypeError, Namespace, RawDescriptionHelpFormatter
+from collections.abc import Callable
+from typing import TypeVar
+
+from cluster.bench import plan
+from cluster.bench.plan import BadUsage
+from cluster.chaos.words import BadPlan
+from cluster.commands.hints import as_typed
+from cluster.lifecycle.progress import error_line
+
+T = TypeVar("T")
+
+MAX_CLIENTS, MAX_OBJECTS, MAX_SECONDS, MAX_RATE = 10_000, 1_000_000, 24 * 3600, 1_000_000
+MAX_SIZE_BYTES, MAX_WRITE_BYTES = 1024**2, 1024**4
+UNITS = {"": 1, "k": 1024, "m": 1024**2, "g": 1024**3}
+WORKLOADS = "\n".join(f"  {name:<13}{each.help}" for name, each in plan.WORKLOADS.items())
+EPILOG = f"""\
+workloads (without one: {", ".join(plan.TOUR)}, in about 30 s):
+{WORKLOADS}
+
+examples:
+  balsa bench store-put --clients 1,16,64 --seconds 10 -o json
+  balsa bench api-create --fault 'kill store leader' --report bench.html
+  balsa bench api-create --kubeconfig kind.yaml --save kind.json; balsa bench api-create --compare kind.json
+  balsa bench api-watch --kind configmap --encoding json --watchers 100
+
+exit status: 0 measured, 1 requests failed or something is left, 2 wrong usage, 130 interrupted
+"""
+
+
+def arguments(parser: ArgumentParser) -> None:
+    parser.epilog, parser.formatter_class = EPILOG, RawDescriptionHelpFormatter
+    parser.add_argument("workloads", nargs="*", metavar="WORKLOAD", help="see below")
+    parser.add_argument("--list", action="store_true", help="describe the workloads")
+    parser.add_argument(
+        "--clean", action="store_true", help="remove what killed runs have left, and measure nothing"
+    )
+    _load_arguments(
+        parser.add_argument_group(
+            "the load; a list such as 1,16,64 gives a measurement for each"
+        ).add_argument
+    )
+    add = parser.add_argument_group("the results").add_argument
+    add("-o", "--output", choices=["text", "json"], default="text", help="form of the output")
+    add("--report", metavar="FILE", help="write an HTML report with charts")
+    add("--save", metavar="FILE", help="write the results as JSON, for --compare")
+    add("--compare", metavar="FILE", help="show the results beside saved ones")
+    add = parser.add_argument_group("another target than your cluster; no variable chooses one").add_argument
+    add("--kubeconfig", metavar="FILE", help="measure the Kubernetes of this file")
+    add("--context", metavar="NAME", help="its context (default: the current one)")
+    add("--endpoints", type=_list(str), metavar="URL,...", help="measure this etcd")
+    add("--cacert", metavar="FILE", help="its certificate authority, as for etcdctl")
+    add("--cert", metavar="FILE", help="a client certificate for it")
+    add("--key", metavar="FILE", help="the key of that certificate")
+    add("--user", metavar="NAME[:PASSWORD]", help="its user; without the password, that is asked for")
+
+
+def _load_arguments(add: Callable[..., object]) -> None:
+    counts = _list(_number(int, 1, MAX_CLIENTS))
+    add(
+        "--clients",
+        type=counts,
+        metavar="N,...",
+        help="connections, each with one request at a time (default: 16 or 1)",
+    )
+    add(
+        "--seconds",
+        type=_seconds(0.1),
+        metavar="N",
+        help="of each measurement (default: 10; 15 with a fault)",
+    )
+    add(
+        "--warm-up",
+        type=_seconds(0),
+        metavar="N",
+        help="seconds before it, not counted (default: a fifth, up to 2)",
+    )
+    add(
+        "--rate",
+        type=_number(float, 0.01, MAX_RATE),
+        metavar="N",
+        help="send N per second; latency counts from when due",
+    )
+    add(
+        "--encoding",
+        type=_list(_choice(plan.ENCODINGS)),
+        metavar="E,...",
+        help="protobuf (default), json or table",
+    )
+    add(
+        "--kind",
+        type=_list(_choice(plan.KINDS)),
+        metavar="K,...",
+        help="of the objects: pod (default) or configmap",
+    )
+    add(
+        "--size",
+        type=_bytes(MAX_SIZE_BYTES),
+        metavar="BYTES",
+        help="of a value (default: 256) or an object, as 16KiB",
+    )
+    add(
+        "--objects",
+        type=_number(int, 1, MAX_OBJECTS),
+        metavar="N",
+        help="how many are read, listed or changed",
+    )
+    add(
+        "--watchers",
+        type=counts,
+        metavar="N,...",
+        help="of a watch workload, whose clients write (default: 10)",
+    )
+    add("--image", metavar="IMAGE", help="of pod-start (default: Kubernetes' pause image)")
+    add(
+        "--fault",
+        action="append",
+        default=[],
+        help="a fault of balsa chaos, such as 'kill store leader'; repeatable",
+    )
+    add(
+        "--max-write",
+        type=_bytes(MAX_WRITE_BYTES),
+        metavar="BYTES",
+        help="end a measurement there (default: 256MiB)",
+    )
+
+
+def run(args: Namespace) -> int:
+    if args.list:
+        print(re.sub(r"(?m)^  ", "", WORKLOADS))
+        return 0
+    from cluster.commands.bench import session  # with the generator, which --help and completion do without
+
+    try:
+        return session.clean(args) if args.clean else session.measure(args)
+    except (BadUsage, BadPlan) as error:
+        print(error_line(sys.stderr, as_typed(str(error))), file=sys.stderr)
+        return 2
+
+
+# ---- values of flags
+
+
+def _list(parse: Callable[[str], T]) -> Callable[[str], list[T]]:
+    return lambda text: list(dict.fromkeys(parse(each.strip()) for each in text.split(",")))
+
+
+def _choice(choices: tuple[str, ...]) -> Callable[[str], str]:
+    def parse(text: str) -> str:
+        if text.lower() not in choices:
+            raise ArgumentTypeError(f"{text!r} is none of {', '.join(choices)}")
+        return text.lower()
+
+    return parse
+
+
+def _number(kind: type[int] | type[float], least: float, most: float) -> Callable[[str], float]:
+    def parse(text: str) -> float:
+        try:
+            value = kind(text)
+        except ValueError:
+            value = math.nan
+        if not least <= value <= most:
+            raise ArgumentTypeError(
+                f"{text!r} is no {'whole ' * (kind is int)}number from {least:g} to {most:,}"
+            )
+        return value
+
+    return parse
+
+
+def _seconds(least: float) -> Callable[[str], float]:
+    return lambda text: _number(float, least, MAX_SECONDS)(text.removesuffix("s"))
+
+
+def _bytes(most: int) -> Callable[[str], int]:
+    def parse(text: str) -> int:
+        found = re.fullmatch(r"([0-9]{1,15}) ?(?:([kmg])i?)?b?", text.lower())
+        size = int(found[1]) * UNITS[found[2] or ""] if found else 0
+        if not 0 < size <= most:
+            raise ArgumentTypeError(f"{text!r} is no size such as 256 or 16KiB, up to {most // 1024**2:,}MiB")
+        return size
+
+    return parse

@@ -1,0 +1,205 @@
+"""Carry out a command line of `balsa bench`: choose the target, show the progress, and write the results."""
+
+from __future__ import annotations
+
+import asyncio
+import getpass
+import os
+import re
+import resource
+import shlex
+import sys
+import time
+from argparse import Namespace
+from collections.abc import Sequence
+from contextlib import suppress
+from pathlib import Path
+
+import uvloop
+
+from cluster.bench import faults, objects, places, plan, report, result, targets, text, verdict
+from cluster.bench.generator import cancel
+from cluster.bench.plan import API, STORE, BadUsage, Choices, Step
+from cluster.bench.result import Outcome, Result
+from cluster.bench.run import Run, Settings
+from cluster.bench.targets import Target
+from cluster.commands.hints import as_typed
+from cluster.errors import ClusterError
+from cluster.lifecycle.progress import Progress
+from cluster.report import files
+
+WARM_UP_SHARE, MAX_WARM_UP_S = 0.2, 2.0
+PROGRESS_INTERVAL_S, LOG_INTERVAL_S = 0.2, 20.0  # on a terminal, and elsewhere
+SPARE_FILES = 100
+NEEDS = {
+    "context": "kubeconfig",
+    "cacert": "endpoints",
+    "cert": "endpoints",
+    "key": "cert",
+    "user": "endpoints",
+}
+
+
+def measure(args: Namespace) -> int:
+    """Raises BadUsage and BadPlan before anything is measured, and ClusterError."""
+    settings = _settings(args)
+    baseline = _baseline(args.compare, settings.steps) if args.compare else None
+    report_path, save_path = _place(args.report, files.REPORT_MARK), _place(args.save, result.FILE_MARK)
+    _allow_connections(max(each.clients + each.watchers for each in settings.steps))
+    target = _target(args)
+    outcome = Outcome(
+        command=_command_line(),
+        target=target.name,
+        began=time.time(),
+        cores=len(os.sched_getaffinity(0)),
+        load_average=round(os.getloadavg()[0], 2),
+    )
+    screen = _Screen(args.output == "json", text.Table(settings.steps, baseline), target.name)
+    uvloop.run(screen.follow(Run(target, settings, outcome, screen.show)))
+    screen.say(*text.ending(outcome))
+    if args.output == "json":
+        sys.stdout.buffer.write(result.encode(outcome))
+    if save_path and outcome.results:
+        save_path.write_bytes(result.encode(outcome))
+        screen.say(f"saved: {save_path}")
+    if report_path and outcome.results:
+        report_path.write_text(report.page(outcome, baseline), encoding="utf-8", errors="replace")
+        screen.say(f"report: {report_path}")
+    return verdict.status(outcome)
+
+
+def clean(args: Namespace) -> int:
+    async def remove_all(target: Target) -> int:
+        left = await places.reach(target, _sides(args), [])
+        for place in left:
+            if why := await places.remove(target, place):
+                raise ClusterError(f"{place} cannot be removed: {why}")
+            print(f"removed {place}")
+        return len(left)
+
+    if args.workloads or args.fault:
+        raise BadUsage("--clean measures nothing, so it takes no workload and no fault")
+    if not uvloop.run(remove_all(_target(args))):
+        print("no run has left anything")
+    return 0
+
+
+class _Screen:
+    """The table goes to stdout, unless that is for JSON; the progress goes to stderr."""
+
+    def __init__(self, is_json: bool, table: text.Table, target: str) -> None:
+        self._out, self._table = sys.stderr if is_json else sys.stdout, table
+        self._head = [f"Target: {target}", "", table.header()]
+        self._progress = Progress(sys.stderr, time.monotonic())
+        self._said_s = time.monotonic()
+
+    async def follow(self, run: Run) -> None:
+        showing = asyncio.create_task(self._show_progress(run))
+        try:
+            await run.run()
+        finally:
+            await cancel(showing)
+            self._progress.clear()
+
+    def show(self, measured: Result) -> None:
+        self.say(*self._head, *self._table.rows(measured))
+        self._head = []
+
+    def say(self, *lines: str) -> None:
+        self._progress.clear()
+        self._said_s = time.monotonic()
+        with suppress(OSError):  # nobody reads any more, but the cleanup is still due
+            print(*map(as_typed, lines), sep="\n", file=self._out, flush=True)
+
+    async def _show_progress(self, run: Run) -> None:
+        while True:
+            await asyncio.sleep(PROGRESS_INTERVAL_S)
+            self._progress.waiting(run.progress())
+            if not sys.stderr.isatty() and time.monotonic() - self._said_s > LOG_INTERVAL_S:
+                self._said_s = time.monotonic()
+                self._progress.say(run.progress())
+
+
+def _settings(args: Namespace) -> Settings:
+    choices = Choices(**{name: value for name in Choices.__slots__ if (value := getattr(args, name))})
+    steps = plan.steps(args.workloads, choices, _sides(args))
+    if args.fault and (args.kubeconfig or args.endpoints):
+        raise BadUsage(
+            "--fault strikes your own cluster only, so it goes with neither --kubeconfig nor --endpoints"
+        )
+    if args.image and "pod-start" not in args.workloads:
+        raise BadUsage("--image is for pod-start")
+    seconds = args.seconds or (
+        plan.FAULT_SECONDS if args.fault else plan.SECONDS if args.workloads else plan.TOUR_SECONDS
+    )
+    warm_up_s = min(seconds * WARM_UP_SHARE, MAX_WARM_UP_S) if args.warm_up is None else args.warm_up
+    image = args.image or objects.PAUSE_IMAGE
+    return Settings(
+        steps, seconds, warm_up_s, faults.entries(args.fault, seconds), image, args.max_write or 0
+    )
+
+
+def _sides(args: Namespace) -> list[str]:
+    for flag, needed in NEEDS.items():
+        if getattr(args, flag) is not None and not getattr(args, needed):
+            raise BadUsage(f"--{flag} needs --{needed}")
+    if args.kubeconfig == "":  # a variable that is not set must not choose the own cluster
+        raise BadUsage("--kubeconfig needs a file")
+    return [STORE] * bool(args.endpoints) + [API] * bool(args.kubeconfig) or [STORE, API]
+
+
+def _target(args: Namespace) -> Target:
+    if not args.kubeconfig and not args.endpoints:
+        return targets.own()
+    api = targets.kubernetes(Path(args.kubeconfig), args.context or "") if args.kubeconfig else None
+    store = (
+        targets.etcd(args.endpoints, args.cacert or "", args.cert or "", args.key or "")
+        if args.endpoints
+        else None
+    )
+    names = (
+        f"{what} at {','.join(each.urls)}" for what, each in (("Kubernetes", api), ("etcd", store)) if each
+    )
+    user, has_password, password = (args.user or "").partition(":")
+    login = (user, password if has_password else getpass.getpass()) if user else None
+    return Target(" and ".join(names), api, store, login=login)
+
+
+def _baseline(name: str, steps: Sequence[Step]) -> Outcome:
+    try:
+        baseline = result.decode(Path(name).read_bytes(), name)
+    except OSError as error:
+        raise BadUsage(f"{name} cannot be read: {error.strerror}") from error
+    if not any(map(baseline.result_of, steps)):
+        has = "; ".join(str(each.step) for each in baseline.results if each.succeeded) or "no result"
+        raise BadUsage(f"{name} has nothing to compare with {steps[0]}. It has {has}")
+    return baseline
+
+
+def _place(name: str | None, mark: re.Pattern[bytes]) -> Path | None:
+    if not name:
+        return None
+    try:
+        path = files.place(Path(name), mark)
+    except ClusterError as error:
+        raise BadUsage(str(error)) from error
+    if why := files.kept(Path(name), path):
+        print(why, file=sys.stderr)
+    return path
+
+
+def _allow_connections(count: int) -> None:
+    _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
+    if count + SPARE_FILES > most:
+        raise BadUsage(f"{count:,} connections are too many for this shell's limit of {most:,} open files")
+    resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
+
+
+def _command_line() -> str:
+    """Return the command as it was typed, but without a password, since reports are passed around."""
+    words = sys.argv[1:]
+    hidden = (
+        word.partition(":")[0] if "--user" in (before, word.partition("=")[0]) else word
+        for before, word in zip(["", *words], words, strict=False)
+    )
+    return shlex.join(["balsa", *hidden])
