@@ -23,9 +23,10 @@ from certs.errors import CertsError
 from certs.kubeconfig import KubeConfig
 from cluster import control
 from cluster.cluster_spec import ClusterSpec
-from cluster.dashboard import follow, past
+from cluster.dashboard import follow, past, probe, usage
 from cluster.dashboard.board import Board
 from cluster.dashboard.machine import Machine
+from cluster.dashboard.pulse import Pulse
 from cluster.dashboard.server import Server
 from cluster.dashboard.sessions import LINK_LIFETIME_S, Sessions
 from cluster.errors import ClusterError, PortTaken
@@ -106,9 +107,12 @@ async def _serve(home: Home, spec: ClusterSpec, config: KubeConfig, args: Namesp
         )
         await runner.setup()
         port = await _listen(runner, args.port, context)
+        pulse = Pulse()
         works = [
             follow.run(client, board, config.namespace),
-            Machine(home, spec, board).run(),
+            Machine(home, spec, board, pulse=pulse).run(),
+            probe.run(home, spec, board, pulse, may_write=server.is_owner),
+            usage.run(client, board),
             _learn_user(client, about),
             *([] if args.kubeconfig else [_learn_past(home, board)]),
             *([_renew(home, context)] if context else []),

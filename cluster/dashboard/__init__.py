@@ -9,6 +9,10 @@ costs nothing before.
     board.py      all rows as they are now, what has changed, and who wants to know; pure
     follow.py     keeps the board equal to the API, by one watch for each kind
     machine.py    keeps it equal to the machine: processes, members of the store
+    probe.py      probes the store while a page is open
+    pulse.py      throughput, latency and gaps, from the probe's answers; pure
+    incidents.py  kills, pauses and elections, from one look at the processes to the next; pure
+    usage.py      what the pods of each node use
     feed.py       the board to one page, and then its changes
     forward.py    single questions to the API, as the user; logs and terminals
     reach.py      who reaches a service

@@ -85,6 +85,13 @@ class Board:
             self.past.append(Change(at_ms, kind, id_, before))
         self._tell(Change(at_ms, kind, id_, row))
 
+    def record(self, kind: str, id_: str, row: Row, limit: int) -> None:
+        """Add to a series whose rows say their own time, and so are no changes. The oldest beyond `limit` goes."""
+        self.load(kind, {id_: row})
+        if len(series := self.rows[kind]) > limit:
+            del series[oldest := next(iter(series))]
+            self._tell(Change(0, kind, oldest, None))
+
     def replace(self, kind: str, rows: Mapping[str, Row]) -> None:
         """All there is of a kind now."""
         for id_ in self.rows[kind].keys() - rows.keys():

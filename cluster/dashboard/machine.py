@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import time
+from collections import defaultdict
 from dataclasses import dataclass, field
 from threading import Thread
 from typing import Any
@@ -17,6 +18,8 @@ from cluster.client import ClusterClient, store_context
 from cluster.cluster_spec import ClusterSpec
 from cluster.components import COMPONENTS
 from cluster.dashboard.board import Board, Row
+from cluster.dashboard.incidents import Incidents
+from cluster.dashboard.pulse import Pulse
 from cluster.errors import ClusterError
 from cluster.home import Home
 from cluster.log_view import process_logs
@@ -26,6 +29,8 @@ from store.client import StoreClient, StoreError
 INTERVAL_S = 1.0
 SELDOM = 4  # intervals
 REMEMBERED = 10  # intervals: so often memory and log positions are kept for the timeline
+MAX_LOADS = 600  # ten minutes
+MAX_INCIDENTS = 200
 LOG_BYTES = 200_000
 MEMBER_TIMEOUT_S = 0.8
 CLOCK_SLACK_S = 1.5  # a start is reckoned from an uptime that was true a moment ago
@@ -56,9 +61,10 @@ class Machine:
     leaders: dict[str, str] = field(default_factory=dict)  # component → process
     memory: dict[str, int] = field(default_factory=dict)
     processor: dict[str, tuple[int, float, float]] = field(default_factory=dict)  # pid, when, time used
+    pulse: Pulse = field(default_factory=Pulse)
 
     async def run(self) -> None:
-        turn = 0
+        turn, incidents = 0, Incidents(self.pulse)
         async with StoreClient(self.spec.store_endpoints(), store_context(self.home)) as store:
             asking = Thread()
             while True:
@@ -70,18 +76,23 @@ class Machine:
                         asking.start()
                     if turn == 0:
                         await asyncio.to_thread(asking.join, INTERVAL_S)
-                    await self._look(store, turn)
+                    await self._look(store, turn, incidents)
                     turn += 1
+                else:  # what happens while nobody looks cannot be dated
+                    incidents = Incidents(self.pulse)
                 await asyncio.sleep(INTERVAL_S)
 
-    async def _look(self, store: StoreClient, turn: int) -> None:
+    async def _look(self, store: StoreClient, turn: int, incidents: Incidents) -> None:
         try:
-            answer = await asyncio.to_thread(control.call, self.home, {"op": "status"})
+            # The members first: then the supervisor knows the cause of every election that they tell of.
+            logs = await self._logs(
+                store, [*self.board.rows["processes"].values()] or await self._processes()
+            )
+            found = await self._processes()
         except ClusterError as error:
             self.board.say("processes", "broken", str(error))
             return
-        found = answer["processes"]
-        logs = await self._logs(store, found)
+        logs = {each["name"]: logs[each["name"]] for each in found if each["name"] in logs}
         gauges = await asyncio.to_thread(self._gauges, found, turn % SELDOM == 0)
         for name, log in logs.items():
             gauges[name]["log"] = log
@@ -91,10 +102,30 @@ class Machine:
         self.board.replace("processes", rows)
         self.board.put("gauges", "machine", gauges, remember=turn % REMEMBERED == 0)
         self.board.say("processes", "live")
+        self._record_incidents(rows, logs, incidents)
+        if turn:  # the first look has nothing to compare CPU times with
+            self._record_load(rows, gauges)
+
+    async def _processes(self) -> list[dict[str, Any]]:
+        """Ask the supervisor. Raises ClusterError."""
+        answer = await asyncio.to_thread(control.call, self.home, {"op": "status"})
+        return list(answer["processes"])
+
+    def _record_load(self, rows: dict[str, Row], gauges: dict[str, Row]) -> None:
+        now_ms, cores = self.board.now_ms(), defaultdict[str, float](float)
+        for name, row in rows.items():
+            cores[row["component"]] += gauges[name]["cpu"]
+        self.board.record("load", str(now_ms), {"at": now_ms, "cores": dict(cores)}, MAX_LOADS)
+
+    def _record_incidents(self, rows: dict[str, Row], logs: dict[str, Row], incidents: Incidents) -> None:
+        leaders = [(log["term"], name) for name, log in logs.items() if rows[name]["role"] == "leader"]
+        term, leader = max(leaders, default=(0, ""))
+        for id_, incident in incidents.observe(self.board.now_ms(), rows, leader, term).items():
+            self.board.record("incidents", id_, incident, MAX_INCIDENTS)
 
     async def _logs(self, store: StoreClient, found: list[dict[str, Any]]) -> dict[str, Row]:
-        """Of the members that answer: where they are in the replicated log."""
-        names = [each["name"] for each in found if each["component"] == STORE and each["pid"]]
+        """Ask the members where they are in the replicated log. One that does not answer is left out."""
+        names = [each["name"] for each in found if each["component"] == STORE]
 
         async def ask(name: str) -> Row | None:
             port = self.spec.ports.get(f"{name}/client")

@@ -7,18 +7,21 @@ from collections.abc import Mapping
 from itertools import islice
 from typing import Any
 
+import orjson
+
 from cluster.dashboard import rows
 from cluster.dashboard.board import Change
 from cluster.past import history_text
 from control_plane.api import meta
 from control_plane.journal import Change as Noted
-from control_plane.journal import Journal, Kind, Moment, NoKey, Reference
+from control_plane.journal import Difference, Journal, Kind, Moment, NoKey, Reference
 from control_plane.journal.catch_up import catch_up
 
 MAX_FORMER = 10_000
 MAX_AUTHORED = 5_000
 MAX_HISTORY = 200
 MAX_DIFFERENCES = 3
+MAX_VALUE_CHARS = 1000
 HEARTBEAT = ".lastHeartbeatTime"
 UNTOLD = ("leases", "endpointslices", "endpoints")  # they follow from others, or only say that somebody lives
 
@@ -102,15 +105,31 @@ def history(journal: Journal, target: Reference) -> list[Object]:
     """One object's latest changes as `balsa history` tells them, the last first. Raises BadJournal, OSError."""
     catch_up(journal.directory)
     changes = deque(journal.changes(of=target), maxlen=MAX_HISTORY)
-    return [
-        {
-            "revision": change.revision,
-            "at": change.time_ms,
-            "title": history_text.title(change),
-            "details": history_text.details(change, cause),
-        }
-        for change, cause in reversed(journal.with_causes(changes))
-    ]
+    return [_entry(change, cause) for change, cause in reversed(journal.with_causes(changes))]
+
+
+def _entry(change: Noted, cause: Noted | None) -> Object:
+    """Tell one change. `differences` has the two sides of each line of `details` that is a difference."""
+    details = history_text.details(change, cause)
+    by_line = {history_text.difference(each): each for each in change.differences()}
+    return {
+        "revision": change.revision,
+        "at": change.time_ms,
+        "title": history_text.title(change),
+        "details": details,
+        "differences": {line: _sides(by_line[line]) for line in details if line in by_line},
+    }
+
+
+def _sides(difference: Difference) -> list[str | None]:
+    """Return the path, and the values before and after as text; None for one that was not there."""
+    values = (difference.before, difference.after)
+    return [difference.path, *(None if each is None else _text(each) for each in values)]
+
+
+def _text(value: Any) -> str:
+    text = value if isinstance(value, str) and value else orjson.dumps(value, default=str).decode()
+    return text if len(text) <= MAX_VALUE_CHARS else f"{text[: MAX_VALUE_CHARS - 1]}…"
 
 
 def reference(kind: str, namespace: str, name: str) -> Reference:

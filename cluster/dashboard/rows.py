@@ -1,7 +1,8 @@
 """What the page shows of an object of the API: a short row. Pure.
 
-Each has `name`, `ns`, `made` (seconds since the epoch), `owner` (the uid of what controls it), `by` (who wrote it
-last) and `tone`: `ok`, `busy` (on its way), `bad` or `done`. Pods are called what kubectl prints under STATUS.
+Each has `name`, `ns`, `labels`, `made` (seconds since the epoch), `owner` (the uid of what controls it), `by` (who
+wrote it last) and `tone`: `ok`, `busy` (on its way), `bad` or `done`. Pods are called what kubectl prints under
+STATUS.
 """
 
 from __future__ import annotations
@@ -10,7 +11,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from control_plane.api import meta
+from control_plane.api import meta, pod_resources
 from control_plane.api.tables import pods as pod_table
 from control_plane.api.tables.workloads import job_status
 from control_plane.client import gvr
@@ -42,6 +43,7 @@ def row(kind: str, obj: Object) -> Row:
     common = {
         "name": meta.name_of(obj),
         "ns": meta.namespace_of(obj),
+        "labels": dict(meta.labels(obj)),
         "made": meta.parse_time(metadata.get("creationTimestamp")),
         "owner": controller["uid"] if controller else "",
         "by": _last_writer(metadata),
@@ -66,7 +68,17 @@ def _pod(obj: Object) -> Row:
         "restarts": summary.restarts,
         "node": spec.get("nodeName") or "",
         "ip": (obj.get("status") or {}).get("podIP") or "",
+        "requests": amounts(pod_resources.of_pod(spec, "requests")) if _holds_resources(obj) else {},
     }
+
+
+def _holds_resources(pod: Object) -> bool:
+    return (pod.get("status") or {}).get("phase") not in ("Succeeded", "Failed")
+
+
+def amounts(resources: pod_resources.Resources) -> Row:
+    """Return `cpu` in cores and `memory` in bytes, as far as they are named."""
+    return {name: resources[name].as_float() for name in ("cpu", "memory") if name in resources}
 
 
 def pod_tone(state: str, is_ready: bool) -> str:
@@ -91,8 +103,14 @@ def _node(obj: Object) -> Row:
         "cpu": allocatable.get("cpu", ""),
         "memory": allocatable.get("memory", ""),
         "pods": allocatable.get("pods", ""),
+        "allocatable": amounts(pod_resources.parse(allocatable)),
         "version": (status.get("nodeInfo") or {}).get("kubeletVersion", ""),
     }
+
+
+def _namespace(obj: Object) -> Row:
+    phase = (obj.get("status") or {}).get("phase", "")
+    return {"state": phase, "tone": "busy" if phase == "Terminating" else "ok"}
 
 
 def _replicated(obj: Object) -> Row:
@@ -191,5 +209,6 @@ KINDS: dict[str, Kind] = {  # in the order of loading
     "cronjobs": Kind(gvr.CRON_JOBS, _cron_job),
     "services": Kind(gvr.SERVICES, _service),
     "endpointslices": Kind(gvr.ENDPOINT_SLICES, _endpoint_slice),
+    "namespaces": Kind(gvr.NAMESPACES, _namespace),
     "events": Kind(gvr.EVENTS, _event, from_now=True),
 }

@@ -34,6 +34,7 @@ def node(number: int) -> Row:
         "cpu": "4",
         "memory": "8Gi",
         "pods": "110",
+        "allocatable": {"cpu": 4, "memory": 2**33},
         **shared,
     }
 
@@ -42,6 +43,14 @@ def pod(number: int, node_name: str, state: str = "Running") -> Row:
     return {
         "name": f"web-{number}", "ns": "default", "made": time.time(), "owner": "", "by": "kubelet", "state": state,
         "tone": pod_tone(state, True), "ready": 1, "of": 1, "restarts": 0, "node": node_name, "ip": "10.0.0.1",
+        "labels": {"app": "web", "shard": str(number % 10)}, "requests": {"cpu": 0.1, "memory": 2**26},
+    }  # fmt: skip
+
+
+def process(name: str, role: str = "follower") -> Row:
+    return {
+        "name": name, "component": name.rpartition("-")[0], "state": "running", "tone": "ok", "role": role,
+        "faults": "", "silent": False, "pid": 1, "port": 0, "started": time.time(), "restarts": 0, "lastExit": "",
     }  # fmt: skip
 
 
@@ -72,14 +81,16 @@ async def change(board: Board, a_second: int) -> None:
 
 
 @asynccontextmanager
-async def served(home: Path, board: Board) -> AsyncIterator[str]:
-    """The link that opens the page."""
+async def served(
+    home: Path, board: Board, view: str = "cluster", objects: web.Application | None = None
+) -> AsyncIterator[str]:
+    """Serve the page, and yield the link that opens this view. The API knows nothing but `objects`."""
     async with (
-        TestServer(web.Application()) as api,  # it knows no object
+        TestServer(web.Application() if objects is None else objects) as api,
         Client(config := KubeConfig(f"http://127.0.0.1:{api.port}", b"")) as client,
     ):
         sessions = Sessions(time.monotonic)
-        about = {"cluster": "balsa-crowd", "user": "kubernetes-admin"}
+        about = {"cluster": "balsa-crowd", "user": "kubernetes-admin", "began": 0}
         server = Server(Home(home), config, client, board, sessions, about, "http")
         runner = web.AppRunner(
             server.application(), handler_cancellation=True, access_log=None, shutdown_timeout=1
@@ -87,6 +98,6 @@ async def served(home: Path, board: Board) -> AsyncIterator[str]:
         await runner.setup()
         await web.TCPSite(runner, "127.0.0.1", 0).start()
         try:
-            yield f"http://127.0.0.1:{runner.addresses[0][1]}/#login={sessions.new_code()}"
+            yield f"http://127.0.0.1:{runner.addresses[0][1]}/#login={sessions.new_code()}&view={view}"
         finally:
             await runner.cleanup()

@@ -68,3 +68,9 @@ def test_what_makes_pods(kind: str, status: dict[str, Any], state: str) -> None:
 def test_an_object_with_nothing_in_it_is_shown_too(kind: str) -> None:
     shown = rows.row(kind, {"metadata": META})
     assert (shown["name"], shown["ns"], shown["owner"]) == ("x", "default", "")
+
+
+@pytest.mark.parametrize(("phase", "requests"), [("Running", {"cpu": 0.25, "memory": 2**20}), ("Failed", {})])
+def test_a_pod_holds_its_requests_until_it_has_finished(phase: str, requests: dict[str, float]) -> None:
+    asking = {"name": "c", "resources": {"requests": {"cpu": "250m", "memory": "1Mi"}}}
+    assert rows.row("pods", pod(phase, containers=[asking]))["requests"] == requests

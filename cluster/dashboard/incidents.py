@@ -1,0 +1,106 @@
+"""What went wrong with the processes, from one look at them to the next: kills, pauses, faults, elections. Pure.
+
+An incident is a row with `at`, `process`, `component` and `cause`. One of the store's leader also has `gap`, the
+longest time in which the probe got no answer; and unless that member led on in its term, `terms` (before and after)
+and `successor`, which is empty while nobody leads.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+from cluster.dashboard.board import Row
+from cluster.dashboard.pulse import Pulse
+
+OUTAGE_MS = 1000  # a leader that misses one look has not fallen, while the probe is answered
+
+Rows = Mapping[str, Row]
+
+
+@dataclass(slots=True)
+class Reign:
+    """The store's leader as it was last seen leading, and what has become of it since."""
+
+    row: Row
+    term: int
+    seen_ms: int
+    cause: str = ""
+    is_interrupted: bool = False
+
+
+class Incidents:
+    def __init__(self, pulse: Pulse) -> None:
+        self._pulse = pulse
+        self._rows: Rows = {}
+        self._reign: Reign | None = None
+        self._unsettled: tuple[Reign, Row, int] | None = (
+            None  # over at that time, but the gap may last longer
+        )
+
+    def observe(self, now_ms: int, rows: Rows, leader: str, term: int) -> dict[str, Row]:
+        """Return the incidents that are new or have changed, by id. `leader` is the store's, or empty."""
+        reign = self._reign
+        causes = {name: cause(before, rows.get(name)) for name, before in self._rows.items()}
+        if reign:
+            reign.cause = causes.pop(reign.row["name"], "") or reign.cause
+            leader = "" if leader and _is_stale(reign, rows[leader], term) else leader
+        found = {
+            f"{name} {now_ms}": _incident(now_ms, rows[name], what)
+            for name, what in causes.items()
+            if what and name in rows
+        }
+        found |= self._settle(now_ms) | (self._follow(now_ms, reign, leader, term) if reign else {})
+        self._rows = rows
+        if leader:
+            self._reign = Reign(rows[leader], term, now_ms)
+        return found
+
+    def _follow(self, now_ms: int, reign: Reign, leader: str, term: int) -> dict[str, Row]:
+        """Tell what has become of the leader, if anything has."""
+        is_elected = bool(leader) and term > reign.term
+        is_out = not leader and now_ms - self._pulse.answered_ms > OUTAGE_MS
+        reign.is_interrupted |= is_elected or is_out or bool(reign.cause)
+        if not reign.is_interrupted:
+            return {}
+        incident = _incident(now_ms, reign.row, reign.cause)
+        if is_elected or not leader:
+            incident |= {"terms": [reign.term, term if leader else reign.term], "successor": leader}
+        else:
+            incident["cause"] = reign.cause or "did not answer"
+        if leader:
+            self._unsettled = (reign, incident, now_ms)
+        return self._measured(now_ms, reign, incident)
+
+    def _settle(self, now_ms: int) -> dict[str, Row]:
+        if self._unsettled is None:
+            return {}
+        reign, incident, over_ms = self._unsettled
+        if self._pulse.answered_ms >= over_ms:
+            self._unsettled = None
+        return self._measured(now_ms, reign, incident)
+
+    def _measured(self, now_ms: int, reign: Reign, incident: Row) -> dict[str, Row]:
+        gap = self._pulse.longest_gap(reign.seen_ms, now_ms)
+        at_ms = gap.from_ms if gap else reign.seen_ms
+        return {f"leader {reign.seen_ms}": incident | {"at": at_ms, "gap": gap}}
+
+
+def cause(before: Row, after: Row | None) -> str:
+    """Say what has happened to a process between two looks; empty if nothing bad has."""
+    if after is None:
+        return "was removed"
+    if before["pid"] and before["pid"] != after["pid"]:
+        return "was killed" if after["lastExit"] == "SIGKILL" else f"has ended ({after['lastExit']})"
+    if after["state"] == "paused" and before["state"] != "paused":
+        return "was paused"
+    return f"has the fault {after['faults']}" if after["faults"] not in ("", before["faults"]) else ""
+
+
+def _is_stale(reign: Reign, row: Row, term: int) -> bool:
+    """Report whether a member's claim to lead is outdated: it was deposed, or has died since it answered."""
+    return term < reign.term or (term == reign.term and row["pid"] != reign.row["pid"])
+
+
+def _incident(now_ms: int, row: Row, what: str) -> Row:
+    return {"at": now_ms, "process": row["name"], "component": row["component"], "cause": what}

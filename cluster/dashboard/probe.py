@@ -1,0 +1,66 @@
+"""Probes the store while a page is open, so that an idle cluster shows its latency and its outages too.
+
+The probe deletes a key that does not exist. That takes the whole way of a write, through the leader and the
+disks of a majority, but makes no revision: no watch, journal or user sees it. Who may only look reads the key
+instead, which needs a leader and a majority as well.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import time
+from collections.abc import Awaitable, Callable
+
+from cluster.client import store_context
+from cluster.cluster_spec import ClusterSpec
+from cluster.dashboard.board import Board
+from cluster.dashboard.pulse import Pulse
+from cluster.home import Home
+from store.client import DeleteRangeResponse, RangeResponse, StoreClient, StoreError
+
+KEY = b"\0balsa dashboard: a key that nobody writes"
+INTERVAL_S = 0.05  # an election after a kill takes little more than 0.1 s
+PROBES_A_SAMPLE = 5
+MAX_SAMPLES = 2400  # ten minutes
+TIMEOUT_S = 3.0
+UNWATCHED_S = 1.0
+
+Probe = Callable[[bytes], Awaitable[DeleteRangeResponse | RangeResponse]]
+
+
+async def run(home: Home, spec: ClusterSpec, board: Board, pulse: Pulse, may_write: bool) -> None:
+    async with StoreClient(spec.store_endpoints(), store_context(home), TIMEOUT_S) as store:
+        while True:
+            if board.is_watched:
+                await while_watched(store.delete_range if may_write else store.range, board, pulse)
+            await asyncio.sleep(UNWATCHED_S)
+
+
+async def while_watched(probe: Probe, board: Board, pulse: Pulse) -> None:
+    """Send probes on a fixed schedule, and put samples on the board.
+
+    A probe does not wait for the one before, which may hang on a paused member. Each that is under way lengthens
+    the interval by one tick, so that at most about ten wait for a store without a majority.
+    """
+    waiting: set[asyncio.Task[None]] = set()
+    ticks = sent_at = 0
+    pulse.begin(board.now_ms())
+    async with asyncio.TaskGroup() as group:
+        while board.is_watched:
+            if ticks - sent_at >= len(waiting):
+                sent_at, task = ticks, group.create_task(_send(probe, board, pulse))
+                waiting.add(task)
+                task.add_done_callback(waiting.discard)
+            await asyncio.sleep(INTERVAL_S - time.monotonic() % INTERVAL_S + 0.001)
+            ticks += 1
+            if ticks % PROBES_A_SAMPLE == 0:
+                board.record("pulse", str(board.now_ms()), pulse.sample(board.now_ms()), MAX_SAMPLES)
+    pulse.begin(board.now_ms())
+
+
+async def _send(probe: Probe, board: Board, pulse: Pulse) -> None:
+    began_s = time.monotonic()
+    with contextlib.suppress(StoreError):  # it shows as a time without answers
+        answer = await probe(KEY)
+        pulse.answered(board.now_ms(), (time.monotonic() - began_s) * 1000, answer.revision)

@@ -1,0 +1,67 @@
+"""The store's throughput and latency, from the answers to a probe. Pure.
+
+Every answer carries the store's revision, which rises by one with each write of anybody that changes a key. So the
+probe also counts the writes of all other clients.
+"""
+
+from __future__ import annotations
+
+import statistics
+from collections import deque
+from typing import NamedTuple
+
+from cluster.dashboard.board import Row
+
+MAX_GAPS = 1200  # a minute of answers
+
+
+class Gap(NamedTuple):
+    """A time in which no probe was answered."""
+
+    from_ms: int
+    to_ms: int
+
+    @property
+    def length_ms(self) -> int:
+        return self.to_ms - self.from_ms
+
+
+class Pulse:
+    def __init__(self) -> None:
+        self.begin(0)
+
+    def begin(self, now_ms: int) -> None:
+        """Forget everything: the time in which nobody probed is no outage."""
+        self._gaps: deque[Gap] = deque(maxlen=MAX_GAPS)
+        self._latencies_ms: list[float] = []
+        self._revision = self._sampled_revision = 0
+        self._sampled_ms = now_ms
+        self.answered_ms = 0  # when the last answer came
+
+    def answered(self, now_ms: int, latency_ms: float, revision: int) -> None:
+        if self.answered_ms:
+            self._gaps.append(Gap(self.answered_ms, now_ms))
+        self.answered_ms = now_ms
+        self._latencies_ms.append(latency_ms)
+        self._revision = max(self._revision, revision)
+        self._sampled_revision = self._sampled_revision or revision
+
+    def sample(self, now_ms: int) -> Row:
+        """Sum up the time since the last sample: rates per second, and latencies if a probe was answered."""
+        latencies_ms, self._latencies_ms = self._latencies_ms, []
+        writes, self._sampled_revision = self._revision - self._sampled_revision, self._revision
+        elapsed_s, self._sampled_ms = max(now_ms - self._sampled_ms, 1) / 1000, now_ms
+        return {
+            "at": now_ms,
+            "writes": round(writes / elapsed_s, 1),
+            "probes": round(len(latencies_ms) / elapsed_s, 1),
+            "median": round(statistics.median(latencies_ms), 2) if latencies_ms else None,
+            "slowest": round(max(latencies_ms), 2) if latencies_ms else None,
+        }
+
+    def longest_gap(self, since_ms: int, now_ms: int) -> Gap | None:
+        """Find the longest gap that ends after `since_ms`, or still lasts. None: no probe was ever answered."""
+        if not self.answered_ms:
+            return None
+        gaps = [each for each in self._gaps if each.to_ms > since_ms]
+        return max([*gaps, Gap(self.answered_ms, now_ms)], key=lambda each: each.length_ms)

@@ -1,0 +1,51 @@
+"""What the pods of each node use, from the metrics API, while a page is open.
+
+The figures of the nodes themselves would be those of the one machine that they share, and so all the same.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterable, Mapping
+from typing import Any
+
+from cluster.dashboard import rows
+from cluster.dashboard.board import Board, Row
+from control_plane.api import meta, pod_resources
+from control_plane.api.errors import StatusError
+from control_plane.client.client import Client
+from control_plane.client.errors import ConnectionFailed
+from control_plane.client.gvr import GVR
+
+POD_METRICS = GVR("metrics.k8s.io", "v1beta1", "pods")
+INTERVAL_S = 10.0
+UNWATCHED_S = 1.0
+MAX_NODES, MAX_PODS = 50, 1000  # beyond, the question is a load of its own: every node is asked
+
+
+async def run(client: Client, board: Board) -> None:
+    await board.loaded.wait()
+    while True:
+        if board.is_watched:
+            board.put("usage", "nodes", await _ask(client, board))
+        await asyncio.sleep(INTERVAL_S if board.is_watched else UNWATCHED_S)
+
+
+async def _ask(client: Client, board: Board) -> Row | None:
+    if len(board.rows["nodes"]) > MAX_NODES or len(board.rows["pods"]) > MAX_PODS:
+        return None
+    try:
+        return by_node((await client.list(POD_METRICS)).items, board.rows["pods"].values())
+    except (StatusError, ConnectionFailed):  # the page then shows requests alone
+        return None
+
+
+def by_node(metrics: Iterable[Mapping[str, Any]], pods: Iterable[Row]) -> Row:
+    """Add up cores and bytes for each node that has a measured pod. Pure."""
+    nodes = {(pod["ns"], pod["name"]): pod["node"] for pod in pods}
+    totals: dict[str, pod_resources.Resources] = {}
+    for each in metrics:
+        if node := nodes.get((meta.namespace_of(each), meta.name_of(each))):
+            for container in each.get("containers") or ():
+                pod_resources.add(totals.setdefault(node, {}), pod_resources.parse(container.get("usage")))
+    return {node: rows.amounts(total) for node, total in totals.items()}
