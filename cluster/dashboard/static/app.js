@@ -1,24 +1,33 @@
 // The page: its frame, its addresses, its keys. #/cluster/pods/default/web-1/logs is a view, and an object beside it.
 
 import { follow, login } from "./connection.js";
+import { discover } from "./discovery.js";
 import { fetchDistant } from "./distant.js";
 import { element, setText } from "./dom.js";
 import { showHelp } from "./help.js";
+import { latestNews } from "./news.js";
+import { Notice } from "./notice.js";
 import { Panel } from "./panel/panel.js";
+import { Sidebar } from "./sidebar.js";
 import { TimeBar } from "./timebar.js";
 import { ClusterView } from "./views/cluster.js";
 import { MachineView } from "./views/machine.js";
+import { OverviewView } from "./views/overview.js";
+import { ResourcesView } from "./views/resources.js";
 import { ServicesView } from "./views/services.js";
 import { TimelineView } from "./views/timeline.js";
 import { trouble } from "./trouble.js";
 import { World } from "./world.js";
 
 const TICK_MS = 1000;
+const NOTICE_MS = 10_000; // it covers a part of the view
 const VIEWS = {
-  cluster: ["Cluster", ClusterView],
-  machine: ["Machine", MachineView],
-  services: ["Services", ServicesView],
-  timeline: ["Timeline", TimelineView],
+  overview: { title: "Overview", icon: "pulse", key: "0", View: OverviewView },
+  cluster: { title: "Workloads", icon: "box", key: "1", View: ClusterView },
+  machine: { title: "Machine", icon: "chip", key: "2", View: MachineView },
+  services: { title: "Services", icon: "network", key: "3", View: ServicesView },
+  timeline: { title: "Timeline", icon: "clock", key: "4", View: TimelineView },
+  resources: { title: "Resources", icon: "list", key: "5", View: ResourcesView },
 };
 const CONNECTION = {
   loading: "Connecting …",
@@ -31,10 +40,13 @@ const world = new World();
 const bar = new TimeBar(world);
 const views = {};
 let view = null;
+let dismissed = 0; // the time of an incident whose notice was clicked away
 let opener = null; // gets the focus back when the panel closes
 
-const nav = element("nav", { "aria-label": "Views" },
-  Object.entries(VIEWS).map(([name, [title]]) => element("a", { href: `#/${name}`, "data-view": name }, title)));
+const sidebar = new Sidebar(VIEWS, showHelp);
+const notice = new Notice();
+const heading = element("h1");
+const viewTools = element("div.view-tools");
 const connection = element("p.connection", { role: "status" });
 const who = element("span.who");
 const main = element("main", { id: "main", tabindex: "-1" });
@@ -42,12 +54,12 @@ const panel = new Panel({ world, go, close: () => go() });
 
 function parse() {
   const [, name, kind, ns, object, tab] = location.hash.split("/").map(decodeURIComponent);
-  return { name: name in VIEWS ? name : "cluster", target: object ? { kind, ns: ns === "-" ? "" : ns, name: object, tab } : null };
+  return { name: Object.hasOwn(VIEWS, name) ? name : "overview", kind: kind || undefined, target: object ? { kind, ns: ns === "-" ? "" : ns, name: object, tab } : null };
 }
 
-/** To an object beside the present view; without one, the view alone. */
+/** To an object beside the present view; without one, the view alone, with the kind that it lists. */
 function go(kind, ns, name, tab) {
-  const parts = kind ? [kind, ns || "-", name, tab].filter(Boolean) : [];
+  const parts = kind ? [kind, ns || "-", name, tab].filter(Boolean) : view.choose ? [view.kind] : [];
   location.hash = `#/${[parse().name, ...parts].map(encodeURIComponent).join("/")}`;
 }
 
@@ -58,22 +70,28 @@ function open(kind, id) {
 
 function route() {
   if (location.hash.startsWith("#login=")) return location.reload(); // a new link, pasted into the same tab
-  const { name, target } = parse();
-  if (!views[name]) views[name] = new VIEWS[name][1]({ world, open, go, bar });
+  const { name, kind, target } = parse();
+  views[name] ??= new VIEWS[name].View({ world, open, go, bar });
+  views[name].choose?.(kind);
   if (view !== views[name]) {
     view = views[name];
     main.replaceChildren(view.node);
+    viewTools.replaceChildren(...(view.tools ?? []));
     view.show();
-    document.title = `${VIEWS[name][0]} – Balsa`;
-    for (const link of nav.children) {
-      if (link.dataset.view === name) link.setAttribute("aria-current", "page");
-      else link.removeAttribute("aria-current");
-    }
+    setText(heading, VIEWS[name].title);
+    document.title = `${VIEWS[name].title} – Balsa`;
+    tellNews();
   }
+  sidebar.mark(name, view.kind);
   const wasOpen = !panel.node.hidden;
   if (!wasOpen) opener = document.activeElement;
   panel.show(target);
   if (wasOpen && !target) (main.contains(opener) ? opener : main.querySelector("[role=grid]") ?? main).focus({ preventScroll: true });
+}
+
+function tellNews() {
+  const news = view.tellsNews || !world.isLive ? null : latestNews(world);
+  notice.show(news && news.at !== dismissed && world.now() - news.since < NOTICE_MS ? news : null);
 }
 
 function say(state) {
@@ -86,23 +104,23 @@ function say(state) {
 
 function askForLink() {
   document.body.replaceChildren(
-    element("main.gate", {}, element("h1", {}, "Balsa"),
+    element("main.gate", {}, element("span.logo"), element("h1", {}, "Balsa"),
       element("p", {}, "This page opens by a link that works once, for ten minutes."),
       element("p", {}, "Press Enter where ", element("code", {}, "balsa dashboard"), " runs, and it prints a new one.")),
   );
 }
 
 const KEYS = {
-  "/": () => main.querySelector(".filter")?.focus(),
+  "/": () => (panel.node.querySelector(".filter") ?? main.querySelector(".filter"))?.focus(),
   "?": showHelp,
   t: () => bar.slider.focus(),
   l: () => world.live(),
-  ...Object.fromEntries(Object.keys(VIEWS).map((name, at) => [at + 1, () => (location.hash = `#/${name}`)])),
+  ...Object.fromEntries(Object.entries(VIEWS).map(([name, { key }]) => [key, () => (location.hash = `#/${name}`)])),
 };
 
 document.addEventListener("keydown", (event) => {
   if (event.key === "Escape" && !panel.node.hidden && !document.querySelector("dialog[open]")) return go();
-  const isTyping = event.target.closest("input:not([type=range]), textarea, select");
+  const isTyping = event.target.closest("input:not([type=range], [type=checkbox]), textarea, select");
   if (isTyping || event.ctrlKey || event.altKey || event.metaKey || localStorage.getItem("balsa-keys") === "off") return;
   const act = KEYS[event.key];
   if (!act) return;
@@ -113,15 +131,24 @@ document.addEventListener("keydown", (event) => {
 world.addEventListener("change", ({ detail }) => {
   view?.update?.(detail);
   panel.update(detail);
+  if (detail) return;
+  sidebar.offer(world.catalog);
+  sidebar.mark(parse().name, view.kind);
 });
 addEventListener("hashchange", route);
+notice.node.addEventListener("click", () => {
+  dismissed = latestNews(world)?.at;
+  tellNews();
+});
 
 async function start() {
   if (!(await login())) return askForLink();
   document.getElementById("loading").remove();
   document.body.append(
-    element("header.bar", {}, element("h1", {}, "Balsa"), nav, element("span.grow"), who, element("button.small", { onclick: showHelp, "aria-label": "Keys and signs" }, "?")),
-    connection, element("div.content", {}, main, panel.node), bar.node,
+    sidebar.node,
+    element("div.frame", {},
+      element("header.bar", {}, heading, who, element("span.grow"), viewTools),
+      connection, element("div.content", {}, main, panel.node, notice.node), bar.node),
   );
   route();
   document.querySelector(".skip").addEventListener("click", (event) => {
@@ -130,10 +157,13 @@ async function start() {
   });
   fetchDistant(world);
   follow(world, say);
+  discover(world);
   setInterval(() => {
     bar.draw();
     if (document.body.dataset.connection === "live") setText(connection, trouble(world));
-    if (!document.hidden) view?.tick?.();
+    if (document.hidden) return;
+    tellNews();
+    view.tick?.();
   }, TICK_MS);
 }
 

@@ -11,11 +11,13 @@ export class Refused extends Error {
   }
 }
 
-/** Change the code of a link into a session. The code leaves the address at once, and so the history too. */
+/** Change the code of a link into a session. The code leaves the address at once, and so the history too.
+ * A link may name the view to begin with: #login=CODE&view=timeline. */
 export async function login() {
-  const code = new URLSearchParams(location.hash.slice(1)).get("login");
+  const link = new URLSearchParams(location.hash.slice(1));
+  const code = link.get("login");
   if (!code) return localStorage.getItem(KEY) !== null;
-  history.replaceState(null, "", location.pathname);
+  history.replaceState(null, "", location.pathname + (link.has("view") ? `#/${link.get("view")}` : ""));
   const answer = await fetch("login", { method: "POST", body: JSON.stringify({ code }) });
   if (answer.ok) localStorage.setItem(KEY, (await answer.json()).key);
   return answer.ok || localStorage.getItem(KEY) !== null; // the browser may have used it before

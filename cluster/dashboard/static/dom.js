@@ -14,6 +14,13 @@ export function element(what, attributes = {}, ...children) {
   return made;
 }
 
+export function svg(tag, attributes, ...children) {
+  const made = document.createElementNS("http://www.w3.org/2000/svg", tag);
+  for (const [name, value] of Object.entries(attributes)) made.setAttribute(name, value);
+  made.append(...children);
+  return made;
+}
+
 /** Set text only where it differs: an untouched node costs no layout, and keeps what is selected in it. */
 export function setText(node, text) {
   const wanted = String(text ?? "");
@@ -52,6 +59,14 @@ export function dot(tone) {
   return element("span.dot", { "data-tone": tone, "aria-hidden": "true" });
 }
 
+/** A state in a word, on the ground of its tone. */
+export const pill = (tone, text) => element("span.pill", { "data-tone": tone }, text);
+
+export function setPill(node, tone, text) {
+  if (node.dataset.tone !== tone) node.dataset.tone = tone;
+  setText(node, text);
+}
+
 /** A canvas as sharp as the screen. Returns its context, in CSS pixels. */
 export function fitCanvas(canvas, width, height) {
   const ratio = window.devicePixelRatio || 1;
@@ -64,6 +79,11 @@ export function fitCanvas(canvas, width, height) {
   return context;
 }
 
+const VARIABLES = {
+  text: "text", muted: "muted", line: "border", strong: "border-strong", grid: "chart-grid", surface: "surface", raised: "raised",
+  ok: "good", busy: "warning", bad: "bad", done: "faint", accent: "accent", font: "font",
+  ...Object.fromEntries([1, 2, 3, 4, 5, 6].map((at) => [`series-${at}`, `series-${at}`])),
+};
 let colours = null;
 matchMedia("(prefers-color-scheme: dark)").addEventListener("change", () => (colours = null));
 
@@ -71,8 +91,9 @@ matchMedia("(prefers-color-scheme: dark)").addEventListener("change", () => (col
 export function palette() {
   if (!colours) {
     const style = getComputedStyle(document.documentElement);
-    const names = ["text", "muted", "line", "surface", "raised", "ok", "busy", "bad", "done", "accent"];
-    colours = Object.fromEntries(names.map((name) => [name, style.getPropertyValue(`--${name}`).trim()]));
+    colours = Object.fromEntries(Object.entries(VARIABLES).map(([name, variable]) => [name, style.getPropertyValue(`--${variable}`).trim()]));
   }
   return colours;
 }
+
+export const canvasFont = (pixels, weight = 400) => `${weight} ${pixels}px ${palette().font}`;

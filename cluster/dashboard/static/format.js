@@ -24,6 +24,19 @@ export function size(bytes) {
   return mebibytes < 1024 ? `${mebibytes.toFixed(mebibytes < 10 ? 1 : 0)} MiB` : `${(mebibytes / 1024).toFixed(1)} GiB`;
 }
 
+/** As Kubernetes writes CPU: 250m, 2. */
+export const cores = (value) => (value < 1 ? `${Math.ceil(value * 1000 - 1e-6)}m` : String(Number(value.toFixed(2))));
+
+/** 0.5, 24, 1.2k. */
+export function compact(value) {
+  return value >= 1000 ? `${Number((value / 1000).toFixed(1))}k` : String(Number(value.toFixed(value < 10 ? 1 : 0)));
+}
+
+/** 2.4 ms, 140 ms, 1.5 s. */
+export function milliseconds(value) {
+  return value >= 999.5 ? `${Number((value / 1000).toFixed(1))} s` : `${compact(value)} ms`;
+}
+
 export function clock(milliseconds) {
   const date = new Date(milliseconds);
   return [date.getHours(), date.getMinutes(), date.getSeconds()].map((n) => String(n).padStart(2, "0")).join(":");
@@ -38,6 +51,12 @@ export function localTime(milliseconds) {
 export function when(milliseconds) {
   const [day, time] = localTime(milliseconds).split("T");
   return localTime(Date.now()).startsWith(day) ? time : `${day} ${time}`;
+}
+
+/** A deployment's pod without the hash that all of its siblings have: web-57cc6f8cc5-487lw is web-…-487lw. */
+export function shortName({ name, labels }) {
+  const hash = labels?.["pod-template-hash"];
+  return hash ? name.replace(`-${hash}-`, "-…-") : name;
 }
 
 /** Names by text, and numbers in them by number: node-2 before node-10. */

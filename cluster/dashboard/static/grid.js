@@ -5,15 +5,17 @@
 import { element, setText } from "./dom.js";
 import { Sorted } from "./sorted.js";
 
-const ROW_HEIGHT = 26; // as in the style sheet
+const ROW_HEIGHT = 32;
 const SPARE = 4;
 const INTERVAL_MS = 120; // between changes that are drawn: nobody reads faster
 let grids = 0;
 
 export class Grid {
-  /** `columns`: { title, text(row, id), key?(row), tone?, width, wide?: only where there is room, descending? }.
+  /** `columns`: { title, text(row, id), key?(row), width, wide?: only where there is room, descending?, render?(row, text) }.
+   * `render` makes the children of a cell, and is asked again when the text or the row's tone is another.
    * `open(id, row)`: a row was chosen. `point(id)`: it is being looked at. */
-  constructor({ label, columns, open, point = () => {} }) {
+  constructor({ label, columns, open, point = () => {}, rowHeight = ROW_HEIGHT }) {
+    this.rowHeight = rowHeight;
     this.columns = columns;
     this.open = open;
     this.point = point;
@@ -34,12 +36,18 @@ export class Grid {
       this.body,
       this.empty,
     );
-    const widths = (some) => some.map((column) => column.width).join(" ");
-    this.node.style.setProperty("--columns", widths(columns));
-    this.node.style.setProperty("--narrow", widths(columns.filter((column) => !column.wide)));
+    this.node.style.setProperty("--row", `${rowHeight}px`);
+    this.resize(columns);
     this.node.addEventListener("scroll", () => this.draw(), { passive: true });
     this.node.addEventListener("click", (event) => this.#click(event));
     new ResizeObserver(() => this.draw()).observe(this.node);
+  }
+
+  /** Take the widths of these columns. */
+  resize(columns) {
+    const widths = (some) => some.map((column) => column.width).join(" ");
+    this.node.style.setProperty("--columns", widths(columns));
+    this.node.style.setProperty("--narrow", widths(columns.filter((column) => !column.wide)));
   }
 
   get length() {
@@ -69,12 +77,12 @@ export class Grid {
     const { items } = this.sorted;
     if (this.counted !== items.length) {
       this.counted = items.length;
-      this.body.style.height = `${items.length * ROW_HEIGHT}px`;
+      this.body.style.height = `${items.length * this.rowHeight}px`;
       this.node.setAttribute("aria-rowcount", items.length + 1);
       this.empty.hidden = items.length > 0;
     }
-    const first = Math.max(0, Math.floor(this.node.scrollTop / ROW_HEIGHT) - SPARE / 2);
-    const seen = items.slice(first, first + Math.ceil(this.node.clientHeight / ROW_HEIGHT) + SPARE);
+    const first = Math.max(0, Math.floor(this.node.scrollTop / this.rowHeight) - SPARE / 2);
+    const seen = items.slice(first, first + Math.ceil(this.node.clientHeight / this.rowHeight) + SPARE);
     this.#dismiss(new Set(seen.map((item) => item.id)));
     let place = this.body.firstChild;
     seen.forEach((item, at) => {
@@ -155,15 +163,18 @@ export class Grid {
     row.item = item;
     if (row.index !== index) {
       row.index = index;
-      row.style.transform = `translateY(${index * ROW_HEIGHT}px)`;
+      row.style.transform = `translateY(${index * this.rowHeight}px)`;
       row.setAttribute("aria-rowindex", index + 2);
     }
     const isActive = String(item.id === this.active);
     if (row.ariaSelected !== isActive) row.setAttribute("aria-selected", isActive);
     this.columns.forEach((column, at) => {
       const cell = row.children[at];
-      setText(cell, column.text(item.row, item.id));
-      if (column.tone && cell.dataset.tone !== item.row.tone) cell.dataset.tone = item.row.tone;
+      const text = column.text(item.row, item.id) ?? "";
+      if (!column.render) return setText(cell, text);
+      const shown = `${item.row.tone} ${text}`;
+      if (cell.shown !== shown) cell.replaceChildren(...[column.render(item.row, text)].flat());
+      cell.shown = shown;
     });
   }
 
@@ -175,7 +186,7 @@ export class Grid {
 
   #click(event) {
     const row = event.target.closest(".grid-row");
-    if (!row?.item || String(getSelection())) return; // text is being copied
+    if (!row?.item || event.target.closest("a") || String(getSelection())) return; // a link, or text is being copied
     this.select(row.item.id);
     this.open(row.item.id, row.item.row);
   }
@@ -183,7 +194,7 @@ export class Grid {
   #key(event) {
     if (event.target !== this.node) return;
     const { items } = this.sorted;
-    const page = Math.max(1, Math.floor(this.node.clientHeight / ROW_HEIGHT) - 2);
+    const page = Math.max(1, Math.floor(this.node.clientHeight / this.rowHeight) - 2);
     const at = this.active && this.rows.has(this.active) ? this.sorted.indexOf(this.active, this.rows.get(this.active)) : -1;
     const goals = {
       ArrowDown: at + 1, ArrowUp: Math.max(at - 1, 0), PageDown: at + page, PageUp: at - page,
@@ -201,8 +212,8 @@ export class Grid {
   }
 
   #go(index) {
-    const top = index * ROW_HEIGHT;
-    const height = this.node.clientHeight - 2 * ROW_HEIGHT; // the head covers one
+    const top = index * this.rowHeight;
+    const height = this.node.clientHeight - 2 * this.rowHeight; // the head covers one
     if (top < this.node.scrollTop) this.node.scrollTop = top;
     else if (top > this.node.scrollTop + height) this.node.scrollTop = top - height;
     this.select(this.sorted.items[index].id);

@@ -3,9 +3,9 @@
 import { element } from "./dom.js";
 
 const KEYS = [
-  ["1 2 3 4", "Cluster, Machine, Services, Timeline"], ["/", "to the filter"], ["↑ ↓ Enter", "through a list, and open"],
+  ["0 … 5", "the views, in the order of the menu"], ["/", "to the filter"], ["↑ ↓ Enter", "through a list, and open"],
   ["← →", "in a list: sort by another column"], ["T", "to the time, then ← → through it"],
-  ["Esc", "close the object"], ["L", "back to the present"], ["?", "this help"],
+  ["Esc", "leave the filter, close the object"], ["L", "back to the present"], ["?", "this help"],
 ];
 const SIGNS = [["ok", "runs"], ["busy", "is on its way, or not ready"], ["bad", "fails"], ["done", "has finished"]];
 

@@ -9,7 +9,7 @@ import { SINGULAR } from "./objects.js";
 const CONTROL = "controller-manager";
 const USER = "you and others";
 const ORDER = [USER, "apiserver", CONTROL, "scheduler", "cloud-controller-manager", "store"];
-const UNTOLD = ["gauges", "endpointslices"];
+const UNTOLD = ["gauges", "usage", "endpointslices"];
 const MAX_NODE_LANES = 12;
 const CAUSE_MS = 30_000; // what lies further apart has nothing to do with each other
 const USERS = [
@@ -102,8 +102,11 @@ function laneNames(names, processes) {
   return [...fixed, ...(nodes.length > MAX_NODE_LANES || names.has("nodes") ? ["nodes"] : []), ...(nodes.length > MAX_NODE_LANES ? [] : nodes)];
 }
 
-function toneOf({ kind, after }) {
+const hasEnded = (before, after) => Boolean(before?.pid) && before.pid !== after.pid && after.state !== "stopped";
+
+function toneOf({ kind, before, after }) {
   if (!after) return "done";
+  if (kind === "processes" && hasEnded(before, after)) return "bad";
   return kind === "services" ? "ok" : after.tone;
 }
 
@@ -114,10 +117,13 @@ export function describe({ kind, before, after, what: fields }) {
   if (kind === "events") return after && !before ? `${row.about.kind.toLowerCase()}/${row.about.name}: ${row.reason}: ${row.message}` : "";
   if (kind === "processes") {
     if (!before || !after) return `${row.name} ${after ? "was added" : "was removed"}`;
+    if (hasEnded(before, after)) {
+      const end = after.lastExit === "SIGKILL" ? "was killed" : `has ended (${after.lastExit || "no status"})`;
+      return `${row.name}${before.role === "leader" ? ", the leader," : ""} ${end}${after.pid ? " and was started again" : ""}`;
+    }
     if (before.faults !== after.faults) return after.faults ? `${row.name} has the fault ${after.faults}` : `${row.name} is healed`;
     if (before.state !== after.state) return `${row.name} is ${after.state}`;
-    if (before.pid !== after.pid) return `${row.name} was started again (${after.lastExit || "ended"})`;
-    return before.role !== after.role && after.role === "leader" ? `${row.name} leads` : "";
+    return before.role !== after.role && after.role === "leader" ? `${row.name} became the leader` : "";
   }
   if (!before) return `${what} was created`;
   if (!after) return `${what} was deleted`;

@@ -1,27 +1,29 @@
 // Objects by their place in the API, and who made whom. Pure, but for the world that is read.
 
-const ROOTS = {
-  pods: "api/v1", nodes: "api/v1", services: "api/v1",
+export const ROOTS = {
+  pods: "api/v1", nodes: "api/v1", services: "api/v1", namespaces: "api/v1",
   deployments: "apis/apps/v1", replicasets: "apis/apps/v1", statefulsets: "apis/apps/v1", daemonsets: "apis/apps/v1",
   jobs: "apis/batch/v1", cronjobs: "apis/batch/v1",
 };
 export const SINGULAR = {
   pods: "pod", nodes: "node", services: "service", deployments: "deployment", replicasets: "replicaset",
   statefulsets: "statefulset", daemonsets: "daemonset", jobs: "job", cronjobs: "cronjob", processes: "process",
+  namespaces: "namespace",
 };
 const OWNED = ["deployments", "replicasets", "statefulsets", "daemonsets", "cronjobs", "jobs", "pods"];
 const MAX_CHILDREN = 100;
 
-export const isOfApi = (kind) => kind in ROOTS;
+/** Where the API serves a kind: { root, resource }; undefined if that is not known. */
+export const placeOf = (kind, catalog) => (Object.hasOwn(ROOTS, kind) ? { root: ROOTS[kind], resource: kind } : catalog?.get(kind));
 
-export function apiPath(kind, row) {
-  const within = row.ns ? `namespaces/${encodeURIComponent(row.ns)}/` : "";
-  return `k8s/${ROOTS[kind]}/${within}${kind}/${encodeURIComponent(row.name)}`;
-}
+export const listPath = ({ root, resource }, ns) => `k8s/${root}/${ns ? `namespaces/${encodeURIComponent(ns)}/` : ""}${resource}`;
 
-export function eventsPath(kind, row, uid) {
+export const apiPath = (kind, row, catalog) => `${listPath(placeOf(kind, catalog), row.ns)}/${encodeURIComponent(row.name)}`;
+
+/** An object without a row has no `uid`, and goes by the name of its kind. */
+export function eventsPath(kind, row, uid, catalog) {
   const within = row.ns || "default";
-  const about = kind === "nodes" ? `involvedObject.kind=Node,involvedObject.name=${row.name}` : `involvedObject.uid=${uid}`;
+  const about = uid && kind !== "nodes" ? `involvedObject.uid=${uid}` : `involvedObject.kind=${catalog.get(kind)?.kind ?? "Node"},involvedObject.name=${row.name}`;
   return `k8s/api/v1/namespaces/${encodeURIComponent(within)}/events?limit=500&fieldSelector=${encodeURIComponent(about)}`;
 }
 

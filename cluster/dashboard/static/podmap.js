@@ -1,14 +1,14 @@
 // The map of nodes and pods: one canvas, of which only the boxes that changed are drawn again. A second one on top has
 // what lasts a moment: pods on their way to a node, changes of state, what is pointed at.
 
-import { element, fitCanvas, palette } from "./dom.js";
+import { canvasFont, element, fitCanvas, palette } from "./dom.js";
 import { plural, sortable } from "./format.js";
 import { NOWHERE, Places } from "./places.js";
+import { drawSign } from "./signs.js";
 
 const FLIGHT_MS = 350;
 const FLASH_MS = 600;
 const MAX_EFFECTS = 200;
-const FONT = "11px system-ui, sans-serif";
 const WAITING = "waiting for a node";
 const calm = matchMedia("(prefers-reduced-motion: reduce)");
 
@@ -78,6 +78,7 @@ export class PodMap {
     if (!width || !height) return;
     this.places.arrange(width, height - 2);
     const needed = Math.max(this.places.height, 1);
+    this.node.parentNode.style.setProperty("--needed", `${needed}px`);
     this.context = fitCanvas(this.base, width, needed);
     this.over = fitCanvas(this.top, width, needed);
     for (const box of this.places.boxes.values()) this.#drawBox(box);
@@ -93,11 +94,14 @@ export class PodMap {
     if (!box.height) return;
     const node = this.world.rows("nodes").get(this.nodeIds.get(box.node));
     context.fillStyle = colours.raised;
-    context.fillRect(box.x, box.y, box.width, box.height);
+    context.beginPath();
+    const inset = places.hasNames ? 2 : 0.5;
+    context.roundRect(box.x + inset, box.y + inset, box.width - 2 * inset, box.height - 2 * inset, places.label ? 6 : 0);
+    context.fill();
     if (node && node.tone !== "ok") {
       context.strokeStyle = colours[node.tone];
-      context.lineWidth = 1.5;
-      context.strokeRect(box.x + 0.75, box.y + 0.75, box.width - 1.5, box.height - 1.5);
+      context.lineWidth = places.hasNames ? 1.5 : 1;
+      context.stroke();
     }
     if (box.label) this.#drawLabel(box, node, colours);
     const pods = this.world.rows("pods");
@@ -105,13 +109,13 @@ export class PodMap {
       const row = id && pods.get(id);
       if (!row) return;
       const [x, y] = places.spot(box, index);
-      drawPod(context, x, y, places.size, row.tone, colours, this.matches(row));
+      drawSign(context, x, y, places.size, row.tone, colours, this.matches(row));
       if (places.hasNames) this.#drawName(row, x + places.size + 6, y + places.size - 2, places.stepX - places.size - 14, colours);
     });
   }
 
   #drawName(row, x, y, width, colours) {
-    this.context.font = FONT;
+    this.context.font = canvasFont(11.5);
     this.context.fillStyle = this.matches(row) ? colours.text : colours.done;
     this.context.fillText(shortened(row.name, width, this.context), x, y);
   }
@@ -119,9 +123,9 @@ export class PodMap {
   #drawLabel(box, node, colours) {
     const { context } = this;
     const text = box.node === NOWHERE ? WAITING : this.places.hasNames && node ? `${box.node} · ${node.state}` : box.node;
-    context.font = FONT;
+    context.font = canvasFont(11, 600);
     context.fillStyle = node?.tone === "bad" ? colours.bad : colours.muted;
-    context.fillText(shortened(text, box.width - 8, context), box.x + 5, box.y + 14);
+    context.fillText(shortened(text, box.width - 8, context), box.x + Math.max(5, this.places.padding), box.y + Math.max(5, this.places.padding) + 9);
   }
 
   // What lasts a moment
@@ -149,7 +153,7 @@ export class PodMap {
       if (from) {
         const eased = 1 - (1 - part) ** 3;
         const spot = from.map((each, axis) => each + (to[axis] - each) * eased);
-        drawPod(over, ...spot, places.size, row.tone, colours, true);
+        drawSign(over, ...spot, places.size, row.tone, colours, true);
       } else ring(over, to, places.size, colours[row.tone], 1 - part);
     }
     const spot = this.pointed && places.spotOf(this.pointed);
@@ -207,24 +211,6 @@ function shortened(text, width, context) {
   if (!each) widths.set(context.font, (each = context.measureText("n").width));
   const room = Math.floor(width / each);
   return text.length <= room ? text : `${text.slice(0, Math.ceil(room * 0.6) - 1)}…${text.slice(text.length - Math.floor(room * 0.4))}`;
-}
-
-/** Full: runs. Hollow: on its way. A bar across: fails. Small: done. */
-function drawPod(context, x, y, size, tone, colours, isMeant) {
-  context.globalAlpha = isMeant ? 1 : 0.15;
-  context.fillStyle = context.strokeStyle = colours[tone];
-  if (tone === "busy") {
-    context.lineWidth = size > 8 ? 2 : 1.5;
-    context.strokeRect(x + 1, y + 1, size - 2, size - 2);
-  } else if (tone === "done") {
-    const inset = Math.round(size / 4);
-    context.fillRect(x + inset, y + inset, size - 2 * inset, size - 2 * inset);
-  } else context.fillRect(x, y, size, size);
-  if (tone === "bad" && size > 6) {
-    context.fillStyle = colours.surface;
-    context.fillRect(x + 2, y + size / 2 - 1, size - 4, 2);
-  }
-  context.globalAlpha = 1;
 }
 
 function ring(context, [x, y], size, colour, strength) {

@@ -1,11 +1,14 @@
 // The time, below every view: where the cluster is looked at, and the way back to the present. A slider with all that a
 // slider can do by keys; behind it, how much changed when, and what was down.
 
-import { element, fitCanvas, palette, setText } from "./dom.js";
+import { canvasFont, element, fitCanvas, palette, setText } from "./dom.js";
 import { clock, duration, localTime } from "./format.js";
+import { timeTicks } from "./scale.js";
 
 const USUAL_MS = 5 * 60_000;
 const BINS = 200;
+const SCALE = 14; // pixels below the bars, for times
+const TICK = 80; // pixels between times, at least
 const STEPS = 300; // of the slider
 
 export class TimeBar {
@@ -90,22 +93,39 @@ export class TimeBar {
     const bins = new Float32Array(BINS);
     const bad = new Uint8Array(BINS);
     const { changes } = this.world;
+    const binOf = (at) => Math.min(BINS - 1, Math.floor(((at - start) / (end - start)) * BINS));
     for (let at = changes.length - 1; at >= 0 && changes[at].at >= start; at--) {
       const { kind, other, at: when } = changes[at];
-      if (kind === "gauges" || when > end) continue;
-      const bin = Math.min(BINS - 1, Math.floor(((when - start) / (end - start)) * BINS));
+      if (kind === "gauges" || kind === "usage" || when > end) continue;
+      const bin = binOf(when);
       bins[bin]++;
       if (kind === "processes" && other?.tone === "bad") bad[bin] = 1;
     }
+    for (const { at } of this.world.rows("incidents").values()) if (at >= start && at <= end) bad[binOf(at)] = 1;
     const most = Math.log1p(Math.max(8, ...bins));
     const context = fitCanvas(this.canvas, width, height);
     const colours = palette();
     const step = width / BINS;
+    const floor = height - SCALE;
     bins.forEach((count, at) => {
-      if (!count) return;
-      const tall = Math.max(2, (Math.log1p(count) / most) * (height - 4));
+      if (!count && !bad[at]) return;
+      const tall = bad[at] ? floor : Math.max(2, (Math.log1p(count) / most) * floor);
       context.fillStyle = bad[at] ? colours.bad : colours.done;
-      context.fillRect(at * step, height - tall, Math.max(1, step - 0.5), tall);
+      context.fillRect(at * step, floor - tall, Math.max(1, Math.min(step - 1, 3)), tall);
     });
+    drawScale(context, colours, start, end, width, floor);
+  }
+}
+
+function drawScale(context, colours, start, end, width, floor) {
+  Object.assign(context, { font: canvasFont(10), textAlign: "center", fillStyle: colours.strong });
+  context.fillRect(0, floor, width, 1);
+  for (const { at, text } of timeTicks(start, end, width / TICK)) {
+    const x = Math.round(((at - start) / (end - start)) * width);
+    const half = context.measureText(text).width / 2;
+    context.fillStyle = colours.strong;
+    context.fillRect(x, floor, 1, 4);
+    context.fillStyle = colours.muted;
+    if (x > half && x < width - half) context.fillText(text, x, floor + SCALE - 1);
   }
 }

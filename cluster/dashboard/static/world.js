@@ -2,13 +2,14 @@
 // back change by change, so every view shows that moment without knowing of it.
 
 const MAX_CHANGES = 50_000;
-const OF_MACHINE = ["processes", "gauges"]; // the journal has objects only
+const OF_MACHINE = ["processes", "gauges", "usage", "pulse", "load", "incidents"]; // the journal has objects only
 const MAX_TOUCHED = 2000; // more in one frame are a new picture
 
 export class World extends EventTarget {
   kinds = new Map(); // kind → Map of id → row
   states = {}; // kind → { state, message }
   about = {};
+  catalog = new Map(); // the kinds that the API serves, as catalog.js tells them
   changes = []; // { at, kind, id, other }: `other` is the row on the other side of the change
   position = 0; // changes before it are applied
   isLive = true;
@@ -83,6 +84,12 @@ export class World extends EventTarget {
     this.#touch(null);
   }
 
+  learn(catalog) {
+    if (JSON.stringify([...catalog]) === JSON.stringify([...this.catalog])) return;
+    this.catalog = catalog;
+    this.#touch(null);
+  }
+
   /** What happened before this page was opened; it comes in parts, before any change. `isFormer`: it is older than all
    * that is known. */
   remember(changes, isFormer = false) {
@@ -93,7 +100,7 @@ export class World extends EventTarget {
     else this.seek(this.moment, this.isOfJournal);
   }
 
-  /** From the server: `at` 0 is no change, but something that was there and is known only now. */
+  /** From the server. `at` 0 is no change: something that was there and is known only now, or a sample with its own time. */
   apply(changes) {
     for (const [at, kind, id, row] of changes) {
       if (at === 0) this.#swap(kind, id, row);

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import orjson
 import pytest
+from aiohttp import web
 
 from cluster.dashboard.board import Board
 from control_plane.journal import Kind
@@ -18,20 +19,27 @@ from tests import browser
 from tests.browser import Page
 from tests.cluster.dashboard import crowd
 from tests.control_plane.journal.test_journal import begin
+from tests.waiting import until
 
 pytestmark = pytest.mark.skipif(browser.found() is None, reason="Chromium is not installed")
 
 MARKUP = "<img src=x onerror=alert(1)>"
 
 
-async def show(tmp_path: Path, board: Board, use: Callable[[Page], None]) -> None:
+async def show(
+    tmp_path: Path,
+    board: Board,
+    use: Callable[[Page], None],
+    view: str = "cluster",
+    api: web.Application | None = None,
+) -> None:
     def look(link: str) -> None:
         with browser.started(tmp_path / "profile") as page:
             page.open(link)
-            page.until("!!document.querySelector('.grid')")
+            page.until("document.body?.dataset.connection === 'live'")
             use(page)
 
-    async with crowd.served(tmp_path, board) as link:
+    async with crowd.served(tmp_path, board, view, api) as link:
         await asyncio.to_thread(look, link)
 
 
@@ -45,8 +53,14 @@ async def test_everything_by_keys_alone(tmp_path: Path) -> None:
     def use(page: Page) -> None:
         page.until("document.querySelectorAll('.grid-row').length > 5")
         assert "login" not in str(page.run("location.href"))
-        page.press("/")
-        page.press("web-7")
+        page.press("/", "shard=3")
+        page.until("document.querySelector('.grid').getAttribute('aria-rowcount') === '6'")
+        page.press("Escape", "0")
+        page.until("document.title.startsWith('Overview')")
+        page.press("1")
+        page.until("document.querySelector('.filter')?.value === 'shard=3'")
+        page.run("document.querySelector('.filter').value = ''")
+        page.press("/", "web-7")
         page.until("document.querySelector('.grid').getAttribute('aria-rowcount') === '2'")
         page.press("ArrowDown", "Enter")
         assert page.until("document.querySelector('.panel:not([hidden]) h2')?.textContent") == "pod/web-7"
@@ -59,7 +73,7 @@ async def test_everything_by_keys_alone(tmp_path: Path) -> None:
         page.press("Escape")
         page.until("document.querySelector('.panel').hidden")
         assert page.run("document.activeElement.getAttribute('role')") == "grid"
-        for key, name in (("2", "Machine"), ("3", "Services"), ("4", "Timeline")):
+        for key, name in (("2", "Machine"), ("3", "Services"), ("4", "Timeline"), ("5", "Resources")):
             page.press(key)
             page.until(f"document.title.startsWith('{name}')")
 
@@ -121,7 +135,6 @@ async def test_yesterday_comes_from_the_journal_with_its_causes(tmp_path: Path) 
     writer.close()
 
     def use(page: Page) -> None:
-        page.until("document.body.dataset.connection === 'live'")
         typed = time.strftime("%Y-%m-%dT%H:%M:%S", time.localtime(then_ms / 1000 + 5))
         page.run(
             "{ const field = document.querySelector('.time-label');"
@@ -134,6 +147,101 @@ async def test_yesterday_comes_from_the_journal_with_its_causes(tmp_path: Path) 
         assert f"because sites/shop: spec.size: 1 → {MARKUP}" in page.text()
         page.press("Tab", "Enter")
         page.until("document.querySelector('.panel').innerText.includes('because sites/shop was changed')")
+        page.run("location.hash = '#/timeline/sites.example.com/default/shop/history'")
+        sides = "[...document.querySelectorAll('.difference :is(del, ins)')].map((each) => each.textContent).join()"
+        assert page.until(sides) == f"1,{MARKUP}"
         assert page.run("document.images.length") == 0
 
     await show(tmp_path, a_board(), use)
+
+
+async def test_the_first_page_shows_an_election_also_on_a_narrow_screen(tmp_path: Path) -> None:
+    board = a_board(6)
+    members = {name: crowd.process(name) for name in ("store-1", "store-2", "store-3")}
+    board.load("processes", members | {"store-1": crowd.process("store-1", "leader")})
+    leader = "document.querySelector('.member[data-state=leader] .link')?.textContent"
+    cut = """[...document.querySelectorAll("main button, nav.views a")]
+        .filter((each) => each.getBoundingClientRect().right > 420).map((each) => each.textContent)"""
+
+    def elect() -> None:
+        now_ms = board.now_ms()
+        board.replace("processes", members | {"store-2": crowd.process("store-2", "leader")})
+        fall = {"process": "store-1", "cause": "was killed", "terms": [1, 2], "successor": "store-2"}
+        board.record("incidents", "1", fall | {"at": now_ms - 140, "gap": [now_ms - 140, now_ms]}, 1)
+
+    def use(page: Page) -> None:
+        page.call(
+            "Emulation.setDeviceMetricsOverride", width=420, height=800, deviceScaleFactor=1, mobile=False
+        )
+        page.until(f"{leader} === 'store-1'")
+        assert "200m requested of 4" in page.text()
+        loop.call_soon_threadsafe(elect)
+        page.until(f"{leader} === 'store-2' && document.body.innerText.includes('no write for 140 ms')")
+        assert "store-1 was killed; store-2 took over" in page.text()
+        assert page.run(cut) == []
+        page.press("2")
+        page.until("document.querySelectorAll('.processes [data-verb=kill]').length === 3")
+        assert page.run(cut) == []
+        assert [each for each in page.said if "/k8s/" not in each] == []
+
+    loop = asyncio.get_running_loop()
+    await show(tmp_path, board, use, view="")
+
+
+def an_api(asked: list[str]) -> web.Application:
+    """Serve one Secret and one pod's log, and note the label selectors that are asked for."""
+    metadata = {"name": "db", "namespace": "shop", "uid": "u", "labels": {"app": "db"}}
+    secrets = {
+        "resource": "secrets",
+        "scope": "Namespaced",
+        "verbs": ["list"],
+        "responseKind": {"kind": "Secret"},
+    }
+    answers = {
+        "/api/": {"items": [{"versions": [{"version": "v1", "resources": [secrets]}]}]},
+        "/apis/": {},
+        "/api/v1/secrets": {
+            "columnDefinitions": [{"name": "Name"}, {"name": "Type"}],
+            "rows": [{"cells": ["db", MARKUP], "object": {"metadata": metadata}}],
+        },
+        "/api/v1/namespaces/shop/secrets/db": {"metadata": metadata, "data": {"password": "aHVudGVyMg=="}},
+        "/api/v1/namespaces/default/pods/web-0": {"spec": {"containers": [{"name": "main"}]}},
+    }
+
+    async def answer(request: web.Request) -> web.Response:
+        asked.append(request.query.get("labelSelector", ""))
+        if request.path.endswith("/log"):
+            return web.Response(text=f"2026-01-01T00:00:00Z ready\n2026-01-01T00:00:01Z ERROR {MARKUP}")
+        return web.json_response(answers[request.path])
+
+    api = web.Application()
+    api.router.add_get("/{path:.*}", answer)
+    return api
+
+
+async def test_any_kind_is_listed_a_secret_is_hidden_and_a_log_is_searched(tmp_path: Path) -> None:
+    asked: list[str] = []
+
+    def use(page: Page) -> None:
+        page.until("!!document.querySelector('.grid-row')")
+        assert MARKUP in page.text()
+        page.press("/", "app=db")
+        until(lambda: "app=db" in asked)
+        page.run("location.hash = '#/resources/secrets/shop/db/yaml'")
+        page.until("!!document.querySelector('.yaml .key')")
+        assert "aHVudGVy" not in page.text()
+        page.run(
+            "[...document.querySelectorAll('button')].find((each) => each.innerText === 'Show values').click()"
+        )
+        page.until("document.querySelector('.yaml').innerText.includes('aHVudGVy')")
+        page.run("location.hash = '#/cluster/pods/default/web-0/logs'")
+        page.until("document.querySelectorAll('.log time').length === 2")
+        page.press("/", "<img")
+        assert page.run("[...document.querySelector('.log').children].map((line) => line.dataset.tone)") == [
+            "bad"
+        ]
+        assert page.run("document.querySelector('.log mark').textContent") == "<img"
+        page.press("Escape")
+        assert page.run("[document.querySelector('.panel').hidden, document.images.length]") == [False, 0]
+
+    await show(tmp_path, a_board(1), use, "resources/secrets", an_api(asked))

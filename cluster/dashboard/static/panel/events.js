@@ -18,7 +18,7 @@ export class Events {
 
   async #load() {
     try {
-      const found = await askJson(eventsPath(this.kind, this.row, this.id));
+      const found = await askJson(eventsPath(this.kind, this.row, this.id, this.world.catalog));
       const items = found.items.filter((event) => this.world.isLive || Date.parse(event.metadata.creationTimestamp) <= this.world.moment);
       const at = (event) => Date.parse(event.lastTimestamp ?? event.eventTime ?? event.metadata.creationTimestamp);
       items.sort((a, b) => at(b) - at(a));

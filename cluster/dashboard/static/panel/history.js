@@ -33,8 +33,14 @@ export class History {
     setTimeout(() => this.#load(), REFRESH_MS + 10 * (performance.now() - began)); // a long journal is read less often
   }
 
-  #item({ at, title, details }) {
+  #item({ at, title, details, differences }) {
     const seek = element("button.link", { title: "Show the cluster at this moment", onclick: () => this.world.seek(at, true) }, when(at));
-    return element("li", {}, seek, " ", element("b", {}, title), details.map((line) => element("div.detail", {}, line)));
+    return element("li", {}, seek, " ", element("b", {}, title),
+      details.map((line) => (Object.hasOwn(differences, line) ? difference(...differences[line]) : element("div.detail", {}, line))));
   }
+}
+
+function difference(path, before, after) {
+  return element("div.difference", {}, element("div", {}, path),
+    before === null ? null : element("del", {}, before), after === null ? null : element("ins", {}, after));
 }

@@ -1,11 +1,12 @@
 // What an object is and why it is so: the chain of causes, its state, who made it and what it made.
 
 import { askJson } from "../connection.js";
-import { dot, element } from "../dom.js";
-import { duration } from "../format.js";
+import { dot, element, pill } from "../dom.js";
+import { health, pointsByService } from "../endpoints.js";
 import { ownerTree, SINGULAR } from "../objects.js";
 import { readObject } from "../reading.js";
-import { pointsByService, portText } from "../views/services.js";
+import { ports } from "../views/services.js";
+import { facts, fields } from "./facts.js";
 
 const REFRESH_MS = 700;
 
@@ -20,8 +21,9 @@ export class Overview {
     this.#load();
     if (kind === "services") this.#showPods();
     this.#drawTree();
-    if (!world.isLive) return; // causes and policies are looked for in the cluster as it is
-    if (row.tone === "ok" || row.tone === "done") this.#offerWhy();
+    if (!world.isLive || !id) return; // causes and policies are looked for in the cluster as it is
+    const tone = kind === "services" ? health(row, this.#points()).tone : row.tone;
+    if (tone === "ok" || tone === "done") this.#offerWhy();
     else this.#explain();
     if (kind === "services") this.#askReach();
   }
@@ -39,13 +41,13 @@ export class Overview {
       if (this.explained && this.explained !== row.state) this.#explain();
     }, REFRESH_MS);
     if (!changes || changes.some((change) => change.before?.owner || change.after?.owner)) this.#drawTree();
-    if (this.kind === "services") this.#showPods();
+    if (this.kind === "services" && changes?.some(({ kind }) => kind === "services" || kind === "endpointslices") !== false) this.#showPods();
   }
 
   async #load() {
     try {
       const object = await readObject(this.world, this.kind, this.row);
-      if (!this.isClosed) this.facts.replaceChildren(...facts(object, this.world));
+      if (!this.isClosed) this.facts.replaceChildren(...facts(object, this.world), ...(this.id ? [] : fields(object)));
     } catch (error) {
       if (!this.isClosed && !this.facts.hasChildNodes()) this.facts.replaceChildren(element("p.problem", {}, error.message));
     }
@@ -92,9 +94,14 @@ export class Overview {
 
   // Services
 
+  #points() {
+    return pointsByService(this.world).get(`${this.row.ns}/${this.row.name}`) ?? [];
+  }
+
   #showPods() {
     if (this.tree.contains(document.activeElement)) return;
-    const points = pointsByService(this.world).get(`${this.row.ns}/${this.row.name}`) ?? [];
+    const points = this.#points();
+    const { tone, text } = health(this.row, points);
     const items = points.slice(0, 100).map((point) => {
       const pod = this.world.rows("pods").get(point.pod);
       const target = pod
@@ -102,10 +109,9 @@ export class Overview {
         : point.ip;
       return element("li", {}, dot(point.ready ? "ok" : "busy"), target, element("span.muted", {}, ` ${point.ip} ${point.ready ? "" : "not ready"}`));
     });
-    const ports = this.row.ports.map(portText).join(", ");
     this.tree.replaceChildren(
-      element("h3", {}, `Endpoints (port ${ports || "–"})`),
-      items.length ? element("ul.tree", {}, items) : element("p.muted", {}, "No pods: nothing matches its selector, or nothing is ready."),
+      element("h3", {}, "Ports"), element("p", {}, ports(this.row.ports)),
+      element("h3", {}, "Endpoints ", pill(tone, text)), element("ul.tree", {}, items),
     );
   }
 
@@ -132,39 +138,4 @@ function causeItem({ about, says, healthy, facts: known, because }) {
   return element("li.cause", {}, dot(healthy ? "ok" : "bad"), element("b", {}, about), ` ${says}`,
     known.length ? element("ul.plain", {}, known.map((fact) => element("li.muted", {}, fact))) : null,
     because.length ? element("ul", {}, because.map(causeItem)) : null);
-}
-
-function facts({ metadata, spec = {}, status = {} }, world) {
-  const age = (text) => (text ? `${duration(world.now() / 1000 - Date.parse(text) / 1000)} ago` : "–");
-  const pairs = [
-    ["Created", `${age(metadata.creationTimestamp)}, ${metadata.creationTimestamp}`],
-    ["Node", spec.nodeName], ["Address", status.podIP ?? spec.clusterIP], ["Service account", spec.serviceAccountName],
-    ["Labels", Object.entries(metadata.labels ?? {}).map((pair) => pair.join("=")).join("\n")],
-  ].filter(([, value]) => value);
-  const made = [element("h3", {}, "State"), element("dl", {}, pairs.flatMap(([name, value]) => [element("dt", {}, name), element("dd", {}, value)]))];
-  const containers = [...(spec.initContainers ?? []), ...(spec.containers ?? [])];
-  if (containers.length) {
-    const statuses = [...(status.initContainerStatuses ?? []), ...(status.containerStatuses ?? [])];
-    made.push(table("Containers", ["Name", "Image", "State", "Restarts"], containers.map(({ name, image }) => {
-      const found = statuses.find((each) => each.name === name);
-      return [name, image, containerState(found?.state), found?.restartCount ?? 0];
-    })));
-  }
-  if (status.conditions?.length) {
-    made.push(table("Conditions", ["Type", "Status", "Since", "Reason"], status.conditions.map((each) =>
-      [each.type, each.status, age(each.lastTransitionTime), [each.reason, each.message].filter(Boolean).join(": ")])));
-  }
-  return made;
-}
-
-function containerState(state = {}) {
-  const [name, details] = Object.entries(state)[0] ?? ["waiting", {}];
-  const exit = details.exitCode !== undefined ? ` (exit ${details.exitCode})` : "";
-  return `${details.reason ?? name}${exit}${details.message ? `: ${details.message}` : ""}`;
-}
-
-function table(title, heads, rows) {
-  return element("div", {}, element("h3", {}, title), element("div.scroll", {}, element("table", { "aria-label": title },
-    element("thead", {}, element("tr", {}, heads.map((head) => element("th", { scope: "col" }, head)))),
-    element("tbody", {}, rows.map((row) => element("tr", {}, row.map((cell) => element("td", {}, String(cell)))))))));
 }

@@ -1,7 +1,8 @@
 // One object, beside whatever view is open: tabs of what it is, what happened to it, what it says.
 
-import { dot, element, setText } from "../dom.js";
-import { find, isOfApi, SINGULAR } from "../objects.js";
+import { element, pill, setText } from "../dom.js";
+import { icon } from "../icons.js";
+import { find, placeOf, SINGULAR } from "../objects.js";
 import { Events } from "./events.js";
 import { History } from "./history.js";
 import { Logs } from "./logs.js";
@@ -24,9 +25,9 @@ const OF_THE_MOMENT = ["overview", "events", "yaml"];
 const OF_THE_PRESENT = ["logs", "terminal", "log"];
 const SETTLE_MS = 250; // after the time was dragged
 
-function tabsOf(kind) {
+function tabsOf(kind, catalog) {
   if (kind === "processes") return ["log"];
-  if (!isOfApi(kind)) return ["history", "yaml"];
+  if (!placeOf(kind, catalog)) return ["history", "yaml"];
   return ["overview", "events", "history", ...(kind === "pods" ? ["logs", "terminal"] : []), "yaml"];
 }
 
@@ -38,11 +39,11 @@ export class Panel {
     this.title = element("h2", { tabindex: "-1", id: "panel-title" });
     this.state = element("p.panel-state");
     this.tabs = element("div.tabs", { role: "tablist", onkeydown: (event) => this.#arrow(event) });
-    this.content = element("div.panel-content", { role: "tabpanel", id: "panel-content" });
+    this.content = element("div.panel-content", { role: "tabpanel", id: "panel-content", tabindex: "-1" });
     this.node = element(
       "aside.panel",
       { hidden: true, "aria-labelledby": "panel-title" },
-      element("header", {}, this.title, element("button.small", { onclick: close, "aria-keyshortcuts": "Escape" }, "Close")),
+      element("header", {}, this.title, element("button.quiet", { onclick: close, "aria-label": "Close", "aria-keyshortcuts": "Escape" }, icon("close"))),
       this.state,
       this.tabs,
       this.content,
@@ -53,9 +54,13 @@ export class Panel {
     });
   }
 
+  get #tabs() {
+    return tabsOf(this.target.kind, this.world.catalog);
+  }
+
   #followTime() {
     const moment = this.world.isLive ? undefined : this.world.moment;
-    if (this.target && moment !== this.moment && OF_THE_MOMENT.includes(this.tab)) this.#open(tabsOf(this.target.kind), this.tab);
+    if (this.target && moment !== this.moment && OF_THE_MOMENT.includes(this.tab)) this.#open(this.#tabs, this.tab);
     else if (this.target) this.#describe();
     this.moment = moment;
   }
@@ -76,9 +81,10 @@ export class Panel {
     this.node.hidden = !target;
     if (!target) {
       this.#leave();
+      this.content.replaceChildren();
       return isNew;
     }
-    const tabs = tabsOf(target.kind);
+    const tabs = this.#tabs;
     const tab = tabs.includes(target.tab) ? target.tab : tabs[0];
     if (isNew || tab !== this.tab) this.#open(tabs, tab);
     if (isNew) this.title.focus({ preventScroll: true });
@@ -98,7 +104,7 @@ export class Panel {
     this.found = this.#find();
     this.isGone = false;
     const hadFocus = this.tabs.contains(document.activeElement);
-    setText(this.title, `${SINGULAR[kind] ?? kind}/${name}`);
+    setText(this.title, `${SINGULAR[kind] ?? this.world.catalog.get(kind)?.kind.toLowerCase() ?? kind}/${name}`);
     this.tabs.replaceChildren(
       ...tabs.map((each) =>
         element("button", {
@@ -122,7 +128,9 @@ export class Panel {
 
   update(changes) {
     if (!this.target) return;
-    const { kind, ns, name } = this.target;
+    const { kind, ns, name, tab } = this.target;
+    const tabs = this.#tabs;
+    if (tabs.length !== this.tabs.childElementCount) this.#open(tabs, tabs.includes(tab) ? tab : tabs[0]); // discovery has come
     const id = this.found?.[0];
     const isTouched = !changes || changes.some((change) => change.kind === kind && (change.id === id || change.after?.name === name));
     if (isTouched) {
@@ -130,7 +138,7 @@ export class Panel {
       const isOther = found && id && found[0] !== id; // it was made again
       this.isGone = !found && kind in SINGULAR;
       if (found) this.found = found;
-      if (isOther) this.#open(tabsOf(kind), this.tab);
+      if (isOther) this.#open(this.#tabs, this.tab);
       else if (found && !this.part) this.#fill();
       this.#describe();
     }
@@ -144,15 +152,15 @@ export class Panel {
       return;
     }
     const state = this.isGone ? "not there" : row.state ?? row.type ?? "";
-    const note = !this.world.isLive && OF_THE_PRESENT.includes(this.tab) ? ". This tab shows the present." : "";
+    const note = !this.world.isLive && OF_THE_PRESENT.includes(this.tab) ? " · This tab shows the present." : "";
     const where = row.ns ? ` in ${row.ns}` : "";
-    this.state.replaceChildren(...(row.tone ? [dot(this.isGone ? "done" : row.tone)] : []), `${state}${where}${note}`);
+    this.state.replaceChildren(state ? pill(this.isGone ? "done" : row.tone ?? "done", state) : "", `${where}${note}`);
   }
 
   #arrow(event) {
     const step = { ArrowRight: 1, ArrowLeft: -1 }[event.key];
     if (!step) return;
-    const tabs = tabsOf(this.target.kind);
+    const tabs = this.#tabs;
     const next = tabs[(tabs.indexOf(this.tab) + step + tabs.length) % tabs.length];
     this.go(this.target.kind, this.target.ns, this.target.name, next);
     event.preventDefault();

@@ -2,16 +2,16 @@
 
 import { ask } from "../connection.js";
 import { element } from "../dom.js";
-import { GrowingText } from "../text.js";
+import { LogView } from "../logview.js";
 
 const INTERVAL_MS = 1500;
 
 export class ProcessLog {
   constructor({ row }) {
     this.name = row.name;
-    this.text = new GrowingText(`Log of ${row.name}`);
+    this.text = new LogView(`Log of ${row.name}`);
     this.state = element("span.muted", { role: "status" });
-    this.node = element("div.filled", {}, element("div.tools", {}, this.state), this.text.node);
+    this.node = element("div.filled", {}, element("div.tools", {}, this.text.tools, this.state), this.text.node);
     this.last = "";
     this.#load();
   }

@@ -1,8 +1,8 @@
 // Nodes and pods as they move: the map, and beside it a list of the same. What is typed into the filter dims the rest of
 // the map.
 
-import { dot, element, keyed, setText } from "../dom.js";
-import { Filter } from "../filter.js";
+import { dot, element, keyed, pill, setText } from "../dom.js";
+import { Filter, NamespaceChoice } from "../filter.js";
 import { duration, number, sortable } from "../format.js";
 import { Grid } from "../grid.js";
 import { PodMap } from "../podmap.js";
@@ -31,18 +31,19 @@ export class ClusterView {
     this.tone = null;
     this.map = new PodMap({ world, open });
     this.chips = element("div.chips", { role: "group", "aria-label": "Show only pods that are" });
-    this.filter = new Filter("Filter by name, node, status", () => this.#reset(), (opens) => this.grid.enter(opens));
+    this.filter = new Filter("Filter by text, or by label: app=web", () => this.#reset(), (opens) => this.grid.enter(opens));
     this.choice = element(
       "select",
       { "aria-label": "List", onchange: () => this.#choose(this.choice.value) },
       Object.entries(LISTS).map(([kind, title]) => element("option", { value: kind }, title)),
     );
-    this.side = element("section.side", { "aria-label": "List" });
+    this.namespace = new NamespaceChoice(world, () => this.#reset());
+    this.side = element("section.card.side", { "aria-label": "List" });
     this.node = element(
       "div.view.cluster",
       {},
-      element("div.tools", {}, this.chips, element("span.grow"), this.choice, this.filter.node),
-      element("div.split", {}, this.map.node, this.side),
+      element("div.tools", {}, this.choice, this.namespace.node, this.chips, element("span.grow"), this.filter.node),
+      element("div.split", {}, element("section.card.map-card", {}, this.map.node), this.side),
     );
     this.#choose("pods");
   }
@@ -53,6 +54,9 @@ export class ClusterView {
 
   update(changes) {
     if (!changes) return this.#reset();
+    changes = changes.filter(({ kind }) => kind in LISTS || kind === "namespaces");
+    if (!changes.length) return;
+    this.namespace.update(changes);
     this.map.apply(changes);
     this.grid.apply(changes.filter((change) => change.kind === this.kind));
     if (changes.some((change) => change.kind === "pods")) this.counting ??= setTimeout(() => this.#count(), COUNT_MS);
@@ -76,7 +80,8 @@ export class ClusterView {
 
   #reset() {
     const matches = (row) =>
-      (!this.tone || row.tone === this.tone) && this.filter.matches(() => haystack(row));
+      (!this.tone || row.tone === this.tone) && this.namespace.matches(row) && this.filter.matches(() => haystack(row), row.labels);
+    this.namespace.update(null);
     const state = this.world.states[this.kind];
     this.map.reset(matches);
     this.grid.reset(this.world.rows(this.kind), matches, this.#nothing(state));
@@ -86,7 +91,7 @@ export class ClusterView {
   #nothing(state) {
     if (!state || state.state === "loading") return "Loading …";
     if (state.state === "refused") return state.message;
-    if (this.filter.words.length || this.tone) return "Nothing matches the filter.";
+    if (this.filter.isSet || this.namespace.value || this.tone) return "Nothing matches the filter.";
     const [text, command] = EMPTY[this.kind] ?? [`There are no ${LISTS[this.kind]}.`];
     return [text, command ? element("code", {}, command) : ""];
   }
@@ -119,23 +124,25 @@ const haystack = (row) => `${row.ns}/${row.name} ${row.node ?? ""} ${row.state} 
 
 function columns(kind, now) {
   const name = {
-    title: "Name", width: "minmax(7rem, 4fr)", tone: true, text: (row) => row.name, key: (row) => sortable(row.name),
+    title: "Name", width: "minmax(7rem, 3fr)", text: (row) => row.name, key: (row) => sortable(row.name),
   };
   const namespace = {
     title: "Namespace", width: "minmax(6rem, 1fr)", wide: true, text: (row) => row.ns, key: (row) => row.ns,
   };
-  const state = { title: "Status", width: "9.6rem", text: (row) => row.state, key: (row) => row.state };
+  const state = {
+    title: "Status", width: "10.4rem", text: (row) => row.state, key: (row) => row.state, render: (row, text) => pill(row.tone, text),
+  };
   const age = {
-    title: "Age", width: "3.2rem", text: (row) => duration(now() / 1000 - row.made), key: (row) => -row.made,
+    title: "Age", width: "3.2rem", wide: true, text: (row) => duration(now() / 1000 - row.made), key: (row) => -row.made,
   };
   if (kind === "nodes") {
     const field = (title, name_) => ({ title, width: "4.5rem", wide: true, text: (row) => row[name_] });
     return [name, state, field("CPU", "cpu"), field("Memory", "memory"), field("Pods", "pods"), age];
   }
   if (kind !== "pods") return [name, namespace, state, age];
-  const ready = { title: "Ready", width: "3.2rem", text: (row) => `${row.ready}/${row.of}`, key: (row) => row.ready / row.of };
+  const ready = { title: "Ready", width: "3.6rem", wide: true, text: (row) => `${row.ready}/${row.of}`, key: (row) => row.ready / row.of };
   const restarts = {
-    title: "Restarts", width: "4.2rem", wide: true, text: (row) => row.restarts || "", key: (row) => row.restarts, descending: true,
+    title: "Restarts", width: "4.6rem", wide: true, text: (row) => row.restarts || "", key: (row) => row.restarts, descending: true,
   };
   const node = {
     title: "Node", width: "minmax(5.2rem, 1fr)", wide: true, text: (row) => row.node || "–", key: (row) => sortable(row.node),

@@ -2,16 +2,20 @@
 // and every view shows it.
 
 import { askJson } from "../connection.js";
-import { dot, element, fitCanvas, keyed, palette } from "../dom.js";
+import { canvasFont, dot, element, fitCanvas, keyed, palette } from "../dom.js";
 import { Filter } from "../filter.js";
 import { clock, when } from "../format.js";
 import { chainOf, timeline } from "../lanes.js";
+import { timeTicks } from "../scale.js";
+import { drawSign } from "../signs.js";
 
 const LENGTHS = [
   [600, "0.6 seconds"], [3000, "3 seconds"], [15_000, "15 seconds"], [60_000, "1 minute"], [300_000, "5 minutes"],
   [3_600_000, "1 hour"], [86_400_000, "1 day"], [604_800_000, "1 week"],
 ];
-const NAMES = 175; // pixels for the lanes' names
+const NAMES = 190; // pixels for the lanes' names
+const NARROW = 570; // pixels; below, long names are shortened
+const SHORT = { "controller-manager": "controllers", "cloud-controller-manager": "cloud" };
 const AXIS = 22;
 const MIN_LANE = 26;
 const TICK = 90; // pixels between times, at least
@@ -37,10 +41,11 @@ export class TimelineView {
     this.length.value = bar.length;
     this.list = element("ol.changes", { "aria-label": "Changes" });
     this.note = element("p.muted.note", {}, "Drag to a moment, and every view shows it. Choose a change to see what led to it and what came of it.");
-    this.filter = new Filter("Filter by object, author, field", () => this.#draw(), () => this.list.querySelector("button")?.focus());
+    this.filter = new Filter("Filter by object, author, field", () => this.#draw(), () => this.list.querySelector("button")?.focus(), { hasLabels: false });
     this.empty = element("p.empty", {}, "No changes in this stretch of time. Try: ", element("code", {}, "balsa kill store --leader"));
-    const tools = element("div.tools", {}, this.note, this.length, this.filter.node);
-    this.node = element("div.view.timeline", {}, tools, this.area, this.empty, this.list);
+    const tools = element("div.tools", {}, this.length, this.note, this.filter.node);
+    this.node = element("div.view.timeline", {}, tools,
+      element("section.card.lanes-card", {}, this.area, legend()), element("section.card.changes-card", {}, this.empty, this.list));
     this.area.addEventListener("pointerdown", (event) => this.#press(event));
     this.area.addEventListener("pointermove", (event) => this.#move(event));
     this.area.addEventListener("pointerleave", () => (this.hint.hidden = true));
@@ -102,11 +107,11 @@ export class TimelineView {
     const y = (lane) => (lane + 0.5) * tall;
     const context = (this.context = fitCanvas(this.canvas, width, height));
     const colours = palette();
-    context.font = "12px system-ui, sans-serif";
+    context.font = canvasFont(12);
     context.textBaseline = "middle";
     lanes.forEach((name, lane) => {
       context.fillStyle = colours.muted;
-      context.fillText(name, 8, y(lane), left - 16);
+      context.fillText((width < NARROW && SHORT[name]) || name, 14, y(lane), left - 20);
       context.fillStyle = colours.line;
       context.fillRect(left, Math.round(y(lane)), width - left, 1);
     });
@@ -124,7 +129,8 @@ export class TimelineView {
     drawLinks(context, colours.done, 0.6, links.filter(({ to }) => visible.has(to)).slice(-MAX_LINKS), x, y);
     drawLinks(context, colours.accent, 2, links.filter(({ from, to }) => chain.has(from) && chain.has(to)), x, y);
     this.spots = shown.map((mark) => ({ mark, x: x(mark.at), y: y(mark.lane) }));
-    for (const spot of this.spots) drawMark(context, colours, spot);
+    const isBad = ({ mark }) => Number(mark.tone === "bad");
+    for (const spot of this.spots.toSorted((a, b) => isBad(a) - isBad(b))) drawMark(context, colours, spot); // failures on top
     const now = Math.round(this.world.isLive ? width - 2 : x(this.world.moment));
     context.fillStyle = colours.accent;
     context.fillRect(now - 1, 0, 2, height);
@@ -133,11 +139,12 @@ export class TimelineView {
   }
 
   #drawAxis(context, colours, start, end, x, height, most) {
-    const step = [0.1, 0.5, 1, 2, 5, 10, 30, 60, 300, 600, 1800, 3600, 14400].find((each) => (end - start) / 1000 / each <= most) ?? 86400;
-    context.fillStyle = colours.muted;
-    for (let at = Math.round(Math.ceil(start / 1000 / step) * step * 1000); at < end; at += step * 1000) {
-      const text = step < 1 ? `${clock(at)}.${Math.round(at / 100) % 10}` : step < 86400 ? clock(at) : when(at).split(" ")[0];
-      context.fillText(text, x(at) - 22, height - AXIS / 2);
+    for (const { at, text } of timeTicks(start, end, most)) {
+      context.fillStyle = colours.grid;
+      context.fillRect(Math.round(x(at)), 0, 1, height - AXIS);
+      context.fillStyle = colours.muted;
+      const half = context.measureText(text).width / 2;
+      if (x(at) + half < x(end)) context.fillText(text, x(at) - half, height - AXIS / 2);
     }
   }
 
@@ -204,6 +211,13 @@ export class TimelineView {
   }
 }
 
+function legend() {
+  const marks = [["ok", "went well"], ["busy", "on its way"], ["bad", "failed or killed"], ["done", "deleted or other"]];
+  return element("ul.legend", {},
+    marks.map(([tone, text]) => element("li", {}, dot(tone), text)),
+    element("li", {}, element("span.band"), "process down or faulty"), element("li", {}, element("span.swatch"), "cause and effect"));
+}
+
 const keyOf = ({ revision, at, id }) => `${revision ?? at} ${id}`;
 
 function drawFaults(context, colours, faults, x, y, tall) {
@@ -226,7 +240,6 @@ function drawLinks(context, colour, width, links, x, y) {
 }
 
 function drawMark(context, colours, { mark, x, y }) {
-  const size = mark.tone === "bad" ? 8 : 6;
-  context.fillStyle = colours[mark.tone] ?? colours.done;
-  context.fillRect(x - size / 2, y - size / 2, size, size);
+  const size = mark.tone === "bad" ? 11 : 9;
+  drawSign(context, x - size / 2, y - size / 2, size, mark.tone ?? "done", colours);
 }

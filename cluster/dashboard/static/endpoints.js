@@ -1,0 +1,35 @@
+// What stands behind a service, and whether that is well. Pure.
+
+import { number } from "./format.js";
+
+/** Returns a Map of namespace/name → the service's endpoints. */
+export function pointsByService(world) {
+  const found = new Map();
+  for (const slice of world.rows("endpointslices").values()) {
+    const key = `${slice.ns}/${slice.service}`;
+    found.set(key, (found.get(key) ?? []).concat(slice.points));
+  }
+  return found;
+}
+
+/** Returns { tone, text }. */
+export function health(service, points = []) {
+  const ready = points.filter((point) => point.ready).length;
+  if (points.length) {
+    return { tone: ready === points.length ? "ok" : ready ? "busy" : "bad", text: `${number(ready)} of ${number(points.length)} ready` };
+  }
+  if (service.type === "ExternalName") return { tone: "done", text: "DNS alias" };
+  if (service.ns === "kube-system" && service.name === "kube-dns") return { tone: "ok", text: "served by nodes" };
+  return { tone: "bad", text: "no endpoints" };
+}
+
+/** 80 → 8080, or 53/UDP. */
+export function portText({ port, target, protocol }) {
+  return `${port}${protocol === "TCP" ? "" : `/${protocol}`}${target && target !== port ? ` → ${target}` : ""}`;
+}
+
+/** Where a browser on the cluster's machine reaches a node port; null if it cannot. */
+export function nodePortUrl({ name, port, protocol, nodePort }) {
+  if (!Number.isInteger(nodePort) || protocol !== "TCP") return null;
+  return `${port === 443 || name === "https" ? "https" : "http"}://127.0.0.1:${nodePort}/`;
+}

@@ -1,0 +1,67 @@
+// The first page, the living cluster: what has just happened, the store and who leads it, the control plane, throughput and
+// latency, and the nodes with their pods.
+
+import { element, setText } from "../dom.js";
+import { number } from "../format.js";
+import { latestNews, verdict } from "../news.js";
+import { Notice } from "../notice.js";
+import { Charts } from "../overview/charts.js";
+import { Members } from "../overview/members.js";
+import { Nodes } from "../overview/nodes.js";
+import { Parts } from "../overview/parts.js";
+
+const COUNTS = [["ok", "pods running"], ["busy", "on their way"], ["bad", "failing"]];
+const OF_PROCESSES = ["processes", "gauges", "incidents"];
+
+export class OverviewView {
+  tellsNews = true;
+
+  constructor({ world, open }) {
+    this.world = world;
+    this.notice = new Notice();
+    this.members = new Members({ world, open });
+    this.parts = new Parts({ world, open });
+    this.charts = new Charts(world);
+    this.nodes = new Nodes({ world, open });
+    this.counts = COUNTS.map(([, text]) => element("a.stat", { href: "#/cluster" }, element("b"), text));
+    const hint = element("p.muted.note", {}, "Measured while this page is open. For some load, run ", element("code", {}, "balsa bench"));
+    this.node = element("div.view.page.overview", {},
+      element("div.headline", {}, this.notice.node, element("div.card.stats", {}, this.counts)),
+      element("div.plane", {}, this.members.node, this.parts.node),
+      this.charts.node, this.nodes.node);
+    this.tools = [hint, this.charts.length];
+    world.addEventListener("time", () => (this.frame ||= requestAnimationFrame(() => this.#followTime())));
+  }
+
+  show() {
+    this.tick();
+  }
+
+  /** Pods may change a hundred times a second, so nodes are drawn by the clock. */
+  tick() {
+    const counts = this.nodes.draw();
+    COUNTS.forEach(([tone], at) => {
+      setText(this.counts[at].firstChild, number(counts[tone]));
+      this.counts[at].dataset.tone = counts[tone] ? tone : "done";
+    });
+    this.#drawProcesses();
+    this.charts.draw();
+  }
+
+  update(changes) {
+    if (!changes) return this.tick();
+    if (changes.some(({ kind }) => OF_PROCESSES.includes(kind))) this.#drawProcesses();
+    if (changes.some(({ kind }) => kind === "pulse") && this.world.isLive) this.charts.draw();
+  }
+
+  #followTime() {
+    this.frame = 0;
+    if (this.node.isConnected) this.tick();
+  }
+
+  #drawProcesses() {
+    this.notice.show(latestNews(this.world) ?? verdict(this.world));
+    this.members.draw();
+    this.parts.draw();
+  }
+}
