@@ -1,5 +1,7 @@
 """The state directory: where everything of one cluster lives, and the lock that says it is running.
 
+A named cluster has the same files in `~/.local/share/balsa/clusters/NAME`.
+
 .balsa/cluster.json        what the cluster is made of, and its ports: stays the same over restarts
 .balsa/cluster.json.good   its copy as of the last start, for when it is damaged
 .balsa/components.json     the same about components that came after the first release, where there are any
@@ -23,16 +25,39 @@ from __future__ import annotations
 
 import fcntl
 import os
+import re
 import time
 from pathlib import Path
 
 from cluster.errors import AlreadyRunning, ClusterError, WrongDirectory
 
 HOME_VARIABLE = "BALSA_HOME"
+NAME_VARIABLE = "BALSA_NAME"
+CLUSTERS_VARIABLE = "BALSA_CLUSTERS"
+NAME_PATTERN = r"[a-z0-9]([a-z0-9.-]{0,38}[a-z0-9])?"
 DEFAULT_NAME = ".balsa"
 UNIX_PATH_LIMIT_BYTES = 107
 LOCK_INTERVAL_S = 0.02
 LOCK_TIMEOUT_S = 0.2  # other commands hold it for a moment, to look or to tidy
+
+
+def clusters_directory() -> Path:
+    """Return the directory that holds the state directories of this user's named clusters."""
+    if chosen := os.environ.get(CLUSTERS_VARIABLE):
+        return Path(chosen).absolute()
+    from store.component import user_directories  # most commands do without it
+
+    return user_directories.data() / "clusters"
+
+
+def checked_name(name: str) -> str:
+    """Return the name of a cluster. Raises ValueError."""
+    if not re.fullmatch(NAME_PATTERN, name):
+        raise ValueError(
+            f"{name!r} cannot be the name of a cluster: use up to 40 lowercase letters, digits, dots and "
+            "dashes, with a letter or digit at both ends"
+        )
+    return name
 
 
 class Home:
@@ -59,9 +84,25 @@ class Home:
         self.faults = self.root / "faults"
         self.owner = self.root / "owner"
 
+    @property
+    def name(self) -> str:
+        """The name of the cluster, or "" for one that is known by its directory."""
+        return self.root.name if self.root.parent == clusters_directory() else ""
+
+    @classmethod
+    def named(cls, name: str) -> Home:
+        """Return the home of a named cluster, which may not exist. Raises ClusterError."""
+        try:
+            return cls(clusters_directory() / checked_name(name))
+        except ValueError as error:
+            raise ClusterError(str(error)) from None
+
     @classmethod
     def resolve(cls) -> Home:
-        """`$BALSA_HOME`, else `.balsa` of the working directory. Raises ClusterError."""
+        """`$BALSA_HOME`, else the cluster `$BALSA_NAME`, else `.balsa` of the working directory. Raises
+        ClusterError."""
+        if not os.environ.get(HOME_VARIABLE) and (name := os.environ.get(NAME_VARIABLE)):
+            return cls.named(name)
         try:
             return cls(Path(os.environ.get(HOME_VARIABLE) or DEFAULT_NAME))
         except FileNotFoundError as error:
@@ -78,9 +119,9 @@ class Home:
 
     @classmethod
     def find_above(cls, here: Home) -> Home | None:
-        """A cluster of this user; somebody else's could send kubectl anywhere. None with `$BALSA_HOME`, which says
-        which one is meant."""
-        if os.environ.get(HOME_VARIABLE):
+        """A cluster of this user; somebody else's could send kubectl anywhere. None if `$BALSA_HOME` or
+        `$BALSA_NAME` says which one is meant."""
+        if os.environ.get(HOME_VARIABLE) or os.environ.get(NAME_VARIABLE):
             return None
         above = (cls(parent / DEFAULT_NAME) for parent in here.root.parent.parents)
         return next((each for each in above if each._owner() == os.geteuid()), None)
@@ -95,8 +136,9 @@ class Home:
     def create(self) -> None:
         """Make the directories, closed to other users. Raises ClusterError."""
         if len(os.fsencode(self.control)) > UNIX_PATH_LIMIT_BYTES:
+            variable = CLUSTERS_VARIABLE if self.name else HOME_VARIABLE
             raise ClusterError(
-                f"the path {self.control} is too long for a socket; set ${HOME_VARIABLE} to a shorter one"
+                f"the path {self.control} is too long for a socket; set ${variable} to a shorter one"
             )
         try:
             for path in (self.root, self.pki, self.stores, self.nodes, self.logs):

@@ -17,6 +17,9 @@ os.environ["BALSA_OFFLINE"] = "1"
 os.environ["BALSA_QUICK_STOP"] = "1"  # most pods here sleep, and would use up their grace period
 os.environ["BALSA_IMAGES"] = tempfile.mkdtemp(prefix="balsa-images-")
 atexit.register(shutil.rmtree, os.environ["BALSA_IMAGES"], ignore_errors=True)
+os.environ["BALSA_CLUSTERS"] = tempfile.mkdtemp(prefix="balsa-clusters-")  # `down --all` never meets yours
+atexit.register(shutil.rmtree, os.environ["BALSA_CLUSTERS"], ignore_errors=True)
+os.environ.pop("BALSA_NAME", None)
 os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
 sys.dont_write_bytecode = False
 

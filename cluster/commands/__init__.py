@@ -1,8 +1,9 @@
-"""The commands about a whole cluster: one entry each in `COMMANDS`, and one module or folder of the same name.
+"""The commands about a whole cluster: one entry each in `GROUPS`, and one module or folder of the same name.
 
 A command's module has `run(args) -> exit status` and, if it takes any, `arguments(parser)`. It is imported only
-when that command is typed. `parser` picks the command and reports errors, `hints` spells suggested commands for
-the user's shell, and `targets` finds the processes that a user means.
+when that command is typed. `parser` picks the command and reports errors, `suggestions` guesses what a wrong
+word meant, and `hints` spells suggested commands for the user's shell. `selection` finds the cluster that a user
+means, and `targets` the processes.
 """
 
 from __future__ import annotations
@@ -43,31 +44,47 @@ def _snapshot(name: str, text: str) -> Command:
     return Command(name, text, f"commands.snapshot:{name}_arguments", f"commands.snapshot:run_{name}")
 
 
-COMMANDS = (
-    Command("up", "start the cluster, with the data that it has"),
-    Command("run", "run a command with a fresh cluster, which is deleted afterwards"),
-    Command("down", "stop the cluster and keep its data"),
-    Command("status", "show the cluster's processes"),
-    _signal("kill", "kill a process (SIGKILL); it is started again automatically"),
-    _signal("pause", "suspend a process (SIGSTOP)"),
-    _signal("resume", "resume a suspended process (SIGCONT)"),
-    Command("chaos", "inject faults, and report what the cluster's users saw"),
-    Command("why", "explain what an object waits for, or why it fails"),
-    Command("dashboard", "show the cluster in the browser"),
-    # `cluster.cli` runs this one itself, because argparse would take "-10m" for a flag.
-    Command("at", "run a command that reads the cluster as it was: balsa at -10m kubectl get pods"),
-    Command("history", "show every change of an object"),
-    Command("open", "read an etcd snapshot of any Kubernetes cluster with kubectl, read-only"),
-    _snapshot("snapshot", "save all API objects for balsa restore (an etcd backup is balsa store snapshot)"),
-    _snapshot("restore", "bring all objects back to the state of a snapshot"),
-    Command("logs", "print the logs of processes and pods"),
-    Command("export", "write logs, events and objects to a directory, as for a bug report"),
-    Command("env", "print environment variables for kubectl and etcdctl"),
-    Command("kubeconfig", "print the path of the kubeconfig file; create the file again if it is missing"),
-    Command("image", "pull, load and remove container images, or choose a command instead"),
-    Command(
-        "cloud", "remove, stop and start the machines of nodes, as a cloud does, and make the cloud fail"
+GROUPS = {
+    "Start and stop": (
+        Command("up", "start the cluster, with the data that it has"),
+        Command("down", "stop the cluster and keep its data"),
+        Command("ls", "list all your clusters"),
+        Command("status", "show the cluster's processes"),
+        Command("run", "run a command with a fresh cluster, which is deleted afterwards"),
     ),
-    Command("net", "run a command inside the cluster's network"),
-    Command("doctor", "check what this machine supports"),
-)
+    "Use": (
+        Command("env", "print environment variables for kubectl and etcdctl"),
+        Command(
+            "kubeconfig", "print the path of the kubeconfig file; create the file again if it is missing"
+        ),
+        Command("image", "pull, load and remove container images, or choose a command instead"),
+        Command("net", "run a command inside the cluster's network"),
+        Command("dashboard", "show the cluster in the browser"),
+    ),
+    "Break and measure": (
+        _signal("kill", "kill a process (SIGKILL); it is started again automatically"),
+        _signal("pause", "suspend a process (SIGSTOP)"),
+        _signal("resume", "resume a suspended process (SIGCONT)"),
+        Command("chaos", "inject faults, and report what the cluster's users saw"),
+        Command("bench", "measure throughput and latency of the cluster, or of any Kubernetes or etcd"),
+        Command(
+            "cloud", "remove, stop and start the machines of nodes, as a cloud does, and make the cloud fail"
+        ),
+    ),
+    "Understand": (
+        Command("why", "explain what an object waits for, or why it fails"),
+        Command("logs", "print the logs of processes and pods"),
+        Command("export", "write logs, events and objects to a directory, as for a bug report"),
+        Command("doctor", "check what this machine supports"),
+    ),
+    "Look back and go back": (
+        # `cluster.cli` runs this one itself, because argparse would take "-10m" for a flag.
+        Command("at", "run a command that reads the cluster as it was: balsa at -10m kubectl get pods"),
+        Command("history", "show every change of an object"),
+        _snapshot("snapshot", "record all API objects, for balsa restore in this cluster"),
+        _snapshot("restore", "bring all objects back to the state of a snapshot"),
+        Command("open", "read an etcd snapshot of any Kubernetes cluster with kubectl, read-only"),
+    ),
+    "Set up your shell": (Command("completion", "print the script for Tab completion in bash, zsh or fish"),),
+}
+COMMANDS = tuple(command for group in GROUPS.values() for command in group)

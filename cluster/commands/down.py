@@ -3,27 +3,32 @@
 from __future__ import annotations
 
 import os
+import sys
+import time
 from argparse import ArgumentParser, Namespace
 
 from cluster import stop
+from cluster.commands import selection
 from cluster.commands.hints import as_typed, home_assignment
 from cluster.errors import ClusterError, NotRunning
 from cluster.home import HOME_VARIABLE, Home
+from cluster.lifecycle.progress import Progress, error_line
 from cluster.past import server as past_server
-from cluster.state import kubeconfigs, layout, spec_file
+from cluster.state import catalog, kubeconfigs, layout, spec_file
 from cluster.supervisor import network
 
 
 def arguments(parser: ArgumentParser) -> None:
     parser.epilog = (
         "Without --delete, this stops the cluster that `balsa status` shows. With --delete, it "
-        f"accepts only a cluster in .balsa in the working directory, or in ${HOME_VARIABLE}."
+        f"accepts only a named cluster, one in .balsa in the working directory, or one in ${HOME_VARIABLE}."
     )
     parser.add_argument(
         "--delete",
         action="store_true",
         help="delete the cluster with all its data; other files in the directory are kept",
     )
+    parser.add_argument("--all", action="store_true", help="every cluster that `balsa ls` shows")
     parser.add_argument(
         "--now",
         action="store_true",
@@ -32,17 +37,41 @@ def arguments(parser: ArgumentParser) -> None:
 
 
 def run(args: Namespace) -> int:
+    if args.all:
+        return _all(args)
     home = Home.resolve() if args.delete else Home.find()
     if args.delete:
         _check_deletable(home)
-    was_running = stop.stop(home, args.now)
+    _down(home, args)
+    return 0
+
+
+def _all(args: Namespace) -> int:
+    """Go through all clusters; one that fails does not keep the others running."""
+    if selection.typed_name:
+        raise ClusterError("--all and --name exclude each other")
+    homes = [each for each in catalog.homes(Home.find()) if args.delete or each.is_running()]
+    if not homes:
+        print("there are no clusters" if args.delete else "no cluster is running")
+    status = 0
+    for home in homes:
+        try:
+            _down(home, args)
+        except ClusterError as error:
+            print(error_line(sys.stderr, as_typed(str(error))), file=sys.stderr)
+            status = 1
+    return status
+
+
+def _down(home: Home, args: Namespace) -> None:
+    with Progress(sys.stdout, time.monotonic()).during("stopping"):
+        was_running = stop.stop(home, args.now)
     past_server.end(home.past)
     if layout.is_removable(home):
         network.clean_leftovers(home)
     print(f"stopped the cluster in {home.root}" if was_running else f"no cluster is running in {home.root}")
     if args.delete:
         _delete(home)
-    return 0
 
 
 def _check_deletable(home: Home) -> None:

@@ -7,8 +7,9 @@ import shlex
 from argparse import Namespace
 
 from cluster.cluster_spec import ClusterSpec
+from cluster.commands import selection
 from cluster.errors import ClusterError
-from cluster.home import Home
+from cluster.home import NAME_VARIABLE, Home
 from cluster.state import spec_file
 
 STORE_COMMANDS = ("status", "snapshot")
@@ -16,6 +17,7 @@ STORE_COMMANDS = ("status", "snapshot")
 
 def variables(home: Home, spec: ClusterSpec) -> dict[str, str]:
     return {
+        **({NAME_VARIABLE: home.name} if home.name else {}),
         "KUBECONFIG": str(home.kubeconfig),
         "ETCDCTL_API": "3",
         "ETCDCTL_ENDPOINTS": ",".join(spec.store_endpoints()),
@@ -26,10 +28,16 @@ def variables(home: Home, spec: ClusterSpec) -> dict[str, str]:
 
 
 def lead_to_own_store(words: list[str]) -> None:
-    """Point `balsa store status` and `snapshot` at the nearby cluster's store, unless another one is named."""
+    """Point `balsa store status` and `snapshot` at the nearby cluster's store, unless another one is named. This
+    takes `--name` out of `words`. Raises ClusterError."""
     named = any(word.startswith(("--endpoints", "--cacert", "--cert", "--key")) for word in words)
     if words[:1] != ["store"] or words[1:2] not in ([each] for each in STORE_COMMANDS) or named:
         return
+    for position in range(2, len(words)):
+        if words[1:3] != ["snapshot", "restore"]:  # its --name is that of a member
+            words[:] = selection.take(words, position)
+    if selection.typed_name:
+        os.environ.update(variables(*spec_file.existing()))
     if os.environ.keys() & {"ETCDCTL_ENDPOINTS", "ETCDCTL_CACERT"}:
         return
     try:

@@ -13,17 +13,22 @@ import sys
 from functools import cache
 from pathlib import Path
 
-from cluster.commands import COMMANDS
+from cluster.commands import COMMANDS, selection
 from cluster.components import COMPONENTS
-from cluster.home import HOME_VARIABLE, Home
+from cluster.home import HOME_VARIABLE, NAME_VARIABLE, Home
 
 _NAMES = (*(command.name for command in COMMANDS), *COMPONENTS)
-_NAMED = re.compile(rf"(?<![\w/.-])balsa(?= (?:{'|'.join(_NAMES)})\b)")
+_NAMED = re.compile(rf"(?<![\w/.-])balsa(?= ({'|'.join(_NAMES)})\b)")
 
 
 def as_typed(text: str) -> str:
-    """Replace `balsa` in each `balsa COMMAND` of the text with what this shell can run."""
-    return _NAMED.sub(lambda _: program(), text)
+    """Replace `balsa` in each `balsa COMMAND` of the text with what this shell can run for the same cluster."""
+    return _NAMED.sub(lambda found: program() + _name_flag(found[1]), text)
+
+
+def _name_flag(command: str) -> str:
+    is_about_one = command not in selection.ABOUT_ALL and command not in COMPONENTS
+    return f" --name {selection.typed_name}" if selection.typed_name and is_about_one else ""
 
 
 @cache
@@ -40,4 +45,6 @@ def program() -> str:
 
 def home_assignment(home: Home) -> str:
     """Return the shell assignment that points a command at this cluster."""
+    if home.name:
+        return f"{NAME_VARIABLE}={home.name}"
     return f"{HOME_VARIABLE}={shlex.quote(str(home.root))}"

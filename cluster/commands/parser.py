@@ -4,14 +4,18 @@ from __future__ import annotations
 
 import argparse
 import sys
+import textwrap
+from collections.abc import Iterator
 
 from certs.errors import CertsError
 from cluster import commands
-from cluster.commands import env
+from cluster.commands import env, selection, suggestions
 from cluster.commands.hints import as_typed
 from cluster.components import AT_FIRST_USE, COMPONENTS, load
-from cluster.errors import EXIT_INTERRUPTED, ClusterError, Interrupted
+from cluster.errors import EXIT_INTERRUPTED, ClusterError, Interrupted, NotRunning
+from cluster.home import HOME_VARIABLE, NAME_VARIABLE, Home, checked_name
 from cluster.lifecycle.progress import error_line
+from cluster.state import catalog
 
 DISTRIBUTIONS = ("balsa-cluster", "balsa")
 
@@ -23,8 +27,13 @@ def run(words: list[str]) -> int:
         return load(words[0])(words[1:])
     args = _parse(words)
     try:
+        if name := getattr(args, "cluster_name", ""):
+            selection.select(name)
         status: int = args.run(args)
         sys.stdout.flush()
+    except NotRunning as error:
+        complain(f"{error}{_other_clusters()}")
+        return 1
     except ClusterError as error:
         complain(str(error))
         return EXIT_INTERRUPTED if isinstance(error, Interrupted) else 1
@@ -45,15 +54,28 @@ def complain(text: str) -> None:
     print(error_line(sys.stderr, as_typed(text)), file=sys.stderr)
 
 
+def _other_clusters() -> str:
+    """Name the user's named clusters if the one that was meant does not exist."""
+    if Home.find().spec.exists() or not (names := [each.name for each in catalog.homes() if each.name]):
+        return ""
+    return f". With --name you can choose one of: {', '.join(names)}"
+
+
 def _parse(words: list[str]) -> argparse.Namespace:
     """Parse the arguments, or exit with status 2 and the usage of the command that was meant."""
+    words = suggestions.with_flags_for_words(words)
     parser, by_name = _parsers(words)
     if not words:
         parser.print_help()
         parser.exit()
+    if not words[0].startswith("-") and words[0] not in by_name:
+        advice = as_typed(suggestions.for_command(words, [*by_name, *COMPONENTS]))
+        parser.exit(2, f"balsa: error: invalid choice: {words[0]!r}; {advice}\n")
     args, unknown = parser.parse_known_args(words)
     if unknown:
-        by_name[args.command_name].error(f"unrecognized arguments: {' '.join(unknown)}")
+        meant = by_name[args.command_name]
+        flags = [flag for each in _with_actions(meant) for flag in each._option_string_actions]
+        meant.error(f"unrecognized arguments: {' '.join(unknown)}{suggestions.similar(unknown[0], flags)}")
     return args
 
 
@@ -62,14 +84,18 @@ def _parsers(words: list[str]) -> tuple[argparse.ArgumentParser, dict[str, argpa
     meant = next((word for word in words if not word.startswith("-")), "")
     parser = argparse.ArgumentParser(
         prog="balsa",
-        description="Run a Kubernetes-compatible cluster as processes of this machine.",
-        epilog=f"Flags of single components: balsa {{{','.join(COMPONENTS)}}} --help",
+        usage="balsa [--name NAME] COMMAND [flags]",
+        description=_overview(),
+        epilog="`balsa COMMAND --help` shows the flags of a command, and `balsa COMPONENT --help` those of a\n"
+        f"component:\n{textwrap.indent(textwrap.fill(', '.join(COMPONENTS)), '  ')}",
+        formatter_class=argparse.RawDescriptionHelpFormatter,
         allow_abbrev=False,
     )
     parser.add_argument(
         "--version", action="version", version=f"balsa {version()}" if "--version" in words else ""
     )
-    subparsers = parser.add_subparsers(required=True, metavar="COMMAND")
+    _add_name(parser)
+    subparsers = parser.add_subparsers(required=True, metavar="COMMAND", prog="balsa", help=argparse.SUPPRESS)
     by_name = {}
     for command in commands.COMMANDS:
         sub = subparsers.add_parser(
@@ -80,9 +106,57 @@ def _parsers(words: list[str]) -> tuple[argparse.ArgumentParser, dict[str, argpa
         )
         if command.name == meant:
             command.arguments(sub)
+            for each in _with_actions(sub) if meant not in selection.ABOUT_ALL else ():
+                _add_name(each)
         sub.set_defaults(run=command.run, command_name=command.name)
         by_name[command.name] = sub
     return parser, by_name
+
+
+def _overview() -> str:
+    lines = ["Run a Kubernetes-compatible cluster as processes of this machine."]
+    for title, group in commands.GROUPS.items():
+        lines += ["", f"{title}:", *(f"  {each.name:<12}{each.help}" for each in group)]
+    return "\n".join(lines)
+
+
+def _with_actions(parser: argparse.ArgumentParser) -> Iterator[argparse.ArgumentParser]:
+    """Yield the parser of a command, and those of its actions, such as `image ls`."""
+    yield parser
+    for action in parser._actions:
+        if isinstance(action, argparse._SubParsersAction):
+            for each in dict.fromkeys(action.choices.values()):
+                yield from _with_actions(each)
+
+
+def _add_name(parser: argparse.ArgumentParser) -> None:
+    """Add `--name`, except to `image load`, where that is the name of the image."""
+    if selection.FLAG not in parser._option_string_actions:
+        parser.add_argument(
+            selection.FLAG,
+            dest="cluster_name",
+            default=argparse.SUPPRESS,
+            type=_name,
+            metavar="NAME",
+            help=f"name of the cluster (default: ${HOME_VARIABLE}, ${NAME_VARIABLE}, or the one in .balsa)",
+        )
+
+
+def _name(text: str) -> str:
+    try:
+        return checked_name(text)
+    except ValueError as error:
+        raise argparse.ArgumentTypeError(str(error)) from None
+
+
+def for_completion(words: list[str]) -> argparse.ArgumentParser:
+    """Build the parser for a command line that is being typed."""
+    skipped = 2 if words[:1] == [selection.FLAG] else 0
+    parser, _ = _parsers(words[skipped:])
+    for action in parser._actions:
+        if isinstance(action, argparse._SubParsersAction):
+            action.help = None  # hidden only from --help, which shows the commands in groups
+    return parser
 
 
 def version() -> str:

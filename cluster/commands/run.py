@@ -19,10 +19,10 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 
 from cluster import stop
-from cluster.commands import env, export
+from cluster.commands import env, export, selection
 from cluster.commands import up as up_command
 from cluster.errors import ClusterError
-from cluster.home import HOME_VARIABLE, Home
+from cluster.home import HOME_VARIABLE, NAME_VARIABLE, Home
 from cluster.lifecycle import up
 from cluster.lifecycle.changes import ChangeRequest
 from cluster.state import layout, spec_file
@@ -66,7 +66,7 @@ def run(args: Namespace) -> int:
 @contextlib.contextmanager
 def _cluster(wish: ChangeRequest, *, exec_: bool) -> Iterator[tuple[Home, Mapping[str, str]]]:
     """Run a temporary cluster, and yield it with the environment for the command."""
-    home = Home(Path(tempfile.mkdtemp(prefix="balsa-run-")))
+    home = _fresh_home()
     os.environ[HOME_VARIABLE] = str(home.root)
     try:
         began = time.monotonic()
@@ -79,6 +79,19 @@ def _cluster(wish: ChangeRequest, *, exec_: bool) -> Iterator[tuple[Home, Mappin
         yield home, {ENVTEST: "true", **os.environ, **env.variables(home, spec)}
     finally:
         _delete(home)
+
+
+def _fresh_home() -> Home:
+    """Make the directory of the cluster: a temporary one, unless `--name` is given. Raises ClusterError."""
+    if not selection.typed_name:
+        os.environ.pop(NAME_VARIABLE, None)
+        return Home(Path(tempfile.mkdtemp(prefix="balsa-run-")))
+    home = Home.resolve()
+    try:
+        home.root.mkdir(mode=0o700, parents=True)
+    except FileExistsError:
+        raise ClusterError(f"the cluster {home.name} exists already; this command needs a new one") from None
+    return home
 
 
 def _delete(home: Home) -> None:

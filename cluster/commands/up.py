@@ -61,7 +61,8 @@ def settings_arguments(parser: ArgumentParser) -> None:
         parser.add_argument(
             f"--{setting.name}",
             type=partial(_parse, setting),
-            metavar=f"{{{','.join(setting.choices)}}}" if setting.choices else setting.metavar,
+            choices=[str(each) for each in setting.choices] or None,
+            metavar=None if setting.choices else setting.metavar,
             help=f"{setting.help} (default: {setting.default})",
         )
     parser.add_argument(

@@ -9,8 +9,10 @@ Colours and the moving line are for terminals only; NO_COLOR (no-color.org) turn
 from __future__ import annotations
 
 import os
+import threading
 import time
-from contextlib import suppress
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from typing import TextIO
 
 FRAMES = "⠋⠙⠹⠸⠼⠴⠦⠧⠇⠏"
@@ -35,6 +37,24 @@ class Progress:
             seconds = time.monotonic() - self._began_s
             frame = FRAMES[int(seconds * FRAMES_PER_S) % len(FRAMES)]
             self._write(f"{_CLEAR_LINE}  {self._paint(_DIM, self._line(frame, name, seconds))}")
+
+    @contextmanager
+    def during(self, name: str | Callable[[], str]) -> Iterator[None]:
+        """Keep the line moving while a block runs that cannot call `waiting`. The block must not fork."""
+        ended = threading.Event()
+
+        def move() -> None:
+            while not ended.wait(1 / FRAMES_PER_S):
+                self.waiting(name if isinstance(name, str) else name())
+
+        thread = threading.Thread(target=move, daemon=True)
+        thread.start()
+        try:
+            yield
+        finally:
+            ended.set()
+            thread.join()
+            self.clear()
 
     def reached(self, name: str, seconds: float) -> None:
         self.clear()

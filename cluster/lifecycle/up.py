@@ -32,7 +32,7 @@ from cluster.home import Home
 from cluster.lifecycle import changes, crash_loop, launch, readiness, reconfigure, rollout
 from cluster.lifecycle.changes import ChangeRequest
 from cluster.lifecycle.progress import Progress
-from cluster.state import instances, layout, pki, ports, spec_file, unfinished_restore
+from cluster.state import catalog, instances, layout, pki, ports, spec_file, unfinished_restore
 from cluster.supervisor import network
 
 START_TIMEOUT_S = 180.0  # a busy machine takes its time; what is hopeless is found at once
@@ -82,6 +82,7 @@ def _check_directory(home: Home) -> None:
     except OSError as error:
         raise WrongDirectory(f"cannot read {error.filename or home.root}: {error.strerror}") from error
     home.create()
+    catalog.remember(home)
 
 
 def _tidy(home: Home, is_first: bool) -> None:

@@ -1,6 +1,7 @@
 """The files of a cluster's state directory; `cluster.home` has their paths.
 
 spec_file    cluster.json and components.json, with their formats
+catalog      all clusters of this user
 layout       which files are Balsa's, so that no others are deleted
 pki          certificates; `kubeconfigs`: the files that use them
 ports        free ports and listening sockets on the loopback interface

@@ -1,8 +1,8 @@
 """The kubeconfig files that lead to a cluster: its own, which always does, and the user's, on request.
 
-Contexts are named `balsa-DIRECTORY-XXXX`, so that those of several clusters differ in one file and in a
-`KUBECONFIG` of several; XXXX is of the cluster's token. In the cluster's own file the context `balsa` leads to it
-too: that was the name before.
+The context of a named cluster is `balsa-NAME`, on every machine. Others are `balsa-DIRECTORY-XXXX`, so that those
+of several clusters differ in one file and in a `KUBECONFIG` of several; XXXX is of the cluster's token. In the
+cluster's own file the context `balsa` leads to it too.
 """
 
 from __future__ import annotations
@@ -31,6 +31,8 @@ POLL_INTERVAL_S = 0.05
 
 
 def context_name(home: Home, spec: ClusterSpec) -> str:
+    if home.name:
+        return f"balsa-{home.name}"
     place = home.root.parent if home.root.name == DEFAULT_NAME else home.root
     words = re.sub(r"[^a-z0-9]+", "-", place.name.lower()).strip("-")
     return "-".join(filter(None, ("balsa", words, spec.token[:TOKEN_LENGTH])))
@@ -58,7 +60,7 @@ def _renew_copy(path: Path, name: str, admin: KubeConfig) -> None:
     certificate. This happens unasked, and so only where it takes nothing away; `merge` does it in any case."""
     with contextlib.suppress(Unreadable, OSError, ClusterError):
         real = path.resolve()
-        if name not in (text := _read(real)) or kubeconfig_merge.has_comments(text):
+        if not _has(text := _read(real), name) or kubeconfig_merge.has_comments(text):
             return
         with _locked(real):
             text = _read(real)
@@ -92,7 +94,7 @@ def forget(home: Home, spec: ClusterSpec, environment: Mapping[str, str]) -> lis
     name, changed = context_name(home, spec), []
     for path in {target(home, environment), _default()}:
         try:
-            if not os.access(path, os.R_OK) or name not in _read(path):
+            if not os.access(path, os.R_OK) or not _has(_read(path), name):
                 continue
             real = path.resolve()
             with _locked(real):
@@ -102,6 +104,11 @@ def forget(home: Home, spec: ClusterSpec, environment: Mapping[str, str]) -> lis
         except (Unreadable, OSError) as error:
             raise ClusterError(f"cannot remove the context {name} from {path}: {error}") from error
     return changed
+
+
+def _has(text: str, name: str) -> bool:
+    """Report whether a kubeconfig mentions this name, and not just a longer one."""
+    return re.search(rf"(?<![\w.-]){re.escape(name)}(?![\w.-])", text) is not None
 
 
 def target(home: Home, environment: Mapping[str, str]) -> Path:

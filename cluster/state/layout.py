@@ -19,6 +19,7 @@ from pathlib import Path
 
 from cluster.errors import ClusterError, NotRunning, WrongDirectory
 from cluster.home import HOME_VARIABLE, Home
+from cluster.state import catalog
 from node import linux, subordinate_ids
 from node.agent.errors import VolumeError
 from node.agent.volumes import cleanup
@@ -103,6 +104,7 @@ def remove(home: Home) -> list[str]:
         raise ClusterError(f"cannot remove {error.filename or home.root}: {error.strerror}") from error
     finally:
         os.close(lock)
+    catalog.prune()
     return left
 
 

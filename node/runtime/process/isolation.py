@@ -14,7 +14,8 @@ SECRET_OF_HOMES = (
     ".cargo/credentials.toml", ".gem/credentials", ".m2/settings.xml", ".gradle/gradle.properties",
     ".config/gcloud", ".config/gh", ".config/git/credentials", ".config/containers", ".config/rclone",
     ".bash_history", ".zsh_history", ".python_history", ".psql_history", ".mysql_history",
-    ".local/share/keyrings", ".mozilla", ".config/google-chrome", ".config/chromium",
+    ".local/share/keyrings", ".local/share/balsa/clusters",
+    ".mozilla", ".config/google-chrome", ".config/chromium",
 )  # fmt: skip
 
 

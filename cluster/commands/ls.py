@@ -1,0 +1,66 @@
+"""`balsa ls`: all clusters of this user, wherever their directories are."""
+
+from __future__ import annotations
+
+import sys
+from argparse import ArgumentParser, Namespace
+from typing import Any
+
+import orjson
+
+from cluster import health
+from cluster.commands.hints import as_typed
+from cluster.errors import ClusterError, NotRunning
+from cluster.home import Home
+from cluster.state import catalog, kubeconfigs, spec_file
+
+COLUMNS = ("name", "state", "nodes", "context", "server", "directory")
+
+
+def arguments(parser: ArgumentParser) -> None:
+    parser.add_argument(
+        "-o", "--output", choices=["table", "json", "name"], default="table", help="form of the output"
+    )
+
+
+def run(args: Namespace) -> int:
+    meant = Home.find()
+    rows = [_row(each, meant) for each in catalog.homes(meant)]
+    if args.output == "json":
+        print(orjson.dumps(rows, option=orjson.OPT_INDENT_2).decode())
+    elif args.output == "name":
+        print("".join(f"{row['name']}\n" for row in rows if row["name"]), end="")
+    elif rows:
+        _print_table(rows)
+    else:
+        print(as_typed("there are no clusters; `balsa up` starts one"), file=sys.stderr)
+    return 0
+
+
+def _row(home: Home, meant: Home) -> dict[str, Any]:
+    """Describe one cluster. What is wrong with it does not keep the others from being listed."""
+    row: dict[str, Any] = dict.fromkeys(COLUMNS) | {"name": home.name, "directory": str(home.root)}
+    row |= {"current": home.root.resolve() == meant.root.resolve(), "problem": ""}
+    try:
+        if spec := spec_file.load(home):
+            context = kubeconfigs.context_name(home, spec)
+            row |= {"nodes": spec.counts["nodes"], "context": context, "server": spec.server()}
+        problem = health.trouble(home)
+    except NotRunning:
+        return row | {"state": "starting" if home.is_running() else "stopped"}
+    except ClusterError as error:
+        return row | {"state": "unknown", "problem": str(error)}
+    return row | {"state": "unavailable" if problem else "running", "problem": problem}
+
+
+def _print_table(rows: list[dict[str, Any]]) -> None:
+    lines = [["", *map(str.upper, COLUMNS)]]
+    for row in rows:
+        cells = ("-" if row[each] in (None, "") else str(row[each]) for each in COLUMNS)
+        lines.append(["*" if row["current"] else "", *cells])
+    widths = [max(map(len, column)) for column in zip(*lines, strict=True)]
+    for line in lines:
+        print("  ".join(cell.ljust(width) for cell, width in zip(line, widths, strict=True)).rstrip())
+    for row in rows:
+        if row["problem"]:
+            print(f"{row['name'] or row['directory']}: {row['problem']}", file=sys.stderr)

@@ -1,0 +1,35 @@
+"""`--name`: which cluster a command is about. The choice is put into the environment, where `Home` finds it, as do
+the programs that the command runs."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Sequence
+
+from cluster.errors import ClusterError
+from cluster.home import HOME_VARIABLE, NAME_VARIABLE, Home
+
+FLAG = "--name"
+ABOUT_ALL = ("ls", "completion")  # commands that are about no single cluster
+
+typed_name = ""  # suggested commands need it too
+
+
+def select(name: str) -> None:
+    """Make this the cluster that is meant, whatever the environment says. Raises ClusterError."""
+    global typed_name
+    os.environ |= {HOME_VARIABLE: str(Home.named(name).root), NAME_VARIABLE: name}
+    typed_name = name
+
+
+def take(words: Sequence[str], position: int) -> list[str]:
+    """Select the cluster that `--name` names at this position, if it does; return the other words. This is for
+    where argparse does not look. Raises ClusterError."""
+    before, rest = list(words[:position]), list(words[position:])
+    flag, equals, name = rest[0].partition("=") if rest else ("", "", "")
+    if flag != FLAG:
+        return list(words)
+    if not equals and len(rest) < 2:
+        raise ClusterError(f"{FLAG} needs the name of a cluster")
+    select(name if equals else rest[1])
+    return before + rest[1 if equals else 2 :]

@@ -1,0 +1,49 @@
+"""What a person probably meant by a command or flag that does not exist. Pure."""
+
+from __future__ import annotations
+
+import difflib
+from collections.abc import Iterable
+
+# What users of kind, k3d, minikube and Docker type, by its first words.
+ELSEWHERE = {
+    ("create",): "balsa up",
+    ("start",): "balsa up",
+    ("cluster", "create"): "balsa up",
+    ("stop",): "balsa down",
+    ("delete",): "balsa down --delete",
+    ("cluster", "delete"): "balsa down --delete",
+    ("list",): "balsa ls",
+    ("get", "clusters"): "balsa ls",
+    ("cluster", "list"): "balsa ls",
+    ("get", "kubeconfig"): "balsa kubeconfig --content",
+    ("ps",): "balsa status",
+    ("load",): "balsa image load",
+    ("images",): "balsa image ls",
+    ("benchmark",): "balsa bench",
+}
+OF_KUBECTL = ("get", "apply", "describe", "exec", "scale", "rollout", "port-forward")
+
+
+def with_flags_for_words(words: list[str]) -> list[str]:
+    """Accept `help [COMMAND]` and `version` for the flags of these names."""
+    if words[:1] == ["help"]:
+        return [*words[1:], "--help"]
+    return ["--version"] if words == ["version"] else words
+
+
+def for_command(words: list[str], known: Iterable[str]) -> str:
+    """Advise on a command that does not exist."""
+    if meant := ELSEWHERE.get(tuple(words[:2])) or ELSEWHERE.get(tuple(words[:1])):
+        return f"did you mean `{meant}`?"
+    if words[0] in OF_KUBECTL:
+        return f"did you mean `kubectl {words[0]}`?"
+    if close := difflib.get_close_matches(words[0], list(known), n=1):
+        return f"did you mean `balsa {close[0]}`?"
+    return "`balsa --help` lists the commands"
+
+
+def similar(word: str, known: Iterable[str]) -> str:
+    """Return "; did you mean …?" for a flag or key, or "" if none is close."""
+    close = difflib.get_close_matches(word.partition("=")[0].lower(), list(known), n=1, cutoff=0.7)
+    return f"; did you mean {close[0]}?" if close else ""
