@@ -40,6 +40,7 @@ from node.network.interface import Network
 from node.network.loopback import LoopbackNetwork
 from node.network.netns import NetnsNetwork
 from node.offline import NO, is_offline
+from node.proxy import host_ports
 from node.runtime import leftovers
 from node.runtime.interface import Runtime, RuntimeError_
 from node.runtime.process.runtime import ProcessRuntime
@@ -52,7 +53,7 @@ log = logs.get("node")
 DESCRIPTION = "Run the pods and the service proxy of one node."
 DEFAULT_PORT = 10250
 QUICK_STOP_VARIABLE = "BALSA_QUICK_STOP"
-NODE_PORT_LOCK = "node-ports.lock"  # beside the nodes' directories: the agents of one cluster share it
+NODE_PORT_LOCK = host_ports.LOCK
 
 
 def main(argv: list[str]) -> int:

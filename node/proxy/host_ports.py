@@ -3,17 +3,51 @@ the lock.
 
 The lock is the kernel's (flock on a file in the state directory), so it is free the moment its holder dies,
 however it dies, and another agent takes over within POLL_S.
+
+The holder writes into that file which ports it cannot get, for `balsa why` and `balsa status`. Unlike an event,
+this is never older than the holder.
 """
 
 from __future__ import annotations
 
 import asyncio
+import errno
 import fcntl
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
+from contextlib import suppress
 from pathlib import Path
+from typing import NamedTuple
 
+import orjson
+
+LOCK = "node-ports.lock"  # beside the nodes' directories: the agents of one cluster share it
 POLL_S = 0.25
+
+
+class TakenPort(NamedTuple):
+    """A port of the host at which a service cannot be served."""
+
+    namespace: str
+    service: str
+    address: str
+    port: int
+    protocol: str
+    error: str
+
+    def __str__(self) -> str:
+        where = f"{self.protocol} port {self.address}:{self.port}"
+        if os.strerror(errno.EADDRINUSE).lower() in self.error.lower():
+            return f"{where} is taken: another program or cluster of this machine answers there"
+        return f"{where} cannot be opened: {self.error}"
+
+
+def taken(lock: Path) -> list[TakenPort]:
+    """Return the ports that the holder of this lock cannot get."""
+    try:
+        return [TakenPort(*each) for each in orjson.loads(lock.read_bytes())]
+    except (OSError, ValueError, TypeError):  # none was ever taken, or the file is just being written
+        return []
 
 
 class HostOwner:
@@ -35,6 +69,12 @@ class HostOwner:
         finally:
             self.release()
 
+    def note(self, ports: Iterable[TakenPort]) -> None:
+        """Write down the ports that cannot be had, in place of the former ones."""
+        if self.owns:
+            with suppress(OSError):  # a full disk must not stop the proxy
+                os.ftruncate(self._fd, os.pwrite(self._fd, orjson.dumps([tuple(each) for each in ports]), 0))
+
     def release(self) -> None:
         if self._fd >= 0:
             os.close(self._fd)
@@ -49,4 +89,5 @@ class HostOwner:
             os.close(fd)
             return False
         self._fd = fd
+        self.note(())
         return True

@@ -14,13 +14,14 @@ from collections.abc import Callable, Container, Iterable
 from pathlib import Path
 from typing import Any, Protocol
 
+from control_plane.client.events import WARNING, EventRecorder
 from control_plane.client.gvr import ENDPOINT_SLICES, NODES, PODS, SERVICES
 from control_plane.client.informer import Informer, InformerFactory
 from node.network.errors import FilterError
 from node.network.interface import Network
 from node.network.policy.gate import PolicyGate
 from node.proxy import metrics, nftables, pod_ports, rules
-from node.proxy.host_ports import HostOwner
+from node.proxy.host_ports import HostOwner, TakenPort
 from node.proxy.local_addresses import LocalAddresses
 from node.proxy.nftables import Nftables
 from node.proxy.refusals import Refusals
@@ -31,6 +32,7 @@ from store.component import logs
 
 SYNC_DELAY_S = 0.01
 RETRY_S = 2.0
+PORT_TAKEN = "FailedToListenOnHost"
 BY_SERVICE = "service"
 USERSPACE, NFTABLES = "userspace", "nftables"
 
@@ -77,6 +79,7 @@ class ServiceProxy:
         policies: PolicyGate | None = None,
         mode: str = USERSPACE,
         cluster_cidr: str = "10.244.0.0/16",
+        events: EventRecorder | None = None,
     ) -> None:
         """`host_lock`: the file whose owner serves node ports and load balancers on the host; None: nobody does.
         `cluster_cidr`: the range of all pods."""
@@ -104,6 +107,8 @@ class ServiceProxy:
         self._wanted: dict[Key, dict[Listener, Rule]] = {}
         self._table: dict[Listener, Rule] = {}
         self._failed: dict[Listener, str] = {}
+        self._events = events
+        self._taken: list[TakenPort] = []
         self._dirty: set[Key] = set()
         self._wake = asyncio.Event()
         self._owner = HostOwner(host_lock) if host_lock is not None else None
@@ -265,6 +270,23 @@ class ServiceProxy:
         if self._stand_in is not None:
             failed |= await self._stand_in.stand_in(wanted)
         self._table, self._failed = wanted, failed
+        self._report_taken()
+
+    def _report_taken(self) -> None:
+        """Tell of the host's ports that cannot be had: their clients reach somebody else, and notice nothing."""
+        taken = []
+        for listener, error in self._failed.items():
+            if listener in self._table and (listener.on_host or listener.address == "127.0.0.1"):
+                namespace, _, name = self._table[listener].service.partition(":")[0].partition("/")
+                taken.append(TakenPort(namespace, name, *listener[:3], error))
+        if taken == self._taken:
+            return
+        for each in set(taken) - set(self._taken):
+            if self._events is not None and (service := self._services.get(each.namespace, each.service)):
+                self._events.event(service, WARNING, PORT_TAKEN, str(each))
+        self._taken = taken
+        if self._owner is not None:
+            self._owner.note(taken)
 
     def _where(self) -> Where:
         second = self._network.second
