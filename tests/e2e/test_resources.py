@@ -5,6 +5,8 @@ from __future__ import annotations
 import json
 from typing import Any
 
+import pytest
+
 from tests.e2e.conftest import Cluster, skip_without_control_groups
 from tests.kubectl import Kubectl
 from tests.waiting import until
@@ -62,12 +64,10 @@ def test_a_pod_grows_in_place(cluster: Cluster, newest: Kubectl) -> None:
     assert status()["containerStatuses"][0]["restartCount"] == 0
     resize("200m", "16Mi")
     until(lambda: condition("PodResizeInProgress").get("reason") == "Error", "less than it uses is refused")
-    resize("3000", "96Mi")
-    until(lambda: condition("PodResizePending").get("reason") == "Infeasible", "more than the node has")
+    with pytest.raises(AssertionError, match="node didn't have enough allocatable resources: cpu"):
+        resize("3000", "96Mi")
     events = newest("events", "--for", "pod/sized")
-    assert all(
-        reason in events for reason in ("ResizeStarted", "ResizeCompleted", "ResizeError", "ResizeInfeasible")
-    )
+    assert all(reason in events for reason in ("ResizeStarted", "ResizeCompleted", "ResizeError"))
     resize("200m", "96Mi")
     until(lambda: not condition("PodResizePending") and not condition("PodResizeInProgress"), "all is well")
 
@@ -112,12 +112,8 @@ def test_a_pod_is_resized_as_a_whole(cluster: Cluster, newest: Kubectl) -> None:
     until(lambda: status()["resources"]["limits"]["memory"] == "192Mi", "it has more")
     assert status()["allocatedResources"] == {"cpu": "100m", "memory": "192Mi"}
     assert [each["restartCount"] for each in status()["containerStatuses"]] == [0, 0]
-    resize("3000Gi")
-    pending = ("PodResizePending", "Infeasible")
-    until(
-        lambda: pending in {(each["type"], each.get("reason")) for each in status()["conditions"]},
-        "more than the node has",
-    )
+    with pytest.raises(AssertionError, match="node didn't have enough allocatable resources: memory"):
+        resize("3000Gi")
     less = {"requests": {"memory": "64Mi"}}
     refused = newest.run("patch", "pod", "whole", "--subresource=resize", "-p", json.dumps(
         {"spec": {"containers": [{"name": "a", "resources": less}], "resources": {"requests": {"memory": "32Mi"}}}}

@@ -35,6 +35,7 @@ from control_plane.apiserver.admission.plugins.persistent_volume_claim_resize im
     PersistentVolumeClaimResize,
 )
 from control_plane.apiserver.admission.plugins.pod_node_selector import PodNodeSelector
+from control_plane.apiserver.admission.plugins.pod_resize import PodResizeValidator
 from control_plane.apiserver.admission.plugins.pod_security import PodSecurity
 from control_plane.apiserver.admission.plugins.priority import Priority
 from control_plane.apiserver.admission.plugins.rbac_escalation import RBACEscalation
@@ -78,6 +79,7 @@ PLUGINS: tuple[tuple[Factory, str], ...] = (
     (ClusterTrustBundleAttest, ON),
     (CertificateSubjectRestriction, ON),
     (DefaultIngressClass, ON),
+    (PodResizeValidator, ON),
     (RBACEscalation, ALWAYS),
     (DeviceAdminAccess, ALWAYS),
     (MutatingAdmissionPolicy, ON),
