@@ -32,7 +32,7 @@ def owned(claim: Object, stateful_set: Object, pod: Object) -> Object | None:
     current = meta.owner_references(claim)
     others = [each for each in current if not _is_set(each, stateful_set) and not _is_pod(each, pod)]
     ours = [each for each in current if each not in others]
-    if [each["uid"] for each in ours] == [each["uid"] for each in wanted]:
+    if [(each["uid"], each.get("controller")) for each in ours] == [(each["uid"], True) for each in wanted]:
         return None
     return {**claim, "metadata": {**claim["metadata"], "ownerReferences": [*others, *wanted]}}
 

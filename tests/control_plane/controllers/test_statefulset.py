@@ -134,6 +134,9 @@ STRANGER_CONTROLS = [{**OTHER_OWNS[0], "controller": True}]
         pytest.param("Retain", "Retain", 1, [], None, id="kept in any case"),
         pytest.param("Delete", "Retain", 2, [], SET_OWNS, id="goes with the set"),
         pytest.param("Delete", "Retain", 2, SET_OWNS, None, id="says so already"),
+        pytest.param(
+            "Delete", "Retain", 2, [{**SET_OWNS[0], "controller": False}], SET_OWNS, id="as its controller"
+        ),
         pytest.param("Delete", "Retain", 1, [], SET_OWNS, id="but not when scaled"),
         pytest.param("Retain", "Delete", 2, [], None, id="not scaled away"),
         pytest.param("Retain", "Delete", 1, [], POD_OWNS, id="scaled away"),
