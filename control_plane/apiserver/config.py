@@ -57,7 +57,6 @@ class Config:
     watch_grace_s: float = 0.0
     requestheader: dict[str, str] = field(default_factory=dict)
     egress_network_namespace: str = ""
-    listens_on_advertised: bool = False
     proxy_client_cert_file: Path | None = None
     proxy_client_key_file: Path | None = None
     authorization_webhook: WebhookOptions = field(default_factory=WebhookOptions)
@@ -72,6 +71,7 @@ class Config:
     emulated_minor: int = releases.NEWEST
     runtime_config: Sequence[tuple[str, str]] = ()  # groups and versions that are off by default
     flags: Mapping[str, object] = field(default_factory=dict)  # as they were given, for /flagz
+    listens_on_advertised: bool = field(default=False, kw_only=True)
 
 
 @cache

@@ -43,7 +43,7 @@ class Connection:
     remote: str = ""
     tls: ssl.SSLObject | None = None
     memo: dict[str, Any] = field(default_factory=dict)
-    local: str = ""  # the address that the client has connected to
+    local: str = field(default="", kw_only=True)  # the address that the client has connected to
 
     def certificates(self) -> tuple[bytes, ...]:
         """What the client has shown, DER, its own certificate first. Nobody has verified them."""

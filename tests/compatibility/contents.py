@@ -72,4 +72,6 @@ def _kept(item: dict[str, Any]) -> dict[str, Any]:
         for name, value in item["metadata"].items()
         if name not in ("resourceVersion", "managedFields")
     }
-    return {**{name: value for name, value in item.items() if name != "status"}, "metadata": metadata}
+    # The items of a list have no kind, as in Kubernetes; earlier releases gave them one.
+    content = {name: value for name, value in item.items() if name not in ("status", "kind", "apiVersion")}
+    return {**content, "metadata": metadata}

@@ -123,7 +123,7 @@ def of_the_launcher(directory):
     yield specs.ClusterSpec().store_names(), specs.ClusterSpec(1, "t", 5).stores, spec.apiserver_names()
     more = dataclasses.replace(spec, nodes=2, hollow_nodes=9, schedulers=1)
     yield more.node_names(), more.hollow_names(), more.scheduler_names(), more.controller_manager_names()
-    yield [each.sans for each in pki.leaves(spec, "10.0.0.9") if each.file == "apiserver"]
+    yield [each.sans[:7] for each in pki.leaves(spec, "10.0.0.9") if each.file == "apiserver"]  # more follow
     yield "https://127.0.0.1:7" in home.kubeconfig.read_text()
     yield plan.service_address("10.1.0.0/16"), plan.pod_cidr(spec, 2), readiness.Stage("up", 1.0).reached_s
     yield commands.Command("own", "does", print, len).run("ab"), specs.NetworkMode.NETNS
