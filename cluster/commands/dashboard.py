@@ -88,6 +88,7 @@ async def _serve(home: Home, spec: ClusterSpec, config: KubeConfig, args: Namesp
         "cluster": kubeconfigs.context_name(home, spec),
         "home": str(home.root),
         "user": "",
+        "namespace": config.namespace,
         "began": board.now_ms(),
     }
     async with Client(config, user_agent="balsa-dashboard") as client:

@@ -51,6 +51,11 @@ export class NamespaceChoice {
     return this.node.value;
   }
 
+  choose(name) {
+    this.update(null);
+    this.node.value = name;
+  }
+
   /** What has no namespace belongs to all of them. */
   matches(row) {
     return !this.value || !row.ns || row.ns === this.value;
@@ -61,7 +66,7 @@ export class NamespaceChoice {
     if (changes && !changes.some(({ kind }) => kind === "namespaces")) return;
     const known = this.world.rows("namespaces");
     const names = known.size ? [...known.values()].map((row) => row.name) : [...this.world.rows("pods").values()].map((row) => row.ns);
-    const offered = [...new Set(["", this.value, ...names])].sort();
+    const offered = [...new Set(["", this.value, this.world.about.namespace ?? "", ...names])].sort();
     keyed(this.node, offered, String, (name) => element("option", { value: name }, name || "All namespaces"), () => {});
   }
 }

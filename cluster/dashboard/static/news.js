@@ -62,5 +62,6 @@ export function verdict(world) {
   ];
   if (faults.length) return { tone: "bad", title: "The cluster is degraded", steps: faults.slice(0, 3).map((text) => ["bad", text]) };
   const running = processes.filter((row) => row.state === "running").length;
-  return { tone: "ok", title: "The cluster is healthy", steps: [["ok", `${running} processes run`], ["ok", `${plural(nodes.length, "node")} ready`]] };
+  const steps = [`${running} processes run`, ...(nodes.length ? [`${plural(nodes.length, "node")} ready`] : [])];
+  return { tone: "ok", title: "The cluster is healthy", steps: steps.map((text) => ["ok", text]) };
 }

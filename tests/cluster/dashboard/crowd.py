@@ -80,13 +80,22 @@ async def change(board: Board, a_second: int) -> None:
             await asyncio.sleep(1 / a_second)
 
 
+def _without_kinds() -> web.Application:
+    async def discovery(_: web.Request) -> web.Response:
+        return web.json_response({"items": []})
+
+    api = web.Application()
+    api.router.add_get("/{root:apis?}/", discovery)
+    return api
+
+
 @asynccontextmanager
 async def served(
     home: Path, board: Board, view: str = "cluster", objects: web.Application | None = None
 ) -> AsyncIterator[str]:
     """Serve the page, and yield the link that opens this view. The API knows nothing but `objects`."""
     async with (
-        TestServer(web.Application() if objects is None else objects) as api,
+        TestServer(_without_kinds() if objects is None else objects) as api,
         Client(config := KubeConfig(f"http://127.0.0.1:{api.port}", b"")) as client,
     ):
         sessions = Sessions(time.monotonic)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import re
 import shutil
 import subprocess
@@ -46,3 +47,24 @@ def test_every_module_is_asked_for_at_once() -> None:
     known = files.load()
     early = set(re.findall(r'rel="modulepreload" href="([^"]+)"', known[""].body.decode()))
     assert early == {name for name in known if name.endswith(".js")} - {"app.js"}
+
+
+@pytest.mark.parametrize("scheme", [0, 1], ids=["light", "dark"])
+def test_texts_stand_out_from_their_grounds(scheme: int) -> None:
+    """WCAG asks for a contrast of 4.5."""
+    theme = files.load()["style/theme.css"].body.decode().split("@media")[scheme]
+    light = {name: luminance(colour) + 0.05 for name, colour in re.findall(r"--([\w-]+): #(\w{6});", theme)}
+    tones = ("accent", "good", "warning", "bad")
+    pairs = [
+        *itertools.product(("text", "muted", *tones), ("page", "surface", "raised")),
+        *((text, f"{tone}-soft") for tone in tones for text in (tone, "muted")),
+    ]
+    assert [(a, b) for a, b in pairs if max(light[a] / light[b], light[b] / light[a]) < 4.5] == []
+
+
+def luminance(colour: str) -> float:
+    parts = (each / 255 for each in bytes.fromhex(colour))
+    red, green, blue = (
+        each / 12.92 if each <= 0.04045 else ((each + 0.055) / 1.055) ** 2.4 for each in parts
+    )
+    return float(0.2126 * red + 0.7152 * green + 0.0722 * blue)

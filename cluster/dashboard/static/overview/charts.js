@@ -8,7 +8,7 @@ import { endOf, gapText, incidentsUntil } from "../news.js";
 const LENGTHS = [[60_000, "Last minute"], [300_000, "Last 5 minutes"], [600_000, "Last 10 minutes"]];
 const SHORTEST_MS = 15_000; // a page that was just opened has little to show
 const RECENT_MS = 3000; // the figure above a chart is that of so long
-const PROBE = "While this page is open, a probe deletes a key that does not exist, 20 times a second. It changes nothing.";
+const PROBE = "While this page is open, a probe asks the store 20 times a second. It changes nothing.";
 
 export class Charts {
   constructor(world) {
@@ -18,8 +18,8 @@ export class Charts {
     this.throughput = new Chart({
       title: "Store writes", about: PROBE, least: 10, format: (value) => `${compact(value)}/s`, tick: compact,
       series: [
-        { name: "with the probe", colour: "series-1", value: total },
-        { name: "of the cluster", colour: "series-2", value: (sample) => sample.writes },
+        { name: "all", colour: "series-1", value: total },
+        { name: "without the probe", colour: "series-2", value: (sample) => sample.writes },
       ],
     });
     this.latency = new Chart({

@@ -19,7 +19,8 @@ export class Nodes {
     this.waitingText = element("span.muted");
     this.queue = element("div.card.queue", { hidden: true }, this.waitingText, this.waiting);
     this.more = element("a", { href: "#/cluster" });
-    this.node = element("section.node-list", { "aria-label": "Nodes" }, this.cards, this.queue, this.more);
+    this.none = element("p.card.empty");
+    this.node = element("section.node-list", { "aria-label": "Nodes" }, this.none, this.cards, this.queue, this.more);
   }
 
   /** Returns how many pods have each tone. */
@@ -28,6 +29,9 @@ export class Nodes {
     const { loads, waiting, counts } = loadsOf(nodes, this.world.rows("pods"), MAX_NODES);
     const usage = this.world.rows("usage").get("nodes");
     keyed(this.cards, loads, (load) => load.id, (load) => this.#card(load), (card, load) => this.#fill(card, load, usage?.[load.node.name]));
+    const { state = "loading", message } = this.world.states.nodes ?? {};
+    this.none.hidden = nodes.size > 0;
+    setText(this.none, state === "loading" ? "Loading …" : message || "There are no nodes.");
     this.queue.hidden = !waiting.length;
     setText(this.waitingText, `Waiting for a node: ${number(waiting.length)}`);
     this.#drawPods(this.waiting, waiting.slice(0, MAX_WAITING));

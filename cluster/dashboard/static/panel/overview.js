@@ -21,7 +21,7 @@ export class Overview {
     this.#load();
     if (kind === "services") this.#showPods();
     this.#drawTree();
-    if (!world.isLive || !id) return; // causes and policies are looked for in the cluster as it is
+    if (!world.isLive || !(kind in SINGULAR)) return; // causes and policies are looked for in the cluster as it is
     const tone = kind === "services" ? health(row, this.#points()).tone : row.tone;
     if (tone === "ok" || tone === "done") this.#offerWhy();
     else this.#explain();
@@ -47,7 +47,7 @@ export class Overview {
   async #load() {
     try {
       const object = await readObject(this.world, this.kind, this.row);
-      if (!this.isClosed) this.facts.replaceChildren(...facts(object, this.world), ...(this.id ? [] : fields(object)));
+      if (!this.isClosed) this.facts.replaceChildren(...facts(object, this.world), ...(this.kind in SINGULAR ? [] : fields(object)));
     } catch (error) {
       if (!this.isClosed && !this.facts.hasChildNodes()) this.facts.replaceChildren(element("p.problem", {}, error.message));
     }

@@ -82,9 +82,17 @@ export class ResourcesView {
       const table = await askJson(path, TABLE);
       if (path === this.asked) this.#take(tableOf(table), Boolean(table.metadata?.continue));
     } catch (error) {
-      if (path === this.asked) this.#say(error.message);
+      if (path === this.asked) this.#refused(error);
     }
     this.dueAt = performance.now() + REFRESH_MS + 10 * (performance.now() - began); // a long list is read less often
+  }
+
+  /** Who may not list a kind everywhere gets the namespace of their kubeconfig. */
+  #refused({ status, message }) {
+    const own = this.world.about.namespace;
+    if (status !== 403 || !own || this.namespace.value || this.namespace.node.disabled) return this.#say(message);
+    this.namespace.choose(own);
+    this.#load();
   }
 
   #take({ columns, rows }, hasMore) {
