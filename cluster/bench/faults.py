@@ -38,7 +38,7 @@ class Faults:
         self._strikes = [_drawn(each, processes) for each in planned]
         self._landings: list[asyncio.Future[tuple[int, list[str]]]] = []
         self.blows: list[Blow] = []
-        self.left_out: list[str] = []
+        self._refusals: dict[int, str] = {}
 
     async def inject(self, tally: Tally) -> None:
         part_s = tally.seconds / len(self._strikes)
@@ -47,7 +47,16 @@ class Faults:
             try:
                 await self._land(strike, tally.from_s)
             except ClusterError as error:
-                self.left_out.append(f"The fault {strike.fault} could not be injected: {error}.")
+                self._refusals[number] = str(error)
+
+    def left_out(self, seconds: float) -> list[str]:
+        """Say which faults did not strike within a measurement of this length."""
+        late = len(self._strikes) - len(self._refusals) - sum(each.from_s < seconds for each in self.blows)
+        refused = [
+            f"The fault {self._strikes[at].fault} was not injected: {why}."
+            for at, why in self._refusals.items()
+        ]
+        return refused + ["The measurement ended before a fault was injected."] * bool(late)
 
     async def _land(self, strike: schedule.Strike, zero_s: float) -> None:
         began: list[float] = []

@@ -18,16 +18,14 @@ def page(outcome: Outcome, baseline: Outcome | None = None) -> str:
     for at, result in enumerate(outcome.results, 1):
         other = baseline.result_of(result.step) if baseline else None
         cards.append(parts.card(str(result.step), *_measurement(result, other), id=f"step-{at}"))
-    machine = (
-        f"The generator had {outcome.cores} cores, whose load was {outcome.load_average:.1f} at the start."
-    )
     notes = [
         *outcome.remarks,
         *([f"The baseline is {baseline.target}: {baseline.command}"] if baseline else []),
-        machine,
     ]
     cards.append(parts.card("This run", tag("pre", outcome.command), tag("div", *map(parts.note, notes))))
-    return parts.document("bench", outcome.began, [outcome.target], verdict.of(outcome), *cards)
+    return parts.document(
+        "bench", outcome.began, [outcome.target, f"{outcome.cores} cores"], verdict.of(outcome), *cards
+    )
 
 
 def _overview(outcome: Outcome, baseline: Outcome | None) -> Markup:
@@ -112,6 +110,10 @@ def _charts(result: Result, other: Result | None) -> Markup:
     values = [value for each in latencies for _, _, value in each.points if value] or [1.0]
     is_log = max(values) > LOG_RANGE * min(values)
     shades = [Band("shade", each.from_s, each.to_s, each.fault) for each in result.faults]
+    pauses = [
+        Band("outage", each.pause_from_s, each.pause_from_s + each.pause_s, duration(each.pause_s * 1e3))
+        for each in result.faults
+    ]
     lanes = (
         axis.lane("fault", [axis.band(Band("fault", each.from_s, each.to_s, each.fault, each.fault))])
         for each in result.faults
@@ -119,6 +121,7 @@ def _charts(result: Result, other: Result | None) -> Markup:
     return tag(
         "div",
         *lanes,
+        *([axis.lane("pause", map(axis.band, pauses))] if pauses else []),
         axis.chart(f"{result.unit.capitalize()} per second", throughput, shades),
         axis.labels(),
         axis.chart("Latency" + ", logarithmic" * is_log, latencies, shades, duration_tick, is_log),

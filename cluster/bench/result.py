@@ -19,10 +19,8 @@ from cluster.chaos.outcome import Blow
 FORMAT = 1
 FILE_MARK = re.compile(rb'\{\s*"balsa_bench":')
 PERCENTILES = {"p50": 50, "p90": 90, "p99": 99, "p99.9": 99.9, "max": 100}
-POINT_SAMPLES, LEAST_POINTS = (
-    10,
-    10,
-)  # slices are joined until a point has so many samples, while so many points stay
+POINT_SAMPLES = 25  # slices are joined until a point has so many samples,
+LEAST_POINTS = 20  # as long as so many points stay
 
 
 class Point(msgspec.Struct):
@@ -43,6 +41,7 @@ class Impact(msgspec.Struct):
     fault: str
     from_s: float
     to_s: float
+    pause_from_s: float
     pause_s: float
     before_per_s: float | None
     during_per_s: float | None
@@ -138,11 +137,13 @@ def _impacts(tally: Tally, blows: Sequence[Blow]) -> Iterator[Impact]:
             return
         to_s, next_s = min(blow.to_s, tally.seconds), following.from_s if following else tally.seconds
         rates = (tally.per_s(*each) for each in pairwise((calm_from_s, blow.from_s, to_s, next_s)))
+        pause_from_s, pause_to_s = tally.longest_pause(blow.from_s, next_s)
         yield Impact(
             f"{blow.fault} {', '.join(blow.struck)}{' (the leader)' * blow.leader}",
             round(blow.from_s, 3),
             round(to_s, 3),
-            round(tally.longest_pause_s(blow.from_s, next_s), 3),
+            round(pause_from_s, 3),
+            round(pause_to_s - pause_from_s, 3),
             *(None if each is None else round(each, 2) for each in rates),
         )
         calm_from_s = to_s

@@ -154,7 +154,7 @@ class Run:
     async def _tidy(self, step: Step, place: Place, faults: Faults | None) -> None:
         if faults:
             self._doing = f"{step}: waiting for the recovery"
-            self._outcome.failures += faults.left_out
+            self._outcome.failures += faults.left_out(self._outcome.results[-1].seconds)
             if why := await faults.until_well():
                 raise ClusterError(f"the cluster has not recovered from the fault: {why}")
         self._doing = f"{step}: deleting"

@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 
 from cluster.bench.histogram import Histogram
 
-SLICE_S = 0.25  # at least
+SLICE_S = 0.1  # at least
 MAX_SLICES = 240
 MAX_ERROR_KINDS = 16
 OTHER = "other"
@@ -24,6 +24,7 @@ class Slice:
     succeeded: int = 0
     failed: int = 0
     pause_s: float = 0.0  # the longest time without a success that ended in this slice
+    pause_end_s: float = 0.0
     latencies: Histogram = field(default_factory=Histogram)
 
 
@@ -48,7 +49,7 @@ class Tally:
         if now_s <= self.to_s:
             slice_.succeeded += 1
             if now_s - self.last_success_s > slice_.pause_s:
-                slice_.pause_s = now_s - self.last_success_s
+                slice_.pause_s, slice_.pause_end_s = now_s - self.last_success_s, now_s - self.from_s
             self.last_success_s = now_s
 
     def fail(self, kind: str, now_s: float, count: int = 1) -> None:
@@ -61,15 +62,17 @@ class Tally:
         self.to_s = max(self.from_s, min(self.to_s, now_s))
         del self.slices[max(1, math.ceil(round(self.seconds / self.slice_s, 6))) :]
 
-    def longest_pause_s(self, from_s: float = 0.0, to_s: float = math.inf) -> float:
-        """Return the longest time without a success that ended between these seconds of the measurement."""
-        pauses = [
-            each.pause_s
-            for number, each in enumerate(self.slices)
-            if from_s < (number + 1) * self.slice_s and number * self.slice_s < to_s
+    def longest_pause(self, from_s: float, to_s: float) -> tuple[float, float]:
+        """Return the beginning and end of the longest time without a success that began between these seconds of
+        the measurement. One that was under way at `from_s` begins there."""
+        pauses = [(each.pause_end_s - each.pause_s, each.pause_end_s) for each in self.slices]
+        pauses.append((self.last_success_s - self.from_s, self.seconds))
+        inside = [
+            (max(began_s, from_s), ended_s)
+            for began_s, ended_s in pauses
+            if began_s < to_s and ended_s > from_s
         ]
-        unfinished_s = self.to_s - self.last_success_s if self.last_success_s - self.from_s < to_s else 0.0
-        return max([*pauses, unfinished_s])
+        return max(inside, key=lambda each: each[1] - each[0], default=(from_s, from_s))
 
     def per_s(self, from_s: float, to_s: float) -> float | None:
         """Return the throughput of the slices that lie between these seconds; None if none does."""

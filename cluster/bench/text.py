@@ -70,4 +70,4 @@ def _impact(impact: Impact) -> str:
 
 def ending(outcome: Outcome) -> list[str]:
     judged = verdict.of(outcome)
-    return ["", f"{judged.headline}.", *judged.findings, *outcome.remarks]
+    return [*[""] * bool(outcome.results), f"{judged.headline}.", *judged.findings, *outcome.remarks]

@@ -70,9 +70,10 @@ def _recovery(impacts: list[Impact]) -> tuple[str, str]:
 
 def _doubts(result: Result) -> Iterator[str]:
     if result.generator_busy_share >= SATURATED_SHARE and result.seconds:
+        idle = 1 - result.generator_busy_share
         yield (
-            f"the generator was the bottleneck, so the target can do more. It used {result.generator_cpu_share:.0%} "
-            f"of a core, and was idle for {1 - result.generator_busy_share:.0%} of the time"
+            f"the generator was the bottleneck, so the target can do more. It used "
+            f"{result.generator_cpu_share:.0%} of a core, and was idle for {idle:.0%} of the time"
         )
     if result.unsent > max(result.step.clients, BEHIND_SHARE * result.step.rate * result.seconds):
         yield (

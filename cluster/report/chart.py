@@ -114,7 +114,7 @@ class TimeAxis:
             aria_label=title,
         )
         keys = legend((each.colour, each.name) for each in series if each.name and each.points)
-        plot = tag("div", *grid, drawing, *map(self.band, bands), class_="plot")
+        plot = tag("div", *grid, *map(self.band, bands), drawing, class_="plot")
         return tag("figure", tag("figcaption", tag("b", title), keys), plot)
 
     def lane(self, name: str, things: Iterable[Markup]) -> Markup:

@@ -127,7 +127,7 @@ class Watch(Create):
     def __init__(self, namespace: Namespace, step: Step) -> None:
         super().__init__(namespace, step)
         follow = api_stream.follow_protobuf if step.encoding == plan.PROTOBUF else api_stream.follow_json
-        path = f"{self._collection}?watch=true&labelSelector={objects.LABEL}"
+        path = f"{self._collection}?watch=true"
         self._watchers = Watchers(self, partial(follow, namespace.server, path, self._object_bytes))
 
     async def prepare(self) -> None:

@@ -31,8 +31,8 @@ class Watcher:
             self.opened.set_result(None)
 
     def saw(self, stamped: bytes) -> None:
-        self.events += 1
         if (sent_s := objects.stamped_s(stamped)) is not None:
+            self.events += 1
             self._load.tally.succeed(sent_s, monotonic())
 
 

@@ -31,6 +31,7 @@ from cluster.report import files
 WARM_UP_SHARE, MAX_WARM_UP_S = 0.2, 2.0
 PROGRESS_INTERVAL_S, LOG_INTERVAL_S = 0.2, 20.0  # on a terminal, and elsewhere
 SPARE_FILES = 100
+BUSY_LOAD = 1.5  # for each core
 NEEDS = {
     "context": "kubeconfig",
     "cacert": "endpoints",
@@ -54,6 +55,10 @@ def measure(args: Namespace) -> int:
         cores=len(os.sched_getaffinity(0)),
         load_average=round(os.getloadavg()[0], 2),
     )
+    if outcome.load_average > BUSY_LOAD * outcome.cores:
+        outcome.remarks.append(
+            f"This machine was busy at the start: a load of {outcome.load_average:.1f} on {outcome.cores} cores."
+        )
     screen = _Screen(args.output == "json", text.Table(settings.steps, baseline), target.name)
     uvloop.run(screen.follow(Run(target, settings, outcome, screen.show)))
     screen.say(*text.ending(outcome))

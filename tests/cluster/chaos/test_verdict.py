@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from types import SimpleNamespace
 
 import pytest
@@ -9,7 +10,7 @@ import pytest
 from cluster.chaos import report
 from cluster.chaos.history import Violation, judged
 from cluster.chaos.linearizability import Do, Operation
-from cluster.chaos.outcome import Blow, Mark, Outcome, Record, Round
+from cluster.chaos.outcome import UNREADABLE, Blow, Mark, Outcome, Record, Round
 
 PUT = Operation("a", 0, success=[Do("put", b"k", b"1")], returned=1, succeeded=True, results=[None], hint=5)
 STALE = Operation("b", 2, success=[Do("get", b"k")], returned=3, succeeded=True, results=[None], hint=4)
@@ -59,3 +60,45 @@ def test_a_good_history_passes() -> None:
 def test_a_broken_promise_is_named(history: list[Operation], shown: list[list], said: str) -> None:
     with pytest.raises(Violation, match=said):
         judged(history, shown)
+
+
+def test_a_tolerated_outage_is_called_so() -> None:
+    held, broken = outcome_of(".xx.", 5), outcome_of(".xx.", 1)
+    assert held.headline == "Everything held, with outages within the tolerance"
+    assert "failed in 1 of 1 rounds, for up to 2.0 s, within the tolerated 5 s." in held.summary()
+    assert "longer than the tolerated 1 s." in broken.summary()
+    assert outcome_of("....", 5).headline == "Everything held"
+
+
+def test_an_outage_has_one_length_and_begins_with_its_fault() -> None:
+    """The try began in the round before, and hung when the fault came."""
+    record = Record("web", 5)
+    outcome = Outcome(1, 0, 20, "", [Round(1, 0), Round(2, 10)], [record])
+    outcome.close(outcome.rounds[0], 10)
+    outcome.rounds[1].blows.append(Blow("pause", ["node-1"], False, 10.2, 13))
+    record.note(9.9, 11.9, "no answer")
+    record.note(11.9, 12.0, "")
+    outcome.close(outcome.rounds[1], 20)
+    assert record.outages[0].from_s == 10.2
+    assert set(re.findall(r"\b[12]\.\d s", report.page(outcome))) - {"2.8 s"} == {"1.7 s"}
+
+
+def test_an_object_that_cannot_be_read_is_not_what_users_felt() -> None:
+    cells = re.findall("<td.*?</td>", report.page(outcome_of(".x.", 5, f"{UNREADABLE} gave no answer")))
+    assert ["failed for" in each for each in cells[3:5]] == [False, True]
+
+
+def test_a_round_with_slow_answers_says_so() -> None:
+    record = Record("web", 5)
+    for second in range(12):
+        record.note(second, second + (0.4 if second in (7, 8, 9) else 0.01), "")
+    rounds = [
+        Round(at, from_s, blows=[Blow("slow", ["n"], False, from_s + 1, from_s + 3.5)])
+        for at, from_s in ((1, 0), (2, 6))
+    ]
+    outcome = Outcome(1, 0, rounds=rounds, checks=[record])
+    outcome.finish(12)
+    assert [list(map(str, each.slow)) for each in rounds] == [[], ["web was slow: 400 ms instead of 10 ms"]]
+    page = report.page(outcome)
+    assert "Your application was slow in 1 round." in page
+    assert ">200 ms<" in page  # of the scale

@@ -1,0 +1,93 @@
+"""From a measurement to its result, its verdict, its table and its report."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from cluster.bench import plan, report, result, text, verdict
+from cluster.bench.generator import Measured
+from cluster.bench.plan import BadUsage
+from cluster.bench.result import Outcome
+from cluster.bench.tally import Tally
+from cluster.chaos.outcome import Blow
+
+STEP = plan.step("api-create")
+KILL = Blow("kill", ["store-1"], True, 3, 6)
+
+
+def outcome_of(
+    seconds: str, *blows: Blow, busy: float = 0.1, unsent: int = 0, error: str = "timeout"
+) -> Outcome:
+    """Make a run of one letter for each second: `.` has 100 successes, `-` has 10, and `x` an error."""
+    tally = Tally(0, len(seconds))
+    for second, letter in enumerate(seconds):
+        count = {".": 100, "-": 10, "x": 0}[letter]
+        for each in range(count):
+            tally.succeed(second + (each + 0.5) / count - 0.004, second + (each + 0.5) / count)
+        if not count:
+            tally.fail(error, second)
+    found = result.of(STEP, "requests", Measured(tally, 0, unsent, busy, busy), blows=blows)
+    return Outcome(command="balsa bench", target="Balsa", began=0, cores=2, load_average=0, results=[found])
+
+
+@pytest.mark.parametrize(
+    ("outcome", "status", "headline", "finding"),
+    [
+        (outcome_of("..."), 0, "Measured without errors", ""),
+        (outcome_of(".x."), 1, "Requests failed", "1 × timeout"),
+        (
+            outcome_of("...", busy=0.95),
+            0,
+            "Measured without errors, but read",
+            "the generator was the bottleneck",
+        ),
+        (outcome_of("...", unsent=500), 0, "Measured without errors, but read", "500 requests were due"),
+        (outcome_of("...xx....", KILL), 0, "The cluster recovered; the longest pause was 2.00 s", ""),
+        (outcome_of("...xxx---", KILL), 0, "The cluster answers again, but less than half", ""),
+        (
+            outcome_of("...xxxxxx", KILL),
+            1,
+            "The cluster did not recover",
+            "nothing succeeded after the fault",
+        ),
+        (outcome_of("...xx", KILL), 0, "The fault lasted too long", ""),
+    ],
+)
+def test_one_verdict(outcome: Outcome, status: int, headline: str, finding: str) -> None:
+    judged = verdict.of(outcome)
+    assert (verdict.status(outcome), judged.headline[: len(headline)]) == (status, headline)
+    assert [finding in each for each in judged.findings] == [True] * bool(finding)
+    assert report.page(outcome).count("<h1>") == 1
+
+
+def test_a_fault_has_its_throughput_before_during_and_after() -> None:
+    (impact,) = outcome_of("...xx.---", KILL).results[0].faults
+    assert (impact.before_per_s, impact.during_per_s, impact.after_per_s) == (100, 33.33, 10)
+    assert (impact.fault, impact.pause_from_s) == ("kill store-1 (the leader)", 3)
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+def test_a_saved_run_is_compared_step_by_step(encoding: str) -> None:
+    saved = result.encode(outcome_of("---"))
+    assert result.FILE_MARK.match(saved)
+    baseline = result.decode(saved.decode().encode(encoding), "saved")
+    (ours,) = outcome_of("...").results
+    assert text.compared(ours, baseline) == ["10.0", "10.00 ×", "1.00 ×"]
+    ours.step = replace(STEP, clients=1)
+    assert text.compared(ours, baseline) == [text.NONE] * 3
+
+
+@pytest.mark.parametrize("data", [b"", b"[]", b"\xff", b'{"balsa_bench": 1}', b'{"balsa_bench": 2}'])
+def test_other_files_are_not_compared(data: bytes) -> None:
+    with pytest.raises(BadUsage, match="saved"):
+        result.decode(data, "saved")
+
+
+def test_the_report_has_scales_the_fault_and_percentiles_and_keeps_text_as_text() -> None:
+    page = report.page(outcome_of("...xx....", KILL, error="<img src=x>"), outcome_of("---"))
+    for part in (">100<", ">4 ms<", ">8 s<", "kill store-1 (the leader)", "p99.9", "Baseline", "--series-1:"):
+        assert part in page
+    assert "&lt;img src=x&gt;" in page
+    assert not [each for each in ("<img", "<script", "<link", "url(") if each in page]

@@ -1,0 +1,119 @@
+"""`balsa bench` on a whole cluster: every workload, a fault, and that nothing stays however a run ends."""
+
+from __future__ import annotations
+
+import json
+import os
+import shlex
+import signal
+import subprocess
+import sys
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from cluster import client
+from cluster.bench import plan
+from cluster.client import ClusterClient
+from cluster.home import Home
+from cluster.state import spec_file
+from tests.e2e.conftest import Cluster
+from tests.waiting import until
+
+BRIEF = "--seconds 0.2 --warm-up 0 --clients 2"
+OUR_KEYS = b'{"key": "L2JhbHNhLWJlbmNoLw==", "range_end": "L2JhbHNhLWJlbmNoMA==", "count_only": true}'
+
+
+class Bench:
+    def __init__(self, cluster: Cluster) -> None:
+        self.cluster, self.home = cluster, Home(cluster.home)
+        self.ask = ClusterClient(self.home, spec_file.load(self.home))
+
+    def start(self, line: str) -> subprocess.Popen[bytes]:
+        words = [sys.executable, "-m", "cluster.cli", "bench", "-o", "json", *shlex.split(line)]
+        return subprocess.Popen(
+            words, env={**os.environ, "BALSA_HOME": str(self.home.root)}, stdout=subprocess.PIPE
+        )
+
+    def run(self, line: str) -> dict[str, Any]:
+        with self.start(line) as process:
+            outcome = json.loads(process.communicate()[0])
+        assert (outcome["failures"], self.made()) == ([], [])
+        return outcome
+
+    def made(self) -> list[str]:
+        """List the kinds of things that runs have in the cluster."""
+        found = {
+            each: self.ask.api(f"/api/v1/{each}?labelSelector=balsa.dev/bench")[0]
+            for each in ("namespaces", "pods")
+        }
+        counts = {name: listed["items"] for name, listed in found.items()}
+        counts["keys"] = int(self.store("/v3/kv/range", OUR_KEYS).get("count", 0))
+        return [name for name, count in counts.items() if count]
+
+    def store(self, path: str, body: bytes = b"{}") -> dict[str, Any]:
+        url = self.ask.spec.store_endpoints()[0] + path
+        return json.loads(client.request("POST", url, self.ask.store_context, body)[1])
+
+
+@pytest.fixture
+def bench(cluster: Cluster) -> Bench:
+    return Bench(cluster)
+
+
+def measured(outcome: dict[str, Any]) -> list[str]:
+    return [
+        each["step"]["workload"] for each in outcome["results"] if each["latency_ms"] and not each["errors"]
+    ]
+
+
+def test_every_workload_is_measured_and_leaves_nothing(bench: Bench) -> None:
+    outcome = bench.run(f"{' '.join(plan.WORKLOADS)} {BRIEF} --objects 3 --watchers 2")
+    assert measured(outcome) == list(plan.WORKLOADS)
+
+
+def test_a_kubeconfig_and_endpoints_with_json_and_large_objects(bench: Bench) -> None:
+    pki, names = bench.home.pki, ["store-put", "store-range", "api-watch"]
+    line = (
+        f"{' '.join(names)} {BRIEF} --encoding json --kind configmap --size 100KiB --objects 2 --watchers 2 "
+        f"--kubeconfig {bench.home.kubeconfig} --endpoints {','.join(bench.ask.spec.store_endpoints())} "
+        f"--cacert {pki}/store-ca.crt --cert {pki}/store-client.crt --key {pki}/store-client.key"
+    )
+    assert measured(bench.run(line)) == names
+
+
+def test_a_fault_is_injected_drawn_and_healed(bench: Bench, tmp_path: Path) -> None:
+    leader = bench.cluster.leader("store")
+    line = (
+        f"store-put --rate 50 --seconds 3 --warm-up 0 --fault 'kill store leader' --report {tmp_path}/r.html"
+    )
+    (impact,) = bench.run(line)["results"][0]["faults"]
+    assert impact["fault"] == f"kill {leader} (the leader)"
+    assert impact["fault"] in (tmp_path / "r.html").read_text()
+    row = bench.cluster.process(leader)
+    assert (row["state"], row["faults"]) == ("running", [])
+
+
+def test_ctrl_c_removes_what_was_made(bench: Bench) -> None:
+    with bench.start("api-create --rate 20 --seconds 600") as process:
+        until(lambda: "pods" in bench.made(), "the first pod")
+        process.send_signal(signal.SIGINT)
+        outcome = json.loads(process.communicate()[0])
+    assert (process.returncode, outcome["interrupted"], outcome["failures"], bench.made()) == (
+        130,
+        True,
+        [],
+        [],
+    )
+
+
+def test_what_a_killed_run_leaves_is_found_and_removed(bench: Bench) -> None:
+    with bench.start("store-put --rate 20 --seconds 600") as process:
+        try:
+            until(bench.made, "the first key")
+            assert "no run has left anything" in bench.cluster.balsa("bench", "--clean")
+        finally:
+            process.kill()
+    assert "removed the keys below /balsa-bench/" in bench.cluster.balsa("bench", "--clean")
+    assert bench.made() == []
