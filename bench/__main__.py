@@ -11,56 +11,100 @@ import orjson
 
 from bench import report
 
-DRIVERS = {
-    "startup": "bench.cluster.startup",
-    "pods": "bench.cluster.pods",
-    "failover": "bench.cluster.failover",
-    "store": "bench.store.bars",
-    "store-requests": "bench.store.bars:run_requests",
-    "store-memory": "bench.store.bars:run_memory",
-    "store-stall": "bench.store.bars:run_stall",
-    "store-steady": "bench.store.bars:run_steady",
-    "scheduling": "bench.cluster.scheduling",
-    "scale": "bench.cluster.scale",
-    "definitions": "bench.cluster.definitions",
-    "journal": "bench.cluster.journal",
-    "kit": "bench.cluster.kit",
-    "snapshot": "bench.cluster.snapshot",
-    "dashboard": "bench.cluster.dashboard",
-    "dns": "bench.node.dns",
-    "way-out": "bench.node.way_out",
-    "services": "bench.node.services",
-    "service-changes": "bench.node.service_changes",
-    "service-changes-userspace": "bench.node.service_changes:run_userspace",
-    "ingress": "bench.node.ingress",
-    "images": "bench.node.images",
-    "image-pods": "bench.node.image_pods",
-    "apiserver": "bench.apiserver.load",
-    "apiserver-layers": "bench.apiserver.layers",
-    "growth": "bench.cluster.growth",
-    "ceilings": "bench.cluster.ceilings",
-    "egress": "bench.node.way_out:run",
-    "peers-apiserver": "bench.former.apiserver:run_alone",
-    "peers-store": "bench.former.store:run_alone",
-    "idle": "bench.former.start:run_alone",
-    "former-apiserver": "bench.former.apiserver",
-    "former-store": "bench.former.store",
-    "former-stall": "bench.store.former_stall",
-    "former-start": "bench.former.start",
+DRIVERS = {  # name: module or module:function, and what it measures
+    "startup": ("bench.cluster.startup", "`balsa up` in an empty directory, stage by stage"),
+    "pods": ("bench.cluster.pods", "from a pod's creation to Running, one by one and 50 at once"),
+    "failover": (
+        "bench.cluster.failover",
+        "the longest time without a write when the store's leader is killed",
+    ),
+    "store": ("bench.store.bars", "the four drivers below, together"),
+    "store-requests": ("bench.store.bars:run_requests", "puts, ranges, watches and failover beside etcd"),
+    "store-memory": (
+        "bench.store.bars:run_memory",
+        "the memory of a member with a million keys, beside etcd",
+    ),
+    "store-stall": (
+        "bench.store.bars:run_stall",
+        "how long requests wait while a snapshot of 1 GiB is written",
+    ),
+    "store-steady": ("bench.store.bars:run_steady", "ten minutes of puts at full load"),
+    "scheduling": (
+        "bench.cluster.scheduling",
+        "pods per second on 100 nodes, and the failover of the scheduler",
+    ),
+    "scale": ("bench.cluster.scale", "10,000 pods on 5,000 simulated nodes"),
+    "definitions": ("bench.cluster.definitions", "what many CustomResourceDefinitions cost"),
+    "journal": ("bench.cluster.journal", "what the journal costs, and how quickly `balsa at` answers"),
+    "kit": ("bench.cluster.kit", "the time that the test kit adds to a test"),
+    "snapshot": ("bench.cluster.snapshot", "`balsa open` of a large etcd snapshot"),
+    "dashboard": ("bench.cluster.dashboard", "the dashboard's first view and its frames, in a browser"),
+    "dns": ("bench.node.dns", "answers per second of a node's DNS server"),
+    "way-out": ("bench.node.way_out", "the same as egress"),
+    "services": (
+        "bench.node.services",
+        "requests and streams through a service, beside the pod's own address",
+    ),
+    "service-changes": (
+        "bench.node.service_changes",
+        "how soon a changed endpoint takes effect, with nftables",
+    ),
+    "service-changes-userspace": (
+        "bench.node.service_changes:run_userspace",
+        "the same with the userspace proxy",
+    ),
+    "ingress": ("bench.node.ingress", "the ingress controller beside nginx"),
+    "images": ("bench.node.images", "pulling and unpacking images, beside containerd"),
+    "image-pods": ("bench.node.image_pods", "time, memory and disk of pods that run an image"),
+    "apiserver": (
+        "bench.apiserver.load",
+        "create, get, list and watch of ConfigMaps, with one store member and three",
+    ),
+    "apiserver-layers": (
+        "bench.apiserver.layers",
+        "where the CPU time of a create and of a watch event goes",
+    ),
+    "growth": (
+        "bench.cluster.growth",
+        "CPU time of a request as objects, definitions, watchers and nodes grow",
+    ),
+    "ceilings": ("bench.cluster.ceilings", "the most memory of each process in twenty minutes of load"),
+    "egress": ("bench.node.way_out:run", "connections from a pod to a server on this machine"),
+    "peers-apiserver": (
+        "bench.former.apiserver:run_alone",
+        "ConfigMaps and pods, in turns with kube-apiserver from the PATH",
+    ),
+    "peers-store": ("bench.former.store:run_alone", "puts by gRPC, in turns with etcd from the PATH"),
+    "idle": ("bench.former.start:run_alone", "the time of `balsa up`, and the memory of an idle cluster"),
+    "former-apiserver": (
+        "bench.former.apiserver",
+        "peers-apiserver, also with the commit that BENCH_FORMER names",
+    ),
+    "former-store": ("bench.former.store", "peers-store, likewise"),
+    "former-stall": ("bench.store.former_stall", "store-stall with a quarter of the data, likewise"),
+    "former-start": ("bench.former.start", "idle, likewise"),
+    "agreement": ("bench.agreement:run", "`balsa bench` in turns with wrk and h2load, on the same loads"),
 }
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(prog="python -m bench", description="Measure whole clusters.")
-    parser.add_argument("drivers", nargs="*", help=f"which: {', '.join(DRIVERS)} (default: each once)")
-    names = parser.parse_args().drivers or [name for name, where in DRIVERS.items() if ":" not in where]
+    parser = argparse.ArgumentParser(
+        prog="python -m bench",
+        description="Take the project's own measurements. To measure your cluster, use `balsa bench`.",
+        epilog="drivers:\n" + "\n".join(f"  {name:<27}{text}" for name, (_, text) in DRIVERS.items()),
+        formatter_class=argparse.RawDescriptionHelpFormatter,
+    )
+    parser.add_argument(
+        "drivers", nargs="*", metavar="DRIVER", help="which to run (default: one for each module)"
+    )
+    names = parser.parse_args().drivers or [name for name, (where, _) in DRIVERS.items() if ":" not in where]
     unknown = [name for name in names if name not in DRIVERS]
     if unknown:
         parser.error(f"no such driver: {', '.join(unknown)}")
     for name in names:
         began = time.monotonic()
         print(f"{name} …", flush=True)
-        module, _, function = DRIVERS[name].partition(":")
+        module, _, function = DRIVERS[name][0].partition(":")
         figures = getattr(importlib.import_module(module), function or "run")()
         print(orjson.dumps(figures, option=orjson.OPT_INDENT_2).decode())
         print(f"{name}: {time.monotonic() - began:.0f} s, written to {report.write(name, figures)}")

@@ -14,12 +14,12 @@ from typing import Any
 
 import uvloop
 
-from bench.apiserver.http_load import request
-from bench.apiserver.load import Target, create, watch
+from bench.apiserver.load import WATCHERS, Target, of_config_maps
 from bench.cluster.home import fresh_home, start
 from bench.cluster.load import cpu
 from certs.kubeconfig import KubeConfig
 from cluster import client
+from cluster.bench.generator import Generator, Pace
 from cluster.home import Home
 from cluster.state import spec_file
 
@@ -27,7 +27,8 @@ CLIENTS = (1, 16)
 DURATION_S = 10.0
 PROFILE_S = 6.0
 MARGIN_S = 2.0
-PROFILE = request("GET", f"/debug/pprof/profile?seconds={PROFILE_S}&clock=cpu")
+PROFILE = f"/debug/pprof/profile?seconds={PROFILE_S}&clock=cpu"
+WATCHED = of_config_maps("api-watch", watchers=WATCHERS)
 CREATES = '{group="",operation="create",resource="configmaps"}'
 STORE_WAIT, SYNC_WAIT = "of it, the store (mean)", "of it, a sync of the store's log (mean)"
 
@@ -57,12 +58,11 @@ _TOTAL = re.compile(r"in ([\d.]+) seconds")
 def run() -> dict[str, Any]:
     with fresh_home() as home:
         start(home, stores=1, apiservers=1, nodes=0, schedulers=0, controller_managers=0)
-        return uvloop.run(_measure(home))
+        return uvloop.run(_measure(Target(home)))
 
 
-async def _measure(home: Home) -> dict[str, Any]:
-    target = Target(home)
-    await target.run(create, 1)
+async def _measure(target: Target) -> dict[str, Any]:
+    await target.measure(of_config_maps("api-create", clients=1))
     creates = {f"{clients} clients": await _layers(target, clients) for clients in CLIENTS}
     return {**creates, "one event of 100 watchers (µs)": await _event_layers(target)}
 
@@ -70,10 +70,11 @@ async def _measure(home: Home) -> dict[str, Any]:
 async def _event_layers(target: Target) -> dict[str, float]:
     """The time without a profile, divided by the shares that one has."""
     plain_s: dict[str, float] = {}
-    with cpu(target.home, plain_s):
-        events = (await watch(target, 1, DURATION_S))["delay (ms)"]["n"]
-    profiling = asyncio.create_task(_profile(target))
-    await watch(target, 1, PROFILE_S + MARGIN_S)
+    async with target.load(WATCHED) as watched:
+        with cpu(target.home, plain_s):
+            events = (await Generator(watched, Pace(1, DURATION_S)).run()).sent * WATCHERS
+        profiling = asyncio.create_task(_profile(target))
+        await Generator(watched, Pace(1, PROFILE_S + MARGIN_S)).run()
     profile, profiled_s = await profiling
     spent_s, _ = _functions(profile)
     parts_s = {
@@ -92,7 +93,7 @@ async def _event_layers(target: Target) -> dict[str, float]:
 async def _layers(target: Target, clients: int) -> dict[str, Any]:
     plain, waits = await _creates(target, clients, DURATION_S)
     profiling = asyncio.create_task(_profile(target))
-    await target.run(create, clients, PROFILE_S + MARGIN_S)
+    await target.measure(of_config_maps("api-create", clients=clients), PROFILE_S + MARGIN_S)
     profile, profiled_s = await profiling
     return {
         "per second": plain["per second"],
@@ -107,7 +108,7 @@ async def _profile(target: Target) -> tuple[str, float]:
     await asyncio.sleep(MARGIN_S / 2)
     spent_s: dict[str, float] = {}
     with cpu(target.home, spent_s):
-        _, profile = await target.once(PROFILE)
+        profile = await target.get(PROFILE)
     return profile.decode(), spent_s["apiserver-1"]
 
 
@@ -116,15 +117,16 @@ async def _creates(
 ) -> tuple[dict[str, float], dict[str, float]]:
     """How many a second, and each process's microseconds on the processor for one; the waiting for one, in ms."""
     before = await asyncio.to_thread(_counters, target.home)
-    result = await target.run(create, clients, duration_s)
+    spent: dict[str, float] = {}
+    with cpu(target.home, spent):
+        result = await target.measure(of_config_maps("api-create", clients=clients), duration_s)
     after = await asyncio.to_thread(_counters, target.home)
-    waits = {"client (median)": result["p50 ms"]}
+    waits = {"client (median)": result.latency_ms["p50"]}
     for name, (sum_s, count) in after.items():
         waits[name] = round((sum_s - before[name][0]) / (count - before[name][1]) * 1e3, 3)
     creates = after[STORE_WAIT][1] - before[STORE_WAIT][1]
-    spent = result["processor seconds by process"]
     return {
-        "per second": result["per second"],
+        "per second": round(result.per_s),
         **{name: seconds / creates * 1e6 for name, seconds in spent.items()},
     }, waits
 

@@ -12,14 +12,14 @@ from typing import Any
 
 import uvloop
 
-from bench.apiserver import load, watch_load
-from bench.apiserver.http_load import request
-from bench.apiserver.load import COLLECTION, Target
-from bench.cluster.growth import change
+from bench.apiserver import load
+from bench.apiserver.load import Target
+from bench.cluster.growth import Change
 from bench.cluster.home import fresh_home, start
 from bench.cluster.load import NAMESPACE, template
 from certs.kubeconfig import KubeConfig
 from cluster import control
+from cluster.bench.generator import Generator, Pace
 from cluster.supervisor import process_table
 from control_plane.client.client import Client
 from control_plane.client.gvr import DEPLOYMENTS
@@ -55,22 +55,16 @@ async def _measure(target: Target) -> list[dict[str, int]]:
         await client.create(
             DEPLOYMENTS, {"metadata": {"name": "bench", "namespace": NAMESPACE}, "spec": spec}
         )
-    await load.fill(target, range(load.LISTED))
-    path = f"{COLLECTION}?watch=true&resourceVersion={await load.version(target)}"
-    _, watchers = await watch_load.start(target.host, target.port, target.tls, path, load.WATCHERS)
-    for watcher in watchers[::2]:
-        watcher.transport.pause_reading()
-    try:
+    await target.fill(range(load.LISTED))
+    async with target.watched(load.WATCHERS, stalled=load.WATCHERS // 2):
         return [await _part(target) for _ in range(PARTS)]
-    finally:
-        watch_load.stop(watchers)
 
 
 async def _part(target: Target) -> dict[str, int]:
     most = dict.fromkeys(CEILINGS_MIB, 0)
-    writing = asyncio.create_task(target.load(change, 64, PART_S))
+    writing = asyncio.create_task(Generator(Change(target), Pace(64, PART_S)).run())
     while not (await asyncio.wait([writing], timeout=1.0))[0]:
-        await target.once(request("GET", COLLECTION))
+        await target.get(target.config_maps)
         for row in control.call(target.home, {"op": "status"})["processes"]:
             most[row["component"]] = max(most[row["component"]], process_table.pss_bytes(row["pid"]) >> 20)
     await writing

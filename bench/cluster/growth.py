@@ -8,27 +8,30 @@ from __future__ import annotations
 
 import asyncio
 import resource
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from itertools import pairwise
 from typing import Any
 
 import uvloop
 
 from bench import plot
-from bench.apiserver import load, watch_load
-from bench.apiserver.http_load import request
-from bench.apiserver.load import COLLECTION, Target
+from bench.apiserver import load
+from bench.apiserver.load import Target
 from bench.cluster import definitions
 from bench.cluster.home import fresh_home, start
 from bench.cluster.load import cpu, create_all, fake_nodes, matching, pod
 from bench.report import RESULTS
 from certs.kubeconfig import KubeConfig
+from cluster.bench import objects
+from cluster.bench.generator import Generator, Load, Pace
+from cluster.bench.http1 import HttpClient
 from control_plane.client.client import Client
 from control_plane.client.gvr import CUSTOM_RESOURCE_DEFINITIONS, PODS, SERVICE_ACCOUNTS
 
 OBJECTS, DEFINITIONS = (1000, 10_000, 100_000), (3, 50, 500)
 WATCHERS, NODES = (1, 10, 100, 1000, 5000), (10, 100, 1000, 5000)
 DURATION_S, CLIENTS, SCHEDULED = 2.0, 8, 500
+QUIET_S = 0.5  # for the events that are still to be sent
 
 Series = AsyncIterator[tuple[int, dict[str, float]]]
 
@@ -67,12 +70,12 @@ async def _lines(series: Series) -> dict[str, dict[int, float]]:
 
 async def _objects(target: Target) -> Series:
     for before, size in pairwise((0, *OBJECTS)):
-        await load.fill(target, range(before, size))
+        await target.fill(range(before, size))
         yield size, await _usual_costs(target)
 
 
 async def _definitions(target: Target) -> Series:
-    await load.fill(target, range(OBJECTS[0]))
+    await target.fill(range(OBJECTS[0]))
     async with Client(KubeConfig.load(target.home.kubeconfig), user_agent="bench") as client:
         for before, size in pairwise((0, *DEFINITIONS)):
             more = [definitions.definition(number, depth=2) for number in range(before, size)]
@@ -83,14 +86,14 @@ async def _definitions(target: Target) -> Series:
 
 
 async def _watchers(target: Target) -> Series:
-    await load.fill(target, range(OBJECTS[0]))
+    await target.fill(range(OBJECTS[0]))
     for size in WATCHERS:
         beside = await _watched_write_us(target, size, "&fieldSelector=metadata.name=another")
         yield size, {"write that none of them selects": beside, "watch event": await _event_us(target, size)}
 
 
 async def _nodes(target: Target) -> Series:
-    await load.fill(target, range(OBJECTS[0]))
+    await target.fill(range(OBJECTS[0]))
     async with Client(KubeConfig.load(target.home.kubeconfig), user_agent="bench") as client:
         await client.create(SERVICE_ACCOUNTS, {"metadata": {"name": "default", "namespace": "default"}})
         for before, size in pairwise((0, *NODES)):
@@ -117,16 +120,30 @@ def _tolerant(name: str) -> dict[str, Any]:
 
 async def _usual_costs(target: Target) -> dict[str, float]:
     return {
-        "write": await _cost_us(target, change),
-        "list of 500": await _cost_us(target, lambda _: request("GET", f"{COLLECTION}?limit=500")),
+        "write": await _cost_us(target, Change(target)),
+        "list of 500": await _cost_us(target, _Page(target)),
         "watch event": await _event_us(target, load.WATCHERS),
     }
 
 
-def change(number: int) -> bytes:
-    """Of one of the first objects, so that their number stays."""
-    name = f"l-{number % OBJECTS[0]}"
-    return request("PUT", f"{COLLECTION}/{name}", load.config_map(name, number=str(number)))
+class Change(Load[HttpClient]):
+    """Replace one of the first objects, so that their number stays."""
+
+    def __init__(self, target: Target) -> None:
+        super().__init__()
+        self._target = target
+
+    def client(self, index: int) -> HttpClient:
+        return HttpClient(self._target.server, index, timeout_s=60)
+
+    async def request(self, client: HttpClient, number: int, began_s: float) -> None:
+        path = f"{self._target.config_maps}/{objects.name(number % OBJECTS[0])}"
+        await client.request("PUT", path, self._target.config_map.body(number % OBJECTS[0], began_s))
+
+
+class _Page(Change):
+    async def request(self, client: HttpClient, number: int, began_s: float) -> None:
+        await client.request("GET", f"{self._target.config_maps}?limit=500")
 
 
 async def _event_us(target: Target, watchers: int) -> float:
@@ -135,18 +152,14 @@ async def _event_us(target: Target, watchers: int) -> float:
 
 
 async def _watched_write_us(target: Target, watchers: int, selection: str = "") -> float:
-    path = f"{COLLECTION}?watch=true&resourceVersion={await load.version(target)}{selection}"
-    _, watching = await watch_load.start(target.host, target.port, target.tls, path, watchers)
-    try:
-        return await _cost_us(target, change)
-    finally:
-        watch_load.stop(watching)
+    async with target.watched(watchers, selection):
+        return await _cost_us(target, Change(target))
 
 
-async def _cost_us(target: Target, make: Callable[[int], bytes]) -> float:
+async def _cost_us(target: Target, requests: Load[HttpClient]) -> float:
     spent: dict[str, float] = {}
     with cpu(target.home, spent):
-        result, sent = await target.load(make, CLIENTS, DURATION_S)
-        await asyncio.sleep(watch_load.QUIET_S)  # for events that are still to be sent
-    assert not result.failures, f"{result.failures} requests failed"
-    return (sum(spent.values()) - spent["bench"]) / sent * 1e6
+        measured = await Generator(requests, Pace(CLIENTS, DURATION_S)).run()
+        await asyncio.sleep(QUIET_S)
+    assert not measured.tally.errors, measured.tally.errors
+    return (sum(spent.values()) - spent["bench"]) / measured.sent * 1e6

@@ -14,11 +14,12 @@ from typing import Any
 
 import uvloop
 
+from bench import generator
 from bench.former import code
 from bench.former.turns import Figures, compare
-from bench.store import clusters, load
+from bench.store import clusters
 from bench.store.clusters import Cluster
-from bench.store.throughput import WORK
+from cluster.bench import loads
 
 ROUNDS = {1: 15, 64: 31}  # by the number of clients
 DURATION_S = 0.4
@@ -46,9 +47,9 @@ def run(versions: code.Versions = code.both) -> dict[str, Any]:
 
 
 async def _puts(cluster: Cluster, clients: int) -> Figures:
-    door, request = WORK["gRPC"]["put"]
-    rates = []
+    step, rates = generator.step("store-put", clients=clients), []
     for first in range(len(cluster.urls) if clients == 1 else 1):
-        urls, work = cluster.urls[first:] + cluster.urls[:first], load.Load(request)
-        rates.append((await load.run(door, work, urls, cluster.client_context(), clients, DURATION_S)).per_s)
+        rates.append(
+            (await generator.measure(loads.of(step, cluster.key_space(first)), step, DURATION_S)).per_s
+        )
     return {f"put, {clients} clients (per s)": mean(rates)}

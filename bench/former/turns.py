@@ -6,8 +6,10 @@ host, so it is taken again. What the round has measured plays no part in that ch
 
 from __future__ import annotations
 
+import math
 import statistics
 import sys
+import time
 from collections.abc import Callable, Mapping
 from operator import truediv
 from pathlib import Path
@@ -23,23 +25,26 @@ MAX_STOLEN_SHARE = 0.05
 REPEATS_PER_ROUND = 2  # at most; then the least disturbed rounds count
 
 
-def compare(subjects: Mapping[str, T], measure: Callable[[T], Figures], rounds: int) -> dict[str, Figures]:
-    """For each figure the median of each subject, and of today's as a multiple of each other's in its round."""
+def compare(
+    subjects: Mapping[str, T], measure: Callable[[T], Figures], rounds: int, repeat_until_s: float = math.inf
+) -> dict[str, Figures]:
+    """For each figure the median of each subject, and of today's as a multiple of each other's in its round.
+    After `repeat_until_s` on the monotonic clock, no round is taken again."""
     taken: dict[str, dict[str, list[float]]] = {}
-    for each in _quietest(lambda: _round(subjects, measure), rounds):
+    for each in _quietest(lambda: _round(subjects, measure), rounds, repeat_until_s):
         for name, figures in each.items():
             for figure, value in figures.items():
                 taken.setdefault(figure, {}).setdefault(name, []).append(value)
     return {figure: _medians(values) for figure, values in taken.items()}
 
 
-def _quietest(take: Callable[[], tuple[float, R]], rounds: int) -> list[R]:
+def _quietest(take: Callable[[], tuple[float, R]], rounds: int, repeat_until_s: float) -> list[R]:
     taken: list[tuple[float, R]] = []
     for _ in range(rounds * (1 + REPEATS_PER_ROUND)):
         taken = sorted([*taken, take()], key=lambda each: each[0])[:rounds]
-        if len(taken) == rounds and taken[-1][0] <= MAX_STOLEN_SHARE:
+        if len(taken) == rounds and (taken[-1][0] <= MAX_STOLEN_SHARE or time.monotonic() > repeat_until_s):
             break
-    else:
+    if taken[-1][0] > MAX_STOLEN_SHARE:
         print(
             f"the host took up to {taken[-1][0]:.0%} of the processors in rounds that count", file=sys.stderr
         )

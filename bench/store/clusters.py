@@ -13,8 +13,11 @@ from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager
 from pathlib import Path
 
+from bench.generator import RUN
 from certs.ca import CertificateAuthority
 from certs.tls import client_context
+from cluster.bench.connection import Server
+from cluster.bench.key_space import KeySpace
 from cluster.state.ports import free_ports
 from store.client import StoreClient, StoreError
 
@@ -36,6 +39,10 @@ class Cluster:
 
     def client_context(self) -> ssl.SSLContext:
         return client_context(self._pki / "ca.crt", self._pki / "client.crt", self._pki / "client.key")
+
+    def key_space(self, first: int = 0) -> KeySpace:
+        """Make the generator's place in this store. Its clients go round the members, beginning with `first`."""
+        return KeySpace(Server(self.urls[first:] + self.urls[:first], self.client_context), RUN)
 
     async def start(self) -> None:
         urls = [f"https://127.0.0.1:{port}" for port in free_ports(2 * len(NAMES))]

@@ -5,16 +5,14 @@ from __future__ import annotations
 import asyncio
 from typing import Any
 
-from bench.store import grpc_load
 from bench.store.clusters import NAMES, Cluster
-from bench.store.load import Load, connect
+from cluster.bench import chores, etcd, key_space
+from cluster.bench.grpc import GrpcClient
 
 KEYS = 1_000_000
 VALUE_BYTES = 256
 PER_TRANSACTION = 100
-CLIENTS = 8
 SETTLE_S = 10.0
-FILL_TIMEOUT_S = 600.0
 
 
 async def measure(clusters: dict[str, Cluster]) -> dict[str, Any]:
@@ -31,26 +29,12 @@ async def measure(clusters: dict[str, Cluster]) -> dict[str, Any]:
 
 
 async def fill(cluster: Cluster, prefix: bytes, keys: int, value_bytes: int) -> None:
-    """Keys from 0 to `keys`, each value its own, in transactions."""
-    total = keys // PER_TRANSACTION
+    """Write the keys from 0 to `keys` in transactions, each with a value of its own."""
 
-    def request(number: int) -> bytes:
-        if number >= total - 1:
-            load.running = False  # every number before is on its way
-        numbers = range(number * PER_TRANSACTION, (number + 1) * PER_TRANSACTION)
-        return grpc_load.puts([(prefix + b"%010d" % n, b"%0*d" % (value_bytes, n)) for n in numbers])
+    async def write(client: GrpcClient, first: int) -> None:
+        pairs = (
+            (prefix + b"%010d" % n, b"%0*d" % (value_bytes, n)) for n in range(first, first + PER_TRANSACTION)
+        )
+        await key_space.ask(client, etcd.TXN, etcd.puts(pairs))
 
-    load = Load(request)
-    tls = cluster.client_context()
-    tls.set_alpn_protocols(["h2"])
-    door = grpc_load.door("/etcdserverpb.KV/Txn")
-    transports = [
-        await connect(door, load, cluster.urls[number % len(NAMES)], tls) for number in range(CLIENTS)
-    ]
-    async with asyncio.timeout(FILL_TIMEOUT_S):
-        while len(load.latencies_s) + load.failures < total:  # noqa: ASYNC110 - the clients are no tasks
-            await asyncio.sleep(0.05)
-    for transport in transports:
-        transport.abort()  # type: ignore[attr-defined]
-    if load.failures:
-        raise RuntimeError(f"{load.failures} of {total} transactions failed")
+    await chores.for_each(GrpcClient, cluster.key_space().server, range(0, keys, PER_TRANSACTION), write)

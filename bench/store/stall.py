@@ -16,14 +16,15 @@ import json
 import resource
 import sys
 import time
+from itertools import count, takewhile
 from pathlib import Path
 from typing import Any
 
 from bench.report import spread
-from bench.store import grpc_load
 from bench.store.clusters import NAMES, Cluster
-from bench.store.load import Load, connect
 from bench.store.memory import fill
+from cluster.bench import etcd
+from cluster.bench.grpc import GrpcClient
 
 KEYS = 1_000_000
 VALUE_BYTES = 1024
@@ -47,13 +48,13 @@ while not ended.is_set():
 json.dump(late_ms, sys.stdout)
 """
 PROBES = {
-    "put": ("/etcdserverpb.KV/Put", grpc_load.put(b"/probe", b"v" * 256)),
-    "range": ("/etcdserverpb.KV/Range", grpc_load.get(b"/probe")),
-    "serializable range": ("/etcdserverpb.KV/Range", grpc_load.get(b"/probe") + b"\x38\x01"),
+    "put": (etcd.PUT, etcd.put(b"/probe", b"v" * 256)),
+    "range": (etcd.RANGE, etcd.range_(b"/probe")),
+    "serializable range": (etcd.RANGE, etcd.range_(b"/probe", serializable=True)),
 }
-OVERWRITE = grpc_load.put(b"/overwritten", b"v" * OVERWRITE_BYTES)
+OVERWRITE = etcd.put(b"/overwritten", b"v" * OVERWRITE_BYTES)
 
-_Client = tuple[Any, Load]  # the transport of one connection, and what it measures
+_Ticks = list[tuple[float, float]]  # of this process' loop: when each was due, and when it came
 
 
 class _Snapshots:
@@ -83,24 +84,22 @@ async def measure_filled(cluster: Cluster) -> dict[str, Any]:
     before = [len(each.finished) for each in snapshots]
     waits: dict[tuple[str, bool], list[float]] = {}
     stop = asyncio.Event()
-    own_late_ms: list[float] = []
+    ticks: _Ticks = []
     faults = resource.getrusage(resource.RUSAGE_SELF).ru_majflt
     sleeper = await asyncio.create_subprocess_exec(
         sys.executable, "-c", SLEEPER, stdin=asyncio.subprocess.PIPE, stdout=asyncio.subprocess.PIPE
     )
-    clients = [
-        (number, name, await _client(cluster, number, *PROBES[name]))
+    server = cluster.key_space().server
+    probes = [
+        asyncio.create_task(
+            _probe(GrpcClient(server, number, TIMEOUT_S), name, snapshots[number], waits, ticks, stop)
+        )
         for number in range(len(NAMES))
         for name in PROBES
     ]
-    writer = await _client(cluster, 0, "/etcdserverpb.KV/Put", OVERWRITE)
-    probes = [
-        asyncio.create_task(_probe(client, name, snapshots[number], waits, stop))
-        for number, name, client in clients
-    ]
     others = [
-        asyncio.create_task(_overwrite(writer, stop)),
-        asyncio.create_task(_wake_up(own_late_ms, stop)),
+        asyncio.create_task(_overwrite(GrpcClient(server, 0, TIMEOUT_S), stop)),
+        asyncio.create_task(_wake_up(ticks, stop)),
     ]
     gc.disable()
     began = time.monotonic()
@@ -125,7 +124,7 @@ async def measure_filled(cluster: Cluster) -> dict[str, Any]:
         "not counted": spoiled,
         "major page faults of this process": resource.getrusage(resource.RUSAGE_SELF).ru_majflt - faults,
         "a sleeping process woke up late by ms": spread(late_ms),
-        "this process' loop was late by ms": spread(own_late_ms),
+        "this process' loop was late by ms": spread([(came - due) * 1e3 for due, came in ticks]),
         "memory": [cluster.memory_mib(number) for number in range(len(NAMES))],
         **{
             f"{name} ms, {'during' if during else 'between'} snapshots": spread(values)
@@ -151,63 +150,44 @@ async def _look(snapshots: list[_Snapshots]) -> None:
 
 
 async def _probe(
-    client: _Client,
+    client: GrpcClient,
     name: str,
     snapshots: _Snapshots,
     waits: dict[tuple[str, bool], list[float]],
+    ticks: _Ticks,
     stop: asyncio.Event,
 ) -> int:
-    """How many requests were spoiled."""
-    transport, load = client
+    """Ask again and again; return how many requests were spoiled."""
     spoiled = 0
-    while not stop.is_set():
-        during, is_late = snapshots.is_written, False
-        load.latencies_s.clear()
-        transport.get_protocol()._call()
-        while not load.latencies_s and not load.failures:
-            began = time.monotonic()
-            await asyncio.sleep(TICK_S)
-            is_late |= time.monotonic() - began > TICK_S + LATE_S
-        spoiled += is_late
-        if not is_late:
-            waits.setdefault((name, during or snapshots.is_written), []).extend(
-                each * 1e3 for each in load.latencies_s
-            )
-        await asyncio.sleep(PROBE_INTERVAL_S)
-    transport.abort()
+    with client:
+        await client.call(*PROBES[name])
+        while not stop.is_set():
+            during, began = snapshots.is_written, time.monotonic()
+            await client.call(*PROBES[name])
+            during, ended = during or snapshots.is_written, time.monotonic()
+            await asyncio.sleep(PROBE_INTERVAL_S)
+            if _was_late(ticks, began, ended):
+                spoiled += 1
+            else:
+                waits.setdefault((name, during), []).append((ended - began) * 1e3)
     return spoiled
 
 
-async def _wake_up(late_ms: list[float], stop: asyncio.Event) -> None:
+def _was_late(ticks: _Ticks, began: float, ended: float) -> bool:
+    recent = takewhile(lambda tick: tick[1] > began, reversed(ticks))
+    return any(due < ended and came - due > LATE_S for due, came in recent)
+
+
+async def _wake_up(ticks: _Ticks, stop: asyncio.Event) -> None:
     while not stop.is_set():
         due = time.monotonic() + TICK_S
         await asyncio.sleep(TICK_S)
-        late_ms.append((time.monotonic() - due) * 1e3)
+        ticks.append((due, time.monotonic()))
 
 
-async def _client(cluster: Cluster, number: int, path: str, body: bytes) -> _Client:
-    """Connected, its first request answered; sends no further one by itself."""
-    load = Load(lambda _: body)
-    load.running = False
-    tls = cluster.client_context()
-    tls.set_alpn_protocols(["h2"])
-    transport: Any = await connect(grpc_load.door(path), load, cluster.urls[number], tls)
-    while not load.latencies_s:  # noqa: ASYNC110
-        await asyncio.sleep(TICK_S)
-    return transport, load
-
-
-async def _overwrite(client: _Client, stop: asyncio.Event) -> None:
-    transport, load = client
-    began, written = time.perf_counter(), 0
-    while not stop.is_set():
-        due = (time.perf_counter() - began) * OVERWRITES_PER_S
-        if written < due:
-            load.latencies_s.clear()
-            transport.get_protocol()._call()
-            written += 1
-            while not load.latencies_s and not load.failures:  # noqa: ASYNC110
-                await asyncio.sleep(TICK_S)
-        else:
-            await asyncio.sleep(TICK_S)
-    transport.abort()
+async def _overwrite(client: GrpcClient, stop: asyncio.Event) -> None:
+    began = time.monotonic()
+    with client:
+        for written in takewhile(lambda _: not stop.is_set(), count()):
+            await asyncio.sleep(began + written / OVERWRITES_PER_S - time.monotonic())
+            await client.call(etcd.PUT, OVERWRITE)

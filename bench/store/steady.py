@@ -9,16 +9,15 @@ import asyncio
 from pathlib import Path
 from typing import Any
 
+from bench import generator
 from bench.report import spread
-from bench.store import grpc_load
 from bench.store.clusters import Cluster
-from bench.store.load import WARM_UP_SHARE, Load, Result, run
+from cluster.bench import loads
 from store.client import StoreClient
 
 MINUTES = 10
-CLIENTS = 64
-KEYS = 10_000
-VALUE = b"v" * 256
+STEP = generator.step("store-put", clients=64)
+MINUTE_S = 60.0 / (1 + generator.WARM_UP_SHARE)
 COMPACTION_INTERVAL_S = 30.0
 
 
@@ -28,25 +27,18 @@ async def measure(cluster: Cluster) -> dict[str, Any]:
     minutes = []
     try:
         for number in range(MINUTES):
-            minutes.append(await _minute(cluster, number))
+            minutes.append(await generator.measure(loads.of(STEP, cluster.key_space()), STEP, MINUTE_S))
             print(f"minute {number}: {minutes[-1].per_s:.0f} puts/s", flush=True)
     finally:
         compacting.cancel()
     return {
         "elections": await cluster.leader_term() - term,
         "puts/s, each minute": [round(each.per_s) for each in minutes],
-        "p99 ms": spread([each.p99_ms for each in minutes]),
-        "failures": sum(each.failures for each in minutes),
+        "p99 ms": spread([each.latency_ms["p99"] for each in minutes]),
+        "failures": sum(each.failed for each in minutes),
         "memory": [cluster.memory_mib(number) for number in range(len(cluster.directories))],
         "disk MiB": [round(_size_bytes(each) / 2**20) for each in cluster.directories],
     }
-
-
-async def _minute(cluster: Cluster, number: int) -> Result:
-    load = Load(lambda n: grpc_load.put(b"/steady/%08d" % (n % KEYS), VALUE))
-    door = grpc_load.door("/etcdserverpb.KV/Put")
-    seconds = 60.0 / (1 + WARM_UP_SHARE)
-    return await run(door, load, cluster.urls, cluster.client_context(), CLIENTS, seconds)
 
 
 async def _compact(cluster: Cluster) -> None:
