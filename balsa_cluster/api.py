@@ -9,6 +9,7 @@ from __future__ import annotations
 import base64
 import http.client
 import json
+import re
 import ssl
 import tempfile
 import threading
@@ -26,6 +27,7 @@ PATIENCE_S = 20.0
 REQUEST_TIMEOUT_S = 10.0
 PAUSE_S = 0.05
 COME_BACK = (429, 500, 502, 503, 504)
+NO_SCHEMA_FITS = "failed to create typed patch object"  # a 500 of server-side apply that will not pass
 FAILURES = (OSError, http.client.HTTPException)
 
 Object = dict[str, Any]
@@ -54,7 +56,7 @@ class Api:
         self, method: str, path: str, body: Object | None = None, headers: dict[str, str] | None = None
     ) -> tuple[int, str]:
         """Raises BalsaError when no API server answers."""
-        data = None if body is None else json.dumps(body).encode()
+        data = None if body is None else _encoded(body)
         deadline = time.monotonic() + PATIENCE_S
         while True:
             try:
@@ -63,7 +65,7 @@ class Api:
                 if time.monotonic() > deadline:
                     raise BalsaError(f"no API server answers {method} {path}: {error!r}") from error
             else:
-                if status not in COME_BACK or time.monotonic() > deadline:
+                if status not in COME_BACK or NO_SCHEMA_FITS in answer or time.monotonic() > deadline:
                     return status, answer
             time.sleep(PAUSE_S)
 
@@ -117,6 +119,12 @@ class Api:
             pem.flush()
             context.load_cert_chain(pem.name)
         return cluster["server"], context
+
+
+def _encoded(body: Object) -> bytes:
+    """Write JSON that is YAML too, as an apply needs it: YAML has no escapes of surrogate pairs."""
+    text = json.dumps(body, ensure_ascii=False)
+    return re.sub("[\x7f-\uffff]", lambda found: f"\\u{ord(found[0]):04x}", text).encode()
 
 
 def _decoded(section: dict[str, str], field: str) -> bytes:

@@ -21,6 +21,17 @@ UNWANTED = (
     "PYTHONDONTWRITEBYTECODE",
 )
 
+# Each would lead a program to another cluster than KUBECONFIG and BALSA_HOME name; the last two are set in pods.
+MISLEADING = (
+    "BALSA_NAME",
+    "BALSA_AT",
+    "HELM_KUBEAPISERVER",
+    "HELM_KUBECONTEXT",
+    "KUBERNETES_MASTER",
+    "KUBERNETES_SERVICE_HOST",
+    "KUBERNETES_SERVICE_PORT",
+)
+
 
 class Balsa:
     def __init__(self, home: Path) -> None:
@@ -30,6 +41,7 @@ class Balsa:
     @property
     def environment(self) -> dict[str, str]:
         kept = {name: value for name, value in os.environ.items() if not name.startswith(UNWANTED)}
+        kept = {name: value for name, value in kept.items() if name not in MISLEADING}
         return {**kept, "BALSA_HOME": str(self.home)}
 
     def __call__(self, *words: str, timeout_s: float = TIMEOUT_S) -> str:

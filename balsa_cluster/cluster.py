@@ -1,7 +1,8 @@
 """A cluster for tests: started with `balsa up`, deleted at the end.
 
 It has a state directory and ports of its own, and so nothing to do with any other cluster of the user. It belongs
-to this process: when that has ended, be it by SIGKILL, the cluster is deleted.
+to this process: when that has ended, be it by SIGKILL, the cluster is deleted. In its `with` block,
+KUBECONFIG and BALSA_HOME name it.
 """
 
 from __future__ import annotations
@@ -11,11 +12,12 @@ import os
 import shutil
 import tempfile
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from types import TracebackType
 from typing import Any
 
+from balsa_cluster import ambient
 from balsa_cluster.balsa import Balsa
 from balsa_cluster.errors import BalsaError, CommandFailed
 from balsa_cluster.objects import TIMEOUT_S, Namespace
@@ -51,6 +53,7 @@ class Cluster(Namespace):
         self._states = States(self._balsa)
         self._restores = restores
         self._paused: set[tuple[str, ...]] = set()
+        self._ambient = ExitStack()
 
     # ---- life
 
@@ -81,12 +84,14 @@ class Cluster(Namespace):
         except BaseException:
             self.stop()
             raise
+        self._ambient.enter_context(ambient.pointing_to(self.environment))
         return self
 
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        self.stop()
+        with self._ambient:
+            self.stop()
 
     # ---- use
 

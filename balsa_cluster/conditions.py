@@ -7,6 +7,7 @@ jsonpath={.status.phase}=Running  a field, as `kubectl wait --for` takes it; wit
 
 from __future__ import annotations
 
+import difflib
 import re
 from collections.abc import Callable
 from typing import Any
@@ -18,14 +19,16 @@ Wanted = str | Callable[[Object], Any]
 
 _FIELD = re.compile(r"""jsonpath='?\{?\.?(?P<path>[^}'=]+)\}?'?(=(?P<value>.*))?""")
 _STEP = re.compile(r"([^.\[\]]+)|\[(\d+)\]")
+_CREATED, _DELETED = ("created", "create", "exists"), ("deleted", "delete")
+_ABSENT = object()
 
 
 def parse(wanted: Wanted) -> Check:
     if not isinstance(wanted, str):
         return lambda obj: obj is not None and bool(wanted(obj))
-    if wanted in ("created", "create", "exists"):
+    if wanted in _CREATED:
         return lambda obj: obj is not None
-    if wanted in ("deleted", "delete"):
+    if wanted in _DELETED:
         return lambda obj: obj is None
     if field := _FIELD.fullmatch(wanted):
         return _field(field["path"], field["value"])
@@ -38,19 +41,41 @@ def words(wanted: Wanted) -> str:
     return wanted if isinstance(wanted, str) else getattr(wanted, "__qualname__", "as asked for")
 
 
-def _field(path: str, value: str | None) -> Check:
-    steps = [name or int(index) for name, index in _STEP.findall(path)]
+def finding(wanted: Wanted, obj: Object | None) -> str:
+    """Say how an object differs from a condition or a field that was waited for, or return ""."""
+    if obj is None or not isinstance(wanted, str) or wanted in (*_CREATED, *_DELETED):
+        return ""
+    if field := _FIELD.fullmatch(wanted):
+        found = _value(obj, field["path"])
+        return f"it has no field .{field['path']}" if found is _ABSENT else f".{field['path']} is {found!r}"
+    name, _, status = wanted.removeprefix("condition=").partition("=")
+    known = {str(each.get("type")): each for each in (obj.get("status") or {}).get("conditions") or ()}
+    for kind, each in known.items():
+        if kind.lower() == name.lower():
+            is_old = str(each.get("status")).lower() == (status or "True").lower()
+            return f"its condition {kind} is {each.get('status')}" + ", but of an earlier generation" * is_old
+    near = "".join(
+        f" (did you mean {each}?)" for each in difflib.get_close_matches(name, known, n=1, cutoff=0.8)
+    )
+    return f"it has no condition {name}{near}; its conditions: {', '.join(known) or 'none'}"
 
+
+def _field(path: str, value: str | None) -> Check:
     def check(obj: Object | None) -> bool:
-        found: Any = obj
-        for step in steps:
-            try:
-                found = found[step]
-            except (KeyError, IndexError, TypeError):
-                return False
-        return value is None or (str(found).lower() if isinstance(found, bool) else str(found)) == value
+        found = _value(obj, path)
+        text = str(found).lower() if isinstance(found, bool) else str(found)
+        return found is not _ABSENT and value in (None, text)
 
     return check
+
+
+def _value(found: Any, path: str) -> Any:
+    for name, index in _STEP.findall(path):
+        try:
+            found = found[name or int(index)]
+        except (KeyError, IndexError, TypeError):
+            return _ABSENT
+    return found
 
 
 def _has_condition(obj: Object, name: str, status: str) -> bool:

@@ -12,40 +12,62 @@ from balsa_cluster.api import Object
 from balsa_cluster.errors import BalsaError
 
 SUFFIXES = (".yaml", ".yml", ".json")  # as kubectl reads them from a directory
+GIVEN, TEXT = "the given object", "the given text"
 
 Manifest = str | os.PathLike[str] | Mapping[str, Any] | Iterable[Mapping[str, Any]]
 
 
 def load(manifests: Iterable[Manifest]) -> list[Object]:
-    """In their order; lists are taken apart. Raises BalsaError."""
-    return [each for manifest in manifests for document in _documents(manifest) for each in _single(document)]
+    """Return the objects in their order, with lists taken apart. Raises BalsaError."""
+    given = list(manifests)
+    found = [
+        each for one in given for source, document in _documents(one) for each in _single(document, source)
+    ]
+    if not found and (read := [str(each).strip() for each in given if isinstance(each, str | os.PathLike)]):
+        raise BalsaError(f"no objects passed to apply: there are none in {', '.join(map(repr, read))}")
+    return found
 
 
-def _documents(manifest: Manifest) -> Iterator[Any]:
+def _documents(manifest: Manifest) -> Iterator[tuple[str, Any]]:
+    """Yield each document with the name of its source."""
     if isinstance(manifest, Mapping):
-        yield dict(manifest)
+        yield GIVEN, dict(manifest)
     elif isinstance(manifest, str) and "\n" in manifest:
-        yield from yaml_documents.parse(manifest, "the given text")
+        yield from ((TEXT, each) for each in yaml_documents.parse(manifest, TEXT))
     elif isinstance(manifest, str | os.PathLike):
         for path in _files(Path(manifest)):
-            yield from yaml_documents.parse(path.read_bytes(), str(path))
+            yield from ((str(path), each) for each in yaml_documents.parse(_read(path), str(path)))
     else:
-        yield from map(dict, manifest)
+        yield from ((GIVEN, dict(each)) for each in manifest)
 
 
 def _files(path: Path) -> list[Path]:
     if path.is_dir():
-        return sorted(each for each in path.iterdir() if each.suffix in SUFFIXES)
+        return sorted(each for each in path.iterdir() if each.suffix in SUFFIXES and not each.is_dir())
     if not path.exists():
         raise BalsaError(f"there is no file {path} in {Path.cwd()}")
     return [path]
 
 
-def _single(document: Any) -> Iterator[Object]:
+def _read(path: Path) -> bytes:
+    try:
+        return path.read_bytes()
+    except OSError as error:
+        raise BalsaError(f"cannot read {path}: {error.strerror}") from error
+
+
+def _single(document: Any, source: str) -> Iterator[Object]:
     if not isinstance(document, dict) or not document.get("kind") or not document.get("apiVersion"):
-        raise BalsaError(f"this is no object with apiVersion and kind: {str(document)[:200]}")
-    if str(document["kind"]).endswith("List") and isinstance(document.get("items"), list):
-        for each in document["items"]:
-            yield from _single(each)
-    else:
-        yield document
+        raise BalsaError(f"{source}: this is no object with apiVersion and kind: {str(document)[:200]}")
+    kind = str(document["kind"])
+    if kind.endswith("List") and "items" in document and isinstance(document["items"], list | None):
+        typed = {"apiVersion": document["apiVersion"], "kind": kind.removesuffix("List")}
+        for each in document["items"] or ():  # a server leaves out the kind of the items
+            yield from _single(typed | each if isinstance(each, dict) else each, source)
+        return
+    metadata = document.get("metadata")
+    name = metadata.get("name") or metadata.get("generateName") if isinstance(metadata, dict) else None
+    if not name or not isinstance(name, str):
+        what = f"the name {name!r}, which needs quotes" if name else "no name"
+        raise BalsaError(f"{source}: a {kind} has {what}")
+    yield document

@@ -5,15 +5,17 @@ An object is named as for kubectl: `deployment/web`, `po/web-1`, `crontab.exampl
 
 from __future__ import annotations
 
+import re
 import shutil
 import subprocess
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from pathlib import Path
+from typing import Any
 from urllib.parse import quote, urlencode
 
 from balsa_cluster import conditions, manifests
-from balsa_cluster.api import FAILURES, Api, Object
+from balsa_cluster.api import FAILURES, NO_SCHEMA_FITS, Api, Object
 from balsa_cluster.balsa import Balsa
 from balsa_cluster.conditions import Wanted
 from balsa_cluster.errors import BalsaError, CommandFailed, NotReached, Refused
@@ -23,9 +25,11 @@ from balsa_cluster.manifests import Manifest
 FIELD_MANAGER = "balsa-cluster"
 APPLY = "application/apply-patch+yaml"
 NOT_SERVED = "the server could not find the requested resource"  # rather than an object that is not there
+OF_A_FORMER_LIFE = ("uid", "resourceVersion")  # in an exported object; they count only if it still exists
 TIMEOUT_S = 60.0
 PAUSE_S = 0.05
 KUBECTL_TIMEOUT_S = 300.0
+_NEEDS_THE_CLUSTER = re.compile(r"kubectl |balsa (logs|why|status|resume|kill)|^ *(try again|wait)")
 
 Objects = list[Object]
 
@@ -81,23 +85,22 @@ class Namespace:
         __tracebackhide__ = True  # pytest then shows the test's own line
         kind, name = self._parse(target)
         check, deadline = conditions.parse(condition), time.monotonic() + timeout_s
+        obj = None
         for obj in self._seen(kind, name, deadline):
             if check(obj):
                 return obj or {}
         said = f"{target} in the namespace {self.name}" if kind.namespaced else target
-        raise NotReached(
-            f"{said} is not {conditions.words(condition)} after {timeout_s:g} s\n{self.why(target)}"
+        lines = (
+            f"{said} is not {conditions.words(condition)} after {timeout_s:g} s",
+            conditions.finding(condition, obj),
+            _without_commands(self.why(target)),
         )
+        raise NotReached("\n".join(filter(None, lines)))
 
     def why(self, target: str) -> str:
-        """What `balsa why` says of it; of kinds that it does not know, the status."""
-        status, answer, complaint = self._balsa.run("why", target, "--namespace", self.name)
-        if answer:
-            return answer.rstrip()
-        try:
-            return f"its status is {self.get(target).get('status')}"
-        except BalsaError as error:
-            return f"{error}" if status else complaint
+        """Return what `balsa why` says of an object, or why it cannot say anything."""
+        _, answer, complaint = self._balsa.run("why", target, "--namespace", self.name)
+        return (answer or complaint).rstrip()
 
     def logs(self, target: str, container: str = "") -> str:
         """Of a pod's container, as `kubectl logs`. Raises Refused."""
@@ -135,17 +138,35 @@ class Namespace:
         return kind.path(self.name, name)
 
     def _apply(self, document: Object) -> Object:
-        """By server-side apply; names that the server is to complete can only be created."""
-        kind, metadata = self._kinds.of(document), document.get("metadata") or {}
+        """Apply on the server's side, with the result that `kubectl apply` has on the client's."""
+        document = _without_nulls(document)
+        kind, metadata = self._kinds.of(document), document["metadata"]
         collection = kind.path(metadata.get("namespace") or self.name)
-        if "name" not in metadata:
+        create = f"{collection}?{urlencode({'fieldManager': FIELD_MANAGER, 'fieldValidation': 'Strict'})}"
+        if not metadata.get("name"):  # one that the server is to complete can only be created
             return self._api.request("POST", collection, document)
+        path = f"{collection}/{quote(metadata['name'], safe=':')}"
+        is_exported = not metadata.keys().isdisjoint(OF_A_FORMER_LIFE)
+        for name in ("managedFields", *(OF_A_FORMER_LIFE if is_exported and not self._exists(path) else ())):
+            metadata.pop(name, None)
+        try:
+            return self._patch(path, document)
+        except Refused as refused:
+            if NO_SCHEMA_FITS not in str(refused) or self._exists(path):
+                raise
+        return self._api.request(
+            "POST", create, document
+        )  # which takes more, such as a variable that is set twice
+
+    def _exists(self, path: str) -> bool:
+        return self._api.request_text("GET", path)[0] != 404
+
+    def _patch(self, path: str, document: Object) -> Object:
         query = urlencode({"fieldManager": FIELD_MANAGER, "force": "true"})
-        path = f"{collection}/{quote(metadata['name'], safe=':')}?{query}"
         deadline = time.monotonic() + APPEARS_WITHIN_S
         while True:
             try:
-                return self._api.request("PATCH", path, document, {"Content-Type": APPLY})
+                return self._api.request("PATCH", f"{path}?{query}", document, {"Content-Type": APPLY})
             except Refused as refused:
                 if str(refused) != NOT_SERVED or time.monotonic() > deadline:
                     raise
@@ -172,6 +193,20 @@ class Namespace:
                     yield None if event["type"] == "DELETED" else event["object"]
             except FAILURES:
                 time.sleep(PAUSE_S)
+
+
+def _without_nulls(value: Any) -> Any:
+    """Copy a value without the fields that are null, which kubectl leaves out."""
+    if isinstance(value, Mapping):
+        return {key: _without_nulls(each) for key, each in value.items() if each is not None}
+    return [_without_nulls(each) for each in value] if isinstance(value, list | tuple) else value
+
+
+def _without_commands(answer: str) -> str:
+    """Drop the next steps that are commands: when a failure is read, its cluster is gone."""
+    causes, heading, steps = answer.partition("\n\nnext:\n")
+    kept = [each for each in steps.splitlines() if not _NEEDS_THE_CLUSTER.search(each)]
+    return causes + heading + "\n".join(kept) if kept else causes
 
 
 def _items(listed: Object) -> Objects:

@@ -21,6 +21,7 @@ from typing import Any
 
 import pytest
 
+from balsa_cluster import ambient
 from balsa_cluster.cluster import Cluster
 from balsa_cluster.errors import BalsaError
 from balsa_cluster.objects import Namespace
@@ -31,7 +32,9 @@ MAX_ARTIFACTS = 10  # a suite that fails as a whole does so for one reason
 NAME_LENGTH = 40
 KEPT = """\
 The cluster's logs, events, objects and journal are in {place}. To see what happened:
-  BALSA_HOME={place} balsa history KIND/NAME
+  BALSA_HOME={place} balsa why KIND/NAME -n NAMESPACE
+  BALSA_HOME={place} balsa logs -A
+  BALSA_HOME={place} balsa history -A --no-status
   BALSA_HOME={place} balsa at -0s kubectl get all -A"""
 _numbers = itertools.count(1)
 
@@ -96,7 +99,8 @@ def _shared(config: pytest.Config, paths: pytest.TempPathFactory) -> Iterator[Cl
         if not started:
             cluster.start(owner=given[OWNER])
             lock.write(str(cluster.kubeconfig.parent))
-    yield cluster
+    with ambient.pointing_to(cluster.environment):
+        yield cluster
     cluster.close()
 
 

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from balsa_cluster.conditions import parse
+from balsa_cluster.conditions import finding, parse
 
 POD: dict[str, Any] = {
     "metadata": {"name": "web", "generation": 2},
@@ -62,3 +62,19 @@ def deployment(observed: int, of_condition: int | None = None) -> dict[str, Any]
 )
 def test_conditions(wanted: Any, obj: dict[str, Any] | None, holds: bool) -> None:
     assert parse(wanted)(obj) is holds
+
+
+@pytest.mark.parametrize(
+    ("wanted", "expected"),
+    [
+        ("Availble", "it has no condition Availble (did you mean Available?); its conditions: Available"),
+        ("Available=False", "its condition Available is True"),
+        ("Available", "its condition Available is True, but of an earlier generation"),
+        ("jsonpath={.status.observedGeneration}=2", ".status.observedGeneration is 1"),
+        ("jsonpath={.status.phase}", "it has no field .status.phase"),
+        ("deleted", ""),
+    ],
+)
+def test_what_was_found_instead(wanted: str, expected: str) -> None:
+    status = {"observedGeneration": 1, "conditions": [{"type": "Available", "status": "True"}]}
+    assert finding(wanted, {"metadata": {"generation": 2}, "status": status}) == expected

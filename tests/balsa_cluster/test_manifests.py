@@ -50,6 +50,9 @@ def test_dates_are_texts() -> None:
         ("missing.yaml", "there is no file missing.yaml in "),
         ("a: [\n", "the given text is not valid YAML"),
         ("just text\nof two lines", "this is no object with apiVersion and kind"),
+        ("# nothing\n---\n", "no objects passed to apply"),
+        (ONE.replace("one", ""), "a ConfigMap has no name"),
+        (ONE.replace("one", "010"), "a ConfigMap has the name 8, which needs quotes"),
         ({"kind": "Pod"}, "this is no object with apiVersion and kind"),
     ],
 )
@@ -59,6 +62,6 @@ def test_what_is_no_manifest(manifest: object, complaint: str) -> None:
 
 
 def test_a_file_is_read_as_kubectl_reads_it(tmp_path: Path) -> None:
-    text = "apiVersion: v1\nkind: ConfigMap\ndata: {80: 12:30, sign: =}\n"
+    text = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\ndata: {80: 12:30, sign: =}\n"
     (tmp_path / "windows.yaml").write_text(text, "utf-16")
     assert load([tmp_path])[0]["data"] == {"80": "12:30", "sign": "="}

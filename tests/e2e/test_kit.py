@@ -10,7 +10,9 @@ from pathlib import Path
 
 import pytest
 
+from balsa_cluster.balsa import Balsa
 from cluster.commands import run
+from cluster.past import server
 from control_plane.journal import Journal
 from tests import leftovers
 from tests.waiting import until
@@ -20,6 +22,8 @@ SMALL = ("--stores=1", "--apiservers=1", "--schedulers=1", "--controller-manager
 
 
 SUITE = '''
+import os
+
 import pytest
 
 WEB = """
@@ -65,6 +69,8 @@ def test_goes_on(balsa_cluster, balsa_namespace):
 
 
 def test_version(balsa_cluster):
+    assert os.environ["KUBECONFIG"] == str(balsa_cluster.kubeconfig)
+    assert "BALSA_NAME" not in os.environ
     assert balsa_cluster.list("servicecidrs")
     with pytest.raises(Exception, match="resourceclaims"):
         balsa_cluster.list("resourceclaims")
@@ -91,7 +97,7 @@ def run_pytest(directory: Path, *words: str) -> subprocess.CompletedProcess[str]
     return subprocess.run(
         [sys.executable, "-m", "pytest", "-p", "no:cacheprovider", "--balsa-small", *words, "."],
         cwd=directory,
-        env={**os.environ, "PYTHONPATH": str(ROOT)},
+        env={**os.environ, "PYTHONPATH": str(ROOT), "KUBECONFIG": os.devnull, "BALSA_NAME": "own"},
         capture_output=True,
         text=True,
         timeout=150,
@@ -108,10 +114,16 @@ def test_a_suite_of_its_own(tmp_path: Path) -> None:
     )
     assert "pod/lost in the namespace default is not Ready after 0.5 s" in done.stdout
     assert "no: such" in done.stdout or "no=such" in done.stdout  # what `balsa why` says of it
+    assert "it has no condition Ready; its conditions: PodScheduled" in done.stdout
     [kept] = tmp_path.glob("kept/test_fails-*")
     assert "/pods/default/lost" in Journal(kept / "journal").state().objects
     assert (kept / "events.txt").read_text()
     assert {"components", "objects", "pods"} <= {each.name for each in kept.iterdir()}
+    try:  # the report's advice, now that the cluster is gone
+        assert "fits on no node" in Balsa(kept).run("why", "pod/lost", "-n", "default")[1]
+        assert "[default/web/main] hello" in Balsa(kept)("logs", "-A", "--grep", "hello")
+    finally:
+        server.end(kept / "past")
     assert [each.name for each in (tmp_path / "t").glob("balsa0/*")] == []
 
 

@@ -1,0 +1,39 @@
+"""No test reaches its author's own cluster by accident."""
+
+from __future__ import annotations
+
+import os
+import sys
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+
+from balsa_cluster import ambient
+from balsa_cluster.balsa import Balsa
+
+OWN = {"KUBECONFIG": "/own/config", "BALSA_NAME": "own", "KUBERNETES_SERVICE_HOST": "127.0.0.9"}
+
+
+@pytest.fixture(autouse=True)
+def own_cluster(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.delenv("BALSA_HOME", raising=False)
+    for name, value in OWN.items():
+        monkeypatch.setenv(name, value)
+
+
+def seen() -> dict[str, str]:
+    return {name: os.environ[name] for name in (*OWN, "BALSA_HOME") if name in os.environ}
+
+
+def test_programs_find_the_cluster_of_the_test_while_it_lasts(monkeypatch: pytest.MonkeyPatch) -> None:
+    client = SimpleNamespace(KUBE_CONFIG_DEFAULT_LOCATION=OWN["KUBECONFIG"])  # as it is once imported
+    monkeypatch.setitem(sys.modules, "kubernetes.config.kube_config", client)
+    of_test = {"KUBECONFIG": "/test/kubeconfig", "BALSA_HOME": "/test"}
+    with ambient.pointing_to(of_test):
+        assert (seen(), client.KUBE_CONFIG_DEFAULT_LOCATION) == (of_test, "/test/kubeconfig")
+    assert (seen(), client.KUBE_CONFIG_DEFAULT_LOCATION) == (OWN, "/own/config")
+
+
+def test_the_commands_of_the_kit_know_no_other_name() -> None:
+    assert "BALSA_NAME" not in Balsa(Path("/test")).environment
