@@ -175,6 +175,7 @@ NAMES = {
         "FABRIC_ADDRESS": "cluster.components.apiserver",
         "LOCAL": "cluster.components.component",
     },
+    "cluster.log_view.merge": {"run": "cluster.commands.logs"},
     "cluster.state.spec_file": {"*": "cluster.cluster_spec"},
     "cluster.supervisor": {"*": "cluster.supervisor.loop"},
     "cluster.why.fetch": {"run": "cluster.commands.why"},

@@ -14,17 +14,20 @@ import orjson
 from certs import tls
 from certs.kubeconfig import KubeConfig
 from cluster.cluster_spec import ClusterSpec
+from cluster.errors import ClusterError
 from cluster.home import Home
 from store.component.overload import stretched
 
 REQUEST_TIMEOUT_S = 5.0
+ANSWER_TIMEOUT_S = 30.0  # where somebody waits for the answer, and `health.guarded` ends a hopeless wait
 FAILURES = (OSError, http.client.HTTPException)
 
 
 class ClusterClient:
     """A client of all processes of a cluster, with the administrator's certificates."""
 
-    def __init__(self, home: Home, spec: ClusterSpec) -> None:
+    def __init__(self, home: Home, spec: ClusterSpec, timeout_s: float = REQUEST_TIMEOUT_S) -> None:
+        self._timeout_s = timeout_s
         self.home = home
         self.spec = spec
 
@@ -61,11 +64,54 @@ class ClusterClient:
 
     def _document(self, url: str, context: ssl.SSLContext) -> tuple[Any, str]:
         try:
-            status, body = get(url, context)
+            status, body = request("GET", url, context, timeout_s=self._timeout_s)
             document = orjson.loads(body)
         except (*FAILURES, orjson.JSONDecodeError) as error:
             return None, f"no answer yet ({error!r})"
         return (document, "") if status == 200 else (None, document.get("message", f"HTTP {status}"))
+
+
+class Refused(ClusterError):
+    """An API server has answered with an error."""
+
+    def __init__(self, status: int, message: str) -> None:
+        super().__init__(message)
+        self.status = status
+
+
+class ApiClient:
+    """A client of one API server that raises whatever fails, so that no failure passes for an empty answer."""
+
+    def __init__(self, config: KubeConfig) -> None:
+        self._server = config.server
+        self._context = config.ssl_context()
+
+    def find(self, path: str) -> dict[str, Any] | None:
+        """Return an object or a list, or None if the server says that there is none. Raises ClusterError."""
+        try:
+            return self.send("GET", path)
+        except Refused as error:
+            if error.status != 404:
+                raise
+            return None
+
+    def send(self, method: str, path: str, body: Mapping[str, Any] | None = None) -> dict[str, Any]:
+        """Return the answer to a request. Raises Refused, ClusterError."""
+        data = orjson.dumps(body) if body is not None else None
+        headers = {"Content-Type": "application/json", "User-Agent": "balsa"}
+        try:
+            status, answer = request(
+                method, self._server + path, self._context, data, headers, ANSWER_TIMEOUT_S
+            )
+        except FAILURES as error:
+            raise ClusterError(f"no API server has answered {method} {path}: {error}") from error
+        try:
+            document: dict[str, Any] = orjson.loads(answer)
+        except orjson.JSONDecodeError:
+            raise Refused(status, answer.decode(errors="replace").strip() or f"HTTP {status}") from None
+        if status >= 400:
+            raise Refused(status, str(document.get("message") or f"HTTP {status}"))
+        return document
 
 
 def store_context(home: Home) -> ssl.SSLContext:
@@ -86,11 +132,12 @@ def request(
     context: ssl.SSLContext,
     body: bytes | None = None,
     headers: Mapping[str, str] | None = None,
+    timeout_s: float = REQUEST_TIMEOUT_S,
 ) -> tuple[int, bytes]:
     """Send one request, and return status and body. Raises OSError, http.client.HTTPException."""
     parts = urlsplit(url)
     connection = http.client.HTTPSConnection(
-        parts.hostname or "", parts.port, timeout=stretched(REQUEST_TIMEOUT_S), context=context
+        parts.hostname or "", parts.port, timeout=stretched(timeout_s), context=context
     )
     try:
         connection.request(method, f"{parts.path}?{parts.query}", body=body, headers=headers or {})

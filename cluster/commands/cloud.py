@@ -6,18 +6,21 @@ import dataclasses
 import sys
 import time
 from argparse import SUPPRESS, ArgumentParser, Namespace, RawDescriptionHelpFormatter
+from functools import partial
 from typing import Any
 
 import orjson
 
-from cluster import control
-from cluster.client import ClusterClient
+from certs.kubeconfig import KubeConfig
+from cluster import control, health
+from cluster.client import ApiClient
 from cluster.cluster_spec import ClusterSpec, numbered
 from cluster.commands.hints import as_typed
 from cluster.errors import ClusterError
 from cluster.home import Home
 from cluster.lifecycle import power
 from cluster.lifecycle.progress import Progress
+from cluster.past import moment
 from cluster.state import instances, spec_file
 from control_plane.api import meta
 from control_plane.cloud.local import state as states
@@ -78,6 +81,7 @@ def _fault_arguments(fault: ArgumentParser) -> None:
 
 
 def run(args: Namespace) -> int:
+    moment.require_present("cloud")
     home, spec = spec_file.existing()
     args.act(home, spec, args)
     return 0
@@ -87,10 +91,21 @@ def run(args: Namespace) -> int:
 
 
 def _list(home: Home, spec: ClusterSpec, args: Namespace) -> None:
+    """Print the instances, also if their Nodes cannot be asked for. Raises ClusterError after that."""
+    try:
+        found = health.guarded(
+            home, lambda: ApiClient(KubeConfig.load(home.admin)).send("GET", "/api/v1/nodes")
+        )
+    except ClusterError:
+        _print_instances(home, spec, args, None)
+        sys.stdout.flush()
+        raise
+    _print_instances(home, spec, args, {meta.name_of(each): each for each in found["items"]})
+
+
+def _print_instances(home: Home, spec: ClusterSpec, args: Namespace, nodes: dict[str, Any] | None) -> None:
     state = instances.load(home)
-    found, _ = ClusterClient(home, spec).api("/api/v1/nodes")
-    nodes = {meta.name_of(each): each for each in (found or {}).get("items", ())}
-    rows = [_row(name, state.instances.get(name, "running"), nodes.get(name)) for name in _names(spec)]
+    rows = [_row(name, state.instances.get(name, "running"), nodes) for name in _names(spec)]
     faults = {part: dataclasses.asdict(fault) for part, fault in state.faults.items()}
     if args.output == "json":
         print(orjson.dumps({"instances": rows, "faults": faults}, option=orjson.OPT_INDENT_2).decode())
@@ -103,15 +118,16 @@ def _list(home: Home, spec: ClusterSpec, args: Namespace) -> None:
         print(f"fault: {_told(part, fault)}")
 
 
-def _row(name: str, state: str, node: dict[str, Any] | None) -> dict[str, str]:
-    shown = "missing" if node is None else "Ready" if meta.condition_is_true(node, "Ready") else "NotReady"
+def _row(name: str, state: str, nodes: dict[str, Any] | None) -> dict[str, str]:
+    node, absent = (nodes.get(name), "missing") if nodes is not None else (None, "unknown")
+    shown = absent if node is None else "Ready" if meta.condition_is_true(node, "Ready") else "NotReady"
     zone = meta.labels(node).get(ZONE, "-") if node is not None else "-"
     return {"name": name, "provider_id": provider_id(name), "state": state, "zone": zone, "node": shown}
 
 
 def _remove(home: Home, spec: ClusterSpec, args: Namespace) -> None:
     for name in _checked(home, spec, args.nodes):
-        if power.delete(home, spec, name):
+        if health.guarded(home, partial(power.delete, home, spec, name)):
             _say(f"{name} is gone, and so is its Node; `balsa up` brings it back")
         elif spec.counts["cloud_controller_managers"]:
             _say(f"{name} is gone, but its Node is not: `balsa logs cloud-controller-manager-1` may say why")
@@ -132,7 +148,7 @@ def _start(home: Home, spec: ClusterSpec, args: Namespace) -> None:
     for name in _checked(home, spec, args.nodes):
         if instances.load(home).instances.get(name) == states.DELETED:
             raise ClusterError(f"{name} was removed; `balsa up` brings it back")
-        power.start(home, spec, name, progress)
+        health.guarded(home, partial(power.start, home, spec, name, progress))
         progress.clear()
         print(f"{name} is on")
 

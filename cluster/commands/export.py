@@ -5,22 +5,31 @@ from __future__ import annotations
 
 import shutil
 from argparse import ArgumentParser, Namespace
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from itertools import takewhile
 from pathlib import Path
 from typing import Any
 
 import orjson
 
-from cluster.client import ClusterClient
+from certs.errors import CertsError
+from certs.kubeconfig import KubeConfig
+from cluster import health
+from cluster.client import ApiClient, Refused
 from cluster.errors import ClusterError
 from cluster.home import Home
 from cluster.lifecycle import crash_loop
-from cluster.past import journals
+from cluster.log_view.sources import EXPORTED_PODS, EXPORTED_PROCESSES
+from cluster.past import journals, moment, server
 from cluster.state import spec_file
 from control_plane.api import meta
 
 POD_LOGS = ("logs/pods", "logs/ended")
 EVENTS = "events.txt"
+CONTENTS = ".exported"  # the files that were written, one a line
+METRICS = "metrics.k8s.io"
+LEFT_OUT = ("events.k8s.io",)  # a second view of the same events
 
 
 def arguments(parser: ArgumentParser) -> None:
@@ -28,53 +37,103 @@ def arguments(parser: ArgumentParser) -> None:
 
 
 def run(args: Namespace) -> int:
+    moment.require_present("export")
     home, _ = spec_file.existing()
     if complaint := export(home, args.directory):
-        print(f"note: without objects and events, since no API server answers: {complaint}")
+        raise ClusterError(
+            f"wrote logs and the journal to {args.directory}, but not all objects: {complaint}"
+        )
     print(f"wrote logs, events, objects and the journal to {args.directory}")
     return 0
 
 
 def export(home: Home, directory: Path) -> str:
-    """Write the export, and return why objects and events are missing, or "". Raises ClusterError."""
-    spec = spec_file.load(home)
-    assert spec is not None  # there is a cluster
+    """Write the export in place of a former one, and return why objects are missing, or "". Raises ClusterError."""
     try:
         directory.mkdir(parents=True, exist_ok=True)
-        shutil.copytree(home.logs, directory / "components", dirs_exist_ok=True)
-        for node in home.nodes.glob("*/"):
-            for logs in POD_LOGS:
-                if (node / logs).is_dir():
-                    shutil.copytree(node / logs, directory / "pods", dirs_exist_ok=True)
-        journals.copy(home, Home(directory).journal)
-        _write(directory / "processes.json", crash_loop.rows(home))
-        return _export_objects(ClusterClient(home, spec), directory)
+        _remove_former(directory)
+        with (directory / CONTENTS).open("w", buffering=1) as contents:
+
+            def note(path: Path) -> Path:
+                print(path.relative_to(directory), file=contents)
+                return path
+
+            _copy_logs(home, directory, note)
+            journals.copy(home, Home(directory).journal)
+            _write(note(directory / "processes.json"), crash_loop.rows(home))
+            return _export_objects(home, directory, note)
     except (OSError, shutil.Error) as error:
         raise ClusterError(f"cannot write to {directory}: {error}") from error
 
 
-def _export_objects(ask: ClusterClient, directory: Path) -> str:
-    served, complaint = ask.api("/apis")
-    if served is None:
-        return complaint
-    groups = ["/api/v1", *(f"/apis/{each['preferredVersion']['groupVersion']}" for each in served["groups"])]
-    objects = directory / "objects"
-    objects.mkdir(exist_ok=True)
-    for root in groups:
-        for resource in _listable(ask, root):
-            found, _ = ask.api(f"{root}/{resource}")
-            if found and found["items"]:
-                group = root.split("/")[2] if root.startswith("/apis/") else ""
-                _write(objects / f"{resource}{'.' * bool(group)}{group}.json", found)
-    events, _ = ask.api("/api/v1/events")
-    (directory / EVENTS).write_text("".join(_lines((events or {}).get("items", []))))
-    return ""
+def _remove_former(directory: Path) -> None:
+    """Remove exactly the files that the last export wrote, which would pass for a part of this one."""
+    if not (directory / CONTENTS).exists():
+        return
+    server.end(Home(directory).past)  # it may still serve the former journal
+    root = directory.resolve()
+    for name in (directory / CONTENTS).read_text().splitlines():
+        path = root / name
+        if path.parent.resolve().is_relative_to(root):
+            path.unlink(missing_ok=True)
+            for folder in takewhile(lambda each: each != root, path.parents):
+                with suppress(OSError):  # it is not empty
+                    folder.rmdir()
 
 
-def _listable(ask: ClusterClient, root: str) -> Iterator[str]:
-    found, _ = ask.api(root)
-    for each in (found or {}).get("resources", ()):
-        if "list" in each["verbs"] and each["name"] not in ("secrets", "events") and "/" not in each["name"]:
+def _copy_logs(home: Home, directory: Path, note: Callable[[Path], Path]) -> None:
+    def copy(source: str, target: str) -> None:
+        with suppress(FileNotFoundError):  # its pod has just gone
+            shutil.copy2(source, note(Path(target)))
+
+    of_pods = [(node / logs, EXPORTED_PODS) for node in home.nodes.glob("*/") for logs in POD_LOGS]
+    for source, name in [(home.logs, EXPORTED_PROCESSES), *of_pods]:
+        if source.is_dir():
+            shutil.copytree(source, directory / name, dirs_exist_ok=True, copy_function=copy)
+
+
+def _export_objects(home: Home, directory: Path, note: Callable[[Path], Path]) -> str:
+    try:
+        lists, complaints = health.guarded(home, lambda: _fetch(home))
+    except (ClusterError, CertsError) as error:
+        return str(error)
+    note(directory / EVENTS).write_text("".join(_lines(lists.pop("events", {}).get("items", []))))
+    (directory / "objects").mkdir(exist_ok=True)
+    for name, found in lists.items():
+        _write(note(directory / "objects" / f"{name}.json"), found)
+    return "; ".join(complaints)
+
+
+def _fetch(home: Home) -> tuple[dict[str, Any], list[str]]:
+    """Return the lists that are not empty by RESOURCE.GROUP, and what was refused. Raises ClusterError."""
+    api, lists, complaints = ApiClient(KubeConfig.load(home.admin)), {}, []
+    left_out = set(LEFT_OUT)
+    for row in health.processes(home):
+        if row["component"] == "node" and health.absence(row):  # the API server would wait for it
+            left_out.add(METRICS)
+            complaints.append(f"{METRICS}: {row['name']} is {health.absence(row)}")
+
+    def read(path: str) -> dict[str, Any]:
+        try:
+            return api.find(path) or {}
+        except Refused as error:
+            complaints.append(f"{path}: {error}")
+            return {}
+
+    roots = {
+        each["name"]: f"/apis/{each['preferredVersion']['groupVersion']}"
+        for each in api.send("GET", "/apis")["groups"]
+    }
+    for group, root in {"": "/api/v1", **roots}.items():
+        for resource in _listable(read(root)) if group not in left_out else ():
+            if (found := read(f"{root}/{resource}")).get("items"):
+                lists[f"{resource}.{group}".removesuffix(".")] = found
+    return lists, complaints
+
+
+def _listable(served: dict[str, Any]) -> Iterator[str]:
+    for each in served.get("resources", ()):
+        if "list" in each["verbs"] and each["name"] != "secrets" and "/" not in each["name"]:
             yield each["name"]
 
 

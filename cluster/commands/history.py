@@ -1,4 +1,4 @@
-"""`balsa history KIND/NAME`: every change of an object: when, who, what, and what caused it."""
+"""`balsa history [KIND[/NAME]]`: every change of an object, a kind or a namespace: when, who, what, and why."""
 
 from __future__ import annotations
 
@@ -6,71 +6,82 @@ import sys
 import time
 from argparse import ArgumentParser, Namespace
 from collections.abc import Sequence
-from datetime import datetime
 from typing import Any
 
 import orjson
 
-from cluster.errors import ClusterError, NotRunning
+from cluster.errors import ClusterError
 from cluster.home import Home
-from cluster.past import history_text, journals, kinds, moment, server
-from control_plane.apiserver.past import readers
+from cluster.past import history_text, journals, kinds, moment, source
+from cluster.past.change_filter import ChangeFilter
 from control_plane.journal import BadJournal, Change, Journal, Moment, Reference
-from control_plane.journal.catch_up import catch_up
+from control_plane.journal.journal import NOW, START
 
 FOLLOW_INTERVAL_S = 0.5
 
 
 def arguments(parser: ArgumentParser) -> None:
-    parser.add_argument("target", nargs="+", metavar="KIND/NAME", help="the object, such as deployment/web")
+    moment.allow_minus(parser)
+    parser.epilog = "Example: balsa history -n shop --since 5m --no-status"
     parser.add_argument(
-        "-n", "--namespace", help="namespace of the object (default: that of your kubeconfig)"
+        "target",
+        nargs="*",
+        metavar="KIND/NAME",
+        help="an object, such as deployment/web, or a kind (default: all kinds but Events and Leases)",
+    )
+    parser.add_argument("-n", "--namespace", help="the namespace (default: that of your kubeconfig)")
+    parser.add_argument(
+        "-A", "--all-namespaces", action="store_true", help="all namespaces, and objects outside of them"
     )
     parser.add_argument(
-        "--since", metavar="TIME", help=f"only later changes; TIME is like {moment.FORMS.lstrip('-')}"
+        "--since",
+        "--since-time",
+        metavar="TIME",
+        help=f"only later changes; TIME is like {moment.FORMS.lstrip('-')}",
     )
+    parser.add_argument("--no-status", action="store_true", help="hide changes of nothing but the status")
     parser.add_argument("-o", "--output", choices=["text", "json"], default="text", help="form of the output")
     parser.add_argument("-f", "--follow", action="store_true", help="go on with changes as they happen")
 
 
 def run(args: Namespace) -> int:
+    args = Namespace(**{"all_namespaces": False, "no_status": False, **vars(args)})  # programs may lack them
     home = Home.find()
-    if not home.journal.is_dir():
-        raise NotRunning(f"there is no journal in {home.root}; `balsa up` starts a cluster that has one")
-    journal = journals.of_cluster(home)
-    if not args.namespace:
-        context = readers.context(server.own_kubeconfig(), home.admin)
-        args.namespace = context.namespace if context else "default"
-    if catch_up(home.journal) is None and home.is_running():
-        journals.warn(server.NOT_RECORDING)
+    if args.follow:
+        moment.require_present("history --follow")
+    journal = journals.up_to_date(home)
+    namespace = "" if args.all_namespaces else args.namespace or source.default_namespace(home)
     try:
         for path in journal.unreadable() if journal.begins() else ():
             journals.warn(f"the head of {path} is damaged; its changes are lost")
-        return _show(journal, args)
+        target = kinds.selection(args.target, namespace, journal) if args.target else None
+        return _show(journal, ChangeFilter(target, namespace, not args.no_status), args)
     except BadJournal as error:
         raise ClusterError(f"cannot read the journal in {home.journal}: {error}") from error
 
 
-def _show(journal: Journal, args: Namespace) -> int:
-    target = kinds.reference(args.target, args.namespace, journal)
-    since = Moment(**moment.parse(args.since, datetime.now().astimezone())) if args.since else Moment(0, 0)
-    news = journal.follow(since, of=target)
-    found = next(news)
-    if not found and not args.follow:
-        raise ClusterError(_nothing(journal, target, bool(args.since)))
-    _print(journal, found, args.output)
-    while args.follow:
+def _show(journal: Journal, wanted: ChangeFilter, args: Namespace) -> int:
+    since = Moment(**moment.typed(args.since, begins=True)) if args.since else START
+    until = Moment(**then) if (then := moment.inherited()) else NOW
+    names_objects = wanted.one() is None
+    if not args.follow:
+        found = wanted.of(journal.changes(since, until, wanted.one()))
+        if not found:
+            raise ClusterError(_nothing(journal, wanted, until, bool(args.since)))
+        _print(journal, found, args.output, names_objects)
+        return 0
+    for news in journal.follow(since, of=wanted.one()):
+        _print(journal, wanted.of(news), args.output, names_objects)
         time.sleep(FOLLOW_INTERVAL_S)
-        _print(journal, next(news), args.output)
     return 0
 
 
-def _print(journal: Journal, changes: Sequence[Change], output: str) -> None:
+def _print(journal: Journal, changes: Sequence[Change], output: str, names_objects: bool) -> None:
     for change, cause in journal.with_causes(changes):
         if output == "json":
             print(orjson.dumps(document(change, cause), default=str).decode())
         else:
-            print(history_text.lines(change, cause))
+            print(history_text.lines(change, cause, with_object=names_objects))
     sys.stdout.flush()
 
 
@@ -93,12 +104,16 @@ def document(change: Change, cause: Change | None) -> dict[str, Any]:
     return found
 
 
-def _nothing(journal: Journal, target: Reference, since: bool) -> str:
+def _nothing(journal: Journal, wanted: ChangeFilter, until: Moment, has_since: bool) -> str:
+    """Say why there is no change to show: an object that is not known at all has not "not changed"."""
     begins = journal.begins()
     if begins is None:
         return journal.why_empty()
-    where = f" in the namespace {target.namespace}" if target.namespace else ""
-    what = f"{target.resource} {target.name!r}{where}"
-    if since:
-        return f"{what} has not changed since then"
-    return f"the journal has no change of {what}; it begins at {history_text.local(begins.time_ms)}"
+    kept = [Reference.parse(each) for each in journal.state(until).objects]
+    one = wanted.one()
+    is_known = any(map(wanted.covers, kept)) or (one and next(journal.changes(START, until, one), None))
+    if is_known and (has_since or not wanted.with_status):
+        but = "" if wanted.with_status else ", but for the status"
+        return f"there is no change of {wanted}{' since then' * has_since}{but}"
+    text = f"the journal has no change of {wanted}; it begins at {history_text.local(begins.time_ms)}"
+    return text + (history_text.elsewhere(one, kept) if one else "")

@@ -3,104 +3,174 @@
 from __future__ import annotations
 
 import re
-from argparse import ArgumentParser, ArgumentTypeError, Namespace
+import time
+from argparse import SUPPRESS, ArgumentParser, ArgumentTypeError, Namespace
+from contextlib import suppress
+from functools import cache
+from typing import Any
 
+from cluster.client import ApiClient
 from cluster.components import COMPONENTS
+from cluster.errors import ClusterError
 from cluster.home import Home
-from cluster.log_view import process_logs
-from store.component.flags import parse_duration
+from cluster.log_view import merge, process_logs, sources
+from cluster.log_view.merge import TAIL, Span
+from cluster.log_view.selection import Find, Selection
+from cluster.past import moment, source
+from control_plane.api import meta
 
-PROCESS_TAIL = 100
+ALL = -1  # lines, as kubectl has it
 
 
 def arguments(parser: ArgumentParser) -> None:
+    moment.allow_minus(parser)
     parser.set_defaults(wrong_usage=parser.error)
     parser.epilog = (
         "With the name of one process, its log as it is. Otherwise the lines of all logs that are asked for, in "
         "the order of time and with their source before them; without a name or selection, everything. Pods that "
         "have ended are included, for as long as the journal is kept."
     )
-    parser.add_argument(
+    add = parser.add_argument
+    add(
         "names",
         nargs="*",
         metavar="NAME",
-        help="a process, such as store-1 or supervisor; a component, such as scheduler; or a pod",
+        help="a process, such as store-1 or supervisor; a component, such as scheduler; a pod; or the pods of "
+        "KIND/NAME, such as deployment/web",
     )
-    parser.add_argument(
-        "-l", "--selector", default="", metavar="LABELS", help="pods with these labels: app=web"
-    )
-    parser.add_argument("-A", "--all-namespaces", action="store_true", help="pods of all namespaces")
-    parser.add_argument(
-        "--namespace", default="", metavar="NAMESPACE", help="pods of this one (default: default)"
-    )
-    parser.add_argument("-c", "--container", default="", metavar="NAME", help="only containers of this name")
-    parser.add_argument(
-        "--components", action="store_true", help="add the logs of all processes of the cluster"
-    )
-    parser.add_argument("-f", "--follow", action="store_true", help="continue to print new lines")
-    parser.add_argument(
-        "--since", type=parse_duration, metavar="DURATION", help="only lines of the last 30s, 5m or 2h"
-    )
-    parser.add_argument(
-        "--grep", type=_pattern, default="", metavar="PATTERN", help="only lines that match it"
-    )
-    parser.add_argument("--timestamps", action="store_true", help="show when each line was written")
-    parser.add_argument(
+    add("-l", "--selector", default="", metavar="LABELS", help="pods with these labels: app=web")
+    add(
         "-n",
-        "--tail",
+        dest="short_n",
+        action="append",
+        default=[],
         type=_lines_or_namespace,
-        metavar="LINES",
-        help=f"number of lines from the end (default: {PROCESS_TAIL}; with --since, all); as for kubectl, -n also "
-        "takes a namespace",
+        metavar="NAMESPACE",
+        help="short for --namespace; a number that is no namespace means so many lines of all logs together",
     )
+    add("--namespace", default="", help="pods of this namespace (default: that of your kubeconfig)")
+    add("-A", "--all-namespaces", action="store_true", help="pods of all namespaces")
+    add("-c", "--container", default="", metavar="NAME", help="only containers of this name")
+    add(
+        "-p", "--previous", action="store_true", help="only the run of each container before its last restart"
+    )
+    add("--components", action="store_true", help="add the logs of all processes of the cluster")
+    add("-f", "--follow", action="store_true", help="continue to print new lines")
+    add("--since", "--since-time", metavar="TIME", help="only later lines; TIME is like 5m or 14:05:30")
+    add(
+        "--tail",
+        type=_lines,
+        metavar="LINES",
+        help=f"lines from the end of each log; -1 for all (default: {TAIL} of all together; with --since, all)",
+    )
+    add("--grep", type=_pattern, default="", metavar="PATTERN", help="only lines that match it")
+    add("--timestamps", action="store_true", help="show when each line was written")
+    for flag in ("--all-containers", "--all-pods", "--prefix"):  # of kubectl; they always hold here
+        add(flag, f"{flag}=true", action="store_true", help=SUPPRESS)
 
 
 def run(args: Namespace) -> int:
-    if isinstance(args.tail, str):
-        if args.names and not args.selector and not any(map(_is_pod_or_component, args.names)):
-            args.wrong_usage(
-                f"{args.tail!r} is not a number of lines, and no pod {args.names[0]!r} has a log"
-            )
-        args.namespace, args.tail = args.tail, None
+    args = Namespace(**{"short_n": [], "previous": False, **vars(args)})  # programs may lack them
+    home = Home.find()
+    processes = sources.processes(home)
+    if args.follow:
+        moment.require_present("logs --follow")
+    span = _span(args, _take_short_n(home, args))
     others = (
         args.selector,
         args.all_namespaces,
         args.namespace,
         args.container,
-        args.grep,
-        args.timestamps,
+        args.previous,
         args.components,
     )
-    if (
-        len(args.names) == 1
-        and args.since is None
-        and not any(others)
-        and not _is_pod_or_component(args.names[0])
-    ):
-        args.process, args.tail = args.names[0], PROCESS_TAIL if args.tail is None else args.tail
-        return process_logs.run(args)
-    from cluster.log_view import merge
-
-    try:
-        return merge.run(args)
-    except KeyboardInterrupt:  # how following ends
-        return 0
+    is_plain = not (any(others) or args.grep or args.timestamps or span.since or span.until)
+    if is_plain and len(args.names) == 1 and _is_process(home, args.names[0]):
+        tail = next((each for each in (span.of_each, span.of_all) if each is not None), ALL)
+        return process_logs.run(Namespace(process=args.names[0], tail=tail, follow=args.follow))
+    if args.previous and any(each in processes or each in COMPONENTS for each in args.names):
+        args.wrong_usage("--previous is for containers; the log of a process has all its runs")
+    with suppress(KeyboardInterrupt):  # how following ends
+        merge.show(home, _selection(home, args), span, _finder(), args)
+    return 0
 
 
-def _is_pod_or_component(name: str) -> bool:
-    if "/" in name or name in COMPONENTS:
-        return True
-    return any(
-        each.is_dir() for each in Home.find().nodes.glob(f"*/logs/*/*_{name}_*") if not each.is_symlink()
+def _take_short_n(home: Home, args: Namespace) -> int | None:
+    """Move the namespace of `-n` to `args.namespace`, and return its number of lines, which it also stands for."""
+    lines = None
+    for text in args.short_n:
+        if text.isdigit() and args.tail is None and not any(sources.pods(home, f"{text}_*_*")):
+            lines = int(text)
+        else:
+            args.namespace = text
+    if args.short_n and args.namespace and args.names and not args.selector:
+        known = sources.processes(home)
+        if all(each in known and _is_process(home, each) for each in args.names):
+            args.wrong_usage(f"{args.namespace!r} is not a number of lines, and a process has no namespace")
+    return lines
+
+
+def _span(args: Namespace, lines: int | None) -> Span:
+    since, then = _since(args.since), moment.inherited()
+    if lines is None and args.tail is None and not since:
+        lines = TAIL
+    until = meta.rfc3339_micro((then["time_ms"] + 1) / 1000) if then else ""
+    return Span(since, until, None if args.tail == ALL else args.tail, lines)
+
+
+def _since(given: str | float | None) -> str:
+    """Convert a time as typed, or a program's seconds, to the form that lines have. Raises ClusterError."""
+    if not isinstance(given, str):
+        return meta.rfc3339_micro(time.time() - given) if given is not None else ""
+    found = moment.typed(given, begins=True)
+    if "time_ms" not in found:
+        raise ClusterError("the lines of a log have times, and no revisions")
+    return meta.rfc3339_micro(found["time_ms"] / 1000)
+
+
+def _selection(home: Home, args: Namespace) -> Selection:
+    everything = not (args.names or args.selector or args.all_namespaces or args.namespace or args.components)
+    everywhere = args.all_namespaces or everything
+    return Selection(
+        names=tuple(args.names),
+        namespace="" if everywhere else args.namespace or source.default_namespace(home),
+        selector=args.selector,
+        container=args.container,
+        all_pods=not (args.names or args.selector) and (everywhere or bool(args.namespace)),
+        all_processes=(everything and not args.container) or args.components,
     )
 
 
-def _lines_or_namespace(text: str) -> int | str:
-    if text.isascii() and text.isdigit():
-        return int(text)
-    if re.fullmatch(r"[a-z0-9]([a-z0-9-]*[a-z0-9])?", text):
-        return text
-    raise ArgumentTypeError(f"{text!r} is not a number of lines")
+def _finder() -> Find:
+    """Return a function that asks the API, for which nothing is done before its first call."""
+
+    @cache
+    def connect() -> tuple[source.Source, ApiClient]:
+        state = source.find()
+        return state, ApiClient(state.config)
+
+    def find(path: str) -> dict[str, Any] | None:
+        state, api = connect()
+        return state.ask(lambda: api.find(path))
+
+    return find
+
+
+def _is_process(home: Home, name: str) -> bool:
+    """Say whether a name is neither a component's nor a pod's."""
+    return "/" not in name and name not in COMPONENTS and not any(sources.pods(home, f"*_{name}_*"))
+
+
+def _lines(text: str) -> int:
+    if not re.fullmatch(r"-1|[0-9]+", text):
+        raise ArgumentTypeError(f"{text!r} is not a number of lines")
+    return int(text)
+
+
+def _lines_or_namespace(text: str) -> str:
+    if not re.fullmatch(r"[a-z0-9]([a-z0-9-]*[a-z0-9])?", text):
+        raise ArgumentTypeError(f"{text!r} is not a number of lines, nor a namespace")
+    return text
 
 
 def _pattern(text: str) -> str:

@@ -1,4 +1,4 @@
-"""`balsa open SNAPSHOT COMMAND…`: read an etcd's snapshot with kubectl. Nothing is restored, started or changed."""
+"""`balsa open SNAPSHOT COMMAND…`: read a snapshot with kubectl. Nothing is restored, started or changed."""
 
 from __future__ import annotations
 
@@ -11,14 +11,18 @@ from argparse import REMAINDER, ArgumentParser, Namespace
 from contextlib import suppress
 from pathlib import Path
 
+import msgspec
+
 from cluster.errors import ClusterError
-from cluster.past import command_runner, server
+from cluster.home import Home
+from cluster.past import command_runner, journals, server
 from cluster.supervisor import fork
 from store.api import snapshot_file
 from store.bbolt.pages import META_BYTES, BadFile, Meta
 from store.bbolt.reader import PAGE_SIZES
 
 EXAMPLE = "balsa open backup.db kubectl get pods -A"
+OWN_STARTS = (b"\x92", b"\x93")  # MessagePack arrays; bbolt begins with the number of page 0
 
 
 def arguments(parser: ArgumentParser) -> None:
@@ -36,7 +40,11 @@ def arguments(parser: ArgumentParser) -> None:
         action="store_true",
         help="read a snapshot that is cut off or does not match its checksum; objects may be wrong",
     )
-    parser.add_argument("snapshot", type=Path, help="file that `etcdctl snapshot save` has written")
+    parser.add_argument(
+        "snapshot",
+        type=Path,
+        help="file of `etcdctl snapshot save` or `balsa snapshot`, or the name of one of the latter",
+    )
     parser.add_argument(
         "command", nargs=REMAINDER, metavar="COMMAND", help="the command to run, with its flags"
     )
@@ -44,6 +52,7 @@ def arguments(parser: ArgumentParser) -> None:
 
 def run(args: Namespace) -> int:
     words = command_runner.words_of(args.command, EXAMPLE)
+    _find_by_name(args)
     for path in filter(None, (args.snapshot, args.encryption_provider_config)):
         _check_readable(path)
     if not args.skip_hash_check:
@@ -52,7 +61,8 @@ def run(args: Namespace) -> int:
     log = directory / "server.log"
     pid = 0
     try:
-        pid = fork.start(server.PROGRAM, _flags(args, directory), log, (), title="balsa open")
+        flags = _flags(args, directory)
+        pid = fork.start(server.PROGRAM, flags, log, (), title="balsa open")
         answer = server.ask_new(directory, pid, log, {})
         _say(args, answer, shell=not args.command)
         return command_runner.run(
@@ -62,6 +72,16 @@ def run(args: Namespace) -> int:
         if pid:
             _end(pid)
         shutil.rmtree(directory, ignore_errors=True)
+
+
+def _find_by_name(args: Namespace) -> None:
+    """Take what is no file for the name of a snapshot of the cluster, if that has one."""
+    if args.snapshot.exists() or len(args.snapshot.parts) != 1:
+        return
+    home = Home.find()
+    if (home.snapshots / args.snapshot).is_file():
+        args.snapshot = home.snapshots / args.snapshot
+        args.encryption_provider_config = args.encryption_provider_config or journals.encryption_config(home)
 
 
 def _check_readable(path: Path) -> None:
@@ -101,10 +121,32 @@ def _is_bbolt(path: Path) -> bool:
 
 
 def _flags(args: Namespace, directory: Path) -> list[str]:
-    flags = [f"--directory={directory}", f"--snapshot={args.snapshot.absolute()}"]
+    values = _values(args.snapshot, directory)
+    flags = [f"--directory={directory}", f"--snapshot={values or args.snapshot.absolute()}"]
+    flags += ["--values"] if values else []
     if args.encryption_provider_config is not None:
         flags.append(f"--encryption-provider-config={args.encryption_provider_config.absolute()}")
     return flags
+
+
+def _values(path: Path, directory: Path) -> Path | None:
+    """Check and unpack a file of `balsa snapshot` for the server; None for another file. Raises ClusterError."""
+    with path.open("rb") as file:
+        if not file.read(2).startswith(OWN_STARTS) or _is_bbolt(path):
+            return None
+    from cluster.snapshots import (
+        snapshot_file as own,  # with the store's client, which etcd's files do without
+    )
+
+    try:
+        state = own.decode(path.read_bytes())
+    except ValueError as error:
+        raise ClusterError(f"the snapshot {path} {error}") from error
+    print("note: `balsa snapshot` records no Nodes, Leases and Events", file=sys.stderr)
+    unpacked = directory / "values" / path.name
+    unpacked.parent.mkdir()
+    unpacked.write_bytes(msgspec.msgpack.encode([state.revision, dict(state.values)]))
+    return unpacked
 
 
 def _say(args: Namespace, answer: server.Message, shell: bool) -> None:

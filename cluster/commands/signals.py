@@ -5,8 +5,10 @@ from __future__ import annotations
 from argparse import ArgumentParser, Namespace
 from collections.abc import Callable
 
-from cluster import control
+from cluster import control, health
+from cluster.cluster_spec import ClusterSpec
 from cluster.commands import targets
+from cluster.home import Home
 from cluster.state import spec_file
 
 
@@ -18,11 +20,11 @@ def arguments(parser: ArgumentParser) -> None:
 def _signaller(signal_name: str, past: str) -> Callable[[Namespace], int]:
     def run(args: Namespace) -> int:
         home, spec = spec_file.existing()
-        rows = control.call(home, {"op": "status"})["processes"]
+        rows = health.processes(home)
         if args.leader and signal_name == "SIGCONT":
             names = targets.suspended(rows, args.target)
         else:
-            leading = targets.leaders(home, spec) if args.leader else {}
+            leading = _leader(home, spec, args.target) if args.leader else {}
             names = targets.resolve(rows, args.target, leading, args.leader)
         for name in names:
             answer = control.call(home, {"op": "signal", "process": name, "signal": signal_name})
@@ -30,6 +32,11 @@ def _signaller(signal_name: str, past: str) -> Callable[[Namespace], int]:
         return 0
 
     return run
+
+
+def _leader(home: Home, spec: ClusterSpec, component: str) -> dict[str, str]:
+    """Ask who leads: the store's members know it themselves, and the others hold a Lease. Raises ClusterError."""
+    return health.guarded(home, lambda: targets.leaders(home, spec, [component]), api=component != "store")
 
 
 kill = _signaller("SIGKILL", "killed")

@@ -21,11 +21,13 @@ from typing import TypeVar, cast
 import orjson
 
 from certs.files import write_atomic
+from cluster import health
 from cluster.client import ClusterClient
 from cluster.cluster_spec import ClusterSpec
 from cluster.commands.hints import as_typed
 from cluster.errors import ClusterError, StateDamaged
 from cluster.home import Home
+from cluster.past import moment
 from cluster.snapshots import DEFAULT_NAME, snapshot_file
 from cluster.snapshots.plan import Plan
 from cluster.snapshots.restore import State, States
@@ -74,6 +76,7 @@ def run_snapshot(args: Namespace) -> int:
     ):  # it may be started before its cluster
         return 0
     home, spec = spec_file.existing()
+    moment.require_present("snapshot")
     if args.listen:
         _run(home, spec, _listen)
         return 0
@@ -81,7 +84,7 @@ def run_snapshot(args: Namespace) -> int:
         raise ClusterError(f"this would replace the only whole copy: {unfinished_restore.warning(home)}")
     if mixture := unfinished_restore.warning(home):
         print(as_typed(f"warning: {mixture}"), file=sys.stderr)
-    state = _run(home, spec, lambda states: states.take())
+    state = health.guarded(home, lambda: _run(home, spec, lambda states: states.take()), api=False)
     write_atomic(home.snapshots / _checked(args.name), snapshot_file.encode(state))
     words = "balsa restore" if args.name == DEFAULT_NAME else f"balsa restore {args.name}"
     print(f"recorded the state of {len(state.values)} objects; `{words}` brings it back")
@@ -91,6 +94,7 @@ def run_snapshot(args: Namespace) -> int:
 def run_restore(args: Namespace) -> int:
     home, spec = spec_file.existing()
     state = _load(home, _checked(args.name))
+    health.require(home)  # once only: a restore pauses the API servers itself
     plan = _run(home, spec, lambda states: _restore(states, state, args.timeout, args.name))
     print(f"brought back {plan.size} objects; {len(state.values)} are as they were")
     return 0

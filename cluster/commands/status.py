@@ -1,21 +1,26 @@
-"""`balsa status`: every process of a cluster."""
+"""`balsa status`: every process of a cluster. The exit status is 1 if the cluster cannot answer requests."""
 
 from __future__ import annotations
 
+import sys
 from argparse import ArgumentParser, Namespace
 from typing import Any
 
 import orjson
 
-from cluster import control
+from cluster import control, health
 from cluster.client import ClusterClient
 from cluster.cluster_spec import ClusterSpec, IpFamily
 from cluster.commands import targets
 from cluster.commands.hints import as_typed
 from cluster.components import COMPONENTS
+from cluster.errors import Unavailable
+from cluster.home import Home
+from cluster.past import moment
 from cluster.state import images, instances, spec_file, unfinished_restore
 from cluster.supervisor import process_table
 from control_plane.api import load_balancers, meta
+from node.proxy import host_ports
 
 
 def arguments(parser: ArgumentParser) -> None:
@@ -25,27 +30,50 @@ def arguments(parser: ArgumentParser) -> None:
 
 
 def run(args: Namespace) -> int:
+    moment.require_present("status")
     home, spec = spec_file.existing()
+    leading, displaced, trouble = _ask(home, spec)
     answer = control.call(home, {"op": "status"})
-    leading = set(targets.leaders(home, spec).items())
+    answer["processes"] = health.with_signals(answer["processes"])
     for row in answer["processes"]:
-        row["leader"] = (row["component"], row["name"]) in leading
+        row["leader"] = leading.get(row["component"]) == row["name"]
         row["memory_bytes"] = process_table.pss_bytes(row["pid"]) if row["pid"] else 0
         row.pop("argv")
+    taken = host_ports.taken(home.nodes / host_ports.LOCK)
     answer["ip_family"] = spec.ip_family
     answer["supervisor_memory_bytes"] = process_table.pss_bytes(answer["supervisor_pid"])
     answer["absent"] = instances.remarks(home)
     answer["unfinished_restore"] = unfinished_restore.warning(home)
+    answer["taken_ports"] = [each._asdict() for each in taken]
+    answer["trouble"] = trouble
     if args.output == "json":
         print(orjson.dumps(answer, option=orjson.OPT_INDENT_2).decode())
-    else:
-        remarks = [
-            *_displaced_ports(ClusterClient(home, spec)),
-            *_ingress(answer, spec),
-            images.situation(home),
-        ]
-        _print_status(answer, [*remarks, answer["unfinished_restore"]])
+        return 1 if trouble else 0
+    remarks = [
+        *displaced,
+        *(f"service/{each.service} in {each.namespace}: {each}" for each in taken),
+        *_ingress(answer, spec),
+        images.situation(home),
+    ]
+    _print_status(answer, [*remarks, answer["unfinished_restore"]])
+    if trouble:
+        sys.stdout.flush()
+        raise Unavailable(trouble)
     return 0
+
+
+def _ask(home: Home, spec: ClusterSpec) -> tuple[dict[str, str], list[str], str]:
+    """Return the leaders, the remarks on load balancers, and why those are incomplete. Raises NotRunning."""
+
+    def ask_api() -> tuple[dict[str, str], list[str]]:
+        leased = targets.leaders(home, spec, COMPONENTS.keys() - {"store"})
+        return leased, _displaced_ports(ClusterClient(home, spec))
+
+    try:
+        (leading, displaced), trouble = health.guarded(home, ask_api), ""
+    except Unavailable as error:
+        leading, displaced, trouble = {}, [], str(error)
+    return leading | targets.leaders(home, spec, ["store"]), displaced, trouble
 
 
 def _displaced_ports(ask: ClusterClient) -> list[str]:
@@ -72,10 +100,12 @@ def _ingress(answer: dict[str, Any], spec: ClusterSpec) -> list[str]:
 def _print_status(answer: dict[str, Any], remarks: list[str]) -> None:
     header = ("NAME", "ROLE", "STATE", "PID", "PORT", "UPTIME", "RESTARTS", "LAST EXIT", "MEMORY")
     rows = [header]
+    led = {row["component"] for row in answer["processes"] if row["leader"]}
     for row in answer["processes"]:
         rows.append(
             (
-                row["name"], _role(row), row["state"], str(row["pid"] or "-"), str(row["port"]),
+                row["name"], _role(row, row["component"] in led), row["state"],
+                str(row["pid"] or "-"), str(row["port"]),
                 f"{row['uptime_s']:.0f}s", str(row["restarts"]), row["last_exit"] or "-", _mib(row["memory_bytes"]),
             )
         )  # fmt: skip
@@ -107,10 +137,10 @@ def _families(answer: dict[str, Any]) -> str:
     return f"; IPv4 only: {why}" if why else "; IPv4 and IPv6"
 
 
-def _role(row: dict[str, Any]) -> str:
+def _role(row: dict[str, Any], has_leader: bool) -> str:
     component = COMPONENTS[row["component"]]
     if component.leader:
-        return "leader" if row["leader"] else component.follower
+        return "leader" if row["leader"] else component.follower if has_leader else "-"
     return "active" if row["state"] == "running" else "-"
 
 

@@ -3,10 +3,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from typing import Any
 
-from cluster.client import ClusterClient
+from cluster.client import ANSWER_TIMEOUT_S, ClusterClient
 from cluster.cluster_spec import ClusterSpec
 from cluster.components import COMPONENTS
 from cluster.errors import NoSuchProcess
@@ -19,9 +19,9 @@ def resolve(rows: Sequence[Row], target: str, leaders: Mapping[str, str], leader
     """Return the names of the processes meant. `leaders`: component → process. Raises NoSuchProcess."""
     if leader:
         if target not in leaders:
-            raise NoSuchProcess(
-                f"{target!r} has no leader at the moment; components with a leader: {_list(leaders)}"
-            )
+            electing = [name for name, each in COMPONENTS.items() if each.leader]
+            why = " at the moment" if target in electing else f"; components with a leader: {_list(electing)}"
+            raise NoSuchProcess(f"{target!r} has no leader{why}")
         return [leaders[target]]
     if target == "all":
         return [str(row["name"]) for row in rows]
@@ -42,10 +42,10 @@ def suspended(rows: Sequence[Row], component: str) -> list[str]:
     return found
 
 
-def leaders(home: Home, spec: ClusterSpec) -> dict[str, str]:
-    """Map each component to its leader; those that have none, or cannot be asked, are left out."""
-    ask = ClusterClient(home, spec)
-    found = {name: each.leader(ask) for name, each in COMPONENTS.items() if each.leader}
+def leaders(home: Home, spec: ClusterSpec, only: Collection[str] = COMPONENTS) -> dict[str, str]:
+    """Map each of these components to its leader; those that have none, or cannot be asked, are left out."""
+    ask = ClusterClient(home, spec, ANSWER_TIMEOUT_S)
+    found = {name: each.leader(ask) for name, each in COMPONENTS.items() if each.leader and name in only}
     return {component: name for component, name in found.items() if name}
 
 

@@ -6,18 +6,21 @@ The exit status is 0 when all is well, and 1 when it is not or the command faile
 from __future__ import annotations
 
 import asyncio
+import sys
 from argparse import ArgumentParser, Namespace
+from functools import partial
 
 import orjson
 
-from certs.errors import CertsError
-from certs.kubeconfig import KubeConfig
+from cluster import object_names
+from cluster.client import ApiClient
 from cluster.commands.hints import as_typed
-from cluster.errors import ClusterError
-from cluster.home import Home
-from cluster.state import spec_file
-from cluster.why import render, target
-from cluster.why.fetch import fetch
+from cluster.log_view import attempts
+from cluster.past import history_text, source
+from cluster.past.source import Source
+from cluster.why import fetch, lookup, other_kinds, render, target
+from cluster.why.cause import Cause
+from cluster.why.world import World
 from node.network import listening
 
 
@@ -26,33 +29,62 @@ def arguments(parser: ArgumentParser) -> None:
         "target",
         nargs="+",
         metavar="KIND/NAME",
-        help="the object to explain, such as pod/web-1 or deployment/web",
+        help="the object to explain, of any kind, such as pod/web-1 or deployment/web",
     )
-    parser.add_argument("-n", "--namespace", default="default", help="namespace of the object")
+    parser.add_argument(
+        "-n", "--namespace", help="namespace of the object (default: that of your kubeconfig)"
+    )
     parser.add_argument("-o", "--output", choices=["text", "json"], default="text", help="form of the output")
 
 
 def run(args: Namespace) -> int:
-    if len(args.target) > 2:
-        raise target.UnknownTarget("name the object as KIND/NAME")
-    resource, name = target.parse(args.target)
-    namespace = name if resource == "namespaces" else args.namespace
-    home, _ = spec_file.existing()
-    world = asyncio.run(fetch(home, _config(home), namespace))
-    if resource in ("services", "ingresses"):
-        addresses = {pod["status"].get("podIP") for pod in world.all("pods")}
-        world.listening = listening.of_pods(home.network, addresses)
-    cause = target.explain(world, resource, name)
+    kind, name = object_names.split(args.target)
+    if not name:
+        raise target.UnknownTarget("name the object as KIND/NAME, such as deployment/web")
+    state = source.find()
+    namespace = args.namespace or source.default_namespace(state.home)
+    if state.time_ms is not None:
+        print(f"as of {history_text.local(state.time_ms)}:", file=sys.stderr)
+    explain = _of_known_kind if target.resource_of(kind) else _of_other_kind
+    cause, world = state.ask(partial(explain, state, kind, name, namespace))
     if args.output == "json":
         print(orjson.dumps(render.document(cause, world.complaints), option=orjson.OPT_INDENT_2).decode())
     else:
-        print(as_typed(render.text(cause, world.complaints)))
+        lines = as_typed(render.text(cause, world.complaints)).split("\n")
+        print(*map(history_text.printable, lines), sep="\n")
     return 0 if cause.healthy else 1
 
 
-def _config(home: Home) -> KubeConfig:
-    """Load the administrator's kubeconfig. Raises ClusterError."""
+def _of_known_kind(state: Source, kind: str, name: str, namespace: str) -> tuple[Cause, World]:
+    resource = target.resource_of(kind)
+    world = _world(state, name if resource == "namespaces" else namespace)
+    if resource in ("services", "ingresses") and world.is_present:
+        addresses = {pod["status"].get("podIP") for pod in world.all("pods")}
+        world.listening = listening.of_pods(state.home.network, addresses)
     try:
-        return KubeConfig.load(home.admin)
-    except CertsError as error:
-        raise ClusterError(f"{error}; `balsa kubeconfig` creates it again") from error
+        return target.explain(world, resource, name), world
+    except target.UnknownTarget as error:
+        which = (fetch.NAMESPACED | fetch.OUTSIDE)[resource]
+        absent, separator, similar = str(error).partition("; ")
+        more = lookup.elsewhere(ApiClient(state.config), which, name, namespace)
+        raise target.UnknownTarget(f"{absent}{more}{separator}{similar}") from None
+
+
+def _of_other_kind(state: Source, kind: str, name: str, namespace: str) -> tuple[Cause, World]:
+    api = ApiClient(state.config)
+    served = lookup.kind(api, kind)
+    obj = api.find(served.resource.path(namespace, name))
+    if obj is None:
+        where = f" in the namespace {namespace}" if served.resource.namespaced else ""
+        more = lookup.elsewhere(api, served.resource, name, namespace)
+        raise target.UnknownTarget(f"there is no {served.kind.lower()} {name!r}{where}{more}")
+    # Events about what has no namespace are written to `default`.
+    world = _world(state, namespace if served.resource.namespaced else "default")
+    return other_kinds.explain(world, obj, lookup.missing_owners(api, obj)), world
+
+
+def _world(state: Source, namespace: str) -> World:
+    at_s = state.time_ms / 1000 if state.time_ms is not None else None
+    world = asyncio.run(fetch.fetch(state.home, state.config, namespace, at_s))
+    world.last_lines = partial(attempts.last_lines, state.home)
+    return world

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import http.client
+from contextlib import suppress
 
-import orjson
-
-from cluster import client
+from cluster import health
 from cluster.client import ClusterClient
 from cluster.cluster_spec import ClusterSpec
 from cluster.components.component import LOCAL, Component, Count, Leaf, Place, Stage, StopPhase
+from cluster.errors import ClusterError
 from store.component.exits import EXIT_REMOVED
 
 
@@ -68,16 +67,12 @@ def _not_back(ask: ClusterClient, process: str) -> str:
 
 
 def _leader(ask: ClusterClient) -> str:
-    for name, endpoint in zip(ask.spec.store_names(), ask.spec.store_endpoints(), strict=True):
-        try:
-            status, body = client.request(
-                "POST", f"{endpoint}/v3/maintenance/status", ask.store_context, b"{}"
-            )
-            answer = orjson.loads(body)
-        except (OSError, http.client.HTTPException, orjson.JSONDecodeError):
-            continue
-        if status == 200 and answer.get("leader") == answer.get("header", {}).get("member_id"):
-            return name
+    """Return the member that leads a majority, or "". Members that are paused or cut off are not waited for."""
+    with suppress(ClusterError):
+        rows = health.processes(ask.home)
+        for name, status in () if health.diagnose(rows, api=False) else health.store_statuses(ask.home, rows):
+            if status.get("leader") == status.get("header", {}).get("member_id"):
+                return name
     return ""
 
 

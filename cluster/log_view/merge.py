@@ -10,65 +10,99 @@ import sys
 import time
 from argparse import Namespace
 from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
+from dataclasses import dataclass
 from itertools import cycle
 
-from cluster.client import ClusterClient
-from cluster.errors import ClusterError, NoSuchProcess, NotRunning
+from cluster.errors import ClusterError
 from cluster.home import Home
 from cluster.log_view import sources
 from cluster.log_view.lines import Line, Log
-from cluster.log_view.sources import Pod, Wanted
-from cluster.state import spec_file
-from control_plane.api import meta, selectors
-from control_plane.api.selectors import LabelSelector, SelectorError
+from cluster.log_view.selection import Find, Selection
+from cluster.log_view.sources import Wanted
 
 TAIL = 100
 FOLLOW_INTERVAL_S = 0.2
 LOOK_FOR_LOGS_S = 1.0  # while following, of pods that have just started
 COLOURS = (36, 33, 32, 35, 34, 96, 93, 92, 95, 94)
-DEFAULT_NAMESPACE = "default"
 
 
-def run(args: Namespace) -> int:
-    home = Home.find()
-    if not any(home.logs.glob("*.log")):
-        raise NotRunning(f"there is no cluster in {home.root}; `balsa up` starts one")
-    wanted = _wanted(home, args)
+@dataclass(frozen=True, slots=True)
+class Span:
+    """Which lines: between two times, "" for no bound; the last `of_each` source; of those the last `of_all`."""
+
+    since: str = ""
+    until: str = ""
+    of_each: int | None = None
+    of_all: int | None = None
+
+
+def show(home: Home, selection: Selection, span: Span, find: Find, args: Namespace) -> None:
+    """Print the chosen logs as the flags `previous`, `follow`, `grep` and `timestamps` say. Raises ClusterError."""
+    wanted, printer = selection.wanted(find, _note), _Printer(args)
     logs = list(sources.find(home, wanted))
-    _check_names(home, wanted, logs)
+    selection.check(home, wanted, logs)
     if not logs:
-        print("note: there are no logs of such pods", file=sys.stderr)
-    since = meta.rfc3339_micro(time.time() - args.since) if args.since is not None else ""
-    tail = args.tail if args.tail is not None else None if since else TAIL
-    show = _Printer(args)
+        where = f" in the namespace {selection.namespace}" if selection.namespace else ""
+        _note(f"there are no logs of such pods{where}")
+    if args.previous:
+        printer(_merged(map(printer.matching, selection.previous(home, wanted, find)), span))
+        return
     most_files = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     resource.setrlimit(resource.RLIMIT_NOFILE, (most_files, most_files))  # each log that is followed is open
+    tail = None if args.grep or span.until else span.of_all if span.of_each is None else span.of_each
     found = []
     for each in logs:
-        found.append(show.matching(_recent(each, None if args.grep else tail, since)))
+        found.append(printer.matching(_recent(each, tail, span.since)))
         if not (args.follow and sources.is_live(each.path)):
             each.close()
-    lines = list(heapq.merge(*found, key=lambda line: line.time))
-    show(lines if tail is None else lines[max(0, len(lines) - tail) :])
+    printer(_merged(found, span))
     if args.follow:
-        _follow(home, args, [each for each in logs if sources.is_live(each.path)], show)
-    return 0
+        live = [each for each in logs if sources.is_live(each.path)]
+        _follow(home, _renewed(selection, wanted, find), live, printer)
 
 
-def _follow(home: Home, args: Namespace, logs: list[Log], show: Callable[[Iterable[Line]], None]) -> None:
+def _note(text: str) -> None:
+    print(f"note: {text}", file=sys.stderr)
+
+
+def _merged(logs: Iterable[list[Line]], span: Span) -> list[Line]:
+    """Put the lines of the span in the order of time. A container that was restarted has several logs."""
+    by_source: dict[str, list[Line]] = {}
+    for line in heapq.merge(*logs, key=lambda line: line.time):
+        if line.time >= span.since and (not span.until or line.time <= span.until):
+            by_source.setdefault(line.source, []).append(line)
+    ends = (_last(each, span.of_each) for each in by_source.values())
+    return _last(list(heapq.merge(*ends, key=lambda line: line.time)), span.of_all)
+
+
+def _last(lines: list[Line], count: int | None) -> list[Line]:
+    return lines if count is None else lines[max(0, len(lines) - count) :]
+
+
+def _renewed(selection: Selection, wanted: Wanted, find: Find) -> Iterator[Wanted]:
+    """Yield what is wanted now, again and again: new pods have labels too. Following outlasts an outage."""
+    while True:
+        with suppress(ClusterError):
+            wanted = selection.wanted(find)
+        yield wanted
+
+
+def _follow(
+    home: Home, wanted: Iterator[Wanted], logs: list[Log], show: Callable[[Iterable[Line]], None]
+) -> None:
     known = {each.path for each in logs}
     look_at = time.monotonic() + LOOK_FOR_LOGS_S
     while True:
         time.sleep(FOLLOW_INTERVAL_S)
         show(sorted((line for each in logs for line in _more(each)), key=lambda line: line.time))
         if time.monotonic() >= look_at:
-            look_at = time.monotonic() + LOOK_FOR_LOGS_S
-            wanted = _wanted(home, args)  # new pods have labels too
             new = [
                 each
-                for each in sources.find(home, wanted)
+                for each in sources.find(home, next(wanted))
                 if each.path not in known and sources.is_live(each.path)
             ]
+            look_at = time.monotonic() + LOOK_FOR_LOGS_S
             known |= {each.path for each in new}
             for gone in [each for each in logs if not each.path.exists()]:
                 show(_more(gone))
@@ -91,50 +125,6 @@ def _more(log: Log) -> list[Line]:
         return log.more()
     except OSError:
         return []
-
-
-# ---- what is asked for
-
-
-def _wanted(home: Home, args: Namespace) -> Wanted:
-    """Convert the arguments into a selection of logs. Raises ClusterError."""
-    everything = not (args.names or args.selector or args.all_namespaces or args.namespace or args.components)
-    everywhere = args.all_namespaces or everything
-    namespace = args.namespace or DEFAULT_NAMESPACE
-    names = frozenset(each.removeprefix("pod/").removeprefix("po/") for each in args.names)
-    if other := next((each for each in names if "/" in each), None):
-        raise ClusterError(f"{other!r} is no pod; to see those of a deployment, select them: -l app=web")
-    takes_all = not args.names and (everywhere or bool(args.namespace))
-    has_labels = _selected(args.selector) if args.selector else lambda _: takes_all
-
-    def takes(pod: Pod) -> bool:
-        return (everywhere or pod.namespace == namespace) and (pod.name in names or has_labels(pod))
-
-    return Wanted(names, everything or args.components, takes, args.container, with_namespace=everywhere)
-
-
-def _selected(text: str) -> Callable[[Pod], bool]:
-    """Match pods by their labels in the API, or else by those saved with their logs."""
-    try:
-        selector: LabelSelector = selectors.parse_labels(text)
-    except SelectorError as error:
-        raise ClusterError(f"-l {text}: {error}") from error
-    found, _ = ClusterClient(*spec_file.existing()).api("/api/v1/pods")
-    labels = {meta.uid_of(each): meta.labels(each) for each in (found or {}).get("items", ())}
-
-    def has_labels(pod: Pod) -> bool:
-        return selector.matches(labels.get(pod.uid, pod.labels))
-
-    return has_labels
-
-
-def _check_names(home: Home, wanted: Wanted, logs: list[Log]) -> None:
-    """Raise NoSuchProcess for a name that has no log."""
-    found = {part for each in logs for part in each.source.split("/")}
-    found |= {sources.component_of(each.source) for each in logs}
-    if missing := sorted(wanted.names - found):
-        known = ", ".join(sorted(each.stem for each in home.logs.glob("*.log")))
-        raise NoSuchProcess(f"there is no log of {missing[0]!r}; there are logs of pods, and of: {known}")
 
 
 # ---- how it is shown

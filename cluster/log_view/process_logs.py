@@ -7,8 +7,9 @@ import time
 from argparse import ArgumentParser, ArgumentTypeError, Namespace
 from pathlib import Path
 
-from cluster.errors import ClusterError, NoSuchProcess, NotRunning
+from cluster.errors import ClusterError, NoSuchProcess
 from cluster.home import Home
+from cluster.log_view import sources
 
 FOLLOW_INTERVAL_S = 0.2
 
@@ -41,12 +42,10 @@ def run(args: Namespace) -> int:
 
 def path_of(home: Home, process: str) -> Path:
     """Return the path of an existing log. Raises NotRunning, NoSuchProcess."""
-    known = sorted(each.stem for each in home.logs.glob("*.log"))
-    if not known:
-        raise NotRunning(f"there is no cluster in {home.root}; `balsa up` starts one")
+    known = sources.processes(home)
     if process not in known:
         raise NoSuchProcess(f"there is no log of {process!r}; there are logs of: {', '.join(known)}")
-    return home.log_of(process)
+    return known[process]
 
 
 class Log:
@@ -77,6 +76,8 @@ def _read_from(path: Path, position: int) -> bytes:
 
 
 def _last_lines(text: bytes, count: int) -> bytes:
+    if count < 0:
+        return text
     return b"".join(text.splitlines(keepends=True)[-count:]) if count else b""
 
 

@@ -3,6 +3,8 @@
 logs/<process>.log
 nodes/<node>/logs/pods/<namespace>_<pod>_<uid>/<container>/<attempt>.log
 nodes/<node>/logs/ended/…                        what `node.agent.ended_logs` keeps
+
+What `balsa export` has written has them in components/ and pods/.
 """
 
 from __future__ import annotations
@@ -13,6 +15,7 @@ from pathlib import Path
 
 import orjson
 
+from cluster.errors import NotRunning
 from cluster.home import Home
 from cluster.log_view import lines
 from cluster.log_view.lines import Log
@@ -20,6 +23,7 @@ from node.agent import ended_logs
 
 PODS = "logs/pods"
 ENDED = f"logs/{ended_logs.DIRECTORY}"
+EXPORTED_PROCESSES, EXPORTED_PODS = "components", "pods"
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,7 +49,7 @@ class Wanted:
 
 
 def find(home: Home, wanted: Wanted) -> Iterator[Log]:
-    for path in sorted(home.logs.glob("*.log")):
+    for path in processes(home).values():
         if wanted.names & {path.stem, component_of(path.stem)} or wanted.processes:
             former = [each for each in (path.with_suffix(".log.1"),) if each.exists()]
             yield Log(path.stem, path, former, lines.of_process)
@@ -58,13 +62,27 @@ def component_of(process: str) -> str:
     return process.rstrip("0123456789").removesuffix("-")
 
 
-def pods(home: Home) -> Iterator[Pod]:
-    for directory in sorted(home.nodes.glob(f"*/{PODS}/*_*_*")):
-        namespace, name, uid = directory.name.split("_", 2)
-        yield Pod(namespace, name, uid, directory, _labels(directory))
-    for directory in sorted(home.nodes.glob(f"*/{ENDED}/*_*_*")):
-        namespace, name, rest = directory.name.split("_", 2)
-        yield Pod(namespace, name, rest.partition(".")[0], directory, _labels(directory))
+def processes(home: Home) -> dict[str, Path]:
+    """Map each process that has a log to it. Raises NotRunning if none has."""
+    directory = home.root / EXPORTED_PROCESSES if _is_export(home) else home.logs
+    if found := {each.stem: each for each in sorted(directory.glob("*.log"))}:
+        return found
+    raise NotRunning(f"there is no cluster in {home.root}; `balsa up` starts one")
+
+
+def pods(home: Home, pattern: str = "*_*_*") -> Iterator[Pod]:
+    """Yield the pods that have logs. `pattern` is for NAMESPACE_NAME_UID."""
+    places = (
+        [EXPORTED_PODS] if _is_export(home) else [f"{home.nodes.name}/*/{each}" for each in (PODS, ENDED)]
+    )
+    for place in places:
+        for directory in sorted(home.root.glob(f"{place}/{pattern}")):
+            namespace, name, rest = directory.name.split("_", 2)
+            yield Pod(namespace, name, rest.partition(".")[0], directory, _labels(directory))
+
+
+def _is_export(home: Home) -> bool:
+    return (home.root / EXPORTED_PROCESSES).is_dir() and not (home.spec.exists() or home.pki.exists())
 
 
 def _labels(directory: Path) -> Mapping[str, str]:
@@ -80,13 +98,11 @@ def _of_pod(pod: Pod, wanted: Wanted) -> Iterator[Log]:
         container = path.stem if path.parent.name == ended_logs.EARLIER else path.parent.name
         if wanted.container in ("", container):
             source = f"{pod.name}/{container}"
-            former = sorted(path.parent.glob(f"{path.name}.*"))
-            yield Log(
-                f"{pod.namespace}/{source}" if wanted.with_namespace else source,
-                path,
-                former,
-                lines.of_container,
-            )
+            yield of_container(f"{pod.namespace}/{source}" if wanted.with_namespace else source, path)
+
+
+def of_container(source: str, path: Path) -> Log:
+    return Log(source, path, sorted(path.parent.glob(f"{path.name}.*")), lines.of_container)
 
 
 def is_live(path: Path) -> bool:

@@ -10,6 +10,7 @@ import sys
 from collections.abc import Sequence
 
 from cluster.errors import ClusterError
+from cluster.past import moment
 
 SIGNALLED = 128
 
@@ -26,7 +27,7 @@ def words_of(given: Sequence[str], example: str) -> list[str]:
 
 def environment(kubeconfig: str, cache: str) -> dict[str, str]:
     """`cache`: where kubectl 1.33 and newer remember what the server has; it is of no use later."""
-    return {**os.environ, "KUBECONFIG": kubeconfig, "KUBECACHEDIR": cache}
+    return {**os.environ, "KUBECONFIG": kubeconfig, "KUBECACHEDIR": cache, moment.VARIABLE: moment.SNAPSHOT}
 
 
 def run(words: Sequence[str], env: dict[str, str]) -> int:

@@ -8,13 +8,15 @@
 from __future__ import annotations
 
 import time
+from collections.abc import Iterable
 from datetime import UTC, datetime
 from itertools import zip_longest
 from typing import Any
 
 import orjson
 
-from control_plane.journal import Change, Difference, Kind
+from cluster import object_names
+from control_plane.journal import Change, Difference, Kind, Reference
 from control_plane.journal.format import UNDATED
 
 MAX_DIFFERENCES = 12
@@ -25,14 +27,26 @@ _STAMPS = ("].lastTransitionTime", "].lastUpdateTime")  # of conditions: they re
 _PAST = {Kind.ADDED: "created", Kind.MODIFIED: "changed", Kind.DELETED: "deleted"}
 
 
-def lines(change: Change, cause: Change | None) -> str:
-    """`cause` is the change that woke the author, if the journal has it."""
+def lines(change: Change, cause: Change | None, with_object: bool = False) -> str:
+    """Format a change. `cause` is the change that woke the author, if the journal has it."""
     day = (
         "" if _is_today(change.time_ms) else time.strftime("%Y-%m-%d ", time.localtime(change.time_ms / 1000))
     )
     clock = time.strftime("%H:%M:%S", time.localtime(change.time_ms / 1000))
-    head = f"{day}{clock}  {title(change)}  (rev {change.revision})"
-    return f"\n{INDENT}".join(map(_printable, [head, *details(change, cause)]))
+    what = f"{named(change.object)}  " if with_object else ""
+    head = f"{day}{clock}  {what}{title(change)}  (rev {change.revision})"
+    return f"\n{INDENT}".join(map(printable, [head, *details(change, cause)]))
+
+
+def named(obj: Reference) -> str:
+    """Name an object as commands take it."""
+    return f"{obj.resource}/{obj.name}" + (f" -n {obj.namespace}" if obj.namespace else "")
+
+
+def elsewhere(obj: Reference, known: Iterable[Reference]) -> str:
+    """Return a clause that names other namespaces with an object of this kind and name, or ""."""
+    others = {each.namespace for each in known if each._replace(namespace=obj.namespace) == obj}
+    return object_names.elsewhere(others - {obj.namespace})
 
 
 def title(change: Change) -> str:
@@ -57,8 +71,8 @@ def details(change: Change, cause: Change | None) -> list[str]:
     return found
 
 
-def _printable(line: str) -> str:
-    """What users have written into objects must not steer the terminal."""
+def printable(line: str) -> str:
+    """Escape control characters: what users have written into objects must not steer the terminal."""
     return "".join(each if each.isprintable() else repr(each)[1:-1] for each in line)
 
 

@@ -8,8 +8,10 @@ from contextlib import suppress
 from functools import cache
 from pathlib import Path
 
-from cluster.errors import ClusterError
+from cluster import health
+from cluster.errors import ClusterError, NotRunning
 from cluster.home import Home
+from cluster.past import server
 from cluster.state import spec_file
 from control_plane.journal import BadJournal, Journal, NoKey
 from control_plane.journal.catch_up import catch_up
@@ -30,6 +32,32 @@ def of_cluster(home: Home) -> Journal:
     return Journal(home.journal, home.pki / "journal.key", _decrypting(config) if config else None, warn)
 
 
+def up_to_date(home: Home) -> Journal:
+    """Open it with the changes of the last second, or warn that those may be missing. Raises ClusterError."""
+    if not home.journal.is_dir():
+        raise NotRunning(f"there is no journal in {home.root}; `balsa up` starts a cluster that has one")
+    journal = of_cluster(home)
+    if home.is_running() and not _catch_up(home):
+        warn_not_recording(home)
+    return journal
+
+
+def warn_not_recording(home: Home) -> None:
+    warn(f"{server.NOT_RECORDING}. {_trouble(home)}".removesuffix(". "))
+
+
+def _catch_up(home: Home) -> bool:
+    """Ask the recorder for its latest changes, unless it is known that it cannot answer."""
+    return not _trouble(home) and catch_up(home.journal) is not None
+
+
+def _trouble(home: Home) -> str:
+    try:
+        return health.trouble(home)
+    except ClusterError:
+        return ""
+
+
 def encryption_config(home: Home) -> Path | None:
     """That of the API servers, if the user has given them one."""
     spec = spec_file.load(home)
@@ -40,7 +68,7 @@ def encryption_config(home: Home) -> Path | None:
 
 def copy(home: Home, directory: Path) -> None:
     """Copy the newest files, in place of a former copy. Nobody can read the Secrets in them. Raises OSError."""
-    catch_up(home.journal)
+    _catch_up(home)
     directory.mkdir(exist_ok=True)
     if home.journal.exists() and directory.samefile(home.journal):
         return

@@ -7,6 +7,7 @@ from contextlib import suppress
 from itertools import chain
 from typing import NamedTuple
 
+from cluster import object_names
 from cluster.errors import ClusterError
 from control_plane.api.registry import Registry
 from control_plane.journal import Journal, NoKey, Reference
@@ -15,20 +16,26 @@ DEFINITIONS = "apiextensions.k8s.io/customresourcedefinitions//"
 
 
 class Kind(NamedTuple):
-    names: frozenset[str]  # in small letters, with and without their group
+    names: frozenset[str]  # lowercase
     group: str  # under which the objects are kept
     resource: str
     namespaced: bool
+    served_group: str = ""  # where it is another one
 
 
 def reference(words: Sequence[str], namespace: str, journal: Journal) -> Reference:
-    """`deployment/web`, or `deployment web`. Raises ClusterError, BadJournal."""
-    kind, _, name = words[0].partition("/") if len(words) == 1 else (words[0], "", words[1])
-    if not name or len(words) > 2 or "/" in name:
+    """Resolve `deployment/web`, or `deployment web`. Raises ClusterError, BadJournal."""
+    found = selection(words, namespace, journal)
+    if not found.name:
         raise ClusterError("name one object as KIND/NAME, such as deployment/web")
-    wanted = kind.lower()
+    return found
+
+
+def selection(words: Sequence[str], namespace: str, journal: Journal) -> Reference:
+    """Resolve an object, or a kind alone, whose reference has no name. Raises ClusterError, BadJournal."""
+    kind, name = object_names.split(words)
     for known in chain(_builtin(), _custom(journal)):
-        if wanted in known.names:
+        if object_names.means(kind, known.names, known.served_group or known.group):
             return Reference(known.group, known.resource, namespace if known.namespaced else "", name)
     raise ClusterError(f"there is no kind {kind!r}")
 
@@ -37,7 +44,7 @@ def _builtin() -> Iterator[Kind]:
     for each in Registry.builtin():
         if each.persisted:
             names = (each.resource, each.singular, each.kind.lower(), *each.short_names)
-            yield Kind(_all(names, each.group), each.storage_group, each.resource, each.namespaced)
+            yield Kind(frozenset(names), each.storage_group, each.resource, each.namespaced, each.group)
 
 
 def _custom(journal: Journal) -> Iterator[Kind]:
@@ -48,10 +55,4 @@ def _custom(journal: Journal) -> Iterator[Kind]:
             named = spec["names"]
             names = [named["plural"], named.get("singular", ""), named["kind"].lower()]
             names += named.get("shortNames", ())
-            yield Kind(
-                _all(names, spec["group"]), spec["group"], named["plural"], spec["scope"] == "Namespaced"
-            )
-
-
-def _all(names: Sequence[str], group: str) -> frozenset[str]:
-    return frozenset(form for name in names if name for form in (name, f"{name}.{group}"))
+            yield Kind(frozenset(names), spec["group"], named["plural"], spec["scope"] == "Namespaced")

@@ -1,57 +1,133 @@
-"""What a person types for a moment.
+"""What a person types for a moment: the one parser of times for all commands.
 
--10m  -1h30m  -2d                 so long ago; the minus may be left out
-14:05  14:05:30                   today, or yesterday where that is still to come
+-10m  -1h30m  -2d  1.5m  5min  "2 hours ago"  now     so long ago; the minus may be left out
+14:05  14:05:30  2:05pm           today, or yesterday where that is still to come
 2026-12-21 14:05:30               this machine's time; with T in the middle, and Z or +01:00 for another zone
+1797858330  @1797858330.5         Unix time, in seconds or milliseconds
 rev:8123                          after the change with this resourceVersion
+
+`balsa at` tells the commands that it runs of its moment, in $BALSA_AT.
 """
 
 from __future__ import annotations
 
+import os
 import re
 from datetime import datetime, timedelta
+from typing import TYPE_CHECKING
 
 from cluster.errors import ClusterError
 
+if TYPE_CHECKING:
+    from argparse import ArgumentParser
+
 REVISION = "rev:"
-_UNITS = {"d": "days", "h": "hours", "m": "minutes", "s": "seconds"}
-_AGO = re.compile(r"-?(?:\d+[dhms])+")
-_CLOCK = re.compile(r"\d{1,2}:\d{2}(?::\d{2})?")
 FORMS = "-10m, 14:05:30, 2026-12-21T14:05:30 or rev:8123"
+VARIABLE = "BALSA_AT"  # REVISION,TIME_MS under `balsa at`, and SNAPSHOT under `balsa open`
+SNAPSHOT = "snapshot"
+_UNITS_S = {
+    unit: seconds
+    for units, seconds in {
+        "w week weeks": 604800,
+        "d day days": 86400,
+        "h hr hrs hour hours": 3600,
+        "m min mins minute minutes": 60,
+        "s sec secs second seconds": 1,
+        "ms": 1e-3,
+        "us µs": 1e-6,
+        "ns": 1e-9,
+    }.items()
+    for unit in units.split()
+}
+_AMOUNT = r"(\d+(?:\.\d*)?|\.\d+) ?([a-zµ]+)"
+_AGO = re.compile(rf"-?(?:{_AMOUNT} ?)+")
+_CLOCK = re.compile(r"(\d{1,2})(?=[: ap])(?::(\d\d)(?::(\d\d)(\.\d+)?)?)? ?([ap]m)?")
+_UNIX = re.compile(r"@?(?:(\d{9,10}(?:\.\d+)?)|(\d{12,13}))")
 
 
-def parse(text: str, now: datetime) -> dict[str, int]:
-    """`revision` or `time_ms`. `now` has a time zone. Raises ClusterError."""
+def parse(text: str, now: datetime, *, begins: bool = False) -> dict[str, int]:
+    """Return `revision` or `time_ms`. `now` has a time zone. Raises ClusterError.
+
+    A time in whole seconds includes all of that second: it means its end, or with `begins` the moment before it."""
     if text.startswith(REVISION):
         number = text.removeprefix(REVISION)
         if number.isascii() and number.isdigit() and len(number) < 19:
             return {"revision": int(number)}
         raise _wrong(text)
-    moment = _moment(text, now)
-    if moment > now:
-        raise ClusterError(f"{text} is still to come")
-    return {"time_ms": _last_ms(moment, text)}
-
-
-def _moment(text: str, now: datetime) -> datetime:
     try:
-        if _AGO.fullmatch(text):
-            parts = re.findall(r"(\d+)([dhms])", text)
-            return now - sum((timedelta(**{_UNITS[unit]: int(n)}) for n, unit in parts), timedelta())
-        if _CLOCK.fullmatch(text):
-            hour, minute, second = (*map(int, text.split(":")), 0)[:3]
-            today = now.replace(hour=hour, minute=minute, second=second, microsecond=0)
-            return today if today <= now else today - timedelta(days=1)
-        found = datetime.fromisoformat(text)
+        ago = _ago(text.strip().lower())
+        moment = now - ago if ago is not None else _absolute(text.strip(), now)
+        time_ms = int(moment.timestamp() * 1000)
     except (ValueError, OverflowError) as error:
         raise _wrong(text) from error
+    if moment > now:
+        raise ClusterError(f"{text} is still to come")
+    if ago is None and not moment.microsecond:
+        time_ms += -1 if begins else 999
+    return {"time_ms": time_ms}
+
+
+def typed(text: str, *, begins: bool = False) -> dict[str, int]:
+    """Parse the time of a command's flag. Under `balsa at`, "ago" counts from its moment. Raises ClusterError."""
+    then = inherited()
+    now = datetime.fromtimestamp(then["time_ms"] / 1000) if then else datetime.now()
+    return parse(text, now.astimezone(), begins=begins)
+
+
+def allow_minus(parser: ArgumentParser) -> None:
+    """Let a value such as -10m follow a flag; argparse allows that only for what looks like a negative number."""
+    parser._negative_number_matcher = re.compile(r"-\.?\d")
+
+
+def inherited() -> dict[str, int] | None:
+    """Return the moment of the `balsa at` that runs this command, if one does. Raises ClusterError."""
+    text = os.environ.get(VARIABLE)
+    if not text:
+        return None
+    if found := re.fullmatch(r"(\d+),(\d+)", text):
+        return {"revision": int(found[1]), "time_ms": int(found[2])}
+    raise ClusterError("this command cannot read the snapshot of `balsa open`; kubectl can")
+
+
+def require_present(command: str) -> None:
+    """Raise ClusterError under `balsa at` and `balsa open`, for a command that would tell of the present."""
+    if os.environ.get(VARIABLE):
+        raise ClusterError(
+            f"`balsa {command}` knows only the present; kubectl reads the past, and under `balsa at` so do "
+            "`balsa why`, `balsa logs` and `balsa history`"
+        )
+
+
+def _ago(text: str) -> timedelta | None:
+    if text in ("now", "0"):
+        return timedelta()
+    text = text.removesuffix("ago").strip()
+    parts = re.findall(_AMOUNT, text) if _AGO.fullmatch(text) else []
+    if not parts or any(unit not in _UNITS_S for _, unit in parts):
+        return None
+    return timedelta(seconds=sum(float(number) * _UNITS_S[unit] for number, unit in parts))
+
+
+def _absolute(text: str, now: datetime) -> datetime:
+    """Raises ValueError."""
+    if unix := _UNIX.fullmatch(text):
+        return datetime.fromtimestamp(float(unix[1] or int(unix[2]) / 1000), now.tzinfo)
+    if clock := _CLOCK.fullmatch(text.lower()):
+        hour, minute, second = (int(each or 0) for each in clock.groups()[:3])
+        microsecond = int(float(clock[4] or 0) * 1e6)
+        today = now.replace(
+            hour=_of_24(hour, clock[5]), minute=minute, second=second, microsecond=microsecond
+        )
+        return today if today <= now else today - timedelta(days=1)
+    found = datetime.fromisoformat(text)
     return found if found.tzinfo is not None else found.replace(tzinfo=now.tzinfo)
 
 
-def _last_ms(moment: datetime, text: str) -> int:
-    """What was typed in seconds means all of the second."""
-    milliseconds = int(moment.timestamp() * 1000)
-    return milliseconds if _AGO.fullmatch(text) or moment.microsecond else milliseconds + 999
+def _of_24(hour: int, half: str | None) -> int:
+    """Raises ValueError."""
+    if half and not 1 <= hour <= 12:
+        raise ValueError(f"{hour}{half}")
+    return hour % 12 + 12 * (half == "pm") if half else hour
 
 
 def _wrong(text: str) -> ClusterError:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 MAX_SHOWN = 5  # of causes of the same kind under one object; the others are counted
@@ -17,6 +17,7 @@ class Cause:
     because: tuple[Cause, ...] = ()
     do: tuple[str, ...] = ()
     healthy: bool = False
+    log: tuple[str, ...] = ()  # the last lines of a container that has failed
 
     def next_steps(self) -> list[str]:
         """From the roots of the trouble; each once."""
@@ -33,6 +34,7 @@ class Cause:
             "says": self.says,
             "healthy": self.healthy,
             "facts": list(self.facts),
+            **({"log": list(self.log)} if self.log else {}),
             "because": [each.as_json() for each in self.because],
         }
 
@@ -49,7 +51,5 @@ def grouped(causes: Sequence[Cause]) -> tuple[Cause, ...]:
     shown = []
     for key, cause in first.items():
         told = (f"and {more[key]} more like it",) if key in more else ()
-        shown.append(
-            Cause(cause.about, cause.says, cause.facts + told, cause.because, cause.do, cause.healthy)
-        )
+        shown.append(replace(cause, facts=cause.facts + told))
     return tuple(shown[:MAX_SHOWN])

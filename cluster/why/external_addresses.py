@@ -21,6 +21,8 @@ def missing(world: World, service: Obj) -> Cause | None:
         return Cause(about, f"{text}: its loadBalancerClass {of_class} leaves that to others", do=(step,))
     if events := world.events(service, FAILED):
         return Cause(about, text, (str(events[0].get("message")),))
+    if not world.is_present:
+        return Cause(about, text)
     running = [each for name, each in world.processes.items() if name.startswith(COMPONENT)]
     if not any(each.state == "running" for each in running):
         step = "balsa up --cloud-controller-managers 1"

@@ -6,10 +6,12 @@ import asyncio
 import time
 
 from certs.kubeconfig import KubeConfig
+from cluster import health
 from cluster.errors import ClusterError
 from cluster.home import Home
 from cluster.lifecycle import crash_loop
 from cluster.state import images
+from cluster.why import nodes
 from cluster.why.world import Process, World
 from control_plane.api.errors import StatusError
 from control_plane.client import gvr
@@ -17,6 +19,7 @@ from control_plane.client.client import Client
 from control_plane.client.errors import ConnectionFailed
 from control_plane.client.gvr import GVR
 from control_plane.client.types import Obj
+from node.proxy import host_ports
 
 PAGE = 500
 NAMESPACED: dict[str, GVR] = {
@@ -44,26 +47,27 @@ def _processes(home: Home) -> dict[str, Process]:
     """Ask the supervisor for its processes; if it does not answer, the API's objects have to do."""
     return {
         row["name"]: Process(
-            row["state"],
+            "paused" if row["state"] == health.STOPPED else row["state"],
             row["uptime_s"],
             row["restarts"],
             row["last_exit"],
             crash_loop.last_words(home, row["name"]) if row["last_exit"] else "",
         )
-        for row in crash_loop.rows(home)
+        for row in health.with_signals(crash_loop.rows(home))
     }
 
 
-async def fetch(home: Home, config: KubeConfig, namespace: str) -> World:
-    """Fetch what the user of `config` may see. Raises ClusterError when no apiserver answers."""
+async def fetch(home: Home, config: KubeConfig, namespace: str, at_s: float | None = None) -> World:
+    """Fetch what the user of `config` may see. `at_s`: the moment, if `config` leads to a past state. Raises
+    ClusterError when no apiserver answers."""
     objects: dict[str, list[Obj]] = {}
-    complaints: list[str] = []
+    unseen: dict[str, str] = {}
 
     async def read(name: str, which: GVR, within: str) -> None:
         try:
             objects[name] = await _all(client, which, within)
         except StatusError as error:
-            complaints.append(error.message)
+            unseen[name] = error.message
 
     try:
         async with Client(config, user_agent="balsa-why") as client:
@@ -76,7 +80,18 @@ async def fetch(home: Home, config: KubeConfig, namespace: str) -> World:
         raise ClusterError(
             f"no API server answers ({error}); `balsa status` shows the cluster's processes"
         ) from error
-    return World(namespace, objects, time.time(), complaints, _processes(home), images.host_files_check(home))
+    complaints = list(dict.fromkeys(unseen.values()))
+    if at_s is None:
+        world = World(
+            namespace, objects, time.time(), complaints, _processes(home), images.host_files_check(home)
+        )
+        world.taken_ports = host_ports.taken(home.nodes / host_ports.LOCK)
+        world.complaints += nodes.silent(world)
+    else:
+        objects["leases"] = []  # the journal has one renewal a minute, so every holder would seem dead
+        world = World(namespace, objects, at_s, complaints)
+    world.unseen, world.is_present = unseen, at_s is None
+    return world
 
 
 async def _all(client: Client, which: GVR, namespace: str) -> list[Obj]:

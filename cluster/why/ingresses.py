@@ -47,6 +47,8 @@ def _of_others(about: str, ingress: Obj, classes: dict[str, Obj]) -> Cause:
 
 def _not_served(world: World, about: str, ingress: Obj) -> Cause | None:
     running = {name: each for name, each in world.processes.items() if name.startswith(COMPONENT)}
+    if not world.is_present:
+        return None if ingress_status.urls(ingress) else Cause(about, "is not served")
     if not any(each.state == "running" for each in running.values()):
         step = "balsa up --ingress-controllers 1"
         if running:

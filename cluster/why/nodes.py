@@ -72,6 +72,21 @@ def trouble(world: World, node: Obj) -> Cause | None:
     return None
 
 
+def is_paused(world: World, name: str) -> bool:
+    process = world.processes.get(name)
+    return process is not None and process.state == "paused"
+
+
+def silent(world: World) -> list[str]:
+    """Say of which nodes with pods of this namespace the API has no news, although it may not know that yet."""
+    used = {pod["spec"].get("nodeName", "") for pod in world.all("pods")} if world.knows("pods") else set()
+    return [
+        f"what has become of the pods on {name} since it was paused"
+        for name in sorted(used)
+        if is_paused(world, name)
+    ]
+
+
 def _agent(world: World, node: Obj) -> tuple[tuple[Cause, ...], str]:
     """What is wrong with the process that plays the node, and what to do: its log says nothing of a pause."""
     name = HOLLOW_PROCESS if meta.labels(node).get(HOLLOW_LABEL) == "true" else meta.name_of(node)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
+from dataclasses import replace
 
 from cluster.why import claims, images, nodes, scheduling
 from cluster.why.cause import Cause
@@ -31,6 +32,22 @@ GRACE_SLACK_S = 10.0
 
 
 def explain(world: World, pod: Obj) -> Cause:
+    found = _explain(world, pod)
+    failed = next((container for container, _ in _states(pod) if _has_failed(container)), None)
+    if found.healthy or found.because or failed is None:
+        return found
+    return replace(found, log=tuple(world.last_lines(pod, failed)))
+
+
+def _has_failed(container: Obj) -> bool:
+    """Say whether a container's last run has ended badly, or is followed by a backoff."""
+    state = container.get("state") or {}
+    if "terminated" in state:
+        return bool(state["terminated"].get("exitCode"))
+    return not container.get("ready") and "terminated" in (container.get("lastState") or {})
+
+
+def _explain(world: World, pod: Obj) -> Cause:
     status = pod.get("status") or {}
     if meta.is_deleting(pod):
         return _deleting(world, pod)
@@ -151,6 +168,8 @@ def _of_node(world: World, pod: Obj) -> Cause | None:
             do=("delete the pod",),
         )
     down = nodes.trouble(world, node)
+    if down is not None and nodes.is_ready(node) and nodes.is_paused(world, name):
+        return Cause(_about(pod), f"is on {name}, so its status may be out of date", because=(down,))
     if down is None or nodes.is_ready(node):
         return None
     return Cause(_about(pod), f"is on {name}, which is not ready", because=(down,))

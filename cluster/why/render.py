@@ -27,5 +27,8 @@ def _lines(cause: Cause, depth: int) -> Iterator[str]:
     yield f"{'   ' * (depth - 1) if depth else ''}{lead}{cause.about} {cause.says}"
     for fact in cause.facts:
         yield f"{indent}   {fact}" if depth else f"   {fact}"
+    if cause.log:
+        yield f"{indent}   its log ends with:"
+        yield from (f"{indent}   | {line}" for line in cause.log)
     for each in cause.because:
         yield from _lines(each, depth + 1)

@@ -19,6 +19,8 @@ def explain(world: World, service: Obj) -> Cause:
     ready = _ready_endpoints(world, service)
     found = _explain(world, service, ready)
     well = well_pods(world, service)
+    if found.healthy and (taken := _taken_ports(world, service)) is not None:
+        return taken
     if found.healthy and (shut := service_hops.closed(world, service, well)) is not None:
         return shut
     if found.healthy and (deaf := service_hops.unheard(world, service, well)) is not None:
@@ -62,6 +64,15 @@ def _explain(world: World, service: Obj, ready: int) -> Cause:
         step = "check that a controller-manager is the leader: balsa status"
         return Cause(about, "has ready pods and no endpoints for them yet", do=(step,))
     return Cause(about, f"has {plural(ready, 'ready endpoint')}", healthy=True)
+
+
+def _taken_ports(world: World, service: Obj) -> Cause | None:
+    name = meta.name_of(service)
+    taken = [each for each in world.taken_ports if (each.namespace, each.service) == (world.namespace, name)]
+    if not taken:
+        return None
+    step = f"choose another port, or end what has it: ss -tulpn 'sport = :{taken[0].port}'"
+    return Cause(f"service/{name}", "cannot be reached from this machine", tuple(map(str, taken)), do=(step,))
 
 
 def _ready_endpoints(world: World, service: Obj) -> int:

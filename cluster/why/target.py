@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import difflib
+from contextlib import suppress
 
+from cluster import object_names
 from cluster.errors import ClusterError
-from cluster.why import claims, ingresses, namespaces, nodes, pods, services, workloads
+from cluster.why import claims, fetch, ingresses, namespaces, nodes, pods, services, workloads
 from cluster.why.cause import Cause
-from cluster.why.world import KINDS, World
+from cluster.why.world import KINDS, CannotSee, World
 from control_plane.api import meta
 
 SHORT = {
@@ -32,17 +34,28 @@ class UnknownTarget(ClusterError):
 
 
 def parse(words: list[str]) -> tuple[str, str]:
-    """Resource and name. Raises UnknownTarget."""
-    kind, _, name = words[0].partition("/") if len(words) == 1 else (words[0], "", words[1])
-    resource = SHORT.get(kind.lower(), kind.lower())
-    if resource not in SHORT.values() or not name:
-        kinds = ", ".join(sorted(key for key, value in SHORT.items() if value in (key + "s", key + "es")))
-        raise UnknownTarget(f"name the object as KIND/NAME; the kinds are {kinds}")
-    return resource, name
+    """Return resource and name, for the kinds that have an explanation of their own. Raises UnknownTarget."""
+    with suppress(ClusterError):
+        kind, name = object_names.split(words)
+        if name and (resource := resource_of(kind)):
+            return resource, name
+    kinds = ", ".join(sorted(each.lower() for each in KINDS.values()))
+    raise UnknownTarget(f"name the object as KIND/NAME; the kinds are {kinds}")
+
+
+def resource_of(kind: str) -> str:
+    """Return the resource of a kind that has an explanation of its own, or ""."""
+    for resource in KINDS:
+        names = [resource, *(short for short, long in SHORT.items() if long == resource)]
+        if object_names.means(kind, names, (fetch.NAMESPACED | fetch.OUTSIDE)[resource].group):
+            return resource
+    return ""
 
 
 def explain(world: World, resource: str, name: str) -> Cause:
-    """Raises UnknownTarget."""
+    """Raises UnknownTarget, CannotSee."""
+    if resource in world.unseen:
+        raise CannotSee(world.unseen[resource])
     obj = world.get(resource, name)
     if obj is None:
         raise UnknownTarget(_absent(world, resource, name))

@@ -6,9 +6,11 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 
+from cluster.errors import ClusterError
 from control_plane.api import meta, selectors
 from control_plane.client.types import Obj
 from node.network.listening import Listening
+from node.proxy.host_ports import TakenPort
 
 STALE_LEASES = 2  # a holder that has not renewed for so many durations is gone
 KINDS = {
@@ -26,6 +28,15 @@ KINDS = {
     "nodes": "Node",
     "namespaces": "Namespace",
 }
+
+# An explanation can do without these, and says that it has.
+OPTIONAL = frozenset(
+    {"events", "leases", "allpods", "nodes", "namespaces", "resourcequotas", "networkpolicies"}
+)
+
+
+class CannotSee(ClusterError):
+    """The answer depends on objects that could not be read."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,6 +68,10 @@ class World:
         self.processes = processes or {}
         self.runs_host_files = runs_host_files
         self.listening: Mapping[str, Sequence[Listening]] = {}  # by address, of pods that were looked into
+        self.taken_ports: Sequence[TakenPort] = ()
+        self.last_lines: Callable[[Obj, Obj], Sequence[str]] = lambda _pod, _container_status: ()
+        self.unseen: Mapping[str, str] = {}  # by resource, why it could not be read
+        self.is_present = True  # of the past, the processes are not known
         self._objects = objects
         self._by_name = {
             resource: {meta.name_of(each): each for each in each_kind}
@@ -65,10 +80,18 @@ class World:
         }
 
     def all(self, resource: str) -> Sequence[Obj]:
+        """Raises CannotSee."""
+        self._need(resource)
         return self._objects.get(resource, ())
 
     def get(self, resource: str, name: str) -> Obj | None:
+        """Raises CannotSee."""
+        self._need(resource)
         return self._by_name.get(resource, {}).get(name)
+
+    def _need(self, resource: str) -> None:
+        if resource in self.unseen and resource not in OPTIONAL:
+            raise CannotSee(self.unseen[resource])
 
     def knows(self, resource: str) -> bool:
         """Whether it could be read: what is not there and what may not be seen are two things."""

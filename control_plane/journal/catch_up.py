@@ -7,12 +7,14 @@ from __future__ import annotations
 
 import os
 import socket
+import struct
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
 SOCKET = "recorder.sock"
 TIMEOUT_S = 3.0
+_CREDENTIALS = struct.Struct("iII")  # PID, user, group
 
 
 def catch_up(directory: Path) -> int | None:
@@ -21,9 +23,19 @@ def catch_up(directory: Path) -> int | None:
         with socket.socket(socket.AF_UNIX) as connection, short_address(directory / SOCKET) as address:
             connection.settimeout(TIMEOUT_S)
             connection.connect(address)
-            return int(connection.recv(32))
+            return None if _is_paused(connection) else int(connection.recv(32))
     except (OSError, ValueError):
         return None
+
+
+def _is_paused(connection: socket.socket) -> bool:
+    """Say whether the process at the other end is stopped, so that waiting for it is in vain."""
+    credentials = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _CREDENTIALS.size)
+    try:
+        stat = Path(f"/proc/{_CREDENTIALS.unpack(credentials)[0]}/stat").read_text()
+    except OSError:  # it runs in another PID namespace
+        return False
+    return stat.rpartition(")")[2].startswith(" T")
 
 
 def listen(directory: Path) -> socket.socket:

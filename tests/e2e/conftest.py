@@ -50,7 +50,7 @@ class Cluster:
         return "".join(texts)
 
     def status(self) -> dict[str, Any]:
-        found: dict[str, Any] = json.loads(self.balsa("status", "-o", "json"))
+        found: dict[str, Any] = json.loads(self.balsa("status", "-o", "json", check=False))
         return found
 
     def process(self, name: str) -> dict[str, Any]:

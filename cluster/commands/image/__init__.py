@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import json
 import shutil
-import sys
 from argparse import REMAINDER, ArgumentParser, Namespace
 from collections.abc import Iterator
 from pathlib import Path
@@ -18,7 +17,6 @@ from typing import Any
 from urllib.parse import quote, unquote
 
 from certs.files import write_atomic
-from cluster.commands.hints import as_typed
 from cluster.commands.image import store
 from cluster.errors import ClusterError, NotRunning, StateDamaged
 from cluster.home import Home
@@ -32,11 +30,15 @@ EXAMPLE = "balsa image set nginx -- python3 -m http.server 80"
 
 def arguments(parser: ArgumentParser) -> None:
     actions = parser.add_subparsers(required=True, metavar="ACTION")
-    listing = actions.add_parser("ls", help="list all images that were pulled or loaded")
+    listing = actions.add_parser(
+        "ls",
+        aliases=["list"],
+        help="list the images that were pulled or loaded, and the commands that were set",
+    )
     listing.add_argument(
         "-o", "--output", choices=["table", "json"], default="table", help="form of the output"
     )
-    listing.set_defaults(act=store.ls)
+    listing.set_defaults(act=_list)
     pulling = actions.add_parser("pull", help="pull images from their registries")
     pulling.add_argument("names", nargs="+", metavar="NAME", help="name of an image")
     pulling.set_defaults(act=store.pull)
@@ -52,7 +54,6 @@ def arguments(parser: ArgumentParser) -> None:
     )
     removing.add_argument("name", metavar="NAME", help="name of the image")
     removing.set_defaults(act=_remove)
-    actions.add_parser("list", help="list the commands that were set").set_defaults(act=_list)
     _set_arguments(actions.add_parser("set", help="set the command that runs instead of an image"))
 
 
@@ -117,15 +118,12 @@ def _set(home: Home, args: Namespace) -> int:
     return 0
 
 
-def _list(home: Home, _: Namespace) -> int:
-    _existing(home)
-    if not (known := sorted(_known(home))):
-        print(as_typed(f"no commands are set for images; example: {EXAMPLE}"), file=sys.stderr)
-    for name, place in known:
-        document = _configuration(place)
+def _list(home: Home, args: Namespace) -> int:
+    commands = {}
+    for name, place in sorted(_known(home)):
         files = "its own files" if (place / "rootfs").is_dir() else "this machine's files"
-        print(f"{name}: {_shown(document.get('config') or {})} on {files}")
-    return 0
+        commands[name] = f"{_shown(_configuration(place).get('config') or {})} on {files}"
+    return store.ls(home, args, commands)
 
 
 def _configuration(directory: Path) -> dict[str, Any]:

@@ -7,15 +7,14 @@ import json
 import sys
 import time
 from argparse import Namespace
-from collections.abc import Iterator
-from contextlib import suppress
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 
 from cluster.commands.hints import as_typed
 from cluster.commands.image.progress import Bar, mib
 from cluster.errors import ClusterError
 from cluster.home import Home
-from node import linux, subordinate_ids
+from cluster.state import pod_rights
 from node.images import uses
 from node.images.errors import ImagesError, InUse, Unreachable
 from node.images.reference import normalise
@@ -28,18 +27,18 @@ ID_LENGTH = 12
 STANDARD_INPUT = "-"
 
 
-def open_store() -> Store:
+def open_store(home: Home | None = None) -> Store:
     """Open the image store with the rights of this user's nodes. Rootless nodes run in a user namespace, so this
     process enters one; it must have one thread. Raises StoreError."""
-    if not linux.is_capable(linux.CAP_SYS_ADMIN, linux.CAP_NET_ADMIN):
-        with suppress(OSError):  # where there are none, images have one owner
-            subordinate_ids.enter_user_namespace()
-    store = Store(directory())
+    pod_rights.enter()
+    store = Store(directory(), home.images if home else None)
     store.create()
     return store
 
 
-def ls(home: Home, args: Namespace) -> int:
+def ls(home: Home, args: Namespace, commands: Mapping[str, str] | None = None) -> int:
+    """Print the stored images, and by name what runs in place of others."""
+    commands = commands or {}
     store = open_store()
     used = uses.in_use(store.root)
     rows = [
@@ -50,9 +49,12 @@ def ls(home: Home, args: Namespace) -> int:
     rows.sort(key=lambda row: str(row["name"]))
     on_host = decisions.on_host(home.images, home.supervisor_pid())
     if args.output == "json":
-        print(json.dumps({"images": rows, "onThisMachinesPrograms": on_host}, indent=2))
+        print(json.dumps({"images": rows, "onThisMachinesPrograms": on_host, "commands": commands}, indent=2))
         return 0
-    _print_table(rows)
+    if rows or not commands:
+        _print_table(rows)
+    for name, command in commands.items():
+        print(f"{name}: {command}")
     for each in store.names():
         if each.source == LOADED and store.find(each.name) is None and not store.is_packed(each.id):
             print(f"{each.name} has to be loaded again: your range of users has changed since")
@@ -86,11 +88,11 @@ def _lines(rows: list[dict[str, object]]) -> Iterator[tuple[str, str, str, str]]
 def pull(home: Home, args: Namespace) -> int:
     names, store = [normalise(each) for each in args.names], open_store()
     for name in names:
-        asyncio.run(_pull(store, home, name))
+        asyncio.run(pull_image(store, home, name))
     return 0
 
 
-async def _pull(store: Store, home: Home, reference: str) -> None:
+async def pull_image(store: Store, home: Home, reference: str) -> None:
     from node.images.pull import Puller  # with an HTTP client, which the other commands do without
 
     bar, began_s = Bar(sys.stderr, reference), time.monotonic()
@@ -114,11 +116,11 @@ def load(home: Home, args: Namespace) -> int:
             "no archive comes from standard input; example: docker save shop:dev | balsa image load -"
         )
     file = Path("/dev/stdin" if args.file == STANDARD_INPUT else args.file)
-    asyncio.run(_load(open_store(), home, file, args.name))
+    asyncio.run(load_archive(open_store(), home, file, args.name))
     return 0
 
 
-async def _load(store: Store, home: Home, file: Path, name: str) -> None:
+async def load_archive(store: Store, home: Home, file: Path, name: str) -> None:
     from node.images import archive  # few commands need it
 
     bar = Bar(sys.stderr, file.name)

@@ -49,6 +49,7 @@ def parser() -> Parser:
     add = flags.add_argument
     add("--directory", type=Path, required=True, help="existing directory for sockets and kubeconfig files")
     add("--snapshot", type=Path, help="snapshot of an etcd")
+    flags.add_bool("--values", False, "the snapshot is a MessagePack file of [revision, {key: value}]")
     add("--journal-directory", type=Path, help="directory of a cluster's journal, in place of a snapshot")
     add("--journal-key-file", type=Path, help="key of the journal's Secrets")
     add("--kubeconfig", type=Path, help="kubeconfig of the cluster, by which its users are recognized")
@@ -96,7 +97,7 @@ def _source(args: argparse.Namespace, client_ca_file: Path) -> Source:
     if (args.snapshot is None) == (args.journal_directory is None):
         raise FatalError("either --snapshot or --journal-directory is needed")
     if args.snapshot is not None:
-        return SnapshotSource(args.snapshot, args.encryption_provider_config, client_ca_file)
+        return SnapshotSource(args.snapshot, args.encryption_provider_config, client_ca_file, args.values)
     return JournalSource(
         args.journal_directory, args.journal_key_file, args.encryption_provider_config, client_ca_file
     )
@@ -104,7 +105,7 @@ def _source(args: argparse.Namespace, client_ca_file: Path) -> Source:
 
 def _certificates(directory: Path) -> CertificateAuthority:
     """The authority's key is written nowhere."""
-    authority = CertificateAuthority.create("balsa-past")
+    authority = CertificateAuthority.create("balsa-past-ca")  # OpenSSL takes its own name for self-signed
     (directory / "ca.crt").write_bytes(authority.cert_pem)
     authority.issue_server("balsa-past", (ADDRESS,)).write(directory / "server.crt", directory / "server.key")
     return authority

@@ -98,6 +98,28 @@ class SnapshotState:
         return at + offset + key_size, value_size
 
 
+class ValuesState:
+    """The state in a MessagePack file of `[revision, {key: value}]`. Raises UnreadableState. `values` decrypts."""
+
+    def __init__(self, path: Path, values: Values | None = None) -> None:
+        self._values = values
+        try:
+            self.revision, self._stored = msgspec.msgpack.decode(
+                path.read_bytes(), type=tuple[int, dict[bytes, bytes]]
+            )
+        except (OSError, msgspec.MsgspecError) as error:
+            raise UnreadableState(f"cannot read {path}: {error}") from error
+
+    def under(self, prefix: bytes) -> Sequence[tuple[bytes, int]]:
+        return sorted((key, self.revision) for key in self._stored if key.startswith(prefix))
+
+    def get(self, key: bytes) -> KeyValue | None:
+        if key not in self._stored:
+            return None
+        kv = KeyValue(key, self._stored[key], self.revision, self.revision, 1)
+        return self._values.decrypted(kv) if self._values is not None else kv
+
+
 def _latest(reader: Reader) -> tuple[dict[bytes, int], int]:
     """Of each key that is there the position of its last entry, and the last revision. The loop is the whole cost
     of opening a snapshot, hence its form. Raises BadFile."""

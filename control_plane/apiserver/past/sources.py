@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from control_plane.apiserver.past.kept import KeptState
-from control_plane.apiserver.past.snapshot import SnapshotState
+from control_plane.apiserver.past.snapshot import SnapshotState, ValuesState
 from control_plane.apiserver.past.state import UnreadableState
 from control_plane.apiserver.past.view import View
 from control_plane.apiserver.past.views import Opened
@@ -23,7 +23,10 @@ from control_plane.journal.journal import NOW
 
 
 class SnapshotSource:
-    def __init__(self, path: Path, encryption_config: Path | None, client_ca_file: Path) -> None:
+    def __init__(
+        self, path: Path, encryption_config: Path | None, client_ca_file: Path, is_values: bool = False
+    ) -> None:
+        self._read = ValuesState if is_values else SnapshotState
         self._path = path
         self._encryption_config = encryption_config
         self._client_ca_file = client_ca_file
@@ -32,7 +35,7 @@ class SnapshotSource:
         return "snapshot"
 
     async def open(self, name: str) -> Opened:
-        state = SnapshotState(self._path, decrypting(self._encryption_config))
+        state = self._read(self._path, decrypting(self._encryption_config))
         view = View(state, self._client_ca_file, f"the snapshot {self._path.name}")
         await view.open()
         return Opened(name, view, {"revision": state.revision, "left_out": view.left_out()})

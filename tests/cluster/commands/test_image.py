@@ -24,17 +24,13 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return tmp_path
 
 
-def test_what_is_set_is_found_until_it_is_removed(home: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_what_is_set_is_found_until_it_is_removed(home: Path) -> None:
     assert (
         cli.main(["image", "set", "--env", "A=b", "nginx", "--", "python3", "-m", "http.server", "80"]) == 0
     )
     image = ImageStore(home / "images").find("nginx:1.27")
     assert image is not None
     assert image.config == {"Entrypoint": ["python3"], "Cmd": ["-m", "http.server", "80"], "Env": ["A=b"]}
-    capsys.readouterr()
-    assert cli.main(["image", "list"]) == 0
-    expected = "docker.io/library/nginx: python3 -m http.server 80 on this machine's files\n"
-    assert capsys.readouterr().out == expected
     assert cli.main(["image", "rm", "nginx"]) == 0
     with pytest.raises(ImageError):
         ImageStore(home / "images").resolve("nginx:1.27", False)
@@ -73,6 +69,16 @@ def image(tmp_path: Path) -> Callable[..., tuple[int, str]]:
         return done.returncode, (done.stdout + done.stderr).decode()
 
     return run
+
+
+def test_ls_and_list_are_one_command(image: Callable[..., tuple[int, str]], tmp_path: Path) -> None:
+    (tmp_path / "cluster").mkdir()
+    image("load", given=saved("shop:dev", Image([layer(("a", b"x"))])))
+    image("set", "nginx", "--", "python3", "-m", "http.server", "80")
+    status, text = image("list")
+    assert (status, text) == image("ls")
+    assert "\ndocker.io/library/shop:dev " in text
+    assert text.endswith("\ndocker.io/library/nginx: python3 -m http.server 80 on this machine's files\n")
 
 
 def test_an_archive_from_its_arrival_to_its_end(image: Callable[..., tuple[int, str]]) -> None:

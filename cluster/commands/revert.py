@@ -1,0 +1,228 @@
+"""`balsa revert KIND/NAME --to TIME`: make one object as it was, from the journal.
+
+It writes through the API, with the resourceVersion that it has read, so admission and validation apply, and a
+change that somebody makes meanwhile is never overwritten.
+"""
+
+from __future__ import annotations
+
+import time
+from argparse import SUPPRESS, ArgumentParser, Namespace
+from contextlib import suppress
+from dataclasses import dataclass
+
+from certs.kubeconfig import KubeConfig
+from cluster import health
+from cluster.client import ApiClient, Refused
+from cluster.errors import ClusterError
+from cluster.past import history_text, journals, kinds, moment, revert, source
+from cluster.past.revert import Obj
+from cluster.state import spec_file
+from cluster.why import lookup
+from control_plane.api import meta
+from control_plane.client.gvr import GVR
+from control_plane.journal import BadJournal, Difference, Journal, Kind, Moment, NoKey, Reference
+
+MAX_ATTEMPTS = 5  # while a controller writes the status
+MANAGER = "?fieldManager=balsa-revert"
+NOT_WITH_IT = {
+    "Namespace": "the objects that were in it come back only one by one",
+    "PersistentVolumeClaim": "the journal has no contents of volumes",
+}
+IMMUTABLE = ("immutable", "may not change", "Forbidden: updates to", "cannot change", "may not be changed")
+
+
+def arguments(parser: ArgumentParser) -> None:
+    moment.allow_minus(parser)
+    parser.epilog = (
+        "Example: balsa revert deployment/web --to -10m. An object that was deleted is created again."
+    )
+    parser.add_argument("target", nargs="+", metavar="KIND/NAME", help="the object, such as deployment/web")
+    parser.add_argument("--to", required=True, metavar="TIME", help=f"the moment, like {moment.FORMS}")
+    parser.add_argument(
+        "-n", "--namespace", help="namespace of the object (default: that of your kubeconfig)"
+    )
+    parser.add_argument("--dry-run", action="store_true", help="show the difference, and change nothing")
+    parser.add_argument(
+        "--dry-run=server", "--dry-run=client", dest="dry_run", action="store_true", help=SUPPRESS
+    )
+
+
+def run(args: Namespace) -> int:
+    moment.require_present("revert")
+    wanted = Moment(**moment.typed(args.to))
+    home, _ = spec_file.existing()
+    health.require(home)
+    journal = journals.up_to_date(home)
+    try:
+        target = kinds.reference(args.target, args.namespace or source.default_namespace(home), journal)
+        past = _as_it_was(journal, target, wanted)
+    except (BadJournal, NoKey) as error:
+        raise ClusterError(f"cannot read the journal in {home.journal}: {error}") from error
+    reversal = Reversal(ApiClient(KubeConfig.load(home.admin)), target, past)
+    print(*health.guarded(home, lambda: reversal.carry_out(args.dry_run)), sep="\n")
+    return 0
+
+
+@dataclass(frozen=True, slots=True)
+class Past:
+    """An object as it was, and the moment at which it was asked for."""
+
+    obj: Obj
+    revision: int
+    time_ms: int
+
+
+def _as_it_was(journal: Journal, target: Reference, wanted: Moment) -> Past:
+    """Raises ClusterError, BadJournal, NoKey."""
+    begins = journal.begins()
+    if begins is None:
+        raise ClusterError(journal.why_empty())
+    if wanted.time_ms < begins.time_ms or wanted.revision < begins.revision:
+        raise ClusterError(
+            f"the journal begins at {history_text.local(begins.time_ms)}, revision {begins.revision}"
+        )
+    state, is_by_time = journal.state(wanted), wanted.revision == Moment().revision
+    if not is_by_time and state.is_last and state.revision < wanted.revision:
+        raise ClusterError(f"the journal ends at revision {state.revision}")
+    time_ms = wanted.time_ms if is_by_time else state.time_ms
+    if doubt := journal.doubt(time_ms, int(time.time() * 1000)):
+        journals.warn(doubt)
+    if (packed := state.objects.get(str(target))) is None:
+        absent = f"{history_text.named(target)} did not exist at {history_text.local(time_ms)}"
+        others = history_text.elsewhere(target, map(Reference.parse, state.objects))
+        raise ClusterError(absent + (_when_it_did(journal, target, state.revision) or others))
+    return Past(journal.read(str(target), packed), state.revision, time_ms)
+
+
+def _when_it_did(journal: Journal, target: Reference, revision: int) -> str:
+    """Return a clause on the object's last state before this revision, or else on its first one after it."""
+    changes = list(journal.changes(of=target))
+    if deleted := [each for each in changes if each.kind == Kind.DELETED and each.revision <= revision]:
+        when = history_text.local(deleted[-1].time_ms)
+        return f"; it was deleted at {when}, and `--to rev:{deleted[-1].revision - 1}` is just before that"
+    if made := [each for each in changes if each.kind == Kind.ADDED]:
+        when = history_text.local(made[0].time_ms)
+        return f"; it was created at {when}, which is `--to rev:{made[0].revision}`"
+    return ""
+
+
+class Reversal:
+    """Writes one past object through the API."""
+
+    def __init__(self, api: ApiClient, target: Reference, past: Past) -> None:
+        self._api, self._past = api, past
+        self._named = history_text.named(target)
+        group, _, version = past.obj["apiVersion"].rpartition("/")
+        resource = GVR(group, version, target.resource, bool(target.namespace))
+        self._collection, self._path = (
+            resource.path(target.namespace),
+            resource.path(target.namespace, target.name),
+        )
+        self._namespace = target.namespace
+
+    def carry_out(self, dry_run: bool) -> list[str]:
+        """Write the object, and return the lines that tell of it. Raises ClusterError."""
+        present = self._api.find(self._path)
+        if present is not None and meta.is_deleting(present):
+            raise ClusterError(
+                f"{self._named} is being deleted; once it is gone, {self._again()} creates it again"
+            )
+        past = self._with_present_owners()
+        try:
+            present, result = self._write(past, present, dry_run)
+        except Refused as error:
+            raise ClusterError(
+                f"{self._named} was not changed: {error}{self._advice(error, present)}"
+            ) from error
+        if not dry_run and (managers := revert.applied_by_others(past)):
+            self._hand_back(result, managers)
+        return self._report(past, present, result, dry_run)
+
+    def _write(self, past: Obj, present: Obj | None, dry_run: bool) -> tuple[Obj | None, Obj]:
+        """Return the object before and after. Raises Refused, and ClusterError if somebody else was faster."""
+        query = MANAGER + "&dryRun=All" * dry_run
+        if present is None:
+            return None, self._api.send("POST", self._collection + query, revert.replacement(past, None))
+        for _ in range(MAX_ATTEMPTS):
+            try:
+                return present, self._api.send("PUT", self._path + query, revert.replacement(past, present))
+            except Refused as error:
+                if error.status != 409:
+                    raise
+            now = self._api.find(self._path)
+            if now is None or not revert.is_same(present, now):
+                break
+            present = now
+        raise ClusterError(
+            f"{self._named} was not changed, since somebody else has just changed it; "
+            f"`balsa history {self._named} --since 1m` shows how, and {self._again()} replaces that too"
+        )
+
+    def _with_present_owners(self) -> Obj:
+        """Point to owners that were made again: with a dead owner, the garbage collector deletes the object."""
+        past = self._past.obj
+        owners = []
+        for owner in past["metadata"].get("ownerReferences") or ():
+            found = lookup.owner(self._api, past, owner)
+            if found is None:
+                raise ClusterError(
+                    f"{self._named} belonged to {owner['kind'].lower()}/{owner['name']}, which is gone, so it "
+                    "would be deleted at once; revert its owner"
+                )
+            owners.append(owner | {"uid": meta.uid_of(found)})
+        return past | {"metadata": past["metadata"] | {"ownerReferences": owners}} if owners else past
+
+    def _hand_back(self, written: Obj, managers: list[Obj]) -> None:
+        """Give the fields to their former managers, which a write that changes fields cannot."""
+        for _ in range(MAX_ATTEMPTS):
+            with suppress(Refused):
+                now = self._api.find(self._path)
+                if (
+                    now is not None
+                    and meta.uid_of(now) == meta.uid_of(written)
+                    and _has_same_content(now, written)
+                ):
+                    body = now | {"metadata": now["metadata"] | {"managedFields": managers}}
+                    self._api.send("PUT", self._path + MANAGER, body)
+                return
+
+    def _advice(self, error: Refused, present: Obj | None) -> str:
+        if present is not None and any(each in str(error) for each in IMMUTABLE):
+            way = f"after `kubectl delete {self._named}`, {self._again()} creates it"
+            return f"; that cannot be changed in place: {way}"
+        if error.status == 404 and str(error).startswith("namespaces "):
+            return f"; `balsa revert namespace/{self._namespace} --to rev:{self._past.revision}` brings that back"
+        if error.status == 404:
+            return f"; its kind is not served in {self._past.obj['apiVersion']}: revert its definition first"
+        return ""
+
+    def _again(self) -> str:
+        return f"`balsa revert {self._named} --to rev:{self._past.revision}`"
+
+    def _report(self, past: Obj, before: Obj | None, after: Obj, dry_run: bool) -> list[str]:
+        then = f"as it was at {history_text.local(self._past.time_ms)}"
+        changed = revert.changes(before, after) if before else []
+        if before and not changed:
+            lines = [f"{self._named} is {then} already"]
+        else:
+            done = "reverted" if before else "created again"
+            lines = [f"{self._named} {'would be' if dry_run else 'was'} {done}, {then}", *_shown(changed)]
+        if others := revert.changes(revert.replacement(past, after), after, with_status=False):
+            lines += ["but the API server has set, by its defaults or admission:", *_shown(others)]
+        if before and (owner := meta.controller_of(after)):
+            lines.append(
+                f"note: {owner['kind'].lower()}/{owner['name']} controls it, and may change it again"
+            )
+        if not before and after["kind"] in NOT_WITH_IT:
+            lines.append(f"note: {NOT_WITH_IT[after['kind']]}")
+        return [history_text.printable(each) for each in lines]
+
+
+def _has_same_content(now: Obj, written: Obj) -> bool:
+    """Say whether only status and metadata have changed since the write, as controllers do at once."""
+    return revert.is_same(written, now | {"metadata": written["metadata"]})
+
+
+def _shown(differences: list[Difference]) -> list[str]:
+    return [f"  {history_text.difference(each)}" for each in differences]

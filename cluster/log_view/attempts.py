@@ -1,0 +1,51 @@
+"""The log of one run of a container: the last one that has ended, as its status names it."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from contextlib import closing, suppress
+from typing import Any
+
+from cluster.home import Home
+from cluster.log_view import sources
+from cluster.log_view.lines import Line
+from control_plane.api import meta
+from node.agent import ended_logs
+
+LAST_LINES = 10
+MAX_LINE_CHARS = 300
+
+Obj = Mapping[str, Any]
+
+
+def last_lines(home: Home, pod: Obj, container: Obj) -> list[str]:
+    """Return the last words of a container that has ended, for people to read."""
+    lines = ended(
+        home, pod, container, previous="terminated" not in container.get("state", {}), tail=LAST_LINES
+    )
+    return [each.text.decode(errors="replace").expandtabs().rstrip()[:MAX_LINE_CHARS] for each in lines]
+
+
+def ended(home: Home, pod: Obj, container: Obj, *, previous: bool, tail: int | None = None) -> list[Line]:
+    """Return the lines of the run in a container status's `state`, or with `previous` in its `lastState`."""
+    name, state = container["name"], container.get("state") or {}
+    run = ((container.get("lastState") or {}) if previous else state).get("terminated") or {}
+    # While it waits for its restart, the run that has ended is still the one that is counted.
+    attempt = container.get("restartCount", 0) - (previous and "waiting" not in state)
+    source, found = f"{meta.name_of(pod)}/{name}", []
+    for each in sources.pods(home, f"*_*_{meta.uid_of(pod)}*"):
+        for path in (
+            each.directory / name / f"{attempt}.log",
+            each.directory / ended_logs.EARLIER / f"{name}.log",
+        ):
+            with suppress(OSError), closing(sources.of_container(source, path)) as log:
+                is_own = path.parent.name == name
+                found = log.recent(tail, "") if is_own else _during(log.recent(None, ""), run)
+                break
+    return found if tail is None else found[max(0, len(found) - tail) :]
+
+
+def _during(lines: list[Line], run: Obj) -> list[Line]:
+    """Pick a run's lines from those of all earlier ones. A status has its times in whole seconds."""
+    first, last = (str(run.get(key) or "").removesuffix("Z") for key in ("startedAt", "finishedAt"))
+    return [each for each in lines if first and first <= each.time[: len(first)] <= last]

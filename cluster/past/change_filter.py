@@ -1,0 +1,53 @@
+"""Which changes `balsa history` shows. Pure."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+from dataclasses import dataclass
+
+from control_plane.journal import Change, Kind, Reference
+
+NOISE = {("", "events"), ("coordination.k8s.io", "leases")}  # shown only to who names them
+_STATUS = re.compile(r"status($|[.\[])")
+
+
+@dataclass(frozen=True, slots=True)
+class ChangeFilter:
+    """`target` is an object, a kind (without a name), or None for all kinds. `namespace` is "" for all."""
+
+    target: Reference | None
+    namespace: str
+    with_status: bool = True
+
+    def __str__(self) -> str:
+        target = self.target
+        what = (
+            "anything" if target is None else target.resource + (f" {target.name!r}" if target.name else "")
+        )
+        namespace = self.namespace if target is None else target.namespace
+        return f"{what} in the namespace {namespace}" if namespace else what
+
+    def one(self) -> Reference | None:
+        """Return the object, if exactly one is meant."""
+        return self.target if self.target and self.target.name and self.namespace else None
+
+    def covers(self, obj: Reference) -> bool:
+        if self.target is None:
+            is_the_namespace = obj == ("", "namespaces", "", self.namespace)
+            return obj[:2] not in NOISE and (self.namespace in ("", obj.namespace) or is_the_namespace)
+        target = self.target
+        return (
+            obj[:2] == target[:2]
+            and target.namespace in ("", obj.namespace)
+            and target.name in ("", obj.name)
+        )
+
+    def of(self, changes: Iterable[Change]) -> list[Change]:
+        covered = (each for each in changes if self.covers(each.object))
+        return [each for each in covered if self.with_status or not _is_of_status(each)]
+
+
+def _is_of_status(change: Change) -> bool:
+    differences = change.differences() if change.kind == Kind.MODIFIED else []
+    return bool(differences) and all(_STATUS.match(each.path) for each in differences)

@@ -1,0 +1,120 @@
+"""What to write so that an object is as it was. Pure.
+
+The whole object is replaced, so fields that were added since go away. Only what the cluster itself has assigned to
+the present object, and what would be refused or do harm with its old value, is kept or left to be assigned anew.
+"""
+
+from __future__ import annotations
+
+import copy
+from collections.abc import Iterator
+from typing import Any
+
+from control_plane.api import meta
+from control_plane.journal import Difference
+from control_plane.journal.change import differences
+
+Obj = dict[str, Any]
+Field = tuple[str, ...]
+
+_OF_THE_SERVER = (
+    "uid", "resourceVersion", "creationTimestamp", "generation", "selfLink", "managedFields", "deletionTimestamp",
+    "deletionGracePeriodSeconds",
+)  # fmt: skip
+_ANNOTATIONS, _JOB_UID = ("metadata", "annotations"), ("controller-uid", "batch.kubernetes.io/controller-uid")
+_BOUND_BY_CONTROLLER = "pv.kubernetes.io/bound-by-controller"
+_BINDING = (
+    "pv.kubernetes.io/bind-completed", _BOUND_BY_CONTROLLER, "volume.kubernetes.io/selected-node",
+    "volume.kubernetes.io/storage-provisioner", "volume.beta.kubernetes.io/storage-provisioner",
+)  # fmt: skip
+_JOB_LABELS = (
+    ("metadata", "labels"),
+    ("spec", "selector", "matchLabels"),
+    ("spec", "template", "metadata", "labels"),
+)
+HIDDEN = "***"
+
+
+def replacement(past: Obj, present: Obj | None) -> Obj:
+    """Return the body that replaces `present`, or that creates the object if there is none."""
+    wanted = copy.deepcopy(past)
+    for name in _OF_THE_SERVER:
+        wanted["metadata"].pop(name, None)
+    for field in _assigned(past, present):
+        _put(wanted, field, _at(present or {}, field))
+    if present is not None:
+        wanted["metadata"] |= {name: present["metadata"][name] for name in ("uid", "resourceVersion")}
+    return wanted
+
+
+def _assigned(past: Obj, present: Obj | None) -> Iterator[Field]:
+    """Yield the fields that get their present value, or none."""
+    match past["apiVersion"].rpartition("/")[0], past["kind"]:
+        case "apps", "Deployment":
+            yield (*_ANNOTATIONS, "deployment.kubernetes.io/revision")
+        case "apps", "DaemonSet":
+            yield (*_ANNOTATIONS, "deprecated.daemonset.template.generation")
+        case "batch", "Job" if not past["spec"].get("manualSelector"):
+            yield from ((*labels, name) for labels in _JOB_LABELS for name in _JOB_UID)
+        case "", "Service" if _has_address(past) and _has_address(present or {}):
+            yield from (("spec", name) for name in ("clusterIP", "clusterIPs"))
+        case "", "Pod":
+            yield ("spec", "ephemeralContainers")
+            yield from [("spec", "nodeName")] if present else ()
+        case "", "PersistentVolumeClaim":
+            yield from ((*_ANNOTATIONS, name) for name in _BINDING)
+            if _at(past, (*_ANNOTATIONS, _BOUND_BY_CONTROLLER)) or not past["spec"].get("volumeName"):
+                yield ("spec", "volumeName")
+
+
+def _has_address(service: Obj) -> bool:
+    return _at(service, ("spec", "clusterIP")) not in (None, "", "None")
+
+
+def _at(obj: Any, field: Field) -> Any:
+    for name in field:
+        obj = obj.get(name) if isinstance(obj, dict) else None
+    return obj
+
+
+def _put(obj: Obj, field: Field, value: Any) -> None:
+    """Set a field, or for None remove it, with the mappings that this leaves empty."""
+    name, *rest = field
+    if rest and (value is not None or name in obj):
+        inner = obj.setdefault(name, {})
+        _put(inner, tuple(rest), value)
+        value = inner or None
+    if value is None:
+        obj.pop(name, None)
+    else:
+        obj[name] = value
+
+
+def changes(before: Obj, after: Obj, *, with_status: bool = True) -> list[Difference]:
+    """Return what is different but for the server's own fields, and without the values of a Secret."""
+    found = list(differences(_own(before, with_status), _own(after, with_status)))
+    if (after["apiVersion"], after["kind"]) != ("v1", "Secret"):
+        return found
+    return [
+        Difference(path, *(None if each is None else HIDDEN for each in values)) for path, *values in found
+    ]
+
+
+def _own(obj: Obj, with_status: bool) -> Obj:
+    metadata = {name: value for name, value in obj["metadata"].items() if name not in _OF_THE_SERVER}
+    return {name: value for name, value in obj.items() if with_status or name != "status"} | {
+        "metadata": metadata
+    }
+
+
+def is_same(seen: Obj, now: Obj | None) -> bool:
+    """Say whether nobody has changed more than the status of an object since it was seen."""
+    if now is None or meta.uid_of(now) != meta.uid_of(seen) or meta.is_deleting(now):
+        return False
+    return not changes(seen, now, with_status=False)
+
+
+def applied_by_others(past: Obj) -> list[Obj]:
+    """Return the former managedFields if server-side apply wrote any: its next run must not meet a conflict."""
+    managers: list[Obj] = past["metadata"].get("managedFields") or []
+    return managers if any(each.get("operation") == "Apply" for each in managers) else []

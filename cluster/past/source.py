@@ -1,0 +1,52 @@
+"""Which state a command reads: the present, that of the `balsa at` that runs it, or the last one of an export."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import TypeVar
+
+from certs.kubeconfig import KubeConfig
+from cluster import health
+from cluster.home import Home
+from cluster.past import moment, server, states
+from cluster.state import spec_file
+from control_plane.apiserver.past import readers
+
+T = TypeVar("T")
+
+
+@dataclass(frozen=True, slots=True)
+class Source:
+    """`time_ms` is None for the present."""
+
+    home: Home
+    config: KubeConfig
+    time_ms: int | None = None
+
+    def ask(self, work: Callable[[], T]) -> T:
+        """Return the result of `work`, which asks the API. Raises ClusterError as soon as that cannot answer."""
+        return health.guarded(self.home, work) if self.time_ms is None else work()
+
+
+def find() -> Source:
+    """Raises ClusterError, CertsError."""
+    home = Home.find()
+    if then := moment.inherited():
+        return Source(home, KubeConfig.load(os.environ.get("KUBECONFIG", "")), then["time_ms"])
+    if home.journal.is_dir() and not (
+        home.spec.exists() or home.pki.exists()
+    ):  # what `balsa export` has written
+        last = states.serve(home, {})
+        return Source(home, KubeConfig.load(last["kubeconfig"]), last["time_ms"])
+    spec_file.existing()
+    return Source(home, KubeConfig.load(home.admin))
+
+
+def default_namespace(home: Home) -> str:
+    """Return the namespace that kubectl would use, if its context is of this cluster. Raises CertsError."""
+    if moment.inherited():
+        return KubeConfig.load(os.environ.get("KUBECONFIG", "")).namespace
+    context = readers.context(server.own_kubeconfig(), home.admin)
+    return context.namespace if context else "default"

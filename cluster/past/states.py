@@ -1,0 +1,77 @@
+"""Have a past state of a cluster served.
+
+The process that serves the past is started when it is first asked for, by the supervisor where there is one, since
+that has its code in memory; it stays for some minutes, so that the next command waits for nothing. Therefore
+nothing is imported here that one does not need to ask it."""
+
+from __future__ import annotations
+
+import fcntl
+import os
+import sys
+from collections.abc import Mapping
+from contextlib import suppress
+
+from cluster import control
+from cluster.errors import NotRunning
+from cluster.home import Home
+from cluster.past import server
+
+IDLE_TIMEOUT = "10m"
+
+
+def serve(home: Home, wanted: Mapping[str, int]) -> server.Message:
+    """Return the `kubeconfig`, `revision` and `time_ms` of a moment's state, which is served for as long as this
+    process runs. Print what speaks against it. Raises ClusterError."""
+    answer = _ask(home, {**wanted, "pid": os.getpid(), "kubeconfig": server.own_kubeconfig()})
+    if answer.get("warning"):
+        print(f"warning: {answer['warning']}", file=sys.stderr)
+    elif answer.get("is_behind") and home.is_running():
+        from cluster.past import journals
+
+        journals.warn_not_recording(home)
+    return answer
+
+
+def _ask(home: Home, wanted: server.Message) -> server.Message:
+    """Ask the server of past states, and start it if none runs. Raises ClusterError."""
+    try:
+        return server.ask(home.past, wanted)
+    except server.NoServer:
+        pass
+    if not home.journal.is_dir():
+        raise NotRunning(f"there is no journal in {home.root}; `balsa up` starts a cluster that has one")
+    home.past.mkdir(mode=0o700, exist_ok=True)
+    lock = os.open(home.past / "lock", os.O_RDWR | os.O_CREAT, 0o600)
+    fcntl.flock(lock, fcntl.LOCK_EX)  # of several commands one starts it
+    try:
+        return server.ask(home.past, wanted)
+    except server.NoServer:
+        (home.past / server.CONTROL).unlink(missing_ok=True)
+        pid = _start(home)
+        return server.ask_new(home.past, pid, home.log_of(server.PROGRAM), wanted)
+    finally:
+        os.close(lock)
+
+
+def _start(home: Home) -> int:
+    from cluster.past import journals
+
+    encryption = journals.encryption_config(home)
+    argv = [
+        f"--directory={home.past}",
+        f"--journal-directory={home.journal}",
+        f"--journal-key-file={home.pki / 'journal.key'}",
+        f"--idle-timeout={IDLE_TIMEOUT}",
+        f"--kubeconfig={home.admin}",
+        *([f"{journals.ENCRYPTION_FLAG}{encryption}"] if encryption else []),
+    ]
+    if home.control.exists():
+        with suppress(NotRunning):
+            return int(control.call(home, {"op": "start", "program": server.PROGRAM, "argv": argv})["pid"])
+    from cluster.supervisor import fork  # with all of its code to come
+
+    home.logs.mkdir(exist_ok=True)  # what `balsa export` has written has none
+    return fork.start(
+        server.PROGRAM, argv, home.log_of(server.PROGRAM), (), title=server.PROGRAM, outlives=True
+    )

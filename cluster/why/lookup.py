@@ -1,0 +1,91 @@
+"""Find an object of any kind that the cluster serves, and its owners."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import suppress
+from dataclasses import dataclass
+
+from cluster import object_names
+from cluster.client import ApiClient, Refused
+from cluster.why.target import UnknownTarget
+from control_plane.api import meta
+from control_plane.client import gvr
+from control_plane.client.gvr import GVR
+from control_plane.client.types import Obj
+
+
+@dataclass(frozen=True, slots=True)
+class Served:
+    resource: GVR
+    kind: str
+
+
+def kind(api: ApiClient, typed: str) -> Served:
+    """Resolve a kind as kubectl does, the core group first. Raises UnknownTarget, ClusterError."""
+    versions = [
+        "v1",
+        *(each["groupVersion"] for group in api.send("GET", "/apis")["groups"] for each in _versions(group)),
+    ]
+    unasked = ""
+    for version in versions:
+        if not object_names.means(typed, [typed.lower().partition(".")[0]], version.rpartition("/")[0]):
+            continue
+        try:
+            for served, names in _served(api, version):
+                if object_names.means(typed, names, served.resource.group):
+                    return served
+        except Refused as error:  # another API server's group
+            unasked = f", unless in {version}, which cannot be asked: {error}"
+    raise UnknownTarget(f"the cluster has no kind {typed!r}{unasked}")
+
+
+def _versions(group: Obj) -> list[Obj]:
+    return sorted(group["versions"], key=lambda each: each != group["preferredVersion"])
+
+
+def _served(api: ApiClient, api_version: str) -> Iterator[tuple[Served, list[str]]]:
+    """Yield each kind of a group's version with its names."""
+    group, _, version = api_version.rpartition("/")
+    for each in (api.find(GVR(group, version, "").root) or {}).get("resources") or ():
+        if "/" not in each["name"]:
+            names = [
+                each["name"],
+                each.get("singularName", ""),
+                each["kind"].lower(),
+                *(each.get("shortNames") or ()),
+            ]
+            yield Served(GVR(group, version, each["name"], each["namespaced"]), each["kind"]), names
+
+
+def owner(api: ApiClient, obj: Obj, reference: Obj) -> Obj | None:
+    """Return the object that has the kind and name of an owner reference, whatever its UID. Raises ClusterError."""
+    for served, _ in _served(api, reference["apiVersion"]):
+        if served.kind == reference["kind"]:
+            return api.find(served.resource.path(meta.namespace_of(obj), reference["name"]))
+    return None
+
+
+def missing_owners(api: ApiClient, obj: Obj) -> list[Obj]:
+    """Return the owner references that are known to lead to nothing. Raises ClusterError."""
+    missing = []
+    for reference in obj["metadata"].get("ownerReferences") or ():
+        with suppress(Refused):
+            found = owner(api, obj, reference)
+            if found is None or meta.uid_of(found) != reference["uid"]:
+                missing.append(reference)
+    return missing
+
+
+def elsewhere(api: ApiClient, resource: GVR, name: str, namespace: str) -> str:
+    """Return what more can be said of a missing object: its namespace is missing, or another one has the name."""
+    clauses = ""
+    with suppress(Refused):  # the user may see only one namespace
+        if resource.namespaced:
+            alike = api.send("GET", gvr.target(resource.path(), {"fieldSelector": f"metadata.name={name}"}))
+            clauses = object_names.elsewhere(
+                {meta.namespace_of(each) for each in alike["items"]} - {namespace}
+            )
+            if api.find(gvr.NAMESPACES.path("", namespace)) is None:
+                clauses = f", which does not exist{clauses}"
+    return clauses

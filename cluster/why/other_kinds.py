@@ -1,0 +1,125 @@
+"""What can be said of an object of any kind, such as a custom resource, by the API's conventions. Pure."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+
+from cluster.why import claims, pods, services, workloads
+from cluster.why.cause import MAX_SHOWN, Cause, grouped
+from cluster.why.world import World, age
+from control_plane.api import meta
+from control_plane.client.types import Obj
+
+MAX_STATUS_CHARS = 200
+# Conditions have no declared polarity. Only these are judged; all are shown.
+GOOD = re.compile(
+    r"(?<!Not)(Ready|Available|Established|Accepted|Programmed|Synced|Healthy|Succeeded|Reconciled)$"
+)
+BAD = re.compile(r"(Failed|Failure|Failing|Error|Degraded|Stalled|Invalid|NotReady|Unavailable|Unhealthy)$")
+BAD_PHASES = ("failed", "error", "degraded", "pending", "lost")
+
+
+def explain(world: World, obj: Obj, missing_owners: Sequence[Obj] = ()) -> Cause:
+    """`missing_owners` are those of its owner references that lead to nothing."""
+    about = f"{obj['kind'].lower()}/{meta.name_of(obj)}"
+    because = grouped([each for each in _owned(world, obj) if not each.healthy])
+    facts = (*_status(obj), *_metadata(obj, missing_owners), *_events(world, obj))
+    if trouble := _trouble(world, obj, missing_owners):
+        return Cause(about, trouble[0], facts, because, (trouble[1],))
+    if because:
+        return Cause(about, "owns objects that have problems", facts, because)
+    if good := [each["type"] for each in _conditions(obj) if GOOD.search(each["type"])]:
+        return Cause(about, f"is {' and '.join(good)}", facts, healthy=True)
+    events = world.events(obj)
+    if any(each.get("type", "Normal") != "Normal" for each in events[:MAX_SHOWN]):
+        return Cause(about, "has warnings, and no condition that says whether they still hold", facts)
+    return Cause(about, "exists, and reports no problem", facts, healthy=True)
+
+
+def _trouble(world: World, obj: Obj, missing_owners: Sequence[Obj]) -> tuple[str, str] | None:
+    """Return what is wrong, and what to do."""
+    metadata, in_the_log = obj["metadata"], "look into the log of its controller"
+    if meta.is_deleting(obj):
+        says = f"was deleted {age(world, metadata['deletionTimestamp'])} ago and is still there"
+        held = meta.finalizers(obj)
+        return (
+            says,
+            f"check that the controller runs that removes the finalizer {held[0]}" if held else "wait",
+        )
+    if missing_owners and len(missing_owners) == len(metadata["ownerReferences"]):
+        return "has lost its owners, so the garbage collector deletes it", "correct its ownerReferences"
+    generation, observed = metadata.get("generation", 0), _observed_generation(obj)
+    if observed is not None and observed < generation:
+        says = f"was changed, and its status is still of generation {observed}, not {generation}"
+        return says, "check that its controller runs"
+    for each in _conditions(obj):
+        kind, is_true = each["type"], each.get("status") == "True"
+        if BAD.search(kind) and is_true:
+            return f"has the condition {kind}", in_the_log
+        if GOOD.search(kind) and not is_true:
+            return f"is not {kind}", in_the_log
+    phase = str(_reported(obj).get("phase"))
+    return (f"is in the phase {phase}", in_the_log) if phase.lower() in BAD_PHASES else None
+
+
+def _reported(obj: Obj) -> Obj:
+    """Return the status. A custom resource may have anything there."""
+    status = obj.get("status")
+    return status if isinstance(status, dict) else {}
+
+
+def _conditions(obj: Obj) -> list[Obj]:
+    listed = _reported(obj).get("conditions")
+    found = [each for each in listed if isinstance(each, dict)] if isinstance(listed, list) else []
+    return [each | {"type": str(each.get("type")), "status": str(each.get("status"))} for each in found]
+
+
+def _observed_generation(obj: Obj) -> int | None:
+    seen = [each.get("observedGeneration") for each in (_reported(obj), *_conditions(obj))]
+    return max((each for each in seen if isinstance(each, int)), default=None)
+
+
+def _status(obj: Obj) -> Iterator[str]:
+    for each in _conditions(obj):
+        reason = f" ({each['reason']})" if each.get("reason") else ""
+        message = f": {' '.join(str(each['message']).split())}" if each.get("message") else ""
+        yield f"condition {each['type']}={each['status']}{reason}{message}"
+    if not obj.get("status"):
+        yield from ["it has no status"] * ("spec" in obj)
+    elif not _conditions(obj):
+        yield f"its status is {str(obj['status'])[:MAX_STATUS_CHARS]}"
+
+
+def _metadata(obj: Obj, missing_owners: Sequence[Obj]) -> Iterator[str]:
+    for each in meta.finalizers(obj):
+        yield f"finalizer {each}"
+    for owner in obj["metadata"].get("ownerReferences") or ():
+        gone = ", which does not exist any more" if owner in missing_owners else ""
+        yield f"it belongs to {owner['kind'].lower()}/{owner['name']}{gone}"
+
+
+def _events(world: World, obj: Obj) -> Iterator[str]:
+    for each in reversed(world.events(obj)[:MAX_SHOWN]):
+        ago = age(
+            world,
+            each.get("lastTimestamp") or each.get("eventTime") or each["metadata"].get("creationTimestamp"),
+        )
+        message = " ".join(str(each.get("message", "")).split())
+        yield f"event {ago} ago: {each.get('type', 'Normal')} {each.get('reason', '')}: {message}"
+
+
+def _owned(world: World, obj: Obj) -> Iterator[Cause]:
+    def owned(resource: str) -> list[Obj]:
+        uid, found = meta.uid_of(obj), world.all(resource) if world.knows(resource) else ()
+        return [
+            each
+            for each in found
+            if any(one["uid"] == uid for one in each["metadata"].get("ownerReferences") or ())
+        ]
+
+    for resource in workloads.RESOURCES:
+        yield from (workloads.explain(world, resource, each) for each in owned(resource))
+    yield from (pods.explain(world, each) for each in owned("pods"))
+    yield from (claims.explain(world, each) for each in owned("persistentvolumeclaims"))
+    yield from (services.explain(world, each) for each in owned("services"))

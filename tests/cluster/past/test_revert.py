@@ -1,0 +1,97 @@
+"""`balsa revert`: what is written, and that nobody's change is lost."""
+
+from __future__ import annotations
+
+import copy
+from typing import Any
+
+import pytest
+
+from cluster.client import Refused
+from cluster.commands.revert import Past, Reversal
+from cluster.errors import ClusterError
+from cluster.past.revert import Obj, changes, replacement
+from control_plane.journal import Reference
+
+
+def made(kind: str, uid: str = "then", metadata: Obj | None = None, **fields: Any) -> Obj:
+    version = {"Job": "batch/v1", "Deployment": "apps/v1"}.get(kind, "v1")
+    known = {"name": "a", "uid": uid, "resourceVersion": "1", "creationTimestamp": "t", **(metadata or {})}
+    return {"apiVersion": version, "kind": kind, "metadata": known, **fields}
+
+
+def test_what_was_added_since_goes_away_also_from_an_object_that_was_made_again() -> None:
+    now = made("ConfigMap", "now", {"resourceVersion": "9", "labels": {"b": "2"}}, data={"a": "2", "b": "2"})
+    body = replacement(made("ConfigMap", data={"a": "1"}), now)
+    assert (body["metadata"], body["data"]) == (
+        {"name": "a", "uid": "now", "resourceVersion": "9"},
+        {"a": "1"},
+    )
+
+
+def test_a_service_keeps_its_present_address() -> None:
+    then = made("Service", spec={"clusterIP": "10.96.0.1"})
+    assert replacement(then, made("Service", spec={"clusterIP": "10.96.0.2"}))["spec"] == {
+        "clusterIP": "10.96.0.2"
+    }
+    assert replacement(then, None)["spec"] == {"clusterIP": "10.96.0.1"}
+
+
+def test_a_job_is_created_without_its_former_uid() -> None:
+    labels = {"batch.kubernetes.io/controller-uid": "then"}
+    spec = {"selector": {"matchLabels": labels}, "template": {"metadata": {"labels": labels | {"a": "b"}}}}
+    assert replacement(made("Job", spec=spec), None)["spec"] == {
+        "template": {"metadata": {"labels": {"a": "b"}}}
+    }
+
+
+def test_a_claim_is_not_created_bound_to_a_volume_that_went_with_it() -> None:
+    bound = {"annotations": {"pv.kubernetes.io/bound-by-controller": "yes"}}
+    body = replacement(made("PersistentVolumeClaim", metadata=bound, spec={"volumeName": "v", "a": 1}), None)
+    assert (body["metadata"], body["spec"]) == ({"name": "a"}, {"a": 1})
+
+
+def test_no_value_of_a_secret_is_shown() -> None:
+    then = made("Secret", metadata={"annotations": {"last-applied": "hunter2"}}, data={"p": "hunter2"})
+    assert set(changes(made("Secret", data={"p": "other"}), then)) == {
+        ("metadata.annotations", None, "***"),
+        ("data.p", "***", "***"),
+    }
+
+
+class Server:
+    """Has one object, which somebody else changes right after its first read."""
+
+    def __init__(self, change: Obj) -> None:
+        self.stored, self._change = made("ConfigMap", data={"a": "2"}), change
+
+    def find(self, path: str) -> Obj:
+        found = copy.deepcopy(self.stored)
+        if self._change:
+            self.stored, self._change = self.stored | self._change, {}
+            self.stored["metadata"]["resourceVersion"] = "2"
+        return found
+
+    def send(self, method: str, path: str, body: Obj) -> Obj:
+        if body["metadata"]["resourceVersion"] != self.stored["metadata"]["resourceVersion"]:
+            raise Refused(409, "the object has been modified")
+        self.stored = body
+        return body
+
+
+def revert(server: Any) -> list[str]:
+    past = Past(made("ConfigMap", data={"a": "1"}), 5, 0)
+    return Reversal(server, Reference("", "configmaps", "default", "a"), past).carry_out(dry_run=False)
+
+
+def test_a_concurrent_change_is_not_overwritten() -> None:
+    server = Server({"data": {"a": "3"}})
+    with pytest.raises(ClusterError, match="somebody else has just changed it"):
+        revert(server)
+    assert server.stored["data"] == {"a": "3"}
+
+
+def test_a_new_status_is_no_such_change() -> None:
+    server = Server({"status": {"ready": 1}})
+    assert "  data.a: 2 → 1" in revert(server)
+    assert server.stored["data"] == {"a": "1"}
