@@ -38,6 +38,11 @@ _ENCODINGS = (  # by a file's first bytes: a byte order mark, or the zeros of an
     (rb"\xfe\xff|\x00.", "utf-16-be"),
     (rb"\xff\xfe|.\x00", "utf-16-le"),
 )
+_SLIPS = (  # in or before the line of an error; the parser's words do not name them
+    (r"^ *\t", "indent with spaces, not tabs"),
+    ("\xa0", "replace the no-break space (U+00A0) there"),
+    ("^```", "remove the ``` of Markdown"),
+)
 _SEPARATOR = re.compile(r"^\ufeff?---[ \t\r]*(?:#.*)?\n", re.MULTILINE)
 _DIRECTIVES = re.compile(r"(?:(?:[%#].*|\r)?\n)*")  # what may stand before a separator and is no document
 _SPACE = re.compile(r"\s*")
@@ -213,7 +218,9 @@ def _documents(loader: type[Loader], text: str, lines_before: int = 0) -> Iterat
     except yaml.MarkedYAMLError as error:
         mark, context = error.problem_mark, f" ({error.context})" if error.context else ""
         place = f"line {lines_before + mark.line + 1}, column {mark.column + 1}: " if mark else ""
-        raise BadYaml(f"{place}{error.problem}{context}") from error
+        near = "\n".join(text.split("\n")[max(mark.line - 1, 0) : mark.line + 1]) if mark else ""
+        hint = next((f"; {said}" for slip, said in _SLIPS if re.search(slip, near, re.MULTILINE)), "")
+        raise BadYaml(f"{place}{error.problem}{context}{hint}") from error
     except yaml.reader.ReaderError as error:
         line = lines_before + text.count("\n", 0, max(text.find(chr(error.character)), 0)) + 1
         raise BadYaml(f"line {line}: {error.reason} (U+{error.character:04X})") from error

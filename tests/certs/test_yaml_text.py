@@ -159,6 +159,8 @@ def test_settings_are_as_they_were_typed() -> None:
         (b"a: 1\nb: 2\na: 3", "line 3, column 1: the key 'a' is given twice"),
         (b"a: 1\n---\nb: 2", "found another document"),
         (b"a: 1\nb: K\xf6ln", "line 2, column 4: .* is not UTF-8"),
+        (b"a:\n\tb: 1", "line 2, .* not tabs"),
+        (b"a:\xc2\xa01\nb: 2", "no-break space"),
         (b"a: 1\nb: \x07", "line 2: .* not allowed"),
     ],
 )
