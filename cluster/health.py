@@ -29,6 +29,7 @@ from store.component.overload import Deadline
 
 LOOK_INTERVAL_S = 0.3  # what is over by the next look is no trouble: a restart, the pause of a restore
 ELECTION_S = 2.0  # for so long the store may be without a leader, and for longer on a busy machine
+STARTING_S = 10.0  # until then a member may still be reading its log
 PAUSED, STOPPED, CUT_OFF, DOWN = "paused", "stopped by a signal", "cut off", "down"
 
 Row = Mapping[str, Any]  # of a process, as the supervisor reports it
@@ -151,11 +152,12 @@ def diagnose(rows: Sequence[Row], *, api: bool = True) -> str:
 def leaderless(rows: Sequence[Row], statuses: Mapping[str, Mapping[str, Any]]) -> str:
     """Say so if too many members know of no leader for the others to be a majority, or return ""."""
     members = _members(rows)
-    lost = [name for name, status in statuses.items() if not int(status.get("leader") or 0)]
+    settled = [each["name"] for each in members if each["name"] in statuses and each["uptime_s"] > STARTING_S]
+    lost = [name for name in settled if not int(statuses[name].get("leader") or 0)]
     others = sum(not absence(each) for each in members) - len(lost)
     if not lost or others > len(members) // 2:
         return ""
-    return f"The store has no leader: {_listed(lost)} cannot elect one. `balsa logs store` may say why."
+    return f"The store has no leader: none is known to {_listed(lost)}. `balsa logs store` may say why."
 
 
 def _members(rows: Sequence[Row]) -> list[Row]:

@@ -4,6 +4,9 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
+
+import orjson
 
 from cluster.why import claims, pods, services, workloads
 from cluster.why.cause import MAX_SHOWN, Cause, grouped
@@ -24,7 +27,7 @@ def explain(world: World, obj: Obj, missing_owners: Sequence[Obj] = ()) -> Cause
     """`missing_owners` are those of its owner references that lead to nothing."""
     about = f"{obj['kind'].lower()}/{meta.name_of(obj)}"
     because = grouped([each for each in _owned(world, obj) if not each.healthy])
-    facts = (*_status(obj), *_metadata(obj, missing_owners), *_events(world, obj))
+    facts = (*_status(obj), *_metadata(obj, missing_owners), *_failed_handlers(obj), *_events(world, obj))
     if trouble := _trouble(world, obj, missing_owners):
         return Cause(about, trouble[0], facts, because, (trouble[1],))
     if because:
@@ -49,6 +52,8 @@ def _trouble(world: World, obj: Obj, missing_owners: Sequence[Obj]) -> tuple[str
         )
     if missing_owners and len(missing_owners) == len(metadata["ownerReferences"]):
         return "has lost its owners, so the garbage collector deletes it", "correct its ownerReferences"
+    if any(_failed_handlers(obj)):
+        return "makes its operator fail", in_the_log
     generation, observed = metadata.get("generation", 0), _observed_generation(obj)
     if observed is not None and observed < generation:
         says = f"was changed, and its status is still of generation {observed}, not {generation}"
@@ -97,6 +102,15 @@ def _metadata(obj: Obj, missing_owners: Sequence[Obj]) -> Iterator[str]:
     for owner in obj["metadata"].get("ownerReferences") or ():
         gone = ", which does not exist any more" if owner in missing_owners else ""
         yield f"it belongs to {owner['kind'].lower()}/{owner['name']}{gone}"
+
+
+def _failed_handlers(obj: Obj) -> Iterator[str]:
+    """Yield the errors that kopf notes in annotations: it posts no events about them unless it is told to."""
+    for name, value in (obj["metadata"].get("annotations") or {}).items():
+        with suppress(ValueError, TypeError, KeyError):
+            progress = orjson.loads(value)
+            if "retries" in progress and not progress["success"] and progress["message"]:
+                yield f"the handler {name} has failed: {' '.join(str(progress['message']).split())}"
 
 
 def _events(world: World, obj: Obj) -> Iterator[str]:

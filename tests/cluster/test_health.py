@@ -24,7 +24,7 @@ NAMES = ("store-1", "store-2", "store-3", "apiserver-1", "apiserver-2", "node-1"
 
 def rows(**changes: dict[str, Any]) -> list[dict[str, Any]]:
     return [
-        {"name": name, "component": name[:-2], "state": "running", "pid": 1, "faults": []}
+        {"name": name, "component": name[:-2], "state": "running", "pid": 1, "uptime_s": 60, "faults": []}
         | changes.get(name.replace("-", ""), {})
         for name in NAMES
     ]
@@ -66,6 +66,7 @@ def test_who_needs_only_the_store_does_without_api_servers() -> None:
         ({}, {"store-1": "7", "store-2": "7", "store-3": "0"}, False),
         ({}, {"store-1": "0"}, False),  # the others are slow
         ({}, {"store-1": "0", "store-2": "0"}, True),
+        ({"store2": {"uptime_s": 3}}, {"store-1": "0", "store-2": "0"}, False),
         ({"store3": PAUSED}, {"store-1": "0"}, True),
     ],
 )

@@ -14,6 +14,8 @@ from typing import Any
 import orjson
 import pytest
 
+from cluster.snapshots import snapshot_file
+from cluster.snapshots.restore import State
 from control_plane.api import protobuf
 from control_plane.apiserver.storage.encryption.configuration import load
 from tests.control_plane.apiserver.past import snapshots
@@ -170,6 +172,14 @@ def test_what_is_encrypted_is_read_with_its_key(snapshot: Path, tmp_path: Path) 
     keys.write_text(KEYS)
     words = ("kubectl", "get", "secret", "password", "-n", "shop", "-o", "jsonpath={.data.word}")
     assert open_("--encryption-provider-config", keys, snapshot, *words).stdout == "aHVudGVyMg=="
+
+
+def test_a_file_of_balsa_snapshot(tmp_path: Path) -> None:
+    data = snapshot_file.encode(State(7, {b"/registry/pods/shop/web-1": built_in(POD)}))
+    (tmp_path / "whole").write_bytes(data)
+    assert open_(tmp_path / "whole", "kubectl", "get", "pods", "-A", "-o", "name").stdout == "pod/web-1\n"
+    (tmp_path / "damaged").write_bytes(data.replace(b"nginx", b"nginy"))
+    assert "its checksum does not match" in open_(tmp_path / "damaged", "true").stderr
 
 
 def test_what_is_no_snapshot_is_told_in_one_line(tmp_path: Path) -> None:

@@ -11,6 +11,7 @@ from cluster.why.world import World
 from tests.cluster.why.build import NOW_S, Obj, ago, condition, event, node, obj, pod, told, waiting
 
 READY = {"conditions": [condition("Ready")]}
+FAILED = '{"retries": 1, "success": false, "message": "by zero"}'
 
 
 def widget(status: Any = None, **metadata: Any) -> Obj:
@@ -30,6 +31,11 @@ def widget(status: Any = None, **metadata: Any) -> Obj:
             False,
         ),
         (widget({"conditions": [condition("Ready"), condition("Degraded")]}), "condition Degraded", False),
+        (
+            widget(annotations={"a": "1", "b": "{", "kopf.zalando.org/f": FAILED}),
+            "/f has failed: by zero",
+            False,
+        ),
         (widget({"phase": "Failed"}), "is in the phase Failed", False),
         (widget(READY | {"observedGeneration": 1}, generation=2), "still of generation 1, not 2", False),
         (widget(READY, deletionTimestamp=ago(9), finalizers=["a/b"]), "is still there", False),

@@ -9,6 +9,7 @@ from collections import Counter
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 from aiohttp import ClientSession
@@ -16,6 +17,7 @@ from aiohttp import ClientSession
 from control_plane.client.gvr import ENDPOINT_SLICES, SERVICES
 from control_plane.client.informer import InformerFactory
 from node.network.loopback import LoopbackNetwork
+from node.proxy import host_ports
 from node.proxy.service_proxy import ServiceProxy
 from tests.control_plane.fakeapi import FakeApi
 from tests.waiting import eventually
@@ -56,11 +58,11 @@ class World:
         self.servers: list[asyncio.Server] = []
         self.port = 0
 
-    async def start_proxy(self, node: str, node_ip: str) -> ServiceProxy:
+    async def start_proxy(self, node: str, node_ip: str, events: Any = None) -> ServiceProxy:
         network = LoopbackNetwork(self.root / node, node, node_ip, "10.244.1.0/24")
         await network.start()
         factory = InformerFactory(self.api.client())
-        proxy = ServiceProxy(factory, network, node, "10.96.0.0/16", self.root / "host.lock")
+        proxy = ServiceProxy(factory, network, node, "10.96.0.0/16", self.root / "host.lock", events=events)
         await proxy.start()
         await factory.start()
         self.proxies.append(proxy)
@@ -152,6 +154,25 @@ async def test_node_ports_on_the_host_change_hands(world: World) -> None:
     await owner.stop()
     world.proxies.remove(owner)
     await answers("127.0.0.1", node_port, {POD_1})
+
+
+async def test_a_taken_port_of_the_host_is_reported_for_as_long_as_it_is_taken(world: World) -> None:
+    events, lock = Mock(), world.root / "host.lock"
+    await world.start_proxy("node-1", NODE_1, events)
+
+    async def reported(count: int) -> bool:
+        return len(host_ports.taken(lock)) == count
+
+    with socket.create_server(("127.0.0.1", 0)) as other:
+        port = other.getsockname()[1]
+        world.api.create(SERVICES, service(type="NodePort", ports=[{"port": PORT, "nodePort": port}]))
+        world.api.create(ENDPOINT_SLICES, slice_of("web-1", world.port, POD_1))
+        await eventually(lambda: reported(1))
+        assert host_ports.taken(lock)[0][:4] == ("default", "web", "127.0.0.1", port)
+    await eventually(lambda: reported(0))
+    ((about, kind, _, message),) = (each.args for each in events.event.call_args_list)
+    assert (about["metadata"]["name"], kind) == ("web", "Warning")
+    assert f"127.0.0.1:{port} is taken" in message
 
 
 async def test_a_load_balancer_of_this_machine(world: World) -> None:
