@@ -72,10 +72,10 @@ def arguments(parser: ArgumentParser) -> None:
 def run(args: Namespace) -> int:
     args = Namespace(**{"short_n": [], "previous": False, **vars(args)})  # programs may lack them
     home = Home.find()
-    processes = sources.processes(home)
     if args.follow:
         moment.require_present("logs --follow")
     span = _span(args, _take_short_n(home, args))
+    processes = sources.processes(home)
     others = (
         args.selector,
         args.all_namespaces,
@@ -104,8 +104,8 @@ def _take_short_n(home: Home, args: Namespace) -> int | None:
         else:
             args.namespace = text
     if args.short_n and args.namespace and args.names and not args.selector:
-        known = sources.processes(home)
-        if all(each in known and _is_process(home, each) for each in args.names):
+        is_ours = all(sources.component_of(each) in (*COMPONENTS, "supervisor") for each in args.names)
+        if is_ours and all(_is_process(home, each) for each in args.names):
             args.wrong_usage(f"{args.namespace!r} is not a number of lines, and a process has no namespace")
     return lines
 

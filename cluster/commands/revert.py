@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from certs.kubeconfig import KubeConfig
 from cluster import health
 from cluster.client import ApiClient, Refused
-from cluster.errors import ClusterError
+from cluster.errors import ClusterError, Unavailable
 from cluster.past import history_text, journals, kinds, moment, revert, source
 from cluster.past.revert import Obj
 from cluster.state import spec_file
@@ -60,7 +60,12 @@ def run(args: Namespace) -> int:
     except (BadJournal, NoKey) as error:
         raise ClusterError(f"cannot read the journal in {home.journal}: {error}") from error
     reversal = Reversal(ApiClient(KubeConfig.load(home.admin)), target, past)
-    print(*health.guarded(home, lambda: reversal.carry_out(args.dry_run)), sep="\n")
+    try:
+        print(*health.guarded(home, lambda: reversal.carry_out(args.dry_run)), sep="\n")
+    except Unavailable as error:
+        raise Unavailable(
+            f"{error} The write may still be carried out." if not args.dry_run else error
+        ) from error
     return 0
 
 
@@ -210,7 +215,7 @@ class Reversal:
             lines = [f"{self._named} {'would be' if dry_run else 'was'} {done}, {then}", *_shown(changed)]
         if others := revert.changes(revert.replacement(past, after), after, with_status=False):
             lines += ["but the API server has set, by its defaults or admission:", *_shown(others)]
-        if before and (owner := meta.controller_of(after)):
+        if changed and (owner := meta.controller_of(after)):
             lines.append(
                 f"note: {owner['kind'].lower()}/{owner['name']} controls it, and may change it again"
             )
