@@ -76,7 +76,7 @@ def test_every_command_says_that_there_is_no_cluster(
         "logs store-1",
         "net true",
         "why pod/x",
-        "image list",
+        "image set a -- true",
         "down --delete",
     )
     for words in commands:
