@@ -15,8 +15,8 @@ from pathlib import Path
 
 import pytest
 
+from cluster.commands import up as up_command
 from cluster.home import Home
-from cluster.lifecycle import up
 from cluster.lifecycle.progress import Progress, error_line
 from node import linux
 from tests import leftovers
@@ -189,7 +189,7 @@ def test_a_first_start_that_was_killed_is_gone_on_with(balsa: Balsa) -> None:
 
 def test_without_kubectl(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PATH", str(tmp_path))
-    lines = up.advice(Home(tmp_path))
+    lines = up_command.advice(Home(tmp_path))
     assert (
         lines[1] == "# kubectl is not installed: to install it, see https://kubernetes.io/docs/tasks/tools/"
     )

@@ -72,7 +72,7 @@ persistentvolumes   pv   v1   false   PersistentVolume
 
 def test_version(kubectl: Kubectl) -> None:
     client = kubectl.json("version")["clientVersion"]
-    assert client["minor"].rstrip("+") == kubectl.binary.name.rpartition(".")[2]
+    assert kubectl.binary.name in ("kubectl", f"kubectl.1.{client['minor'].rstrip('+')}")
     server = kubectl.json("version")["serverVersion"]
     assert (server["major"], server["minor"], server["gitVersion"]) == ("1", "36", "v1.36.0+balsa")
 
