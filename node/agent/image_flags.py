@@ -87,7 +87,8 @@ def images(args: argparse.Namespace, node_root: Path) -> ImageStore:
 
 
 def store(args: argparse.Namespace) -> Store | None:
-    return Store(Path(args.image_store)) if args.image_store else None
+    of_cluster = Path(args.image_dir) if args.image_dir else None
+    return Store(Path(args.image_store), of_cluster) if args.image_store else None
 
 
 def engines(args: argparse.Namespace) -> Sequence[Engine]:

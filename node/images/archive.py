@@ -173,7 +173,7 @@ async def load(
                 found = archive.images()
                 is_loaded = not engine_id
                 return [
-                    Loaded(await _keep(store, image, report, is_loaded), _name(store, image, each, engine_id))
+                    Loaded(await keep(store, image, report, is_loaded), _name(store, image, each, engine_id))
                     for image, each in zip(found, _checked(found, name), strict=True)
                 ]
             finally:
@@ -194,8 +194,9 @@ def _checked(found: Sequence[Found], name: str) -> list[tuple[str, ...]]:
     return [each.names for each in found]
 
 
-async def _keep(store: Store, image: Found, report: Report, is_loaded: bool) -> str:
-    """`is_loaded`: nobody can be asked for it again."""
+async def keep(store: Store, image: Found, report: Report = _silent, is_loaded: bool = True) -> str:
+    """Unpack an image into the store, without a name, and return its id. The caller holds the store's shared lock.
+    `is_loaded`: nobody can be asked for it again. Raises ImagesError, OSError."""
     image_id = image_id_of(image)
     config = manifest.config_of(image.config)
     diff_ids = manifest.diff_ids(config, len(image.layers))
@@ -203,7 +204,7 @@ async def _keep(store: Store, image: Found, report: Report, is_loaded: bool) -> 
     total = sum(each.size_bytes for each in image.layers)
     done = 0
 
-    async def keep(part: Part, diff_id: str) -> None:
+    async def keep_layer(part: Part, diff_id: str) -> None:
         nonlocal done
         async with locked(store.lock_of(diff_id)):
             if not store.layers.has(diff_id):
@@ -215,7 +216,7 @@ async def _keep(store: Store, image: Found, report: Report, is_loaded: bool) -> 
 
     async with all_or_none() as tasks:
         for diff_id, part in dict(zip(diff_ids, image.layers, strict=True)).items():
-            tasks.create_task(keep(part, diff_id))
+            tasks.create_task(keep_layer(part, diff_id))
     if is_loaded:
         write_atomic(store.packed_config(image_id), image.config)
     store.save(image_id, config, diff_ids, len(image.config) + total)

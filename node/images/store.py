@@ -5,12 +5,16 @@
     layers/<kind>/                     the files of all layers (layers.py); `kind` as in powers.py
     packed/<diff id>                   the layers of loaded images, packed (packed.py)
     packed/<id>                        their configuration, byte for byte
+    packed/pushed-<digest>             manifests and blobs of pushed images, which list them as "blobs"
     blobs/<digest>                     one that is being fetched: a later pull goes on with it
     uses/<hash of a directory>.json    which images the containers of a node need (uses.py)
     lock, locks/<diff id>              flock: shared while images are added, exclusive while layers are removed
 
 The directory is closed to other users: images have set-user-ID programs. Nothing here is changed in place: a
 file is replaced whole, so that readers need no lock.
+
+A cluster that was started from a saved one has names of its own, in `.names` of its directory of images, so that no
+file changes what a name means to other clusters. Of two records for a name, the newer counts.
 """
 
 from __future__ import annotations
@@ -22,7 +26,7 @@ import json
 import os
 import secrets
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Any
@@ -37,7 +41,8 @@ from node.images.reference import repository
 from store.component import user_directories
 
 VARIABLE = "BALSA_IMAGES"
-SPOOLED = "archive-"
+SPOOLED, PUSHED = "archive-", "pushed-"
+OWN_NAMES = ".names"
 
 
 def directory(environment: Mapping[str, str] = os.environ) -> Path:
@@ -61,8 +66,10 @@ class Name:
 
 
 class Store:
-    def __init__(self, root: Path) -> None:
+    def __init__(self, root: Path, of_cluster: Path | None = None) -> None:
+        """`of_cluster`: the directory of images of the cluster that asks."""
         self.root = root
+        self._own_names = [of_cluster / OWN_NAMES] if of_cluster else []
         self.blobs = root / "blobs"
         self._packed = root / "packed"
         self._names = root / "names"
@@ -90,8 +97,9 @@ class Store:
         return None if found is None else self._image(found.id, name, found.digest)
 
     def names(self) -> list[Name]:
-        found = (_read_name(each) for each in _children(self._names))
-        return sorted(filter(None, found), key=lambda each: each.name)
+        files = [each for folder in (self._names, *self._own_names) for each in _children(folder)]
+        found = sorted(filter(None, map(_read_name, files)), key=lambda each: (each.name, each.at_s))
+        return list({each.name: each for each in found}.values())
 
     def ids(self) -> list[str]:
         return [f"sha256:{each.stem}" for each in _children(self._images) if each.suffix == ".json"]
@@ -112,12 +120,21 @@ class Store:
         """Where it lies if the image was loaded."""
         return self._packed / hex_of(image_id)
 
+    def pushed_blob(self, digest: str) -> Path:
+        """Return where a blob of a pushed image lies."""
+        return self._packed / f"{PUSHED}{hex_of(digest)}"
+
     def is_packed(self, image_id: str) -> bool:
         """Whether it can be unpacked once more."""
         return all(self.packed_layer(each).exists() for each in self.diff_ids(image_id))
 
     def name_of(self, name: str) -> Name | None:
-        return _read_name(self._names / _file_name(name))
+        found = (_read_name(folder / _file_name(name)) for folder in (self._names, *self._own_names))
+        return max(filter(None, found), key=lambda each: each.at_s, default=None)
+
+    def is_whole(self, image_id: str) -> bool:
+        """Report whether an image is here with all its layers."""
+        return self._image(image_id, "", "") is not None
 
     def held(self) -> list[HeldImage]:
         """All images, the largest first."""
@@ -147,14 +164,21 @@ class Store:
         layers = self.layers.arrange(diff_ids)
         document = {"config": config.get("config") or {}, "layers": layers, "size_bytes": size_bytes}
         document |= {"created": config.get("created") or "", "at_s": time.time()}
+        self._update(image_id, document)
+
+    def keep_blobs(self, image_id: str, digests: Iterable[str]) -> None:
+        """Keep these files of `packed` for as long as the image."""
+        before = (self.document(image_id) or {}).get("blobs", ())
+        self._update(image_id, {"blobs": sorted({*before, *map(hex_of, digests)})})
+
+    def _update(self, image_id: str, fields: Mapping[str, Any]) -> None:
+        document = {**(self.document(image_id) or {}), **fields}
         write_atomic(self._images / f"{hex_of(image_id)}.json", json.dumps(document).encode())
 
     def rearrange(self, image_id: str) -> None:
         """Its layers were unpacked with other powers than before."""
-        document = self.document(image_id)
-        if document is not None:
-            document["layers"] = self.layers.arrange(self.diff_ids(image_id))
-            write_atomic(self._images / f"{hex_of(image_id)}.json", json.dumps(document).encode())
+        if self.document(image_id) is not None:
+            self._update(image_id, {"layers": self.layers.arrange(self.diff_ids(image_id))})
 
     def name(
         self, name: str, image_id: str, digest: str = "", source: str = PULLED, engine_id: str = ""
@@ -165,8 +189,14 @@ class Store:
             made = Name(each, image_id, whole, time.time(), source, engine_id)
             write_atomic(self._names / _file_name(each), json.dumps(asdict(made)).encode())
 
+    def name_in_cluster(self, name: Name) -> None:
+        """Record a name that only the cluster of this store sees."""
+        for folder in self._own_names:
+            write_atomic(folder / _file_name(name.name), json.dumps(asdict(name)).encode())
+
     def forget(self, name: str) -> None:
-        (self._names / _file_name(name)).unlink(missing_ok=True)
+        for folder in (self._names, *self._own_names):
+            (folder / _file_name(name)).unlink(missing_ok=True)
 
     def remove_unused(self, image_id: str) -> int:
         """With the layers that no other image has; return how many bytes that frees. Raises InUse."""
@@ -209,10 +239,13 @@ class Store:
             return self._sweep() if is_alone else 0
 
     def _sweep(self) -> int:
-        documents = filter(None, map(self.document, self.ids()))
+        documents = list(filter(None, map(self.document, self.ids())))
         wanted = {layer for each in documents for layer in each["layers"]}
         freed = self.layers.sweep(wanted)
-        wanted |= set(map(hex_of, self.ids()))
+        wanted |= {
+            *map(hex_of, self.ids()),
+            *(PUSHED + blob for each in documents for blob in each.get("blobs", ())),
+        }
         for each in _children(self._packed):
             if each.name not in wanted:
                 freed += each.stat().st_size

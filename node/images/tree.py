@@ -33,8 +33,10 @@ _NEW_FILE: Final = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_C
 
 
 class Tree:
-    def __init__(self, root: str, powers: Powers) -> None:
+    def __init__(self, root: str, powers: Powers, is_layer: bool = True) -> None:
+        """Unless it `is_layer`, a name such as `.wh.a` is that of an ordinary file."""
         self._root = root
+        self._is_layer = is_layer
         self._powers = powers
         self._real: dict[str, str] = {"": root}  # directory of the layer -> where it is
         self._directories: dict[str, tarfile.TarInfo | None] = {}  # by place, to be finished at the end
@@ -53,7 +55,7 @@ class Tree:
             return
         name = parts.pop()
         parent = self._directory("/".join(parts))
-        if name.startswith(WHITEOUT):
+        if self._is_layer and name.startswith(WHITEOUT):
             self._white_out(parent, name)
         else:
             self._make(entry, f"{parent}/{name}", data)

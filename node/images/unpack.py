@@ -23,10 +23,12 @@ from node.images.tree import Tree
 MAX_LAYER_BYTES = 64 << 30  # unpacked; more is taken for an attack on the disk
 
 
-def unpack(file: Source, directory: str, limit_bytes: int = MAX_LAYER_BYTES) -> dict[str, Any]:
+def unpack(
+    file: Source, directory: str, limit_bytes: int = MAX_LAYER_BYTES, is_layer: bool = True
+) -> dict[str, Any]:
     """Into a directory that is empty. Raises Damaged, OSError."""
     stream = LayerStream(file, limit_bytes)
-    tree = Tree(directory, powers.current())
+    tree = Tree(directory, powers.current(), is_layer)
     try:
         for entry in tar.entries(stream):
             size_bytes = tar.stored_bytes(entry)
