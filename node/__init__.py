@@ -7,6 +7,7 @@ network/  pod addresses and links, egress, NetworkPolicies
 proxy/    the service proxy
 dns/      the DNS server of each node
 ingress/  the controller and proxy of Ingresses and Gateways
+registry/ a registry on loopback, by which tools push into the store of images
 hollow/   many simulated nodes in one process
 """
 

@@ -1,0 +1,46 @@
+"""`balsa registry`: its flags and its process."""
+
+from __future__ import annotations
+
+import argparse
+import os
+from pathlib import Path
+
+from node.images.errors import StoreError
+from node.images.store import Store, directory
+from store.component import logs, process
+from store.component.flags import Parser
+from store.component.process import FatalError, Lifecycle
+
+log = logs.get("registry")
+
+
+def main(argv: list[str]) -> int:
+    return process.run("registry", parser(), argv, _run)
+
+
+def parser() -> Parser:
+    flags = Parser("balsa registry", "Accept pushed images into the store of images, and serve them.")
+    flags.add_argument("--port", type=int, required=True, help="port on 127.0.0.1")
+    flags.add_argument(
+        "--image-store", metavar="DIR", help="the store of images, if it is not the user's own"
+    )
+    return flags
+
+
+async def _run(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
+    # The supervisor imports this module in every cluster, and few have a registry.
+    from node.registry import server
+    from node.registry.repositories import Repositories
+
+    store = Store(Path(args.image_store) if args.image_store else directory())
+    try:
+        store.create()
+        runner = await server.start(Repositories(store, f"localhost:{args.port}"), args.port)
+    except StoreError as error:
+        raise FatalError(str(error)) from error
+    except OSError as error:
+        raise FatalError(f"cannot listen on port {args.port}: {os.strerror(error.errno or 0)}") from error
+    log.info("serving", port=args.port, store=store.root)
+    await lifecycle.until_stopped()
+    await runner.cleanup()

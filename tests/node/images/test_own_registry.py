@@ -1,0 +1,112 @@
+"""The registry of `balsa up --registry`: what is pushed is in the store at once, and can be pulled again."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+
+import aiohttp
+import pytest
+
+from cluster.state import ports
+from node.images.manifest import architecture
+from node.images.pull import Puller
+from node.images.store import Store
+from node.registry import server
+from node.registry.repositories import Repositories
+from tests.node.images.build import Image, digest, layer
+
+
+class Client:
+    def __init__(self, session, host):
+        self.session, self.host = session, host
+
+    async def ask(self, method, path, data=None, **headers):
+        async with self.session.request(
+            method, f"http://{self.host}{path}", data=data, headers=headers
+        ) as answer:
+            body = await answer.read()
+            code = json.loads(body)["errors"][0]["code"] if answer.status >= 400 and body else ""
+            return answer.status, code or answer.headers.get("Location") or body
+
+    async def push_blobs(self, image):
+        for name, data in image.blobs.items():
+            if name != image.digest:
+                _, upload = await self.ask("POST", "/v2/team/shop/blobs/uploads/")
+                assert (await self.ask("PATCH", upload, data[:5]))[0] == 202
+                assert (await self.ask("PUT", f"{upload}?digest={name}", data[5:]))[0] == 201
+
+    async def push(self, image, reference="dev"):
+        await self.push_blobs(image)
+        return await self.ask("PUT", f"/v2/team/shop/manifests/{reference}", image.blobs[image.digest])
+
+
+@pytest.fixture
+async def client(store):
+    (port,) = ports.free_ports(1)
+    runner = await server.start(Repositories(store, f"localhost:{port}"), port)
+    async with aiohttp.ClientSession() as session:
+        yield Client(session, f"localhost:{port}")
+    await runner.cleanup()
+
+
+IMAGE = Image([layer(("menu", b"tea"))], {"Cmd": ["serve"]})
+
+
+async def test_a_pushed_image_is_here_and_can_be_pulled(client, store, tmp_path):
+    assert await client.push(IMAGE) == (201, f"/v2/team/shop/manifests/{IMAGE.digest}")
+    name = f"{client.host}/team/shop:dev"
+    assert store.find(name).id == store.find(f"{client.host}/team/shop@{IMAGE.digest}").id == IMAGE.id
+    store.sweep()
+    puller = Puller(Store(tmp_path / "elsewhere"), is_offline=True)
+    pulled = await puller.pull(name)
+    await puller.close()
+    assert Path(pulled.layers[0], "menu").read_text() == "tea"
+    assert json.loads((await client.ask("GET", "/v2/team/shop/tags/list"))[1])["tags"] == ["dev"]
+
+
+async def test_its_blobs_go_with_it(client, store):
+    await client.push(IMAGE)
+    store.remove_unused(IMAGE.id)
+    assert await client.ask("GET", "/v2/team/shop/manifests/dev") == (404, "MANIFEST_UNKNOWN")
+    assert await client.ask("GET", f"/v2/team/shop/blobs/{IMAGE.packed_layers[0]}") == (404, "BLOB_UNKNOWN")
+
+
+async def test_an_index_with_an_attestation(client, store):
+    attestation = Image([b"{}"])
+    config = attestation.add(b'{"os": "unknown", "architecture": "unknown"}')
+    attestation.digest = attestation.add(json.dumps({**attestation.manifest, "config": config}).encode())[
+        "digest"
+    ]
+    assert await client.push(attestation) == (400, "MANIFEST_INVALID")
+    listed = []
+    for each, system in ((attestation, "unknown"), (IMAGE, "linux")):
+        assert (await client.push(each, each.digest))[0] == 201
+        listed.append(
+            {**each.describe(each.digest), "platform": {"os": system, "architecture": architecture()}}
+        )
+    index = json.dumps({"schemaVersion": 2, "manifests": listed}).encode()
+    assert (await client.ask("PUT", "/v2/team/shop/manifests/dev", index))[0] == 201
+    assert store.find(f"{client.host}/team/shop:dev").id == IMAGE.id
+    assert await client.ask("GET", "/v2/team/shop/manifests/dev") == (200, index)
+
+
+async def test_what_is_wrong_is_refused(client, store):
+    manifest, wrong = IMAGE.blobs[IMAGE.digest], digest(b"other")
+    _, upload = await client.ask("POST", "/v2/shop/blobs/uploads/")
+    cases = [
+        ("PUT", "/v2/shop/manifests/dev", manifest, {}, (400, "MANIFEST_BLOB_UNKNOWN")),
+        ("PUT", f"/v2/shop/manifests/{wrong}", manifest, {}, (400, "DIGEST_INVALID")),
+        ("PUT", "/v2/shop/manifests/dev", b"[", {}, (400, "MANIFEST_INVALID")),
+        ("PUT", "/v2/shop/manifests/-dev", manifest, {}, (400, "NAME_INVALID")),
+        ("PATCH", upload, b"x", {"Content-Range": "5-5"}, (416, "BLOB_UPLOAD_INVALID")),
+        ("PUT", f"{upload}?digest={wrong}", b"x", {}, (400, "DIGEST_INVALID")),
+        ("PATCH", "/v2/shop/blobs/uploads/..%2Flock", b"x", {}, (404, "BLOB_UPLOAD_UNKNOWN")),
+        ("GET", "/v2/shop/blobs/sha256:..%2F..%2Flock", None, {}, (400, "DIGEST_INVALID")),
+        ("DELETE", "/v2/shop/manifests/dev", None, {}, (405, "UNSUPPORTED")),
+        ("GET", "/v2/", None, {"Host": "rebound.example"}, (403, "DENIED")),
+        ("POST", "/v2/shop/blobs/uploads/", None, {"Origin": "https://page.example"}, (403, "DENIED")),
+    ]
+    for method, path, data, headers, answer in cases:
+        assert await client.ask(method, path, data, **headers) == answer, path
+    assert store.names() == store.ids() == []
