@@ -4,11 +4,12 @@ It knows no more of the components than their flags: everything it starts can be
 bottom, each layer imports only those below it:
 
     cli.py, commands/   what is typed after `balsa`, and what is printed
-    chaos/, dashboard/  the engines behind the larger commands, with log_view/, past/, snapshots/ and why/
+    chaos/, dashboard/  the engines behind the larger commands, with saved/, log_view/, past/, snapshots/ and why/
     lifecycle/          starting a cluster and changing it, seen from the command that waits for it
     supervisor/         the background process that starts, restarts and stops all others
     faults/             the kinds of faults, and how the supervisor injects and heals them
     state/              the files of the state directory
+    cluster_file/       balsa.yaml, and the configuration files of kind
     settings.py         every setting of `balsa up`, declared once
     components/         one declaration for each program that a cluster is made of
     object_names.py     KIND/NAME, as kubectl reads it

@@ -10,7 +10,6 @@ import os
 import sys
 from collections.abc import Sequence
 
-from cluster.commands import selection
 from cluster.errors import EXIT_INTERRUPTED, ClusterError
 
 COLLECT_AFTER = 100_000  # new objects; imports make many, and none of them is garbage
@@ -30,6 +29,8 @@ def main(argv: Sequence[str] | None = None) -> int:
 
 
 def _run(words: list[str]) -> int:
+    from cluster.commands import selection
+
     if not words and "_ARGCOMPLETE" in os.environ:
         from cluster.commands import completion
 

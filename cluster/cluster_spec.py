@@ -38,6 +38,14 @@ class Bounds(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
+class NodeShape:
+    """What a cluster file gives one node. Taints are written KEY=VALUE:EFFECT."""
+
+    labels: dict[str, str] = field(default_factory=dict)
+    taints: list[str] = field(default_factory=list)
+
+
+@dataclass(frozen=True, slots=True)
 class ClusterSpec:
     """`counts` are by setting ("nodes"), as typed after `balsa up`, and `at_most` has the upper bound of those that
     follow the load; `ports` are by "apiserver", "store-1/client", …;
@@ -54,6 +62,11 @@ class ClusterSpec:
     joining: list[str] = field(default_factory=list)
     at_most: dict[str, int] = field(default_factory=dict)
     ip_family: str = IpFamily.IPV4
+    node_shapes: list[NodeShape] = field(default_factory=list)  # of the first nodes
+
+    def node_shape(self, number: int) -> NodeShape:
+        """Return the labels and taints of node `number`, counted from 1."""
+        return self.node_shapes[number - 1] if number <= len(self.node_shapes) else NodeShape()
 
     def bounds(self, setting: str) -> Bounds:
         fewest = self.counts.get(setting, 0)

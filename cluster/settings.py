@@ -8,6 +8,7 @@ Its class says where the value is kept:
     Field          as a field of `ClusterSpec`, for what the launcher itself has to know
     Processes      as the number of a component's processes; each component declares its own
     ApiPort        among the ports
+    RegistryPort   among the ports, and as the number of registries
 """
 
 from __future__ import annotations
@@ -15,10 +16,11 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, replace
+from ipaddress import IPv4Network
 from typing import Any
 
 from cluster.cluster_spec import Bounds, ClusterSpec, IpFamily, NetworkMode
-from cluster.components import COMPONENTS
+from cluster.components import COMPONENTS, registry
 from cluster.components.component import Count
 from cluster.home import HOME_VARIABLE
 from control_plane.api import feature_gates
@@ -27,6 +29,8 @@ from node.images.interface import PullMode
 from node.network.egress.policy import Egress
 
 MAX_PORT = 65535
+ON, OFF = "on", "off"
+RESERVED_RANGES = ("0.0.0.0/8", "127.0.0.0/8", "169.254.0.0/16", "172.30.0.0/24", "224.0.0.0/3")
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -34,7 +38,7 @@ class Setting(ABC):
     """`name` is its flag without the leading dashes. `default` is as the help text shows it.
 
     `unavailable(value)` says why this machine cannot have a value, and `refusal(old, new)` why an existing cluster
-    cannot make a change; both return "" when there is no reason.
+    cannot make a change; both return "" when there is no reason. `bare` is the value of the flag without one.
     """
 
     name: str
@@ -42,12 +46,18 @@ class Setting(ABC):
     default: str
     choices: Iterable[str] = ()
     metavar: str = "VALUE"
+    bare: str = ""
     unavailable: Callable[[Any], str] = lambda _: ""
     refusal: Callable[[Any, Any], str] = lambda _old, _new: ""
 
     @property
     def key(self) -> str:
         return self.name.replace("-", "_")
+
+    @property
+    def is_list(self) -> bool:
+        """Whether it takes several values, with commas between them."""
+        return self.metavar.endswith(",...")
 
     def parse(self, text: str) -> Any:
         """Convert what was typed. Raises ValueError."""
@@ -101,6 +111,22 @@ class Field(Setting):
 
 
 @dataclass(frozen=True, kw_only=True)
+class AddressRange(Field):
+    prefixes: range
+
+    def parse(self, text: str) -> str:
+        try:
+            network = IPv4Network(text)
+        except ValueError as error:
+            raise ValueError(f"{text!r} is not an IPv4 range such as {self.default}: {error}") from None
+        if network.prefixlen not in self.prefixes:
+            raise ValueError(f"{text!r} needs a prefix from /{self.prefixes[0]} to /{self.prefixes[-1]}")
+        if taken := next((each for each in RESERVED_RANGES if network.overlaps(IPv4Network(each))), None):
+            raise ValueError(f"{text!r} overlaps {taken}, which is reserved")
+        return str(network)
+
+
+@dataclass(frozen=True, kw_only=True)
 class Processes(Setting):
     count: Count
 
@@ -126,6 +152,26 @@ class ApiPort(Setting):
         """The default is no entry, until `spec_file.completed` finds a free port."""
         others = {name: port for name, port in spec.ports.items() if name != "apiserver"}
         return replace(spec, ports={"apiserver": value, **others} if value else others)
+
+
+@dataclass(frozen=True, kw_only=True)
+class RegistryPort(Setting):
+    def parse(self, text: str) -> int | str:
+        return text if text == OFF else _number(self.bare if text == ON else text, 1, MAX_PORT)
+
+    def get(self, spec: ClusterSpec) -> int | str:
+        return registry.port(spec) or OFF
+
+    def put(self, spec: ClusterSpec, value: int | str | None) -> ClusterSpec:
+        ports = {name: port for name, port in spec.ports.items() if name != registry.PROCESS}
+        ports |= {registry.PROCESS: value} if isinstance(value, int) else {}
+        return replace(spec, ports=ports).with_counts({registry.COUNT: int(isinstance(value, int))})
+
+
+def _range_refusal(old: str, _: str) -> str:
+    return (
+        f"the address ranges of an existing cluster cannot be changed: this one is {old}; nothing was changed"
+    )
 
 
 def _network_refusal(old: str, _: str) -> str:
@@ -166,6 +212,29 @@ SETTINGS: list[Setting] = [
         default=IpFamily.IPV4,
         help="addresses of nodes, pods and services: IPv4 only, or dual-stack, which a cluster can also get later",
         refusal=_ip_family_refusal,
+    ),
+    AddressRange(
+        name="cluster-cidr",
+        metavar="CIDR",
+        prefixes=range(8, 23),
+        default=ClusterSpec().cluster_cidr,
+        help="address range of pods, of which each node gets a /24",
+        refusal=_range_refusal,
+    ),
+    AddressRange(
+        name="service-cidr",
+        metavar="CIDR",
+        prefixes=range(12, 28),
+        default=ClusterSpec().service_cidr,
+        help="address range of services",
+        refusal=_range_refusal,
+    ),
+    RegistryPort(
+        name="registry",
+        metavar="PORT",
+        bare=str(registry.DEFAULT_PORT),
+        default=OFF,
+        help=f"serve a registry at localhost:PORT, or at port {registry.DEFAULT_PORT}, for tools that push images",
     ),
     ComponentFlag(
         name="runtime",
@@ -219,7 +288,7 @@ SETTINGS: list[Setting] = [
 
 def by_key() -> dict[str, Setting]:
     """Return all settings, the numbers of processes first."""
-    counts = [_processes(component.count) for component in COMPONENTS.values()]
+    counts = [_processes(each.count) for each in COMPONENTS.values() if not each.count.is_implied]
     return {each.key: each for each in (*counts, *SETTINGS)}
 
 
@@ -251,11 +320,26 @@ def _bounds(text: str, fewest: int, most: int) -> Bounds:
 
 
 def apply(spec: ClusterSpec, chosen: Mapping[str, Any]) -> ClusterSpec:
-    """Put values into a specification, by key. `flags` has further flags by component, which come last."""
+    """Put values into a specification, by key. `flags` has further flags by component, which come last, and
+    `node_shapes` the labels and taints of nodes."""
     known = by_key()
     for key, value in chosen.items():
-        if key != "flags":
+        if key == "node_shapes":
+            spec = replace(spec, node_shapes=value)
+        elif key != "flags":
             spec = known[key].put(spec, value)
     for component, flags in chosen.get("flags", {}).items():
         spec = spec.without_flags(component, flags).with_flags(component, flags)
     return spec
+
+
+def conflict(spec: ClusterSpec) -> str:
+    """Say which settings contradict each other, or return ""."""
+    pods = IPv4Network(spec.cluster_cidr)
+    if pods.overlaps(IPv4Network(spec.service_cidr)):
+        return f"the range of pods, {pods}, overlaps that of services, {spec.service_cidr}"
+    if spec.counts["nodes"] >= (ranges := 2 ** (24 - pods.prefixlen)):
+        return f"the range of pods, {pods}, has room for {ranges - 1} nodes"
+    if registry.port(spec) == spec.ports["apiserver"]:
+        return f"the registry and the API server cannot share port {registry.port(spec)}"
+    return ""

@@ -2,7 +2,8 @@
 
 A command's module has `run(args) -> exit status` and, if it takes any, `arguments(parser)`. It is imported only
 when that command is typed. `parser` picks the command and reports errors, `suggestions` guesses what a wrong
-word meant, and `hints` spells suggested commands for the user's shell. `selection` finds the cluster that a user
+word meant, and `hints` spells suggested commands for the user's shell. `start` is what `up` and `run`
+share. `selection` finds the cluster that a user
 means, and `targets` the processes.
 """
 
@@ -50,6 +51,7 @@ GROUPS = {
         Command("down", "stop the cluster and keep its data"),
         Command("ls", "list all your clusters"),
         Command("status", "show the cluster's processes"),
+        Command("save", "write the cluster with its volumes and images to a file, for up --from"),
         Command("run", "run a command with a fresh cluster, which is deleted afterwards"),
     ),
     "Use": (

@@ -19,11 +19,10 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 
 from cluster import stop
-from cluster.commands import env, export, selection
+from cluster.commands import env, export, selection, start
 from cluster.commands import up as up_command
 from cluster.errors import ClusterError
 from cluster.home import HOME_VARIABLE, NAME_VARIABLE, Home
-from cluster.lifecycle import up
 from cluster.lifecycle.changes import ChangeRequest
 from cluster.state import layout, spec_file
 from cluster.supervisor import network, owner
@@ -55,7 +54,7 @@ def run(args: Namespace) -> int:
     if shutil.which(words[0]) is None:
         print(f"balsa: cannot find the command {words[0]!r}", file=sys.stderr)
         return NOT_FOUND
-    with _cluster(ChangeRequest(up_command.chosen(args)), exec_=args.exec) as (home, variables):
+    with _cluster(args) as (home, variables):
         status = _wait_for(words, variables)
         if status and args.artifacts:
             export.export(home, args.artifacts)
@@ -64,15 +63,18 @@ def run(args: Namespace) -> int:
 
 
 @contextlib.contextmanager
-def _cluster(wish: ChangeRequest, *, exec_: bool) -> Iterator[tuple[Home, Mapping[str, str]]]:
+def _cluster(args: Namespace) -> Iterator[tuple[Home, Mapping[str, str]]]:
     """Run a temporary cluster, and yield it with the environment for the command."""
+    described = start.description(args)
+    wish = ChangeRequest(start.merged(described.chosen, up_command.chosen(args)))
     home = _fresh_home()
     os.environ[HOME_VARIABLE] = str(home.root)
     try:
         began = time.monotonic()
         with contextlib.redirect_stdout(sys.stderr):
+            wish = start.with_saved(wish, home, args.saved)
             owner.choose(home, os.getpid())
-            up.up(home, wish, exec_=exec_)
+            start.start(home, wish, described, exec_=args.exec)
             print(f"the cluster is ready after {time.monotonic() - began:.1f} s")
         spec = spec_file.load(home)
         assert spec is not None  # it has started

@@ -2,27 +2,32 @@
 
 from __future__ import annotations
 
+import os
 import shlex
 import time
 from argparse import ArgumentParser, ArgumentTypeError, Namespace
 from functools import cache, partial
+from pathlib import Path
 from typing import Any
 
 from cluster import settings
+from cluster.commands import selection, start
 from cluster.commands.doctor import kubectl_version
 from cluster.commands.hints import as_typed, home_assignment
 from cluster.components import COMPONENTS, plan
 from cluster.errors import ClusterError
-from cluster.home import HOME_VARIABLE, Home
+from cluster.home import HOME_VARIABLE, NAME_VARIABLE, Home
 from cluster.lifecycle import changes, up
 from cluster.lifecycle.changes import ChangeRequest
 from cluster.state import images, layout, spec_file
 from cluster.supervisor import owner
 
 PLACE = (
-    "The cluster is stored in .balsa in the working directory, or in the directory that "
+    "A cluster without a name is stored in .balsa in the working directory, or in the directory that "
     f"${HOME_VARIABLE} names. Settings that are not given keep their values."
 )
+
+USUAL_FILE = Path("balsa.yaml")
 
 _kubectl = cache(kubectl_version.kubectl)
 
@@ -53,13 +58,19 @@ def arguments(parser: ArgumentParser) -> None:
         action="store_true",
         help="print what would change, and the processes with their flags, without starting or changing anything",
     )
+    parser.add_argument(
+        "--schema", action="store_true", help="print the JSON schema of cluster files, and exit"
+    )
 
 
 def settings_arguments(parser: ArgumentParser) -> None:
     """Add the flags that say what a cluster is made of."""
+    start.arguments(parser)
     for setting in settings.by_key().values():
+        optional: dict[str, Any] = {"nargs": "?", "const": setting.bare} if setting.bare else {}
         parser.add_argument(
             f"--{setting.name}",
+            **optional,
             type=partial(_parse, setting),
             choices=[str(each) for each in setting.choices] or None,
             metavar=None if setting.choices else setting.metavar,
@@ -94,21 +105,26 @@ def chosen(args: Namespace) -> dict[str, Any]:
 
 
 def run(args: Namespace) -> int:
+    if args.schema:
+        from cluster.cluster_file import schema
+
+        print(schema.text(), end="")
+        return 0
+    began = time.monotonic()
+    described = start.description(args)
+    if described.name and not os.environ.get(HOME_VARIABLE):
+        selection.select(described.name)
     home = Home.resolve()
-    wish = ChangeRequest(chosen(args), tuple(args.reset or ()), args.delete_volumes)
+    wish = ChangeRequest(
+        start.merged(described.chosen, chosen(args)), tuple(args.reset or ()), args.delete_volumes
+    )
+    wish = start.with_saved(wish, home, args.saved)
     if args.dry_run:
         return _dry_run(home, wish)
-    other = Home.find_above(home)
-    if other is not None and not home.spec.exists():
-        print(
-            as_typed(
-                "this creates a new cluster; to start the cluster in the parent directory instead: "
-                f"{home_assignment(other)} balsa up"
-            )
-        )
+    if not home.spec.exists():
+        _mention_alternatives(home, args)
     owner.choose(home, args.delete_after)
-    began = time.monotonic()
-    up.up(home, wish, exec_=args.exec, meanwhile=_kubectl)
+    start.start(home, wish, described, exec_=args.exec, meanwhile=_kubectl)
     print(f"the cluster is ready after {time.monotonic() - began:.1f} s. Now type:")
     for line in advice(home):
         print(f"  {line}")
@@ -117,11 +133,21 @@ def run(args: Namespace) -> int:
     return 0
 
 
+def _mention_alternatives(home: Home, args: Namespace) -> None:
+    """Say what else may have been meant, before a new cluster is made."""
+    if (other := Home.find_above(home)) is not None:
+        text = "this creates a new cluster; to start the cluster in the parent directory instead"
+        print(as_typed(f"{text}: {home_assignment(other)} balsa up"))
+    if args.file is None and args.saved is None and USUAL_FILE.exists():
+        print(as_typed(f"{USUAL_FILE} is not read; to use it: balsa up -f {USUAL_FILE}"))
+
+
 def advice(home: Home) -> list[str]:
     """Return what to type next."""
     kubectl = _kubectl()
     remarks = [f"# kubectl {kubectl.how}: {each}" for each in kubectl.but]
-    return [f"export KUBECONFIG={shlex.quote(str(home.kubeconfig))}", *remarks, "kubectl get nodes"]
+    name = f" {NAME_VARIABLE}={home.name}" if home.name else ""
+    return [f"export KUBECONFIG={shlex.quote(str(home.kubeconfig))}{name}", *remarks, "kubectl get nodes"]
 
 
 def _dry_run(home: Home, wish: ChangeRequest) -> int:

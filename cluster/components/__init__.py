@@ -14,6 +14,7 @@ from cluster.components import (
     hollow_node,
     ingress_controller,
     node,
+    registry,
     scheduler,
     store,
 )
@@ -34,6 +35,7 @@ register(controller_manager.COMPONENT)
 register(scheduler.COMPONENT)
 register(cloud_controller_manager.COMPONENT)
 register(ingress_controller.COMPONENT)
+register(registry.COMPONENT)
 
 
 # What no cluster is made of: a command starts it when it needs it.

@@ -17,7 +17,8 @@ LOCAL = ("127.0.0.1", "localhost")
 @dataclass(frozen=True, slots=True)
 class Count:
     """`setting` names it: `balsa up --SETTING N`, with dashes. `help`: what is said of it, if it is no number of
-    processes. `by_load`: it may follow the load, between two bounds."""
+    processes. `by_load`: it may follow the load, between two bounds. `is_implied`: it has no flag, since
+    another setting decides it."""
 
     setting: str
     default: int
@@ -25,6 +26,7 @@ class Count:
     most: int = MAX_PROCESSES
     help: str = ""
     by_load: bool = False
+    is_implied: bool = False
 
 
 class StopPhase(IntEnum):

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import ipaddress
+import re
+from collections.abc import Iterator
 from typing import Any
 
 from cluster.client import ClusterClient
-from cluster.cluster_spec import ClusterSpec, numbered
+from cluster.cluster_spec import ClusterSpec, NodeShape, numbered
 from cluster.components import cloud_controller_manager
 from cluster.components.component import LOCAL, Component, Count, Leaf, Place, Stage
 from control_plane.cloud.local.instances import provider_id
@@ -19,6 +21,7 @@ EVICTION_HARD = (
 )
 PREFIX_OF_NODE = {4: 24, 6: 64}  # by IP version
 IMAGE_GC_HIGH_PERCENT, IMAGE_GC_LOW_PERCENT = 97, 95  # kubelet's 85 and 80, for the same reason
+_RESERVED_LABEL = re.compile(r"([^/]*\.)?(kubernetes|k8s)\.io/")
 
 
 def pod_cidr(spec: ClusterSpec, number: int) -> str:
@@ -56,8 +59,19 @@ def _flags(place: Place) -> tuple[str, ...]:
         f"--tls-private-key-file={home.pki / name}.key",
         f"--client-ca-file={home.pki}/ca.crt",
         *_log_age(place.spec),
+        *_registration(place.spec.node_shape(place.number)),
         *place.node_flags(place.number),
     )
+
+
+def _registration(shape: NodeShape) -> Iterator[str]:
+    """A node has its taints and labels before any pod is scheduled, except the labels that only an administrator
+    may set, such as roles: `balsa up` adds those."""
+    labels = [f"{key}={value}" for key, value in shape.labels.items() if not _RESERVED_LABEL.match(key)]
+    if labels:
+        yield f"--node-labels={','.join(labels)}"
+    if shape.taints:
+        yield f"--register-with-taints={','.join(shape.taints)}"
 
 
 def _log_age(spec: ClusterSpec) -> list[str]:

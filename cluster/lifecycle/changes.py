@@ -2,23 +2,27 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass, field
 from typing import Any
 
 from cluster import settings
-from cluster.cluster_spec import ClusterSpec
+from cluster.cluster_spec import ClusterSpec, NodeShape
 from cluster.errors import ClusterError
+from cluster.lifecycle.progress import Progress
 
 
 @dataclass(frozen=True, slots=True)
 class ChangeRequest:
     """`chosen` has values by the key of their setting. `reset` has keys and COMPONENT=--FLAG, which return to their
-    defaults."""
+    defaults. A new cluster gets `preferred_ranges` where it has network namespaces, and `fill` writes its data
+    before its processes start."""
 
     chosen: Mapping[str, Any]
     reset: tuple[str, ...] = ()
     delete_volumes: bool = False
+    preferred_ranges: Mapping[str, str] = field(default_factory=dict)
+    fill: Callable[[ClusterSpec, Progress], None] | None = None
 
 
 def apply(spec: ClusterSpec, wish: ChangeRequest) -> ClusterSpec:
@@ -38,12 +42,19 @@ def differences(before: ClusterSpec, after: ClusterSpec) -> Iterator[str]:
     """Describe each change in one line."""
     for setting, old, new in _changed_settings(before, after):
         yield f"{setting.name}: {old} → {new}"
+    for number in range(1, after.counts["nodes"] + 1):
+        if (old_shape := before.node_shape(number)) != (new_shape := after.node_shape(number)):
+            yield f"labels and taints of node-{number}: {_shown(old_shape)} → {_shown(new_shape)}"
     defaults = dict.fromkeys(settings.by_key())
     old_flags, new_flags = (settings.apply(each, defaults).flags for each in (before, after))
     for component in sorted({*old_flags, *new_flags}):
         old, new = (" ".join(each.get(component, [])) or "none" for each in (old_flags, new_flags))
         if old != new:
             yield f"flags of {component}: {old} → {new}"
+
+
+def _shown(shape: NodeShape) -> str:
+    return " ".join([*map("=".join, shape.labels.items()), *shape.taints]) or "none"
 
 
 def _changed_settings(before: ClusterSpec, after: ClusterSpec) -> Iterator[tuple[settings.Setting, Any, Any]]:

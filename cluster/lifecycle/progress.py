@@ -60,6 +60,10 @@ class Progress:
         self.clear()
         self._write(f"  {self._line(self._paint(_GREEN, '✓'), name, seconds)}\n")
 
+    def done(self, name: str) -> None:
+        """Show a stage as reached now."""
+        self.reached(name, time.monotonic() - self._began_s)
+
     def warn(self, text: str) -> None:
         self.clear()
         self._write(f"  {self._paint(_YELLOW, '!')} {text}\n")

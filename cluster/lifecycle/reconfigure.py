@@ -9,6 +9,7 @@ from __future__ import annotations
 import contextlib
 import dataclasses
 
+from cluster import settings
 from cluster.cluster_spec import ClusterSpec
 from cluster.components import plan
 from cluster.errors import ClusterError
@@ -23,7 +24,11 @@ from node.agent.volumes.local_path import DIRECTORY as LOCAL_VOLUMES
 def wanted(home: Home, spec: ClusterSpec, wish: ChangeRequest) -> ClusterSpec:
     """Validate a request, and return the specification that it asks for. Raises ClusterError, and nothing has
     changed."""
+    if wish.fill is not None:
+        raise ClusterError(f"there is a cluster in {home.root} already; nothing was changed")
     changed = spec_file.completed(changes.apply(spec, wish))
+    if why := settings.conflict(changed):
+        raise ClusterError(f"{why}; nothing was changed")
     others = [name for name, flags in changed.flags.items() if flags != spec.flags.get(name)]
     if others:
         flag_check.check(plan.preview(changed, home), others)

@@ -17,7 +17,7 @@ import time
 from collections.abc import Callable, Iterator
 
 from certs.errors import CertsError
-from cluster import control, stop
+from cluster import control, settings, stop
 from cluster.cluster_spec import ClusterSpec, IpFamily
 from cluster.errors import (
     AlreadyRunning,
@@ -29,7 +29,7 @@ from cluster.errors import (
     WrongDirectory,
 )
 from cluster.home import Home
-from cluster.lifecycle import changes, crash_loop, launch, readiness, reconfigure, rollout
+from cluster.lifecycle import changes, crash_loop, declared, launch, readiness, reconfigure, rollout
 from cluster.lifecycle.changes import ChangeRequest
 from cluster.lifecycle.progress import Progress
 from cluster.state import catalog, instances, layout, pki, ports, spec_file, unfinished_restore
@@ -46,7 +46,11 @@ NO_SPACE = os.strerror(errno.ENOSPC)  # in the last words of who wanted more tha
 
 
 def up(
-    home: Home, wish: ChangeRequest, *, exec_: bool = False, meanwhile: Callable[[], object] = lambda: None
+    home: Home,
+    wish: ChangeRequest,
+    *,
+    exec_: bool = False,
+    meanwhile: Callable[[], object] = lambda: None,
 ) -> dict[str, float]:
     """Start the cluster, and return the seconds at which each stage was reached. A first start that fails leaves no
     cluster; one that is running already is changed as it runs, and waited for. `meanwhile` is work that the caller
@@ -67,6 +71,8 @@ def up(
     except BaseException as error:
         progress.clear()
         _tidy(home, is_first)
+        if is_first and wish.fill is not None:
+            _remove_filling(home)
         if isinstance(error, KeyboardInterrupt):
             raise Interrupted("interrupted; the cluster was stopped again") from None
         if isinstance(error, OSError) and error.errno in NO_ROOM:
@@ -95,6 +101,15 @@ def _tidy(home: Home, is_first: bool) -> None:
     if is_first:
         layout.undo_first_start(home)
     os.close(lock)
+
+
+def _remove_filling(home: Home) -> None:
+    """Remove all that came from a saved cluster. Logs stay if there are any: they say why the start failed."""
+    with contextlib.suppress(ClusterError, OSError):
+        if any(home.logs.iterdir()):
+            layout.undo_first_start(home, also=("cloud", "images"))
+        else:
+            layout.remove(home)
 
 
 def _join(home: Home, wish: ChangeRequest, began: float, progress: Progress) -> dict[str, float]:
@@ -163,6 +178,8 @@ def _start(
         spec = wanted if stored is None else reconfigure.grown(stored, wanted)
         with _kept_unless_started(home, stored):
             _prepare(home, spec)
+        if wish.fill is not None:
+            wish.fill(spec, progress)
         # until there is somebody who stops the supervisor
         signal.pthread_sigmask(signal.SIG_BLOCK, launch.ENDINGS)
         supervisor = launch.fork_supervisor(home, spec, lock, exec_)
@@ -206,6 +223,7 @@ def _finish(
         progress.warn(f"the cluster has IPv4 only: {why}")
     if mixture := unfinished_restore.warning(home):
         progress.warn(mixture)
+    declared.publish(home, stored, spec)
     if stored is not None:
         reconfigure.settle(home, stored, spec, wish, began, progress)
 
@@ -233,7 +251,16 @@ def specification(home: Home, wish: ChangeRequest) -> ClusterSpec:
         return reconfigure.wanted(home, spec, wish)
     if layout.holds_cluster(home):
         raise spec_file.lost(home)
-    return spec_file.create(**{**network.ranges(wish.chosen.get("network", "")), **wish.chosen})
+    ranges = network.ranges(wish.chosen.get("network", ""))
+    if ranges.keys() & wish.chosen.keys():
+        raise ClusterError(
+            "address ranges can be chosen only with network namespaces, and this cluster would use the loopback "
+            "interface; see `balsa doctor`"
+        )
+    spec = spec_file.create(**{**(ranges or wish.preferred_ranges), **wish.chosen})
+    if why := settings.conflict(spec):
+        raise ClusterError(why)
+    return spec
 
 
 def _explain(home: Home, error: OSError) -> ClusterError:

@@ -125,7 +125,7 @@ def _put_pod(plan: Plan, key: bytes, value: bytes, current: bytes | None, now: s
     if _has_ended(was):
         plan.again[key] = value
     else:
-        plan.again[key] = codec.encode({**was, "status": _fresh_status(was)})
+        plan.again[key] = codec.encode({**was, "status": fresh_status(was)})
     return True
 
 
@@ -158,7 +158,7 @@ def _has_ended(pod: Object) -> bool:
     return (pod.get("status") or {}).get("phase") in ENDED
 
 
-def _fresh_status(pod: Object) -> Object:
+def fresh_status(pod: Object) -> Object:
     """Return the status of a pod that was just scheduled."""
     status = pod.get("status") or {}
     conditions = [each for each in status.get("conditions") or () if each["type"] == "PodScheduled"]

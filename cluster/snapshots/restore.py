@@ -63,6 +63,11 @@ class States:
         known = former.values if former else {}
         return State(revision, {key: changed.get(key) or known[key] for key in present})
 
+    async def lasting(self) -> State:
+        """Read all objects, nodes too, but none that expires by itself. Raises StoreError."""
+        kvs, revision = await self._all(0)
+        return State(revision, {each.key: each.value for each in kvs if not each.lease})
+
     async def restore(self, state: State, name: str = "") -> Plan:
         """Write the state back, wait until the cluster's loops have seen it, and return the first plan. `name` is
         that of its file, if it has one. Raises StoreError, OSError."""

@@ -7,5 +7,6 @@ pki          certificates; `kubeconfigs`: the files that use them
 ports        free ports and listening sockets on the loopback interface
 instances    which machines of the local cloud are stopped or deleted
 images       which images run this machine's programs
+pod_rights   work on files that belong to the users of pods
 unfinished_restore  the mark of a `balsa restore` that was interrupted
 """

@@ -14,7 +14,7 @@ from node.runtime.process.set_images import normalise
 
 def host_files_check(home: Home) -> Callable[[str], bool]:
     """Return a test of whether the containers of an image run this machine's programs."""
-    store = Store(directory())
+    store = Store(directory(), home.images)
     on_host = decisions.on_host(home.images, home.supervisor_pid())
 
     def check(image: str) -> bool:

@@ -108,11 +108,11 @@ def remove(home: Home) -> list[str]:
     return left
 
 
-def undo_first_start(home: Home) -> None:
+def undo_first_start(home: Home, also: tuple[str, ...] = ()) -> None:
     """Remove what a failed first start wrote, so that the next can have other settings. The logs and the commands
-    set for images stay."""
+    set for images stay, unless `also` names their folders."""
     with contextlib.suppress(VolumeError, OSError):  # what stays is in nobody's way
-        for name in ("cluster.json", "components.json", "kubeconfig", "store", "nodes", "pki"):
+        for name in ("cluster.json", "components.json", "kubeconfig", "store", "nodes", *also, "pki"):
             _remove_made(home.root / name, MADE[name])
 
 

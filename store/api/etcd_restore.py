@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 
 import msgspec
 
@@ -72,6 +72,16 @@ def restore(reader: Reader) -> StoreMachine:
         _keys(reader, machine)
     except (Malformed, UnicodeDecodeError) as error:
         raise Damaged(f"an entry cannot be read: {error}") from error
+    return machine
+
+
+def of_values(values: Mapping[bytes, bytes], revision: int) -> StoreMachine:
+    """Make a state with these keys and no history, whose revision is at least `revision`."""
+    numbered = enumerate(sorted(values), FIRST_REVISION + 1)
+    base = [Record(key, values[key], number, number, 1) for number, key in numbered]
+    revision = max(revision, FIRST_REVISION + len(base) + 1)
+    machine = StoreMachine(LeaseKeeper(lambda: 0.0))
+    machine.store = rebuild(revision, revision, base, (), machine.leases)
     return machine
 
 

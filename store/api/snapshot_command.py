@@ -21,6 +21,7 @@ import orjson
 from certs.errors import CertsError
 from store.api import credentials, flags, recovery, snapshot_file
 from store.api.etcd_buckets import EtcdView
+from store.api.machine import StoreMachine
 from store.api.snapshot_file import BadSnapshot
 from store.component.process import FatalError
 from store.mvcc.snapshot import Damaged
@@ -156,9 +157,14 @@ def _restore(args: argparse.Namespace) -> None:
         raise FatalError(f"{directory} exists already")
     args.listen_peer_urls = args.initial_advertise_peer_urls
     membership = Membership.initial(flags.initial_cluster(args), args.initial_cluster_token)
+    write_member(directory, machine, membership)
+    print(f"Restored member {args.name} to {directory}")
+
+
+def write_member(directory: Path, machine: StoreMachine, membership: Membership) -> None:
+    """Create the data directory of one member of a new cluster that begins with this state."""
     snapshots = SnapshotStore(OsDisk(), directory / "member" / "snap")
     writer = snapshots.write(SnapshotMeta(RESTORED_INDEX, RESTORED_TERM, membership))
     for chunk in machine.snapshot().chunks():
         writer.write(chunk)
     writer.finish()
-    print(f"Restored member {args.name} to {directory}")

@@ -39,7 +39,7 @@ def open_store(home: Home | None = None) -> Store:
 def ls(home: Home, args: Namespace, commands: Mapping[str, str] | None = None) -> int:
     """Print the stored images, and by name what runs in place of others."""
     commands = commands or {}
-    store = open_store()
+    store = open_store(home)
     used = uses.in_use(store.root)
     rows = [
         {"name": name, "id": each.id, "sizeBytes": each.size_bytes, "used": each.id in used}

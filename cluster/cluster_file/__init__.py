@@ -1,0 +1,9 @@
+"""`balsa.yaml`: a cluster's settings, nodes, images and manifests. Its keys follow from `cluster.settings`.
+
+reader       Balsa's own form; `read` is the way in
+kind         what a configuration file of kind means here
+nodes        the list of nodes, with labels, taints and zones
+description  the result
+entries      YAML that knows its lines, so that an error names line and key
+schema       the JSON schema, for editors
+"""

@@ -1,0 +1,181 @@
+"""What a configuration file of kind means here. Whatever has no meaning gets a warning with its line. Pure."""
+
+from __future__ import annotations
+
+import re
+from typing import Any
+
+from certs import yaml_text
+from cluster import settings
+from cluster.cluster_file import nodes
+from cluster.cluster_file.description import Description
+from cluster.cluster_file.entries import Entry
+from cluster.cluster_spec import NodeShape
+from cluster.components.component import MAX_PROCESSES
+from cluster.home import checked_name
+from control_plane.api import names
+
+GROUPS = ("kind.x-k8s.io/", "kind.sigs.k8s.io/")
+CONTROL_PLANE, WORKER = "control-plane", "worker"
+ROLE_LABEL = f"node-role.kubernetes.io/{CONTROL_PLANE}"
+NODE_PORTS = range(30000, 32768)
+NETWORKING = {
+    "ipFamily": "ip_family",
+    "apiServerPort": "port",
+    "podSubnet": "cluster_cidr",
+    "serviceSubnet": "service_cidr",
+}
+# Values that ask for what Balsa does anyway.
+USUAL = {
+    "apiServerAddress": ("127.0.0.1",),
+    "apiServerPort": ("0", "-1"),
+    "disableDefaultCNI": ("false",),
+    "kubeProxyMode": ("iptables", "nftables"),
+}
+NO_KUBEADM, NO_CONTAINERD = (
+    "Balsa has no kubeadm; see `flags`",
+    "see `registry`, and docs/images.md for mirrors",
+)
+WHY_NOT = {
+    "image": "nodes are processes, and have Balsa's version of Kubernetes",
+    "apiServerAddress": "the API server listens on 127.0.0.1",
+    "disableDefaultCNI": "the pod network is built in, with NetworkPolicies",
+    "kubeProxyMode": "the service proxy is built in; see `proxy-mode`",
+    "kubeadmConfigPatches": NO_KUBEADM,
+    "kubeadmConfigPatchesJSON6902": NO_KUBEADM,
+    "containerdConfigPatches": NO_CONTAINERD,
+    "containerdConfigPatchesJSON6902": NO_CONTAINERD,
+}
+_NODE_LABELS = re.compile(r"""\bnode-labels["']?\s*(?::|\s+value:)\s*["']?([^"'\s]+)""")
+
+
+def read(top: Entry) -> Description:
+    found = Description(chosen={"nodes": 1, "node_shapes": [NodeShape({ROLE_LABEL: ""})]})
+    for key, entry in top.fields().items():
+        if key == "name":
+            found.name = entry.parsed(checked_name)
+        elif key == "nodes":
+            _nodes(entry, found)
+        elif key == "networking":
+            _networking(entry, found)
+        elif key == "featureGates":
+            _feature_gates(entry, found)
+        elif key == "runtimeConfig":
+            pairs = ",".join(f"{name}={each.text()}" for name, each in entry.fields().items())
+            found.chosen["flags"] = {"apiserver": [f"--runtime-config={pairs}"]}
+        elif key not in ("apiVersion", "kind"):
+            _ignore(entry, found, WHY_NOT.get(key, ""))
+    return found
+
+
+def _nodes(listed: Entry, found: Description) -> None:
+    """Make a node of each. As in kind, those of the control plane are tainted if there are several nodes."""
+    items = listed.items()
+    if len(items) > MAX_PROCESSES:
+        listed.fail(f"a cluster has at most {MAX_PROCESSES} nodes")
+    shapes = []
+    for item in items:
+        given = item.fields()
+        role = given.pop("role", None)
+        if role is not None and role.text() not in (CONTROL_PLANE, WORKER):
+            role.fail(f"expected {CONTROL_PLANE} or {WORKER}, not {role.text()!r}")
+        labels = _node(given, found)
+        if role is not None and role.text() == WORKER:
+            shapes.append(NodeShape(labels))
+        else:
+            shapes.append(
+                NodeShape(labels | {ROLE_LABEL: ""}, [f"{ROLE_LABEL}:NoSchedule"] * (len(items) > 1))
+            )
+    if shapes:
+        found.chosen |= {"nodes": len(shapes), "node_shapes": shapes}
+
+
+def _node(given: dict[str, Entry], found: Description) -> dict[str, str]:
+    """Return a node's labels, and warn of its other keys."""
+    labels: dict[str, str] = {}
+    for key, entry in given.items():
+        if key == "labels":
+            labels |= nodes.labels(entry)
+        elif key == "kubeadmConfigPatches" and (patched := _patched_labels(entry)):
+            labels |= patched
+            found.warnings.append(entry.about("only node-labels is used, because Balsa has no kubeadm"))
+        elif key == "extraPortMappings":
+            _ports(entry, found)
+        elif key == "extraMounts":
+            _mounts(entry, found)
+        else:
+            _ignore(entry, found, WHY_NOT.get(key, ""))
+    return labels
+
+
+def _patched_labels(patches: Entry) -> dict[str, str]:
+    lists = [each for patch in patches.items() for each in _NODE_LABELS.findall(patch.text())]
+    labels = dict(pair.partition("=")[::2] for each in lists for pair in each.split(","))
+    for key, value in labels.items():
+        if problems := [*names.label_key(key), *names.label_value(value)]:
+            patches.fail(f"node-labels: {problems[0]}")
+    return labels
+
+
+def _ports(listed: Entry, found: Description) -> None:
+    for item in listed.items():
+        inside, outside = _texts(item, "containerPort", "hostPort")
+        if not (inside.isdigit() and int(inside) in NODE_PORTS):
+            _ignore(
+                item, found, "an Ingress or a LoadBalancer service is reached directly; see `balsa status`"
+            )
+        elif inside != outside:
+            _ignore(item, found, f"this node port is at 127.0.0.1:{inside}")
+
+
+def _mounts(listed: Entry, found: Description) -> None:
+    for item in listed.items():
+        inside, outside = _texts(item, "containerPath", "hostPath")
+        if inside != outside:
+            _ignore(item, found, f"a hostPath volume reaches {outside} by that path")
+
+
+def _texts(item: Entry, *keys: str) -> list[str]:
+    given = item.fields()
+    return [given[key].text() if key in given else "" for key in keys]
+
+
+def _networking(section: Entry, found: Description) -> None:
+    for key, entry in section.fields().items():
+        if entry.is_scalar and entry.text() in USUAL.get(key, ()):
+            continue
+        if key in NETWORKING:
+            text, *others = entry.text().split(",")
+            if (value := _value(entry, NETWORKING[key], text, found)) is not None:
+                found.chosen[NETWORKING[key]] = value
+            if others:
+                found.warnings.append(entry.about("only the first range is used: those of IPv6 are fixed"))
+        else:
+            _ignore(entry, found, WHY_NOT.get(key, ""))
+
+
+def _feature_gates(section: Entry, found: Description) -> None:
+    """Keep the gates that Balsa can honour. One may need another, so each is tried with all that are kept."""
+    wanted = {
+        f"{name}={str(yaml_text.resolve(each.text())).lower()}": each
+        for name, each in section.fields().items()
+    }
+    kept: list[str] = []
+    for pair in sorted(wanted):
+        if _value(wanted[pair], "feature_gates", ",".join([*kept, pair]), found) is not None:
+            kept.append(pair)
+    if kept:
+        found.chosen["feature_gates"] = ",".join(kept)
+
+
+def _value(entry: Entry, key: str, text: str, found: Description) -> Any:
+    """Parse the value of a setting; warn and return None if Balsa cannot have it."""
+    try:
+        return settings.by_key()[key].parse(text)
+    except ValueError as error:
+        _ignore(entry, found, str(error))
+        return None
+
+
+def _ignore(entry: Entry, found: Description, why: str) -> None:
+    found.warnings.append(entry.about(f"ignored: {why or 'it has no meaning for Balsa'}"))

@@ -1,0 +1,76 @@
+"""The list of nodes in a cluster file: how many there are, and their labels, taints and zones. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from itertools import cycle
+from typing import Any
+
+from cluster import settings
+from cluster.cluster_file.entries import Entry
+from cluster.cluster_spec import NodeShape
+from cluster.components.component import MAX_PROCESSES
+from control_plane.api import names
+
+KEYS = ("count", "labels", "taints", "zone")
+TAINT_KEYS = ("key", "value", "effect")
+EFFECTS = ("NoSchedule", "PreferNoSchedule", "NoExecute")
+
+
+def read(listed: Entry, zones: str) -> dict[str, Any]:
+    """Return the settings that the list stands for. Nodes without a zone get those of `zones` in turn."""
+    shapes: list[NodeShape] = []
+    named_zones: list[str] = []
+    for item in listed.items():
+        given = item.fields(KEYS)
+        count = given["count"].parsed(settings.by_key()["nodes"].parse) if "count" in given else 1
+        taints = _taints(given["taints"]) if "taints" in given else []
+        shapes += [NodeShape(labels(given["labels"]) if "labels" in given else {}, taints)] * count
+        named_zones += [_label_value(given["zone"]) if "zone" in given else ""] * count
+        if len(shapes) > MAX_PROCESSES:
+            item.fail(f"a cluster has at most {MAX_PROCESSES} nodes")
+    chosen: dict[str, Any] = {"nodes": len(shapes), "node_shapes": shapes}
+    if any(named_zones):
+        chosen["zones"] = ",".join(own or other for own, other in zip(named_zones, cycle(zones.split(","))))
+    return chosen
+
+
+def labels(given: Entry) -> dict[str, str]:
+    found = given.pairs()
+    for key, entry in found.items():
+        _check(entry, names.label_key(key))
+    return {key: _label_value(entry) for key, entry in found.items()}
+
+
+def _label_value(entry: Entry) -> str:
+    _check(entry, names.label_value(entry.text()))
+    return entry.text()
+
+
+def _taints(listed: Entry) -> list[str]:
+    found: dict[tuple[str, str], str] = {}
+    for item in listed.items():
+        key, value, effect = _taint(item)
+        if (key, effect) in found:
+            item.fail(f"the node has a taint {key} with the effect {effect} already")
+        found[key, effect] = f"{key}={value}:{effect}" if value else f"{key}:{effect}"
+    return list(found.values())
+
+
+def _taint(item: Entry) -> tuple[str, str, str]:
+    """Read a taint as `kubectl taint` takes it, or as a Node has it."""
+    if item.is_scalar:
+        pair, _, effect = item.text().rpartition(":")
+        key, _, value = pair.partition("=")
+    else:
+        given = item.fields(TAINT_KEYS)
+        key, value, effect = (given[each].text() if each in given else "" for each in TAINT_KEYS)
+    if not key or effect not in EFFECTS:
+        item.fail(f"expected KEY=VALUE:EFFECT, where the effect is one of {', '.join(EFFECTS)}")
+    _check(item, [*names.label_key(key), *names.label_value(value)])
+    return key, value, effect
+
+
+def _check(entry: Entry, problems: Sequence[str]) -> None:
+    if problems:
+        entry.fail(problems[0])

@@ -1,0 +1,113 @@
+"""Read a cluster file. Whatever is wrong with it is found here, before anything is changed."""
+
+from __future__ import annotations
+
+import sys
+from pathlib import Path
+from typing import Any
+
+from certs import yaml_text
+from cluster import settings
+from cluster.cluster_file import entries, kind, nodes
+from cluster.cluster_file.description import Description
+from cluster.cluster_file.entries import BadFile, Entry
+from cluster.components import COMPONENTS
+from cluster.home import checked_name
+from node.images.errors import InvalidName
+from node.images.reference import normalise
+
+HEAD = {"apiVersion": "balsa.dev/v1", "kind": "Cluster"}
+OTHER_KEYS = ("$schema", "name", "flags", "images", "manifests")
+ARCHIVE_STARTS, ARCHIVE_ENDS = (".", "/", "~"), (".tar", ".tar.gz", ".tgz", ".tar.zst")
+MAX_BYTES = 1 << 20
+STANDARD_INPUT = Path("-")
+
+
+def read(file: Path) -> Description:
+    """Read a file of Balsa's or of kind's; paths in it start at its directory. Raises BadFile."""
+    try:
+        with sys.stdin.buffer if file == STANDARD_INPUT else file.open("rb") as source:
+            raw = source.read(MAX_BYTES + 1)
+    except OSError as error:
+        raise BadFile(f"cannot read {file}: {error.strerror}") from error
+    if len(raw) > MAX_BYTES:
+        raise BadFile(f"{file} is no cluster file: it has more than {MAX_BYTES} bytes")
+    top = entries.parse(raw, "standard input" if file == STANDARD_INPUT else str(file))
+    version = top.fields().get("apiVersion")
+    if version is not None and version.text().startswith(kind.GROUPS):
+        return kind.read(top)
+    return _own(top, file.parent)
+
+
+def _own(top: Entry, directory: Path) -> Description:
+    for key, entry in top.fields().items():
+        if key in HEAD and entry.text() != HEAD[key]:
+            entry.fail(f"expected {HEAD[key]}, not {entry.text()!r}")
+    known = {each.name: each for each in settings.by_key().values()}
+    given = top.fields([*HEAD, *OTHER_KEYS, *known])
+    listed = given.pop("nodes") if "nodes" in given and not given["nodes"].is_scalar else None
+    chosen = {known[key].key: _setting(known[key], entry) for key, entry in given.items() if key in known}
+    if listed is not None:
+        chosen |= nodes.read(listed, chosen.get("zones", known["zones"].default))
+    elif "nodes" in chosen:
+        chosen["node_shapes"] = []
+    if "flags" in given:
+        chosen["flags"] = {name: _flags(each) for name, each in given["flags"].fields(COMPONENTS).items()}
+    return Description(
+        name=given["name"].parsed(checked_name) if "name" in given else "",
+        chosen=chosen,
+        images=[_image(each, directory) for each in _items(given, "images")],
+        manifests=[_path(each, directory) for each in _items(given, "manifests")],
+    )
+
+
+def _setting(setting: settings.Setting, entry: Entry) -> Any:
+    try:
+        value = setting.parse(_as_flag(setting, entry))
+    except ValueError as error:
+        entry.fail(str(error))
+    if why := setting.unavailable(value):
+        entry.fail(why)
+    return value
+
+
+def _as_flag(setting: settings.Setting, entry: Entry) -> str:
+    """Spell a value as on the command line. Tools that rewrite YAML turn `off` into `false`."""
+    if entry.is_scalar or not setting.is_list:
+        meaning = yaml_text.resolve(entry.text())
+        is_switch = isinstance(meaning, bool) and settings.OFF in (*setting.choices, setting.default)
+        return (settings.ON if meaning else settings.OFF) if is_switch else entry.text()
+    if entry.is_mapping:
+        return ",".join(f"{key}={each.text()}" for key, each in entry.pairs().items())
+    return ",".join(each.text() for each in entry.items())
+
+
+def _flags(listed: Entry) -> list[str]:
+    for each in listed.items():
+        if not each.text().startswith("--") or " " in each.text().partition("=")[0]:
+            each.fail(f"expected --FLAG or --FLAG=VALUE, not {each.text()!r}")
+    return [each.text() for each in listed.items()]
+
+
+def _items(given: dict[str, Entry], key: str) -> list[Entry]:
+    return given[key].items() if key in given else []
+
+
+def _image(entry: Entry, directory: Path) -> str | Path:
+    text = entry.text()
+    if text.startswith(ARCHIVE_STARTS) or text.endswith(ARCHIVE_ENDS):
+        return _path(entry, directory)
+    try:
+        return normalise(text)
+    except InvalidName:
+        entry.fail(f"{text!r} is neither the name of an image nor the path of an archive, such as ./app.tar")
+
+
+def _path(entry: Entry, directory: Path) -> Path:
+    text = entry.text()
+    if "://" in text:
+        entry.fail("expected a path; save what this URL has into a file")
+    path = directory / (Path(text).expanduser() if text.startswith("~/") else text)
+    if not text or not path.exists():
+        entry.fail(f"there is no file {str(path) if text else text!r}")
+    return path

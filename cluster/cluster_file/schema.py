@@ -1,0 +1,88 @@
+"""The JSON schema of a cluster file, derived from the settings. `docs/balsa.schema.json` is its published copy."""
+
+from __future__ import annotations
+
+import json
+from typing import Any
+
+from cluster import settings
+from cluster.cluster_file import nodes, reader
+from cluster.components import COMPONENTS
+from cluster.components.component import MAX_PROCESSES
+from cluster.home import NAME_PATTERN
+
+Schema = dict[str, Any]
+
+_TEXT: Schema = {"type": "string"}
+_SCALAR: Schema = {"type": ["string", "number", "boolean"]}  # it is read as it is typed
+_PORT: Schema = {"type": "integer", "minimum": 1, "maximum": settings.MAX_PORT}
+
+
+def text() -> str:
+    return json.dumps(schema(), indent=2) + "\n"
+
+
+def schema() -> Schema:
+    of_settings = {
+        each.name: {"description": f"{each.help} (default: {each.default})", **_of_setting(each)}
+        for each in settings.by_key().values()
+    }
+    flags = _closed(dict.fromkeys(COMPONENTS, _list({**_TEXT, "pattern": "^--"})))
+    properties = {
+        "$schema": _TEXT,
+        **{key: {"const": value} for key, value in reader.HEAD.items()},
+        "name": {"description": "name of the cluster", **_TEXT, "pattern": f"^{NAME_PATTERN}$"},
+        **of_settings,
+        "flags": {"description": "further flags, by component", **flags},
+        "images": {"description": "names of images to pull, and paths of archives to load", **_list(_TEXT)},
+        "manifests": {"description": "files and directories to apply after the start", **_list(_TEXT)},
+    }
+    head = {"$schema": "http://json-schema.org/draft-07/schema#", "title": "A Balsa cluster"}
+    return head | _closed(properties)
+
+
+def _of_setting(setting: settings.Setting) -> Schema:
+    if isinstance(setting, settings.Processes):
+        number = {"type": "integer", "minimum": setting.count.fewest, "maximum": setting.count.most}
+        if setting.count.by_load:
+            return {"anyOf": [number, {**_TEXT, "pattern": r"^[0-9]+\.\.[0-9]+$"}]}
+        return {"anyOf": [number, _list(_node())]} if setting.name == "nodes" else number
+    if isinstance(setting, settings.RegistryPort):
+        return {"anyOf": [_PORT, {"enum": [settings.ON, settings.OFF, True, False]}]}
+    if isinstance(setting, settings.ApiPort):
+        return _PORT
+    if choices := [str(each) for each in setting.choices]:
+        return {
+            "enum": [
+                *choices,
+                *(each == settings.ON for each in choices if each in (settings.ON, settings.OFF)),
+            ]
+        }
+    if isinstance(setting, settings.FeatureGates):
+        return {
+            "anyOf": [_TEXT, _list(_TEXT), {"type": "object", "additionalProperties": {"type": "boolean"}}]
+        }
+    return {"anyOf": [_SCALAR, _list(_SCALAR)]} if setting.is_list else _TEXT
+
+
+def _node() -> Schema:
+    taint = _closed({"key": _TEXT, "value": _SCALAR, "effect": {"enum": list(nodes.EFFECTS)}})
+    as_text = {**_TEXT, "pattern": f"^[^:]+:({'|'.join(nodes.EFFECTS)})$"}
+    label_value = {"type": [*_SCALAR["type"], "null"]}
+    node = _closed(
+        {
+            "count": {"type": "integer", "minimum": 0, "maximum": MAX_PROCESSES},
+            "labels": {"type": "object", "additionalProperties": label_value},
+            "taints": _list({"anyOf": [as_text, {**taint, "required": ["key", "effect"]}]}),
+            "zone": _SCALAR,
+        }
+    )
+    return {**node, "type": ["object", "null"]}
+
+
+def _list(items: Schema) -> Schema:
+    return {"type": "array", "items": items}
+
+
+def _closed(properties: Schema) -> Schema:
+    return {"type": "object", "additionalProperties": False, "properties": properties}

@@ -1,0 +1,56 @@
+"""The images that a cluster file lists: archives are loaded, and what this machine lacks is pulled."""
+
+from __future__ import annotations
+
+import asyncio
+import sys
+from collections.abc import Sequence
+from pathlib import Path
+
+from cluster import settings
+from cluster.cluster_spec import ClusterSpec
+from cluster.commands.image import store as commands
+from cluster.errors import ClusterError
+from cluster.home import Home
+from cluster.state import pod_rights
+from node.images import engines
+from node.images.errors import ImagesError, Unreachable
+from node.images.interface import PullMode
+from node.images.store import Store, directory
+from node.offline import is_offline
+
+
+def fetch(home: Home, spec: ClusterSpec, images: Sequence[str | Path]) -> None:
+    """Raises ClusterError."""
+    if images:
+        mode = PullMode(settings.by_key()["pull"].get(spec))
+        pod_rights.call(lambda: asyncio.run(_fetch(home, images, mode)))
+
+
+async def _fetch(home: Home, images: Sequence[str | Path], mode: PullMode) -> None:
+    store = Store(directory(), home.images)
+    try:
+        store.create()
+        for each in images:
+            if isinstance(each, Path):
+                await commands.load_archive(store, home, each, "")
+            elif mode is not PullMode.OFF and not await _is_here(store, each):
+                await _pull(store, home, each, mode)
+    except ImagesError as error:
+        raise ClusterError(str(error)) from error
+
+
+async def _is_here(store: Store, reference: str) -> bool:
+    """Nodes take an image from Docker or Podman by themselves."""
+    finder = engines.Finder(() if is_offline() else engines.of_machine())
+    return store.find(reference) is not None or (await finder.find(reference))[1] is not None
+
+
+async def _pull(store: Store, home: Home, reference: str, mode: PullMode) -> None:
+    """Where no registry can be reached, a cluster may do without the image, as it does for a pod."""
+    try:
+        await commands.pull_image(store, home, reference)
+    except ClusterError as error:
+        if mode is not PullMode.AUTO or not isinstance(error.__cause__, Unreachable):
+            raise
+        print(f"warning: {error}", file=sys.stderr)

@@ -1,0 +1,43 @@
+"""`balsa save FILE`: a prepared cluster as one file, for `balsa up --from`."""
+
+from __future__ import annotations
+
+import shlex
+import sys
+import time
+from argparse import ArgumentParser, Namespace
+from pathlib import Path
+
+from cluster.commands import hints
+from cluster.lifecycle import launch
+from cluster.lifecycle.progress import Progress
+from cluster.saved import save
+from cluster.state import spec_file
+
+
+def arguments(parser: ArgumentParser) -> None:
+    parser.epilog = "Pods are paused while their volumes are copied. The file holds Secrets, but no keys."
+    parser.add_argument("file", type=Path, metavar="FILE", help="the file to write, such as shop.balsa")
+
+
+def run(args: Namespace) -> int:
+    home, spec = spec_file.existing()
+    progress = Progress(sys.stdout, time.monotonic())
+    try:
+        with launch.interrupted_by_signals():
+            summary = save.save(home, spec, args.file, progress)
+    finally:
+        progress.clear()
+    content = ", ".join(
+        _counted(getattr(summary, f"{each}s"), each) for each in ("object", "volume", "image")
+    )
+    print(f"saved {content} in {args.file} ({args.file.stat().st_size / 2**20:.1f} MiB)")
+    progress.warn(f"the file holds {_counted(summary.secrets, 'Secret')}, and nothing in it is encrypted")
+    for each in summary.left_out:
+        progress.warn(f"not in the file: {each}")
+    print(f"to start a copy: {hints.program()} up --name copy --from {shlex.quote(str(args.file))}")
+    return 0
+
+
+def _counted(number: int, noun: str) -> str:
+    return f"{number} {noun}{'' if number == 1 else 's'}"

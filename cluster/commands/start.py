@@ -1,0 +1,96 @@
+"""What `balsa up` and `balsa run` share: a start from flags, a cluster file and a saved cluster, in this order of
+precedence. What only the files need is imported when there is one."""
+
+from __future__ import annotations
+
+import sys
+import time
+from argparse import ArgumentParser, Namespace
+from collections.abc import Callable, Mapping
+from pathlib import Path
+from typing import Any
+
+from cluster.client import ClusterClient
+from cluster.cluster_file.description import Description
+from cluster.home import Home
+from cluster.lifecycle import up
+from cluster.lifecycle.changes import ChangeRequest
+from cluster.lifecycle.progress import Progress
+from cluster.state import spec_file
+
+
+def arguments(parser: ArgumentParser) -> None:
+    parser.add_argument(
+        "-f",
+        "--file",
+        "--config",
+        type=Path,
+        metavar="FILE",
+        help="a cluster file with settings, nodes, images and manifests, or a configuration file of kind",
+    )
+    parser.add_argument(
+        "--from",
+        dest="saved",
+        type=Path,
+        metavar="FILE",
+        help="start a new cluster with the objects, volumes and images of a file of `balsa save`",
+    )
+
+
+def description(args: Namespace) -> Description:
+    """Read the cluster file, if one is given, and print its warnings. Raises ClusterError."""
+    if args.file is None:
+        return Description()
+    from cluster.cluster_file import reader
+
+    found = reader.read(args.file)
+    for warning in found.warnings:
+        print(f"warning: {warning}", file=sys.stderr)
+    return found
+
+
+def merged(described: Mapping[str, Any], typed: Mapping[str, Any]) -> dict[str, Any]:
+    """Combine settings; those that were typed win, as do the later of a component's flags."""
+    flags: dict[str, list[str]] = {}
+    for each in (described, typed):
+        for component, given in each.get("flags", {}).items():
+            flags.setdefault(component, []).extend(given)
+    return {**described, **typed, **({"flags": flags} if flags else {})}
+
+
+def with_saved(wish: ChangeRequest, home: Home, saved: Path | None) -> ChangeRequest:
+    """Check a saved cluster, if one is given, and complete the request with it. Raises ClusterError."""
+    if saved is None:
+        return wish
+    from cluster.saved import file, load
+
+    with Progress(sys.stdout, time.monotonic()).during("checking the file"):
+        checked = file.read(saved)
+    return load.request(checked, home, wish)
+
+
+def start(
+    home: Home,
+    wish: ChangeRequest,
+    described: Description,
+    *,
+    exec_: bool,
+    meanwhile: Callable[[], object] = lambda: None,
+) -> None:
+    """Fetch the images, start the cluster, and apply the manifests. Raises ClusterError."""
+    if not described.images and not described.manifests:
+        up.up(home, wish, exec_=exec_, meanwhile=meanwhile)
+        return
+    from cluster.commands.image import wanted
+    from cluster.lifecycle import manifests
+
+    objects = manifests.read(described.manifests)
+    wanted.fetch(home, up.specification(home, wish), described.images)
+    progress = Progress(sys.stdout, time.monotonic())
+    up.up(home, wish, exec_=exec_, meanwhile=meanwhile)
+    if objects and (spec := spec_file.load(home)):
+        try:
+            manifests.apply(ClusterClient(home, spec), objects, progress.waiting)
+        finally:
+            progress.clear()
+        progress.done(f"{len(objects)} object{'' if len(objects) == 1 else 's'} applied")

@@ -1,0 +1,98 @@
+"""The objects that follow from a cluster's settings: the labels and taints of its nodes, and the ConfigMap by which
+tools find its registry (KEP-1755).
+
+A node's annotation records what was declared for it last. So what a user has changed with kubectl stays until the
+declaration changes, and what is no longer declared is taken away.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+import msgspec
+
+from cluster.client import FAILURES, ClusterClient
+from cluster.cluster_spec import ClusterSpec, NodeShape, numbered
+from cluster.components import registry
+from cluster.errors import ClusterError
+from cluster.home import Home
+from node.dns.names import HOST_NAME
+
+ANNOTATION = "balsa.dev/declared"
+PUBLIC_CONFIG_MAPS, HOSTING = "/api/v1/namespaces/kube-public/configmaps", "local-registry-hosting"
+CONFLICT, NOT_FOUND = 409, 404
+TRIES = 10  # others write a node too, most of all just after its start
+
+Object = dict[str, Any]
+
+
+def publish(home: Home, before: ClusterSpec | None, spec: ClusterSpec) -> None:
+    """Write the objects into a cluster that is ready. Raises ClusterError."""
+    ask, specs = ClusterClient(home, spec), (spec, before or spec)
+    try:
+        if any(each.node_shapes for each in specs):
+            for number, name in enumerate(numbered("node", spec.counts["nodes"]), 1):
+                _shape_node(ask, name, spec.node_shape(number))
+        if any(map(registry.port, specs)):
+            _announce(ask, registry.port(spec))
+    except FAILURES as error:
+        raise ClusterError(f"the API server does not answer: {error}") from error
+
+
+def _shape_node(ask: ClusterClient, name: str, shape: NodeShape) -> None:
+    path = f"/api/v1/nodes/{name}"
+    for _ in range(TRIES):
+        node, why = ask.api(path)
+        if node is None:
+            break
+        if (patch := node_patch(node, shape)) is None:
+            return
+        status, why = ask.change("PATCH", path, patch)
+        if status != CONFLICT:
+            break
+    if why:
+        raise ClusterError(f"cannot give {name} its labels and taints: {why}")
+
+
+def node_patch(node: Object, shape: NodeShape) -> Object | None:
+    """Return the merge patch that gives a node this shape, or None if it was declared so already. Pure."""
+    try:
+        text = (node["metadata"].get("annotations") or {}).get(ANNOTATION, "{}")
+        former = msgspec.json.decode(text, type=NodeShape)
+    except msgspec.MsgspecError:
+        former = NodeShape()
+    if former == shape:
+        return None
+    replaced = {_identity(taint(each)) for each in (*former.taints, *shape.taints)}
+    others = [each for each in node["spec"].get("taints") or () if _identity(each) not in replaced]
+    metadata = {
+        "resourceVersion": node["metadata"]["resourceVersion"],
+        "labels": {**dict.fromkeys(former.labels), **shape.labels},
+        "annotations": {ANNOTATION: msgspec.json.encode(shape).decode()},
+    }
+    return {"metadata": metadata, "spec": {"taints": [*others, *map(taint, shape.taints)]}}
+
+
+def taint(text: str) -> Object:
+    """Convert KEY=VALUE:EFFECT to the API's form."""
+    pair, _, effect = text.rpartition(":")
+    key, _, value = pair.partition("=")
+    return {"key": key, "value": value, "effect": effect}
+
+
+def _identity(of: Object) -> tuple[str, str]:
+    return of["key"], of["effect"]
+
+
+def _announce(ask: ClusterClient, port: int) -> None:
+    path = f"{PUBLIC_CONFIG_MAPS}/{HOSTING}"
+    if not port:
+        ask.change("DELETE", path)
+        return
+    text = f'host: "localhost:{port}"\nhostFromClusterNetwork: "{HOST_NAME}:{port}"\n'
+    config_map = {"metadata": {"name": HOSTING}, "data": {"localRegistryHosting.v1": text}}
+    status, why = ask.change("PATCH", path, config_map)
+    if status == NOT_FOUND:
+        _, why = ask.change("POST", PUBLIC_CONFIG_MAPS, config_map)
+    if why:
+        raise ClusterError(f"cannot announce the registry: {why}")

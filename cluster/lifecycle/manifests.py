@@ -1,0 +1,108 @@
+"""The manifests that a cluster file lists: read before the start, and applied after it by server-side apply."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+from urllib.parse import quote
+
+import orjson
+import yaml
+
+from certs import yaml_text
+from cluster import client
+from cluster.client import ClusterClient
+from cluster.errors import ClusterError
+from store.component.overload import Deadline
+
+SUFFIXES = (".yaml", ".yml", ".json")  # as kubectl reads them from a directory
+FIRST = ("Namespace", "CustomResourceDefinition")
+QUERY = "fieldManager=balsa&force=true&fieldValidation=Strict"
+# An object may need one before it to come to life: a definition, a service account, the pods of a webhook.
+WAIT_S, POLL_S = 30.0, 0.1
+PASSING = (404, 429, 500, 503, 504)
+
+
+@dataclass(frozen=True, slots=True)
+class Manifest:
+    file: Path
+    content: dict[str, Any]
+
+    def __str__(self) -> str:
+        return f"{self.content['kind']} {self.content['metadata']['name']} of {self.file}"
+
+
+def read(paths: Iterable[Path]) -> list[Manifest]:
+    """Read files and directories of manifests; namespaces and definitions come first. Raises ClusterError."""
+    found = [each for path in paths for file in _files(path) for each in _manifests(file)]
+    return sorted(found, key=lambda each: each.content["kind"] not in FIRST)
+
+
+def _files(path: Path) -> list[Path]:
+    if not path.is_dir():
+        return [path]
+    if any(path.glob("kustomization.y*ml")):
+        raise ClusterError(f"{path} is a kustomization; list a file with the output of `kubectl kustomize`")
+    return sorted(each for each in path.iterdir() if each.suffix in SUFFIXES and not each.is_dir())
+
+
+def _manifests(file: Path) -> list[Manifest]:
+    try:
+        documents = [each for each in yaml_text.load_all(file.read_bytes()) if each is not None]
+    except yaml.YAMLError as error:
+        raise ClusterError(f"{file}: {error}") from error
+    return [Manifest(file, each) for document in documents for each in _objects(document, file)]
+
+
+def _objects(document: Any, file: Path) -> Iterator[dict[str, Any]]:
+    match document:
+        case {"apiVersion": str(version), "kind": str(kind), "items": list(items)} if kind.endswith("List"):
+            typed = {"apiVersion": version, "kind": kind.removesuffix("List")}
+            for each in items:  # a server leaves out the kind of the items
+                yield from _objects(typed | each if isinstance(each, dict) else each, file)
+        case {"apiVersion": str(), "kind": str(), "metadata": {"name": str(name)}} if name:
+            yield document
+        case _:
+            raise ClusterError(
+                f"{file}: an object needs apiVersion, kind and metadata.name: {str(document)[:100]}"
+            )
+
+
+def apply(ask: ClusterClient, manifests: Iterable[Manifest], waiting: Callable[[str], None]) -> None:
+    """Apply each in its turn. Raises ClusterError for the first that is refused."""
+    discovery: dict[str, dict[str, Any]] = {}
+    for manifest in manifests:
+        deadline = Deadline(WAIT_S)
+        while True:
+            waiting(f"{manifest.content['kind']} {manifest.content['metadata']['name']}")
+            status, why = _apply(ask, manifest.content, discovery)
+            if not why:
+                break
+            if not (status in PASSING or "service account" in why) or deadline.has_passed():
+                raise ClusterError(f"the cluster runs, but refused {manifest}: {why}")
+            time.sleep(POLL_S)
+
+
+def _apply(
+    ask: ClusterClient, content: dict[str, Any], discovery: dict[str, dict[str, Any]]
+) -> tuple[int, str]:
+    """Return the status and, of a refusal, the message. `discovery` caches resources by version and kind."""
+    version, kind, metadata = content["apiVersion"], content["kind"], content["metadata"]
+    base = f"/{'apis' if '/' in version else 'api'}/{quote(version)}"
+    if kind not in discovery.get(version, ()):
+        resources = (ask.api(base)[0] or {}).get("resources", ())
+        discovery[version] = {each["kind"]: each for each in resources if "/" not in each["name"]}
+    if (resource := discovery[version].get(kind)) is None:
+        return 404, f'no matches for kind "{kind}" in version "{version}"'
+    if resource["namespaced"]:
+        base += f"/namespaces/{quote(str(metadata.get('namespace') or 'default'), safe='')}"
+    url = f"{ask.spec.server()}{base}/{resource['name']}/{quote(metadata['name'], safe='')}?{QUERY}"
+    headers = {"Content-Type": "application/apply-patch+yaml"}
+    try:
+        status, answer = client.request("PATCH", url, ask.api_context, orjson.dumps(content), headers)
+        return status, "" if status < 400 else str(orjson.loads(answer).get("message") or status)
+    except (*client.FAILURES, orjson.JSONDecodeError) as error:
+        return 503, f"no answer ({error})"

@@ -1,0 +1,191 @@
+"""The file of `balsa save`, format 1:
+
+    balsa saved cluster, format 1\\n
+    parts       the objects (zstd of a MessagePack map), and each volume and layer (zstd or gzip of a tar archive)
+    index       JSON: `Index`, which says where each part is
+    8 bytes     the size of the index, big-endian
+    32 bytes    the SHA-256 of all before
+
+The checksum finds damage. Whoever made the file chose its checksum too, so the index is checked as well.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import os
+import re
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Annotated, BinaryIO
+
+import msgspec
+import zstandard
+from msgspec import Meta, Struct
+
+from cluster.cluster_spec import NodeShape
+from cluster.errors import ClusterError
+from node.images.stream import CHUNK_BYTES, Piece
+
+FORMAT = 1
+MAGIC = b"balsa saved cluster, format "
+HEAD = b"%b%d\n" % (MAGIC, FORMAT)
+SIZE_BYTES, CHECKSUM_BYTES = 8, 32
+MAX_INDEX_BYTES = 64 << 20
+MAX_OBJECTS_BYTES = 2 << 30  # the store's default quota
+
+_NAME = r"[A-Za-z0-9][A-Za-z0-9._%-]{0,252}"
+# The directories that a file may have, below the state directory. None of them lies inside another.
+_NODE = r"nodes/node-[1-9][0-9]{0,2}"
+DIRECTORY = rf"{_NODE}/local-volumes/{_NAME}|{_NODE}/host|cloud/disks/{_NAME}/data|images/{_NAME}/rootfs"
+RECORD = rf"cloud/disks/{_NAME}/disk\.json|images/{_NAME}/config\.json"
+
+Size = Annotated[int, Meta(ge=0, le=2**53)]
+Digest = Annotated[str, Meta(pattern=r"^sha256:[0-9a-f]{64}\Z")]
+
+
+class BadFile(ClusterError): ...
+
+
+class Part(Struct, frozen=True):
+    offset: Size
+    size_bytes: Size
+
+
+class ImageName(Struct):
+    name: str
+    digest: str
+    source: str
+    engine_id: str
+
+
+class Image(Struct):
+    """`id` is the one that it had. An image that was pulled gets another from `config`, since its layers are packed
+    anew."""
+
+    id: Digest
+    names: list[ImageName]
+    config: bytes
+    layers: list[Part]
+
+
+class Index(Struct):
+    """`settings` are as they are typed after `balsa up`. `home` and `ranges` are those of the saved cluster."""
+
+    home: str
+    revision: Size
+    settings: dict[str, str]
+    ranges: dict[str, str]
+    node_shapes: list[NodeShape]
+    objects: Part
+    directories: dict[Annotated[str, Meta(pattern=rf"^({DIRECTORY})\Z")], Part]
+    records: dict[Annotated[str, Meta(pattern=rf"^({RECORD})\Z")], bytes]
+    images: list[Image]
+
+    def parts(self) -> Iterator[Part]:
+        yield from (self.objects, *self.directories.values())
+        yield from (layer for image in self.images for layer in image.layers)
+
+
+# ---- writing; a file is opened for appending, so that child processes can add parts too
+
+
+def end(out: BinaryIO) -> int:
+    out.flush()
+    return os.fstat(out.fileno()).st_size
+
+
+def since(offset: int, out: BinaryIO) -> Part:
+    """Return the part that was written since the file had this size."""
+    return Part(offset, end(out) - offset)
+
+
+def add_objects(out: BinaryIO, values: dict[bytes, bytes]) -> Part:
+    offset = end(out)
+    out.write(zstandard.compress(msgspec.msgpack.encode(values)))
+    return since(offset, out)
+
+
+def finish(out: BinaryIO, index: Index) -> None:
+    encoded = msgspec.json.encode(index)
+    out.write(encoded + len(encoded).to_bytes(SIZE_BYTES))
+    out.seek(0)
+    out.write(hashlib.file_digest(out, "sha256").digest())  # type: ignore[call-overload]
+    out.flush()
+    os.fsync(out.fileno())
+
+
+def is_one(path: Path) -> bool:
+    """Report whether a file begins as a saved cluster does."""
+    if not path.is_file():
+        return False
+    with path.open("rb") as file:
+        return file.read(len(MAGIC)) == MAGIC
+
+
+# ---- reading
+
+
+@dataclass(frozen=True, slots=True)
+class SavedCluster:
+    path: Path
+    index: Index
+
+    def objects(self) -> dict[bytes, bytes]:
+        """Read the keys and values. Raises BadFile."""
+        try:
+            with self.path.open("rb") as file:
+                piece = Piece(file, self.index.objects.offset, self.index.objects.size_bytes)
+                data = bytearray()
+                for chunk in zstandard.ZstdDecompressor().read_to_iter(piece):
+                    data += chunk
+                    if len(data) > MAX_OBJECTS_BYTES:
+                        raise damaged(self.path, f"its objects have more than {MAX_OBJECTS_BYTES} bytes")
+            return msgspec.msgpack.decode(data, type=dict[bytes, bytes])
+        except (zstandard.ZstdError, msgspec.MsgspecError) as error:
+            raise damaged(self.path, f"its objects cannot be read ({error})") from error
+
+
+def read(path: Path) -> SavedCluster:
+    """Check a file whole, and read its index. Raises BadFile."""
+    try:
+        if not is_one(path):
+            path.stat()
+            raise BadFile(f"{path} is not a file of `balsa save`")
+        with path.open("rb") as file:
+            _check_format(path, file.readline(len(HEAD) + 10))
+            last = _check_sum(path, file) - SIZE_BYTES
+            size_bytes = int.from_bytes(Piece(file, last, SIZE_BYTES).read())
+            if size_bytes > min(last, MAX_INDEX_BYTES):
+                raise damaged(path, "its index is too large")
+            index = msgspec.json.decode(Piece(file, last - size_bytes, size_bytes).read(), type=Index)
+    except OSError as error:
+        raise BadFile(f"cannot read {path}: {error.strerror}") from error
+    except (msgspec.MsgspecError, RecursionError, UnicodeDecodeError) as error:
+        raise damaged(path, f"its index is not valid ({error})") from error
+    if any(each.offset + each.size_bytes > last - size_bytes for each in index.parts()):
+        raise damaged(path, "a part lies outside the file")
+    return SavedCluster(path.resolve(), index)
+
+
+def _check_format(path: Path, line: bytes) -> None:
+    if line == HEAD:
+        return
+    if number := re.fullmatch(rb"([0-9]+)\n", line.removeprefix(MAGIC)):
+        raise BadFile(f"{path} has format {int(number[1])}, and this version of Balsa reads format {FORMAT}")
+    raise damaged(path, "its first line is not valid")
+
+
+def _check_sum(path: Path, file: BinaryIO) -> int:
+    """Return the size of what the checksum covers."""
+    size_bytes, found = max(os.fstat(file.fileno()).st_size - CHECKSUM_BYTES, 0), hashlib.sha256()
+    piece = Piece(file, 0, size_bytes)
+    while chunk := piece.read(CHUNK_BYTES):
+        found.update(chunk)
+    if size_bytes < len(HEAD) + SIZE_BYTES or found.digest() != file.read():
+        raise damaged(path, "its checksum does not match, so it was cut off or changed")
+    return size_bytes
+
+
+def damaged(path: Path, why: str) -> BadFile:
+    return BadFile(f"{path} is damaged: {why}; nothing was changed")

@@ -1,0 +1,67 @@
+"""Hold pods and their nodes still, so that all volumes are copied as of one moment, as after a power failure."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import signal
+import subprocess
+import time
+from collections.abc import Iterator
+from pathlib import Path
+
+from cluster import control
+from cluster.errors import ClusterError
+from cluster.home import Home
+from cluster.supervisor import process_table
+from store.component.overload import Deadline
+
+GO_ON = ("store", "apiserver", "scheduler", "controller-manager")  # they touch no volume, and hold leases
+TIMEOUT_S, POLL_S = 10.0, 0.005
+STILL = "TtZX"  # states of a thread that runs no more
+# It reads PIDs until its input ends, however that comes about: no pod stays frozen when we are killed.
+THAW = 'pids=; while read -r pid; do pids="$pids $pid"; done; kill -CONT $pids'
+
+
+@contextlib.contextmanager
+def frozen(home: Home) -> Iterator[None]:
+    """Stop the processes while the block runs. Those that were stopped before stay so. Raises ClusterError."""
+    status = control.call(home, {"op": "status"})
+    spared = {row["pid"] for row in status["processes"] if row["component"] in GO_ON}
+    with subprocess.Popen(
+        ["/bin/sh", "-c", THAW],
+        stdin=subprocess.PIPE,
+        stderr=subprocess.DEVNULL,
+        start_new_session=True,
+        bufsize=0,
+    ) as guard:
+        assert guard.stdin is not None
+        deadline = Deadline(TIMEOUT_S)
+        # A process may fork before the signal reaches it, so this goes on until none runs.
+        while running := [
+            pid
+            for pid in process_table.descendants(status["supervisor_pid"])
+            if pid not in spared and _runs(pid)
+        ]:
+            if deadline.has_passed():
+                raise ClusterError(f"process {running[0]} of the cluster does not stop; nothing was saved")
+            for pid in running:
+                guard.stdin.write(b"%d\n" % pid)
+                with contextlib.suppress(ProcessLookupError):
+                    os.kill(pid, signal.SIGSTOP)
+            time.sleep(POLL_S)
+        yield
+
+
+def _runs(pid: int) -> bool:
+    """Report whether a thread can still write. One that waits in vfork for a stopped child cannot."""
+    for task in Path(f"/proc/{pid}/task").glob("*"):
+        with contextlib.suppress(OSError):
+            state = (task / "stat").read_text().rpartition(")")[2].split()[0]
+            if state not in STILL and not (state == "D" and _waits_for_child(task)):
+                return True
+    return False
+
+
+def _waits_for_child(task: Path) -> bool:
+    return any(word in (task / "wchan").read_text() for word in ("vfork", "clone", "_fork"))

@@ -1,0 +1,146 @@
+"""Start a new cluster from a saved one: write its volumes, images and objects before any process runs."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import dataclasses
+import fcntl
+import time
+from pathlib import Path
+from typing import Any
+
+from certs.files import write_atomic
+from cluster import settings
+from cluster.cluster_spec import ClusterSpec
+from cluster.errors import ClusterError
+from cluster.home import Home
+from cluster.lifecycle.changes import ChangeRequest
+from cluster.lifecycle.progress import Progress
+from cluster.saved import file, objects
+from cluster.saved.file import Image, Part, SavedCluster
+from cluster.saved.save import OF_THIS_MACHINE, RANGES
+from cluster.state import layout, pod_rights
+from control_plane.apiserver.storage import migration
+from node.images import archive, unpack, unpacker
+from node.images.concurrency import all_or_none, locked
+from node.images.errors import ImagesError, InUse
+from node.images.reference import normalise
+from node.images.store import Name, Store, directory
+from node.images.stream import Piece
+from node.images.uses import Uses
+
+MAX_VOLUME_BYTES = 1 << 40
+STATE_FORMAT = b"3"  # where the objects of a saved cluster lie in the store
+
+
+def request(saved: SavedCluster, home: Home, wish: ChangeRequest) -> ChangeRequest:
+    """Complete a request with the saved settings, and with the work of filling the cluster. Raises ClusterError."""
+    if layout.holds_cluster(home):
+        raise ClusterError(
+            f"there is a cluster in {home.root} already; --from starts a new one, so give it another --name"
+        )
+    chosen = _settings(saved)
+    default = settings.by_key()["nodes"].default
+    if (nodes := int(chosen.get("nodes", default))) > wish.chosen.get("nodes", nodes):
+        raise ClusterError(
+            f"the saved cluster has {nodes} nodes; start it with these, and remove some afterwards"
+        )
+    return dataclasses.replace(
+        wish,
+        chosen={**chosen, **wish.chosen},
+        preferred_ranges=_ranges(saved),
+        fill=lambda spec, progress: pod_rights.call(lambda: _fill(saved, home, spec, progress)),
+    )
+
+
+def _settings(saved: SavedCluster) -> dict[str, Any]:
+    known = {
+        each.name: each for key, each in settings.by_key().items() if key not in (*OF_THIS_MACHINE, *RANGES)
+    }
+    try:
+        chosen = {known[name].key: known[name].parse(text) for name, text in saved.index.settings.items()}
+    except (KeyError, ValueError) as error:
+        raise file.BadFile(f"{saved.path} has a setting that this Balsa does not take: {error}") from error
+    return chosen | {"node_shapes": saved.index.node_shapes}
+
+
+def _ranges(saved: SavedCluster) -> dict[str, str]:
+    """Return the saved ranges, unless they are those of the loopback interface, which no two clusters share."""
+    try:
+        return {key: settings.by_key()[key].parse(saved.index.ranges[key]) for key in RANGES}
+    except (KeyError, ValueError):
+        return {}
+
+
+def _fill(saved: SavedCluster, home: Home, spec: ClusterSpec, progress: Progress) -> None:
+    store = Store(directory(), home.images)
+    store.create()
+    before = set(store.ids())
+    try:
+        with progress.during("unpacking"):
+            asyncio.run(_unpack(saved, home, spec, store))
+    except (ImagesError, OSError, ClusterError) as error:
+        for image_id in {archive.image_id_of(_found(saved, each)) for each in saved.index.images} - before:
+            with contextlib.suppress(InUse):
+                store.remove_unused(image_id)
+        if isinstance(error, ImagesError):
+            raise file.damaged(saved.path, str(error)) from error
+        raise
+    progress.done("saved cluster unpacked")
+
+
+async def _unpack(saved: SavedCluster, home: Home, spec: ClusterSpec, store: Store) -> None:
+    async with locked(store.lock_file, fcntl.LOCK_SH):
+        async with all_or_none() as tasks:
+            images = [(each, tasks.create_task(_keep(saved, each, store))) for each in saved.index.images]
+            for name, part in saved.index.directories.items():
+                tasks.create_task(asyncio.to_thread(_volume, saved, part, home.root / name))
+            tasks.create_task(asyncio.to_thread(_write_store, saved, home, spec))
+        for name, content in saved.index.records.items():
+            write_atomic(home.root / name, content)
+        for image, task in images:
+            _name(store, image, task.result())
+        Uses(store.root, home.images).replace(task.result() for _, task in images)
+
+
+async def _keep(saved: SavedCluster, image: Image, store: Store) -> str:
+    """Return the id that the image has here. The machine that saved it has it still."""
+    return image.id if store.is_whole(image.id) else await archive.keep(store, _found(saved, image))
+
+
+def _name(store: Store, image: Image, image_id: str) -> None:
+    for each in image.names:
+        name = Name(normalise(each.name), image_id, each.digest, time.time(), each.source, each.engine_id)
+        store.name_in_cluster(name)
+
+
+def _found(saved: SavedCluster, image: Image) -> archive.Found:
+    layers = tuple(unpacker.Part(saved.path, each.offset, each.size_bytes) for each in image.layers)
+    return archive.Found((), image.config, layers)
+
+
+def _volume(saved: SavedCluster, part: Part, place: Path) -> None:
+    place.mkdir(parents=True)
+    with saved.path.open("rb") as source:
+        unpack.unpack(
+            Piece(source, part.offset, part.size_bytes), str(place), MAX_VOLUME_BYTES, is_layer=False
+        )
+
+
+def _write_store(saved: SavedCluster, home: Home, spec: ClusterSpec) -> None:
+    from store.api import etcd_restore, snapshot_command  # beside the unpacking: they take a while to import
+    from store.raft.membership import Membership
+
+    old = objects.Place(saved.index.home, *(saved.index.ranges.get(key, "") for key in RANGES))
+    new = objects.Place(str(home.root), spec.service_cidr, spec.cluster_cidr)
+    try:
+        values = objects.moved(saved.objects(), old, new)
+    except objects.Unreadable as error:
+        raise file.BadFile(
+            f"{saved.path}: the new cluster cannot have {error}; nothing was changed"
+        ) from error
+    machine = etcd_restore.of_values(values | {migration.MARKER: STATE_FORMAT}, saved.index.revision)
+    peers = {name: [f"https://127.0.0.1:{spec.ports[f'{name}/peer']}"] for name in spec.store_names()}
+    for name in peers:
+        snapshot_command.write_member(home.stores / name, machine, Membership.initial(peers, spec.token))

@@ -1,0 +1,145 @@
+"""Which objects go into a saved cluster, and what they become in a new one. Pure.
+
+Objects keep their UIDs. Left out is what is signed by the cluster's keys, opens the cluster, or tells of processes
+that the new one does not have: its controllers make all that again.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from ipaddress import IPv4Address, IPv4Network
+from typing import Any
+
+from cluster.snapshots import plan
+from control_plane.api import load_balancers
+from control_plane.apiserver.storage import codec
+
+LEFT_OUT = re.compile(
+    rb"/registry/(events/|masterleases/|leases/kube-(node-lease|system)/|configmaps/("
+    rb"[^/]+/kube-root-ca\.crt|kube-system/extension-apiserver-authentication"
+    rb"|kube-public/(cluster-info|local-registry-hosting))$)"
+)
+SECRETS, SERVICES = b"/registry/secrets/", b"/registry/services/specs/"
+NODES = b"/registry/minions/"
+WITH_PATHS = (b"/registry/persistentvolumes/", b"/registry/volumeattachments/", NODES)
+OF_RANGES = (b"/registry/ipaddresses/", b"/registry/servicecidrs/kubernetes")
+TOKEN, BOOTSTRAP_TOKEN = "kubernetes.io/service-account-token", "bootstrap.kubernetes.io/token"
+SLICE_MANAGER = ("endpointslice.kubernetes.io/managed-by", "endpointslice-controller.k8s.io")
+MAX_OBJECT_BYTES = 4 << 20
+
+Object = dict[str, Any]
+Values = Mapping[bytes, bytes]
+
+
+class Unreadable(ValueError):
+    """A value is encrypted, or no object."""
+
+
+def portable(values: Values) -> dict[bytes, bytes]:
+    """Return what is saved of a cluster's objects. Raises Unreadable."""
+    found = {}
+    for key, value in values.items():
+        if LEFT_OUT.match(key):
+            continue
+        obj = decoded(key, value)
+        if (kept := _portable(key, obj)) is not None:
+            found[key] = value if kept is obj else codec.encode(kept)
+    return found
+
+
+def _portable(key: bytes, obj: Object) -> Object | None:
+    metadata, status = obj["metadata"], obj.get("status") or {}
+    if key.startswith(plan.PODS):
+        if plan.MIRROR in (metadata.get("annotations") or {}):
+            return None
+        return obj if status.get("phase") in plan.ENDED else {**obj, "status": plan.fresh_status(obj)}
+    if key.startswith(SECRETS) and obj.get("type") in (TOKEN, BOOTSTRAP_TOKEN):
+        return {**obj, "data": {}} if obj["type"] == TOKEN else None
+    if key.startswith(SERVICES) and any(
+        load_balancers.is_local(each.get("ip") or "") for each in load_balancers.ingress(obj)
+    ):
+        return {**obj, "status": {"loadBalancer": {}}}  # each cluster has a range of its own
+    if key.startswith(b"/registry/endpointslices/"):
+        return None if SLICE_MANAGER in (metadata.get("labels") or {}).items() else obj
+    return obj
+
+
+def decoded(key: bytes, value: bytes) -> Object:
+    """Raises Unreadable."""
+    try:
+        if key.startswith(plan.ROOT) and len(value) <= MAX_OBJECT_BYTES:
+            return codec.decode_stored(value, 0)
+    except (codec.Undecodable, AttributeError, TypeError):
+        pass
+    raise Unreadable(key.decode(errors="replace"))
+
+
+def images(values: Values) -> set[str]:
+    """Collect the names of images in pods, in their templates and in custom resources."""
+    having = (decoded(key, value) for key, value in values.items() if b'"image"' in value)
+    return {name for each in having for name in _images(each.get("spec") or each.get("template"))}
+
+
+def _images(value: Any) -> Iterator[str]:
+    if isinstance(value, dict):
+        match value.get("image"):
+            case str(name) | {"reference": str(name)}:
+                yield name
+    for each in value.values() if isinstance(value, dict) else value if isinstance(value, list) else ():
+        yield from _images(each)
+
+
+def secrets(values: Values) -> int:
+    return sum(key.startswith(SECRETS) for key in values)
+
+
+@dataclass(frozen=True, slots=True)
+class Place:
+    """What differs between two clusters with the same objects."""
+
+    home: str
+    service_cidr: str
+    cluster_cidr: str
+
+
+def moved(values: Values, old: Place, new: Place) -> dict[bytes, bytes]:
+    """Return the objects as the cluster at `new` needs them. Raises Unreadable."""
+    found = {}
+    for key, value in values.items():
+        if old.service_cidr != new.service_cidr and key.startswith(OF_RANGES):
+            continue  # the API server makes them again
+        obj = decoded(key, value)
+        try:
+            changed = _moved(key, obj, old, new)
+        except (AttributeError, KeyError, TypeError, ValueError, IndexError) as error:
+            raise Unreadable(key.decode(errors="replace")) from error
+        found[key] = value if changed is obj else codec.encode(changed)
+    return found
+
+
+def _moved(key: bytes, obj: Object, old: Place, new: Place) -> Object:
+    if key.startswith(WITH_PATHS):
+        obj = _with_paths(obj, f"{old.home}/", f"{new.home}/")
+    if key.startswith(NODES) and old.cluster_cidr != new.cluster_cidr:
+        obj["spec"] = {name: value for name, value in obj["spec"].items() if not name.startswith("podCIDR")}
+    if key.startswith(SERVICES) and old.service_cidr != new.service_cidr and obj["spec"].get("clusterIPs"):
+        addresses = [_address(each, old.service_cidr, new.service_cidr) for each in obj["spec"]["clusterIPs"]]
+        return {**obj, "spec": {**obj["spec"], "clusterIP": addresses[0], "clusterIPs": addresses}}
+    return obj
+
+
+def _with_paths(value: Any, old: str, new: str) -> Any:
+    if isinstance(value, dict):
+        return {key: _with_paths(each, old, new) for key, each in value.items()}
+    if isinstance(value, list):
+        return [_with_paths(each, old, new) for each in value]
+    return new + value.removeprefix(old) if isinstance(value, str) and value.startswith(old) else value
+
+
+def _address(text: str, old: str, new: str) -> str:
+    """Give an address the same place in the new range. Raises IndexError if that is too small."""
+    if "." not in text or IPv4Address(text) not in IPv4Network(old):
+        return text
+    return str(IPv4Network(new)[int(IPv4Address(text)) - int(IPv4Network(old).network_address)])

@@ -1,0 +1,225 @@
+"""Write a running cluster into a file: its objects and volumes as of one moment, then its images."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import fcntl
+import json
+import os
+import re
+import shutil
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import BinaryIO
+
+from cluster import health, settings
+from cluster.client import ClusterClient
+from cluster.cluster_spec import ClusterSpec
+from cluster.errors import ClusterError
+from cluster.home import Home
+from cluster.lifecycle.progress import Progress
+from cluster.saved import file, freeze, objects
+from cluster.saved.file import Image, ImageName, Index, Part
+from cluster.snapshots.restore import State, States
+from cluster.state import pod_rights
+from node.images import pack
+from node.images.errors import InvalidName
+from node.images.layers import EMPTY
+from node.images.manifest import architecture
+from node.images.reference import normalise
+from node.images.store import Name, Store, directory
+from node.images.stream import CHUNK_BYTES
+from store.client.errors import StoreError
+
+OF_THIS_MACHINE = ("port", "registry", "network", "runtime", "proxy_mode")  # settings that are not saved
+RANGES = ("service_cidr", "cluster_cidr")
+DIRECTORIES = ("nodes/node-*/local-volumes/*", "nodes/node-*/host", "cloud/disks/*/data", "images/*/rootfs")
+RECORDS = ("cloud/disks/*/disk.json", "images/*/config.json")
+
+
+@dataclass(slots=True)
+class Summary:
+    """`left_out`: what the cluster has and the file has not, in words."""
+
+    objects: int
+    secrets: int
+    volumes: int
+    images: int
+    left_out: list[str] = field(default_factory=list)
+
+
+def save(home: Home, spec: ClusterSpec, path: Path, progress: Progress) -> Summary:
+    """Write the file, which appears only when it is whole. Raises ClusterError, OSError."""
+    health.require(home, api=False)
+    with _draft(path) as out:
+        out.write(file.HEAD)
+        out.flush()
+        with freeze.frozen(home) if _found(home, DIRECTORIES, file.DIRECTORY) else contextlib.nullcontext():
+            # In a child, like all that follows: this process has to keep one thread, in order to fork.
+            state = pod_rights.call(lambda: health.guarded(home, lambda: _state(home, spec), api=False))
+            directories, records = pod_rights.call(
+                lambda: _add_volumes(home, out, _Meter(progress, "volumes"))
+            )
+        values = _portable(state)
+        wanted = objects.images(values)
+        images = pod_rights.call(lambda: _add_images(home, wanted, out, _Meter(progress, "images")))
+        ranges = {key: getattr(spec, key) for key in RANGES}
+        parts = (file.add_objects(out, values), directories, records, images)
+        file.finish(
+            out, Index(str(home.root), state.revision, _settings(spec), ranges, spec.node_shapes, *parts)
+        )
+    volumes = sum(not each.startswith("images/") for each in directories)
+    return Summary(
+        len(values), objects.secrets(values), volumes, len(images), list(_left_out(spec, wanted, images))
+    )
+
+
+@contextlib.contextmanager
+def _draft(path: Path) -> Iterator[BinaryIO]:
+    if path.exists() and not file.is_one(path):
+        raise ClusterError(f"{path} exists and is not a saved cluster; choose another name")
+    draft = path.with_name(f".{path.name}.{os.getpid()}")
+    try:
+        descriptor = os.open(draft, os.O_RDWR | os.O_CREAT | os.O_EXCL | os.O_APPEND, 0o600)
+    except OSError as error:
+        raise ClusterError(f"cannot write {path}: {error.strerror}") from error
+    try:
+        with os.fdopen(descriptor, "a+b") as out:
+            yield out
+        draft.replace(path)
+    finally:
+        draft.unlink(missing_ok=True)
+
+
+def _state(home: Home, spec: ClusterSpec) -> State:
+    async def read() -> State:
+        states = States(home, ClusterClient(home, spec))
+        try:
+            return await states.lasting()
+        finally:
+            await states.close()
+
+    try:
+        return asyncio.run(read())
+    except StoreError as error:
+        raise ClusterError(f"the store does not answer: {error}") from error
+
+
+def _portable(state: State) -> dict[bytes, bytes]:
+    try:
+        return objects.portable(state.values)
+    except objects.Unreadable as error:
+        raise ClusterError(
+            f"{error} is encrypted at rest or no object, and a saved cluster has no keys; nothing was saved"
+        ) from error
+
+
+def _settings(spec: ClusterSpec) -> dict[str, str]:
+    """Return the settings that differ from their defaults."""
+    known = {key: each for key, each in settings.by_key().items() if key not in (*OF_THIS_MACHINE, *RANGES)}
+    return {each.name: text for each in known.values() if (text := str(each.get(spec))) != each.default}
+
+
+def _left_out(spec: ClusterSpec, wanted: set[str], images: list[Image]) -> Iterator[str]:
+    saved = {name.name for image in images for name in image.names}
+    if missing := sorted(_references(wanted) - saved):
+        yield f"images that are not on this machine: {', '.join(missing)}"
+    own_flags = settings.apply(spec, dict.fromkeys(settings.by_key())).flags
+    if flags := [f"{name}={flag.partition('=')[0]}" for name, given in own_flags.items() for flag in given]:
+        yield f"the flags of components: {', '.join(flags)}"
+
+
+class _Meter:
+    """Shows how much has been packed."""
+
+    def __init__(self, progress: Progress, what: str) -> None:
+        self._progress, self._what = progress, what
+        self._size_bytes = 0
+
+    def __call__(self, more_bytes: int) -> None:
+        before, self._size_bytes = self._size_bytes, self._size_bytes + more_bytes
+        if before >> 22 != self._size_bytes >> 22:
+            self._progress.waiting(f"{self._what}: {self._size_bytes >> 20} MiB")
+
+
+# ---- volumes
+
+
+def _add_volumes(home: Home, out: BinaryIO, meter: _Meter) -> tuple[dict[str, Part], dict[str, bytes]]:
+    directories = {}
+    for name in _found(home, DIRECTORIES, file.DIRECTORY):
+        offset = file.end(out)
+        pack.pack(home.root / name, out, is_layer=False, report=meter)
+        directories[name] = file.since(offset, out)
+    return directories, {name: (home.root / name).read_bytes() for name in _found(home, RECORDS, file.RECORD)}
+
+
+def _found(home: Home, globs: Iterable[str], pattern: str) -> list[str]:
+    paths = [path for each in globs for path in sorted(home.root.glob(each)) if not path.is_symlink()]
+    return [name for path in paths if re.fullmatch(pattern, name := str(path.relative_to(home.root)))]
+
+
+# ---- images
+
+
+def _add_images(home: Home, wanted: set[str], out: BinaryIO, meter: _Meter) -> list[Image]:
+    store = Store(directory(), home.images)
+    store.create()
+    with store.lock_file.open("a") as lock:
+        fcntl.flock(lock, fcntl.LOCK_SH)  # no layer is removed meanwhile
+        names: dict[str, list[Name]] = {}
+        for name in filter(None, map(store.name_of, sorted(_references(wanted)))):
+            names.setdefault(name.id, []).append(name)
+        layers = _Layers(store, out, meter)
+        return [layers.image(each, names[each]) for each in names if store.is_whole(each)]
+
+
+def _references(names: Iterable[str]) -> set[str]:
+    found = set()
+    for name in names:
+        with contextlib.suppress(InvalidName):
+            found.add(normalise(name))
+    return found
+
+
+class _Layers:
+    """Writes each layer once, however many images have it."""
+
+    def __init__(self, store: Store, out: BinaryIO, meter: _Meter) -> None:
+        self._store, self._out, self._meter = store, out, meter
+        self._copied: dict[str, Part] = {}
+        self._packed: dict[str, tuple[str, Part]] = {}
+
+    def image(self, image_id: str, names: list[Name]) -> Image:
+        """Copy an image that the store has as it was loaded; pack any other from its files."""
+        listed = [ImageName(each.name, each.digest, each.source, each.engine_id) for each in names]
+        if self._store.is_packed(image_id) and self._store.packed_config(image_id).exists():
+            config = self._store.packed_config(image_id).read_bytes()
+            return Image(
+                image_id, listed, config, list(map(self._copy, json.loads(config)["rootfs"]["diff_ids"]))
+            )
+        document = self._store.document(image_id) or {}
+        layers = [self._pack(each) for each in document["layers"] if each != EMPTY]
+        rootfs = {"type": "layers", "diff_ids": [diff_id for diff_id, _ in layers]}
+        made = {"os": "linux", "architecture": architecture(), "config": document["config"], "rootfs": rootfs}
+        return Image(image_id, listed, json.dumps(made).encode(), [part for _, part in layers])
+
+    def _copy(self, diff_id: str) -> Part:
+        if diff_id not in self._copied:
+            offset = file.end(self._out)
+            with self._store.packed_layer(diff_id).open("rb") as source:
+                shutil.copyfileobj(source, self._out, CHUNK_BYTES)
+            self._copied[diff_id] = file.since(offset, self._out)
+            self._meter(self._copied[diff_id].size_bytes)
+        return self._copied[diff_id]
+
+    def _pack(self, layer: str) -> tuple[str, Part]:
+        if layer not in self._packed:
+            offset = file.end(self._out)
+            diff_id = pack.pack(
+                self._store.layers.directory / layer, self._out, is_layer=True, report=self._meter
+            )
+            self._packed[layer] = diff_id, file.since(offset, self._out)
+        return self._packed[layer]

@@ -1,0 +1,61 @@
+"""Work on the files of pods and images. Rootless nodes run in a user namespace, so those files may belong to other
+users of it. Entering one cannot be undone, so a child process does the work."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import pickle
+import signal
+import sys
+from collections.abc import Callable
+from typing import NoReturn, TypeVar
+
+from cluster.errors import ClusterError
+from node import linux, subordinate_ids
+
+T = TypeVar("T")
+
+
+def enter() -> None:
+    """Take the rights of this user's nodes. The process must have one thread."""
+    if not linux.is_capable(linux.CAP_SYS_ADMIN, linux.CAP_NET_ADMIN):
+        with contextlib.suppress(OSError):  # where there are no user namespaces, all files have one owner
+            subordinate_ids.enter_user_namespace()
+
+
+def call(work: Callable[[], T]) -> T:
+    """Return or raise what `work` does in a child with those rights. The process must have one thread."""
+    sys.stdout.flush()
+    reader, writer = os.pipe()
+    if (pid := os.fork()) == 0:
+        _child(work, writer)
+    os.close(writer)
+    try:
+        with os.fdopen(reader, "rb") as pipe:
+            answer = pipe.read()
+    finally:
+        os.kill(pid, signal.SIGKILL)  # nothing may go on writing when the caller cleans up
+        os.waitpid(pid, 0)
+    if not answer:
+        raise ClusterError("the process that copies the files was killed")
+    result: T
+    result, error = pickle.loads(answer)  # noqa: S301 - from our own child
+    if error is not None:
+        raise error
+    return result
+
+
+def _child(work: Callable[[], object], writer: int) -> NoReturn:
+    try:
+        try:
+            enter()
+            linux.prctl(linux.PR_SET_PDEATHSIG, signal.SIGKILL)
+            answer = pickle.dumps((work(), None))
+        except BaseException as error:
+            answer = pickle.dumps((None, error))
+        sys.stdout.flush()
+        with os.fdopen(writer, "wb") as pipe:
+            pipe.write(answer)
+    finally:
+        os._exit(0)

@@ -1,0 +1,208 @@
+"""balsa.yaml, as people write and save it."""
+
+from __future__ import annotations
+
+import json
+import re
+from pathlib import Path
+
+import jsonschema
+import pytest
+import yaml
+
+from cluster import cli, settings
+from cluster.cluster_file import reader, schema
+from cluster.cluster_file.entries import BadFile
+from cluster.cluster_spec import NodeShape
+from cluster.commands import start
+from cluster.lifecycle import declared
+
+DOCS = Path(__file__).parents[3] / "docs"
+EXAMPLE = re.search(r"```yaml\n(.*?)```", (DOCS / "guides/cluster-file.md").read_text(), re.DOTALL)[1]
+KIND = "kind: Cluster\napiVersion: kind.x-k8s.io/v1alpha4\n"
+ROLE = "node-role.kubernetes.io/control-plane"
+
+
+@pytest.fixture
+def read(tmp_path):
+    (tmp_path / "k8s").mkdir()
+    (tmp_path / "build").mkdir()
+    (tmp_path / "build/shop.tar").touch()
+
+    def read(content):
+        (tmp_path / "balsa.yaml").write_bytes(content if isinstance(content, bytes) else content.encode())
+        return reader.read(tmp_path / "balsa.yaml")
+
+    return read
+
+
+def test_the_example_of_the_guide(read, tmp_path):
+    found = read(EXAMPLE)
+    web, db = NodeShape({"tier": "web"}), NodeShape({}, ["dedicated=db:NoSchedule"])
+    assert found.chosen == {
+        "stores": 3, "apiservers": (2, 4), "registry": 5001, "nodes": 3, "node_shapes": [web, web, db],
+        "zones": "a,a,b", "flags": {"apiserver": ["--event-ttl=2h"]},
+    }  # fmt: skip
+    assert found.images == ["docker.io/library/postgres:17", tmp_path / "build/shop.tar"]
+    assert (found.name, found.manifests) == ("shop", [tmp_path / "k8s"])
+    jsonschema.validate(yaml.safe_load(EXAMPLE), schema.schema())
+
+
+@pytest.mark.parametrize(
+    "saved",
+    [
+        EXAMPLE.replace("\n", "\r\n").encode(),
+        EXAMPLE.encode("utf-8-sig"),
+        EXAMPLE.replace("\n", "\r\n").encode("utf-16"),
+        f"# Größe\n{EXAMPLE}".encode("latin-1"),
+        f"---\n{EXAMPLE}---\n# the end\n",
+        f"apiVersion: balsa.dev/v1\nkind: Cluster\nport:\n{EXAMPLE}",
+        json.dumps(yaml.safe_load(EXAMPLE), indent="\t"),
+    ],
+    ids=["CRLF", "BOM", "UTF-16", "Latin-1", "separators", "head and empty key", "JSON"],
+)
+def test_however_it_is_saved(read, saved):
+    assert read(saved) == read(EXAMPLE)
+
+
+@pytest.mark.parametrize(
+    ("text", "chosen"),
+    [
+        ("egress: off", {"egress": "off"}),
+        ("egress: false\nregistry: true", {"egress": "off", "registry": 5001}),
+        ("zones: [010, no]", {"zones": "010,no"}),
+        ("feature-gates: {ContainerStopSignals: true}", {"feature_gates": "ContainerStopSignals=true"}),
+        (
+            "nodes: [{labels: {v: 1.10, e: }}]",
+            {"nodes": 1, "node_shapes": [NodeShape({"v": "1.10", "e": ""})]},
+        ),
+        (
+            "nodes: [&a {taints: [{key: k, effect: NoExecute}]}, {<<: *a, zone: z}]",
+            {"nodes": 2, "node_shapes": [NodeShape({}, ["k:NoExecute"])] * 2, "zones": "local-a,z"},
+        ),
+    ],
+)
+def test_values_stay_as_they_were_typed(read, text, chosen):
+    assert read(text).chosen == chosen
+    jsonschema.validate(yaml.safe_load(text), schema.schema())
+
+
+@pytest.mark.parametrize(
+    ("text", "said"),
+    [
+        ("name: a\nstores: many", "line 2: stores: 'many' is not a number from 1 to 100"),
+        ("\n\nipFamily: dual", "line 3: ipFamily: unknown key; did you mean ip-family?"),
+        ("nodes:\n- {}\n- label: {}", "line 3: nodes[1].label: unknown key; did you mean labels?"),
+        ("nodes:\n- taints:\n  - a=b:Never", "line 3: nodes[0].taints[0]: expected KEY=VALUE:EFFECT"),
+        ("nodes:\n- labels:\n    a: b c", "line 3: nodes[0].labels.a: a valid label must"),
+        ("nodes: [{count: 100}, {}]", "nodes[1]: a cluster has at most 100 nodes"),
+        ("flags: {api-server: []}", "line 1: flags.api-server: unknown key; did you mean apiserver?"),
+        ("flags: {store: [v=4]}", "flags.store[0]: expected --FLAG"),
+        ("images: nginx", "line 1: images: expected a list"),
+        ("images: [Nginx]", "images[0]: 'Nginx' is neither the name of an image"),
+        ("manifests: [nowhere]", "manifests[0]: there is no file"),
+        ("service-cidr: 172.30.0.0/16", "service-cidr: '172.30.0.0/16' overlaps 172.30.0.0/24"),
+        ("name: Shop", "line 1: name: 'Shop' cannot be the name of a cluster"),
+        ("apiVersion: apps/v1\nspec: {}", "line 1: apiVersion: expected balsa.dev/v1"),
+        ("nodes: 1\nnodes: 2", "line 2"),
+        ("nodes: 1\n\tstores: 1", "line 2"),
+        ("nodes: 1\n---\nnodes: 2", "another document"),
+        ("- nodes", "line 1: expected a mapping"),
+        ("# nothing", "is empty"),
+        ("[" * 100_000, "depth"),
+    ],
+    ids=lambda text: text[:30],
+)
+def test_an_error_names_line_and_key(read, text, said):
+    with pytest.raises(BadFile) as refused:
+        read(text)
+    assert said in str(refused.value)
+    assert "balsa.yaml" in str(refused.value)
+
+
+@pytest.mark.parametrize(
+    ("text", "said"),
+    [
+        ("manifests: [bad.yaml]", "bad.yaml: an object needs apiVersion"),
+        ("cluster-cidr: 10.96.0.0/12", "overlaps that of services"),
+    ],
+)
+def test_a_bad_file_starts_nothing(tmp_path, monkeypatch, capsys, text, said):
+    monkeypatch.setenv("BALSA_HOME", str(tmp_path / "home"))
+    monkeypatch.setattr("cluster.supervisor.network.ranges", lambda _: {})
+    (tmp_path / "bad.yaml").write_text("kind: Pod")
+    (tmp_path / "balsa.yaml").write_text(text)
+    assert cli.main(["up", "-f", str(tmp_path / "balsa.yaml")]) == 1
+    assert said in capsys.readouterr().err
+    assert not (tmp_path / "home/cluster.json").exists()
+
+
+def test_typed_flags_win():
+    described = {"nodes": 2, "stores": 1, "flags": {"store": ["--v=2"]}}
+    merged = start.merged(described, {"nodes": 5, "flags": {"store": ["--v=4"]}})
+    assert merged == {"nodes": 5, "stores": 1, "flags": {"store": ["--v=2", "--v=4"]}}
+
+
+def test_the_published_schema_is_current_and_has_every_setting():
+    """Write it again with `balsa up --schema > docs/balsa.schema.json`."""
+    assert (DOCS / "balsa.schema.json").read_text() == schema.text()
+    jsonschema.Draft7Validator.check_schema(schema.schema())
+    assert {each.name for each in settings.by_key().values()} < schema.schema()["properties"].keys()
+
+
+def test_a_file_of_kind(read):
+    found = read(f"""{KIND}name: app
+featureGates: {{ContainerStopSignals: true, Unheard: true}}
+networking:
+  podSubnet: 10.10.0.0/16,fd00:1::/56
+  disableDefaultCNI: true
+  apiServerAddress: 127.0.0.1
+nodes:
+- role: control-plane
+  image: node:v1.30.0
+  kubeadmConfigPatches:
+  - |
+    kind: InitConfiguration
+    nodeRegistration:
+      kubeletExtraArgs:
+        node-labels: "ingress-ready=true"
+  extraPortMappings:
+  - {{containerPort: 30080, hostPort: 30080}}
+  - {{containerPort: 80, hostPort: 80}}
+- {{role: worker, labels: {{tier: web}}}}
+""")
+    shapes = [
+        NodeShape({"ingress-ready": "true", ROLE: ""}, [f"{ROLE}:NoSchedule"]),
+        NodeShape({"tier": "web"}),
+    ]
+    assert found.name == "app"
+    assert found.chosen == {
+        "nodes": 2, "node_shapes": shapes, "cluster_cidr": "10.10.0.0/16",
+        "feature_gates": "ContainerStopSignals=true",
+    }  # fmt: skip
+    assert [": ".join(each.split(": ")[1:3]) for each in found.warnings] == [
+        "line 4: featureGates.Unheard",
+        "line 6: networking.podSubnet",
+        "line 7: networking.disableDefaultCNI",
+        "line 11: nodes[0].image",
+        "line 12: nodes[0].kubeadmConfigPatches",
+        "line 20: nodes[0].extraPortMappings[1]",
+    ]
+
+
+@pytest.mark.parametrize("nodes", ["", "nodes: [{role: control-plane}]"])
+def test_the_only_node_of_kind_takes_pods(read, nodes):
+    assert read(KIND + nodes).chosen == {"nodes": 1, "node_shapes": [NodeShape({ROLE: ""})]}
+
+
+def test_a_node_loses_what_is_no_longer_declared_and_keeps_the_rest():
+    by_hand = {"key": "mine", "effect": "NoSchedule"}
+    former = {"labels": {"a": "1", "b": "2"}, "taints": ["old:NoExecute"]}
+    node = {
+        "metadata": {"resourceVersion": "7", "annotations": {declared.ANNOTATION: json.dumps(former)}},
+        "spec": {"taints": [by_hand, {"key": "old", "effect": "NoExecute"}]},
+    }
+    assert declared.node_patch(node, NodeShape(**former)) is None
+    patch = declared.node_patch(node, NodeShape({"b": "3"}, ["new=x:NoSchedule"]))
+    assert patch["metadata"]["labels"] == {"a": None, "b": "3"}
+    assert patch["spec"]["taints"] == [by_hand, {"key": "new", "value": "x", "effect": "NoSchedule"}]

@@ -1,0 +1,132 @@
+"""A saved cluster is unpacked whole, or not at all. `format-1.balsa` is the fixture of format 1."""
+
+from __future__ import annotations
+
+import hashlib
+import io
+import json
+import time
+from pathlib import Path
+
+import pytest
+import zstandard
+
+from cluster import cli
+from cluster.home import Home
+from cluster.lifecycle.changes import ChangeRequest
+from cluster.lifecycle.progress import Progress
+from cluster.saved import file, load
+from cluster.state import spec_file
+from node.images.store import Store
+from store.api import recovery
+from tests.node.images.build import layer
+
+FIXTURE = Path(__file__).with_name("format-1.balsa")
+VOLUME = "nodes/node-1/local-volumes/pvc-1"
+IMAGE = "docker.io/library/shop:dev"
+
+
+@pytest.fixture
+def home(tmp_path, monkeypatch):
+    monkeypatch.setenv("BALSA_HOME", str(tmp_path / "home"))
+    monkeypatch.setenv("BALSA_IMAGES", str(tmp_path / "images"))
+    return Home(tmp_path / "home")
+
+
+def fill(path, home):
+    wish = load.request(file.read(path), home, ChangeRequest({}))
+    home.create()
+    spec = spec_file.create(**wish.preferred_ranges, **wish.chosen)
+    wish.fill(spec, Progress(io.StringIO(), time.monotonic()))
+    return spec
+
+
+def forged(tmp_path, change, extra=b""):
+    """Make the fixture say something else, under a checksum that matches. `extra` becomes a further part."""
+    data = FIXTURE.read_bytes()
+    start = len(data) - 40 - int.from_bytes(data[-40:-32])
+    index = json.loads(data[start:-40])
+    change(index, {"offset": start, "size_bytes": len(extra)})
+    body = data[:start] + extra + (text := json.dumps(index).encode()) + len(text).to_bytes(8)
+    (tmp_path / "forged.balsa").write_bytes(body + hashlib.sha256(body).digest())
+    return tmp_path / "forged.balsa"
+
+
+def test_format_1_opens_whole(home, tmp_path):
+    spec = fill(FIXTURE, home)
+    assert (spec.counts["nodes"], spec.node_shape(1).labels) == (1, {"tier": "web"})
+    assert (home.root / VOLUME / "orders").read_text() == "three chairs\n"
+    for member in spec.store_names():
+        index = recovery.load(home.stores / member)[0].store.index
+        assert b'"greeting":"hello"' in index.current(b"/registry/configmaps/default/shop").value
+        assert f'"{home.root / VOLUME}"'.encode() in index.current(b"/registry/persistentvolumes/pvc-1").value
+    (files,) = Store(tmp_path / "images", home.images).find(IMAGE).layers
+    assert Path(files, "menu").read_text() == "tea\n"
+
+
+def test_its_names_of_images_are_its_own_until_the_user_loads_another(home, tmp_path):
+    shared, own = Store(tmp_path / "images"), Store(tmp_path / "images", home.images)
+    shared.create()
+    shared.name(IMAGE, "sha256:before")
+    fill(FIXTURE, home)
+    assert shared.name_of(IMAGE).id == "sha256:before" != own.name_of(IMAGE).id
+    shared.name(IMAGE, "sha256:after")
+    assert own.name_of(IMAGE).id == "sha256:after"
+
+
+def test_every_changed_or_missing_byte_is_found(tmp_path):
+    data, path = FIXTURE.read_bytes(), tmp_path / "damaged"
+    for at in range(0, len(data), 7):
+        for damaged in (data[:at], data[:at] + bytes([data[at] ^ 1]) + data[at + 1 :]):
+            path.write_bytes(damaged)
+            with pytest.raises(file.BadFile):
+                file.read(path)
+
+
+def test_a_newer_format_is_named(tmp_path):
+    (tmp_path / "newer").write_bytes(FIXTURE.read_bytes().replace(b"format 1", b"format 2", 1))
+    with pytest.raises(file.BadFile, match="has format 2, and this version of Balsa reads format 1"):
+        file.read(tmp_path / "newer")
+
+
+HOSTILE = {
+    "a volume outside": (lambda index, part: index["directories"].update({"../outside": part}), b""),
+    "a volume above": (
+        lambda index, part: index["directories"].update({"nodes/node-1/local-volumes/..": part}),
+        b"",
+    ),
+    "a key": (lambda index, _: index["records"].update({"pki/ca.key": ""}), b""),
+    "flags": (lambda index, _: index["settings"].update(flags="apiserver=--audit-log-path=x"), b""),
+    "a part beyond the end": (lambda index, _: index["objects"].update(size_bytes=10**9), b""),
+    "no objects": (
+        lambda index, part: index.update(objects=part),
+        zstandard.compress(b"\x81\xc4\x01k\xc4\x01v"),
+    ),
+    "no archive": (lambda index, part: index["directories"].update({VOLUME: part}), b"x" * 2000),
+    "another layer": (lambda index, part: index["images"][0].update(layers=[part]), layer(("a", b"b"))),
+}
+
+
+@pytest.mark.parametrize("case", HOSTILE)
+def test_a_hostile_file_changes_nothing(home, tmp_path, capsys, case):
+    assert cli.main(["up", "--from", str(forged(tmp_path, *HOSTILE[case]))]) == 1
+    assert "forged.balsa" in capsys.readouterr().err
+    assert {each.name for each in tmp_path.iterdir()} <= {"forged.balsa", "images"}
+    assert Store(tmp_path / "images").ids() == []
+
+
+def test_no_file_of_a_volume_leaves_it(home, tmp_path):
+    link = {"type": b"2", "linkname": str(tmp_path)}
+    archive = layer(("../../../../../up", b"1"), ("out", link), ("out/through", b"2"), (".wh.plain", b"3"))
+    fill(forged(tmp_path, lambda index, part: index["directories"].update({VOLUME: part}), archive), home)
+    assert sorted(each.name for each in tmp_path.iterdir()) == ["forged.balsa", "home", "images"]
+    assert (home.root / VOLUME / "up").read_text() + (home.root / VOLUME / ".wh.plain").read_text() == "13"
+
+
+def test_an_existing_cluster_is_not_touched(home, capsys):
+    home.create()
+    spec_file.write(home, spec_file.create())
+    before = sorted(home.root.rglob("*"))
+    assert cli.main(["up", "--from", str(FIXTURE)]) == 1
+    assert "give it another --name" in capsys.readouterr().err
+    assert sorted(home.root.rglob("*")) == before

@@ -1,0 +1,41 @@
+from __future__ import annotations
+
+import os
+import signal
+import subprocess
+import sys
+from pathlib import Path
+
+from tests.waiting import until
+
+FREEZES = """
+import os, sys
+from cluster import control
+from cluster.saved import freeze
+control.call = lambda *_: {"supervisor_pid": int(sys.argv[1]), "processes": []}
+with freeze.frozen(None):
+    print(flush=True)
+    input()
+"""
+
+
+def state(pid):
+    return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0]
+
+
+def test_pods_go_on_when_the_command_is_killed_and_paused_ones_stay_so():
+    script = "sleep 100 & echo $!; sleep 100 & echo $!; wait"
+    with subprocess.Popen(["sh", "-c", script], stdout=subprocess.PIPE, start_new_session=True) as supervisor:
+        try:
+            pod, paused = int(supervisor.stdout.readline()), int(supervisor.stdout.readline())
+            os.kill(paused, signal.SIGSTOP)
+            until(lambda: state(paused) == "T", "it is paused")
+            words = [sys.executable, "-c", FREEZES, str(supervisor.pid)]
+            with subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as saving:
+                saving.stdout.readline()
+                assert state(pod) == "T"
+                saving.kill()
+            until(lambda: state(pod) == "S", "it goes on")
+            assert state(paused) == "T"
+        finally:
+            os.killpg(supervisor.pid, signal.SIGKILL)
