@@ -12,8 +12,13 @@ from __future__ import annotations
 from importlib import import_module
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from cluster.past import moment
+
 if TYPE_CHECKING:
     from argparse import ArgumentParser, Namespace
+
+# Under `balsa at`, their answers would pass for those of the past.
+OF_THE_PRESENT = ("bench", "cloud", "dashboard", "export", "revert", "save", "snapshot", "status")
 
 
 class Command(NamedTuple):
@@ -29,6 +34,8 @@ class Command(NamedTuple):
             add(parser)
 
     def run(self, args: Namespace) -> int:
+        if self.name in OF_THE_PRESENT:
+            moment.require_present(self.name)
         status: int = self._function(self.main, "run")(args)
         return status
 
@@ -82,10 +89,11 @@ GROUPS = {
     "Look back and go back": (
         # `cluster.cli` runs this one itself, because argparse would take "-10m" for a flag.
         Command("at", "run a command that reads the cluster as it was: balsa at -10m kubectl get pods"),
-        Command("history", "show every change of an object"),
+        Command("history", "show every change of an object or a namespace"),
+        Command("revert", "make an object as it was: balsa revert deployment/web --to -10m"),
         _snapshot("snapshot", "record all API objects, for balsa restore in this cluster"),
         _snapshot("restore", "bring all objects back to the state of a snapshot"),
-        Command("open", "read an etcd snapshot of any Kubernetes cluster with kubectl, read-only"),
+        Command("open", "read a snapshot, also of any Kubernetes cluster's etcd, with kubectl"),
     ),
     "Set up your shell": (Command("completion", "print the script for Tab completion in bash, zsh or fish"),),
 }

@@ -20,7 +20,6 @@ from cluster.errors import ClusterError
 from cluster.home import Home
 from cluster.lifecycle import power
 from cluster.lifecycle.progress import Progress
-from cluster.past import moment
 from cluster.state import instances, spec_file
 from control_plane.api import meta
 from control_plane.cloud.local import state as states
@@ -81,7 +80,6 @@ def _fault_arguments(fault: ArgumentParser) -> None:
 
 
 def run(args: Namespace) -> int:
-    moment.require_present("cloud")
     home, spec = spec_file.existing()
     args.act(home, spec, args)
     return 0

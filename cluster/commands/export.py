@@ -21,7 +21,7 @@ from cluster.errors import ClusterError
 from cluster.home import Home
 from cluster.lifecycle import crash_loop
 from cluster.log_view.sources import EXPORTED_PODS, EXPORTED_PROCESSES
-from cluster.past import journals, moment, server
+from cluster.past import journals, server
 from cluster.state import spec_file
 from control_plane.api import meta
 
@@ -37,7 +37,6 @@ def arguments(parser: ArgumentParser) -> None:
 
 
 def run(args: Namespace) -> int:
-    moment.require_present("export")
     home, _ = spec_file.existing()
     if complaint := export(home, args.directory):
         raise ClusterError(

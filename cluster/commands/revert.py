@@ -49,7 +49,6 @@ def arguments(parser: ArgumentParser) -> None:
 
 
 def run(args: Namespace) -> int:
-    moment.require_present("revert")
     wanted = Moment(**moment.typed(args.to))
     home, _ = spec_file.existing()
     health.require(home)

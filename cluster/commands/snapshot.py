@@ -27,7 +27,6 @@ from cluster.cluster_spec import ClusterSpec
 from cluster.commands.hints import as_typed
 from cluster.errors import ClusterError, StateDamaged
 from cluster.home import Home
-from cluster.past import moment
 from cluster.snapshots import DEFAULT_NAME, snapshot_file
 from cluster.snapshots.plan import Plan
 from cluster.snapshots.restore import State, States
@@ -76,7 +75,6 @@ def run_snapshot(args: Namespace) -> int:
     ):  # it may be started before its cluster
         return 0
     home, spec = spec_file.existing()
-    moment.require_present("snapshot")
     if args.listen:
         _run(home, spec, _listen)
         return 0

@@ -16,7 +16,6 @@ from cluster.commands.hints import as_typed
 from cluster.components import COMPONENTS
 from cluster.errors import Unavailable
 from cluster.home import Home
-from cluster.past import moment
 from cluster.state import images, instances, spec_file, unfinished_restore
 from cluster.supervisor import process_table
 from control_plane.api import load_balancers, meta
@@ -30,7 +29,6 @@ def arguments(parser: ArgumentParser) -> None:
 
 
 def run(args: Namespace) -> int:
-    moment.require_present("status")
     home, spec = spec_file.existing()
     leading, displaced, trouble = _ask(home, spec)
     answer = control.call(home, {"op": "status"})
