@@ -4,7 +4,9 @@ It knows no more of the components than their flags: everything it starts can be
 bottom, each layer imports only those below it:
 
     cli.py, commands/   what is typed after `balsa`, and what is printed
+    bench/              the load generator, which takes the faults of chaos/
     chaos/, dashboard/  the engines behind the larger commands, with saved/, log_view/, past/, snapshots/ and why/
+    report/             the page and the charts of the HTML reports
     lifecycle/          starting a cluster and changing it, seen from the command that waits for it
     supervisor/         the background process that starts, restarts and stops all others
     faults/             the kinds of faults, and how the supervisor injects and heals them
