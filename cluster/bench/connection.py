@@ -159,6 +159,7 @@ class Client(Generic[C]):
 
 def _failure(error: OSError) -> Failed:
     if isinstance(error, ssl.SSLError):
-        return Failed("TLS error", getattr(error, "verify_message", "") or error.reason or str(error))
+        reason = (getattr(error, "reason", "") or str(error)).replace("_", " ").lower()
+        return Failed("TLS error", getattr(error, "verify_message", "") or reason)
     text = os.strerror(error.errno) if error.errno and error.errno > 0 else error.strerror
-    return Failed(text.lower() if text else LOST)
+    return Failed(text.lower()) if text else Failed(LOST, "the server ended the TLS handshake")

@@ -18,7 +18,7 @@ NAMESPACES = "/api/v1/namespaces"
 METADATA_ONLY = f"{JSON};as=PartialObjectMetadataList;v=v1;g=meta.k8s.io,{JSON}"
 PAGE = 500
 REMOVAL_TIMEOUT_S, REMOVAL_INTERVAL_S = 60.0, 0.1
-NOT_FOUND, CONFLICT = 404, 409
+FORBIDDEN, NOT_FOUND, CONFLICT = 403, 404, 409
 
 
 async def ask(
@@ -71,6 +71,7 @@ class Namespace:
         self.server, self.run = server, run
         self.name = PREFIX + run
         self._path = f"{NAMESPACES}/{self.name}"
+        self._was_refused = False
 
     def __str__(self) -> str:
         return f"the namespace {self.name}"
@@ -80,13 +81,19 @@ class Namespace:
 
     async def create(self) -> None:
         """Create it with a service account, since pods need one and there may be no controller to make it."""
-        labels = {objects.LABEL: self.run}
+
+        def named(name: str) -> dict[str, Any]:
+            return {"metadata": {"name": name, "labels": {objects.LABEL: self.run}}}
+
         with HttpClient(self.server) as client:
-            for path, name in (
-                (NAMESPACES, self.name),
-                (self.collection("serviceaccount"), objects.SERVICE_ACCOUNT),
-            ):
-                await ask(client, "POST", path, {"metadata": {"name": name, "labels": labels}}, [CONFLICT])
+            try:
+                await ask(client, "POST", NAMESPACES, named(self.name), [CONFLICT])
+            except Failed as error:
+                self._was_refused = error.code == FORBIDDEN
+                raise
+            await ask(
+                client, "POST", self.collection("serviceaccount"), named(objects.SERVICE_ACCOUNT), [CONFLICT]
+            )
 
     async def fill(self, kind: str, template: objects.Template, numbers: range) -> None:
         async def create(client: HttpClient, number: int) -> None:
@@ -117,7 +124,7 @@ class Namespace:
         """Delete it, and wait until it is gone. Raises Failed."""
         accounts = self.collection("serviceaccount")
         with HttpClient(self.server) as client:
-            if await ask(client, "GET", self._path, ignored=[NOT_FOUND, 403]) is None:
+            if self._was_refused or await ask(client, "GET", self._path, ignored=[NOT_FOUND]) is None:
                 return
             has_controllers = await ask(client, "GET", f"{accounts}/default", ignored=[NOT_FOUND]) is not None
             await self.empty()

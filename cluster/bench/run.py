@@ -30,6 +30,7 @@ from cluster.errors import ClusterError
 from cluster.report.chart import number
 
 SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
+GRACE_S = 0.1
 CLEAN = "`balsa bench --clean`"
 
 
@@ -56,6 +57,7 @@ class Run:
         self._stop = asyncio.Event()
         self._cancellable: asyncio.Future[Any] | None = None  # what a signal ends
         self._doing = "connecting"
+        self._began_s = monotonic()
         self._load: Load[Any] | None = None  # while it is measured
 
     def progress(self) -> str:
@@ -67,6 +69,13 @@ class Run:
             return f"{self._doing}: warming up"
         per_s = sum(each.succeeded for each in tally.slices) / passed_s
         return f"{self._doing}: {passed_s:.0f} of {tally.seconds:.0f} s, {number(per_s)}/s"
+
+    def overdue(self) -> str:
+        """Say so if the target should have answered by now, and only a busy machine keeps the run waiting."""
+        is_late = (
+            self._doing == "connecting" and monotonic() - self._began_s > places.ANSWER_TIMEOUT_S + GRACE_S
+        )
+        return f"{self._target.name} has not answered yet; waiting on, since this machine is busy" * is_late
 
     async def run(self) -> None:
         """Raises ClusterError if the target cannot be measured at all."""
@@ -158,6 +167,7 @@ class Run:
             if why := await faults.until_well():
                 raise ClusterError(f"the cluster has not recovered from the fault: {why}")
         self._doing = f"{step}: deleting"
+        await asyncio.to_thread(self._target.require, isinstance(place, Namespace))
         await place.empty()
 
     async def _place(self, side: str) -> Place:

@@ -20,8 +20,9 @@ class Table:
         self._width = max(len(each.title) for each in steps)
         self._columns = COLUMNS | (COMPARED if baseline else {})
 
-    def header(self) -> str:
-        return self._line("WORKLOAD", list(self._columns))
+    def head(self, target: str) -> list[str]:
+        baseline = [f"Baseline: {self._baseline.target}"] if self._baseline else []
+        return [f"Target: {target}", *baseline, "", self._line("WORKLOAD", list(self._columns))]
 
     def rows(self, result: Result) -> Iterator[str]:
         latencies = (latency(result, each) for each in ("p50", "p99", "max"))

@@ -17,7 +17,7 @@ from cluster.bench.generator import Load
 from cluster.bench.http1 import HttpClient
 from cluster.bench.loads import api_stream
 from cluster.bench.loads.watching import Watcher, Watchers
-from cluster.bench.namespace import NOT_FOUND, Namespace, ask
+from cluster.bench.namespace import FORBIDDEN, NOT_FOUND, Namespace, ask
 from cluster.bench.objects import Object, Template
 
 SCHEDULING_TIMEOUT_S, START_TIMEOUT_S = 15.0, 120.0
@@ -55,6 +55,10 @@ class PodLoad(Load[HttpClient]):
         return HttpClient(self._server, index)
 
     async def prepare(self) -> None:
+        with self.client(0) as client:
+            nodes = await ask(client, "GET", "/api/v1/nodes?limit=1", ignored=[FORBIDDEN])
+        if nodes and not nodes["items"]:
+            raise Failed("the cluster has no node")
         await self._watchers.open(1, await api_stream.resource_version(self._server, self._collection))
         await super().prepare()
 

@@ -30,6 +30,7 @@ from cluster.report import files
 
 WARM_UP_SHARE, MAX_WARM_UP_S = 0.2, 2.0
 PROGRESS_INTERVAL_S, LOG_INTERVAL_S = 0.2, 20.0  # on a terminal, and elsewhere
+FRAME_CHARS = 14  # that `Progress` puts around a text
 SPARE_FILES = 100
 BUSY_LOAD = 1.5  # for each core
 NEEDS = {
@@ -94,7 +95,7 @@ class _Screen:
 
     def __init__(self, is_json: bool, table: text.Table, target: str) -> None:
         self._out, self._table = sys.stderr if is_json else sys.stdout, table
-        self._head = [f"Target: {target}", "", table.header()]
+        self._head = table.head(target)
         self._progress = Progress(sys.stderr, time.monotonic())
         self._said_s = time.monotonic()
 
@@ -117,12 +118,22 @@ class _Screen:
             print(*map(as_typed, lines), sep="\n", file=self._out, flush=True)
 
     async def _show_progress(self, run: Run) -> None:
+        warning = ""
         while True:
             await asyncio.sleep(PROGRESS_INTERVAL_S)
-            self._progress.waiting(run.progress())
+            if not warning and (warning := run.overdue()):
+                self._progress.warn(warning)
+            # A line that wraps cannot be written over, and its end is what changes.
+            self._progress.waiting(run.progress()[FRAME_CHARS - _terminal_width() :])
             if not sys.stderr.isatty() and time.monotonic() - self._said_s > LOG_INTERVAL_S:
                 self._said_s = time.monotonic()
                 self._progress.say(run.progress())
+
+
+def _terminal_width() -> int:
+    with suppress(OSError, ValueError):
+        return max(os.get_terminal_size(sys.stderr.fileno()).columns or 80, 2 * FRAME_CHARS)
+    return 80
 
 
 def _settings(args: Namespace) -> Settings:
