@@ -13,7 +13,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
 
-from cluster import control
+from cluster import control, health
 from cluster.client import ClusterClient
 from cluster.errors import ClusterError, NoSuchProcess
 from cluster.home import Home
@@ -92,7 +92,11 @@ class States:
         end the new one, which then starts once more. Raises ClusterError."""
         were_ready = [key for key in plan.again if planning.is_ready(state.values[key])]
         deadline, rounds = time.monotonic() + timeout_s, ROUNDS
+        look_at = time.monotonic() + health.LOOK_INTERVAL_S
         while missing := await self._not_ready(were_ready):
+            if time.monotonic() > look_at:
+                look_at = time.monotonic() + health.LOOK_INTERVAL_S
+                self._require_nodes({planning.node_of(value, key) for key, value in missing.items()})
             if time.monotonic() > deadline:
                 names = ", ".join(key.decode().removeprefix(PODS.decode()) for key in missing)
                 raise ClusterError(f"these pods are not ready again after {timeout_s:.0f} s: {names}")
@@ -102,6 +106,12 @@ class States:
                 before = {key: state.values[key] for key in ended}
                 await self._write(planning.make(before, ended.keys(), ended, meta.now_rfc3339()))
             await asyncio.sleep(POLL_S)
+
+    def _require_nodes(self, names: set[str]) -> None:
+        """Raise ClusterError if one of these nodes cannot start pods. One that has died comes back by itself."""
+        for row in health.processes(self._home):
+            if row["name"] in names and (state := health.absence(row)) not in ("", health.DOWN):
+                raise ClusterError(f"the objects are back, but pods wait for {row['name']}, which is {state}")
 
     async def _not_ready(self, pods: Iterable[bytes]) -> dict[bytes, bytes]:
         """Return the pods that are not ready yet, without those that were deleted meanwhile."""
