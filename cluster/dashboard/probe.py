@@ -22,6 +22,7 @@ from store.client import DeleteRangeResponse, RangeResponse, StoreClient, StoreE
 KEY = b"\0balsa dashboard: a key that nobody writes"
 INTERVAL_S = 0.05  # an election after a kill takes little more than 0.1 s
 PROBES_A_SAMPLE = 5
+WARM_UP_PROBES = 15  # they measure the making of connections
 MAX_SAMPLES = 2400  # ten minutes
 TIMEOUT_S = 3.0
 UNWATCHED_S = 1.0
@@ -55,7 +56,9 @@ async def while_watched(probe: Probe, board: Board, pulse: Pulse) -> None:
             await asyncio.sleep(INTERVAL_S - time.monotonic() % INTERVAL_S + 0.001)
             ticks += 1
             if ticks % PROBES_A_SAMPLE == 0:
-                board.record("pulse", str(board.now_ms()), pulse.sample(board.now_ms()), MAX_SAMPLES)
+                sample = pulse.sample(board.now_ms())
+                if ticks > WARM_UP_PROBES:
+                    board.record("pulse", str(sample["at"]), sample, MAX_SAMPLES)
     pulse.begin(board.now_ms())
 
 

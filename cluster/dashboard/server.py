@@ -22,6 +22,7 @@ import json
 from collections.abc import Awaitable, Callable
 from contextlib import aclosing
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any
 
 import aiohttp
@@ -34,6 +35,7 @@ from cluster.dashboard.board import Board
 from cluster.dashboard.sessions import Sessions
 from cluster.errors import ClusterError
 from cluster.home import Home
+from cluster.log_view import attempts
 from cluster.past import journals
 from cluster.why import fetch as why
 from cluster.why import render, target
@@ -196,6 +198,8 @@ class Server:
         resource, name = target.parse([request.query.get("kind", ""), request.query.get("name", "")])
         namespace = name if resource == "namespaces" else request.query.get("ns") or "default"
         world = await why.fetch(self.home, self.config, namespace)
+        if self.is_owner:  # they are read from files, past RBAC
+            world.last_lines = partial(attempts.last_lines, self.home)
         return _json(render.document(target.explain(world, resource, name), world.complaints))
 
     async def _reach(self, request: web.Request) -> web.Response:

@@ -5,7 +5,7 @@
 // alone, down to one that can still be seen; beyond that the map scrolls.
 
 const NAMED = 12; // the size of a square with the pod's name beside it
-const NAME_WIDTH = 185;
+const NAME_WIDTH = 160;
 const SIZES = [NAMED, 20, 16, 13, 11, 9, 7, 6, 5, 4, 3]; // of a pod's square
 const MIN_LINES = 5; // of nodes that stand in one row, so that the map does not jump with each new pod
 const GAP = 2; // between boxes

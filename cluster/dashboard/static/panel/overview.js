@@ -134,8 +134,9 @@ function reachers({ open, clients }) {
   return [element("ul.tree", {}, clients.map(item))];
 }
 
-function causeItem({ about, says, healthy, facts: known, because }) {
+function causeItem({ about, says, healthy, facts: known, log, because }) {
   return element("li.cause", {}, dot(healthy ? "ok" : "bad"), element("b", {}, about), ` ${says}`,
     known.length ? element("ul.plain", {}, known.map((fact) => element("li.muted", {}, fact))) : null,
+    log?.length ? element("pre", { "aria-label": "Its last lines" }, log.join("\n")) : null,
     because.length ? element("ul", {}, because.map(causeItem)) : null);
 }

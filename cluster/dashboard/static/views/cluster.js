@@ -31,7 +31,7 @@ export class ClusterView {
     this.tone = null;
     this.map = new PodMap({ world, open });
     this.chips = element("div.chips", { role: "group", "aria-label": "Show only pods that are" });
-    this.filter = new Filter("Filter by text, or by label: app=web", () => this.#reset(), (opens) => this.grid.enter(opens));
+    this.filter = new Filter("Filter: a name, or app=web", () => this.#reset(), (opens) => this.grid.enter(opens));
     this.choice = element(
       "select",
       { "aria-label": "List", onchange: () => this.#choose(this.choice.value) },

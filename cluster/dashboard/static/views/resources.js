@@ -23,7 +23,7 @@ export class ResourcesView {
     Object.assign(this, { world, go, kind: USUAL_KIND });
     this.choice = element("select", { "aria-label": "Kind", onchange: () => (location.hash = `#/resources/${this.choice.value}`) });
     this.namespace = new NamespaceChoice(world, () => this.#load());
-    this.filter = new Filter("Filter by text, or by label: app=web", () => this.#narrow(), (opens) => this.grid?.enter(opens));
+    this.filter = new Filter("Filter: a name, or app=web", () => this.#narrow(), (opens) => this.grid?.enter(opens));
     this.note = element("p.muted.count", { role: "status" });
     this.list = element("section.card.side", { "aria-label": "List" });
     this.node = element("div.view.resources", {},

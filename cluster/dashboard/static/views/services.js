@@ -29,7 +29,7 @@ export class ServicesView {
       ],
     });
     this.namespace = new NamespaceChoice(world, () => this.update(null));
-    this.filter = new Filter("Filter by text, or by label: app=web", () => this.update(null), (opens) => this.grid.enter(opens));
+    this.filter = new Filter("Filter: a name, or app=web", () => this.update(null), (opens) => this.grid.enter(opens));
     const note = element("p.muted.note", {}, "Open a service to see the pods behind it, and who may reach it.");
     this.node = element("div.view.services", {},
       element("div.tools", {}, this.namespace.node, note, this.filter.node), element("section.card.side", {}, this.grid.node));
