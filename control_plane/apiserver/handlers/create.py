@@ -40,7 +40,7 @@ async def create_object(ctx: Context, obj: Object, options: WriteOptions) -> Obj
     )
     await ctx.core.admission.mutate(request)
     field_order.put_in_order(obj)
-    has_version = bool(metadata.get("resourceVersion")) and ctx.info.verb == "create"
+    has_version = metadata.get("resourceVersion") not in (None, "", "0") and ctx.info.verb == "create"
     lifecycle.begin(obj, ctx.core.new_uid(), ctx.core.clock())
     base = metadata.get("generateName", "") if not metadata.get("name") else ""
     if base:

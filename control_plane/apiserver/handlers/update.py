@@ -98,7 +98,7 @@ async def plan(
 def _check_preconditions(ctx: Context, new: Object, current: Stored) -> None:
     resource, name = ctx.resource, ctx.info.name
     metadata = new["metadata"]
-    version = metadata.get("resourceVersion", "")
+    version = metadata.get("resourceVersion", "").lstrip("0")  # it is read as a number, and 0 is none
     if version and version != str(current.revision):
         raise errors.conflict(resource.group, resource.resource, name)
     uid, stored_uid = metadata.get("uid", ""), current.object["metadata"].get("uid", "")

@@ -30,6 +30,15 @@ def test_an_update_without_a_version_is_unconditional(api: Harness, namespace: s
     assert api.request("PUT", path_of(namespace, name="a"), config_map("a", x="9")).body["data"] == {"x": "9"}
 
 
+def test_version_0_is_no_version(api: Harness, namespace: str) -> None:
+    def at_0(x):
+        made = config_map("a", x=x)
+        return {**made, "metadata": {**made["metadata"], "resourceVersion": "0"}}
+
+    assert api.create(path_of(namespace), at_0("1"))["metadata"]["resourceVersion"] != "0"
+    assert api.request("PUT", path_of(namespace, name="a"), at_0("9")).body["data"] == {"x": "9"}
+
+
 def test_an_update_that_changes_nothing_writes_nothing(api: Harness, namespace: str) -> None:
     made = api.create(path_of(namespace), config_map("a", x="1"))
     again = api.request("PUT", path_of(namespace, name="a"), made)
