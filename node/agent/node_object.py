@@ -147,7 +147,7 @@ def status(settings: Settings, machine: Machine, health: Health, now_s: float, o
         "declaredFeatures": list(FEATURES),
         **_abilities(settings.handlers),
         "images": [
-            {"names": list(each.names[:MAX_NAMES]), "sizeBytes": each.size_bytes}
+            {**({"names": list(each.names[:MAX_NAMES])} if each.names else {}), "sizeBytes": each.size_bytes}
             for each in machine.images[:MAX_IMAGES]
         ],
         "volumesInUse": list(machine.volumes_in_use),
