@@ -54,7 +54,7 @@ def _own(top: Entry, directory: Path) -> Description:
     if "flags" in given:
         chosen["flags"] = {name: _flags(each) for name, each in given["flags"].fields(COMPONENTS).items()}
     return Description(
-        name=given["name"].parsed(checked_name) if "name" in given else "",
+        name=top.pairs()["name"].parsed(checked_name) if "name" in top.pairs() else "",  # an empty one too
         chosen=chosen,
         images=[_image(each, directory) for each in _items(given, "images")],
         manifests=[_path(each, directory) for each in _items(given, "manifests")],

@@ -102,6 +102,7 @@ def test_values_stay_as_they_were_typed(read, text, chosen):
         ("images: [Nginx]", "images[0]: 'Nginx' is neither the name of an image"),
         ("manifests: [nowhere]", "manifests[0]: there is no file"),
         ("service-cidr: 172.30.0.0/16", "service-cidr: '172.30.0.0/16' overlaps 172.30.0.0/24"),
+        ("name:", "line 1: name: '' cannot be the name of a cluster"),
         ("name: Shop", "line 1: name: 'Shop' cannot be the name of a cluster"),
         ("apiVersion: apps/v1\nspec: {}", "line 1: apiVersion: expected balsa.dev/v1"),
         ("nodes: 1\nnodes: 2", "line 2"),
