@@ -69,7 +69,7 @@ def _figures(result: Result, other: Result | None) -> Markup:
     if other and other.per_s:
         counted = f"{result.per_s / other.per_s:.2f} × baseline"
     items = [
-        (f"{result.unit.capitalize()} per second", number(result.per_s), counted),
+        (f"{result.unit.capitalize()}/s", number(result.per_s), counted),
         latency("p50", "half were quicker"),
         latency("p99", "1 in 100 was slower"),
     ]
@@ -121,7 +121,7 @@ def _charts(result: Result, other: Result | None) -> Markup:
     return tag(
         "div",
         *lanes,
-        *([axis.lane("pause", map(axis.band, pauses))] if pauses else []),
+        *([axis.lane("stalled", map(axis.band, pauses))] if pauses else []),
         axis.chart(f"{result.unit.capitalize()} per second", throughput, shades),
         axis.labels(),
         axis.chart("Latency" + ", logarithmic" * is_log, latencies, shades, duration_tick, is_log),

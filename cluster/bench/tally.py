@@ -16,7 +16,7 @@ from cluster.bench.histogram import Histogram
 SLICE_S = 0.1  # at least
 MAX_SLICES = 240
 MAX_ERROR_KINDS = 16
-OTHER = "other"
+OTHER, MISSING = "other", "event missing"  # kinds of errors
 
 
 @dataclass(slots=True)
@@ -63,12 +63,12 @@ class Tally:
         del self.slices[max(1, math.ceil(round(self.seconds / self.slice_s, 6))) :]
 
     def longest_pause(self, from_s: float, to_s: float) -> tuple[float, float]:
-        """Return the beginning and end of the longest time without a success that began between these seconds of
-        the measurement. One that was under way at `from_s` begins there."""
+        """Return the beginning and end of the longest time without a success between these seconds of the
+        measurement."""
         pauses = [(each.pause_end_s - each.pause_s, each.pause_end_s) for each in self.slices]
         pauses.append((self.last_success_s - self.from_s, self.seconds))
         inside = [
-            (max(began_s, from_s), ended_s)
+            (max(began_s, from_s), min(ended_s, to_s))
             for began_s, ended_s in pauses
             if began_s < to_s and ended_s > from_s
         ]

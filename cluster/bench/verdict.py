@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from cluster.bench.result import Impact, Outcome, Result
+from cluster.bench.tally import MISSING
 from cluster.errors import EXIT_INTERRUPTED
 from cluster.report.chart import duration, number
 from cluster.report.page import BAD, GOOD, WARNING, Verdict
@@ -45,16 +46,23 @@ def errors(result: Result) -> str:
 
 
 def _failure(result: Result) -> str:
+    if _stayed_down(result):
+        return "nothing succeeded after the fault"
     if result.faults:
-        return "nothing succeeded after the fault" if result.faults[-1].after_per_s == 0 else ""
+        is_early = any(each.failed_per_s and each.to_s <= result.faults[0].from_s for each in result.series)
+        return "requests failed even before the fault" if is_early else ""
     if result.failed:
         return f"failed with {errors(result)}"
     return "" if result.latency_ms or not result.seconds else "nothing succeeded"
 
 
+def _stayed_down(result: Result) -> bool:
+    return bool(result.faults) and result.faults[-1].after_per_s == 0
+
+
 def _what_failed(outcome: Outcome) -> str:
     failed = [each for each in outcome.results if _failure(each)]
-    if any(each.faults for each in failed):
+    if any(map(_stayed_down, failed)):
         return "The cluster did not recover"
     return "Requests failed" if failed else "The run did not end as planned"
 
@@ -80,6 +88,8 @@ def _doubts(result: Result) -> Iterator[str]:
             f"the rate was not reached: {result.unsent:,} requests were due and never sent. "
             "It takes more --clients, or is more than the target can do"
         )
+    if result.faults and MISSING in result.errors:
+        yield f"{result.errors[MISSING]:,} events had not reached their watchers by the end"
     if result.latency_ms and not result.succeeded:
         yield "no answer came within the time; it takes more --seconds"
 
@@ -88,6 +98,7 @@ def _summary(outcome: Outcome) -> str:
     results = outcome.results
     failed = sum(each.failed for each in results)
     count = f"{failed:,} error{'s' * (failed != 1)}" if failed else "no errors"
+    count += " under the faults" * bool(failed and all(each.faults for each in results))
     if len(results) != 1:
         return f"{len(results)} measurements, {count}." if results else "Nothing was measured."
     (only,) = results

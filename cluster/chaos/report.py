@@ -21,7 +21,7 @@ CHECKS = (
     "Check",
     "Tries",
     "Failed",
-    "Failing in all",
+    "Failing in all rounds",
     "In its worst round",
     "Tolerated",
     "Usual answer",
@@ -49,7 +49,7 @@ def page(outcome: Outcome) -> str:
         [f"seed {outcome.seed}"],
         verdict,
         parts.card("Timeline", legend(KEYS + MARK_KEYS * bool(outcome.marks)), Timeline(outcome).drawn()),
-        parts.card("Rounds", rounds),
+        *[parts.card("Rounds", rounds)] * bool(outcome.rounds),
         parts.card("Checks", parts.table(CHECKS, (_check(each, outcome) for each in outcome.checks))),
         parts.card("Replay", parts.note(REPLAY), tag("pre", outcome.replay)),
     )

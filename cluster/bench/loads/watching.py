@@ -10,6 +10,7 @@ from typing import Any
 from cluster.bench import objects
 from cluster.bench.connection import TIMEOUT, Failed
 from cluster.bench.generator import Load, cancel
+from cluster.bench.tally import MISSING
 
 OPEN_TIMEOUT_S = 30.0
 OPEN_AT_ONCE = 32
@@ -72,7 +73,7 @@ class Watchers:
         for task in filter(asyncio.Task.done, self._tasks):
             task.result()
         if missing:
-            self._load.tally.fail("event missing", monotonic(), missing)
+            self._load.tally.fail(MISSING, monotonic(), missing)
         self.written = 0
         for each in self._all:
             each.events = 0

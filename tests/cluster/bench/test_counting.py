@@ -69,6 +69,13 @@ def test_the_longest_pause_after_a_fault(successes: list[float], pause: tuple[fl
     assert counted.longest_pause(4, 10) == pytest.approx(pause)
 
 
+def test_a_pause_belongs_to_its_own_fault() -> None:
+    counted = Tally(0, 10)
+    for each in (1, 2, 3, 4, 4.9, 9, 10):
+        counted.succeed(0, each)
+    assert [counted.longest_pause(1, 5), counted.longest_pause(5, 10)] == [(1, 2), (5, 9)]
+
+
 def test_runs_again_and_again_never_fill_a_store() -> None:
     room_bytes = 2 * 1024**3
     for _ in range(200):

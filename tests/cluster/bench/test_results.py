@@ -52,6 +52,7 @@ def outcome_of(
             "The cluster did not recover",
             "nothing succeeded after the fault",
         ),
+        (outcome_of("x..xx....", KILL), 1, "Requests failed", "even before the fault"),
         (outcome_of("...xx", KILL), 0, "The fault lasted too long", ""),
     ],
 )
