@@ -13,6 +13,10 @@ from bench import report
 
 DRIVERS = {  # name: module or module:function, and what it measures
     "startup": ("bench.cluster.startup", "`balsa up` in an empty directory, stage by stage"),
+    "saved": (
+        "bench.cluster.saved",
+        "`balsa up --from` with 1,000 objects and 200 MiB, beside a plain start",
+    ),
     "pods": ("bench.cluster.pods", "from a pod's creation to Running, one by one and 50 at once"),
     "failover": (
         "bench.cluster.failover",

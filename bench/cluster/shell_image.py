@@ -27,7 +27,7 @@ def load() -> None:
 
 def programs() -> bytes:
     """As a layer."""
-    return _tar({path: Path(path).read_bytes() for path in _files()})
+    return tar({path: Path(path).read_bytes() for path in _files()})
 
 
 def _archive() -> bytes:
@@ -41,7 +41,7 @@ def _archive() -> bytes:
     }
     manifest = [{"Config": "config.json", "RepoTags": [NAME], "Layers": ["layer.tar"]}]
     documents = {"config.json": json.dumps(config).encode(), "manifest.json": json.dumps(manifest).encode()}
-    return _tar({**documents, "layer.tar": layer})
+    return tar({**documents, "layer.tar": layer})
 
 
 def _files() -> set[str]:
@@ -50,7 +50,7 @@ def _files() -> set[str]:
     return {*PROGRAMS, *(word for word in listed if word.startswith("/") and not word.endswith(":"))}
 
 
-def _tar(files: dict[str, bytes]) -> bytes:
+def tar(files: dict[str, bytes]) -> bytes:
     out = io.BytesIO()
     with tarfile.open(fileobj=out, mode="w") as made:
         for name, data in files.items():
