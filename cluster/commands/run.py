@@ -31,6 +31,14 @@ EXAMPLE = "balsa run -- go test ./..."
 NOT_FOUND = 127  # a shell's exit status
 DIED_BY_SIGNAL = 128
 FORWARDED = (signal.SIGTERM, signal.SIGHUP)
+# Clients prefer these to KUBECONFIG; in a pod of CI, the last two lead to the cluster that runs the job.
+OF_ANOTHER_CLUSTER = (
+    "HELM_KUBEAPISERVER",
+    "HELM_KUBECONTEXT",
+    "KUBERNETES_MASTER",
+    "KUBERNETES_SERVICE_HOST",
+    "KUBERNETES_SERVICE_PORT",
+)
 ENVTEST = "USE_EXISTING_CLUSTER"  # controller-runtime's test suites then start no API server of their own
 
 
@@ -78,7 +86,8 @@ def _cluster(args: Namespace) -> Iterator[tuple[Home, Mapping[str, str]]]:
             print(f"the cluster is ready after {time.monotonic() - began:.1f} s")
         spec = spec_file.load(home)
         assert spec is not None  # it has started
-        yield home, {ENVTEST: "true", **os.environ, **env.variables(home, spec)}
+        inherited = {name: value for name, value in os.environ.items() if name not in OF_ANOTHER_CLUSTER}
+        yield home, {ENVTEST: "true", **inherited, **env.variables(home, spec)}
     finally:
         _delete(home)
 

@@ -129,9 +129,10 @@ def test_a_suite_of_its_own(tmp_path: Path) -> None:
 
 def test_a_cluster_ends_with_the_command_that_it_was_for(tmp_path: Path) -> None:
     """Even after a SIGKILL, of which that command hears nothing."""
-    script = f'echo "$BALSA_HOME" > {tmp_path}/home; exec sleep 999'
+    script = f'echo "$BALSA_HOME$KUBERNETES_SERVICE_HOST" > {tmp_path}/home; exec sleep 999'
+    in_a_pod = {**os.environ, "KUBERNETES_SERVICE_HOST": "127.0.0.9"}
     command = [sys.executable, "-m", "cluster.cli", "run", *SMALL, "--", "sh", "-c", script]
-    with subprocess.Popen(command, cwd=ROOT, start_new_session=True) as running:
+    with subprocess.Popen(command, cwd=ROOT, env=in_a_pod, start_new_session=True) as running:
         until(
             lambda: (tmp_path / "home").exists() and (tmp_path / "home").read_text(), "the command runs", 60
         )
