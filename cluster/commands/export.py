@@ -4,6 +4,8 @@ answers; Secrets always are, and in the journal they are encrypted with a key th
 from __future__ import annotations
 
 import shutil
+import sys
+import time
 from argparse import ArgumentParser, Namespace
 from collections.abc import Callable, Iterator
 from contextlib import suppress
@@ -20,6 +22,7 @@ from cluster.client import ApiClient, Refused
 from cluster.errors import ClusterError
 from cluster.home import Home
 from cluster.lifecycle import crash_loop
+from cluster.lifecycle.progress import Progress
 from cluster.log_view.sources import EXPORTED_PODS, EXPORTED_PROCESSES
 from cluster.past import journals, server
 from cluster.state import spec_file
@@ -38,7 +41,9 @@ def arguments(parser: ArgumentParser) -> None:
 
 def run(args: Namespace) -> int:
     home, _ = spec_file.existing()
-    if complaint := export(home, args.directory):
+    with Progress(sys.stdout, time.monotonic()).during("exporting"):
+        complaint = export(home, args.directory)
+    if complaint:
         raise ClusterError(
             f"wrote logs and the journal to {args.directory}, but not all objects: {complaint}"
         )

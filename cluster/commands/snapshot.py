@@ -13,6 +13,7 @@ from __future__ import annotations
 import asyncio
 import re
 import sys
+import time
 from argparse import ArgumentParser, Namespace
 from collections.abc import Awaitable, Callable
 from io import BufferedReader
@@ -27,6 +28,7 @@ from cluster.cluster_spec import ClusterSpec
 from cluster.commands.hints import as_typed
 from cluster.errors import ClusterError, StateDamaged
 from cluster.home import Home
+from cluster.lifecycle.progress import Progress
 from cluster.snapshots import DEFAULT_NAME, snapshot_file
 from cluster.snapshots.plan import Plan
 from cluster.snapshots.restore import State, States
@@ -93,7 +95,8 @@ def run_restore(args: Namespace) -> int:
     home, spec = spec_file.existing()
     state = _load(home, _checked(args.name))
     health.require(home)  # once only: a restore pauses the API servers itself
-    plan = _run(home, spec, lambda states: _restore(states, state, args.timeout, args.name))
+    with Progress(sys.stdout, time.monotonic()).during("restoring"):
+        plan = _run(home, spec, lambda states: _restore(states, state, args.timeout, args.name))
     print(f"brought back {plan.size} objects; {len(state.values)} are as they were")
     return 0
 
