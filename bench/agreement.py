@@ -1,11 +1,13 @@
 """Whether `balsa bench` measures what other generators do: wrk for the API and h2load for gRPC, in turns.
 
-Each gets the same requests, credentials and number of connections. The servers are Balsa's, and Kubernetes and etcd
-where they are installed. Debian has the two programs in `wrk` and `nghttp2-client`.
+The watch is held against a plain reader instead, since neither program follows a stream. Each gets the same
+requests, credentials and number of connections. The servers are Balsa's, and Kubernetes and etcd where they are
+installed. Debian has the two programs in `wrk` and `nghttp2-client`.
 """
 
 from __future__ import annotations
 
+import asyncio
 import os
 import re
 import shutil
@@ -22,6 +24,7 @@ from typing import Any
 import uvloop
 
 from bench import generator
+from bench.apiserver import plain_watch
 from bench.apiserver.load import Target, of_config_maps
 from bench.former import code, kubernetes
 from bench.former.apiserver import API_ONLY
@@ -39,9 +42,10 @@ from cluster.bench.plan import Step
 from cluster.bench.result import Result
 from cluster.state.ports import free_ports
 
-ROUNDS, SECONDS, CLIENTS = 5, 2, 16
+ROUNDS, SECONDS, CLIENTS = 7, 1, 16
 GET = generator.step("api-get", clients=CLIENTS, objects=1)
 CREATE = of_config_maps("api-create", clients=CLIENTS)
+WATCH = of_config_maps("api-watch", watchers=100)
 PUT = generator.step("store-put", clients=CLIENTS, objects=1)
 # wrk's percentiles are corrected for coordinated omission, and ours only at a fixed rate: so its rate is taken.
 WRK_CREATE = """
@@ -63,6 +67,8 @@ def run() -> dict[str, Any]:
             for step in (GET, CREATE):
                 ours = partial(target.measure, step, SECONDS)
                 figures[f"{name}: {step}"] = _in_turns(ours, "wrk", partial(_wrk, target, step))
+            ours = partial(target.measure, WATCH, SECONDS)
+            figures[f"{name}: {WATCH}"] = _in_turns(ours, "plain reader", partial(_plain_reader, target))
         for name in ("balsa", "etcd") if shutil.which("etcd") else ("balsa",):
             with codes[TODAY].home() as home, _member(name, home.root) as space:
                 ours = partial(generator.measure, loads.of(PUT, space), PUT, SECONDS)
@@ -88,7 +94,8 @@ def _in_turns(ours: Callable[[], Any], program: str, theirs: Callable[[], Figure
 
 def _api_servers(today: Code) -> Iterator[tuple[str, Target]]:
     with today.home() as home:
-        today.balsa(home, "up", "--stores=1", *API_ONLY)
+        # Between two API servers, chance would divide each generator's connections in another way.
+        today.balsa(home, "up", "--stores=1", "--apiservers=1", *API_ONLY)
         yield "balsa", _with_token(Target(home))
     if kubernetes.is_installed():
         with kubernetes.running(today) as home:
@@ -126,6 +133,11 @@ def _wrk(target: Target, step: Step) -> Figures:
     return {"per s": float(re.findall(r"Requests/sec:\s+(\S+)", printed)[0])}
 
 
+def _plain_reader(target: Target) -> Figures:
+    reading = plain_watch.events_per_s(target, WATCH.watchers, SECONDS * generator.WARM_UP_SHARE, SECONDS)
+    return {"per s": asyncio.run(reading)}
+
+
 # ---- the store
 
 
@@ -154,7 +166,7 @@ def _h2load(space: KeySpace, directory: Path) -> Figures:
     body, log = directory / "put", directory / f"log-{time.monotonic_ns()}"
     message = etcd.put(space.key(0), os.urandom(PUT.size_bytes))
     body.write_bytes(b"\0" + len(message).to_bytes(4, "big") + message)
-    words = ["h2load", f"-c{CLIENTS}", "-m1", f"-D{SECONDS}", "--warm-up-time=400ms", f"--data={body}"]
+    words = ["h2load", f"-c{CLIENTS}", "-m1", f"-D{SECONDS}", "--warm-up-time=200ms", f"--data={body}"]
     words += ["-H", "content-type: application/grpc", "-H", "te: trailers", f"--log-file={log}"]
     printed = _output([*words, space.server.urls[0] + etcd.PUT])
     assert " 0 failed" in printed, printed

@@ -54,8 +54,8 @@ class Connection(asyncio.Protocol):
         self.is_usable = True
         self._timeout_s = timeout_s
         self._loop = asyncio.get_running_loop()
-        self._answer: asyncio.Future[bytes] | None = None
-        self._deadline_s = 0.0
+        self.answer: asyncio.Future[bytes] | None = None
+        self.answered_s = self._deadline_s = 0.0
         self._timer: asyncio.TimerHandle | None = None
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -65,19 +65,20 @@ class Connection(asyncio.Protocol):
         self.abort(_failure(exc) if isinstance(exc, ssl.SSLError) else Failed(LOST))
 
     def expect(self, has_deadline: bool = True) -> asyncio.Future[bytes]:
-        self._answer = self._loop.create_future()
+        self.answer = self._loop.create_future()
         self._deadline_s = time.monotonic() + self._timeout_s
         if self._timer is None and has_deadline:
             self._timer = self._loop.call_later(self._timeout_s, self._check_deadline)
-        return self._answer
+        return self.answer
 
     def finish(self, answer: bytes | Failed) -> None:
-        waiting, self._answer = self._answer, None
+        waiting, self.answer = self.answer, None
         if waiting is None or waiting.done():
             return
         if isinstance(answer, Failed):
             waiting.set_exception(answer)
         else:
+            self.answered_s = time.monotonic()
             waiting.set_result(answer)
 
     def abort(self, why: Failed) -> None:
@@ -87,14 +88,9 @@ class Connection(asyncio.Protocol):
         self.finish(why)
         self.transport.abort()
 
-    @property
-    def is_free(self) -> bool:
-        """Whether it can take a request: one that was cancelled may still be answered."""
-        return self.is_usable and self._answer is None
-
     def _check_deadline(self) -> None:
         self._timer = None
-        if self._answer is None:
+        if self.answer is None:
             return
         if (left_s := self._deadline_s - time.monotonic()) > 0:
             self._timer = self._loop.call_later(left_s, self._check_deadline)
@@ -127,13 +123,24 @@ class Client(Generic[C]):
             self._connection.abort(Failed(LOST))
             self._connection = None
 
+    def free(self) -> C | None:
+        """Return the connection if it can take a request: one that was cancelled may still be answered."""
+        connection = self._connection
+        return connection if connection and connection.is_usable and connection.answer is None else None
+
+    def answered_s(self) -> float:
+        """Return when the last answer was read. Its task goes on later, after other connections have been read."""
+        return self._connection.answered_s if self._connection else time.monotonic()
+
     async def connected(self) -> C:
         """Return the connection, which is opened if there is none. Raises Failed."""
-        if self._connection is None or not self._connection.is_free:
+        if (connection := self.free()) is None:
             self.close()
             self._next += 1
-            self._connection = await self._open(self.server.urls[(self._next - 1) % len(self.server.urls)])
-        return self._connection
+            connection = self._connection = await self._open(
+                self.server.urls[(self._next - 1) % len(self.server.urls)]
+            )
+        return connection
 
     async def _open(self, url: str) -> C:
         parts = urlsplit(url)

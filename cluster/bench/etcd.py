@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from store.component.protobuf import bytes_field, fields, message_field, number_field, text_field
+from store.component.protobuf import bytes_field, fields, message_field, number_field, text_field, varint
 
 RANGE, PUT, DELETE_RANGE, TXN = (
     f"/etcdserverpb.KV/{each}" for each in ("Range", "Put", "DeleteRange", "Txn")
@@ -19,7 +19,8 @@ _GREATER, _MOD_REVISION = 1, 2
 
 
 def put(key: bytes, value: bytes, lease: int = 0) -> bytes:
-    return bytes_field(1, key) + bytes_field(2, value) + number_field(3, lease)
+    leased = number_field(3, lease) if lease else b""
+    return b"\x0a%b%b\x12%b%b%b" % (varint(len(key)), key, varint(len(value)), value, leased)
 
 
 def range_(key: bytes, end: bytes = b"", limit: int = 0, serializable: bool = False) -> bytes:

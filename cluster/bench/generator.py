@@ -167,7 +167,7 @@ class Generator:
                 await asyncio.sleep(0 if rate else BACKOFF_S)
             else:
                 if not load.counts_itself:
-                    tally.succeed(began_s, monotonic())
+                    tally.succeed(began_s, client.answered_s())
 
 
 async def cancel(*tasks: asyncio.Future[Any]) -> None:

@@ -60,7 +60,7 @@ class HttpClient(Client[HttpConnection]):
         keep: bool = False,
     ) -> bytes:
         """Send a request, and return its answer's body if that is to be kept. Raises Failed."""
-        connection = await self.connected()
+        connection = self.free() or await self.connected()
         head = (
             f"{method} {connection.prefix}{path} HTTP/1.1\r\n"
             f"Host: {connection.host}\r\nUser-Agent: {USER_AGENT}\r\nAccept: {accept}\r\n"

@@ -82,7 +82,7 @@ class Step:
             self.kind * (self.kind != usual.kind),
             self.encoding * (not is_store or self.encoding != usual.encoding),
             f"{self.size_bytes:,} B" * (self.size_bytes != usual.size_bytes),
-            f"{self.objects:,} objects" * (self.objects != usual.objects),
+            f"{self.objects:,} object{'s' * (self.objects != 1)}" * (self.objects != usual.objects),
             f"{self.watchers:,} watcher{'s' * (self.watchers != 1)}" * bool(self.watchers),
             f"at {self.rate:g}/s" * bool(self.rate),
         )

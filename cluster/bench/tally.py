@@ -81,4 +81,5 @@ class Tally:
         return sum(each.succeeded for each in inside) / (len(inside) * self.slice_s) if inside else None
 
     def _slice(self, now_s: float) -> Slice:
-        return self.slices[min(int((now_s - self.from_s) / self.slice_s), len(self.slices) - 1)]
+        number = int((now_s - self.from_s) / self.slice_s)
+        return self.slices[number if number < len(self.slices) else -1]
