@@ -66,7 +66,11 @@ def is_being_replaced(view: View, container: Obj, role: Role, old: Obj | None) -
     shown = next(
         (each for each in view.containers if old.get("containerID", "").endswith(f"://{each.id}")), None
     )
-    if shown is None or not has_exited(shown) or not resize.is_outdated(container, shown):
+    if (
+        shown is None
+        or not has_exited(shown)
+        or not resize.is_outdated(container, shown, resize.pod_level(view.pod))
+    ):
         return False
     if container["name"] in view.problems or view.in_sandbox(container["name"]) is None:
         return False

@@ -219,7 +219,7 @@ def _resize(step: Step, container: Obj, status: ContainerStatus) -> None:
     view, name = step.view, container["name"]
     if status.id in view.resizing.under_way:
         return
-    if resize.needs_restart(container, status):
+    if resize.needs_restart(container, status, resize.pod_level(view.pod)):
         _stop(step, status, probe_grace_s(view.pod, None), f"Container {name} resize requires restart")
     elif view.resizing.trouble is not None and view.now_s < view.resizing.trouble.retry_at_s:
         step.wake(view.resizing.trouble.retry_at_s)

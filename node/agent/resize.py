@@ -199,8 +199,13 @@ def is_done(pod: Obj, latest: Callable[[str], ContainerStatus | None]) -> bool:
     return True
 
 
-def needs_restart(container: Obj, status: ContainerStatus) -> bool:
-    changed = changed_resources(actuated(status) or {}, container.get("resources") or {})
+def needs_restart(container: Obj, status: ContainerStatus, whole: Obj | None = None) -> bool:
+    """`whole`: the resources of its pod, whose limits are those of a container that has none."""
+    before = actuated(status, POD_RESOURCES_ANNOTATION) or {}
+    changed = changed_resources(
+        _effective(actuated(status) or {}, before),
+        _effective(container.get("resources") or {}, whole or before),
+    )
     policies = container.get("resizePolicy") or []
     return any(
         each.get("restartPolicy") == "RestartContainer" and each.get("resourceName") in changed
@@ -208,9 +213,13 @@ def needs_restart(container: Obj, status: ContainerStatus) -> bool:
     )
 
 
-def is_outdated(container: Obj, status: ContainerStatus) -> bool:
+def _effective(own: Obj, whole: Obj) -> Obj:
+    return {**own, "limits": {**(whole.get("limits") or {}), **(own.get("limits") or {})}}
+
+
+def is_outdated(container: Obj, status: ContainerStatus, whole: Obj | None = None) -> bool:
     """Report whether the spec now asks for another image, or for a size that needs a restart."""
-    has_other_size = actuated(status) is not None and needs_restart(container, status)
+    has_other_size = actuated(status) is not None and needs_restart(container, status, whole)
     return has_other_size or status.config.image != container.get("image", "")
 
 

@@ -55,7 +55,7 @@ def _carried_s(view: View, ended: ContainerStatus) -> int:
 def _did_not_crash(view: View, ended: ContainerStatus) -> bool:
     """It was taken down with its node or with the others of its round, or its definition has changed since."""
     found = find_container(view.pod, ended.config.name)
-    if found is not None and resize.is_outdated(found[1], ended):
+    if found is not None and resize.is_outdated(found[1], ended, resize.pod_level(view.pod)):
         return True
     return ended.sandbox_id in view.ended_with_node or view.was_reset(ended)
 

@@ -67,7 +67,7 @@ def _short_life_s(container: Obj, status: ContainerStatus, before: ContainerStat
     round, or was replaced, did not end by itself."""
     if before is None or before.sandbox_id != status.sandbox_id or not before.started_at_ns:
         return 0.0
-    if resize.is_outdated(container, before):
+    if resize.is_outdated(container, before, resize.actuated(status, resize.POD_RESOURCES_ANNOTATION)):
         return 0.0
     if rounds.of(before) < rounds.of(status) and not rounds.ends_round(container, before):
         return 0.0

@@ -222,6 +222,17 @@ def test_the_policy_says_which_change_restarts(after: Obj, restarts: bool) -> No
         assert action.message == "Container main resize requires restart"
 
 
+def test_a_new_limit_of_the_pod_restarts_those_that_inherit_it() -> None:
+    own = {"limits": {"memory": "64Mi"}}
+    containers = [
+        {"name": "main", "resizePolicy": RESTART_FOR_MEMORY},
+        {"name": "side", "resizePolicy": RESTART_FOR_MEMORY, "resources": own},
+    ]
+    world = Running(make_pod(containers=containers, resources=WHOLE))
+    world.pod = make_pod(containers=containers, resources={**WHOLE, "limits": {"cpu": "2", "memory": "1Gi"}})
+    assert [type(each) for each in actions(world)] == [StopContainer, ResizeContainer]
+
+
 def test_one_that_did_not_take_it_is_tried_again_later() -> None:
     world = Running(sized())
     world.pod = sized(memory="64Mi")
