@@ -21,6 +21,9 @@ from tests.e2e.conftest import Cluster
 from tests.kubectl import Kubectl
 from tests.waiting import until
 
+# Earlier releases registered it themselves; it is removed so that metrics-server's chart can bring its own.
+REGISTERED_BEFORE = "apiservices/apis/apiregistration.k8s.io/v1 /v1beta1.metrics.k8s.io"
+
 pytestmark = [
     pytest.mark.timeout(360),  # clusters of two releases start one after the other, up to five times
     pytest.mark.skipif(not kubectls.found(), reason="kubectl is not installed"),
@@ -84,7 +87,9 @@ def _lost(before: Objects, home: Path) -> dict[str, object]:
     return {
         name: now.get(name)
         for name, old in before.items()
-        if now.get(name) != old and "kubernetes.io/bootstrapping" not in old["metadata"].get("labels", {})
+        if now.get(name) != old
+        and name != REGISTERED_BEFORE
+        and "kubernetes.io/bootstrapping" not in old["metadata"].get("labels", {})
     }
 
 
