@@ -10,7 +10,7 @@ ARGS ?=
 unexport PYTHONDONTWRITEBYTECODE
 
 .PHONY: help up down status check test test-integration test-e2e test-upgrade test-all test-peers test-machines
-.PHONY: sim chaos fuzz format bench clean
+.PHONY: sim chaos fuzz pictures format bench clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / {printf "  make %-17s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -101,6 +101,9 @@ chaos: .venv/.dev ## kill and disturb a real store under load, and check its ans
 fuzz: .venv/.dev ## send malformed input to every network parser (ARGS="--seconds 300 --target http2")
 	@$(BIN)/pip install --quiet --disable-pip-version-check atheris
 	@$(BIN)/python -m tests.fuzz $(ARGS)
+
+pictures: .venv/.dev ## take the pictures of the docs again; needs Chromium and pngquant
+	@$(BIN)/python -m tests.cluster.dashboard.pictures
 
 format: .venv/.dev ## format the code
 	@$(BIN)/ruff format .
