@@ -112,12 +112,19 @@ def _has(text: str, name: str) -> bool:
 
 
 def target(home: Home, environment: Mapping[str, str]) -> Path:
-    """Return the file that kubectl would change: the first of `$KUBECONFIG` that exists, else `~/.kube/config`. The
-    cluster's own is none: it has the cluster already."""
+    """Return the file that kubectl would change: the first of `$KUBECONFIG` that exists, else `~/.kube/config`. A
+    cluster's own file is none, whichever cluster's it is: it must go on leading to that cluster."""
     named = [Path(each) for each in environment.get("KUBECONFIG", "").split(os.pathsep) if each]
-    others = [each for each in named if each.absolute() != home.kubeconfig]
+    others = [each for each in named if each.absolute() != home.kubeconfig and not _is_a_clusters(each)]
     existing = [each for each in others if each.exists()]
     return next(iter(existing or others), _default()).absolute()
+
+
+def _is_a_clusters(path: Path) -> bool:
+    """Report whether this is the kubeconfig in a state directory; a shell may still name that of a deleted one."""
+    home = Home(path.parent)
+    is_state_directory = bool(home.name) or home.root.name == DEFAULT_NAME or os.path.exists(home.admin)  # noqa: PTH110 it may be closed to us
+    return path.name == home.kubeconfig.name and is_state_directory
 
 
 def _default() -> Path:

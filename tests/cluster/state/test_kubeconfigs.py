@@ -74,6 +74,10 @@ def test_a_damaged_file_is_put_aside(tmp_path: Path) -> None:
         ("one:two", ("two",), "two"),
         ("c/kubeconfig", ("c/kubeconfig",), "user/.kube/config"),
         ("c/kubeconfig:two", ("c/kubeconfig",), "two"),
+        ("d/kubeconfig", ("d/kubeconfig",), "d/kubeconfig"),
+        ("d/kubeconfig", ("d/kubeconfig", "d/pki/admin.kubeconfig"), "user/.kube/config"),
+        ("named/deleted/kubeconfig", (), "user/.kube/config"),
+        ("deleted/.balsa/kubeconfig", (), "user/.kube/config"),
     ],
 )
 def test_which_file_is_merged_into(
@@ -81,6 +85,7 @@ def test_which_file_is_merged_into(
 ) -> None:
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("HOME", str(tmp_path / "user"))
+    monkeypatch.setenv("BALSA_CLUSTERS", str(tmp_path / "named"))
     for name in existing:
         (tmp_path / name).parent.mkdir(exist_ok=True)
         (tmp_path / name).touch()
