@@ -47,6 +47,7 @@ def lead_to_own_store(words: list[str]) -> None:
 
 
 def run(_: Namespace) -> int:
-    for name, value in variables(*spec_file.existing()).items():
+    home, spec = spec_file.existing()
+    for name, value in (selection.variables(home) | variables(home, spec)).items():
         print(f"export {name}={shlex.quote(value)}")
     return 0

@@ -13,13 +13,23 @@ FLAG = "--name"
 ABOUT_ALL = ("ls", "completion")  # commands that are about no single cluster
 
 typed_name = ""  # suggested commands need it too
+overrules_home = False  # the shell has a $BALSA_HOME, which `select` has replaced
 
 
 def select(name: str) -> None:
     """Make this the cluster that is meant, whatever the environment says. Raises ClusterError."""
-    global typed_name
+    global typed_name, overrules_home
+    if not typed_name:
+        overrules_home = bool(os.environ.get(HOME_VARIABLE))
     os.environ |= {HOME_VARIABLE: str(Home.named(name).root), NAME_VARIABLE: name}
     typed_name = name
+
+
+def variables(home: Home) -> dict[str, str]:
+    """Return what the calling shell has to export so that `balsa` means this cluster, whatever it meant before."""
+    if home.name:
+        return {**({HOME_VARIABLE: ""} if typed_name and overrules_home else {}), NAME_VARIABLE: home.name}
+    return {HOME_VARIABLE: str(home.root)} if os.environ.get(NAME_VARIABLE) else {}
 
 
 def take(words: Sequence[str], position: int) -> list[str]:

@@ -16,7 +16,7 @@ from cluster.commands.doctor import kubectl_version
 from cluster.commands.hints import as_typed, home_assignment
 from cluster.components import COMPONENTS, plan
 from cluster.errors import ClusterError
-from cluster.home import HOME_VARIABLE, NAME_VARIABLE, Home
+from cluster.home import HOME_VARIABLE, Home
 from cluster.lifecycle import changes, up
 from cluster.lifecycle.changes import ChangeRequest
 from cluster.state import images, layout, spec_file
@@ -146,8 +146,9 @@ def advice(home: Home) -> list[str]:
     """Return what to type next."""
     kubectl = _kubectl()
     remarks = [f"# kubectl {kubectl.how}: {each}" for each in kubectl.but]
-    name = f" {NAME_VARIABLE}={home.name}" if home.name else ""
-    return [f"export KUBECONFIG={shlex.quote(str(home.kubeconfig))}{name}", *remarks, "kubectl get nodes"]
+    variables = {"KUBECONFIG": str(home.kubeconfig), **selection.variables(home)}
+    assignments = " ".join(f"{name}={shlex.quote(value)}" for name, value in variables.items())
+    return [f"export {assignments}", *remarks, "kubectl get nodes"]
 
 
 def _dry_run(home: Home, wish: ChangeRequest) -> int:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import shlex
 import shutil
 import subprocess
 import sys
@@ -59,6 +60,25 @@ def test_the_flag_wins_over_the_directory_and_that_over_the_variable(user, capsy
     made(Home.named("shop")), made(Home(user / ".balsa"))
     os.environ.update(variables)
     assert f"export KUBECONFIG={user / meant}/kubeconfig\n" in balsa(capsys, line)
+
+
+@pytest.mark.parametrize(
+    ("exported", "for_this_line", "line", "meant"),
+    [
+        ({"BALSA_HOME": ".balsa"}, {}, "env --name shop", "named/shop"),
+        ({"BALSA_NAME": "shop"}, {"BALSA_HOME": ".balsa"}, "env", ".balsa"),
+    ],
+)
+def test_after_env_balsa_means_the_cluster_that_kubectl_does(
+    user, capsys, exported, for_this_line, line, meant
+):
+    made(Home.named("shop")), made(Home(user / ".balsa"))
+    shell = os.environ | exported
+    os.environ.update(exported | for_this_line)
+    printed = dict(shlex.split(each)[1].split("=", 1) for each in balsa(capsys, line).splitlines())
+    os.environ.clear()
+    os.environ.update(shell | printed)
+    assert Home.find().kubeconfig == Path(printed["KUBECONFIG"]) == user / meant / "kubeconfig"
 
 
 @pytest.mark.parametrize(
