@@ -9,6 +9,7 @@ from argparse import ArgumentParser, Namespace
 from pathlib import Path
 
 from cluster.commands import hints
+from cluster.errors import Interrupted
 from cluster.lifecycle import launch
 from cluster.lifecycle.progress import Progress
 from cluster.saved import save
@@ -26,6 +27,8 @@ def run(args: Namespace) -> int:
     try:
         with launch.interrupted_by_signals():
             summary = save.save(home, spec, args.file, progress)
+    except KeyboardInterrupt:
+        raise Interrupted("interrupted; nothing was saved") from None
     finally:
         progress.clear()
     content = ", ".join(

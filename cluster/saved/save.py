@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import errno
 import fcntl
 import json
 import os
@@ -78,6 +79,8 @@ def save(home: Home, spec: ClusterSpec, path: Path, progress: Progress) -> Summa
 
 @contextlib.contextmanager
 def _draft(path: Path) -> Iterator[BinaryIO]:
+    if path == Path("-"):
+        raise ClusterError("a saved cluster cannot go to standard output; name a file")
     if path.exists() and not file.is_one(path):
         raise ClusterError(f"{path} exists and is not a saved cluster; choose another name")
     draft = path.with_name(f".{path.name}.{os.getpid()}")
@@ -89,6 +92,10 @@ def _draft(path: Path) -> Iterator[BinaryIO]:
         with os.fdopen(descriptor, "a+b") as out:
             yield out
         draft.replace(path)
+    except OSError as error:
+        if error.errno not in (errno.ENOSPC, errno.EDQUOT, errno.EFBIG):
+            raise
+        raise ClusterError(f"cannot write {path}: {error.strerror}; nothing was saved") from error
     finally:
         draft.unlink(missing_ok=True)
 
