@@ -13,12 +13,13 @@ from cluster.cluster_file.entries import Entry
 from cluster.cluster_spec import NodeShape
 from cluster.components.component import MAX_PROCESSES
 from cluster.home import checked_name
-from control_plane.api import names
+from control_plane.api import names, resources
 
 GROUPS = ("kind.x-k8s.io/", "kind.sigs.k8s.io/")
 CONTROL_PLANE, WORKER = "control-plane", "worker"
 ROLE_LABEL = f"node-role.kubernetes.io/{CONTROL_PLANE}"
 NODE_PORTS = range(30000, 32768)
+ALL_OPTIONAL_APIS = ("api/all", "api/beta")
 NETWORKING = {
     "ipFamily": "ip_family",
     "apiServerPort": "port",
@@ -61,8 +62,7 @@ def read(top: Entry) -> Description:
         elif key == "featureGates":
             _feature_gates(entry, found)
         elif key == "runtimeConfig":
-            pairs = ",".join(f"{name}={each.text()}" for name, each in entry.fields().items())
-            found.chosen["flags"] = {"apiserver": [f"--runtime-config={pairs}"]}
+            _runtime_config(entry, found)
         elif key not in ("apiVersion", "kind"):
             _ignore(entry, found, WHY_NOT.get(key, ""))
     return found
@@ -132,7 +132,7 @@ def _mounts(listed: Entry, found: Description) -> None:
     for item in listed.items():
         inside, outside = _texts(item, "containerPath", "hostPath")
         if inside != outside:
-            _ignore(item, found, f"a hostPath volume reaches {outside} by that path")
+            _ignore(item, found, f"a hostPath volume reaches {outside} by its absolute path")
 
 
 def _texts(item: Entry, *keys: str) -> list[str]:
@@ -166,6 +166,21 @@ def _feature_gates(section: Entry, found: Description) -> None:
             kept.append(pair)
     if kept:
         found.chosen["feature_gates"] = ",".join(kept)
+
+
+def _runtime_config(section: Entry, found: Description) -> None:
+    """Keep the APIs that Balsa can switch; the API server would not start with another."""
+    known = (*map("/".join, resources.OFF_BY_DEFAULT), *ALL_OPTIONAL_APIS)
+    kept = []
+    for name, entry in section.fields().items():
+        if not isinstance(wanted := yaml_text.resolve(entry.text()), bool):
+            entry.fail(f"expected true or false, not {entry.text()!r}")
+        if name in known:
+            kept.append(f"{name}={str(wanted).lower()}")
+        elif not (wanted and tuple(name.split("/")) in resources.TABLE):
+            _ignore(entry, found, f"Balsa can switch only {', '.join(known)}")
+    if kept:
+        found.chosen["flags"] = {"apiserver": [f"--runtime-config={','.join(kept)}"]}
 
 
 def _value(entry: Entry, key: str, text: str, found: Description) -> Any:

@@ -18,7 +18,7 @@ from cluster.components import COMPONENTS
 from cluster.home import HOME_VARIABLE, NAME_VARIABLE, Home
 
 _NAMES = (*(command.name for command in COMMANDS), *COMPONENTS)
-_NAMED = re.compile(rf"(?<![\w/.-])balsa(?= ({'|'.join(_NAMES)})\b)")
+_NAMED = re.compile(rf"(?<![\w/.-])balsa(?= ({'|'.join(_NAMES)})(?![\w-]))")
 
 
 def as_typed(text: str) -> str:

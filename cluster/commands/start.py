@@ -69,6 +69,14 @@ def with_saved(wish: ChangeRequest, home: Home, saved: Path | None) -> ChangeReq
     return load.request(checked, home, wish)
 
 
+def preview(described: Description) -> list[str]:
+    """Say what `start` would fetch and apply. Raises ClusterError for a manifest that it could not read."""
+    from cluster.lifecycle import manifests
+
+    images = (f"would {'load' if isinstance(each, Path) else 'need'} {each}" for each in described.images)
+    return [*images, *(f"would apply {each}" for each in manifests.read(described.manifests))]
+
+
 def start(
     home: Home,
     wish: ChangeRequest,

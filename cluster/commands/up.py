@@ -120,7 +120,7 @@ def run(args: Namespace) -> int:
     )
     wish = start.with_saved(wish, home, args.saved)
     if args.dry_run:
-        return _dry_run(home, wish)
+        return _dry_run(home, wish, start.preview(described))
     if not home.spec.exists():
         _mention_alternatives(home, args)
     owner.choose(home, args.delete_after)
@@ -151,12 +151,14 @@ def advice(home: Home) -> list[str]:
     return [f"export {assignments}", *remarks, "kubectl get nodes"]
 
 
-def _dry_run(home: Home, wish: ChangeRequest) -> int:
+def _dry_run(home: Home, wish: ChangeRequest, of_file: list[str]) -> int:
     layout.check_usable(home)
     spec = up.specification(home, wish)
     if (stored := spec_file.load(home)) is not None:
         for line in changes.differences(stored, spec):
             print(f"# {line}")
+    for line in of_file:
+        print(f"# {line}")
     for name in spec.at_most:
         print(f"# {name.replace('_', ' ')}: {spec.bounds(name)}, as the load needs; the fewest are shown")
     for process in plan.preview(spec, home):

@@ -22,7 +22,10 @@ def check(processes: Iterable[Process], components: Iterable[str]) -> None:
 
 
 def _complaint(process: Process) -> str:
-    parser = importlib.import_module(COMPONENTS[process.component].module).parser()
+    module = importlib.import_module(COMPONENTS[process.component].module)
+    if not hasattr(module, "parser"):  # a component needs only `main`
+        return ""
+    parser = module.parser()
     said = io.StringIO()
     try:
         with contextlib.redirect_stderr(said), contextlib.redirect_stdout(io.StringIO()):

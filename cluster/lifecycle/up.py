@@ -19,6 +19,7 @@ from collections.abc import Callable, Iterator
 from certs.errors import CertsError
 from cluster import control, settings, stop
 from cluster.cluster_spec import ClusterSpec, IpFamily
+from cluster.components import plan
 from cluster.errors import (
     AlreadyRunning,
     ClusterError,
@@ -29,7 +30,16 @@ from cluster.errors import (
     WrongDirectory,
 )
 from cluster.home import Home
-from cluster.lifecycle import changes, crash_loop, declared, launch, readiness, reconfigure, rollout
+from cluster.lifecycle import (
+    changes,
+    crash_loop,
+    declared,
+    flag_check,
+    launch,
+    readiness,
+    reconfigure,
+    rollout,
+)
 from cluster.lifecycle.changes import ChangeRequest
 from cluster.lifecycle.progress import Progress
 from cluster.state import catalog, instances, layout, pki, ports, spec_file, unfinished_restore
@@ -260,6 +270,8 @@ def specification(home: Home, wish: ChangeRequest) -> ClusterSpec:
     spec = spec_file.create(**{**(ranges or wish.preferred_ranges), **wish.chosen})
     if why := settings.conflict(spec):
         raise ClusterError(why)
+    if flags := wish.chosen.get("flags"):
+        flag_check.check(plan.preview(spec, home), flags)
     return spec
 
 

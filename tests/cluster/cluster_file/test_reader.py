@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import re
 from pathlib import Path
 
@@ -14,7 +15,7 @@ from cluster import cli, settings
 from cluster.cluster_file import reader, schema
 from cluster.cluster_file.entries import BadFile
 from cluster.cluster_spec import NodeShape
-from cluster.commands import start
+from cluster.commands import selection, start
 from cluster.lifecycle import declared
 
 DOCS = Path(__file__).parents[3] / "docs"
@@ -136,6 +137,38 @@ def test_a_bad_file_starts_nothing(tmp_path, monkeypatch, capsys, text, said):
     assert cli.main(["up", "-f", str(tmp_path / "balsa.yaml")]) == 1
     assert said in capsys.readouterr().err
     assert not (tmp_path / "home/cluster.json").exists()
+
+
+def test_an_api_of_kinds_file_that_balsa_lacks_is_a_warning(read):
+    apis = {"api/alpha": "true", "apps/v1": "true", "resource.k8s.io/v1beta2": True, "batch/v1": False}
+    found = read(f"{KIND}runtimeConfig: {json.dumps(apis)}")
+    assert found.chosen["flags"] == {"apiserver": ["--runtime-config=resource.k8s.io/v1beta2=true"]}
+    assert [each.split(": ")[2] for each in found.warnings] == [
+        "runtimeConfig.api/alpha",
+        "runtimeConfig.batch/v1",
+    ]
+
+
+@pytest.mark.parametrize(
+    ("text", "status", "said"),
+    [
+        ("manifests: [a.yaml]\nimages: [redis]", 0, "redis:latest\n# would apply Namespace a of "),
+        ("manifests: [b.yaml]", 1, "b.yaml: an object needs apiVersion"),
+        ("flags: {apiserver: [--event-tl=1h]}", 1, "apiserver does not accept these flags"),
+        ("name: shop", 0, "balsa cloud-controller-manager --"),
+    ],
+)
+def test_a_dry_run_of_a_new_cluster_finds_what_the_start_would(
+    tmp_path, monkeypatch, capsys, text, status, said
+):
+    monkeypatch.setattr(os, "environ", os.environ | {"BALSA_HOME": "", "BALSA_CLUSTERS": str(tmp_path)})
+    monkeypatch.setattr(selection, "typed_name", "")
+    monkeypatch.chdir(tmp_path)
+    Path("a.yaml").write_text("{apiVersion: v1, kind: Namespace, metadata: {name: a}}")
+    Path("b.yaml").write_text("{kind: Namespace}")
+    Path("balsa.yaml").write_text(text)
+    assert cli.main(["up", "-f", "balsa.yaml", "--dry-run"]) == status
+    assert said in "".join(capsys.readouterr())
 
 
 def test_typed_flags_win():

@@ -166,9 +166,9 @@ def test_a_damaged_state_directory(balsa: Balsa) -> None:
 
 def test_a_first_start_that_was_refused_binds_nobody(balsa: Balsa) -> None:
     """Its settings were wrong: the next one may have others, or none."""
-    line = balsa.refused(*SMALL, "--flag", "apiserver=--no-such-flag=1")
+    line = balsa.refused(*SMALL, "--flag", "apiserver=--service-cluster-ip-range=10.0.0.0/99")
     assert "apiserver-1 cannot start: " in line
-    assert "--no-such-flag=1" in line
+    assert "10.0.0.0/99" in line
     assert not (balsa.home / "cluster.json").exists()
     assert (balsa.home / "logs" / "apiserver-1.log").exists()
     done = balsa.run("up", *SMALL, "--nodes", "1")
