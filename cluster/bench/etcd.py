@@ -13,7 +13,7 @@ GRANT, REVOKE, KEEP_ALIVE = (f"/etcdserverpb.Lease/Lease{each}" for each in ("Gr
 WATCH = "/etcdserverpb.Watch/Watch"
 STATUS = "/etcdserverpb.Maintenance/Status"
 AUTHENTICATE = "/etcdserverpb.Auth/Authenticate"
-NOT_FOUND, UNAVAILABLE, UNAUTHENTICATED = 5, 14, 16
+NOT_FOUND = 5
 
 _GREATER, _MOD_REVISION = 1, 2
 

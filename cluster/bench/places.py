@@ -7,7 +7,7 @@ from collections.abc import Collection
 from dataclasses import replace
 
 from cluster.bench import etcd, key_space, namespace
-from cluster.bench.connection import Failed, Server
+from cluster.bench.connection import REQUEST_TIMEOUT_S, Failed, Server
 from cluster.bench.grpc import GrpcClient
 from cluster.bench.key_space import KeySpace
 from cluster.bench.namespace import Namespace
@@ -44,9 +44,7 @@ async def _reach_store(target: Target, store: Server, timeout_s: float, remarks:
         member = replace(store, urls=[url])
         try:
             if target.login:
-                with GrpcClient(member, timeout_s=timeout_s) as client:
-                    answer = await client.call(etcd.AUTHENTICATE, etcd.authenticate(*target.login))
-                store.token = member.token = etcd.read_bytes(answer, 2).decode()
+                store.token = member.token = await _log_in(member, target.login, timeout_s)
             return await key_space.abandoned(member, timeout_s)
         except Failed as error:
             return error
@@ -58,7 +56,14 @@ async def _reach_store(target: Target, store: Server, timeout_s: float, remarks:
         raise ClusterError(f"the store cannot be measured: {'; '.join(causes)}")
     remarks += [f"A member of the store was left out: {each}." for each in causes]
     store.urls = list(good)
+    if login := target.login:
+        store.renew_token = lambda: asyncio.run(_log_in(store, login, REQUEST_TIMEOUT_S))
     return next(iter(good.values()))
+
+
+async def _log_in(store: Server, login: tuple[str, str], timeout_s: float) -> str:
+    with GrpcClient(replace(store, token=""), timeout_s=timeout_s) as client:
+        return etcd.read_bytes(await client.call(etcd.AUTHENTICATE, etcd.authenticate(*login)), 2).decode()
 
 
 async def remove(target: Target, place: Place) -> str:

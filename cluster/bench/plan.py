@@ -15,7 +15,7 @@ POD, CONFIG_MAP = KINDS = ("pod", "configmap")
 CLIENTS, SECONDS, FAULT_SECONDS = 16, 10.0, 15.0
 VALUE_BYTES = 256
 TOUR = ("store-put", "store-range", "api-create", "api-get")  # of a plain `balsa bench`
-TOUR_SECONDS = 3.0  # for each of its six steps, which with warm-up and cleanup makes about 30 s
+TOUR_SECONDS = 2.5  # for each of its six steps, which with warm-up and cleanup makes about 30 s
 
 
 class BadUsage(ClusterError):

@@ -35,7 +35,7 @@ def _overview(outcome: Outcome, baseline: Outcome | None) -> Markup:
             tag("a", each.step.title, href=f"#step-{at}"),
             *(each.step.clients, number(each.per_s), text.latency(each, "p50"), text.latency(each, "p99")),
             f"{each.failed:,}",
-            *(text.compared(each, baseline) if baseline else ()),
+            *(text.compared(each) if baseline else ()),
         ]
         for at, each in enumerate(outcome.results, 1)
     )
@@ -66,8 +66,8 @@ def _figures(result: Result, other: Result | None) -> Markup:
         )
 
     counted = f"{result.succeeded:,} in {result.seconds:.3g} s"
-    if other and other.per_s:
-        counted = f"{result.per_s / other.per_s:.2f} × baseline"
+    if result.compared:
+        counted = f"{result.compared.ratio:.2f} × baseline"
     items = [
         (f"{result.unit.capitalize()}/s", number(result.per_s), counted),
         latency("p50", "half were quicker"),

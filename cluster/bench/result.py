@@ -48,6 +48,14 @@ class Impact(msgspec.Struct):
     after_per_s: float | None
 
 
+class Comparison(msgspec.Struct):
+    """A result beside the baseline's. The ratios are this run's figure divided by the baseline's."""
+
+    baseline_per_s: float
+    ratio: float
+    p99_ratio: float | None
+
+
 class Result(msgspec.Struct, kw_only=True):
     step: Step
     unit: str
@@ -61,6 +69,7 @@ class Result(msgspec.Struct, kw_only=True):
     unsent: int
     generator_cpu_share: float
     generator_busy_share: float
+    compared: Comparison | None = None
     faults: list[Impact] = []
     series: list[Point] = []
 
@@ -104,6 +113,16 @@ def of(
         faults=list(_impacts(tally, blows)),
         series=list(_points(tally, succeeded)),
     )
+
+
+def compare(ours: Result, baseline: Outcome) -> Comparison | None:
+    """Compare with the baseline's result of the same step, if it has one."""
+    theirs = baseline.result_of(ours.step)
+    if theirs is None or not theirs.per_s:
+        return None
+    our_p99, their_p99 = ours.latency_ms.get("p99"), theirs.latency_ms.get("p99")
+    p99_ratio = round(our_p99 / their_p99, 3) if our_p99 and their_p99 else None
+    return Comparison(theirs.per_s, round(ours.per_s / theirs.per_s, 3), p99_ratio)
 
 
 def percentiles_ms(latencies: Histogram) -> dict[str, float]:

@@ -9,7 +9,8 @@ from __future__ import annotations
 import asyncio
 import math
 import signal
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass
 from time import monotonic
 from typing import Any
@@ -56,6 +57,7 @@ class Run:
         self._budget = Budget(settings.max_write_bytes)
         self._stop = asyncio.Event()
         self._cancellable: asyncio.Future[Any] | None = None  # what a signal ends
+        self._is_careful = False  # the first signal must let what goes on end by itself
         self._doing = "connecting"
         self._began_s = monotonic()
         self._load: Load[Any] | None = None  # while it is measured
@@ -86,24 +88,30 @@ class Run:
         try:
             await asyncio.wait([steps])
         finally:
-            await self._clean()
+            with self._carefully():
+                await self._clean()
         if not steps.cancelled():
             steps.result()
 
     async def _reach(self) -> None:
-        sides, remarks = (
-            {WORKLOADS[each.workload].side for each in self._settings.steps},
-            self._outcome.remarks,
-        )
-        left = await places.reach(self._target, sides, remarks)
-        remarks += [f"An earlier run has left {each}; {CLEAN} removes that." for each in left]
+        sides = {WORKLOADS[each.workload].side for each in self._settings.steps}
+        for place in await places.reach(self._target, sides, self._outcome.remarks):
+            self._outcome.remarks.append(f"An earlier run has left {place}; {CLEAN} removes that.")
         self._faults()  # which refuses those that cannot strike
 
     def _interrupt(self) -> None:
         is_first, self._outcome.interrupted = not self._stop.is_set(), True
         self._stop.set()
-        if self._cancellable and not (is_first and (self._load or self._doing == "cleaning up")):
+        if self._cancellable and not (is_first and self._is_careful):
             self._cancellable.cancel()
+
+    @contextmanager
+    def _carefully(self) -> Iterator[None]:
+        self._is_careful = True
+        try:
+            yield
+        finally:
+            self._is_careful = False
 
     async def _steps(self) -> None:
         for step in self._settings.steps:
@@ -117,29 +125,40 @@ class Run:
 
     async def _step(self, step: Step) -> None:
         self._doing = f"{step}: preparing"
-        place = await self._place(WORKLOADS[step.workload].side)
-        load = loads.of(step, place, self._settings.image)
-        allowance_bytes = await self._allowance_bytes(place)
+        with self._carefully():  # or the namespace could appear after the cleanup has looked for it
+            place = await self._place(WORKLOADS[step.workload].side)
+        if self._stop.is_set():
+            return
+        faults = self._faults()
+        await self._take(
+            step, loads.of(step, place, self._settings.image), await self._allowance_bytes(place), faults
+        )
+        if faults:
+            await self._recover(step, faults)
+        if not self._stop.is_set():
+            self._doing = f"{step}: deleting"
+            await asyncio.to_thread(self._target.require, isinstance(place, Namespace))
+            await place.empty()
+
+    async def _take(self, step: Step, load: Load[Any], allowance_bytes: int, faults: Faults | None) -> None:
+        """Prepare a load and measure it, within what it may write."""
         if load.fill_bytes + load.write_bytes > allowance_bytes:
             raise ClusterError(f"it would write {budget.exceeded(allowance_bytes)}")
         most = (allowance_bytes - load.fill_bytes) // load.write_bytes if load.write_bytes else math.inf
-        self._budget.spent_bytes += load.fill_bytes
         pace = Pace(step.clients, self._settings.seconds, self._settings.warm_up_s, step.rate, most)
-        faults = self._faults()
+        self._budget.spent_bytes += load.fill_bytes
         async with load:
             self._doing = str(step)
-            measured = await self._measure(load, pace, faults)
+            with self._carefully():
+                measured = await self._measure(load, pace, faults)
         self._budget.spent_bytes += measured.sent * load.write_bytes
-        self._outcome.results.append(
-            result.of(step, load.unit, measured, load.first_s, faults.blows if faults else ())
-        )
-        self._measured(self._outcome.results[-1])
+        found = result.of(step, load.unit, measured, load.first_s, faults.blows if faults else ())
+        self._outcome.results.append(found)
+        self._measured(found)
         if measured.sent >= most:
-            ended = f"{step} ended after {measured.tally.seconds:.1f} s"
-            said = self._outcome.remarks if measured.tally.seconds else self._outcome.failures
+            said = self._outcome.remarks if found.seconds else self._outcome.failures
+            ended = f"{step} ended after {found.seconds:.1f} s"
             said.append(f"{ended}, or it would have written {budget.exceeded(allowance_bytes)}.")
-        if not self._stop.is_set():
-            await self._tidy(step, place, faults)
 
     async def _measure(self, load: Load[Any], pace: Pace, faults: Faults | None) -> Measured:
         generator = Generator(load, pace, self._stop)
@@ -160,15 +179,13 @@ class Run:
             if faults:
                 await faults.heal()
 
-    async def _tidy(self, step: Step, place: Place, faults: Faults | None) -> None:
-        if faults:
-            self._doing = f"{step}: waiting for the recovery"
+    async def _recover(self, step: Step, faults: Faults) -> None:
+        """Wait for what was struck, also after a signal: the cleanup needs the cluster."""
+        self._doing = f"{step}: waiting for the recovery"
+        if not self._stop.is_set():
             self._outcome.failures += faults.left_out(self._outcome.results[-1].seconds)
-            if why := await faults.until_well():
-                raise ClusterError(f"the cluster has not recovered from the fault: {why}")
-        self._doing = f"{step}: deleting"
-        await asyncio.to_thread(self._target.require, isinstance(place, Namespace))
-        await place.empty()
+        if why := await faults.until_well():
+            raise ClusterError(f"the cluster has not recovered from the fault: {why}")
 
     async def _place(self, side: str) -> Place:
         if side not in self._places:
@@ -187,11 +204,8 @@ class Run:
         return self._budget.allowance_bytes(await key_space.room_bytes(store) if store else None)
 
     def _faults(self) -> Faults | None:
-        return (
-            Faults(self._target.own, self._settings.faults)
-            if self._target.own and self._settings.faults
-            else None
-        )
+        own, planned = self._target.own, self._settings.faults
+        return Faults(own, planned) if own and planned else None
 
     async def _clean(self) -> None:
         self._doing = "cleaning up"

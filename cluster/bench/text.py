@@ -27,9 +27,7 @@ class Table:
     def rows(self, result: Result) -> Iterator[str]:
         latencies = (latency(result, each) for each in ("p50", "p99", "max"))
         cells = [str(result.step.clients), number(result.per_s), *latencies, f"{result.failed:,}"]
-        yield self._line(
-            result.step.title, cells + (compared(result, self._baseline) if self._baseline else [])
-        )
+        yield self._line(result.step.title, cells + (compared(result) if self._baseline else []))
         if result.first_ms is not None:
             yield f"  the first list took {duration(result.first_ms)}"
         yield from (f"  {_impact(each)}" for each in result.faults)
@@ -49,16 +47,11 @@ def rate(per_s: float | None) -> str:
     return NONE if per_s is None else number(per_s)
 
 
-def compared(result: Result, baseline: Outcome) -> list[str]:
-    """Write the baseline's throughput, and this throughput and p99 as multiples of the baseline's."""
-    other = baseline.result_of(result.step)
-    if other is None:
+def compared(result: Result) -> list[str]:
+    if (found := result.compared) is None:
         return [NONE] * len(COMPARED)
-    pairs = ((result.per_s, other.per_s), (result.latency_ms.get("p99"), other.latency_ms.get("p99")))
-    return [
-        number(other.per_s),
-        *(f"{ours / theirs:.2f} ×" if ours and theirs else NONE for ours, theirs in pairs),
-    ]
+    ratios = (NONE if each is None else f"{each:.2f} ×" for each in (found.ratio, found.p99_ratio))
+    return [number(found.baseline_per_s), *ratios]
 
 
 def _impact(impact: Impact) -> str:

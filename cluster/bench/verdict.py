@@ -98,7 +98,9 @@ def _summary(outcome: Outcome) -> str:
     results = outcome.results
     failed = sum(each.failed for each in results)
     count = f"{failed:,} error{'s' * (failed != 1)}" if failed else "no errors"
-    count += " under the faults" * bool(failed and all(each.faults for each in results))
+    count += " after the fault began" * bool(
+        failed and all(each.faults and not _failure(each) for each in results)
+    )
     if len(results) != 1:
         return f"{len(results)} measurements, {count}." if results else "Nothing was measured."
     (only,) = results

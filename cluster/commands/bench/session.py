@@ -61,7 +61,12 @@ def measure(args: Namespace) -> int:
             f"This machine was busy at the start: a load of {outcome.load_average:.1f} on {outcome.cores} cores."
         )
     screen = _Screen(args.output == "json", text.Table(settings.steps, baseline), target.name)
-    uvloop.run(screen.follow(Run(target, settings, outcome, screen.show)))
+
+    def show(measured: Result) -> None:
+        measured.compared = result.compare(measured, baseline) if baseline else None
+        screen.show(measured)
+
+    uvloop.run(screen.follow(Run(target, settings, outcome, show)))
     screen.say(*text.ending(outcome))
     if args.output == "json":
         sys.stdout.buffer.write(result.encode(outcome))

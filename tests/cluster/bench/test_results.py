@@ -75,9 +75,10 @@ def test_a_saved_run_is_compared_step_by_step(encoding: str) -> None:
     assert result.FILE_MARK.match(saved)
     baseline = result.decode(saved.decode().encode(encoding), "saved")
     (ours,) = outcome_of("...").results
-    assert text.compared(ours, baseline) == ["10.0", "10.00 ×", "1.00 ×"]
+    ours.compared = result.compare(ours, baseline)
+    assert text.compared(ours) == ["10.0", "10.00 ×", "1.00 ×"]
     ours.step = replace(STEP, clients=1)
-    assert text.compared(ours, baseline) == [text.NONE] * 3
+    assert result.compare(ours, baseline) is None
 
 
 @pytest.mark.parametrize("data", [b"", b"[]", b"\xff", b'{"balsa_bench": 1}', b'{"balsa_bench": 2}'])
