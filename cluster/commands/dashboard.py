@@ -13,6 +13,7 @@ import time
 import webbrowser
 from argparse import ArgumentParser, ArgumentTypeError, Namespace
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -23,7 +24,7 @@ from certs.errors import CertsError
 from certs.kubeconfig import KubeConfig
 from cluster import control
 from cluster.cluster_spec import ClusterSpec
-from cluster.dashboard import follow, past, probe, usage
+from cluster.dashboard import follow, members, past, probe, usage
 from cluster.dashboard.board import Board
 from cluster.dashboard.machine import Machine
 from cluster.dashboard.pulse import Pulse
@@ -109,10 +110,11 @@ async def _serve(home: Home, spec: ClusterSpec, config: KubeConfig, args: Namesp
         await runner.setup()
         port = await _listen(runner, args.port, context)
         pulse = Pulse()
+        with_members = partial(members.following, home, spec, board)
         works = [
             follow.run(client, board, config.namespace),
-            Machine(home, spec, board, pulse=pulse).run(),
-            probe.run(home, spec, board, pulse, may_write=server.is_owner),
+            with_members(lambda now: Machine(home, now, board, pulse=pulse).run()),
+            with_members(lambda now: probe.run(home, now, board, pulse, may_write=server.is_owner)),
             usage.run(client, board),
             _learn_user(client, about),
             *([] if args.kubeconfig else [_learn_past(home, board)]),

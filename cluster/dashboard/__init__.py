@@ -9,6 +9,7 @@ costs nothing before.
     board.py      all rows as they are now, what has changed, and who wants to know; pure
     follow.py     keeps the board equal to the API, by one watch for each kind
     machine.py    keeps it equal to the machine: processes, members of the store
+    members.py    starts what asks the store again when that has other members
     probe.py      probes the store while a page is open
     pulse.py      throughput, latency and gaps, from the probe's answers; pure
     incidents.py  kills, pauses and elections, from one look at the processes to the next; pure

@@ -91,6 +91,8 @@ def cause(before: Row, after: Row | None) -> str:
     if after is None:
         return "was removed"
     if before["pid"] and before["pid"] != after["pid"]:
+        if not after["lastExit"]:  # the supervisor has replaced it, as for other flags
+            return "was restarted" if after["pid"] else "was stopped"
         return "was killed" if after["lastExit"] == "SIGKILL" else f"has ended ({after['lastExit']})"
     if after["state"] == "paused" and before["state"] != "paused":
         return "was paused"

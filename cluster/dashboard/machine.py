@@ -125,12 +125,12 @@ class Machine:
 
     async def _logs(self, store: StoreClient, found: list[dict[str, Any]]) -> dict[str, Row]:
         """Ask the members where they are in the replicated log. One that does not answer is left out."""
-        names = [each["name"] for each in found if each["component"] == STORE]
+        endpoints = dict(zip(self.spec.store_names(), self.spec.store_endpoints(), strict=True))
+        names = [each["name"] for each in found if each["name"] in endpoints]
 
         async def ask(name: str) -> Row | None:
-            port = self.spec.ports.get(f"{name}/client")
             try:
-                status = await store.status(f"https://127.0.0.1:{port}", timeout_s=MEMBER_TIMEOUT_S)
+                status = await store.status(endpoints[name], timeout_s=MEMBER_TIMEOUT_S)
             except StoreError:
                 return None
             return {

@@ -105,6 +105,7 @@ def test_other_processes_have_incidents_without_elections() -> None:
     ("before", "after", "expected"),
     [
         ({}, {"pid": 0, "lastExit": "exit 1"}, "has ended (exit 1)"),
+        ({}, {"pid": 99, "lastExit": ""}, "was restarted"),
         ({"pid": 0}, KILLED, ""),
         ({"lastExit": "SIGKILL"}, {"lastExit": "SIGKILL"}, ""),
         (PAUSED, PAUSED, ""),
