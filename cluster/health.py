@@ -23,7 +23,7 @@ from typing import Any, TypeVar
 import orjson
 
 from cluster import client, control
-from cluster.errors import ClusterError, Unavailable
+from cluster.errors import ClusterError, NotRunning, Unavailable
 from cluster.home import Home
 from store.component.overload import Deadline
 
@@ -47,6 +47,13 @@ def require(home: Home, *, api: bool = True) -> None:
         time.sleep(LOOK_INTERVAL_S)
         if cause := trouble(home, api=api):
             raise Unavailable(cause)
+
+
+def require_unless_starting(home: Home) -> None:
+    """Raise Unavailable if waiting is of no use: what is paused or cut off does not come back by itself."""
+    with suppress(NotRunning):
+        if any(absence(row) not in ("", DOWN) for row in processes(home)):
+            require(home)
 
 
 def guarded(home: Home, work: Callable[[], T], *, api: bool = True) -> T:

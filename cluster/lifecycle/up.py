@@ -17,7 +17,7 @@ import time
 from collections.abc import Callable, Iterator
 
 from certs.errors import CertsError
-from cluster import control, settings, stop
+from cluster import control, health, settings, stop
 from cluster.cluster_spec import ClusterSpec, IpFamily
 from cluster.components import plan
 from cluster.errors import (
@@ -136,6 +136,7 @@ def _join(home: Home, wish: ChangeRequest, began: float, progress: Progress) -> 
     else:
         with contextlib.suppress(ClusterError):  # what a change left undone that was interrupted
             rollout.roll(home, spec, began, progress)
+    health.require_unless_starting(home)
     reached = _wait(home, grown, home.is_running, began, progress)
     _finish(home, spec, grown, wish, began, progress)
     return reached

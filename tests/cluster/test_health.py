@@ -126,3 +126,12 @@ def test_results_and_errors_of_work_pass(present: list, tmp_path: Path) -> None:
 def test_a_stopped_cluster(tmp_path: Path) -> None:
     with pytest.raises(NotRunning, match="no cluster is running"):
         health.require(Home(tmp_path))
+
+
+def test_up_waits_for_members_that_are_down_but_not_for_paused_ones(tmp_path, monkeypatch) -> None:
+    monkeypatch.setattr(health, "LOOK_INTERVAL_S", 0)
+    monkeypatch.setattr(health, "processes", lambda _: rows(store1=DOWN, store2=DOWN))
+    health.require_unless_starting(Home(tmp_path))
+    monkeypatch.setattr(health, "processes", lambda _: rows(store1=PAUSED, store2=PAUSED))
+    with pytest.raises(Unavailable, match="no majority"):
+        health.require_unless_starting(Home(tmp_path))
