@@ -83,9 +83,12 @@ def _as_it_was(journal: Journal, target: Reference, wanted: Moment) -> Past:
     if begins is None:
         raise ClusterError(journal.why_empty())
     if wanted.time_ms < begins.time_ms or wanted.revision < begins.revision:
-        raise ClusterError(
-            f"the journal begins at {history_text.local(begins.time_ms)}, revision {begins.revision}"
+        begun = f"the journal begins at {history_text.local(begins.time_ms)}, revision {begins.revision}"
+        first = (
+            _when_it_did(journal, target, begins.revision)
+            or f"; `--to rev:{begins.revision}` is its first state"
         )
+        raise ClusterError(f"{history_text.named(target)} was not changed: {begun}{first}")
     state, is_by_time = journal.state(wanted), wanted.revision == Moment().revision
     if not is_by_time and state.is_last and state.revision < wanted.revision:
         raise ClusterError(f"the journal ends at revision {state.revision}")

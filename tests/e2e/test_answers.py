@@ -56,6 +56,7 @@ def test_an_object_comes_back_as_it_was(cluster: Cluster, newest: Kubectl) -> No
         "  data.q: *** (removed)",
         "  data.p: *** (new)",
     ]
+    assert "it was created at" in balsa("revert", "secret/s", "--to=-3d")
     assert "was reverted" in balsa("revert", "secret/s", to)
     assert newest.json("get", "secret", "s")["data"] == then["data"]
     assert balsa("history", "--since", "-5m", "--no-status").count("secrets/s") == 4
