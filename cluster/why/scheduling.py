@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 
 from cluster.why import claims
 from cluster.why.cause import Cause
@@ -46,7 +46,30 @@ def explain(world: World, pod: Obj) -> Cause:
     if silence_s is not None:
         gone = Cause("scheduler", f"has not renewed its lease for {silence_s:.0f} s: none is running")
         return Cause(about, "waits to be scheduled", because=(gone,), do=("balsa status",))
+    if provisioning := _provisioning(world, pod):
+        return Cause(
+            about, "is not bound to its node until its volumes are provisioned", because=provisioning
+        )
     return Cause(about, "waits for the scheduler to look at it", do=("try again in a moment",))
+
+
+def _provisioning(world: World, pod: Obj) -> tuple[Cause, ...]:
+    """Explain the claims for which the scheduler has chosen a node. It reports nothing while it waits for them."""
+    mounted = (world.get("persistentvolumeclaims", name) for name in _claim_names(pod))
+    causes = (
+        claims.explain(world, each)
+        for each in mounted
+        if each and claims.SELECTED_NODE in meta.annotations(each)
+    )
+    return tuple(each for each in causes if not each.healthy)
+
+
+def _claim_names(pod: Obj) -> Iterator[str]:
+    for volume in pod["spec"].get("volumes") or ():
+        if name := (volume.get("persistentVolumeClaim") or {}).get("claimName"):
+            yield name
+        elif volume.get("ephemeral"):
+            yield f"{meta.name_of(pod)}-{volume['name']}"
 
 
 def _group(world: World, pod: Obj, about: str) -> Cause | None:

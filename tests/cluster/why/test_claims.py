@@ -88,3 +88,19 @@ CLAIMS = [
 @pytest.mark.parametrize(("objects", "expected", "step"), CLAIMS)
 def test_claims(objects: Objects, expected: str, step: str) -> None:
     check(why("pvc/data", **objects), expected, step)
+
+
+@pytest.mark.parametrize("source", [{"persistentVolumeClaim": {"claimName": "p-v"}}, {"ephemeral": {"a": 1}}])
+def test_a_pod_that_waits_for_provisioning_does_not_blame_the_scheduler(source: dict[str, Any]) -> None:
+    chosen = {"volume.kubernetes.io/selected-node": "node-1"}
+    data = obj("p-v", spec={"storageClassName": "disk"}, status={"phase": "Pending"}, annotations=chosen)
+    cause = why(
+        "pod/p",
+        pods=[pod(on="", spec={"volumes": [{"name": "v", **source}]}, status={"phase": "Pending"})],
+        persistentvolumeclaims=[data],
+        storageclasses=[obj("disk") | {"provisioner": "csi.example"}],
+        events=[event(data, "ProvisioningFailed", "no quota")],
+    )
+    check(
+        cause, "provisioned | persistentvolumeclaim/p-v cannot be provisioned by csi.example no quota", "log"
+    )
