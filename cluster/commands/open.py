@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shlex
 import shutil
 import signal
 import sys
@@ -16,6 +17,7 @@ import msgspec
 from cluster.errors import ClusterError
 from cluster.home import Home
 from cluster.past import command_runner, journals, server
+from cluster.saved import file as saved_file
 from cluster.supervisor import fork
 from store.api import snapshot_file
 from store.bbolt.pages import META_BYTES, BadFile, Meta
@@ -55,6 +57,9 @@ def run(args: Namespace) -> int:
     _find_by_name(args)
     for path in filter(None, (args.snapshot, args.encryption_provider_config)):
         _check_readable(path)
+    if saved_file.is_one(args.snapshot):
+        way = f"balsa run --from {shlex.quote(str(args.snapshot))} -- kubectl get pods -A"
+        raise ClusterError(f"{args.snapshot} is a saved cluster, not a snapshot; to read it: {way}")
     if not args.skip_hash_check:
         _check_whole(args.snapshot)
     directory = Path(tempfile.mkdtemp(prefix="balsa-open-"))

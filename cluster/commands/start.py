@@ -12,6 +12,7 @@ from typing import Any
 
 from cluster.client import ClusterClient
 from cluster.cluster_file.description import Description
+from cluster.errors import ClusterError
 from cluster.home import Home
 from cluster.lifecycle import up
 from cluster.lifecycle.changes import ChangeRequest
@@ -42,7 +43,10 @@ def description(args: Namespace) -> Description:
     if args.file is None:
         return Description()
     from cluster.cluster_file import reader
+    from cluster.saved import file
 
+    if file.is_one(args.file):
+        raise ClusterError(f"{args.file} is a saved cluster; use --from instead of -f")
     found = reader.read(args.file)
     for warning in found.warnings:
         print(f"warning: {warning}", file=sys.stderr)

@@ -151,7 +151,7 @@ def read(path: Path) -> SavedCluster:
     try:
         if not is_one(path):
             path.stat()
-            raise BadFile(f"{path} is not a file of `balsa save`")
+            raise BadFile(f"{path} is not a saved cluster; for a cluster file, use -f")
         with path.open("rb") as file:
             _check_format(path, file.readline(len(HEAD) + 10))
             last = _check_sum(path, file) - SIZE_BYTES

@@ -7,6 +7,7 @@ import contextlib
 import dataclasses
 import fcntl
 import time
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
@@ -41,17 +42,29 @@ def request(saved: SavedCluster, home: Home, wish: ChangeRequest) -> ChangeReque
             f"there is a cluster in {home.root} already; --from starts a new one, so give it another --name"
         )
     chosen = _settings(saved)
-    default = settings.by_key()["nodes"].default
-    if (nodes := int(chosen.get("nodes", default))) > wish.chosen.get("nodes", nodes):
-        raise ClusterError(
-            f"the saved cluster has {nodes} nodes; start it with these, and remove some afterwards"
-        )
+    _check_fit(chosen, wish.chosen)
     return dataclasses.replace(
         wish,
         chosen={**chosen, **wish.chosen},
         preferred_ranges=_ranges(saved),
         fill=lambda spec, progress: pod_rights.call(lambda: _fill(saved, home, spec, progress)),
     )
+
+
+def _check_fit(saved: Mapping[str, Any], typed: Mapping[str, Any]) -> None:
+    """Raise ClusterError for settings that would contradict the saved objects."""
+    known = settings.by_key()
+    for key in ("nodes", "hollow_nodes"):
+        if (count := int(saved.get(key, known[key].default))) > typed.get(key, count):
+            what = key.replace("_", " ")
+            raise ClusterError(
+                f"the saved cluster has {count} {what}; start it with these, and remove some afterwards"
+            )
+    for key in saved.keys() & typed.keys():
+        if saved[key] != typed[key] and (
+            why := known[key].refusal(saved[key], typed[key]) if key in known else ""
+        ):
+            raise ClusterError(why)
 
 
 def _settings(saved: SavedCluster) -> dict[str, Any]:

@@ -130,3 +130,29 @@ def test_an_existing_cluster_is_not_touched(home, capsys):
     assert cli.main(["up", "--from", str(FIXTURE)]) == 1
     assert "give it another --name" in capsys.readouterr().err
     assert sorted(home.root.rglob("*")) == before
+
+
+@pytest.mark.parametrize(
+    ("flag", "said"),
+    [("--hollow-nodes=1", "has 3 hollow nodes; start it with these"), ("--ip-family=ipv4", "keeps both")],
+)
+def test_settings_that_contradict_the_objects_are_refused(home, tmp_path, capsys, flag, said):
+    path = forged(
+        tmp_path, lambda index, _: index["settings"].update({"hollow-nodes": "3", "ip-family": "dual"})
+    )
+    assert cli.main(["up", "--from", str(path), flag]) == 1
+    assert said in capsys.readouterr().err
+    assert not home.root.exists()
+
+
+@pytest.mark.parametrize(
+    ("words", "said"),
+    [
+        (["up", "-f", FIXTURE], "use --from"),
+        (["open", FIXTURE, "true"], "run --from"),
+        (["up", "--from", __file__], "use -f"),
+    ],
+)
+def test_a_file_given_to_the_wrong_flag_gets_the_right_one(home, capsys, words, said):
+    assert cli.main(list(map(str, words))) == 1
+    assert said in capsys.readouterr().err
