@@ -16,6 +16,7 @@ from certs import yaml_text
 from cluster import client
 from cluster.client import ClusterClient
 from cluster.errors import ClusterError
+from control_plane.api.resources import TABLE
 from store.component.overload import Deadline
 
 SUFFIXES = (".yaml", ".yml", ".json")  # as kubectl reads them from a directory
@@ -24,6 +25,9 @@ QUERY = "fieldManager=balsa&force=true&fieldValidation=Strict"
 # An object may need one before it to come to life: a definition, a service account, the pods of a webhook.
 WAIT_S, POLL_S = 30.0, 0.1
 PASSING = (404, 429, 500, 503, 504)
+HOPELESS = 400  # in place of a 404 that no waiting cures
+BUILT_IN_GROUPS = frozenset(group for group, _ in TABLE)
+OF_AN_EXPORT = ("uid", "resourceVersion", "managedFields")  # they belong to the cluster that it came from
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,7 +68,8 @@ def _objects(document: Any, file: Path) -> Iterator[dict[str, Any]]:
             for each in items:  # a server leaves out the kind of the items
                 yield from _objects(typed | each if isinstance(each, dict) else each, file)
         case {"apiVersion": str(), "kind": str(), "metadata": {"name": str(name)}} if name:
-            yield document
+            own = {key: value for key, value in document["metadata"].items() if key not in OF_AN_EXPORT}
+            yield document | {"metadata": own}
         case _:
             raise ClusterError(
                 f"{file}: an object needs apiVersion, kind and metadata.name: {str(document)[:100]}"
@@ -96,13 +101,23 @@ def _apply(
         resources = (ask.api(base)[0] or {}).get("resources", ())
         discovery[version] = {each["kind"]: each for each in resources if "/" not in each["name"]}
     if (resource := discovery[version].get(kind)) is None:
-        return 404, f'no matches for kind "{kind}" in version "{version}"'
+        status = HOPELESS if _is_never_served(version, discovery[version]) else 404
+        return status, f'no matches for kind "{kind}" in version "{version}"'
     if resource["namespaced"]:
         base += f"/namespaces/{quote(str(metadata.get('namespace') or 'default'), safe='')}"
     url = f"{ask.spec.server()}{base}/{resource['name']}/{quote(metadata['name'], safe='')}?{QUERY}"
     headers = {"Content-Type": "application/apply-patch+yaml"}
     try:
         status, answer = client.request("PATCH", url, ask.api_context, orjson.dumps(content), headers)
-        return status, "" if status < 400 else str(orjson.loads(answer).get("message") or status)
+        why = "" if status < 400 else str(orjson.loads(answer).get("message") or status)
     except (*client.FAILURES, orjson.JSONDecodeError) as error:
         return 503, f"no answer ({error})"
+    lacks_namespace = status == 404 and why.startswith("namespaces ")  # those of the manifests went first
+    return HOPELESS if lacks_namespace else status, why
+
+
+def _is_never_served(version: str, served: dict[str, Any]) -> bool:
+    """Report whether a missing kind is one of a built-in group, which no definition adds to. Where discovery lists
+    nothing for a version that exists, it has only failed to answer."""
+    group, _, name = version.rpartition("/")
+    return group in BUILT_IN_GROUPS and (bool(served) or (group, name) not in TABLE)

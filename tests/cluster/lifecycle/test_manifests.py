@@ -1,0 +1,47 @@
+"""The manifests of a cluster file: what is sent, and which refusals are waited out."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+
+from cluster.errors import ClusterError
+from cluster.lifecycle import manifests
+
+CORE = {"resources": [{"kind": "ConfigMap", "name": "configmaps", "namespaced": True}]}
+
+
+def test_an_exported_object_loses_what_belongs_to_its_former_cluster(tmp_path):
+    metadata = {"name": "a", "uid": "u", "resourceVersion": "5", "managedFields": [], "labels": {"a": "b"}}
+    (tmp_path / "a.json").write_text(
+        json.dumps({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata})
+    )
+    (found,) = manifests.read([tmp_path])
+    assert found.content["metadata"] == {"name": "a", "labels": {"a": "b"}}
+
+
+@pytest.mark.parametrize(
+    ("version", "kind", "is_tried_again"),
+    [
+        ("v1", "ConfigMap", False),  # its namespace is missing
+        ("v1", "Configmap", False),
+        ("apps/v1beta1", "Deployment", False),
+        ("apps/v1", "Deployment", True),  # discovery did not answer
+        ("example.com/v1", "Widget", True),
+    ],
+)
+def test_only_what_may_still_come_is_waited_for(monkeypatch, version, kind, is_tried_again):
+    refusal = b'{"message": "namespaces \\"shop\\" not found"}'
+    monkeypatch.setattr(manifests.client, "request", lambda *_: (404, refusal))
+    ask = SimpleNamespace(
+        api=lambda path: (CORE if path == "/api/v1" else None, ""),
+        spec=SimpleNamespace(server=lambda: ""),
+        api_context=None,
+    )
+    content = {"apiVersion": version, "kind": kind, "metadata": {"name": "a", "namespace": "shop"}}
+    tries = iter([None])
+    with pytest.raises(StopIteration if is_tried_again else ClusterError):
+        manifests.apply(ask, [manifests.Manifest(Path("a.yaml"), content)], lambda _: next(tries))
