@@ -19,6 +19,7 @@ from certs.errors import CertsError
 from certs.kubeconfig import KubeConfig
 from cluster import health
 from cluster.client import ApiClient, Refused
+from cluster.commands.hints import as_typed
 from cluster.errors import ClusterError
 from cluster.home import Home
 from cluster.lifecycle import crash_loop
@@ -41,6 +42,9 @@ def arguments(parser: ArgumentParser) -> None:
 
 def run(args: Namespace) -> int:
     home, _ = spec_file.existing()
+    if args.directory == Path("kubeconfig"):
+        note = "note: this exports logs; kind's `export kubeconfig` is `balsa kubeconfig --merge`"
+        print(as_typed(note), file=sys.stderr)
     with Progress(sys.stdout, time.monotonic()).during("exporting"):
         complaint = export(home, args.directory)
     if complaint:

@@ -107,6 +107,11 @@ def test_a_name_cannot_leave_its_directory(user, capsys, name):
     assert list(user.iterdir()) == []
 
 
+def test_kinds_way_to_merge_a_kubeconfig_is_answered_with_ours(capsys):
+    made(Home.named("shop"))
+    assert "--name shop kubeconfig --merge`" in balsa(capsys, "export kubeconfig --name shop")
+
+
 def test_suggested_commands_are_about_the_same_cluster(capsys):
     made(Home.named("other"))
     assert "balsa --name shop up` starts one. With --name you can choose one of: other" in balsa(
