@@ -40,7 +40,9 @@ async def opened(
     try:
         async with (
             aiohttp.ClientSession(
-                timeout=aiohttp.ClientTimeout(), read_bufsize=LINE_BYTES + object_bytes
+                timeout=aiohttp.ClientTimeout(),
+                cookie_jar=aiohttp.DummyCookieJar(),
+                read_bufsize=LINE_BYTES + object_bytes,
             ) as session,
             session.get(
                 server.urls[0].rstrip("/") + path,
