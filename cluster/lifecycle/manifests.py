@@ -41,7 +41,11 @@ class Manifest:
 
 def read(paths: Iterable[Path]) -> list[Manifest]:
     """Read files and directories of manifests; namespaces and definitions come first. Raises ClusterError."""
-    found = [each for path in paths for file in _files(path) for each in _manifests(file)]
+    found: list[Manifest] = []
+    for path in paths:
+        if not (own := [each for file in _files(path) for each in _manifests(file)]):
+            raise ClusterError(f"{path} has no objects to apply")
+        found += own
     return sorted(found, key=lambda each: each.content["kind"] not in FIRST)
 
 

@@ -125,6 +125,7 @@ def test_an_error_names_line_and_key(read, text, said):
 @pytest.mark.parametrize(
     ("text", "said"),
     [
+        ("manifests: [/dev/null]", "/dev/null has no objects to apply"),
         ("manifests: [bad.yaml]", "bad.yaml: an object needs apiVersion"),
         ("cluster-cidr: 10.96.0.0/12", "overlaps that of services"),
     ],
