@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from cluster import cli, commands
-from cluster.commands import selection
+from cluster.commands import hints, selection
 from cluster.home import Home
 from cluster.state import catalog, kubeconfigs, pki, spec_file
 
@@ -27,6 +27,7 @@ def user(tmp_path_factory, monkeypatch):
     kept = {name: value for name, value in os.environ.items() if name not in ("BALSA_HOME", "KUBECONFIG")}
     monkeypatch.setattr(os, "environ", kept | {"HOME": str(place), "BALSA_CLUSTERS": str(place / "named")})
     monkeypatch.setattr(selection, "typed_name", "")
+    monkeypatch.setattr(hints, "program", lambda: "balsa")
     monkeypatch.chdir(place)
     return place
 
@@ -171,9 +172,7 @@ def test_a_context_with_a_longer_name_is_another_clusters(user):
 def test_a_wrong_word_gets_a_suggestion(capsys, line, said):
     with pytest.raises(SystemExit):
         cli.main(line.split())
-    assert said.replace("`balsa ", " ") in "".join(capsys.readouterr()).replace("`balsa ", " ").replace(
-        f"`{Path(sys.executable).with_name('balsa')} ", " "
-    )
+    assert said in "".join(capsys.readouterr())
 
 
 @pytest.mark.parametrize(
