@@ -1,6 +1,6 @@
 # `make help` lists the targets. Everything is installed into .venv, and nothing outside this directory.
 
-PYTHON ?= $(shell for each in python3.13 python3.12 python3.11 python3; do \
+PYTHON ?= $(shell for each in python3.14 python3.13 python3.12 python3.11 python3; do \
 	"$$each" -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null && { echo "$$each"; break; }; done)
 BIN := .venv/bin
 WORKERS ?= $(shell cores=$$(nproc 2>/dev/null || echo 1); [ $$cores -lt 4 ] && echo $$cores || echo 4)
@@ -29,7 +29,7 @@ INSTALL = { $(BIN)/python -m pip install --disable-pip-version-check --progress-
 $(shell test -e .venv/.unfinished || test ! -e .venv/.run || grep -qsF "$$(pwd -P)/.venv/" .venv/bin/balsa \
 	|| touch .venv/.unfinished; test ! -e .venv/.unfinished || rm -f .venv/.run .venv/.dev)
 
-.venv/.run: pyproject.toml
+.venv/.run: pyproject.toml $(wildcard control_plane/api/native/*.[ch])
 	@test -n "$(PYTHON)" || { echo "Balsa needs Python 3.11 or newer; none was found on the PATH" >&2; exit 1; }
 	@echo "installing into .venv: this takes about a minute"
 	@if [ -e .venv/.unfinished ] || ! $(BIN)/python -m pip --version >/dev/null 2>&1; then \
@@ -113,4 +113,4 @@ bench: .venv/.dev ## run the benchmarks and write bench/results (some of them: A
 	@$(BIN)/python -m bench $(ARGS)
 
 clean: down ## delete everything that was installed and built
-	rm -rf .venv build *.egg-info control_plane/api/_build
+	rm -rf .venv build *.egg-info control_plane/api/_build control_plane/api/native/*.so

@@ -19,7 +19,7 @@ from datetime import UTC, datetime
 from functools import lru_cache
 from typing import Any, NoReturn
 
-from control_plane.api import quantity
+from control_plane.api import native, quantity
 from control_plane.api.errors import ApiError, quote
 from control_plane.api.meta import written
 from control_plane.api.schema_nodes import EMPTY, Node, Object, complete
@@ -45,6 +45,10 @@ def decode(node: Node, value: Any) -> Decoded:
         raise DecodeError(
             f"json: cannot unmarshal {_json_type(value)} into Go value of type {node.go_type()}"
         )
+    if native.extension is not None:
+        made = native.extension.normalize(node, value, _Walk().value)
+        if made is not NotImplemented:
+            return Decoded(made)
     walk = _Walk()
     return Decoded(walk.struct(node, value), walk.unknown)
 

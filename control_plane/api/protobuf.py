@@ -13,17 +13,19 @@ from __future__ import annotations
 
 import struct
 from base64 import b64decode
+from collections.abc import Callable, Sequence
 from functools import lru_cache
 from typing import Any
 
 import orjson
 
+from control_plane.api import protobuf_plan
 from control_plane.api import protobuf_special as special
 from control_plane.api import protobuf_wire as wire
 from control_plane.api.errors import ApiError
 from control_plane.api.resources import OFF_BY_DEFAULT, TABLE, definition_name
 from control_plane.api.sources import message_name
-from store.component.protobuf import delimited
+from store.component.protobuf import delimited, varint
 
 Object = dict[str, Any]
 
@@ -60,6 +62,10 @@ def supports(api_version: str, kind: str) -> bool:
 
 def decode(body: bytes, registry: object = None) -> tuple[str, str, Object]:
     """A whole body -> (apiVersion, kind, object). `registry` is not needed: the table names every message."""
+    return _decode(body, protobuf_plan.decode)
+
+
+def _decode(body: bytes, decode_bare: Callable[[wire.Message, bytes], Object]) -> tuple[str, str, Object]:
     if not body.startswith(MAGIC):
         raise ProtobufError(
             "provided data does not appear to be a protobuf message, expected prefix [107 56 115 0]"
@@ -72,22 +78,48 @@ def decode(body: bytes, registry: object = None) -> tuple[str, str, Object]:
         message = _message_of(api_version, kind)
         if message is None:
             raise ProtobufError(f'no kind "{kind}" is registered for version "{api_version}"')
-        obj = wire.decode(message, unknown.get("-", b""), 0)
-    except (IndexError, struct.error, UnicodeDecodeError, ValueError, OverflowError) as error:
+        obj = decode_bare(message, unknown.get("-", b""))
+    except (IndexError, struct.error, UnicodeDecodeError, ValueError, OverflowError, RecursionError) as error:
         raise ProtobufError(f"proto: {error}") from None
     return api_version, kind, {"apiVersion": api_version, "kind": kind, **obj}
 
 
 def encode(obj: Object, registry: object = None) -> bytes:
     """An object with apiVersion and kind -> a whole body."""
-    api_version, kind = obj.get("apiVersion", ""), obj.get("kind", "")
+    return enveloped(obj.get("apiVersion", ""), obj.get("kind", ""), encode_bare(obj))
+
+
+def encode_bare(obj: Object) -> bytes:
+    """Encode an object without the envelope that names its kind, as a list holds it."""
+    return protobuf_plan.encode(_required(obj.get("apiVersion", ""), obj.get("kind", "")), obj)
+
+
+def encode_list(head: Object, messages: Sequence[bytes]) -> bytes:
+    """Make a whole body of a list that has no items yet, and of its items as `encode_bare` has made them."""
+    api_version, kind = head["apiVersion"], head["kind"]
+    tag, parts = _required(api_version, kind).by_name["items"].tag, [encode_bare(head)]
+    for message in messages:
+        parts += (tag, varint(len(message)), message)
+    return enveloped(api_version, kind, *parts)
+
+
+def enveloped(api_version: str, kind: str, *parts: bytes) -> bytes:
+    """Make a whole body of the parts of a message."""
+    # contentEncoding and contentType are always there, as Go writes them.
+    return b"".join((_head(api_version, kind), varint(sum(map(len, parts))), *parts, b"\x1a\x00\x22\x00"))
+
+
+@lru_cache(maxsize=1024)
+def _head(api_version: str, kind: str) -> bytes:
+    type_meta = delimited(b"\x0a", api_version.encode()) + delimited(b"\x12", kind.encode())
+    return MAGIC + delimited(b"\x0a", type_meta) + b"\x12"
+
+
+def _required(api_version: str, kind: str) -> wire.Message:
     message = _message_of(api_version, kind)
     if message is None:
         raise ProtobufError(f"{kind} in version {api_version} has no protobuf form")
-    raw = wire.encode(message, obj)
-    type_meta = delimited(b"\x0a", api_version.encode()) + delimited(b"\x12", kind.encode())
-    # contentEncoding and contentType are always there, as Go writes them.
-    return MAGIC + delimited(b"\x0a", type_meta) + delimited(b"\x12", raw) + b"\x1a\x00\x22\x00"
+    return message
 
 
 def encode_watch_event(event_type: str, encoded_object: bytes) -> bytes:
@@ -106,7 +138,8 @@ def decode_message(name: str, raw: bytes, raw_bytes: bool = False) -> Object:
 def _json_from(fields: Object) -> Any:
     raw = b64decode(fields.get("-", ""))
     if raw.startswith(MAGIC):
-        return decode(raw)[2]
+        # Not by the extension: what it gives up on is decoded again, which would double the work at each level.
+        return _decode(raw, lambda message, data: wire.decode(message, data, 0))[2]
     return orjson.loads(raw) if raw else None
 
 

@@ -137,7 +137,7 @@ def decode(message: Message, data: bytes, depth: int, raw_bytes: bool = False) -
             if content or not field.drop_empty:
                 out[field.name] = content.decode()
         elif field.kind == "small" and type(content) is bytes:
-            value = _small(field.type, content)
+            value = decode_small(field.type, content)
             if value is not None:
                 out[field.name] = value
         else:
@@ -147,13 +147,13 @@ def decode(message: Message, data: bytes, depth: int, raw_bytes: bool = False) -
 
 
 @lru_cache(maxsize=SMALL_VALUES)
-def _small(name: str, content: bytes) -> Any:
+def decode_small(name: str, content: bytes) -> Any:
     """A time, quantity or int-or-string; None is a time that is not set."""
     return decode(message_type(name), content, 0)
 
 
 @lru_cache(maxsize=SMALL_VALUES)
-def _encode_small(name: str, value: Any) -> bytes:
+def encode_small(name: str, value: Any) -> bytes:
     return encode(message_type(name), value)
 
 
@@ -188,7 +188,7 @@ def _take(field: Field, content: Any, wire: int, out: Object, depth: int, raw_by
 def _value(field: Field, content: Any, depth: int) -> Any:
     if field.message is not None:
         if field.kind != field.type and field.message.special and field.message.special.small:
-            return _small(field.type, _bytes(content))
+            return decode_small(field.type, _bytes(content))
         return decode(field.message, _bytes(content), depth + 1)
     match field.type:
         case "string":
@@ -274,7 +274,7 @@ def encode(message: Message, obj: Any) -> bytes:
 def _single(field: Field, value: Any, tag: bytes) -> bytes:
     if field.message is not None:
         if field.message.special and field.message.special.small:
-            return delimited(tag, _encode_small(field.type, value))
+            return delimited(tag, encode_small(field.type, value))
         return delimited(tag, encode(field.message, value))
     return _SCALARS[field.type](tag, value)
 

@@ -26,6 +26,7 @@ class Node:
     when first asked for, because schemas refer to themselves."""
 
     __slots__ = (
+        "_always",
         "_fields",
         "_item",
         "_schemas",
@@ -33,6 +34,9 @@ class Node:
         "bits",
         "drop_empty",
         "go_struct",
+        "is_atomic",
+        "is_keyed",
+        "is_pointer",
         "list_map_keys",
         "list_type",
         "map_type",
@@ -48,16 +52,20 @@ class Node:
         self._schemas = schemas
         self._fields: dict[str, Node] | None = None
         self._item: Node | None = None
+        self._always: tuple[tuple[str, Node], ...] | None = None
         self.type = Type(spec["t"])
         self.name: str = spec.get("r", "")  # the definition of a struct
         self.go_struct = self.name.rpartition(".")[2]
         self.bits: int = spec.get("w", 64)
-        self.drop_empty = bool(spec.get("o")) and not spec.get("p")
+        self.is_pointer = bool(spec.get("p"))
+        self.drop_empty = bool(spec.get("o")) and not self.is_pointer
         self.patch_merge_key: str = spec.get("mk", "")
         self.patch_strategy: tuple[str, ...] = tuple(filter(None, spec.get("ms", "").split(",")))
         self.list_type: str = spec.get("lt", "")  # "", atomic, set, map
         self.list_map_keys: tuple[str, ...] = tuple(spec.get("lk", ()))
         self.map_type: str = spec.get("mt") or schemas.map_type(self.name)  # "", atomic, granular
+        self.is_atomic = self.map_type == "atomic"
+        self.is_keyed = self.list_type in ("map", "set")
         self.preserve_unknown = bool(spec.get("u"))
 
     def __repr__(self) -> str:
@@ -88,10 +96,6 @@ class Node:
         return self.element if self.type is Type.MAP else self.fields.get(name)
 
     @property
-    def is_pointer(self) -> bool:
-        return bool(self._spec.get("p"))
-
-    @property
     def default(self) -> Any:
         """A custom schema's default; None for built-ins, whose defaults are in `defaults`."""
         return self._spec.get("d")
@@ -115,7 +119,9 @@ class Node:
     @property
     def always(self) -> tuple[tuple[str, Node], ...]:
         """The fields that Go writes even when they are unset."""
-        return self._schemas.always(self.name) if self.name else ()
+        if self._always is None:
+            self._always = self._schemas.always(self.name) if self.name else ()
+        return self._always
 
     def go_type(self) -> str:
         """The type's name in Go, for error messages."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 import os
+import platform
 import shutil
 import socket
 import tempfile
@@ -17,6 +18,7 @@ from cluster.commands.doctor.kubectl_version import kubectl
 from cluster.home import Home
 from cluster.supervisor import fork
 from cluster.supervisor.network import HOW
+from control_plane.api import native
 from control_plane.cloud.local.load_balancers import STEP, refusal
 from node import subordinate_ids
 from node.images import engines
@@ -60,6 +62,7 @@ def examine(home: Home) -> list[Finding]:
         "kubectl": lambda: [kubectl()],
         "images": lambda: [_images()],
         "disk": lambda: [_disk(home)],
+        "python": lambda: [_python()],
     }
     return [finding for what, check in checks.items() for finding in _guarded(what, check)]
 
@@ -207,3 +210,13 @@ def _disk(home: Home) -> Finding:
             "disk", how, ("nodes evict pods when less than 1% is free", remedy("balsa image prune"))
         )
     return Finding("disk", how)
+
+
+def _python() -> Finding:
+    """Say whether the API server has its C extension."""
+    if native.extension is not None:
+        return Finding("python", f"Python {platform.python_version()} with the C extension")
+    install = "sudo apt install gcc python3-dev, then install Balsa again"
+    command = f"unset {native.SWITCH}" if os.environ.get(native.SWITCH) else install
+    but = (native.why_not, "the API server is slower, above all with protobuf", remedy(command))
+    return Finding("python", f"pure Python {platform.python_version()}", but)

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from typing import Any
 
+from control_plane.api import native
 from control_plane.api.schema import EMPTY, Node
 from control_plane.api.schema_types import Type
 from control_plane.apiserver.patch.apply.fields import child, element_key, is_atomic
@@ -23,6 +24,14 @@ FIELD = "f:"
 def created(value: Object, node: Node | None) -> Tree:
     """The fields of a new object, which a writer in Go starts from its type's zero value: what that already has
     (structs, fields that are never left out) is not added, only changed. Raises MalformedPatch."""
+    if native.extension is not None:
+        made: Tree = native.extension.created_fields(value, node, element_key)
+        if made is not NotImplemented:
+            return made
+    return _created(value, node)
+
+
+def _created(value: Object, node: Node | None) -> Tree:
     found: Tree = {}
     for key, inner in value.items():
         below = child(node, key)
@@ -30,7 +39,7 @@ def created(value: Object, node: Node | None) -> Tree:
             if is_atomic(below, inner):
                 found[FIELD + key] = {}
             elif below is not None and below.type is Type.STRUCT and not below.is_pointer:
-                if fields := created(inner, below):
+                if fields := _created(inner, below):
                     found[FIELD + key] = fields
             else:
                 found[FIELD + key] = _added(inner, below)

@@ -1,0 +1,116 @@
+/* An object as its schema has it, as decode.decode makes it. Unknown fields and nulls in lists are unusual. */
+#include "node.h"
+
+PyObject *node_names[NAMES];
+
+int intern_node_names(void)
+{
+    static const char *const spelled[NAMES] = {
+        "type", "bits", "drop_empty", "is_pointer", "is_atomic", "is_keyed", "fields", "element", "always", "unset",
+    };
+    for (int name = 0; name < NAMES; name++)
+        if (!(node_names[name] = PyUnicode_InternFromString(spelled[name])))
+            return -1;
+    return 0;
+}
+
+static PyObject *normalized(PyObject *node, long type, PyObject *value, PyObject *leaf, int depth);
+
+/* Add the fields that Go always writes. */
+static int complete(PyObject *out, PyObject *node)
+{
+    PyObject *always = attribute(node, ALWAYS);
+    for (Py_ssize_t at = 0; always && at < PyTuple_Size(always); at++) {
+        PyObject *pair = PyTuple_GetItem(always, at), *key = PyTuple_GetItem(pair, 0), *child = PyTuple_GetItem(pair, 1);
+        if (PyDict_GetItem(out, key))
+            continue;
+        int is_struct = number(child, TYPE) == T_STRUCT;
+        PyObject *unset = is_struct ? PyDict_New() : Py_XNewRef(attribute(child, UNSET));
+        if (set_new(out, key, unset) < 0 || (is_struct && complete(unset, child) < 0))
+            return -1;
+    }
+    return PyErr_Occurred() ? -1 : 0;
+}
+
+static int fill_struct(PyObject *out, PyObject *node, PyObject *value, PyObject *leaf, int depth)
+{
+    PyObject *fields = attribute(node, FIELDS), *key, *item;
+    for (Py_ssize_t at = 0; fields && PyDict_Next(value, &at, &key, &item);) {
+        if (item == Py_None)
+            continue;
+        PyObject *child = PyDict_GetItem(fields, key);
+        long type = number(child, TYPE);
+        PyObject *made = type < 0 ? NULL : normalized(child, type, item, leaf, depth + 1);
+        if (made && (made == Py_None || (type != T_STRUCT && PyObject_Not(made) && is(child, DROP_EMPTY))))
+            Py_DECREF(made);
+        else if (set_new(out, key, made) < 0)
+            return -1;
+    }
+    return complete(out, node);
+}
+
+static int fill_map(PyObject *out, PyObject *child, PyObject *value, PyObject *leaf, int depth)
+{
+    long type = number(child, TYPE);
+    PyObject *key, *item;
+    for (Py_ssize_t at = 0; type >= 0 && PyDict_Next(value, &at, &key, &item);)
+        if (set_new(out, key, normalized(child, type, item, leaf, depth + 1)) < 0)
+            return -1;
+    return type < 0 ? -1 : 0;
+}
+
+static int fill_array(PyObject *out, PyObject *child, PyObject *value, PyObject *leaf, int depth)
+{
+    long type = number(child, TYPE);
+    for (Py_ssize_t at = 0; type >= 0 && at < PyList_Size(value); at++) {
+        PyObject *made = normalized(child, type, PyList_GetItem(value, at), leaf, depth + 1);
+        int status = made ? PyList_Append(out, made) : -1;
+        Py_XDECREF(made);
+        if (status < 0)
+            return -1;
+    }
+    return type < 0 ? -1 : 0;
+}
+
+static int fits(PyObject *value, long bits)
+{
+    int overflow = 1;
+    long long integer = PyLong_CheckExact(value) ? PyLong_AsLongLongAndOverflow(value, &overflow) : 0;
+    return !overflow && (bits == 64 || (bits == 32 && integer == (int32_t)integer));
+}
+
+static PyObject *normalized(PyObject *node, long type, PyObject *value, PyObject *leaf, int depth)
+{
+    PyObject *out;
+    if (value == Py_None || depth > MAX_DEPTH)
+        return NULL;
+    switch (type) {
+    case T_STRING:
+        return PyUnicode_CheckExact(value) ? Py_NewRef(value) : NULL;
+    case T_INTEGER:
+        return fits(value, number(node, BITS)) ? Py_NewRef(value) : NULL;
+    case T_BOOLEAN:
+        return PyBool_Check(value) ? Py_NewRef(value) : NULL;
+    case T_ANY:
+        return Py_NewRef(value);
+    case T_STRUCT:
+        out = PyDict_CheckExact(value) ? PyDict_New() : NULL;
+        return out ? if_filled(out, fill_struct(out, node, value, leaf, depth)) : NULL;
+    case T_MAP:
+        out = PyDict_CheckExact(value) ? PyDict_New() : NULL;
+        return out ? if_filled(out, fill_map(out, attribute(node, ELEMENT), value, leaf, depth)) : NULL;
+    case T_ARRAY:
+        out = PyList_CheckExact(value) ? PyList_New(0) : NULL;
+        return out ? if_filled(out, fill_array(out, attribute(node, ELEMENT), value, leaf, depth)) : NULL;
+    }
+    out = PyObject_CallFunctionObjArgs(leaf, node, value, NULL);
+    return out ? out : unusual(); /* the message would lack the path */
+}
+
+PyObject *normalize(PyObject *Py_UNUSED(module), PyObject *args)
+{
+    PyObject *node, *value, *leaf;
+    if (!PyArg_ParseTuple(args, "OOO", &node, &value, &leaf))
+        return NULL;
+    return finished(normalized(node, T_STRUCT, value, leaf, 0));
+}

@@ -1,0 +1,49 @@
+/* What the files of the extension share.
+ *
+ * A walk returns a new reference, or NULL (an int: 0, or -1). NULL with an exception set is that exception. NULL
+ * without one means that the input is unusual and left to Python.
+ */
+#pragma once
+
+#define Py_LIMITED_API 0x030B0000 /* one binary for Python 3.11 and all later ones */
+#define PY_SSIZE_T_CLEAN
+#include <Python.h>
+#include <stdint.h>
+#include <string.h>
+
+#define MAX_DEPTH 64 /* below Python's limits, so that it is Python that refuses */
+
+PyObject *encode_message(PyObject *module, PyObject *args);
+PyObject *decode_message(PyObject *module, PyObject *args);
+PyObject *normalize(PyObject *module, PyObject *args);
+PyObject *created_fields(PyObject *module, PyObject *args);
+int intern_node_names(void);
+
+/* Turn the result of a walk into that of a Python function. */
+static inline PyObject *finished(PyObject *result)
+{
+    return result || PyErr_Occurred() ? result : Py_NewRef(Py_NotImplemented);
+}
+
+/* Drop an exception that Python will raise in its own words. */
+static inline void *unusual(void)
+{
+    PyErr_Clear();
+    return NULL;
+}
+
+/* Set a key, and give up the reference to the value, which may be the NULL of a failed walk. */
+static inline int set_new(PyObject *dict, PyObject *key, PyObject *value)
+{
+    int status = value ? PyDict_SetItem(dict, key, value) : -1;
+    Py_XDECREF(value);
+    return status;
+}
+
+/* Return what was made, or release it if it could not be filled. */
+static inline PyObject *if_filled(PyObject *made, int status)
+{
+    if (status < 0)
+        Py_CLEAR(made);
+    return made;
+}

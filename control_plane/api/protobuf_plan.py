@@ -1,0 +1,101 @@
+"""Whole messages to bytes and back: by the C extension where it can, else by `protobuf_wire`.
+
+A plan describes a message type to the extension, as `native/plan.h` reads it. Messages whose JSON form is no object,
+such as times, stay with Python's functions.
+"""
+
+from __future__ import annotations
+
+from binascii import a2b_base64, b2a_base64
+from enum import IntEnum
+from functools import cache, partial
+from typing import Any
+
+from control_plane.api import native
+from control_plane.api import protobuf_wire as wire
+
+FieldPlan = tuple[str, int, int, int, bool, Any]  # name, number, kind, shape, drop_empty, nested
+Plan = tuple[dict[str, FieldPlan], list[FieldPlan | None], list[FieldPlan]]  # by name, by number, inlined
+
+Kind = IntEnum("Kind", "STRING INTEGER BOOLEAN MESSAGE SCALAR SPECIAL UNSUPPORTED", start=0)
+Shape = IntEnum("Shape", "SINGLE REPEATED MAP INLINE", start=0)
+
+_KINDS = {"string": Kind.STRING, "int32": Kind.INTEGER, "int64": Kind.INTEGER, "bool": Kind.BOOLEAN}
+_plans: dict[str, Plan] = {}
+
+
+def encode(message: wire.Message, obj: Any) -> bytes:
+    if native.extension is not None and not message.special:
+        made: bytes = native.extension.encode_message(plan_of(message), obj)
+        if made is not NotImplemented:
+            return made
+    return wire.encode(message, obj)
+
+
+def decode(message: wire.Message, data: bytes) -> Any:
+    if native.extension is not None and not message.special:
+        made = native.extension.decode_message(plan_of(message), data)
+        if made is not NotImplemented:
+            return made
+    return wire.decode(message, data, 0)
+
+
+def plan_of(message: wire.Message) -> Plan:
+    if message.name not in _plans:
+        made: dict[str, Plan] = {}
+        _make(message, made)
+        _plans.update(made)  # only when they are whole: another thread may use them at once
+    return _plans[message.name]
+
+
+def _make(message: wire.Message, made: dict[str, Plan]) -> Plan:
+    if known := _plans.get(message.name) or made.get(message.name):
+        return known
+    fields = message.link().by_number
+    plan: Plan = ({}, [None] * (max(fields, default=0) + 1), [])
+    by_name, by_number, inlined = made[message.name] = (
+        plan  # before its fields, since types contain themselves
+    )
+    for number, field in fields.items():
+        kind, nested = _kind(field, made)
+        by_number[number] = each = (field.name, number, kind, _shape(field), field.drop_empty, nested)
+        if field.inline:
+            inlined.append(each)
+        else:
+            by_name[field.name] = each
+    return plan
+
+
+def _shape(field: wire.Field) -> Shape:
+    if field.kind == "map":
+        return Shape.MAP
+    return Shape.REPEATED if field.repeated else Shape.INLINE if field.inline else Shape.SINGLE
+
+
+def _kind(field: wire.Field, made: dict[str, Plan]) -> tuple[Kind, Any]:
+    if field.type == "bytes":
+        return Kind.SCALAR, (_from_base64, _to_base64)
+    if field.message is None:
+        return _KINDS.get(field.type, Kind.UNSUPPORTED), None
+    if field.message.special:
+        return Kind.SPECIAL, _codec(field.message)
+    return Kind.MESSAGE, _make(field.message, made)
+
+
+@cache
+def _codec(message: wire.Message) -> tuple[Any, Any]:
+    if message.special and message.special.small:
+        return partial(wire.encode_small, message.name), partial(wire.decode_small, message.name)
+    return partial(wire.encode, message), partial(_decode_special, message)
+
+
+def _decode_special(message: wire.Message, data: bytes) -> Any:
+    return wire.decode(message, data, 1)
+
+
+def _from_base64(value: str | bytes) -> bytes:
+    return value if isinstance(value, bytes) else a2b_base64(value)
+
+
+def _to_base64(data: bytes) -> str:
+    return b2a_base64(data, newline=False).decode("ascii")

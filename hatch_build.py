@@ -1,0 +1,71 @@
+"""Compile the optional C extension (control_plane/api/native) for a wheel, or in place for a checkout.
+
+Without a compiler or Python's headers the package is built without it, and runs as pure Python.
+"""
+
+from __future__ import annotations
+
+import os
+import shlex
+import shutil
+import subprocess
+import sysconfig
+import tempfile
+import zlib
+from pathlib import Path
+from typing import Any
+
+from hatchling.builders.hooks.plugin.interface import BuildHookInterface
+
+FOLDER = Path("control_plane/api/native")
+BINARY = "_walk.abi3.so"
+FLAGS = (
+    "-shared",
+    "-fPIC",
+    "-O2",
+    "-s",
+    "-Wall",
+    "-Wextra",
+    "-fvisibility=hidden",
+    "-fstack-protector-strong",
+)
+
+
+class NativeHook(BuildHookInterface):
+    def initialize(self, version: str, build_data: dict[str, Any]) -> None:
+        sources = Path(self.root) / FOLDER
+        self._scratch = tempfile.TemporaryDirectory()
+        binary = Path(self._scratch.name) / BINARY
+        if why := compile_extension(sources, binary):
+            self.app.display_warning(f"Balsa will run without its C extension: {why}")
+        elif version == "editable":
+            (sources / BINARY).unlink(missing_ok=True)  # a running cluster has it mapped
+            shutil.copy(binary, sources)
+        else:
+            platform = sysconfig.get_platform().replace("-", "_").replace(".", "_")
+            build_data.update(pure_python=False, tag=f"cp311-abi3-{platform}")
+            build_data["force_include"][str(binary)] = f"balsa_cluster/_lib/{FOLDER}/{BINARY}"
+
+    def finalize(self, version: str, build_data: dict[str, Any], artifact_path: str) -> None:
+        self._scratch.cleanup()
+
+
+def compile_extension(sources: Path, binary: Path) -> str:
+    """Return why it could not be compiled, or ""."""
+    if os.environ.get("BALSA_PURE_PYTHON"):
+        return "BALSA_PURE_PYTHON is set"
+    crc = zlib.crc32(b"".join(each.read_bytes() for each in sorted(sources.glob("*.[ch]"))))
+    command = [
+        *shlex.split(os.environ.get("CC") or "cc"),
+        *FLAGS,
+        *shlex.split(os.environ.get("CFLAGS", "")),
+        f"-DSOURCES_CRC={crc}UL",
+        f"-I{sysconfig.get_path('include')}",
+        *map(str, sorted(sources.glob("*.c"))),
+        f"-o{binary}",
+    ]
+    try:
+        done = subprocess.run(command, capture_output=True, text=True, check=False)
+    except OSError as error:
+        return f"{command[0]}: {error.strerror}"
+    return (done.stderr.strip() or f"{command[0]} failed") if done.returncode else ""

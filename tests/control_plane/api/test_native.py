@@ -1,0 +1,183 @@
+"""The C extension answers as the Python code does, or not at all."""
+
+from __future__ import annotations
+
+import gc
+import os
+import random
+import subprocess
+import sys
+from pathlib import Path
+
+import orjson
+import pytest
+from hypothesis import HealthCheck, given, settings
+from hypothesis import strategies as st
+
+import hatch_build
+from control_plane.api import native, protobuf, protobuf_plan, protobuf_wire, schema
+from control_plane.api.copying import copied
+from control_plane.api.decode import decode
+from control_plane.apiserver.patch.apply import trees
+from control_plane.apiserver.patch.apply.fields import element_key
+from tests.control_plane.api import samples
+from tests.control_plane.api.drawn import KINDS, objects
+
+POD = samples.large_pod()
+NODE = schema.lookup("", "v1", "Pod")
+MESSAGE = protobuf_wire.message_type("k8s.io.api.core.v1.Pod")
+ODD = (
+    None,
+    "",
+    "x",
+    "\ud800",
+    "é" * 200,
+    0,
+    1,
+    -1,
+    2**31,
+    2**63,
+    2**70,
+    0.0,
+    1.5,
+    True,
+    False,
+    [],
+    [None],
+    {},
+    {"?": 1},
+)
+
+
+@pytest.fixture(autouse=True)
+def extension():
+    if native.extension is None:
+        pytest.skip(native.why_not)
+
+
+def outcome(work, value):
+    """The result, with its types and the order of its keys, or the error."""
+    try:
+        return repr(work(value))
+    except Exception as error:
+        return type(error), str(error)
+
+
+def assert_agree(work, value):
+    with_extension = outcome(work, value)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(native, "extension", None)
+        assert with_extension == outcome(work, value)
+
+
+def assert_all_agree(node, obj):
+    assert_agree(protobuf.encode, obj)
+    assert_agree(lambda each: decode(node, each), obj)
+    assert_agree(lambda each: trees.created(each, node), obj)
+
+
+def places(value):
+    for key in list(value) if isinstance(value, dict) else range(len(value)):
+        yield value, key
+        if isinstance(value[key], dict | list):
+            yield from places(value[key])
+
+
+def damaged(data, rng):
+    at = rng.randrange(len(data))
+    changed = data[:at] + bytes([rng.choice([0, 1, 0x7F, 0x80, 0xFF, rng.randrange(256)])]) + data[at + 1 :]
+    return rng.choice([changed, changed, data[:at], data + data[:at], data + data])
+
+
+def test_an_ordinary_pod_is_not_left_to_python():
+    plan, stored = protobuf_plan.plan_of(MESSAGE), decode(NODE, POD).object
+    data = protobuf_wire.encode(MESSAGE, stored)
+    assert native.extension.encode_message(plan, stored) == data
+    assert native.extension.decode_message(plan, data) == protobuf_wire.decode(MESSAGE, data, 0)
+    assert native.extension.normalize(NODE, stored, lambda _, value: value) == stored
+    assert "f:spec" in native.extension.created_fields(stored, NODE, element_key)
+
+
+@settings(max_examples=150, deadline=None, suppress_health_check=list(HealthCheck))
+@given(data=st.data())
+def test_objects_of_every_kind(data):
+    resource = data.draw(st.sampled_from(KINDS))
+    node = schema.lookup(*resource.gvk)
+    obj = data.draw(objects(node)) | {"apiVersion": resource.api_version, "kind": resource.kind}
+    assert_all_agree(node, obj)
+    if isinstance(outcome(protobuf.encode, obj), str):
+        assert_agree(protobuf.decode, protobuf.encode(obj))
+
+
+def test_a_pod_with_an_odd_value_anywhere():
+    pod, rng = copied(POD), random.Random(1)
+    for holder, key in list(places(pod)):
+        usual = holder[key]
+        for holder[key] in rng.sample(ODD, 3):
+            assert_all_agree(NODE, pod)
+        holder[key] = usual
+
+
+def test_damaged_messages():
+    data, rng = protobuf_wire.encode(MESSAGE, POD), random.Random(1)
+    for _ in range(1000):
+        assert_agree(protobuf.decode, protobuf.enveloped("v1", "Pod", damaged(data, rng)))
+
+
+@pytest.mark.parametrize("depth", [20, 60, 120, 300])
+def test_nesting(depth):
+    props = {}
+    for _ in range(depth):
+        props = {"not": props}
+    version = {"name": "v1", "schema": {"openAPIV3Schema": props}}
+    crd = {
+        "apiVersion": "apiextensions.k8s.io/v1",
+        "kind": "CustomResourceDefinition",
+        "spec": {"versions": [version]},
+    }
+    assert_all_agree(schema.lookup("apiextensions.k8s.io", "v1", crd["kind"]), crd)
+    assert_agree(protobuf.decode, protobuf.encode(crd))
+
+
+def test_nothing_leaks_where_a_walk_ends_or_gives_up():
+    data, text = protobuf.encode(POD), orjson.dumps(POD)
+    inputs = [text, text.replace(b'"image":', b'"image":[],"?":'), text.replace(b'"name":', b'"mane":')]
+
+    def blocks_after(rounds):
+        for _ in range(rounds):
+            outcome(protobuf.decode, data)
+            outcome(protobuf.decode, data.replace(b"node", b"\xff\xff\xff\xff"))
+            for obj in map(orjson.loads, inputs):
+                outcome(protobuf.encode, obj)
+                outcome(lambda each: decode(NODE, each), obj)
+                outcome(lambda each: trees.created(each, NODE), obj)
+        gc.collect()
+        return sys.getallocatedblocks()
+
+    before = blocks_after(20)
+    assert blocks_after(100) - before < 50
+
+
+def test_it_compiles_without_a_warning_and_a_missing_compiler_is_no_error(tmp_path, monkeypatch):
+    monkeypatch.setenv("CFLAGS", "-Werror -fsyntax-only")
+    assert hatch_build.compile_extension(native.FOLDER, tmp_path / "walk.so") == ""
+    monkeypatch.setenv("CC", "no-such-compiler")
+    assert "No such file" in hatch_build.compile_extension(native.FOLDER, tmp_path / "walk.so")
+
+
+@pytest.mark.parametrize(
+    ("variables", "change", "said"),
+    [
+        ({native.SWITCH: "1"}, "", "is set"),
+        ({}, "/* changed */", "compiled from other sources"),
+        ({}, "", ""),
+    ],
+)
+def test_it_is_left_out_on_request_and_when_it_is_stale(tmp_path: Path, variables, change, said):
+    (copy := tmp_path / "native").mkdir()
+    for each in filter(Path.is_file, native.FOLDER.iterdir()):
+        (copy / each.name).write_bytes(each.read_bytes() + (change.encode() if each.suffix == ".h" else b""))
+    command = [sys.executable, "-c", "import native; print(native.extension is None, native.why_not)"]
+    printed = subprocess.check_output(command, cwd=tmp_path, env={**os.environ, **variables}, text=True)
+    assert printed.startswith(str(bool(said)))
+    assert said in printed
