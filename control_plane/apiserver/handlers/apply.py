@@ -34,7 +34,7 @@ Object = dict[str, Any]
 async def applied(ctx: Context, patch_body: bytes, live: Object | None, options: WriteOptions) -> Object:
     """The object (of the request's version) with the configuration of the body applied. Raises
     StatusError."""
-    config = read(patch_body, ctx.resource.gvk)
+    config, has_duplicates = _read(patch_body, ctx.resource.gvk)
     check_manager(options)
     node = patch_schema.node_of(ctx.resource)
     _check_declared(ctx, config, node)
@@ -51,8 +51,11 @@ async def applied(ctx: Context, patch_body: bytes, live: Object | None, options:
         ctx.resource.custom,
         _unowned(ctx),
     )
-    _check_duplicates(ctx, patch_body, options)
-    return result
+    if has_duplicates:
+        _check_duplicates(ctx, patch_body, options)
+    return (
+        deepcopy(result) if ctx.resource.custom else result
+    )  # it is pruned in place, and shares parts with `live`
 
 
 async def create(ctx: Context, patch_body: bytes, options: WriteOptions) -> Object:
@@ -86,7 +89,7 @@ def _check_declared(ctx: Context, config: Object, node: Node | None) -> None:
     """Raises StatusError BadRequest for fields that the schema does not know and for keys that are there twice."""
     gvk = ctx.resource.gvk
     try:
-        _, problems = body.normalized(ctx, deepcopy(config), gvk)
+        _, problems = body.normalized(ctx, deepcopy(config) if ctx.resource.custom else config, gvk)
     except DecodeError as error:
         raise errors.bad_request(decode_error(gvk[1], gvk[2], str(error))) from error
     unknown = [problem.removeprefix('unknown field "').removesuffix('"') for problem in problems]
@@ -113,8 +116,13 @@ def _check_duplicates(ctx: Context, patch_body: bytes, options: WriteOptions) ->
 
 def read(patch_body: bytes, gvk: GVK) -> Object:
     """The configuration. Raises StatusError BadRequest for what is none, or one of another kind."""
+    return _read(patch_body, gvk)[0]
+
+
+def _read(patch_body: bytes, gvk: GVK) -> tuple[Object, bool]:
+    """Return the configuration, and whether it has a key twice."""
     try:
-        config = _parse(patch_body)
+        config, duplicates = _parse(patch_body)
     except BodyError as error:
         raise errors.bad_request(f"error decoding patch: {error}") from error
     if not isinstance(config, dict) or not isinstance(config.get("metadata", {}), dict):
@@ -130,15 +138,15 @@ def read(patch_body: bytes, gvk: GVK) -> Object:
         raise errors.bad_request(
             f"the kind in the data ({config.get('kind', '')}) does not match the expected kind ({kind})"
         )
-    return config
+    return config, bool(duplicates)
 
 
-def _parse(patch_body: bytes) -> Any:
+def _parse(patch_body: bytes) -> tuple[Any, list[str]]:
     """Read YAML. Most configurations are JSON, which has a faster parser. Raises BodyError."""
     if patch_body.lstrip()[:1] == b"{":
         with suppress(BodyError):
-            return parse_json(patch_body)[0]
-    return parse_yaml(patch_body)[0]
+            return parse_json(patch_body)
+    return parse_yaml(patch_body)
 
 
 def _reset(ctx: Context) -> Paths:

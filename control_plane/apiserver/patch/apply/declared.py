@@ -8,7 +8,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import Any
 
 from control_plane.api.schema import Node
-from control_plane.apiserver.patch.apply.fields import child, element_key, is_atomic, show
+from control_plane.apiserver.patch.apply.fields import CONTAINERS, Path, child, element_key, is_atomic, show
 from control_plane.apiserver.patch.errors import MalformedPatch
 
 Object = dict[str, Any]
@@ -24,23 +24,27 @@ def undeclared(config: Object, node: Node | None, unknown: Iterable[str]) -> lis
 
 def twice(value: Any, node: Node | None, path: str = "") -> Iterator[str]:
     """Elements of lists that have the same key, and values that are twice in a set."""
+    for at, key in _twice(value, node, ()):
+        yield f"{path}{show(at)}: duplicate entries for key {show((key,))}"
+
+
+def _twice(value: Any, node: Node | None, path: Path) -> Iterator[tuple[Path, str]]:
     if isinstance(value, dict):
         if not is_atomic(node, value):
             for key, inner in value.items():
-                if isinstance(inner, dict | list):
-                    yield from twice(inner, child(node, key), f"{path}.{key}")
+                if isinstance(inner, CONTAINERS):
+                    yield from _twice(inner, child(node, key), (*path, "f:" + key))
         return
     if is_atomic(node, value) or node is None:
         return
     seen: set[str] = set()
     for element in value:
         key = element_key(element, node)
-        shown = show((key,))
         if key in seen:
-            yield f"{path}: duplicate entries for key {shown}"
+            yield path, key
         seen.add(key)
         if isinstance(element, dict):
-            yield from twice(element, node.element, f"{path}{shown}")
+            yield from _twice(element, node.element, (*path, key))
 
 
 def message(config: Object, problems: Sequence[str], namespace: str) -> str:

@@ -8,7 +8,7 @@ since they can be owned with nothing in them, elements of lists and entries of m
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from typing import Any
 
 import orjson
@@ -22,6 +22,7 @@ Path = tuple[str, ...]
 Paths = frozenset[Path]
 
 ATOMIC = "atomic"
+CONTAINERS = (dict, list)  # `dict | list` would be made anew at each use
 NOTHING: Paths = frozenset()
 
 # Keys of lists that have a default: two ports are the same whether or not their protocol is spelled out.
@@ -34,8 +35,8 @@ def is_atomic(node: Node | None, value: Any) -> bool:
     """Whether the value has one owner as a whole. What the schema does not know: maps are open, lists are
     atomic."""
     if isinstance(value, dict):
-        return node is not None and node.map_type == ATOMIC
-    return not (isinstance(value, list) and node is not None and node.list_type in ("map", "set"))
+        return node is not None and node.is_atomic
+    return not (isinstance(value, list) and node is not None and node.is_keyed)
 
 
 def is_container(flattened: Any) -> bool:
@@ -60,7 +61,10 @@ def _flatten(value: Any, node: Node | None, path: Path, found: dict[Path, Any]) 
             below = (*path, "f:" + key)
             if inner == {} or (node is not None and node.type is Type.MAP):
                 found[below] = _PRESENT
-            _flatten(inner, child(node, key), below, found)
+            if isinstance(inner, CONTAINERS):
+                _flatten(inner, child(node, key), below, found)
+            else:
+                found[below] = inner
         return
     assert node is not None
     for element in value:
@@ -68,6 +72,41 @@ def _flatten(value: Any, node: Node | None, path: Path, found: dict[Path, Any]) 
         found[below] = _PRESENT
         if isinstance(element, dict):
             _flatten(element, node.element, below, found)
+
+
+def flatten_differences(
+    old: Object, new: Object, node: Node | None
+) -> tuple[dict[Path, Any], dict[Path, Any]]:
+    """Flatten two objects, leaving out parts in which they are the same."""
+    before: dict[Path, Any] = {}
+    after: dict[Path, Any] = {}
+    _flatten_both(old, new, node, (), before, after)
+    return before, after
+
+
+def _flatten_both(
+    old: Any, new: Any, node: Node | None, path: Path, before: dict[Path, Any], after: dict[Path, Any]
+) -> None:
+    if isinstance(old, dict) and isinstance(new, dict) and not is_atomic(node, new):
+        rest_of_old, rest_of_new = dict(old), dict(new)
+        for key in old.keys() & new.keys():
+            one, other = old[key], new[key]
+            if _alike(one, other):
+                del rest_of_old[key], rest_of_new[key]
+            elif one and other and not (node is not None and node.type is Type.MAP):
+                del rest_of_old[key], rest_of_new[key]
+                _flatten_both(one, other, child(node, key), (*path, "f:" + key), before, after)
+        old, new = rest_of_old, rest_of_new
+    _flatten(old, node, path, before)
+    _flatten(new, node, path, after)
+
+
+def _alike(one: Any, other: Any) -> bool:
+    """Tell quickly whether two values are certainly the same. To Python, 1 is equal to true."""
+    try:
+        return one is other or (one == other and orjson.dumps(one) == orjson.dumps(other))
+    except orjson.JSONEncodeError:
+        return False
 
 
 def child(node: Node | None, name: str) -> Node | None:
@@ -93,36 +132,43 @@ def element_key(element: Any, node: Node) -> str:
 
 def with_containers(paths: Iterable[Path]) -> set[Path]:
     """The paths and every field above them."""
-    return {path[:length] for path in paths for length in range(1, len(path) + 1)}
+    found: set[Path] = set()
+    for path in paths:
+        while path and path not in found:
+            found.add(path)
+            path = path[:-1]
+    return found
 
 
 def to_fields_v1(paths: Iterable[Path]) -> Object:
+    """Make the nested form: a leaf is `{}`, and `.` stands only beside children."""
     root: Object = {}
-    for path in sorted(paths):
-        node = root
-        for element in path:
-            node = node.setdefault(element, {})
-        node["."] = {}
-    return _without_lone_dots(root)
-
-
-def _without_lone_dots(node: Object) -> Object:
-    """A leaf is `{}`; `.` stands only beside children."""
-    if node.keys() == {"."}:
-        return {}
-    return {key: inner if key == "." else _without_lone_dots(inner) for key, inner in node.items()}
+    nodes: dict[Path, Object] = {(): root}
+    listed = frozenset(paths)
+    for path in sorted(with_containers(listed)):
+        parent = nodes[above := path[:-1]]
+        if not parent and above in listed:
+            parent["."] = {}
+        parent[path[-1]] = nodes[path] = {}
+    return root
 
 
 def from_fields_v1(fields: Any) -> Paths:
-    return frozenset(_read(fields, ())) if isinstance(fields, dict) else NOTHING
+    found: list[Path] = []
+    if isinstance(fields, dict):
+        _read(fields, (), found)
+    return frozenset(found)
 
 
-def _read(node: Object, path: Path) -> Iterator[Path]:
-    if path and (not node or "." in node):
-        yield path
+def _read(node: Object, path: Path, found: list[Path]) -> None:
+    if path and "." in node:
+        found.append(path)
     for key, inner in node.items():
         if key != "." and isinstance(inner, dict):
-            yield from _read(inner, (*path, key))
+            if inner:
+                _read(inner, (*path, key), found)
+            else:
+                found.append((*path, key))
 
 
 def show(path: Path) -> str:

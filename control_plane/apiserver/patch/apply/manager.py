@@ -117,6 +117,8 @@ def _remember_before(managers: Managers, live: Object, node: Node | None, now: s
 
 
 def _outside(parts: Paths, paths: Iterable[Path]) -> Paths:
+    if not parts:
+        return frozenset(paths)
     return frozenset(path for path in paths if not any(path[: len(part)] == part for part in parts))
 
 
@@ -135,7 +137,7 @@ def _without(conflicts: Mapping[Manager, Paths], allowed: Paths) -> dict[Manager
 
 def _changed(live: Object, new: Object, node: Node | None) -> Paths:
     """The paths that the write adds or gives another value."""
-    before, after = (fields.flatten(each, node) for each in (live, new))
+    before, after = fields.flatten_differences(live, new, node)
     changed = (p for p, value in after.items() if p not in before or not _equal(before[p], value))
     added = frozenset(changed) - UNMANAGED
     emptied = {path for path in added if path not in before and fields.is_container(after[path])}
@@ -148,16 +150,17 @@ def _equal(one: Any, other: Any) -> bool:
 
 def _forget_missing(managers: Managers, pairs: Mapping[str, Pair]) -> None:
     """Nobody owns what the write has removed, or anything of a version that is gone."""
-    there = {
-        version: fields.with_containers(fields.flatten(new, node))
-        for version, (_, new, node) in pairs.items()
-    }
+    gone = {version: _gone(*pair) for version, pair in pairs.items()}
     for manager, owned in managers.owned.items():
-        left = owned.paths & there.get(owned.api_version, NOTHING)
-        if left != owned.paths and owned.api_version in pairs:
-            old, _, node = pairs[owned.api_version]
-            left |= owned.paths - fields.with_containers(fields.flatten(old, node))
-        managers.owned[manager] = replace(owned, paths=left)
+        managers.owned[manager] = replace(owned, paths=owned.paths - gone.get(owned.api_version, owned.paths))
+
+
+def _gone(old: Object, new: Object, node: Node | None) -> Paths:
+    """Return the paths that only the old object has."""
+    before, after = fields.flatten_differences(old, new, node)
+    lacking = fields.with_containers(before.keys() - after.keys()) - fields.with_containers(after)
+    # What was left out as the same may still be below one of these.
+    return frozenset(lacking - fields.with_containers(fields.flatten(new, node))) if lacking else NOTHING
 
 
 def _conflict_error(conflicts: Mapping[Manager, Paths]) -> errors.StatusError:

@@ -8,7 +8,14 @@ from __future__ import annotations
 from typing import Any
 
 from control_plane.api.schema import Node
-from control_plane.apiserver.patch.apply.fields import Path, child, element_key, is_atomic
+from control_plane.apiserver.patch.apply.fields import (
+    CONTAINERS,
+    Path,
+    child,
+    element_key,
+    is_atomic,
+    with_containers,
+)
 
 Object = dict[str, Any]
 
@@ -18,7 +25,8 @@ def merge(live: Any, applied: Any, node: Node | None) -> Any:
     if isinstance(live, dict) and isinstance(applied, dict) and not is_atomic(node, applied):
         merged = dict(live)
         for key, value in applied.items():
-            merged[key] = merge(live[key], value, child(node, key)) if key in live else value
+            is_deep = key in live and isinstance(value, CONTAINERS)
+            merged[key] = merge(live[key], value, child(node, key)) if is_deep else value
         return merged
     if isinstance(live, list) and isinstance(applied, list) and node and not is_atomic(node, applied):
         return _merge_list(live, applied, node)
@@ -50,13 +58,18 @@ def _merge_list(live: list[Any], applied: list[Any], node: Node) -> list[Any]:
 
 def remove(value: Any, paths: set[Path], node: Node | None, at: Path = ()) -> Any:
     """The value without what stands at these paths."""
-    if isinstance(value, dict) and not is_atomic(node, value):
+    return _remove(value, paths, with_containers(paths), node, at)
+
+
+def _remove(value: Any, paths: set[Path], above: set[Path], node: Node | None, at: Path) -> Any:
+    if (at and at not in above) or is_atomic(node, value):
+        return value
+    if isinstance(value, dict):
         return {
-            key: remove(inner, paths, child(node, key), (*at, "f:" + key))
+            key: _remove(inner, paths, above, child(node, key), path)
             for key, inner in value.items()
-            if (*at, "f:" + key) not in paths
+            if (path := (*at, "f:" + key)) not in paths
         }
-    if isinstance(value, list) and node is not None and not is_atomic(node, value):
-        named = ((element, (*at, element_key(element, node))) for element in value)
-        return [remove(element, paths, node.element, path) for element, path in named if path not in paths]
-    return value
+    assert node is not None, "a list that is not atomic is declared"
+    named = ((element, (*at, element_key(element, node))) for element in value)
+    return [_remove(each, paths, above, node.element, path) for each, path in named if path not in paths]

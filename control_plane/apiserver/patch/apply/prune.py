@@ -21,11 +21,13 @@ Object = dict[str, Any]
 
 async def prune(merged: Object, last: Owned, managers: Managers, versions: Versions) -> Object:
     """`merged` (of the request's version) without what only the manager's last configuration had."""
+    owned = managers.by_version()
+    if owned.keys() == {last.api_version} and last.paths <= owned[last.api_version]:
+        return merged
     shown = await versions.one(merged, last.api_version) if last.paths else None
     if shown is None:
         return merged
     there, node = shown
-    owned = managers.by_version()
     applied = fields.with_containers(last.paths) - {("f:metadata",)}  # the name and the UID have no owner
     gone = applied - fields.with_containers(owned.pop(last.api_version, ()))
     pruned = remove(there, gone, node)

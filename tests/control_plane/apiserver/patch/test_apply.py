@@ -14,7 +14,13 @@ from control_plane.api.errors import StatusError
 from control_plane.api.schema import Node, lookup
 from control_plane.apiserver.handlers.apply import read
 from control_plane.apiserver.patch.apply import apply
-from control_plane.apiserver.patch.apply.fields import flatten, from_fields_v1, show, to_fields_v1
+from control_plane.apiserver.patch.apply.fields import (
+    flatten,
+    flatten_differences,
+    from_fields_v1,
+    show,
+    to_fields_v1,
+)
 from tests.control_plane.apiserver.patch.drive import drive
 
 Object = dict[str, Any]
@@ -318,3 +324,23 @@ def test_a_configuration_in_flow_style_is_yaml() -> None:
         b'{"apiVersion": "v1", kind: ConfigMap, "metadata": {"name": "c",},}', ("", "v1", "ConfigMap")
     )
     assert config == config_map()
+
+
+VALUES = st.recursive(
+    st.sampled_from([0, 1, True, "x", [1]]),
+    lambda inner: st.dictionaries(st.sampled_from("abc"), inner),
+    max_leaves=8,
+)
+
+
+@given(old=VALUES, new=VALUES)
+def test_flattening_only_the_differences_loses_none(old: Any, new: Any) -> None:
+    def differences(before: dict, after: dict) -> set:
+        return {(path, repr(value)) for path, value in before.items()} ^ {
+            (path, repr(value)) for path, value in after.items()
+        }
+
+    old, new = ({"same": {"a": 1}, "other": each} for each in (old, new))
+    before, after = flatten_differences(old, new, None)
+    assert differences(before, after) == differences(flatten(old, None), flatten(new, None))
+    assert ("f:same", "f:a") not in before
