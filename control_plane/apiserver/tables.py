@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from typing import Any
 
 import msgspec
+import orjson
 
 from control_plane.api.registry import Resource
 from control_plane.api.tables import columns, row
@@ -43,6 +44,25 @@ def shown_row(resource: Resource, item: Object, version: str, include: str, now_
     return made
 
 
+def row_of_json(resource: Resource, raw: bytes, version: str, include: str, now_s: float) -> Object:
+    """Make the row of a built-in kind for an answer in JSON. What the row carries of the object is copied as bytes,
+    and managedFields, which are half of an object and in no column, are never parsed."""
+    parts = _MEMBERS.decode(raw)
+    whole_metadata = parts.pop("metadata")
+    metadata = _MEMBERS.decode(whole_metadata)
+    metadata.pop("managedFields", None)
+    made = shown_row(resource, {"metadata": _parsed(metadata), **_parsed(parts)}, version, "None", now_s)
+    if include == "Object":
+        made["object"] = orjson.Fragment(raw)
+    elif include == "Metadata":
+        made["object"] = partial({"metadata": orjson.Fragment(bytes(whole_metadata))}, version)
+    return made
+
+
+def _parsed(members: dict[str, msgspec.Raw]) -> Object:
+    return {key: orjson.loads(memoryview(value)) for key, value in members.items()}
+
+
 def partial(obj: Object, version: str) -> Object:
     return {
         "kind": "PartialObjectMetadata",
@@ -56,6 +76,7 @@ class _Head(msgspec.Struct):
 
 
 _HEAD = msgspec.json.Decoder(_Head)
+_MEMBERS = msgspec.json.Decoder(dict[str, msgspec.Raw])
 
 
 def partial_of(raw: bytes, version: str) -> Object:

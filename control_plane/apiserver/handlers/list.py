@@ -15,13 +15,13 @@ since. Else the store reads at the revision. What the store was compacted past i
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from itertools import islice
 from typing import Any
 
 import orjson
 
-from control_plane.api import errors
+from control_plane.api import errors, protobuf
 from control_plane.apiserver import conversion, tables
 from control_plane.apiserver.core import Context
 from control_plane.apiserver.handlers import respond
@@ -31,7 +31,7 @@ from control_plane.apiserver.handlers.options import (
     list_options,
     parse_resource_version,
 )
-from control_plane.apiserver.messages import JSON, Response
+from control_plane.apiserver.messages import JSON, PROTOBUF, Response
 from control_plane.apiserver.negotiation import Target
 from control_plane.apiserver.selection import Selection, selection
 from control_plane.apiserver.storage import codec, continuation, keys
@@ -52,6 +52,7 @@ class Page:
     revision: int
     next_start: str = ""  # the last item of the page, when there is more
     remaining: int | None = None
+    items: list[str] = field(default_factory=list)  # the name in the cache of each of `raws`
 
     def metadata(self) -> dict[str, Any]:
         metadata: dict[str, Any] = {"resourceVersion": str(self.revision)}
@@ -149,6 +150,7 @@ async def _from_cache(ctx: Context, limit: int, chosen: Selection, revision: int
         page.next_start = taken[limit - 1][0]
     found = await conversion.working_entries(resource, [entry for _, entry in taken])
     page.raws = [entry.raw for entry in found]
+    page.items = [item for item, _ in taken]
     return page
 
 
@@ -171,6 +173,7 @@ async def _from_store(
             if not chosen.matches(entry):
                 continue
             page.raws.append(entry.raw)
+            page.items.append(item)
             if limit and len(page.raws) == limit and (more or index + 1 < len(found)):
                 page.next_start = item
                 page.remaining = count - len(found) if chosen.all else None
@@ -191,11 +194,16 @@ async def _as_asked(ctx: Context, found: list[tuple[str, bytes, int]]) -> list[t
 async def _answer(ctx: Context, target: Target, page: Page, options: ListOptions) -> Response:
     if respond.is_plain(ctx, target):
         return Response(200, raw_list(ctx, page), JSON, warnings=ctx.warnings)
+    if respond.is_plain_protobuf(ctx, target):
+        return Response(200, await _protobuf_list(ctx, page), PROTOBUF, warnings=ctx.warnings)
     resource, version, now_s = ctx.resource, target.version, ctx.core.clock()
+    is_kept_so = target.media_type == JSON and resource.is_storage_version and not resource.custom
 
     def shown(raw: bytes) -> Object:
         if target.transform and target.transform != "Table":
             return tables.partial_of(raw, version)
+        if target.transform and is_kept_so:
+            return tables.row_of_json(resource, raw, version, options.include_object, now_s)
         obj = conversion.to_version(codec.decode(raw), resource)
         return (
             tables.shown_row(resource, obj, version, options.include_object, now_s)
@@ -211,6 +219,15 @@ async def _answer(ctx: Context, target: Target, page: Page, options: ListOptions
         kind, api_version = "PartialObjectMetadataList", f"meta.k8s.io/{version}"
     whole = {"kind": kind, "apiVersion": api_version, "metadata": page.metadata(), "items": items}
     return respond.encoded(ctx, target, whole)
+
+
+async def _protobuf_list(ctx: Context, page: Page) -> bytes:
+    cache, messages, turns = ctx.cache, [], Turns()
+    for item, raw in zip(page.items, page.raws, strict=True):
+        messages.append(cache.message(item, raw))
+        await turns.spend(len(raw))
+    head = {"kind": list_kind(ctx), "apiVersion": ctx.resource.api_version, "metadata": page.metadata()}
+    return protobuf.encode_list(head, messages)
 
 
 async def _in_turns(raws: Sequence[bytes], make: Callable[[bytes], Object]) -> list[Object]:

@@ -1,7 +1,7 @@
 """From objects to answers: the form that the client negotiated, in the version it asked for.
 
-The common case (JSON, in the version of the store) sends the cache's bytes as they are; everything else is decoded,
-converted, transformed and encoded.
+The common cases (JSON and protobuf, in the version of the store) send the cache's bytes as they are; everything
+else is decoded, converted, transformed and encoded.
 """
 
 from __future__ import annotations
@@ -18,6 +18,7 @@ from control_plane.apiserver import conversion, tables
 from control_plane.apiserver.core import Context
 from control_plane.apiserver.messages import JSON, PROTOBUF, YAML, Response
 from control_plane.apiserver.negotiation import Target, negotiate
+from control_plane.apiserver.storage import keys
 
 Object = dict[str, Any]
 
@@ -39,11 +40,27 @@ def is_plain(ctx: Context, target: Target) -> bool:
     return target.media_type == JSON and not target.transform and as_kept
 
 
+def is_plain_protobuf(ctx: Context, target: Target) -> bool:
+    """Whether the cache's protobuf messages can be sent as they are."""
+    resource = ctx.resource
+    if target.media_type != PROTOBUF or target.transform or resource.custom:
+        return False
+    return resource.is_storage_version and protobuf.supports(resource.api_version, resource.kind)
+
+
+def protobuf_body(ctx: Context, item: str, raw: bytes) -> bytes:
+    """Encode a cached object for a client of which `is_plain_protobuf` holds."""
+    return protobuf.enveloped(ctx.resource.api_version, ctx.resource.kind, ctx.cache.message(item, raw))
+
+
 def raw_object(ctx: Context, raw: bytes, status: int = 200) -> Response:
     """Answer with an object that is at hand as JSON of the storage version."""
     target = target_of(ctx)
     if is_plain(ctx, target):
         return Response(status, raw, warnings=ctx.warnings)
+    if is_plain_protobuf(ctx, target):
+        body = protobuf_body(ctx, keys.item(ctx.namespace, ctx.info.name), raw)
+        return Response(status, body, PROTOBUF, warnings=ctx.warnings)
     return stored_object(ctx, orjson.loads(raw), status)
 
 

@@ -15,6 +15,7 @@ import random
 import re
 from collections.abc import Hashable
 from dataclasses import dataclass
+from functools import partial
 from typing import Any
 
 import orjson
@@ -136,6 +137,7 @@ class Session:
         self._topic = _topic(ctx, chosen)
         self._alike = (
             ctx.resource.gvr,
+            encoder.content_type,
             ctx.namespace,
             ctx.info.name,
             options.label_selector,
@@ -203,7 +205,7 @@ class Session:
             return False
         self._position += len(changes)
         # Watchers with the same selection are mostly at the same place too: the first works for all of them.
-        shares = self._encoder.is_plain and changes[0].revision > self._start.revision
+        shares = self._encoder.is_shared and changes[0].revision > self._start.revision
         batch = (self._position, len(changes), self._alike)
         last, events, sent = self._cache.last_batch
         if not shares or last != batch:
@@ -261,7 +263,7 @@ def _seen_as(chosen: Selection, change: Change) -> str:
 
 
 class Encoder:
-    """Frames of one watch. A plain watch shares each frame with all other plain watches."""
+    """Frames of one watch. Those of whole objects in the stored version are shared with other watches."""
 
     def __init__(self, ctx: Context, target: Target, options: ListOptions) -> None:
         self._ctx = ctx
@@ -273,9 +275,14 @@ class Encoder:
         )
         self.content_type = f"{PROTOBUF};stream=watch" if self._as_protobuf else JSON
         self.is_plain = respond.is_plain(ctx, target)
+        self.is_shared = self.is_plain or respond.is_plain_protobuf(ctx, target)
 
     def frame(self, event_type: str, change: Change) -> bytes:
-        return change.frame(event_type) if self.is_plain else self._own_frame(event_type, change)
+        if self.is_plain:
+            return change.frame(event_type)
+        if self.is_shared:
+            return change.protobuf_frame(event_type, partial(respond.protobuf_body, self._ctx))
+        return self._own_frame(event_type, change)
 
     def bookmark(self, revision: int, annotations: dict[str, str] | None) -> bytes:
         resource = self._ctx.resource

@@ -17,6 +17,7 @@ from typing import Any
 from sortedcontainers import SortedDict
 
 from control_plane.apiserver.watch_cache.entry import Change, Entry, FieldsOf, Normal, NormalizedEntry
+from control_plane.apiserver.watch_cache.messages import Messages
 from control_plane.apiserver.watch_cache.waiters import EVERYTHING, Waiters
 
 HISTORY_MAX_CHANGES = 16384  # a client that lists ten thousand objects must find its place when it has them
@@ -64,6 +65,7 @@ class ResourceCache:
         self._decoded: dict[str, tuple[int, Object]] = {}
         self._decoded_bytes = 0
         self._all: tuple[int, tuple[Object, ...]] | None = None
+        self._messages = Messages()
 
     # --- reading
 
@@ -109,6 +111,11 @@ class ResourceCache:
             self._decoded_bytes = len(entry.raw)
         self._decoded[item] = (entry.revision, obj)
         return obj
+
+    def message(self, item: str, raw: bytes) -> bytes:
+        """Return an item's JSON as a protobuf message, which is encoded once per revision."""
+        entry = self._entries.get(item)
+        return self._messages.of(item, raw, entry is not None and entry.raw is raw)
 
     def objects(self, prefix: str = "") -> tuple[Object, ...]:
         """Shared objects in key order. Without a prefix the same tuple is returned until something changes,
@@ -177,6 +184,7 @@ class ResourceCache:
         else:
             self._entries[item] = entry
         self.changed_at = revision
+        self._messages.forget(item)
         change = Change(item, revision, entry, previous)
         if self._waiters.by_topic:
             self._waiters.changed(self._topics(change), self.end)
@@ -197,6 +205,7 @@ class ResourceCache:
         self._history = []
         self._history_bytes = 0
         self._ages.clear()
+        self._messages = Messages()
         self._decoded = {}
         self._decoded_bytes = 0
         self._all = None

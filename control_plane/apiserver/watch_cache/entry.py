@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any
 
+from control_plane.api import protobuf
 from control_plane.apiserver.storage import codec
 
 Object = dict[str, Any]
@@ -127,6 +128,17 @@ class Change:
         found = self._frames.get(as_type)
         if found is None:
             found = self._frames[as_type] = encode_frame(as_type, self.raw(as_type))
+        return found
+
+    def protobuf_frame(self, as_type: str, encode: Callable[[str, bytes], bytes]) -> bytes:
+        """Return the frame in protobuf. `encode` makes a whole body of an item and its JSON."""
+        if self._frames is None:
+            self._frames = {}
+        found = self._frames.get(key := f"{as_type} in protobuf")
+        if found is None:
+            found = self._frames[key] = protobuf.encode_watch_event(
+                as_type, encode(self.item, self.raw(as_type))
+            )
         return found
 
     def size_bytes(self) -> int:

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import gzip
 from typing import Any
+from unittest.mock import ANY
 from urllib.parse import quote
 
 import pytest
 
+from control_plane.api import protobuf
 from tests.control_plane.apiserver.harness import Harness
 
 TABLE = "application/json;as=Table;v=v1;g=meta.k8s.io,application/json"
@@ -139,7 +141,22 @@ def test_partial_objects(api: Harness, path: str) -> None:
 def test_protobuf(api: Harness, path: str) -> None:
     answer = api.request("GET", path, headers={"Accept": PROTOBUF})
     assert answer.headers["content-type"] == PROTOBUF
-    assert answer.raw.startswith(b"k8s\x00")
+    assert protobuf.decode(answer.raw)[2] == api.get(path) | {"metadata": ANY}
+
+
+def test_protobuf_follows_changes_and_shows_earlier_revisions(api: Harness, path: str) -> None:
+    def read(target: str) -> dict[str, Any]:
+        return protobuf.decode(api.request("GET", target, headers={"Accept": PROTOBUF}).raw)[2]
+
+    first = read(path)
+    api.request("PUT", f"{path}/c0", {"metadata": {"name": "c0"}, "data": {"n": "changed"}})
+    api.request("DELETE", f"{path}/c1")
+    api.create(path, {"metadata": {"name": "c1"}})
+    earlier = f"{path}?resourceVersionMatch=Exact&resourceVersion={first['metadata']['resourceVersion']}"
+    for _ in range(2):
+        assert read(earlier) == first
+        assert read(path)["items"] == api.get(path)["items"] != first["items"]
+        assert read(f"{path}/c0") == api.get(f"{path}/c0")
 
 
 def test_large_answers_are_compressed_on_request(api: Harness, namespace: str) -> None:

@@ -12,6 +12,7 @@ from typing import Any
 
 import pytest
 
+from control_plane.api import protobuf
 from tests.control_plane.apiserver.harness import Harness
 
 Object = dict[str, Any]
@@ -211,6 +212,20 @@ def test_a_protobuf_watch_is_framed(api: Harness, path: str) -> None:
         frame = watch.response.read(length)
     assert b"ADDED" in frame
     assert b"k8s\x00" in frame
+
+
+def test_watchers_of_the_same_objects_each_get_their_own_format(api: Harness, path: str) -> None:
+    with (
+        watching(api, path, accept=protobuf.MEDIA_TYPE) as one,
+        watching(api, path) as plain,
+        watching(api, path, accept=protobuf.MEDIA_TYPE) as other,
+    ):
+        put(api, path, "a")
+        api.request("DELETE", f"{path}/a")
+        for _ in range(2):
+            event = plain.next()
+            frame = protobuf.encode_watch_event(event["type"], protobuf.encode(event["object"]))
+            assert one.response.read(len(frame)) == other.response.read(len(frame)) == frame
 
 
 def test_the_deprecated_watch_prefix(api: Harness, path: str, namespace: str) -> None:

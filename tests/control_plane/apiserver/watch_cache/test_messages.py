@@ -1,0 +1,25 @@
+"""The protobuf messages of cached objects are made once, within a bound."""
+
+from __future__ import annotations
+
+from control_plane.apiserver.watch_cache import messages
+from control_plane.apiserver.watch_cache.cache import ResourceCache
+from control_plane.apiserver.watch_cache.entry import Entry
+
+
+def test_a_message_is_kept_until_its_object_changes_and_only_within_the_bound(monkeypatch):
+    monkeypatch.setattr(messages, "MAX_BYTES", 8)
+    cache = ResourceCache()
+    for revision, name in enumerate((b"a", b"b"), 1):
+        raw = b'{"apiVersion":"v1","kind":"ConfigMap","metadata":{"name":"%b"}}' % name
+        cache.apply(name.decode(), Entry(raw, revision), revision)
+
+    def is_kept(item, raw):
+        return cache.message(item, raw) is cache.message(item, raw)
+
+    a, b = cache.get("a").raw, cache.get("b").raw
+    assert is_kept("a", a)
+    assert not is_kept("b", b)
+    cache.apply("a", None, 3)
+    assert not is_kept("a", a)
+    assert is_kept("b", b)
