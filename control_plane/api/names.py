@@ -134,7 +134,7 @@ def env_name(value: str) -> Problems:
     """Any printable ASCII but the equals sign."""
     if not value:
         return ["environment variable name must be non-empty"]
-    if not all(" " <= char <= "~" and char != "=" for char in value):
+    if not (value.isascii() and value.isprintable()) or "=" in value:
         return [
             "a valid environment variable name must consist only of printable ASCII characters other than '='"
         ]

@@ -19,7 +19,6 @@ from certs.errors import CertsError
 from control_plane.api import feature_gates, schema
 from control_plane.api.registry import Registry
 from control_plane.apiserver.config import Config, config, parser
-from control_plane.apiserver.core import Core
 from control_plane.apiserver.egress import listener_in
 from control_plane.apiserver.server import HTTPServer
 from control_plane.apiserver.siblings import Siblings, StoreMonitor
@@ -68,7 +67,7 @@ async def _main(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
         *(asyncio.create_task(reloading.run()) for reloading in server.reloading),
     ]
     if settings.listen_fds:
-        tasks.append(asyncio.create_task(_stand_back_without_store(server.core, http, sockets[0])))
+        tasks.append(asyncio.create_task(_stand_back_without_store(server, http, sockets[0])))
     if settings.compaction_interval_s:
         compactor = Compactor(server.client, settings.compaction_interval_s)
         tasks.append(asyncio.create_task(compactor.run()))
@@ -111,13 +110,17 @@ async def _bootstrap(server: Server) -> None:
     await asyncio.gather(*background)
 
 
-async def _stand_back_without_store(core: Core, http: HTTPServer, shared: socket.socket) -> None:
+async def _stand_back_without_store(server: Server, http: HTTPServer, shared: socket.socket) -> None:
+    core = server.core
+
     def tell_watchers(has_store: bool) -> None:
         core.has_store = has_store
         core.feed.wake_watchers()
 
     await core.feed.synced.wait()
-    await StoreMonitor(Siblings(shared), http, core.freshness.store_revision, tell_watchers).run()
+    await StoreMonitor(
+        Siblings(shared), http, core.freshness.store_revision, tell_watchers, server.client.troubled
+    ).run()
 
 
 async def _stop(server: Server, http: HTTPServer, settings: Config) -> None:

@@ -17,8 +17,10 @@ from collections.abc import Awaitable, Callable
 from control_plane.apiserver.server import HTTPServer
 from store.client.errors import StoreError
 from store.component import logs, overload
+from store.component.ticks import tick, until_tick
 
 STORE_LOOKS, STORE_LOOK_INTERVAL_S, STORE_LOOK_TIMEOUT_S = 2, 1.0, 2.5
+QUIET_LOOK_INTERVAL_S = 4.0
 LONGEST_STORE_LOOK_S = 30.0
 SIBLING_LOOK_INTERVAL_S = 0.25
 
@@ -54,7 +56,10 @@ class StoreMonitor:
         http: HTTPServer,
         ask_store: Callable[[], Awaitable[object]],
         on_store: Callable[[bool], None],
+        troubled: asyncio.Event | None = None,
     ) -> None:
+        """With `troubled`, which the store's client sets, it looks less often while nothing goes wrong."""
+        self._troubled = troubled
         self._siblings = siblings
         self._http = http
         self._ask_store = ask_store
@@ -88,10 +93,23 @@ class StoreMonitor:
         """Each look asks anew, and a failure only counts when it lasts: this process may have been frozen."""
         in_a_row = 0
         while in_a_row < STORE_LOOKS:
-            await asyncio.sleep(0 if in_a_row else STORE_LOOK_INTERVAL_S)
+            if not in_a_row:
+                await (tick(STORE_LOOK_INTERVAL_S) if answers else self._until_look())
             has_answered = await self._look()
             self._siblings.tell(has_answered)
             in_a_row = in_a_row + 1 if has_answered is answers else 0
+
+    async def _until_look(self) -> None:
+        if self._troubled is not None:
+            try:
+                async with asyncio.timeout(
+                    until_tick(QUIET_LOOK_INTERVAL_S, asyncio.get_running_loop().time())
+                ):
+                    await self._troubled.wait()
+            except TimeoutError:
+                return
+            self._troubled.clear()
+        await tick(STORE_LOOK_INTERVAL_S)
 
     async def _look(self) -> bool:
         try:

@@ -12,9 +12,10 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from control_plane.client.clock import Clock
+from store.component.ticks import until_tick
 
-LOOK_PERIOD_S = 0.5
-LONGEST_STEP_S = 1.5  # more between two looks is a pause
+LOOK_PERIOD_S = 2.0
+LONGEST_STEP_S = 3.0  # more between two looks is a pause
 SETTLING_S = 5.0  # of informers that catch up and of the loops that act on what they bring
 ON_DUTY_PERIOD_S = 0.05
 
@@ -50,7 +51,7 @@ class Attention:
     async def run(self) -> None:
         """Look regularly, until cancelled: else quiet times would be taken for pauses."""
         while True:
-            await self._clock.sleep(LOOK_PERIOD_S)
+            await self._clock.sleep(until_tick(LOOK_PERIOD_S, self._clock.monotonic()))
             self._look()
 
     def _look(self) -> None:

@@ -4,10 +4,11 @@ A candidate never compares another machine's clock with its own: it takes the le
 unchanged record for its duration. Time in which it could not look (it was frozen itself, or the API was away) is no
 silence of the holder.
 
-The holder renews every `retry_period_s`. When it could not for `renew_deadline_s`, which is shorter than the
-duration, `may_write` says so: the holder's writes stop (`fence`) before another may begin. Its work goes on when
-the lease can be renewed again, which proves that nobody else had it; it ends when somebody has. So neither a busy
-machine nor an API that is away for a minute costs a process its caches.
+The holder renews every `renew_period_s`, which is `retry_period_s` unless it is given. When it could not for
+`renew_deadline_s`, which is shorter than the duration, `may_write` says so: the holder's writes stop (`fence`)
+before another may begin. Its work goes on when the lease can be renewed again, which proves that nobody else had
+it; it ends when somebody has. So neither a busy machine nor an API that is away for a minute costs a process its
+caches.
 
 Where the API is so slow that no renewal would come within the deadline, the holder writes a longer duration into
 the record, and stretches its deadline in proportion. Candidates go by the record's duration, client-go's too.
@@ -35,6 +36,7 @@ from control_plane.client.errors import ConnectionFailed, LeadershipLost
 from control_plane.client.gvr import LEASES
 from control_plane.client.types import BOOKMARK, DELETED, Obj
 from store.component import logs
+from store.component.ticks import until_tick
 from store.component.timeouts import AdaptiveTimeout
 
 LEASE_DURATION_S = 15.0
@@ -95,6 +97,7 @@ class LeaderElector:
         lease_duration_s: float = LEASE_DURATION_S,
         renew_deadline_s: float = RENEW_DEADLINE_S,
         retry_period_s: float = RETRY_PERIOD_S,
+        renew_period_s: float = 0.0,
     ) -> None:
         if not lease_duration_s > renew_deadline_s > retry_period_s * JITTER_FACTOR > 0:
             raise ValueError("lease duration > renew deadline > 1.2 × retry period > 0 must hold")
@@ -106,6 +109,7 @@ class LeaderElector:
         self._duration_s = math.ceil(lease_duration_s)
         self._renew_deadline_s = renew_deadline_s
         self._retry_period_s = retry_period_s
+        self._renew_period_s = max(renew_period_s, retry_period_s)
         self._lease: Obj | None = None  # as last read or written
         self._observed = Record("", 0, "", "", 0)
         self._looked_at_s = 0.0
@@ -168,6 +172,8 @@ class LeaderElector:
         if self._lease is None:
             return FIRST_RETRY_S
         period_s = self._retry_period_s * (1 + JITTER_FACTOR * self._client.random())
+        if self._unchanged_s <= self._renew_period_s:  # a holder that renews is seen by the watch
+            period_s += self._renew_period_s - self._retry_period_s
         left_s = self._observed.duration_s - self._unchanged_s
         return min(period_s, left_s + EXPIRY_SLACK_S) if left_s > 0 else period_s
 
@@ -200,14 +206,22 @@ class LeaderElector:
 
     async def _renew_until_taken(self) -> None:
         """Ends when the lease is another's."""
+        failures = 0
         while True:
-            await self._clock.sleep(self._retry_period_s)
+            await self._clock.sleep(self._until_renewal_s(failures))
             could_write = self.may_write()
-            if not await self._try_acquire_or_renew() and self._observed.holder != self.identity:
+            failures = 0 if await self._try_acquire_or_renew() else failures + 1
+            if failures and self._observed.holder != self.identity:
                 log.error("lease lost", lease=self._name, holder=self._observed.holder)
                 return
             if could_write and not self.may_write():
                 log.warning("lease not renewed in time: nothing is written until it is", lease=self._name)
+
+    def _until_renewal_s(self, failures: int) -> float:
+        """A second try comes soon, so that it fits into the deadline after one that got no answer."""
+        if failures:
+            return min(FIRST_RETRY_S, self._retry_period_s) if failures == 1 else self._retry_period_s
+        return until_tick(self._renew_period_s, self._clock.monotonic())
 
     async def _try_acquire_or_renew(self) -> bool:
         """What gets no answer gives way to another try, over another connection: the server may be frozen."""
@@ -286,7 +300,7 @@ class LeaderElector:
         record, now_s = Record.of(lease), self._clock.monotonic()
         self._lease = lease
         if record == self._observed:
-            longest_s = max(LONGEST_LOOK_PERIODS * self._retry_period_s, LONGEST_LOOK_S)
+            longest_s = max(LONGEST_LOOK_PERIODS * self._renew_period_s, LONGEST_LOOK_S)
             self._unchanged_s += min(now_s - self._looked_at_s, longest_s)
         else:
             self._observed, self._unchanged_s = record, 0.0

@@ -16,6 +16,7 @@ from control_plane.client.leader_election import (
 from store.component.flags import Parser, parse_duration
 
 LOCK_NAMESPACE = "kube-system"
+RENEWAL_SHARE = 0.4  # of the deadline; renewals are most of what an idle cluster writes
 
 
 def add_leader_flags(parser: Parser, lease_name: str) -> None:
@@ -31,16 +32,18 @@ def add_leader_flags(parser: Parser, lease_name: str) -> None:
             RENEW_DEADLINE_S,
             "time without a renewal after which the leader stops writing",
         ),
-        (
-            "--leader-elect-retry-period",
-            RETRY_PERIOD_S,
-            "time between two attempts to take or renew the lease",
-        ),
     )
     for flag, default_s, text in durations:
         parser.add_argument(
             flag, type=parse_duration, default=f"{default_s:g}s", metavar="DURATION", help=text
         )
+    parser.add_argument(
+        "--leader-elect-retry-period",
+        type=parse_duration,
+        metavar="DURATION",
+        help=f"time between two attempts to take or renew the lease (default: {RETRY_PERIOD_S:g}s, and "
+        f"{RENEWAL_SHARE:g} of the renew deadline while renewals succeed)",
+    )
     parser.add_argument(
         "--leader-elect-resource-name", default=lease_name, metavar="NAME", help="name of the lease"
     )
@@ -61,6 +64,7 @@ def add_leader_flags(parser: Parser, lease_name: str) -> None:
 def elector_from(args: argparse.Namespace, client: Client) -> LeaderElector:
     """Raises ValueError for durations that do not fit together."""
     identity = args.leader_elect_identity or f"{socket.gethostname()}_{uuid.uuid4()}"
+    period_s = args.leader_elect_retry_period
     return LeaderElector(
         client,
         args.leader_elect_resource_name,
@@ -68,5 +72,6 @@ def elector_from(args: argparse.Namespace, client: Client) -> LeaderElector:
         identity,
         args.leader_elect_lease_duration,
         args.leader_elect_renew_deadline,
-        args.leader_elect_retry_period,
+        RETRY_PERIOD_S if period_s is None else period_s,
+        RENEWAL_SHARE * args.leader_elect_renew_deadline if period_s is None else period_s,
     )

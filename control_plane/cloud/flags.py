@@ -100,7 +100,7 @@ def _add_network_flags(parser: Parser) -> None:
 
 def _add_period_flags(parser: Parser) -> None:
     for flag, default, text in (
-        ("--node-monitor-period", "1s", "time between two checks of whether the instances of nodes exist"),
+        ("--node-monitor-period", "2s", "time between two checks of whether the instances of nodes exist"),
         ("--node-status-update-frequency", "5m", "time between two updates of the nodes' addresses"),
         ("--route-reconciliation-period", "10s", "time between two checks of the routes"),
     ):

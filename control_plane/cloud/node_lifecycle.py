@@ -17,6 +17,7 @@ from control_plane.cloud.provider import CloudError, Instances
 from control_plane.controllers import pods
 from control_plane.controllers.context import NORMAL, Context
 from control_plane.controllers.controller import Controller, named
+from store.component.ticks import until_tick
 
 TAINT = {"key": SHUTDOWN, "effect": "NoSchedule"}
 DEPARTED_S = (
@@ -65,7 +66,7 @@ class CloudNodeLifecycleController(Controller):
             return self._period_s
         if wanted is not node:
             await self.client.update(NODES, wanted)
-        return self._period_s
+        return until_tick(self._period_s, self.client.clock.monotonic())
 
     def _node_deleted(self, node: Object) -> None:
         if self._instances.owns(node):

@@ -47,12 +47,13 @@ from control_plane.scheduler.volumes.storage import InformedStorage, Storage
 from control_plane.scheduler.waiting import Waiting
 from control_plane.scheduler.workloads import InformedWorkloads
 from store.component import logs
+from store.component.ticks import until_tick
 
 MAX_BINDINGS_AT_ONCE = 32  # enough to fill the store's batches; each is a connection of its own
 BUSY_BINDINGS = 8  # with more under way, events wait
 CYCLES_PER_TURN = 4  # then bindings and watches get the loop
 MAX_ASKS = 120  # whether a pod is bound; a minute
-CLEANUP_INTERVAL_S = 1.0
+CLEANUP_INTERVAL_S, IDLE_CLEANUP_INTERVAL_S = 1.0, 2.0
 UNFINISHED = "status.phase!=Succeeded,status.phase!=Failed"
 
 log = logs.get("scheduler")
@@ -223,7 +224,8 @@ class Scheduler:
 
     async def _clean_up(self) -> None:
         while True:
-            await self.clock.sleep(CLEANUP_INTERVAL_S)
+            period_s = CLEANUP_INTERVAL_S if len(self.queue) else IDLE_CLEANUP_INTERVAL_S
+            await self.clock.sleep(until_tick(period_s, self.clock.monotonic()))
             self.queue.flush()
             self.queue.flush_unschedulable()
             self._deadlines.tick(self.clock.wall())

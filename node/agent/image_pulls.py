@@ -20,9 +20,10 @@ from node.agent.references import Ref
 from node.images.interface import PullRequest
 from node.runtime.interface import ImageError, ImageStatus, Runtime
 from store.component import durations
+from store.component.ticks import until_tick
 
 ALWAYS, NEVER = "Always", "Never"
-LOOK_INTERVAL_S = 1.0
+LOOK_INTERVAL_S = 2.0
 _SECRET_KEYS = {  # by the type of the secret: where its document is, and whether that is whole
     "kubernetes.io/dockerconfigjson": (".dockerconfigjson", True),
     "kubernetes.io/dockercfg": (".dockercfg", False),
@@ -143,7 +144,7 @@ def _documents(secret: Obj) -> Iterator[Mapping[str, Any]]:
 async def follow(runtime: Runtime, clock: Clock, workers: Callable[[], Iterable[Waiting]]) -> None:
     """For ever: a pod that waits for an image that has come meanwhile goes on at once."""
     while True:
-        await clock.sleep(LOOK_INTERVAL_S)
+        await clock.sleep(until_tick(LOOK_INTERVAL_S, clock.monotonic()))
         for worker in workers():
             for wanted in worker.missing_images:
                 if await _is_here(runtime, wanted):

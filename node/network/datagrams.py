@@ -13,7 +13,9 @@ from collections import OrderedDict
 from collections.abc import Awaitable, Callable, Hashable
 from typing import Generic, TypeVar
 
-SWEEP_INTERVAL_S = 5.0
+from store.component.ticks import until_tick
+
+SWEEP_INTERVAL_S = 4.0
 MAX_WAITING = 16
 
 Open = Callable[[], Awaitable[socket.socket]]  # a connected socket
@@ -96,7 +98,8 @@ class Flows(Generic[K, F]):
         return len(self._flows)
 
     def start(self) -> None:
-        self._sweeper = asyncio.get_running_loop().call_later(SWEEP_INTERVAL_S, self._sweep)
+        loop = asyncio.get_running_loop()
+        self._sweeper = loop.call_later(until_tick(SWEEP_INTERVAL_S, loop.time()), self._sweep)
 
     def close(self) -> None:
         if self._sweeper is not None:

@@ -2,7 +2,7 @@
 the lock.
 
 The lock is the kernel's (flock on a file in the state directory), so it is free the moment its holder dies,
-however it dies, and another agent takes over within POLL_S.
+however it dies, and another agent takes over at once.
 
 The holder writes into that file which ports it cannot get, for `balsa why` and `balsa status`. Unlike an event,
 this is never older than the holder.
@@ -14,6 +14,7 @@ import asyncio
 import errno
 import fcntl
 import os
+import threading
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from pathlib import Path
@@ -22,7 +23,6 @@ from typing import NamedTuple
 import orjson
 
 LOCK = "node-ports.lock"  # beside the nodes' directories: the agents of one cluster share it
-POLL_S = 0.25
 
 
 class TakenPort(NamedTuple):
@@ -62,8 +62,8 @@ class HostOwner:
     async def run(self, on_owned: Callable[[], None]) -> None:
         """Wait for the lock, keep it until cancelled."""
         try:
-            while not self._try_lock():  # noqa: ASYNC110 - another process lets it go
-                await asyncio.sleep(POLL_S)
+            while not self._try_lock():
+                await _until_free(self._path)
             on_owned()
             await asyncio.Event().wait()
         finally:
@@ -91,3 +91,17 @@ class HostOwner:
         self._fd = fd
         self.note(())
         return True
+
+
+async def _until_free(lock: Path) -> None:
+    """Block on the lock in a thread of its own, which the end of the process does not wait for as for a pool's."""
+    loop, free = asyncio.get_running_loop(), asyncio.Event()
+
+    def wait() -> None:
+        with suppress(OSError), lock.open("rb") as file:
+            fcntl.flock(file, fcntl.LOCK_EX)
+        with suppress(RuntimeError):  # the loop has ended
+            loop.call_soon_threadsafe(free.set)
+
+    threading.Thread(target=wait, name=LOCK, daemon=True).start()
+    await free.wait()

@@ -16,15 +16,16 @@ from store.api.flags import Retention
 from store.api.http1 import Server
 from store.api.service import RELEASE_STEP, StoreService
 from store.component import logs
+from store.component.ticks import tick
 from store.mvcc.errors import Compacted, RequestError
 from store.mvcc.messages import CompactionRequest
 from store.raft.interface import Role
 
-RELEASE_INTERVAL_S = 1.0
+RELEASE_INTERVAL_S = 2.0
 RELEASE_PAUSE_S = 0.005  # between steps, for others to run
-SWEEP_INTERVAL_S = 5.0
+SWEEP_INTERVAL_S = 4.0
 FREEZE_INTERVAL_S = 0.25
-IDLE_INTERVAL_S = 1.0  # while nothing is new
+IDLE_INTERVAL_S = 2.0  # while nothing is new
 COLLECT_AFTER = (500, 20, 50)  # new objects, and collections of the younger generation
 FREEZE_KEYS = 100_000  # new ones; a thousand stand in one object of the index
 REVISION_MODE_INTERVAL_S = 300.0  # etcd's
@@ -36,7 +37,7 @@ log = logs.get("housekeeping")
 async def release_memory(service: StoreService) -> None:
     while True:
         more = service.machine.release_some(RELEASE_STEP)
-        await asyncio.sleep(RELEASE_PAUSE_S if more else RELEASE_INTERVAL_S)
+        await (asyncio.sleep(RELEASE_PAUSE_S) if more else tick(RELEASE_INTERVAL_S))
 
 
 async def tend_collector(service: StoreService) -> None:
@@ -57,13 +58,13 @@ async def tend_collector(service: StoreService) -> None:
             collections_before, keys_before = collections, keys
             gc.collect()
             gc.freeze()
-        await asyncio.sleep(FREEZE_INTERVAL_S if is_new else IDLE_INTERVAL_S)
+        await tick(FREEZE_INTERVAL_S if is_new else IDLE_INTERVAL_S)
 
 
 async def sweep_connections(server: Server) -> None:
     loop = asyncio.get_running_loop()
     while True:
-        await asyncio.sleep(SWEEP_INTERVAL_S)
+        await tick(SWEEP_INTERVAL_S)
         server.sweep(loop.time())
 
 

@@ -11,11 +11,13 @@ from collections.abc import Callable, Iterable
 
 from store.api import commands as c
 from store.component import logs
+from store.component.ticks import tick
 from store.lease.clock import CHECKPOINT_INTERVAL_S, LeaseClock
 from store.lease.table import Lease, LeaseTable
 from store.raft.interface import Engine, RaftError
 
 EXPIRY_INTERVAL_S = 0.5  # etcd's
+QUIET_INTERVAL_S = 2.0  # while no lease is about to end
 MAX_EXPIRIES_IN_FLIGHT = 16
 RECONNECT_S = 3.0  # until a leader's death is noticed, and clients have found the next one
 
@@ -57,7 +59,7 @@ class LeaseKeeper:
         """End what is due, for ever. `table` is asked each time, since a snapshot replaces it."""
         checkpoint_at = self._now() + CHECKPOINT_INTERVAL_S
         while True:
-            await asyncio.sleep(EXPIRY_INTERVAL_S)
+            await tick(EXPIRY_INTERVAL_S if self._is_due_soon() else QUIET_INTERVAL_S)
             if engine.status().leader_id:
                 self._led_at = self._now()
             if not self._leading:
@@ -66,6 +68,10 @@ class LeaseKeeper:
             if self._now() >= checkpoint_at:
                 checkpoint_at = self._now() + CHECKPOINT_INTERVAL_S
                 await self._checkpoint(engine, table())
+
+    def _is_due_soon(self) -> bool:
+        deadline = self._clock.next_deadline()
+        return deadline is not None and deadline <= self._now() + QUIET_INTERVAL_S
 
     def due(self, table: LeaseTable) -> list[c.LeaseExpire]:
         """What to propose now: on the leader, the leases whose time is up."""

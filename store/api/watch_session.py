@@ -14,9 +14,11 @@ from collections.abc import Iterable
 from store.api import messages as m
 from store.api.errors import NoLeader
 from store.api.service import StoreService
+from store.component.ticks import until_tick
 from store.watch.stream import Spec, WatchResponse, WatchStream
 
 MAX_WATCH_STREAMS = 10_000  # at one member, through both doors; more are refused
+LEADER_CHECK_S = 0.8
 LEADERLESS_S = 3.0  # a stream that asked for it ends when its member has known no leader for this long
 FRAGMENT_BYTES = 3 * 512 * 1024  # a watcher that takes fragments gets longer responses in pieces, as in etcd
 WRITE_BYTES = 256 * 1024  # responses are joined to writes of about this size
@@ -94,7 +96,7 @@ class WatchSession(ABC):
 
     def _check_leader(self) -> None:
         loop = asyncio.get_running_loop()
-        self._timer = loop.call_later(LEADERLESS_S / 3, self._check_leader)
+        self._timer = loop.call_later(until_tick(LEADER_CHECK_S, loop.time()), self._check_leader)
         if self._service.has_leader:
             self._leaderless_since = None
         elif self._leaderless_since is None:

@@ -73,6 +73,8 @@ class Channel(asyncio.Protocol):
                 self._on_frame(*frame)
         except (frames.FrameTooLarge, msgspec.DecodeError):
             self.abort()
+        if not self._calls:
+            self._alarm.cancel()  # or it would wake an idle process
         if self.retired:
             self.retire()
 

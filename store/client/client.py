@@ -40,6 +40,11 @@ class StoreClient:
         self._transport = Transport(endpoints, ssl_context, request_timeout_s, longest_timeout_s)
         self._watches: set[Watch] = set()
 
+    @property
+    def troubled(self) -> asyncio.Event:
+        """Is set whenever a member is slow or fails."""
+        return self._transport.endpoints.troubled
+
     async def __aenter__(self) -> StoreClient:
         return self
 

@@ -59,6 +59,7 @@ class Endpoint:
         self._connect_timeout = AdaptiveTimeout(CONNECT_LIMIT_S, LONGEST_CONNECT_S)
         self.probe_timeout = AdaptiveTimeout(PROBE_TIMEOUT_S, LONGEST_PROBE_S)  # for a sign of life
         self.avoid_until = 0.0
+        self.troubled = asyncio.Event()  # that of all endpoints
         self.last_heard = 0.0
         self.duplex: bool | None = None  # may a watch send more messages on its open request?
         self.offers_channel = False
@@ -165,6 +166,7 @@ class Endpoint:
     def avoid(self, now: float) -> None:
         """Prefer the others for a while."""
         self.avoid_until = now + PENALTY_S
+        self.troubled.set()
 
     def drop_idle(self) -> None:
         for connection in self._idle:
@@ -198,8 +200,16 @@ class Endpoints:
         if not urls:
             raise ValueError("a store client needs at least one endpoint")
         self._ssl = ssl_context
-        self.all = [Endpoint(url, ssl_context) for url in dict.fromkeys(urls)]
+        self.troubled = (
+            asyncio.Event()
+        )  # set whenever a member is slow or fails; whoever waits for it clears it
+        self.all = [self._endpoint(url) for url in dict.fromkeys(urls)]
         self._preferred = random.randrange(len(self.all))  # noqa: S311 - spreads load, no secret
+
+    def _endpoint(self, url: str) -> Endpoint:
+        made = Endpoint(url, self._ssl)
+        made.troubled = self.troubled
+        return made
 
     def pick(self, now: float) -> Endpoint:
         """The preferred endpoint, else the next healthy one, else the one that failed longest ago.
@@ -228,9 +238,7 @@ class Endpoints:
             raise ValueError("a store client needs at least one endpoint")
         preferred = self.all[self._preferred]
         known = {endpoint.url: endpoint for endpoint in self.all}
-        self.all = [
-            known.pop(url) if url in known else Endpoint(url, self._ssl) for url in dict.fromkeys(urls)
-        ]
+        self.all = [known.pop(url) if url in known else self._endpoint(url) for url in dict.fromkeys(urls)]
         self._preferred = self.all.index(preferred) if preferred in self.all else 0
         for gone in known.values():
             gone.drop_idle()

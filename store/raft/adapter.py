@@ -335,9 +335,9 @@ class Core:
         self.log.append((data, index, self.term))
         return index
 
-    def heartbeat_sent(self) -> None:
+    def heartbeat_sent(self, next_in_s: float | None = None) -> None:
         self.broadcast_due = False
-        self._raft._SyncObj__newAppendEntriesTime = self._clock() + self._heartbeat_s
+        self._raft._SyncObj__newAppendEntriesTime = self._clock() + (next_in_s or self._heartbeat_s)
 
     def hand_over(self, peer: int) -> None:
         """Ask a follower to stand for election at once."""

@@ -106,6 +106,10 @@ class Reads:
         self._confirmed: list[tuple[int, int, list[Read]]] = []  # heap by index
         self._count = 0
 
+    @property
+    def idle(self) -> bool:
+        return not (self._waiting or self._asked.reads or self._confirmed)
+
     def submit(self, deadline: float, done: Done) -> None:
         self._waiting.append(Read(deadline, done))
 

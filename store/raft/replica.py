@@ -34,6 +34,7 @@ from store.raft.interface import RaftError, RaftStatus, Role, StateMachine
 from store.raft.leadership import Leadership
 from store.raft.membership import Change, Membership
 from store.raft.outbox import Outbox
+from store.raft.pace import Pace
 from store.raft.prevote import Elections
 from store.raft.proposals import Proposals
 from store.raft.read_index import RETRY_HEARTBEATS, Reads
@@ -120,7 +121,9 @@ class Replica:
             storage.log,
             lambda: self.core.applied,
         )
-        self._turn_at = clock()
+        self._pace = Pace(config.heartbeat_interval_s, config.election_timeout_s)
+        self._turn_at = self._heartbeat_at = clock()
+        self._due_at = self._turn_at + config.heartbeat_interval_s  # a turn after this is late
         self._sweep_at = 0.0
         self._adopt(self.membership)
         self._candidacy.begin(self._turn_at)
@@ -236,6 +239,7 @@ class Replica:
             self.requests.reads.expire(now)
             self._replication.check_snapshots(now)
         self.leadership.announce_when_ready()
+        self._due_at = self._turn_at + self._longest_sleep_s(now)
 
     @property
     def has_more(self) -> bool:
@@ -251,7 +255,8 @@ class Replica:
             at = min(self.core.heartbeat_at, self._replication.due_at)
         else:
             at = self._candidacy.wake_at
-        return min(at, self._clock() + self._config.heartbeat_interval_s)
+        now = self._clock()
+        return min(at, now + self._longest_sleep_s(now))
 
     def step_down(self) -> None:
         """The disk was slower than the election timeout: the others have, or should have, another leader."""
@@ -308,11 +313,20 @@ class Replica:
     # Inside a turn
 
     def _forgive_stall(self, now: float) -> None:
-        late = now - self._turn_at - self._config.heartbeat_interval_s
+        late = now - self._due_at
+        self._pace.note_turn(now, late)
         if late > STALL_HEARTBEATS * self._config.heartbeat_interval_s:
             _log.warning("did not run for a while", seconds=round(late, 3))
             self.core.forgive_stall(late)
         self._turn_at = now
+
+    def _longest_sleep_s(self, now: float) -> float:
+        core, requests = self.core, self.requests
+        is_idle = core.leader != 0 and not requests.proposals and requests.reads.idle
+        sleep_s = self._pace.longest_sleep_s(now, is_idle and not self.leadership.transferring)
+        if core.is_leader:
+            return max(min(sleep_s, core.heartbeat_at - now), self._config.heartbeat_interval_s)
+        return sleep_s
 
     def _take_inputs(self) -> None:
         for _ in range(min(len(self._inbox), self._config.limits.inbox_messages)):
@@ -369,7 +383,14 @@ class Replica:
             self._connected, self.requests.rounds.number, everyone, self._log.synced_index, self._clock()
         )
         if everyone:
-            self.core.heartbeat_sent()
+            now, is_idle = self._clock(), all(map(self._is_level, self._connected))
+            self.core.heartbeat_sent(self._pace.until_heartbeat_s(now, is_idle))
+            self._heartbeat_at = now
+
+    def _is_level(self, peer: int) -> bool:
+        """Whether a follower has every entry, and has answered since the last heartbeat."""
+        core = self.core
+        return core.match(peer) == self._log.last_index and core.heard_from(peer) >= self._heartbeat_at
 
     def _count_own_disk(self) -> None:
         """The leader's sync is a majority, or half of one."""

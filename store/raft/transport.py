@@ -24,6 +24,7 @@ import msgpack
 
 from store.component import faults, logs, tls_layer
 from store.component.overload import stretched
+from store.component.ticks import until_tick
 from store.raft.codec import LENGTH, PROTOCOL_VERSION, FrameReader, Message, decode, encode
 from store.raft.errors import ProtocolError
 from store.raft.greeting import Greeter, Verdict
@@ -40,7 +41,7 @@ HANDSHAKE_TIMEOUT_S = 60.0  # whoever dials gives up sooner, unless the machine 
 GREETING_TIMEOUT_S = 5.0
 DEAD_PEER_TIMEOUT_MS = 10_000
 """Data that a peer's kernel does not acknowledge for so long ends the connection (a machine that lost power)."""
-PING_INTERVAL_S = 2.0
+PING_INTERVAL_S = 4.0
 """Between measurements of the round trip to each peer."""
 MAX_STRANGERS = 64
 """Connections that have not greeted yet; more are closed at once."""
@@ -241,7 +242,7 @@ class PeerTransport:
 
     def _ping(self) -> None:
         loop = asyncio.get_running_loop()
-        self._pinging = loop.call_later(PING_INTERVAL_S, self._ping)
+        self._pinging = loop.call_later(until_tick(PING_INTERVAL_S, loop.time()), self._ping)
         self._pings += 1
         for link in self._links.values():
             if link.peer is not None and link.peer.name not in self.faults.dropped_to:
@@ -330,6 +331,8 @@ class PeerTransport:
     async def _unheard(self, peer: int) -> None:
         """Until a member that should dial has not for a while. One that was removed is dialled by nobody."""
         while self._member_id in self._members:
+            if (link := self._links.get(peer)) is not None:
+                await asyncio.shield(link.closed)
             await asyncio.sleep(UNHEARD_S)
             if peer not in self._links and not any(each.greets_for(peer) for each in self._strangers):
                 return

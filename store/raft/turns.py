@@ -36,6 +36,7 @@ OUTLIER_S = 1.25 * SLOW_SYNC_S
 """A longer sync counts as one of this length, unless it outlasts a heartbeat interval: on a busy machine many syncs
 wait for a processor, not for the disk, and a thread would only make the turns longer."""
 TIMER_SLACK_S = 0.001
+EARLY_RING_S = 0.15
 GATHER_ROUNDS = 8
 """After several inputs at once, a turn waits while each round of the loop brings another one, for so many rounds at
 most: its messages and its sync cost the same for few proposals as for many."""
@@ -81,8 +82,8 @@ class Turns:
                 self._loop.call_soon(self._begin)
 
     async def next(self) -> None:
-        """Until a turn has ended; they come at least once in a heartbeat interval. Raises Stopped when there will
-        be no more."""
+        """Until a turn has ended; they come within an election timeout (`pace`). Raises Stopped when
+        there will be no more."""
         if self._ended:
             raise Stopped("the member is stopping")
         future = self._loop.create_future()
@@ -207,10 +208,10 @@ class Turns:
             self._set_timer()
 
     def _set_timer(self) -> None:
-        """One that is set already may ring too early; then it is set again."""
+        """One that is set already may ring a little too early; then it is set again."""
         at = self._turn_at = self._replica.wake_at
         if self._timer is not None:
-            if self._timer_at <= at:
+            if self._timer_at <= at < self._timer_at + EARLY_RING_S:
                 return
             self._timer.cancel()
         self._ring_at(at)

@@ -16,13 +16,15 @@ from control_plane.apiserver.patch.apply import apply
 from control_plane.apiserver.watch_cache.cache import ResourceCache
 from store.client.errors import StoreError
 from store.component import logs
+from store.component.ticks import tick, until_tick
 
 BORROWING_PERIOD_S = 10.0
 MAINTENANCE_PERIOD_S = 60.0
 MAX_STATUS_UPDATES = 6  # of one schema in STATUS_WINDOW_S: two servers that disagree must not write for ever
 MANAGER = "api-priority-and-fairness-config-consumer-v1"
 STATUS_WINDOW_S = 60.0
-STATUS_PERIOD_S = 1.0  # what was missed is seen then
+STATUS_PERIOD_S = 1.0  # between two tries
+STATUS_RESYNC_S = 10.0  # what was missed is seen then
 
 Object = dict[str, Any]
 
@@ -50,12 +52,12 @@ class Controller:
 
     async def _rebalance(self) -> None:
         while True:
-            await asyncio.sleep(BORROWING_PERIOD_S)
+            await tick(BORROWING_PERIOD_S)
             self._fairness.rebalance()
 
     async def _maintain(self) -> None:
         while True:
-            await asyncio.sleep(MAINTENANCE_PERIOD_S)
+            await tick(MAINTENANCE_PERIOD_S)
             try:
                 await self.maintain()
             except (StoreError, errors.StatusError) as error:
@@ -82,7 +84,8 @@ class Controller:
         return all([await self._say(schema, level_of(schema) in names) for schema in schemas])
 
     async def _changed(self) -> None:
-        waits = [asyncio.create_task(cache.wait(STATUS_PERIOD_S)) for cache in (self._schemas, self._levels)]
+        timeout_s = until_tick(STATUS_RESYNC_S, asyncio.get_running_loop().time())
+        waits = [asyncio.create_task(cache.wait(timeout_s)) for cache in (self._schemas, self._levels)]
         try:
             await asyncio.wait(waits, return_when=asyncio.FIRST_COMPLETED)
         finally:

@@ -38,6 +38,7 @@ from control_plane.apiserver.selection import Selection
 from control_plane.apiserver.storage import codec
 from control_plane.apiserver.watch_cache.cache import NODE_NAME, Lagged, TooOld
 from control_plane.apiserver.watch_cache.entry import ADDED, DELETED, MODIFIED, Change, Entry, encode_frame
+from store.component.ticks import until_tick
 
 BATCH_CHANGES = 256
 BATCH_SIZE_BYTES = 256 * 1024
@@ -47,6 +48,7 @@ PREFERENCE = re.compile(r"\bbookmarks=([0-9]{1,4})\b")
 BOOKMARK_BEFORE_END_S = 2.0
 MIN_TIMEOUT_S = 1800  # when the client names none: between this and twice this, as kube-apiserver
 MAX_SILENCE_S = 30.0  # how often an idle watch looks whether it should end
+TICK_S = 10.0
 WITHOUT_STORE_S = 15.0  # a server that has lost the store ends watches of this age: another one may know more
 
 BOOKMARK, ERROR = "BOOKMARK", "ERROR"
@@ -169,7 +171,7 @@ class Session:
                     await self._send_bookmark(write)
                     bookmark_at = self._next_bookmark(now, ends_at)
                     continue  # a slow client may have taken long over it
-                silence_s = min(until - now, bookmark_at - now, MAX_SILENCE_S)
+                silence_s = min(until - now, bookmark_at - now, _on_a_tick(now, MAX_SILENCE_S) - now)
                 self._position = await self._cache.wait(silence_s, self._topic)
         except Lagged:
             return
@@ -241,8 +243,15 @@ class Session:
         if not self._options.allow_bookmarks:
             return float("inf")
         before_end = ends_at - BOOKMARK_BEFORE_END_S
-        regular = now + self._bookmark_interval_s
+        regular = _on_a_tick(now, self._bookmark_interval_s)
         return min(regular, before_end) if before_end > now else regular
+
+
+def _on_a_tick(now: float, after_s: float) -> float:
+    """Return a moment up to `after_s` from now, at which other watches wake up too."""
+    period_s = min(after_s, TICK_S)
+    earliest = now + after_s - period_s
+    return earliest + until_tick(period_s, earliest)
 
 
 def _topic(ctx: Context, chosen: Selection) -> Hashable:

@@ -33,9 +33,10 @@ from control_plane.journal.writer import Bounds, JournalWriter, take_lock
 from store.client.errors import StoreError
 from store.client.types import Event
 from store.component import logs
+from store.component.ticks import tick
 
 START_DELAY_S = 2.0  # a cluster that starts has better things to do
-LOCK_INTERVAL_S = 5.0
+LOCK_INTERVAL_S = 4.0
 RETRY_S = 30.0
 FLUSH_S = 1.0
 NOTES_TAKE_MS = 250
@@ -80,7 +81,7 @@ class Recorder:
             except (OSError, BadJournal, NoKey) as error:
                 log.error("cannot write the journal, trying again later", reason=error, delay_s=RETRY_S)
                 await asyncio.sleep(RETRY_S)
-            await asyncio.sleep(LOCK_INTERVAL_S)
+            await tick(LOCK_INTERVAL_S)
 
     async def _record_if_free(self) -> None:
         lock = take_lock(self._directory)

@@ -6,7 +6,6 @@ of all keys, so that the address of one that died goes, unless another serves th
 
 from __future__ import annotations
 
-import asyncio
 from copy import deepcopy
 from typing import Any
 
@@ -21,9 +20,10 @@ from store.client.client import StoreClient
 from store.client.errors import StoreError
 from store.client.types import prefix_end
 from store.component import logs
+from store.component.ticks import tick
 
 LEASE_TTL_S = 15
-RENEW_INTERVAL_S = 5.0
+RENEW_INTERVAL_S = 4.0  # as the leases of leaders, with which it shares a sync
 LEASES = b"/registry/masterleases/"  # as kube-apiserver
 
 Object = dict[str, Any]
@@ -51,7 +51,7 @@ class KubernetesService:
     async def run(self, core: Core) -> None:
         """Keep this server among the endpoints until cancelled."""
         while True:
-            await asyncio.sleep(RENEW_INTERVAL_S)
+            await tick(RENEW_INTERVAL_S)
             try:
                 await core.freshness.store_revision()  # keeps the health check up to date on an idle server
                 await self._reconcile(core)

@@ -34,8 +34,11 @@ from control_plane.controllers.garbage_collector.verdict import (
     without_owners,
 )
 from store.component import logs
+from store.component.ticks import until_tick
 
 SYNC_PERIOD_S = 5.0
+QUIET_SYNC_PERIOD_S = 30.0  # when nothing that brings kinds has changed for so long
+BRING_KINDS = ("CustomResourceDefinition", "APIService")
 MAX_STARTING = 8  # kinds that are listed for the first time
 START_TIMEOUT_S = 1.0  # for one that cannot be listed
 UNSEEN_OWNER_PERIOD_S = 5.0
@@ -61,6 +64,7 @@ class GarbageCollector(Controller):
         self.graph = Graph()
         self.monitors = InformerFactory(self.client.metadata_only())
         self.kinds: dict[tuple[str, str], Served] = {}  # (apiVersion, kind)
+        self._kinds_may_come_until_s = self.client.clock.monotonic() + QUIET_SYNC_PERIOD_S
         self.queue.add(SYNC)
 
     async def run(self) -> None:
@@ -73,7 +77,7 @@ class GarbageCollector(Controller):
     async def reconcile(self, key: str) -> float | None:
         if key == SYNC:
             await self._sync_monitors()
-            return SYNC_PERIOD_S
+            return self._until_sync_s()
         if key.startswith(ORPHAN_WORK):
             await self._orphan_dependents(key.removeprefix(ORPHAN_WORK))
         else:
@@ -81,6 +85,16 @@ class GarbageCollector(Controller):
         return None
 
     # Monitors
+
+    def _until_sync_s(self) -> float:
+        now_s = self.client.clock.monotonic()
+        return until_tick(
+            SYNC_PERIOD_S if now_s < self._kinds_may_come_until_s else QUIET_SYNC_PERIOD_S, now_s
+        )
+
+    def _expect_kinds(self) -> None:
+        self._kinds_may_come_until_s = self.client.clock.monotonic() + QUIET_SYNC_PERIOD_S
+        self.queue.add_after(SYNC, self._until_sync_s())
 
     async def _sync_monitors(self) -> None:
         """A few kinds at a time: with a thousand, the other loops' requests would wait behind those of this one."""
@@ -104,6 +118,8 @@ class GarbageCollector(Controller):
 
         def observe(obj: Object) -> None:
             self._enqueue(self.graph.observe(identity(obj), obj))
+            if served.kind in BRING_KINDS:
+                self._expect_kinds()
 
         informer = self.context.informers.of_all(
             served.gvr

@@ -18,8 +18,9 @@ from control_plane.client.clock import Clock
 from control_plane.client.errors import ClientError
 from node.agent.errors import AgentError
 from store.component import logs
+from store.component.ticks import until_tick
 
-LOOK_INTERVAL_S = 1.0
+LOOK_INTERVAL_S = 2.0
 FIRST_RETRY_S, MAX_RETRY_S = 1.0, 60.0
 TIMEOUT_S = 10.0
 MAX_SOCKETS = 100
@@ -55,7 +56,7 @@ class Watcher:
 
     async def run(self) -> None:
         while True:
-            await self._clock.sleep(LOOK_INTERVAL_S)
+            await self._clock.sleep(until_tick(LOOK_INTERVAL_S, self._clock.monotonic()))
             await self.look()
 
     async def look(self) -> None:

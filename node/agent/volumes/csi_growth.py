@@ -20,8 +20,9 @@ from node.agent.pod_spec import Obj
 from node.agent.volumes import csi
 from node.agent.volumes.interface import Services
 from store.component import logs
+from store.component.ticks import until_tick
 
-LOOK_INTERVAL_S = 5.0
+LOOK_INTERVAL_S = 4.0
 DONE_WITH = ("FileSystemResizePending", "Resizing")  # conditions of the claim
 
 log = logs.get("node.volumes")
@@ -37,7 +38,7 @@ class Growth:
 
     async def run(self) -> None:
         while True:
-            await self._client.clock.sleep(LOOK_INTERVAL_S)
+            await self._client.clock.sleep(until_tick(LOOK_INTERVAL_S, self._client.clock.monotonic()))
             await self.look()
 
     async def look(self) -> None:

@@ -19,6 +19,7 @@ from node.agent.errors import VolumeError
 from node.agent.pod_spec import Obj
 from node.agent.volumes import cleanup
 from store.component import logs
+from store.component.ticks import until_tick
 
 DIRECTORY = "local-volumes"
 ROOT_ANNOTATION = "balsa.dev/local-volumes"
@@ -76,7 +77,7 @@ class LocalVolumes:
                 await self.look()
             except (StatusError, ConnectionFailed, VolumeError, OSError) as error:
                 log.warning("local volumes not cleaned up", reason=error)
-            await self._clock.sleep(LOOK_INTERVAL_S)
+            await self._clock.sleep(until_tick(LOOK_INTERVAL_S, self._clock.monotonic()))
 
     async def look(self) -> None:
         kept = []
