@@ -23,6 +23,7 @@ from store.raft.interface import Role
 
 RELEASE_INTERVAL_S = 2.0
 RELEASE_PAUSE_S = 0.005  # between steps, for others to run
+SHRINK_INTERVAL_S = 60.0
 SWEEP_INTERVAL_S = 4.0
 FREEZE_INTERVAL_S = 0.25
 IDLE_INTERVAL_S = 2.0  # while nothing is new
@@ -38,6 +39,12 @@ async def release_memory(service: StoreService) -> None:
     while True:
         more = service.machine.release_some(RELEASE_STEP)
         await (asyncio.sleep(RELEASE_PAUSE_S) if more else tick(RELEASE_INTERVAL_S))
+
+
+async def shrink_log(service: StoreService) -> None:
+    while True:
+        await tick(SHRINK_INTERVAL_S)
+        service.engine.shrink_log_if_quiet(service.machine.store.size_bytes)
 
 
 async def tend_collector(service: StoreService) -> None:

@@ -23,9 +23,11 @@ import uvloop
 
 from store.component import faults, logs
 from store.component.flags import Parser
+from store.component.ticks import until_tick
 
 GRACE_PERIOD_S = 20.0
 SETTLED_S = 10.0
+TRIM_INTERVAL_S = 60.0
 OPEN_FILES = 65536
 EXIT_FORCED = 130
 CLOSED = "the handler is closed"
@@ -117,9 +119,11 @@ async def _supervised(args: argparse.Namespace, main: Main) -> None:
 
 
 def _return_free_memory() -> None:
-    """glibc keeps what the burst of a start has needed."""
+    """glibc keeps what a start or another burst has needed."""
     if _malloc_trim is not None:
         _malloc_trim(0)
+        loop = asyncio.get_running_loop()
+        loop.call_later(until_tick(TRIM_INTERVAL_S, loop.time()), _return_free_memory)
 
 
 def _unhandled(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:

@@ -2,7 +2,7 @@
 
 Waking up costs more than most periodic work. The monotonic clock is the same for all processes, so timers that
 end at multiples of their periods ring together: one wake-up for each process, and one sync for the writes of all.
-It is not for work of which there may be thousands at a time, such as the heartbeats of nodes.
+It is not for work of which there may be thousands at a time, such as the heartbeats of simulated nodes.
 """
 
 from __future__ import annotations

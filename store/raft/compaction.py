@@ -18,6 +18,9 @@ CHEAP_SNAPSHOT_BYTES = 16 * 1024 * 1024
 LOG_PER_SNAPSHOT = 4
 """A snapshot larger than that is due when a quarter of what it exceeds it by has been written to the log."""
 
+QUIET_LOG_BYTES = 256 * 1024
+"""The heartbeats of a small Kubernetes cluster write a fifth of it in a minute."""
+
 FREED_AT_ONCE = 64
 LOOKED_AT_ONCE = 512
 """Entries; between two such parts others run. Most have not been touched for so long that each is a cache miss."""
@@ -34,6 +37,8 @@ class Compaction:
         self._member_id = storage.member_id
         self._wanted = False
         self._is_damaged = False
+        self._shrinks = False
+        self._log_bytes_at_look = 0
         self._log_bytes_at_snapshot = 0
         self._newest: Path | None = None
         self._obsolete: list[Path] = []  # segments of the log
@@ -42,13 +47,24 @@ class Compaction:
         """After so many entries or bytes of log; later when the last one was large, so that writing snapshots stays
         a part of the work."""
         behind = applied - max(self.snapshot_index, FIRST[1])
-        if self._is_damaged or (self._wanted and behind > 0):
+        if self._is_damaged or ((self._wanted or self._shrinks) and behind > 0):
             return True
         if behind < self._config.snapshot_count and self._written < self._config.limits.snapshot_wal_bytes:
             return False
         if self._written >= self._config.limits.snapshot_wal_bytes + self._worth:
             return behind > 0
         return behind >= self._config.snapshot_count and self._written >= self._worth
+
+    def shrink_if_quiet(self, state_bytes: int) -> None:
+        """Call now and then. If little was written since, have a snapshot free the memory of the log, unless the
+        state is much larger than that."""
+        written, self._log_bytes_at_look = (
+            self._log.appended_bytes - self._log_bytes_at_look,
+            self._log.appended_bytes,
+        )
+        if written < QUIET_LOG_BYTES:
+            held = sum(len(each[0]) for each in self._log.entries)
+            self._shrinks = held > max(2 * QUIET_LOG_BYTES, state_bytes // LOG_PER_SNAPSHOT)
 
     def hurries(self, done_bytes: int) -> bool:
         """Whether the log grows so fast that more than `done_bytes` of the snapshot being written should be there:
@@ -125,6 +141,8 @@ class Compaction:
     def _catch_up_base(self) -> Generator[None, None, int]:
         """Where to compact to, so that a slow follower finds what it may still want."""
         base, size_bytes = self.snapshot_index, self._config.limits.snapshot_wal_bytes // 2
+        if self._shrinks:
+            size_bytes, self._shrinks = min(size_bytes, QUIET_LOG_BYTES // 4), False
         while base > self._log.base_index and self.snapshot_index - base < self._config.catch_up_entries:
             size_bytes -= len(self._log.entry(base)[0])
             if size_bytes < 0:

@@ -201,6 +201,9 @@ class RaftNode:
     def status(self) -> RaftStatus:
         return self._replica.status()
 
+    def shrink_log_if_quiet(self, state_bytes: int) -> None:
+        self._replica.compaction.shrink_if_quiet(state_bytes)
+
     def on_leadership(self, callback: Callable[[bool], None]) -> None:
         self._leadership.append(callback)
 

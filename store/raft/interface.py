@@ -141,6 +141,9 @@ class Engine(Protocol):
 
     def status(self) -> RaftStatus: ...
 
+    def shrink_log_if_quiet(self, state_bytes: int) -> None:
+        """Call now and then, with the size of the state machine: a log at rest gives its memory back."""
+
     def on_leadership(self, callback: Callable[[bool], None]) -> None:
         """`callback(True)` after this member became leader and applied its first own entry; `False` on loss."""
 

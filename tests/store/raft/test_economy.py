@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from store.raft.compaction import QUIET_LOG_BYTES
 from store.raft.config import Limits
 from store.raft.membership import Change, Operation
+from store.raft.pace import ALERT_S
 from store.raft.prevote import RANK_STEP_S
 from store.raft.replication import BURST_S, HOLD_S
-from tests.store.raft.simulated import SimulatedCluster, SimulatedMember
+from tests.store.raft.simulated import TICK_S, SimulatedCluster, SimulatedMember
 
 
 def three(names: str = "ABC") -> tuple[SimulatedCluster, SimulatedMember]:
@@ -265,3 +267,54 @@ def test_a_spared_follower_of_the_first_rank_does_not_hold_up_an_election() -> N
             member.turn()
             cluster.deliver()
     assert second.core.is_leader
+
+
+def heartbeats(cluster: SimulatedCluster, follower: str, seconds: float) -> int:
+    heard, end = set(), cluster.now + seconds
+    while cluster.now < end:
+        cluster.run(TICK_S)
+        heard.add(cluster.members[follower].core.last_heard_at)
+    return len(heard)
+
+
+def test_an_idle_leader_sends_few_heartbeats_and_stays() -> None:
+    cluster, a = three()
+    cluster.run(ALERT_S)
+    term = a.core.term
+    assert 24 <= heartbeats(cluster, "B", 10) <= 27
+    assert (a.core.is_leader, a.core.term) == (True, term)
+
+
+def test_a_follower_that_does_not_answer_brings_the_usual_interval_back() -> None:
+    cluster, a = three()
+    cluster.run(ALERT_S)
+    cluster.run(1, names="AB")
+    cluster.run(TICK_S, names="AB")
+    assert a.core.heartbeat_at <= cluster.now + 0.1
+
+
+def test_a_late_turn_brings_it_back_for_a_while() -> None:
+    cluster, _ = three()
+    cluster.run(ALERT_S)
+    cluster.now += 0.7
+    assert heartbeats(cluster, "B", 2) >= 15
+    cluster.run(ALERT_S)
+    assert heartbeats(cluster, "B", 2) <= 7
+
+
+def test_a_log_at_rest_gives_its_memory_back() -> None:
+    cluster, a = three()
+    for _ in range(8):
+        a.propose(b"x" * QUIET_LOG_BYTES)
+        cluster.settle()
+    compaction = a.replica.compaction
+    compaction.shrink_if_quiet(0)
+    assert not a.replica.snapshot_due, "it is busy"
+    compaction.shrink_if_quiet(1 << 30)
+    assert not a.replica.snapshot_due, "the snapshot would be far larger"
+    compaction.shrink_if_quiet(0)
+    assert a.replica.snapshot_due
+    compaction.taken(a.replica.snapshot_meta())
+    list(compaction.forgetting())
+    assert a.core.log.base_index == a.core.applied
+    assert not a.replica.snapshot_due
