@@ -14,7 +14,6 @@ Only the build reads them; a running server reads what the build left.
 from __future__ import annotations
 
 import importlib.metadata
-import importlib.resources
 from pathlib import Path
 from typing import Any
 
@@ -66,7 +65,7 @@ def definitions() -> dict[str, Definition]:
 
 def protobuf_messages() -> dict[str, list[list[Any]]]:
     """Message -> rows of [number, JSON name, type, `repeated` or `map` or "", flags]; types fully named."""
-    path = importlib.resources.files("control_plane.api").joinpath("data/protobuf-fields.json")
+    path = Path(__file__).parent / "data/protobuf-fields.json"
     messages: dict[str, list[list[Any]]] = orjson.loads(path.read_bytes())
     for name, rows in messages.items():
         package = name.rpartition(".")[0]

@@ -16,7 +16,9 @@ from control_plane.api import legacy_tokens
 from control_plane.api.errors import StatusError
 from control_plane.apiserver.admission.priority_classes import system_priority_classes
 from control_plane.apiserver.authz.bootstrap.reconcile import ensure_default_policy
+from control_plane.apiserver.authz.rbac import GROUP
 from control_plane.apiserver.core import Core
+from control_plane.apiserver.founding import Founding
 from control_plane.apiserver.storage.objects import AlsoFailed
 from control_plane.apiserver.system_storage import SystemStorage
 from store.client.errors import StoreError
@@ -45,7 +47,10 @@ class PostStartHooks:
 
     async def run(self, core: Core) -> None:
         await core.feed.synced.wait()
+        with suppress(StoreError):  # the hooks try again
+            core.founding = await _found(core)
         await asyncio.gather(*(self._run_one(core, name, hook) for name, hook in self.hooks.items()))
+        core.founding = None
         with suppress(StoreError):
             await core.freshness.caught_up()
         self.finished.set()
@@ -60,6 +65,13 @@ class PostStartHooks:
             else:
                 self.done.add(name)
                 return
+
+
+async def _found(core: Core) -> Founding | None:
+    """Find out whether this is a new cluster, and whether this server is its first."""
+    if len(core.feed.cache(GROUP, "clusterroles")):
+        return None
+    return Founding(leads=await SystemStorage(core).ensure(namespace(SYSTEM_NAMESPACES[0])))
 
 
 async def ensure_all(core: Core, objects: Sequence[Object]) -> None:

@@ -12,6 +12,7 @@ from control_plane.apiserver.admission.interface import AdmissionRequest
 from control_plane.apiserver.authn.interface import TokenAuthenticator
 from control_plane.apiserver.authn.user import UserInfo
 from control_plane.apiserver.authz.interface import Authorizer
+from control_plane.apiserver.founding import Founding
 from control_plane.apiserver.kubelet import KubeletClient
 from control_plane.apiserver.messages import Request, Response
 from control_plane.apiserver.node_usage import NodeUsages
@@ -82,6 +83,7 @@ class Core:
     horizon: Horizon = field(default_factory=Horizon)
     custom: CustomResources | None = None
     aggregator: Aggregation | None = None
+    founding: Founding | None = None  # while the post-start hooks fill an empty store
 
     def cache(self, resource: Resource) -> ResourceCache:
         return self.feed.cache(resource.storage_group, resource.resource)

@@ -59,6 +59,7 @@ async def _main(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
     log.info("listening", port=settings.secure_port, store=",".join(settings.store_endpoints))
     tasks = [
         asyncio.create_task(server.core.feed.run()),
+        asyncio.create_task(server.core.feed.keep_tidy()),
         asyncio.create_task(server.core.horizon.follow(server.client)),
         asyncio.create_task(_bootstrap(server)),
         asyncio.create_task(server.custom.run()),

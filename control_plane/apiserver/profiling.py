@@ -12,10 +12,8 @@ The shapes are Python's and not pprof's: `go tool pprof` does not read them.
 from __future__ import annotations
 
 import asyncio
-import cProfile
 import gc
 import io
-import pstats
 import sys
 import time
 from collections import Counter
@@ -50,6 +48,9 @@ class Profiling:
         raise errors.path_not_found()
 
     async def _profile(self, request: Request) -> str:
+        import cProfile  # seldom needed, and every process would hold it
+        import pstats
+
         sort, clock = request.first("sort", "cumulative"), request.first("clock", "wall")
         try:
             seconds = float(request.first("seconds", str(DEFAULT_PROFILE_S)))

@@ -27,9 +27,13 @@ class SystemStorage:
     async def get(self, group: str, resource: str, namespace: str, name: str) -> Object | None:
         """A copy of the caller's own."""
         described = self._resource(group, resource)
-        entry = self._core.cache(described).get(keys.item(namespace, name))
-        if entry is not None:
+        cache, item = self._core.cache(described), keys.item(namespace, name)
+        if (founding := self._core.founding) is not None:
+            await founding.wait_for_founder(cache, item)
+        if (entry := cache.get(item)) is not None:
             return entry.object()
+        if founding is not None and (resource, item) not in founding.found_taken:
+            return None
         stored = await self._core.objects.read(described, namespace, name)
         return stored.object if stored else None
 
@@ -49,6 +53,8 @@ class SystemStorage:
         try:
             revision = await core.objects.create(described, namespace, name, obj, also)
         except Changed as error:
+            if core.founding is not None:
+                core.founding.found_taken.add((resource, keys.item(namespace, name)))
             raise errors.already_exists(group, resource, name) from error
         metadata["resourceVersion"] = str(revision)
         return obj
@@ -81,7 +87,10 @@ class SystemStorage:
         group, _ = meta.group_version(obj["apiVersion"])
         described = self._core.registry.by_api_version(obj["apiVersion"], obj["kind"])
         assert described is not None, f"{obj['kind']} is not served"
-        if keys.item(meta.namespace_of(obj), meta.name_of(obj)) in self._core.cache(described):
+        cache, item = self._core.cache(described), keys.item(meta.namespace_of(obj), meta.name_of(obj))
+        if self._core.founding is not None:
+            await self._core.founding.wait_for_founder(cache, item)
+        if item in cache:
             return False
         try:
             await self.create(group, described.resource, obj)

@@ -32,6 +32,7 @@ class Attention:
         self._looked_at_s = self._since_s = clock.monotonic()
         self._wall_s = clock.wall()  # a machine that sleeps stops the other clock
         self._awake_s = 0.0
+        self._could_write = True
 
     def awake_s(self) -> float:
         """A clock that stands still while this process does."""
@@ -58,7 +59,8 @@ class Attention:
         now_s, wall_s = self._clock.monotonic(), self._clock.wall()
         step_s, wall_step_s = now_s - self._looked_at_s, wall_s - self._wall_s
         self._looked_at_s, self._wall_s = now_s, wall_s
-        if max(step_s, wall_step_s) > LONGEST_STEP_S or not self._may_write():
+        could_write, self._could_write = self._could_write, self._may_write()
+        if max(step_s, wall_step_s) > LONGEST_STEP_S or not (could_write and self._could_write):
             self._since_s = now_s
         else:
             self._awake_s += step_s

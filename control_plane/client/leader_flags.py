@@ -40,6 +40,7 @@ def add_leader_flags(parser: Parser, lease_name: str) -> None:
     parser.add_argument(
         "--leader-elect-retry-period",
         type=parse_duration,
+        default=RETRY_PERIOD_S,
         metavar="DURATION",
         help=f"time between two attempts to take or renew the lease (default: {RETRY_PERIOD_S:g}s, and "
         f"{RENEWAL_SHARE:g} of the renew deadline while renewals succeed)",
@@ -65,6 +66,7 @@ def elector_from(args: argparse.Namespace, client: Client) -> LeaderElector:
     """Raises ValueError for durations that do not fit together."""
     identity = args.leader_elect_identity or f"{socket.gethostname()}_{uuid.uuid4()}"
     period_s = args.leader_elect_retry_period
+    is_default = period_s is RETRY_PERIOD_S  # and not the same number, typed
     return LeaderElector(
         client,
         args.leader_elect_resource_name,
@@ -72,6 +74,6 @@ def elector_from(args: argparse.Namespace, client: Client) -> LeaderElector:
         identity,
         args.leader_elect_lease_duration,
         args.leader_elect_renew_deadline,
-        RETRY_PERIOD_S if period_s is None else period_s,
-        RENEWAL_SHARE * args.leader_elect_renew_deadline if period_s is None else period_s,
+        period_s,
+        RENEWAL_SHARE * args.leader_elect_renew_deadline if is_default else period_s,
     )

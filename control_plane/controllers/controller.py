@@ -43,6 +43,10 @@ class Controller(ABC):
     async def reconcile(self, key: str) -> float | None:
         """Bring the object `key` names ("namespace/name") to its plan; seconds until the next look, or None."""
 
+    async def begin(self) -> None:  # noqa: B027 - few loops have anything
+        """Do what a new cluster waits for, before the informers of all loops keep the API busy. It may fail or be
+        cancelled: `run` comes to the same work."""
+
     async def run(self) -> None:
         """Until cancelled."""
         for informer in self.informers:

@@ -5,11 +5,13 @@ from __future__ import annotations
 import argparse
 import asyncio
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from typing import NoReturn
 
+from control_plane.api.errors import StatusError
 from control_plane.client.attention import Attention, always
 from control_plane.client.client import Client
-from control_plane.client.errors import LeadershipLost
+from control_plane.client.errors import ClientError, LeadershipLost
 from control_plane.client.events import EventRecorder
 from control_plane.client.fence import FencedTransport
 from control_plane.client.informer import InformerFactory
@@ -24,6 +26,7 @@ from store.component import logs
 from store.component.process import FatalError, Lifecycle
 from store.component.serving import health_server
 
+HEAD_START_S = 0.5
 CRASH_DELAY_S = 1.0
 MayWrite = Callable[[], bool]
 
@@ -99,6 +102,10 @@ class Manager:
             self._client, self._client_for, informers, self._recorder, now, attention, self._options
         )
         controllers = [each(context) for each in self._wanted]
+        with suppress(StatusError, ClientError, TimeoutError):
+            async with asyncio.timeout(HEAD_START_S):
+                for controller in controllers:
+                    await controller.begin()
         await informers.start()
         log.info("loops started", controllers=len(controllers))
         try:

@@ -23,14 +23,24 @@ class ServiceAccountController(Controller):
         self.reconcile_each(self.namespaces)
         self.accounts.add_handler(on_delete=lambda account: self.queue.add(meta.namespace_of(account)))
 
+    async def begin(self) -> None:
+        try:
+            await self.context.client.get(SERVICE_ACCOUNTS, DEFAULT, DEFAULT)
+        except StatusError as error:
+            if is_not_found(error):
+                await self._create(DEFAULT)
+
     async def reconcile(self, key: str) -> None:
         namespace = self.namespaces.get("", key)
         if namespace is None or not wants_account(namespace) or self.accounts.get(key, DEFAULT):
             return
+        await self._create(key)
+
+    async def _create(self, namespace: str) -> None:
         account = {
             "apiVersion": "v1",
             "kind": "ServiceAccount",
-            "metadata": {"name": DEFAULT, "namespace": key},
+            "metadata": {"name": DEFAULT, "namespace": namespace},
         }
         try:
             await self.client.create(SERVICE_ACCOUNTS, account)

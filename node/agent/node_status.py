@@ -24,6 +24,7 @@ from node.agent.parts import Recorder
 from node.agent.pod_spec import Obj, version
 from node.agent.times import rfc3339_micro
 from store.component import logs
+from store.component.ticks import until_tick
 from store.component.timeouts import AdaptiveTimeout
 
 REPORT_INTERVAL_S = 300.0
@@ -180,7 +181,7 @@ class NodeStatus:
                 async with timeout.applied():
                     lease = await self._renew(lease)
                 backoff.reset()
-                await self._client.clock.sleep(interval_s * (0.96 + 0.08 * self._client.random()))
+                await self._client.clock.sleep(until_tick(interval_s, self._client.clock.monotonic()))
             except (StatusError, ClientError, TimeoutError) as error:
                 if isinstance(error, StatusError) and (is_conflict(error) or is_not_found(error)):
                     lease = None

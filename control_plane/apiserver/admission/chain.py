@@ -46,8 +46,7 @@ from control_plane.apiserver.admission.plugins.storage_object_in_use_protection 
     StorageObjectInUseProtection,
 )
 from control_plane.apiserver.admission.plugins.taint_nodes_by_condition import TaintNodesByCondition
-from control_plane.apiserver.admission.policies.mutating import MutatingAdmissionPolicy
-from control_plane.apiserver.admission.policies.validating import ValidatingAdmissionPolicy
+from control_plane.apiserver.admission.policies.deferred import MutatingPolicies, ValidatingPolicies
 from control_plane.apiserver.admission.webhooks.mutating import MutatingAdmissionWebhook
 from control_plane.apiserver.admission.webhooks.validating import ValidatingAdmissionWebhook
 
@@ -82,10 +81,10 @@ PLUGINS: tuple[tuple[Factory, str], ...] = (
     (PodResizeValidator, ON),
     (RBACEscalation, ALWAYS),
     (DeviceAdminAccess, ALWAYS),
-    (MutatingAdmissionPolicy, ON),
+    (MutatingPolicies, ON),
     (MutatingAdmissionWebhook, ON),
     (AppArmorProfiles, ALWAYS),
-    (ValidatingAdmissionPolicy, ON),
+    (ValidatingPolicies, ON),
     (ValidatingAdmissionWebhook, ON),
     (ResourceQuota, ON),
 )

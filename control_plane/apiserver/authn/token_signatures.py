@@ -8,11 +8,13 @@ is bound to) is checked on every request by the caller. Only a digest of the tok
 from __future__ import annotations
 
 import hashlib
+from base64 import urlsafe_b64decode
 from collections import OrderedDict
 from collections.abc import Mapping, Sequence
 from typing import Any
 
 import jwt
+import orjson
 from jwt.types import Options
 
 from certs.serviceaccount import PublicKey, algorithm, key_id
@@ -69,10 +71,12 @@ def issuer_of(token: str) -> str | None:
     if token.count(".") != 2:
         return None
     try:
-        claims = jwt.decode(token, options={"verify_signature": False})
-    except jwt.PyJWTError:
+        claims = orjson.loads(
+            urlsafe_b64decode(token.split(".")[1] + "==")
+        )  # PyJWT takes longer than a request
+    except ValueError:
         return None
-    issuer = claims.get("iss")
+    issuer = claims.get("iss") if isinstance(claims, dict) else None
     return issuer if isinstance(issuer, str) else None
 
 

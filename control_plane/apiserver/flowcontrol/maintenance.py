@@ -7,6 +7,7 @@ that are still annotated "true" are removed.
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Sequence
 from typing import Any, Protocol
 
@@ -37,10 +38,10 @@ async def maintain(storage: Storage, levels: Sequence[Object], schemas: Sequence
         SCHEMAS: (bootstrap.mandatory_schemas(), bootstrap.suggested_schemas()),
     }
     for resource, (mandatory, suggested) in wanted.items():
-        for obj in mandatory:
-            await _ensure(storage, resource, obj, mandatory=True)
-        for obj in suggested:
-            await _ensure(storage, resource, obj, mandatory=False)
+        await asyncio.gather(
+            *(_ensure(storage, resource, obj, mandatory=True) for obj in mandatory),
+            *(_ensure(storage, resource, obj, mandatory=False) for obj in suggested),
+        )
         names = {each["metadata"]["name"] for each in [*mandatory, *suggested]}
         for obj in present[resource]:
             if meta.name_of(obj) not in names and meta.annotations(obj).get(AUTO_UPDATE) == "true":

@@ -22,8 +22,8 @@ from control_plane.apiserver.watch_cache.waiters import EVERYTHING, Waiters
 
 HISTORY_MAX_CHANGES = 16384  # a client that lists ten thousand objects must find its place when it has them
 HISTORY_MAX_BYTES = 32 * 1024 * 1024
-HISTORY_MAX_AGE_S = 600.0  # of what there is beyond the least: the store forgets as fast
-AGE_STEP_S = 60.0
+HISTORY_MAX_AGE_S = 120.0  # of what there is beyond the least; kube-apiserver keeps 75 s
+AGE_STEP_S = 20.0
 HISTORY_MIN_CHANGES = 128
 DECODED_MAX_BYTES = 1024 * 1024  # of JSON; about five times as much as dicts
 NODE_NAME = "spec.nodeName"
@@ -66,6 +66,7 @@ class ResourceCache:
         self._decoded_bytes = 0
         self._all: tuple[int, tuple[Object, ...]] | None = None
         self._messages = Messages()
+        self._most_entries = 0
 
     # --- reading
 
@@ -179,6 +180,7 @@ class ResourceCache:
         if entry is None:
             if previous is None:
                 return
+            self._most_entries = max(self._most_entries, len(self._entries))
             del self._entries[item]
             self._decoded.pop(item, None)
         else:
@@ -196,6 +198,14 @@ class ResourceCache:
     def notify(self) -> None:
         self._forget_old()
         self._waiters.wake()
+
+    def tidy(self) -> None:
+        """Call now and then: free what a cache that has come to rest still holds."""
+        self._forget_old()
+        self.last_batch = (None, 0, b"")
+        if len(self._entries) < self._most_entries // 4:  # a dict never shrinks
+            self._entries, self._most_entries = SortedDict(self._entries), 0
+            self._messages, self._decoded, self._decoded_bytes, self._all = Messages(), {}, 0, None
 
     def reset(self, entries: dict[str, Entry], revision: int) -> None:
         """Replace all of it; every watcher is cut, since the changes between are not known."""

@@ -18,7 +18,7 @@ from itertools import count
 
 from control_plane.apiserver.storage import codec, keys
 from control_plane.apiserver.storage.migration import migrate
-from control_plane.apiserver.watch_cache.cache import ResourceCache
+from control_plane.apiserver.watch_cache.cache import AGE_STEP_S, ResourceCache
 from control_plane.apiserver.watch_cache.entry import Entry, Normal, NormalizedEntry
 from control_plane.apiserver.watch_cache.page_size import PageSize
 from store.client.client import StoreClient
@@ -26,6 +26,7 @@ from store.client.errors import Compacted, StoreError, Unavailable
 from store.client.types import Event, WatchResponse, prefix_end
 from store.client.watch import Watch
 from store.component import logs
+from store.component.ticks import tick
 
 BACKLOG_REVISIONS = (1000, 250, 60, 15)  # of history that a new server begins with: what is not compacted
 PROGRESS_DELAY_S = 0.01  # while reads wait, the store is asked this often how far the watch is
@@ -153,6 +154,12 @@ class Feed:
                 log.warning("cannot read the store, trying again", reason=error)
                 await asyncio.sleep(delay_s)
                 delay_s = min(delay_s * 2, RETRY_MAX_DELAY_S)
+
+    async def keep_tidy(self) -> None:
+        while True:
+            await tick(AGE_STEP_S)
+            for cache in self._caches.values():
+                cache.tidy()
 
     async def _load(self) -> None:
         found, revision = await self._read(0) if self.revision else await self._read_backlog()

@@ -10,5 +10,6 @@ matching.py        which requests a policy and a binding are about
 params.py          the objects that parametrise a policy
 validating.py      ValidatingAdmissionPolicy: deny, warn, audit
 mutating.py        MutatingAdmissionPolicy: patches that expressions make (patches.py)
+deferred.py        imports all of this when it is first needed
 checking.py        expressions that do not compile are refused when they are written
 """

@@ -6,7 +6,7 @@ import uuid
 
 from control_plane.apiserver.admission.interface import AdmissionRequest
 from control_plane.apiserver.admission.plugin import Dependencies
-from control_plane.apiserver.admission.policies.conditions import WebhookConditions
+from control_plane.apiserver.admission.policies.deferred import Conditions
 from control_plane.apiserver.admission.versions import Versions
 from control_plane.apiserver.admission.webhooks import review
 from control_plane.apiserver.admission.webhooks.client import Unreachable, WebhookClient
@@ -18,11 +18,7 @@ from control_plane.apiserver.admission.webhooks.measuring import measured
 class Asking:
     def __init__(self, dependencies: Dependencies) -> None:
         self.versions = Versions(dependencies.registry)
-        self.matcher = Matcher(
-            dependencies.reader,
-            self.versions,
-            WebhookConditions(dependencies.authorizer, dependencies.reader),
-        )
+        self.matcher = Matcher(dependencies.reader, self.versions, Conditions(dependencies))
         self._client: WebhookClient | None = dependencies.webhooks
 
     async def ask(self, invocation: Invocation, request: AdmissionRequest, mutating: bool) -> review.Answer:

@@ -97,7 +97,7 @@ def extended(existing: Object, wanted: Object) -> Object | None:
         )
     else:
         rules = existing.get("rules") or []
-        changed["rules"] = [*rules, *(r for r in wanted["rules"] if uncovered(rules, [r]))]
+        changed["rules"] = [*rules, *(r for r in wanted["rules"] if r not in rules and uncovered(rules, [r]))]
     return None if _same(changed, existing) else changed
 
 

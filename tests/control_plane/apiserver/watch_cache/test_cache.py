@@ -128,3 +128,15 @@ async def test_waiting_ends_with_a_change_or_with_the_time() -> None:
     await asyncio.wait_for(waiting, 1)
     await asyncio.wait_for(cache.wait(0.01), 1)
     assert not cache._waiters.by_topic, "nothing is left of those who gave up"
+
+
+async def test_a_cache_at_rest_forgets_its_history_too() -> None:
+    now = [0.0]
+    cache = ResourceCache(now=lambda: now[0])
+    for revision in range(1, 1001):
+        cache.apply("a", Entry(b"{}", revision), revision)
+    cache.tidy()
+    assert cache.floor == 0
+    now[0] += module.HISTORY_MAX_AGE_S
+    cache.tidy()
+    assert cache.floor == 1000 - module.HISTORY_MIN_CHANGES

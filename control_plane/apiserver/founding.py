@@ -1,0 +1,26 @@
+"""The first start on an empty store, when some 200 built-in objects are created.
+
+One server creates them: the one that creates the first. The others wait for them to appear in their caches, but
+only for a moment, after which they create what is missing as on any other start. Nobody asks the store for an
+object that is certainly new; a wrong guess fails its transaction, and is then read.
+"""
+
+from __future__ import annotations
+
+import time
+from dataclasses import dataclass, field
+
+from control_plane.apiserver.watch_cache.cache import ResourceCache
+
+WAIT_S = 2.0
+
+
+@dataclass(slots=True)
+class Founding:
+    leads: bool
+    found_taken: set[tuple[str, str]] = field(default_factory=set)  # resource and item
+    wait_until_s: float = field(default_factory=lambda: time.monotonic() + WAIT_S)
+
+    async def wait_for_founder(self, cache: ResourceCache, item: str) -> None:
+        while not self.leads and item not in cache and (left_s := self.wait_until_s - time.monotonic()) > 0:
+            await cache.wait(left_s, item)
