@@ -25,7 +25,7 @@ MODULES = {
     "cluster.contents": "cluster.state.layout",
     "cluster.dashboard.command": "cluster.commands.dashboard",
     "cluster.dashboard.flags": "cluster.commands.dashboard",
-    "cluster.doctor": "cluster.commands.doctor",
+    "cluster.doctor": "cluster.commands.doctor.checks",
     "cluster.environment": "cluster.commands.env",
     "cluster.export_command": "cluster.commands.export",
     "cluster.finding": "cluster.commands.doctor.finding",
@@ -124,7 +124,9 @@ NAMES = {
         "ClusterSpec.write": "balsa_compat.cluster",
     },
     "cluster.commands": {"FOLLOW_INTERVAL_S": "cluster.log_view.process_logs"},
-    "cluster.commands.doctor": {
+    "cluster.commands.doctor": {"examine": "cluster.commands.doctor.checks"},
+    "cluster.commands.doctor.checks": {
+        "run": "cluster.commands.doctor",
         "OLDEST_KUBECTL": "cluster.commands.doctor.kubectl_version",
         "KUBECTL_TIMEOUT_S": "cluster.commands.doctor.kubectl_version",
     },

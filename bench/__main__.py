@@ -87,6 +87,8 @@ DRIVERS = {  # name: module or module:function, and what it measures
     "former-store": ("bench.former.store", "peers-store, likewise"),
     "former-stall": ("bench.store.former_stall", "store-stall with a quarter of the data, likewise"),
     "former-start": ("bench.former.start", "idle, likewise"),
+    "former-idle": ("bench.former.start:run_idle", "CPU time and memory of an idle cluster, likewise"),
+    "after-load": ("bench.cluster.after_load:run", "memory five minutes after an hour of `balsa bench`"),
     "agreement": ("bench.agreement:run", "`balsa bench` in turns with wrk and h2load, on the same loads"),
 }
 

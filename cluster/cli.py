@@ -29,6 +29,10 @@ def main(argv: Sequence[str] | None = None) -> int:
 
 
 def _run(words: list[str]) -> int:
+    if "up" in words[:3] or "run" in words[:3]:
+        from cluster.supervisor import dataclass_cache
+
+        dataclass_cache.begin()
     from cluster.commands import selection
 
     if not words and "_ARGCOMPLETE" in os.environ:

@@ -16,7 +16,7 @@ from pathlib import Path
 from cluster.home import Home
 
 ROOT = Path(__file__).resolve().parents[2]
-FORMER_COMMIT = os.environ.get("BENCH_FORMER", "c7c3ed4")
+FORMER_COMMIT = os.environ.get("BENCH_FORMER", "87baeba")
 PACKAGES = ("certs", "store", "control_plane", "node", "cluster")
 FORMER, TODAY = "former", "today"
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import difflib
 from collections.abc import Iterable
 
 # What users of kind, k3d, minikube and Docker type, by its first words.
@@ -38,12 +37,18 @@ def for_command(words: list[str], known: Iterable[str]) -> str:
         return f"did you mean `{meant}`?"
     if words[0] in OF_KUBECTL:
         return f"did you mean `kubectl {words[0]}`?"
-    if close := difflib.get_close_matches(words[0], list(known), n=1):
+    if close := _close_matches(words[0], list(known), n=1):
         return f"did you mean `balsa {close[0]}`?"
     return "`balsa --help` lists the commands"
 
 
 def similar(word: str, known: Iterable[str]) -> str:
     """Return "; did you mean …?" for a flag or key, or "" if none is close."""
-    close = difflib.get_close_matches(word.partition("=")[0].lower(), list(known), n=1, cutoff=0.7)
+    close = _close_matches(word.partition("=")[0].lower(), list(known), n=1, cutoff=0.7)
     return f"; did you mean {close[0]}?" if close else ""
+
+
+def _close_matches(word: str, known: list[str], n: int, cutoff: float = 0.6) -> list[str]:
+    import difflib  # seldom needed, and every process of a cluster would hold it
+
+    return difflib.get_close_matches(word, known, n, cutoff)

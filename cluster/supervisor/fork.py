@@ -14,14 +14,14 @@ import os
 import signal
 import sys
 import traceback
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 from typing import Any, NoReturn
 
 from certs import tls
 from cluster import components
 from cluster.errors import ClusterError
-from cluster.supervisor import heap
+from cluster.supervisor import dataclass_cache, heap
 
 PR_SET_PDEATHSIG = 1
 PR_SET_NAME = 15
@@ -44,12 +44,12 @@ _libc = ctypes.CDLL(None, use_errno=True)
 _shared: set[str] = set()
 
 
-def import_all() -> None:
-    """Import all components before the first fork: a page that the supervisor writes to afterwards is copied. A
-    restart then also runs the code that the cluster started with."""
+def import_all(names: Iterable[str] | None = None) -> None:
+    """Import a cluster's components before the first fork: a page that the supervisor writes to afterwards is
+    copied. A restart then also runs the code that the cluster started with."""
     _import_aiohttp()
     tls.preload()
-    share(*(name for name, component in components.COMPONENTS.items() if not component.at_first_use))
+    share(*(names or (name for name, each in components.COMPONENTS.items() if not each.at_first_use)))
 
 
 def share(*names: str) -> None:
@@ -60,6 +60,7 @@ def share(*names: str) -> None:
     gc.disable()  # hardly anything of it is garbage
     for name in names:
         components.preload(name)
+    dataclass_cache.end()
     gc.freeze()
     gc.enable()
     heap.empty_caches()

@@ -16,7 +16,7 @@ import sys
 PLUGS_BYTES = (2024, 488, 232, 104, 56, 24)  # down to glibc's smallest chunk
 MAX_PLUGS = 50_000  # of one size
 SMALL_SIZES_BYTES = range(16, 513, 16)  # of Python's own allocator
-SMALL_HOLES_BYTES = 24 * 1024  # of one size; imports leave less
+POOL_BYTES, POOL_HEADER_BYTES = 16 * 1024, 48  # each pool holds blocks of one size
 
 _libc = ctypes.PyDLL(None)
 
@@ -40,10 +40,15 @@ def fill_holes() -> None:
 
 
 def _fill_python_holes() -> None:
+    """Allocate blocks of each size until one pool has given most of its blocks: that was an empty one."""
+    allocate = ctypes.PYFUNCTYPE(ctypes.c_size_t, ctypes.c_size_t)(("PyObject_Malloc", ctypes.pythonapi))
     for size_bytes in SMALL_SIZES_BYTES:
-        size = ctypes.c_size_t(size_bytes)
-        for _ in range(SMALL_HOLES_BYTES // size_bytes):
-            ctypes.pythonapi.PyObject_Malloc(size)
+        pool = taken = 0
+        for _ in range(MAX_PLUGS):
+            before, pool = pool, allocate(size_bytes) // POOL_BYTES
+            taken = taken + 1 if pool == before else 1
+            if taken > (POOL_BYTES - POOL_HEADER_BYTES) // size_bytes * 3 // 4:
+                break
 
 
 def _fill_malloc_holes() -> None:

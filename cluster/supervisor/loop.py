@@ -83,7 +83,7 @@ class Supervisor:
             self.selector.register(self.owner, selectors.EVENT_READ)
         tidy_at = time.monotonic() + HOUSEKEEPING_S
         if not self.exec_:
-            fork.import_all()
+            fork.import_all(dict.fromkeys(each.process.component for each in self.children.values()))
         for child in self.children.values():
             self._start(child)
         while not self.stopping:

@@ -9,9 +9,10 @@ from pathlib import Path
 import pytest
 
 from cluster import cli
-from cluster.commands import doctor
-from cluster.commands.doctor import Finding, cgroups
+from cluster.commands.doctor import cgroups
+from cluster.commands.doctor import checks as doctor
 from cluster.commands.doctor.cgroups import Machine, Trial
+from cluster.commands.doctor.finding import Finding
 from cluster.home import Home
 from node.network.fabric import Capabilities, Mode
 from node.runtime.process.limits import Limiter

@@ -1,0 +1,215 @@
+"""What this machine allows, found out by trying, and what follows where it allows less."""
+
+from __future__ import annotations
+
+import errno
+import os
+import platform
+import shutil
+import socket
+import tempfile
+from collections.abc import Callable, Iterable, Iterator
+from pathlib import Path
+
+from cluster.commands.doctor import cgroups
+from cluster.commands.doctor.finding import AS_ROOT, Finding, remedy
+from cluster.commands.doctor.kubectl_version import kubectl
+from cluster.home import Home
+from cluster.supervisor import fork
+from cluster.supervisor.network import HOW
+from control_plane.api import native
+from control_plane.cloud.local.load_balancers import STEP, refusal
+from node import subordinate_ids
+from node.images import engines
+from node.images.store import Store, directory
+from node.network import fabric
+from node.offline import is_offline
+from node.proxy import nftables
+from node.runtime.process.isolation import Isolation
+from node.runtime.process.shim.probe import probe
+
+LOOPBACK = "127.0.0.1"
+FIRST_PORT_SETTING = "net.ipv4.ip_unprivileged_port_start"
+FIRST_PORT = Path("/proc/sys/net/ipv4/ip_unprivileged_port_start")
+LOW_DISK_FRACTION = 0.01  # where the nodes of a cluster begin to evict (EVICTION_HARD in components/node.py)
+CONNECT_TIMEOUT_S = 5.0
+DOCKER_SOCKET = Path("/var/run/docker.sock")
+SYSCTLS = Path("/proc/sys")
+# Settings that keep user namespaces from an ordinary user: the value that forbids them, and one that allows them.
+RESTRICTIONS = {
+    "kernel.apparmor_restrict_unprivileged_userns": ("1", "0"),  # Ubuntu 24.04
+    "kernel.unprivileged_userns_clone": ("0", "1"),
+    "user.max_user_namespaces": ("0", "15000"),
+}
+LOAD_NFTABLES = "sudo modprobe -a nf_tables nft_{chain_nat,ct,fib_inet,masq,nat,numgen,reject_inet,tproxy}"
+
+
+def examine(home: Home) -> list[Finding]:
+    checks: dict[str, Callable[[], Iterable[Finding]]] = {
+        "network": lambda: [_network()],
+        "services": _services,
+        "ports": lambda: [_ports()],
+        "isolation": lambda: [_isolation()],
+        "users": _users,
+        "cgroups": lambda: cgroups.examine(home.nodes),
+        "kubectl": lambda: [kubectl()],
+        "images": lambda: [_images()],
+        "disk": lambda: [_disk(home)],
+        "python": lambda: [_python()],
+    }
+    return [finding for what, check in checks.items() for finding in _guarded(what, check)]
+
+
+def _guarded(what: str, check: Callable[[], Iterable[Finding]]) -> Iterator[Finding]:
+    """Turn the failure of a check into its finding: the machines that break one need the others most."""
+    try:
+        yield from check()
+    except Exception as error:
+        yield Finding(what, "could not be checked", (str(error) or type(error).__name__,))
+
+
+def _network() -> Finding:
+    allowed = fabric.capabilities()
+    if allowed.netns:
+        why = fabric.without_way_out(allowed)
+        closed = (f"pods reach nothing outside the cluster: {why}", remedy(LOAD_NFTABLES)) if why else ()
+        return Finding("network", f"pods use {HOW[allowed.mode]}", closed)
+    return Finding(
+        "network",
+        f"pods use {HOW[allowed.mode]}",
+        (
+            *allowed.reasons,
+            "servers in pods must listen on the address in $POD_IP; ports below 1024 are not available",
+            "pods reach what this machine reaches, its loopback interface included; --egress has no effect",
+            "names of services do not resolve in pods; they have variables such as $WEB_SERVICE_HOST",
+            *_namespace_remedies(),
+        ),
+    )
+
+
+def _namespace_remedies() -> tuple[str, ...]:
+    settings = [
+        f"{name}={allowing}"
+        for name, (forbidding, allowing) in RESTRICTIONS.items()
+        if (file := SYSCTLS / name.replace(".", "/")).exists() and file.read_text().strip() == forbidding
+    ]
+    if settings:
+        return remedy(
+            f"sudo sysctl {' '.join(settings)}"
+        ), "a line in /etc/sysctl.d/balsa.conf makes that last"
+    in_container = "in a container, start that with docker run --privileged"
+    return (remedy(in_container if os.geteuid() == 0 else f"{AS_ROOT}; {in_container}"),)
+
+
+def _services() -> Iterator[Finding]:
+    """Check whether the service proxy can use nftables."""
+    allowed = fabric.capabilities()
+    if not allowed.netns:
+        return
+    why = fabric.problem_inside(allowed, nftables.try_kernel)
+    if not why:
+        yield Finding("services", "the kernel can DNAT connections to services: --proxy-mode nftables works")
+        return
+    consequence = "nodes copy these connections (--proxy-mode userspace); servers do not see who connects"
+    but = (why, consequence, remedy(LOAD_NFTABLES))
+    yield Finding("services", "the kernel cannot DNAT connections to services", but)
+
+
+def _ports() -> Finding:
+    """Check which ports a load balancer can have on this machine."""
+    if refusal(LOOPBACK, 1, "TCP") != errno.EACCES:
+        return Finding("ports", "load balancers can have every port")
+    first = int(FIRST_PORT.read_text())
+    return Finding(
+        "ports",
+        f"load balancers can have the ports from {first} on",
+        (
+            f"a lower port is served {STEP:,} further up, such as port 80 at port {80 + STEP}",
+            remedy(f"sudo sysctl {FIRST_PORT_SETTING}=0"),
+        ),
+    )
+
+
+def _isolation() -> Finding:
+    with tempfile.TemporaryDirectory(prefix="balsa-doctor-") as directory:
+        found = Isolation(**fork.call_in_child(lambda: probe(directory)))
+    if not found.isolated:
+        how = "pods are not isolated: they can read and change the files of this machine"
+        return Finding("isolation", how, (found.reason, "images cannot run", *_namespace_remedies()))
+    if not found.without_overlays:
+        return Finding("isolation", str(found))
+    rootless = "; without root it also takes Linux 5.11 or newer" if found.user_namespace else ""
+    but = (f"images cannot run: {found.obstacle_to_images}", remedy(f"sudo modprobe overlay{rootless}"))
+    return Finding("isolation", str(found), but)
+
+
+def _users() -> Iterator[Finding]:
+    """Check which UIDs can exist in containers; as root, all can."""
+    if os.geteuid() == 0 or not fabric.capabilities().netns:
+        return
+    problem = subordinate_ids.run_inside(lambda: None)
+    if not problem:
+        count = subordinate_ids.find().count
+        yield Finding("users", f"programs in pods can change to {count} other users")
+        return
+    consequence = "an image whose program changes its user, as nginx and redis do, fails"
+    command = subordinate_ids.find().remedy or "sudo apt install --reinstall uidmap"
+    yield Finding("users", "all programs in pods run as one user", (problem, consequence, remedy(command)))
+
+
+def _images() -> Finding:
+    """Say where images are kept, and where others come from."""
+    store = Store(directory())
+    count = len(store.held())
+    how = f"{count} image{'' if count == 1 else 's'} in {store.root}"
+    if is_offline():
+        asked = "BALSA_OFFLINE is set, so that only registries on this machine are asked"
+        instead = "containers of other images run this machine's programs"
+        return Finding("images", how, (asked, instead, remedy("unset BALSA_OFFLINE")))
+    refusals = {each.path: _refusal(each.path) for each in engines.of_machine()}
+    found = [str(path) for path, number in refusals.items() if not number]
+    how += f"; others come from {' and '.join([*found, 'registries'])}"
+    return Finding("images", how, tuple(_unused_engines(refusals)))
+
+
+def _refusal(path: Path) -> int:
+    """Connect to a Unix socket, and return the errno, or 0 if it listens."""
+    with socket.socket(socket.AF_UNIX) as connection:
+        connection.settimeout(CONNECT_TIMEOUT_S)
+        try:
+            connection.connect(str(path))
+        except OSError as error:
+            return 0 if isinstance(error, BlockingIOError) else error.errno or errno.EINVAL
+    return 0
+
+
+def _unused_engines(refusals: dict[Path, int]) -> Iterator[str]:
+    """Name the engines that this user builds images with, and that a cluster cannot ask."""
+    if refusals.get(DOCKER_SOCKET) == errno.EACCES:
+        yield f"images of Docker are not found: you may not connect to {DOCKER_SOCKET}"
+        yield remedy('sudo usermod -aG docker "$USER", then log in again')
+    podman = [number for path, number in refusals.items() if path.name == "podman.sock"]
+    if podman and all(podman) and shutil.which("podman"):
+        yield "images of Podman are not found: nothing listens on its socket"
+        yield remedy(f"systemctl {'--user ' if os.geteuid() else ''}enable --now podman.socket")
+
+
+def _disk(home: Home) -> Finding:
+    place = next(each for each in (home.root, *home.root.parents) if each.exists())
+    usage = shutil.disk_usage(place)
+    how = f"{usage.free / 2**30:.1f} GiB of {usage.total / 2**30:.1f} GiB are free at {place}"
+    if usage.free < usage.total * LOW_DISK_FRACTION:
+        return Finding(
+            "disk", how, ("nodes evict pods when less than 1% is free", remedy("balsa image prune"))
+        )
+    return Finding("disk", how)
+
+
+def _python() -> Finding:
+    """Say whether the API server has its C extension."""
+    if native.extension is not None:
+        return Finding("python", f"Python {platform.python_version()} with the C extension")
+    install = "sudo apt install gcc python3-dev, then install Balsa again"
+    command = f"unset {native.SWITCH}" if os.environ.get(native.SWITCH) else install
+    but = (native.why_not, "the API server is slower, above all with protobuf", remedy(command))
+    return Finding("python", f"pure Python {platform.python_version()}", but)
