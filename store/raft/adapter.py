@@ -271,7 +271,8 @@ class Core:
             # Also below what it has acknowledged: its disk may have lost that. The commit index never falls.
             first = max(message["next_node_idx"], 1)
             self._raft._SyncObj__raftMatchIndex[self._nodes[peer]] = min(self.match(peer), first - 1)
-            self.set_next(peer, first)
+            # Of the refusals of several messages the lowest counts: only the first one could meet a conflict.
+            self.set_next(peer, min(first, pipelined))
         else:  # the stock handler goes back to what is acknowledged, and would send the rest again
             self.set_next(peer, max(self.match(peer) + 1, pipelined))
 

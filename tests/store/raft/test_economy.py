@@ -8,7 +8,7 @@ from store.raft.membership import Change, Operation
 from store.raft.pace import ALERT_S
 from store.raft.prevote import RANK_STEP_S
 from store.raft.replication import BURST_S, HOLD_S
-from tests.store.raft.simulated import TICK_S, SimulatedCluster, SimulatedMember
+from tests.store.raft.simulated import TICK_S, SimulatedCluster, SimulatedMember, small
 
 
 def three(names: str = "ABC") -> tuple[SimulatedCluster, SimulatedMember]:
@@ -318,3 +318,20 @@ def test_a_log_at_rest_gives_its_memory_back() -> None:
     list(compaction.forgetting())
     assert a.core.log.base_index == a.core.applied
     assert not a.replica.snapshot_due
+
+
+def test_a_follower_with_a_conflicting_end_catches_up_over_several_messages() -> None:
+    """It refuses the first for the conflict, and the others because its log is too short."""
+    cluster = SimulatedCluster("ABC", limits=small())
+    a = cluster.elect("A")
+    cluster.isolate("A")
+    a.propose(b"never committed")
+    a.turn()
+    b = cluster.elect("B")
+    for _ in range(4):
+        b.propose(b"x" * 3000)
+        cluster.run(0.1)
+    c = cluster.elect("C")
+    cluster.heal()
+    cluster.settle()
+    assert a.core.commit == c.core.commit
