@@ -5,7 +5,7 @@ nothing, and when it is woken it is told the position of the first change that c
 
 Waking a watcher costs a TLS record and a system call, however many events it gets. So a crowd that has just been
 served rests for a multiple of the time that serving it took, and then gets all that has happened meanwhile in one
-piece. Writes keep most of the processor that way. A few watchers, and the first change after a quiet time, never
+piece. Writes keep more than half of the CPU that way. A few watchers, and the first change after a quiet time, never
 wait.
 """
 
@@ -19,8 +19,8 @@ from time import thread_time
 from store.component.deadlines import Alarm
 
 EVERYTHING = ""
-CROWD = 8  # watchers
-REST_FACTOR = 3.0
+CROWD = 16  # watchers
+REST_FACTOR = 1.25  # more gives more events per second, and a longer p99
 MAX_REST_S = 0.1
 TIMEOUT_SLACK_S = 0.05  # waits that end this close together end at once: each look goes through all of them
 
