@@ -5,8 +5,8 @@ nothing, and when it is woken it is told the position of the first change that c
 
 Waking a watcher costs a TLS record and a system call, however many events it gets. So a crowd that has just been
 served rests for a multiple of the time that serving it took, and then gets all that has happened meanwhile in one
-piece. Writes keep more than half of the CPU that way. A few watchers, and the first change after a quiet time, never
-wait.
+piece. Writes keep more than half of the CPU that way. A few watchers, and the first change after a quiet time,
+never wait.
 """
 
 from __future__ import annotations
