@@ -52,7 +52,9 @@ async def create_object(ctx: Context, obj: Object, options: WriteOptions) -> Obj
     for warning in rules.warnings(ctx, obj):
         ctx.warn(warning)
     await ctx.core.admission.validate(request)
-    if has_version:  # after admission, as storage finds it upstream
+    if (
+        has_version and not options.dry_run
+    ):  # upstream it is storage that objects, which a dry run does not reach
         raise errors.bad_request("resourceVersion should not be set on objects to be created")
     return await _insert(ctx, obj, base, options.dry_run)
 

@@ -91,6 +91,12 @@ def test_dry_run_writes_nothing(api: Harness, namespace: str) -> None:
     assert api.request("GET", path_of(namespace, name="dry")).status == 404
 
 
+def test_a_dry_run_may_name_a_resource_version(api: Harness, namespace: str) -> None:
+    """controller-runtime's own tests create a copy of a stored object in this way."""
+    copy = {**config_map("dry"), "metadata": {"name": "dry", "resourceVersion": "5"}}
+    assert api.request("POST", path_of(namespace) + "?dryRun=All", copy).status == 201
+
+
 @pytest.mark.parametrize(
     ("query", "body", "headers", "status", "message"),
     [

@@ -11,8 +11,10 @@ import asyncio
 import base64
 import binascii
 import os
+import posixpath
 import ssl
 from functools import lru_cache
+from urllib.parse import urlsplit
 
 import aiohttp
 import orjson
@@ -124,10 +126,17 @@ def url_of(endpoint: Endpoint) -> str:
     """Raises Unreachable."""
     service = endpoint.service
     if service is not None:
-        return f"https://{service.name}.{service.namespace}.svc:{service.port}{service.path}"
+        return _cleaned(f"https://{service.name}.{service.namespace}.svc:{service.port}{service.path}")
     if not endpoint.url:
         raise Unreachable("webhook configuration must have either service or URL")
-    return endpoint.url
+    return _cleaned(endpoint.url)
+
+
+@lru_cache(maxsize=MAX_CONTEXTS)
+def _cleaned(url: str) -> str:
+    """Clean the path as client-go does. Every webhook of envtest has two slashes in it."""
+    parts = urlsplit(url)
+    return parts._replace(path=parts.path and posixpath.normpath(f"/{parts.path.lstrip('/')}")).geturl()
 
 
 @lru_cache(maxsize=MAX_CONTEXTS)

@@ -8,6 +8,8 @@ from typing import Any
 
 import pytest
 
+from control_plane.apiserver.admission.webhooks.client import url_of
+from control_plane.apiserver.admission.webhooks.configuration import Endpoint
 from control_plane.apiserver.admission.webhooks.errors import denied
 from control_plane.apiserver.admission.webhooks.review import BadAnswer, read_answer, review_version
 
@@ -91,3 +93,11 @@ def test_refusals(result: dict[str, Any] | None, code: int, message: str) -> Non
     assert error.code == code
     assert error.message.startswith('admission webhook "w" denied the request')
     assert error.message.endswith(message)
+
+
+@pytest.mark.parametrize(
+    ("given", "asked"), [("//validate", "/validate"), ("/a/../b/", "/b"), ("/", "/"), ("", "")]
+)
+def test_the_path_of_a_url_is_cleaned_as_by_client_go(given: str, asked: str) -> None:
+    endpoint = Endpoint(url=f"https://127.0.0.1:9443{given}", service=None, ca_bundle="")
+    assert url_of(endpoint) == f"https://127.0.0.1:9443{asked}"
