@@ -1,6 +1,7 @@
 """The API server: how the Kubernetes API is served. What the API is lies in `control_plane.api`.
 
-the process        main, config and config_access (flags), wiring, bootstrap, founding, reloading, siblings
+the process        main, config and config_access (flags), wiring, bootstrap, founding, reloading, siblings,
+                   serving_certificate
 HTTP               server, http1/, messages, negotiation, warning_headers, websocket
 every request      pipeline: routes (RequestInfo), authn/, flowcontrol/ and limits, authz/, audit/, router
 the verbs          handlers/, subresources/, patch/ with patch_schema, admission/; they share core, rules (defaults

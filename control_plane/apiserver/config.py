@@ -12,6 +12,7 @@ from pathlib import Path
 from control_plane.api import feature_gates, releases
 from control_plane.api.resources import OFF_BY_DEFAULT
 from control_plane.apiserver import config_access as access
+from control_plane.apiserver import serving_certificate
 from control_plane.apiserver.audit import options as audit_options
 from control_plane.apiserver.audit.errors import BadOptions
 from control_plane.apiserver.audit.options import AuditOptions
@@ -72,6 +73,7 @@ class Config:
     runtime_config: Sequence[tuple[str, str]] = ()  # groups and versions that are off by default
     flags: Mapping[str, object] = field(default_factory=dict)  # as they were given, for /flagz
     listens_on_advertised: bool = field(default=False, kw_only=True)
+    has_add_ons: bool = field(default=True, kw_only=True)
 
 
 @cache
@@ -93,8 +95,13 @@ def parser() -> Parser:
         default=300.0,
         help="time between two compactions of the store's history; 0 turns them off",
     )
-    add("--tls-cert-file", type=Path, required=True, help="certificate of this server")
-    add("--tls-private-key-file", type=Path, required=True, help="private key of that certificate")
+    add("--tls-cert-file", type=Path, help="certificate of this server")
+    add("--tls-private-key-file", type=Path, help="private key of that certificate")
+    add(
+        "--cert-dir",
+        type=Path,
+        help="without --tls-cert-file: directory of apiserver.crt and apiserver.key, which are made if missing",
+    )
     add("--bind-address", default="0.0.0.0", help="address to listen on")
     add("--secure-port", type=int, default=6443, help="port to listen on")
     add(
@@ -192,6 +199,11 @@ def parser() -> Parser:
     )
     add("--tracing-config-file", type=Path, help="configuration file of tracing")
     flags.add_bool("--profiling", True, "serve profiles of this process under /debug/pprof/")
+    flags.add_bool(
+        "--enable-add-ons",
+        True,
+        "add what kube-apiserver leaves to others: the default StorageClass, the Service kube-dns, metrics.k8s.io",
+    )
     audit_options.add_flags(flags)
     journal_options.add_flags(flags)
     feature_gates.add_flag(flags)
@@ -219,13 +231,14 @@ def config(args: argparse.Namespace) -> Config:
         audit = audit_options.options(args)
     except BadOptions as error:
         raise FatalError(str(error)) from error
+    tls_cert_file, tls_key_file = serving_certificate.files(args)
     return Config(
         store_endpoints=words(args.etcd_servers),
         store_ca_file=args.etcd_cafile,
         store_cert_file=args.etcd_certfile,
         store_key_file=args.etcd_keyfile,
-        tls_cert_file=args.tls_cert_file,
-        tls_key_file=args.tls_private_key_file,
+        tls_cert_file=tls_cert_file,
+        tls_key_file=tls_key_file,
         authentication=access.authentication(args),
         authorization_modes=words(args.authorization_mode) or DEFAULT_MODES,
         authorization_config_file=access.authorization_config(args),
@@ -250,6 +263,7 @@ def config(args: argparse.Namespace) -> Config:
         priority_and_fairness=args.enable_priority_and_fairness,
         audit=audit,
         profiling=args.profiling,
+        has_add_ons=args.enable_add_ons,
         emulated_minor=releases.MINORS.get(args.emulated_version, releases.NEWEST),
         runtime_config=_optional_apis(args),
         tracing_config_file=args.tracing_config_file,

@@ -70,6 +70,10 @@ if TYPE_CHECKING:
     from control_plane.apiserver.authz.structured import StructuredAuthorizer
 
 LONGEST_STORE_TIMEOUT_S = 25.0  # on an overloaded machine; clients wait 30 s for a write
+ADD_ONS: Mapping[str, bootstrap.Hook] = {
+    "dns/kube-dns-service": ensure_dns_service,
+    "storage/default-storage-class": bootstrap.default_storage_class,
+}
 
 log = logs.get("apiserver")
 
@@ -104,7 +108,8 @@ def build(config: Config) -> Server:
     kubelet_tls = _kubelet_context(config)
     encryption, client = _store(config, store_tls)
     registry = Registry.builtin(config.runtime_config)
-    registry.add(*metrics_api.RESOURCES)
+    if config.has_add_ons:
+        registry.add(*metrics_api.RESOURCES)
     feed = Feed(client)
     stale = client.is_stale if isinstance(client, EncryptingClient) else None
     objects = Objects(client, EventLeases(client, int(config.event_ttl_s)), stale=stale)
@@ -299,11 +304,10 @@ def _hooks(
         "start-system-namespaces-controller": bootstrap.system_namespaces,
         "crd-informer-synced": lambda _: custom.follower.sync(),
         "bootstrap-controller": kubernetes_service.hook,
-        "dns/kube-dns-service": ensure_dns_service,
         "scheduling/bootstrap-system-priority-classes": bootstrap.priority_classes,
         "rbac/bootstrap-roles": bootstrap.default_roles,
         "apiservice-registration-controller": aggregation.controller.register,
-        "storage/default-storage-class": bootstrap.default_storage_class,
+        **(ADD_ONS if config.has_add_ons else {}),
         "start-legacy-token-tracking-controller": bootstrap.token_tracking,
         "start-cluster-authentication-info-controller": bootstrap.authentication_config(
             client_ca_pem, config.requestheader
