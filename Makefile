@@ -10,7 +10,7 @@ ARGS ?=
 unexport PYTHONDONTWRITEBYTECODE
 
 .PHONY: help up down status check test test-integration test-e2e test-upgrade test-all test-peers test-machines
-.PHONY: sim chaos fuzz pictures format bench clean
+.PHONY: sim chaos gallery fuzz pictures format bench clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / {printf "  make %-17s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -97,6 +97,9 @@ sim: .venv/.dev ## simulate stores with faults, from seeds (ARGS="--minutes 30",
 
 chaos: .venv/.dev ## kill and disturb a real store under load, and check its answers (ARGS=--minutes=30)
 	@$(BIN)/python -m tests.chaos $(ARGS)
+
+gallery: .venv/.dev ## sweep the example operators, each with its bug (the repaired ones: ARGS="--twins 1")
+	@$(BIN)/python -m tests.examples.operators.gallery $(ARGS)
 
 fuzz: .venv/.dev ## send malformed input to every network parser (ARGS="--seconds 300 --target http2")
 	@$(BIN)/pip install --quiet --disable-pip-version-check atheris

@@ -1,12 +1,14 @@
-"""The pytest plugin: fixtures, a marker and options. Projects whose tests use none of them pay for this file alone.
+"""The pytest plugin: fixtures, markers and options. Projects whose tests use none of them pay for this file alone.
 
 def test_it(balsa_cluster): ...            a cluster for the session; what the test changes is undone after it
 def test_it(balsa_namespace): ...          a namespace of it for this test
 @pytest.mark.balsa_fault("pause", "node-2")    a fault for as long as the test runs
+@pytest.mark.balsa_operator("kopf run op.py")  the test is the scenario of `balsa test-operator`
 """
 
 from __future__ import annotations
 
+import os
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
@@ -20,6 +22,11 @@ MARKER = (
     "balsa_fault(action, target, every_s=0, **options): a fault of `balsa chaos` during the test, "
     'such as ("kill", "store", leader=True, every_s=5) or ("slow-network", "node-2", delay="200ms")'
 )
+OPERATOR_MARKER = (
+    "balsa_operator(command, **flags): repeat the test with one fault at each of this operator's writes, "
+    'as `balsa test-operator` does, with its flags, such as setup="crd.yaml"'
+)
+IN_A_SWEEP = "BALSA_SWEEP"  # set by `balsa test-operator`, whose cluster runs already
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -46,6 +53,17 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line("markers", MARKER)
+    config.addinivalue_line("markers", OPERATOR_MARKER)
+
+
+@pytest.hookimpl(trylast=True)
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    for at, item in enumerate(() if os.environ.get(IN_A_SWEEP) else items):
+        if marker := item.get_closest_marker("balsa_operator"):
+            from balsa_cluster.pytest_sweep import Swept
+
+            assert item.parent is not None
+            items[at] = Swept.from_parent(item.parent, name=item.name, test=item, marker=marker)
 
 
 @pytest.hookimpl(optionalhook=True)

@@ -15,7 +15,7 @@ import shlex
 import threading
 import zlib
 from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager, ExitStack, contextmanager
+from contextlib import AbstractContextManager, ExitStack, closing, contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -25,6 +25,7 @@ from balsa_cluster import ambient
 from balsa_cluster.cluster import Cluster
 from balsa_cluster.errors import BalsaError
 from balsa_cluster.objects import Namespace
+from balsa_cluster.pytest_plugin import IN_A_SWEEP
 
 FIXTURE = "balsa_cluster"
 OWNER = "balsa_owner"  # what xdist's workers are told: the process that a shared cluster belongs to
@@ -46,6 +47,10 @@ def tell_worker(node: Any) -> None:
 @contextmanager
 def running(config: pytest.Config, paths: pytest.TempPathFactory) -> Iterator[Cluster]:
     """The session's cluster, with a plugin that looks after each test that uses it."""
+    if os.environ.get(IN_A_SWEEP):
+        with closing(Cluster(home=os.environ["BALSA_HOME"])) as cluster:
+            yield cluster
+        return
     start = _shared(config, paths) if config.getoption("--balsa-shared") else _own(config, paths)
     artifacts = config.getoption("--balsa-artifacts") or config.getini("balsa_artifacts")
     with start as cluster:
@@ -113,7 +118,8 @@ def namespace(config: pytest.Config, cluster: Cluster, test: str) -> Iterator[Na
     try:
         yield made
     finally:
-        if not _restores(config):  # which leaves nothing of it
+        # A restore leaves nothing of it, and a sweep compares what is in it.
+        if not (_restores(config) or os.environ.get(IN_A_SWEEP)):
             cluster.delete(f"namespace/{name}", timeout_s=0)
 
 

@@ -80,6 +80,17 @@ GROUPS = {
             "cloud", "remove, stop and start the machines of nodes, as a cloud does, and make the cloud fail"
         ),
     ),
+    "Test operators": (
+        Command(
+            "envtest", "print a directory for KUBEBUILDER_ASSETS, with stand-ins for etcd and kube-apiserver"
+        ),
+        Command(
+            "test-operator",
+            "find an operator's bugs, by repeating a scenario with one fault at each of its writes",
+            "commands.sweep:arguments",
+            "commands.sweep:run",
+        ),
+    ),
     "Understand": (
         Command("why", "explain what an object waits for, or why it fails"),
         Command("logs", "print the logs of processes and pods"),

@@ -62,7 +62,7 @@ def run(args: Namespace) -> int:
     if shutil.which(words[0]) is None:
         print(f"balsa: cannot find the command {words[0]!r}", file=sys.stderr)
         return NOT_FOUND
-    with _cluster(args) as (home, variables):
+    with temporary_cluster(args, {}) as (home, variables):
         status = _wait_for(words, variables)
         if status and args.artifacts:
             export.export(home, args.artifacts)
@@ -71,10 +71,11 @@ def run(args: Namespace) -> int:
 
 
 @contextlib.contextmanager
-def _cluster(args: Namespace) -> Iterator[tuple[Home, Mapping[str, str]]]:
-    """Run a temporary cluster, and yield it with the environment for the command."""
+def temporary_cluster(args: Namespace, usual: Mapping[str, int]) -> Iterator[tuple[Home, Mapping[str, str]]]:
+    """Run a temporary cluster, and yield it with the environment for the command. `usual` are settings for where
+    the user gives none."""
     described = start.description(args)
-    wish = ChangeRequest(start.merged(described.chosen, up_command.chosen(args)))
+    wish = ChangeRequest(start.merged({**usual, **described.chosen}, up_command.chosen(args)))
     home = _fresh_home()
     os.environ[HOME_VARIABLE] = str(home.root)
     try:

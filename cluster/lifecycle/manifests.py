@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -82,12 +82,23 @@ def _objects(document: Any, file: Path) -> Iterator[dict[str, Any]]:
 
 def apply(ask: ClusterClient, manifests: Iterable[Manifest], waiting: Callable[[str], None]) -> None:
     """Apply each in its turn. Raises ClusterError for the first that is refused."""
+    _send_all(ask, "PATCH", manifests, waiting)
+
+
+def delete(ask: ClusterClient, manifests: Sequence[Manifest], waiting: Callable[[str], None]) -> None:
+    """Delete those that are there, the last first, without waiting for their end. Raises ClusterError."""
+    _send_all(ask, "DELETE", reversed(manifests), waiting)
+
+
+def _send_all(
+    ask: ClusterClient, method: str, manifests: Iterable[Manifest], waiting: Callable[[str], None]
+) -> None:
     discovery: dict[str, dict[str, Any]] = {}
     for manifest in manifests:
         deadline = Deadline(WAIT_S)
         while True:
             waiting(f"{manifest.content['kind']} {manifest.content['metadata']['name']}")
-            status, why = _apply(ask, manifest.content, discovery)
+            status, why = _send(ask, method, manifest.content, discovery)
             if not why:
                 break
             if not (status in PASSING or "service account" in why) or deadline.has_passed():
@@ -95,8 +106,8 @@ def apply(ask: ClusterClient, manifests: Iterable[Manifest], waiting: Callable[[
             time.sleep(POLL_S)
 
 
-def _apply(
-    ask: ClusterClient, content: dict[str, Any], discovery: dict[str, dict[str, Any]]
+def _send(
+    ask: ClusterClient, method: str, content: dict[str, Any], discovery: dict[str, dict[str, Any]]
 ) -> tuple[int, str]:
     """Return the status and, of a refusal, the message. `discovery` caches resources by version and kind."""
     version, kind, metadata = content["apiVersion"], content["kind"], content["metadata"]
@@ -109,11 +120,13 @@ def _apply(
         return status, f'no matches for kind "{kind}" in version "{version}"'
     if resource["namespaced"]:
         base += f"/namespaces/{quote(str(metadata.get('namespace') or 'default'), safe='')}"
-    url = f"{ask.spec.server()}{base}/{resource['name']}/{quote(metadata['name'], safe='')}?{QUERY}"
+    url = f"{ask.spec.server()}{base}/{resource['name']}/{quote(metadata['name'], safe='')}"
     headers = {"Content-Type": "application/apply-patch+yaml"}
+    url, body = (f"{url}?{QUERY}", orjson.dumps(content)) if method == "PATCH" else (url, None)
     try:
-        status, answer = client.request("PATCH", url, ask.api_context, orjson.dumps(content), headers)
-        why = "" if status < 400 else str(orjson.loads(answer).get("message") or status)
+        status, answer = client.request(method, url, ask.api_context, body, headers)
+        is_done = status < 400 or (method, status) == ("DELETE", 404)
+        why = "" if is_done else str(orjson.loads(answer).get("message") or status)
     except (*client.FAILURES, orjson.JSONDecodeError) as error:
         return 503, f"no answer ({error})"
     lacks_namespace = status == 404 and why.startswith("namespaces ")  # those of the manifests went first

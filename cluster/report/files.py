@@ -8,7 +8,7 @@ from pathlib import Path
 
 from cluster.errors import ClusterError
 
-REPORT_MARK = re.compile(r"<!doctype html>.* · balsa \w+</title>".encode(), re.DOTALL)  # in every release
+REPORT_MARK = re.compile(r"<!doctype html>.* · balsa [\w-]+</title>".encode(), re.DOTALL)  # in every release
 HEAD_BYTES = 4096
 MAX_NUMBER = 100
 

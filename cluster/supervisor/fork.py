@@ -27,6 +27,7 @@ PR_SET_PDEATHSIG = 1
 PR_SET_NAME = 15
 PR_SET_CHILD_SUBREAPER = 36
 EXIT_CRASHED = 70
+INHERITED = Path("/dev/stderr")  # as a log; it cannot always be opened by that name
 CA_FILE_VARIABLE = "SSL_CERT_FILE"
 HANDLED = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGCHLD)  # by the supervisor
 
@@ -47,7 +48,7 @@ _shared: set[str] = set()
 def import_all(names: Iterable[str] | None = None) -> None:
     """Import a cluster's components before the first fork: a page that the supervisor writes to afterwards is
     copied. A restart then also runs the code that the cluster started with."""
-    _import_aiohttp()
+    import_aiohttp()
     tls.preload()
     share(*(names or (name for name, each in components.COMPONENTS.items() if not each.at_first_use)))
 
@@ -68,7 +69,7 @@ def share(*names: str) -> None:
     _shared.update(names)
 
 
-def _import_aiohttp() -> None:
+def import_aiohttp() -> None:
     """Import aiohttp without the system's CA bundle, which it would read twice for two TLS contexts that we never
     use. That takes longer than the rest of its import."""
     before = os.environ.get(CA_FILE_VARIABLE)
@@ -157,7 +158,7 @@ def _reset_signals() -> None:
 
 def _redirect(log: Path) -> None:
     null = os.open(os.devnull, os.O_RDONLY)
-    out = os.open(log, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600)
+    out = os.dup(2) if log == INHERITED else os.open(log, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600)
     os.dup2(null, 0)
     os.dup2(out, 1)
     os.dup2(out, 2)

@@ -1,0 +1,66 @@
+"""Tests with the marker `balsa_operator`. Each is the scenario of `balsa test-operator`, which runs it again and
+again in a pytest of its own."""
+
+from __future__ import annotations
+
+import os
+import shlex
+import subprocess
+import sys
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from balsa_cluster.balsa import Balsa
+
+NOT_INHERITED = ("PYTEST_XDIST_", "PYTEST_CURRENT_TEST")
+
+
+class Swept(pytest.Item):
+    """It stands in the place of the marked test, whose fixtures are set up only inside the sweep."""
+
+    def __init__(self, *, test: pytest.Item, marker: pytest.Mark, **rest: Any) -> None:
+        super().__init__(**rest)
+        self.own_markers = test.own_markers
+        self._test, self._marker = test, marker
+
+    def runtest(self) -> None:
+        if len(self._marker.args) != 1:
+            pytest.fail("balsa_operator takes the operator's command, and options by name", pytrace=False)
+        balsa = Balsa(Path())
+        inherited = {
+            name: each for name, each in balsa.environment.items() if not name.startswith(NOT_INHERITED)
+        }
+        words = [
+            f"--operator={self._marker.args[0]}",
+            f"--scenario={self._scenario()}",
+            *_flags(self._marker.kwargs),
+        ]
+        done = subprocess.run(
+            [*balsa.words, "test-operator", *words],
+            env=inherited,
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            text=True,
+            errors="replace",
+            check=False,
+        )
+        if done.returncode:
+            pytest.fail(done.stdout or done.stderr, pytrace=False)
+        print(done.stdout)
+
+    def reportinfo(self) -> tuple[os.PathLike[str] | str, int | None, str]:
+        return self._test.reportinfo()
+
+    def _scenario(self) -> str:
+        name = f"{os.path.relpath(self.path)}::{self.nodeid.partition('::')[2]}"
+        alone = ["-n0"] if self.config.pluginmanager.hasplugin("xdist") else []
+        return shlex.join([sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", *alone, name])
+
+
+def _flags(options: Mapping[str, Any]) -> Iterator[str]:
+    for name, given in options.items():
+        for each in given if isinstance(given, list | tuple) else [given]:
+            yield f"--{name.replace('_', '-')}={each}"

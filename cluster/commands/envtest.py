@@ -1,0 +1,59 @@
+"""`balsa envtest`: print a directory for KUBEBUILDER_ASSETS."""
+
+from __future__ import annotations
+
+from argparse import ArgumentParser, ArgumentTypeError, Namespace
+
+from cluster.components.hollow_node import MAX_NODES
+from cluster.envtest import assets
+from cluster.envtest.programs import Extras
+
+
+def arguments(parser: ArgumentParser) -> None:
+    parser.epilog = (
+        "Example: KUBEBUILDER_ASSETS=$(balsa envtest --controllers garbage-collector,namespace) go test ./..."
+    )
+    parser.add_argument(
+        "--controllers",
+        type=_controllers,
+        default="",
+        metavar="LIST",
+        help="controllers to run, separated by commas; `*` means all, and `-job` excludes one (default: none)",
+    )
+    parser.add_argument("--scheduler", action="store_true", help="run the scheduler")
+    parser.add_argument(
+        "--nodes", type=_nodes, default=0, metavar="N", help="add N simulated nodes, whose pods become ready"
+    )
+
+
+def run(args: Namespace) -> int:
+    print(assets.ensure(Extras(args.controllers, args.scheduler, args.nodes)))
+    return 0
+
+
+def _controllers(text: str) -> str:
+    """Check the names now: envtest hides what its programs print. kube-controller-manager's spellings count too."""
+    if not text:
+        return ""
+    from control_plane.controllers import registry
+
+    ours = {_bare(each.name): each.name for each in registry.CONTROLLERS}
+    words = [each.strip() for each in text.split(",") if each.strip()]
+    spelled = ",".join(
+        "-" * each.startswith("-") + ours.get(_bare(each), each.removeprefix("-")) for each in words
+    )
+    try:
+        registry.enabled(spelled)
+    except ValueError as error:
+        raise ArgumentTypeError(str(error)) from None
+    return spelled
+
+
+def _bare(name: str) -> str:
+    return name.removesuffix("-controller").replace("-", "")
+
+
+def _nodes(text: str) -> int:
+    if not text.isdecimal() or int(text) > MAX_NODES:
+        raise ArgumentTypeError(f"{text!r} is not a number from 0 to {MAX_NODES:,}")
+    return int(text)

@@ -1,0 +1,62 @@
+"""The directory for KUBEBUILDER_ASSETS: one for each installation and choice, in the user's cache."""
+
+from __future__ import annotations
+
+import hashlib
+import shlex
+import shutil
+import sys
+from contextlib import suppress
+from pathlib import Path
+
+from certs.files import write_atomic
+from cluster.envtest.programs import Extras
+from cluster.supervisor import fork
+from store.component import user_directories
+
+EXECUTABLE = 0o755
+BOOT = """\
+import sys
+sys.path.insert(0, sys.argv.pop(1))
+from balsa_compat import hook
+hook.leave_out()
+from cluster.envtest.programs import main
+sys.exit(main(sys.argv[1:]))
+"""
+# envtest asks each program for --help before it starts it, and looks for flags there. Python would take a second.
+SCRIPT = """\
+#!/bin/sh
+case "$1" in
+-h | --help) echo "Balsa in the place of {program}, for envtest. For its flags: balsa {component} --help" ;;
+*) exec {command} "$@" ;;
+esac
+"""
+COMPONENTS = {"etcd": "store", "kube-apiserver": "apiserver"}
+
+
+def ensure(extras: Extras) -> Path:
+    """Write the directory, and return it. Raises OSError."""
+    scripts = {program: _script(program, extras) for program in COMPONENTS}
+    digest = hashlib.sha256(b"".join(scripts.values())).hexdigest()[:12]
+    directory = user_directories.cache() / "envtest" / digest
+    directory.mkdir(parents=True, exist_ok=True)
+    for program, text in scripts.items():
+        write_atomic(directory / program, text, EXECUTABLE)
+    _link_kubectl(directory / "kubectl")
+    return directory
+
+
+def _script(program: str, extras: Extras) -> bytes:
+    words = [sys.executable, "-I", "-c", BOOT, str(fork.SOURCE_ROOT), program, *extras.words()]
+    if not sys.flags.no_user_site and sys.prefix == sys.base_prefix:  # it may be installed with pip --user
+        words[1] = "-P"
+    return SCRIPT.format(program=program, component=COMPONENTS[program], command=shlex.join(words)).encode()
+
+
+def _link_kubectl(link: Path) -> None:
+    """The real directory has one too, which a few suites use."""
+    found = shutil.which("kubectl")
+    if found and not link.exists():
+        link.unlink(missing_ok=True)
+        with suppress(FileExistsError):  # packages are tested side by side
+            link.symlink_to(Path(found).absolute())

@@ -1,0 +1,203 @@
+"""What the calm runs have in common at one moment of the scenario, and how another run differs from it. Pure."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any
+
+import orjson
+
+from cluster.sweep import fields, names
+from cluster.sweep.fields import Ignored, Object, Path
+from cluster.sweep.names import Names, Place, Resource
+from control_plane.api.resources import TABLE
+
+MISSING, LEFT_OVER, DIFFERENT, REMADE, STUCK = (
+    "missing",
+    "left over",
+    "different",
+    "made again",
+    "finalizer stays",
+)
+BUILT_IN_GROUPS = frozenset(group for group, _ in TABLE)
+SHORTEST_RANDOM_CHARS = 6  # shorter values are equal by chance
+MAX_VALUE_CHARS = 80
+
+
+@dataclass(frozen=True, slots=True)
+class State:
+    """The objects at one moment, and how often one was created at each place since the run began."""
+
+    objects: Mapping[Place, Object]
+    creations: Mapping[Place, int]
+
+
+@dataclass(frozen=True, slots=True)
+class Difference:
+    kind: str
+    subject: str
+    path: str = ""
+    text: str = field(default="", compare=False)
+
+
+@dataclass(frozen=True, slots=True)
+class Scope:
+    """What is compared: the resources that the operator or the scenario writes, less what is ignored. Of built-in
+    kinds, the status is compared only if the operator writes it."""
+
+    resources: frozenset[Resource]
+    statuses: frozenset[Resource] = frozenset()
+    ignored: tuple[Ignored, ...] = ()
+
+
+@dataclass(slots=True)
+class _Group:
+    """The objects with one name or pattern of names: each field has the values of all, sorted."""
+
+    kind: str
+    count: int = 0
+    creations: int = 0
+    values: defaultdict[Path, list[Any]] = field(default_factory=lambda: defaultdict(list))
+    finalizers: list[str] = field(default_factory=list)  # of those that wait to be deleted
+
+
+_Groups = Mapping[Place, _Group]
+_Field = tuple[Place, Path]
+
+
+class Baseline:
+    def __init__(self, calm: Sequence[State], known: Names, scope: Scope) -> None:
+        self._known, self._scope = known, scope
+        self._calm = [self._groups(each) for each in calm]
+
+    def stuck(self) -> list[Difference]:
+        """Name the finalizers that stay in every calm run."""
+        return [
+            _stuck(names.shown(group.kind, place), group)
+            for place, group in self._calm[0].items()
+            if all(place in run and run[place].finalizers for run in self._calm)
+        ]
+
+    def differences(self, state: State) -> list[Difference]:
+        groups = self._groups(state)
+        found = [
+            each
+            for place in sorted({*groups, *self._calm[0]})
+            for each in self._of_group(place, groups.get(place), [run.get(place) for run in self._calm])
+        ]
+        return found or list(self._uncoupled(groups))
+
+    def _groups(self, state: State) -> dict[Place, _Group]:
+        scope = self._scope
+        uids = {
+            obj["metadata"].get("uid", "-"): f"<the UID of {names.shown(obj['kind'], self._known.of(place))}>"
+            for place, obj in state.objects.items()
+        }
+        groups: dict[Place, _Group] = {}
+        for place, obj in state.objects.items():
+            kind, metadata = obj["kind"], obj["metadata"]
+            if place.resource not in scope.resources or self._is_ignored(kind, place.name):
+                continue
+            group = groups.setdefault(self._known.of(place), _Group(kind))
+            group.count += 1
+            group.creations += state.creations.get(place, 0)
+            group.finalizers += metadata.get("finalizers", ()) if metadata.get("deletionTimestamp") else ()
+            with_status = place.resource[0] not in BUILT_IN_GROUPS or place.resource in scope.statuses
+            for path, value in fields.of(obj, uids, with_status).items():
+                if not self._is_ignored(kind, place.name, path):
+                    group.values[path] = sorted([*group.values[path], value], key=repr)
+        return groups
+
+    def _is_ignored(self, kind: str, name: str, path: Path = ()) -> bool:
+        return any(each.covers(kind, name, path) for each in self._scope.ignored)
+
+    def _of_group(
+        self, place: Place, group: _Group | None, calm: Sequence[_Group | None]
+    ) -> Iterator[Difference]:
+        there = [each for each in calm if each is not None]
+        counts = {each.count if each else 0 for each in calm}
+        subject = names.shown((group or there[0]).kind, place)
+        if group is not None and group.finalizers and not any(each.finalizers for each in there):
+            yield _stuck(subject, group)
+        elif len(counts) > 1:  # the calm runs disagree
+            return
+        elif (count := group.count if group else 0) != (usual := counts.pop()):
+            yield _miscounted(subject, count, usual)
+        elif group is not None and group.creations > max(each.creations for each in there):
+            yield Difference(REMADE, subject, text=f"{subject} is deleted and made again")
+        elif group is not None:
+            yield from _of_fields(subject, group, there)
+
+    def _uncoupled(self, groups: _Groups) -> Iterator[Difference]:
+        """A random value that stands in two places in every calm run, as a password does, has to be one value."""
+        for coupled in self._coupled():
+            present = [
+                (place, path) for place, path in coupled if place in groups and path in groups[place].values
+            ]
+            for place, path in present[1:]:
+                first, first_path = present[0]
+                if groups[place].values[path] != groups[first].values[first_path]:
+                    subject, other = (names.shown(groups[each].kind, each) for each in (place, first))
+                    here, there = fields.dotted(path), fields.dotted(first_path)
+                    text = f"{subject} differs: {here} is not the same as {there} of {other}"
+                    yield Difference(DIFFERENT, subject, here, text)
+
+    def _coupled(self) -> Iterable[list[_Field]]:
+        by_values: defaultdict[tuple[str, ...], list[_Field]] = defaultdict(list)
+        for place, group in self._calm[0].items():
+            for path in group.values if group.count == 1 else ():
+                values = [
+                    each for run in self._calm if place in run for each in run[place].values.get(path, ())
+                ]
+                texts = tuple(
+                    each for each in values if isinstance(each, str) and len(each) >= SHORTEST_RANDOM_CHARS
+                )
+                if len(set(texts)) == len(texts) == len(self._calm):
+                    by_values[texts].append((place, path))
+        return (sorted(each) for each in by_values.values() if len(each) > 1)
+
+
+def _stuck(subject: str, group: _Group) -> Difference:
+    finalizers = ", ".join(sorted(set(group.finalizers)))
+    return Difference(STUCK, subject, text=f"{subject} is never deleted: the finalizer {finalizers} stays")
+
+
+def _miscounted(subject: str, count: int, usual: int) -> Difference:
+    kind = MISSING if count < usual else LEFT_OVER
+    if count and usual:
+        return Difference(kind, subject, text=f"there are {count} of {subject}, and {usual} in the calm run")
+    return Difference(kind, subject, text=f"{subject} {'never appears' if usual else 'is left over'}")
+
+
+def _of_fields(subject: str, group: _Group, calm: Sequence[_Group]) -> Iterator[Difference]:
+    """A field whose value varies by nature only has to be there. Where fields come and go, any may."""
+    counts = Counter(path for each in calm for path in each.values)
+    always = {path for path, count in counts.items() if count == len(calm)}
+    above = {path[:end] for path in always for end in range(len(path))} | {()}
+    open_ended = {_last_known(path, above) for path in counts.keys() - always}
+    for path in sorted(always | group.values.keys()):
+        found, usual = group.values.get(path), calm[0].values.get(path)
+        if path not in always:
+            is_fine = _last_known(path, above) in open_ended
+        else:
+            is_fine = found == usual or (bool(found) and any(each.values[path] != usual for each in calm))
+        if not is_fine:
+            told = f"{_shown(found, group.kind)}, and {_shown(usual, group.kind)} in the calm run"
+            yield Difference(
+                DIFFERENT, subject, fields.dotted(path), f"{subject} differs: {fields.dotted(path)} is {told}"
+            )
+
+
+def _last_known(path: Path, above: set[Path]) -> Path:
+    return next(path[:end] for end in range(len(path) - 1, -1, -1) if path[:end] in above)
+
+
+def _shown(values: list[Any] | None, kind: str) -> str:
+    if not values:
+        return "missing"
+    if kind == "Secret":  # reports are passed around
+        return f"a value of {len(str(values[0]))} characters"
+    text = orjson.dumps(values[0] if len(values) == 1 else values).decode()
+    return text if len(text) <= MAX_VALUE_CHARS else f"{text[:MAX_VALUE_CHARS]}…"

@@ -1,0 +1,106 @@
+"""An object as the fields that can be compared between runs. Pure."""
+
+from __future__ import annotations
+
+import base64
+import re
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from fnmatch import fnmatchcase
+from typing import Any
+
+from cluster.sweep.settings import BadPlan
+
+Object = dict[str, Any]
+Path = tuple[str, ...]
+
+TIME = re.compile(r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:?\d\d)?")
+_METADATA = ("labels", "annotations", "finalizers", "ownerReferences")
+# What tells how an object came to be, or where the cluster happened to put it.
+_HISTORY = (
+    "metadata.annotations.deployment.kubernetes.io/revision",
+    "metadata.annotations.kopf.zalando.org/touch-dummy",
+    "spec.nodeName",
+    "spec.clusterIP*",
+    "spec.ports*.nodePort",
+)
+_LIST_KEYS = ("type", "name")
+
+
+@dataclass(frozen=True, slots=True)
+class Ignored:
+    """`KIND[/NAME][:PATH]`, each with wildcards."""
+
+    kind: str
+    name: str = "*"
+    path: str = ""
+
+    @classmethod
+    def parse(cls, text: str) -> Ignored:
+        """Raises BadPlan."""
+        what, _, path = text.partition(":")
+        kind, _, name = what.partition("/")
+        if not re.fullmatch(r"[\w*]+", kind):
+            raise BadPlan(f"--ignore {text}: write KIND[/NAME][:PATH], such as 'Shop/*:status.attempts'")
+        return cls(kind.lower(), name or "*", path.lstrip("."))
+
+    def covers(self, kind: str, name: str, path: Path = ()) -> bool:
+        if not (fnmatchcase(kind.lower(), self.kind) and fnmatchcase(name, self.name)):
+            return False
+        return not self.path or any(
+            _matches(dotted(path[:end]), self.path) for end in range(1, len(path) + 1)
+        )
+
+
+def _matches(path: str, pattern: str) -> bool:
+    return fnmatchcase(path, pattern.replace("[", "[[]"))  # brackets are those of lists
+
+
+def dotted(path: Path) -> str:
+    return ".".join(path).replace(".[", "[")
+
+
+def of(obj: Object, owners_of_uids: Mapping[str, str], with_status: bool) -> dict[Path, Any]:
+    """Return every scalar by its path. Times, UIDs and generations stand as what they mean."""
+    metadata = obj["metadata"]
+    kept = {
+        key: value
+        for key, value in obj.items()
+        if key not in ("apiVersion", "kind") and (with_status or key != "status")
+    }
+    kept["metadata"] = {key: metadata[key] for key in _METADATA if key in metadata}
+    kept["metadata"]["finalizers"] = dict.fromkeys(metadata.get("finalizers", ()), True)
+    if obj["kind"] == "Secret":
+        kept["data"] = {
+            key: base64.b64decode(each).decode(errors="backslashreplace")
+            for key, each in obj.get("data", {}).items()
+        }
+    found = {}
+    for path, value in _leaves(kept, ()):
+        if path[-1] == "observedGeneration":
+            value = "<current>" if value == metadata.get("generation") else "<behind>"
+        elif isinstance(value, str):
+            value = "<a time>" if TIME.fullmatch(value) else owners_of_uids.get(value, value)
+        if not any(_matches(dotted(path), each) for each in _HISTORY):
+            found[path] = value
+    return found
+
+
+def _leaves(value: Any, path: Path) -> Iterator[tuple[Path, Any]]:
+    if isinstance(value, dict):
+        for key, inner in value.items():
+            yield from _leaves(inner, (*path, key))
+    elif isinstance(value, list):
+        for key, inner in zip(_keys(value), value, strict=True):
+            yield from _leaves(inner, (*path, f"[{key}]"))
+    elif value is not None:
+        yield path, value
+
+
+def _keys(items: list[Any]) -> list[str]:
+    """Name the items of a list so that, for conditions and the like, their order does not count."""
+    for field in _LIST_KEYS:
+        keys = [str(each[field]) for each in items if isinstance(each, dict) and field in each]
+        if len(set(keys)) == len(items):
+            return keys
+    return [str(at) for at in range(len(items))]

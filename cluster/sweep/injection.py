@@ -1,0 +1,198 @@
+"""The requests of one run as they pass the proxy: all are noted, and one fault strikes at its place."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections import Counter
+from dataclasses import replace
+
+from cluster.sweep import faults, older_view, writes
+from cluster.sweep.faults import Fault
+from cluster.sweep.names import Names, Place, Resource
+from cluster.sweep.observer import Observer
+from cluster.sweep.older_view import OlderView
+from cluster.sweep.operators import Operator
+from cluster.sweep.proxy import Proxy, head_of
+from cluster.sweep.watches import Watches
+from cluster.sweep.writes import Target, Write
+from control_plane.api import errors
+from control_plane.apiserver.messages import MAX_BODY_SIZE_BYTES, PROTOBUF, Request, Response
+from control_plane.apiserver.routes import RequestInfo, request_info
+
+MAX_WRITES = 10_000  # that are noted in one run
+NO_ANSWER = 0
+ERRORS = {
+    faults.THROTTLE: lambda: errors.too_many_requests(
+        "Too many requests, please try again later.", retry_after_s=1
+    ),
+    faults.FAIL: lambda: errors.internal("etcdserver: request timed out"),
+}
+NO_WATCH_LIST = "sendInitialEvents is forbidden for watch unless the WatchList feature gate is enabled"
+
+
+class Injection:
+    def __init__(
+        self, proxy: Proxy, observer: Observer, operator: Operator, fault: Fault | None, known: Names
+    ) -> None:
+        self.fault = fault
+        self.writes: list[Write] = []
+        self.changes: list[Resource] = []  # of the scenario
+        self.leases: set[Place] = set()
+        self.watches = Watches()
+        self.view: OlderView | None = None
+        self.has_struck = False
+        self.struck_revision = 0  # of the store, just before
+        self.active_at_s = time.monotonic()  # of what is no write, and yet shows that the run goes on
+        self.is_over = False
+        self._proxy, self._observer, self._operator, self._known = proxy, observer, operator, known
+        self._changes_before = 0
+        self._read: set[tuple[int, str, str]] = set()
+        self._effective: Counter[Target] = Counter()
+        self._last: dict[Target, tuple[bytes, str]] = {}  # a body, and the object's version after it
+
+    @property
+    def changes_since_strike(self) -> int:
+        return len(self.changes) - self._changes_before
+
+    def note_activity(self) -> None:
+        self.active_at_s = time.monotonic()
+
+    # ---- the scenario
+
+    async def of_scenario(self, request: Request) -> Response:
+        info, body = await _parsed(request)
+        if info.is_long_running:
+            return self._proxy.tunnel(request, body)
+        if not writes.is_write(info, request.query):
+            return await self._proxy.forward(request, body)
+        if self.fault == Fault(faults.BREAK, len(self.changes) + 1) and not self.has_struck:
+            self._strike()
+            self.watches.hold()
+        response = await self._proxy.forward(request, body)
+        if response.status < 300 and len(self.changes) < MAX_WRITES:
+            self.changes.append((info.group, info.resource))
+        return response
+
+    # ---- the operator
+
+    async def of_operator(self, request: Request) -> Response:
+        info, body = await _parsed(request)
+        if self.is_over or not self._operator.admits(request):
+            raise ConnectionResetError("this operator is as good as dead")
+        if writes.is_write(info, request.query):
+            return await asyncio.shield(
+                self._write(request, info, body)
+            )  # it is noted, also if the operator dies
+        resource = (info.group, info.resource)
+        if resource == writes.LEASES and info.verb in writes.VERBS:
+            self.leases.add(writes.target_of(info, writes.metadata_of(body)).place)
+        if info.verb in ("get", "list", "watch") and info.is_resource and not info.subresource:
+            return await self._read_objects(request, info, resource)
+        return (
+            self._proxy.tunnel(request, body)
+            if info.is_long_running
+            else await self._proxy.forward(request, body)
+        )
+
+    async def _read_objects(self, request: Request, info: RequestInfo, resource: Resource) -> Response:
+        view = self.view if resource not in writes.NOISE else None
+        if (
+            resource not in writes.NOISE
+            and (first := (self._operator.lives, info.verb, info.resource)) not in self._read
+        ):
+            self._read.add(first)
+            self._operator.is_up = True
+            self.note_activity()
+        if view is not None and "sendInitialEvents" in request.query:  # clients then list
+            raise errors.bad_request(NO_WATCH_LIST)
+        is_old = view is not None and view.covers(info, request.query)
+        if info.verb != "watch":
+            return await self._proxy.forward(
+                request, query=view.list_query(request.query) if view and is_old else None
+            )
+        first_events, query = b"", None
+        if view is not None and is_old and PROTOBUF not in request.headers.get("Accept", ""):
+            listed = await self._proxy.forward(request, query=view.list_query(request.query))
+            if listed.status == 200:
+                first_events, query = older_view.as_events(listed.body), view.watch_query(request.query)
+        answer = await self._proxy.open(request, query=query)
+        if answer.status != 200:
+            return replace(head_of(answer), body=await answer.read())
+        return self.watches.relay(resource, answer, first_events)
+
+    async def _write(self, request: Request, info: RequestInfo, body: bytes) -> Response:
+        metadata = writes.metadata_of(body)
+        target = writes.target_of(info, metadata)
+        write = Write(
+            target, NO_ANSWER, False, bool(metadata.get("resourceVersion")) and info.verb != "create"
+        )
+        if self.view is not None:
+            self.view.is_in_the_present = True
+        revision = await self._observer.caught_up()
+        if self._is_due(target) and self._last.get(target) != (body, self._observer.version_of(target.place)):
+            revision = await self._before(write, revision)
+        response = await self._proxy.forward(request, body)
+        version = str(writes.metadata_of(response.body).get("resourceVersion") or "")
+        is_effective = response.status < 300 and (not version.isdigit() or int(version) > revision)
+        write = replace(write, status=response.status, effective=is_effective)
+        if response.status < 300:
+            self._last[target] = (body, version)
+        is_due = self._is_due(target)
+        self._effective[writes.general(target, self._known)] += is_effective
+        if is_due and is_effective:
+            self._after(write, revision)
+        self._note(write)
+        return response
+
+    def _is_due(self, target: Target) -> bool:
+        point = self.fault.point if self.fault is not None and not self.has_struck else None
+        if point is None or point.target != writes.general(target, self._known):
+            return False
+        return self._effective[point.target] == point.occurrence - 1
+
+    async def _before(self, write: Write, revision: int) -> int:
+        """Strike before a write is applied, and return the store's revision then. Raises StatusError."""
+        assert self.fault is not None
+        kind = self.fault.kind
+        if kind in ERRORS:
+            self._strike()
+            self._note(replace(write, status=int(kind), remark="the fault"))
+            raise ERRORS[kind]()
+        if kind == faults.HOLD:
+            self._strike()
+            self.watches.hold(write.target.place.resource)
+        elif kind == faults.CONFLICT:  # a real one, so that the event of the other writer comes too
+            self._strike()
+            await self._observer.touch(write.target.place)
+            return await self._observer.caught_up()
+        return revision
+
+    def _after(self, write: Write, revision: int) -> None:
+        """Strike when a write has been applied. Raises ConnectionResetError."""
+        assert self.fault is not None
+        kind = self.fault.kind
+        if kind not in (faults.STALE, faults.KILL, faults.LOSE):
+            return
+        self._strike()
+        self.struck_revision = revision
+        if kind == faults.KILL:
+            self._operator.kill()
+        if kind != faults.STALE:
+            remark = "then the operator is killed" if kind == faults.KILL else "the answer is lost"
+            self._note(replace(write, remark=remark))
+            raise ConnectionResetError(remark)
+
+    def _strike(self) -> None:
+        self.has_struck, self._changes_before = True, len(self.changes)
+        self.note_activity()
+
+    def _note(self, write: Write) -> None:
+        if len(self.writes) < MAX_WRITES and (write.effective or write.status >= 300):
+            self.writes.append(write)
+
+
+async def _parsed(request: Request) -> tuple[RequestInfo, bytes]:
+    return request_info(request.method, request.path, request.query), await request.read(
+        2 * MAX_BODY_SIZE_BYTES
+    )

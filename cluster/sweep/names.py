@@ -1,0 +1,63 @@
+"""Which names of objects are the same in every calm run, and which are random. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from typing import NamedTuple
+
+Resource = tuple[str, str]  # group and plural
+
+NAMESPACES: Resource = ("", "namespaces")
+ANY = "*"
+
+
+class Place(NamedTuple):
+    resource: Resource
+    namespace: str
+    name: str
+
+
+class Names:
+    """`of` gives all objects whose names are random in the same way one name, such as `web-*`."""
+
+    def __init__(self, runs: Sequence[Iterable[Place]] = ()) -> None:
+        self._stable: set[Place] = set()
+        self._patterns: set[Place] = set()
+        seen = [set(run) for run in runs]
+        self._learn([{each for each in run if each.resource == NAMESPACES} for run in seen])
+        self._learn([{self._in_namespace(each) for each in run} for run in seen])
+
+    def of(self, place: Place) -> Place:
+        return self._own(self._in_namespace(place))
+
+    def _in_namespace(self, place: Place) -> Place:
+        if not place.namespace:
+            return place
+        return place._replace(namespace=self._own(Place(NAMESPACES, "", place.namespace)).name)
+
+    def _own(self, place: Place) -> Place:
+        if place in self._stable:
+            return place
+        return next((each for each in _patterns(place) if each in self._patterns), place)
+
+    def _learn(self, runs: Sequence[set[Place]]) -> None:
+        if not runs:
+            return
+        self._stable |= set.intersection(*runs)
+        random = [run - self._stable for run in runs]
+        common = set.intersection(*({each for place in run for each in _patterns(place)} for run in random))
+        for place in set().union(*random):
+            self._patterns.update([each for each in _patterns(place) if each in common][:1])
+
+
+def _patterns(place: Place) -> Iterator[Place]:
+    """Yield ever shorter beginnings of the name."""
+    name = place.name
+    while name:
+        name = name.rpartition("-")[0]
+        yield place._replace(name=f"{name}-{ANY}" if name else ANY)
+
+
+def shown(kind: str, place: Place) -> str:
+    namespace = f" in {place.namespace}" if place.namespace not in ("", "default") else ""
+    return f"{kind}/{place.name or ANY}{namespace}"

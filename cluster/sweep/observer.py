@@ -1,0 +1,98 @@
+"""Follows the store: the objects as they are, when the last one changed, and what changed since a run began."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections import Counter
+from contextlib import suppress
+
+from cluster.snapshots import plan
+from cluster.sweep.baseline import State
+from cluster.sweep.fields import Object
+from cluster.sweep.names import Place, Resource
+from cluster.sweep.writes import NOISE
+from control_plane.apiserver.storage import codec, keys
+from store.client.client import StoreClient
+from store.client.types import Compare, KeyValue, Op
+
+EVERYTHING = b"\0"
+
+
+class Observer:
+    def __init__(self, store: StoreClient) -> None:
+        self.changed_at_s = time.monotonic()
+        self.changes: Counter[Place] = Counter()
+        self.kinds: dict[Resource, str] = {}
+        self._store = store
+        self._objects: dict[Place, Object] = {}
+        self._creations: Counter[Place] = Counter()
+        self._revision = 0
+        self._advanced = asyncio.Event()
+
+    async def follow(self) -> None:
+        """Until cancelled. Raises StoreError."""
+        there = await self._store.range(EVERYTHING, EVERYTHING)
+        for each in there.kvs:
+            self._take(each, is_deleted=False)
+        self._advance(there.revision)
+        async for response in self._store.watch(EVERYTHING, EVERYTHING, start_revision=there.revision + 1):
+            for event in response.events:
+                self._take(event.kv, event.type == "DELETE")
+                self._advance(event.kv.mod_revision)
+
+    async def caught_up(self) -> int:
+        """Wait until all that the store has is known here, and return its revision."""
+        revision = (await self._store.range(keys.ROOT, count_only=True)).revision
+        while self._revision < revision:
+            self._advanced.clear()
+            await self._advanced.wait()
+        return revision
+
+    async def begin_run(self) -> None:
+        await self.caught_up()
+        self.changes.clear()
+        self._creations.clear()
+
+    def state(self) -> State:
+        return State(dict(self._objects), dict(self._creations))
+
+    def version_of(self, place: Place) -> str:
+        return str(self._objects[place]["metadata"]["resourceVersion"]) if place in self._objects else ""
+
+    async def touch(self, place: Place) -> None:
+        """Give an object a new resourceVersion, as another writer would, and nothing else."""
+        for each in (await self._store.range(_key(place))).kvs:
+            await self._store.txn(
+                [Compare.mod_revision(each.key, "=", each.mod_revision)], [Op.put(each.key, each.value)]
+            )
+
+    async def remove(self, place: Place) -> None:
+        await self._store.delete_range(_key(place))
+
+    def _advance(self, revision: int) -> None:
+        self._revision = revision
+        self._advanced.set()
+
+    def _take(self, kv: KeyValue, is_deleted: bool) -> None:
+        split = keys.split(kv.key)
+        # The cluster's own controllers make their accounts at their first write.
+        if split is None or plan.is_kept(kv.key) or kv.key.startswith(plan.SYSTEM_ACCOUNTS):
+            return
+        namespace, _, name = split[1].rpartition("/")
+        place = Place(keys.resource_at(split[0]), namespace, name)
+        if place.resource in NOISE:
+            return
+        self.changed_at_s = time.monotonic()
+        self.changes[place] += 1
+        if is_deleted:
+            self._objects.pop(place, None)
+            return
+        with suppress(codec.Undecodable):
+            obj = self._objects[place] = codec.decode_stored(kv.value, kv.mod_revision)
+            self.kinds[place.resource] = obj["kind"]
+            self._creations[place] += kv.version == 1
+
+
+def _key(place: Place) -> bytes:
+    return keys.collection(*place.resource) + keys.item(place.namespace, place.name).encode()

@@ -1,0 +1,63 @@
+"""The user's commands, each in a process group that ends with this process at the latest, be it by SIGKILL."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import signal
+import subprocess
+from collections.abc import Mapping
+from contextlib import suppress
+from pathlib import Path
+
+from cluster.supervisor import process_table
+
+LOG_LINES, LOG_BYTES = 40, 16 * 1024
+# Standard input is a pipe that nobody writes to. The first command sees it end when this process does.
+GUARDED = 'exec 3<&0 </dev/null; { read -r _ <&3; kill -KILL 0; } >/dev/null 2>&1 & exec /bin/sh -c "$1" 3<&-'
+
+
+class Program:
+    def __init__(self, command: str, environment: Mapping[str, str], log: Path) -> None:
+        with log.open("ab") as out:
+            self._process = subprocess.Popen(
+                ["/bin/sh", "-c", GUARDED, "sh", command],
+                env=environment,
+                stdin=subprocess.PIPE,
+                stdout=out,
+                stderr=out,
+                start_new_session=True,
+            )
+
+    async def wait(self) -> int:
+        return await asyncio.to_thread(self._process.wait)
+
+    def kill(self) -> None:
+        """Kill it with all that it has started."""
+        strays = process_table.descendants(self._process.pid) if self._process.returncode is None else []
+        for pid in (-self._process.pid, *strays):
+            with suppress(ProcessLookupError, PermissionError):
+                os.kill(pid, signal.SIGKILL)
+        assert self._process.stdin is not None
+        self._process.stdin.close()
+
+
+async def failure_of(command: str, environment: Mapping[str, str], log: Path, timeout_s: float) -> str:
+    """Run a command to its end. Return how it failed and what it printed last, or ""."""
+    log.write_bytes(b"")
+    program = Program(command, environment, log)
+    try:
+        async with asyncio.timeout(timeout_s):
+            status = await program.wait()
+        how = f"ends with status {status}" if status else ""
+    except TimeoutError:
+        how = f"does not end within {timeout_s:g} s"
+    finally:
+        program.kill()
+    return how and f"{how}: {' '.join(tail(log).splitlines()[-3:]) or 'it printed nothing'}"
+
+
+def tail(log: Path) -> str:
+    with log.open("rb") as file:
+        file.seek(max(0, log.stat().st_size - LOG_BYTES))
+        return "\n".join(file.read().decode(errors="replace").splitlines()[-LOG_LINES:])

@@ -1,0 +1,167 @@
+"""The listeners through which the operator and the scenario reach the API server, and the way there.
+
+Who shows the administrator's certificate is passed on as the administrator. All others are passed on without a
+certificate, so that their own token counts.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+import ssl
+from collections.abc import AsyncIterator, Awaitable, Callable
+from dataclasses import replace
+from urllib.parse import urlsplit
+
+import aiohttp
+from yarl import URL
+
+from certs import tls
+from certs.ca import CertificateAuthority
+from certs.kubeconfig import KubeConfig
+from cluster.home import Home
+from control_plane.api.errors import StatusError
+from control_plane.apiserver.messages import MAX_BODY_SIZE_BYTES, PROTOBUF, Request, Response
+from control_plane.apiserver.pipeline import failure
+from control_plane.apiserver.server import HTTPServer
+from control_plane.client.streams.duplex import Duplex, SocketDuplex, splice
+from node.dns.names import HOST_NAME
+from node.network.addresses import HOST_ADDRESS
+
+Handler = Callable[[Request], Awaitable[Response]]
+
+LOOPBACK = "127.0.0.1"
+IDLE_TUNNEL_S = 3600.0
+LONGEST_EVENT_BYTES = 2 * MAX_BODY_SIZE_BYTES
+LENGTH_BYTES = 4  # of a frame in protobuf
+_OF_ONE_HOP = frozenset(
+    {"host", "connection", "content-length", "transfer-encoding", "accept-encoding", "expect"}
+)
+
+
+class Proxy:
+    def __init__(self, home: Home) -> None:
+        self.admin = KubeConfig.load(home.admin)
+        self._own = ssl.PEM_cert_to_DER_cert(self.admin.cert_data.decode())
+        self._contexts = {
+            True: self.admin.ssl_context(),
+            False: replace(self.admin, cert_data=b"").ssl_context(),
+        }
+        self._serving = _serving_context(home)
+        self._servers: list[HTTPServer] = []
+        self._session = aiohttp.ClientSession(
+            connector=aiohttp.TCPConnector(limit=0),
+            timeout=aiohttp.ClientTimeout(),
+            cookie_jar=aiohttp.DummyCookieJar(),
+            auto_decompress=False,
+            skip_auto_headers=("Accept", "Accept-Encoding", "Content-Type", "User-Agent"),
+            read_bufsize=LONGEST_EVENT_BYTES,
+        )
+
+    async def listen(self, handler: Handler) -> int:
+        """Serve on a free port of the loopback interface, and return it."""
+
+        async def answer(request: Request) -> Response:
+            try:
+                return await handler(request)
+            except aiohttp.ClientError as error:
+                raise ConnectionResetError(str(error)) from error
+            except StatusError as error:
+                return failure(error, request)
+
+        listener = socket.create_server((LOOPBACK, 0))
+        self._servers.append(HTTPServer(answer, [listener], self._serving))
+        await self._servers[-1].start()
+        return int(listener.getsockname()[1])
+
+    async def close(self) -> None:
+        await self._session.close()
+        await asyncio.gather(*(each.stop() for each in self._servers))
+
+    async def forward(self, request: Request, body: bytes = b"", query: str | None = None) -> Response:
+        async with await self.open(request, body, query) as answer:
+            response = head_of(answer)
+            response.body = await answer.read()
+            return response
+
+    async def open(
+        self, request: Request, body: bytes = b"", query: str | None = None
+    ) -> aiohttp.ClientResponse:
+        """Send a request on, with another query if one is given. The answer is closed at the request's end."""
+        target = f"{request.raw_path}?{request.raw_query if query is None else query}"
+        answer = await self._session.request(
+            request.method,
+            URL(self.admin.server + target, encoded=True),
+            data=body or None,
+            headers=_headers(request),
+            ssl=self._context_of(request),
+            allow_redirects=False,
+        )
+        request.on_end.append(answer.close)
+        return answer
+
+    def tunnel(self, request: Request, body: bytes) -> Response:
+        """Give the rest of the connection to the API server, as for exec and for logs that are followed."""
+        server = urlsplit(self.admin.server)
+        connection = "Upgrade" if "Upgrade" in request.headers else "close"
+        headers = [
+            *_headers(request),
+            ("Host", server.netloc),
+            ("Connection", connection),
+            ("Content-Length", str(len(body))),
+        ]
+        lines = [
+            f"{request.method} {request.raw_path}?{request.raw_query} HTTP/1.1",
+            *map(": ".join, headers),
+            "",
+            "",
+        ]
+
+        async def join(client: Duplex) -> None:
+            upstream = SocketDuplex(
+                *await asyncio.open_connection(server.hostname, server.port, ssl=self._context_of(request))
+            )
+            try:
+                await upstream.write("\r\n".join(lines).encode("utf-8", "surrogateescape") + body)
+                await splice(client, upstream, IDLE_TUNNEL_S)
+            finally:
+                upstream.close()
+
+        return Response(upgrade=join)
+
+    def _context_of(self, request: Request) -> ssl.SSLContext:
+        return self._contexts[request.connection.certificates()[:1] == (self._own,)]
+
+
+def head_of(answer: aiohttp.ClientResponse) -> Response:
+    kept = [each for each in answer.headers.items() if each[0].lower() not in (*_OF_ONE_HOP, "content-type")]
+    return Response(
+        answer.status, content_type=answer.headers.get("Content-Type", "text/plain"), repeated=kept
+    )
+
+
+async def events(answer: aiohttp.ClientResponse) -> AsyncIterator[bytes]:
+    """Yield the frames of a watch, each whole, until it ends in any way."""
+    is_protobuf = answer.content_type == PROTOBUF
+    try:
+        while is_protobuf:
+            length = await answer.content.readexactly(LENGTH_BYTES)
+            yield length + await answer.content.readexactly(int.from_bytes(length))
+        async for line in answer.content:
+            yield line
+    except (asyncio.IncompleteReadError, aiohttp.ClientError):
+        return
+
+
+def _headers(request: Request) -> list[tuple[str, str]]:
+    return [(str(name), value) for name, value in request.headers.items() if name.lower() not in _OF_ONE_HOP]
+
+
+def _serving_context(home: Home) -> ssl.SSLContext:
+    """Pods trust the cluster's authority alone, and reach the proxy as their host."""
+    authority = CertificateAuthority.load(home.pki / "ca.crt", home.pki / "ca.key")
+    certificate, key = home.pki / "sweep.crt", home.pki / "sweep.key"
+    authority.issue_server("balsa-test-operator", (LOOPBACK, HOST_ADDRESS, HOST_NAME)).write(certificate, key)
+    return tls.server_context(
+        certificate, key, home.pki / "ca.crt", require_client_cert=False, min_tls13=False
+    )

@@ -1,0 +1,93 @@
+"""The scenario: a command, or files of manifests that are applied or deleted in turn."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from cluster.client import ClusterClient
+from cluster.errors import ClusterError
+from cluster.lifecycle import manifests
+from cluster.lifecycle.manifests import Manifest
+from cluster.sweep import programs
+from cluster.sweep.settings import BadPlan
+
+DELETE = "delete:"
+DEFINITION = "CustomResourceDefinition"
+
+
+@dataclass(frozen=True, slots=True)
+class Tools:
+    """How the scenario reaches the cluster, through the proxy."""
+
+    client: ClusterClient
+    environment: Mapping[str, str]
+    log: Path
+    timeout_s: float
+
+
+@dataclass(frozen=True, slots=True)
+class Step:
+    """A command, or else manifests."""
+
+    name: str
+    command: str = ""
+    objects: Sequence[Manifest] = ()
+    deletes: bool = False
+
+    async def failure(self, tools: Tools) -> str:
+        """Carry it out. Return what went wrong, or ""."""
+        if self.command:
+            return await programs.failure_of(self.command, tools.environment, tools.log, tools.timeout_s)
+        try:
+            await asyncio.to_thread(
+                manifests.delete if self.deletes else manifests.apply,
+                tools.client,
+                self.objects,
+                lambda _: None,
+            )
+        except ClusterError as error:
+            return f"fails: {error}"
+        return ""
+
+
+def read(words: Sequence[str]) -> tuple[list[Manifest], list[Step]]:
+    """Return the definitions of custom resources, which an operator needs from its start, and the steps. Raises
+    BadPlan."""
+    definitions: list[Manifest] = []
+    steps = []
+    for word in words:
+        path = Path(word.removeprefix(DELETE))
+        if not _is_manifest(word, path):
+            steps.append(Step(word, command=word))
+            continue
+        objects = read_manifests([path])
+        if not word.startswith(DELETE):
+            definitions += [each for each in objects if each.content["kind"] == DEFINITION]
+            objects = [each for each in objects if each.content["kind"] != DEFINITION]
+        steps += [Step(word, objects=objects, deletes=word.startswith(DELETE))] if objects else []
+    if not steps:
+        raise BadPlan("the scenario has nothing but definitions of custom resources")
+    return definitions, steps
+
+
+def read_manifests(paths: Sequence[Path]) -> list[Manifest]:
+    """Raises BadPlan."""
+    try:
+        return manifests.read(paths)
+    except OSError as error:
+        raise BadPlan(f"cannot read {error.filename}: {error.strerror}") from error
+    except ClusterError as error:
+        raise BadPlan(str(error)) from error
+
+
+def _is_manifest(word: str, path: Path) -> bool:
+    """`kubectl apply -f a.yaml` is a command, and `my shop.yaml` is a file if there is one."""
+    try:
+        if word.startswith(DELETE) or path.is_dir():
+            return True
+        return path.suffix in manifests.SUFFIXES and (" " not in word or path.exists())
+    except OSError:  # too long for a name
+        return False

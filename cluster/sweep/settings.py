@@ -1,0 +1,43 @@
+"""What a sweep is asked to do."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from cluster.errors import ClusterError
+
+DEPLOYMENT = "deployment/"
+
+
+class BadPlan(ClusterError):
+    """The flags or files are wrong."""
+
+
+class Unproven(ClusterError):
+    """The operator or the scenario does not work even without a fault."""
+
+
+@dataclass(frozen=True, slots=True)
+class Settings:
+    operator: str
+    scenario: Sequence[str]
+    setup: Sequence[Path] = ()
+    checks: Sequence[str] = ()
+    ignored: Sequence[str] = ()
+    only: Sequence[str] = ()
+    settle_s: float = 2.0
+    patience_s: float = 70.0  # kopf retries a handler after a minute
+    timeout_s: float = 60.0
+    budget_s: float = 600.0
+
+    @property
+    def deployment(self) -> str:
+        """The name of the operator's Deployment, if it is one."""
+        return self.operator.removeprefix(DEPLOYMENT) if self.operator.startswith(DEPLOYMENT) else ""
+
+    @property
+    def pause_s(self) -> float:
+        """The time without a write after which a state that equals the calm one counts."""
+        return self.settle_s / 4

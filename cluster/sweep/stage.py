@@ -1,0 +1,149 @@
+"""What all runs of a sweep share: the proxy, the observer, the operator, and the state that each starts from."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import AsyncIterator, Mapping, Sequence
+from contextlib import AsyncExitStack, asynccontextmanager
+from dataclasses import replace
+
+from cluster import control
+from cluster.client import ClusterClient
+from cluster.home import Home
+from cluster.lifecycle import manifests
+from cluster.lifecycle.manifests import Manifest
+from cluster.snapshots.restore import States
+from cluster.state import spec_file
+from cluster.sweep import operators
+from cluster.sweep.faults import Fault
+from cluster.sweep.injection import Injection
+from cluster.sweep.names import Names
+from cluster.sweep.observer import Observer
+from cluster.sweep.operators import Operator
+from cluster.sweep.proxy import LOOPBACK, Proxy
+from cluster.sweep.run import Compare, Result, Run
+from cluster.sweep.scenarios import Step, Tools
+from cluster.sweep.settings import BadPlan, Settings
+from control_plane.apiserver.messages import Request, Response
+from control_plane.client.client import Client
+from node.network.addresses import HOST_ADDRESS
+from store.client.client import StoreClient
+
+MOST_PAUSES = 40  # that the setup may take to come to rest
+
+
+class Stage:
+    operator: Operator
+    _tools: Tools
+
+    def __init__(self, home: Home, settings: Settings, steps: Sequence[Step], stack: AsyncExitStack) -> None:
+        spec = spec_file.load(home)
+        assert spec is not None, "the cluster runs"
+        self.restore_s: list[float] = []
+        self._home, self._settings, self._steps, self._stack = home, settings, steps, stack
+        self._ask = ClusterClient(home, spec)
+        self._states = States(home, self._ask)
+        self._proxy = Proxy(home)
+        store = StoreClient(spec.store_endpoints(), self._ask.store_context)
+        self.observer = Observer(store)
+        self._injection: Injection | None = None
+        for close in (store.close, self._states.close, self._proxy.close):
+            stack.push_async_callback(close)
+
+    async def prepare(self, environment: Mapping[str, str], setup: Sequence[Manifest]) -> None:
+        """Raises ClusterError."""
+        self._stack.callback(asyncio.create_task(self.observer.follow()).cancel)
+        port = await self._proxy.listen(self._of_scenario)
+        replace(self._proxy.admin, server=f"https://{LOOPBACK}:{port}").write(self._home.kubeconfig)
+        through_proxy = replace(self._ask.spec, ports={**self._ask.spec.ports, "apiserver": port})
+        client = ClusterClient(self._home, through_proxy)
+        self._tools = Tools(client, environment, self._home.log_of("scenario"), self._settings.timeout_s)
+        self.operator = await self._operator(await self._proxy.listen(self._of_operator), environment, setup)
+        for _ in range(MOST_PAUSES):
+            seen_s = self.observer.changed_at_s
+            await asyncio.sleep(self._settings.pause_s)
+            if self.observer.changed_at_s == seen_s:
+                break
+        self._start = await self._states.take()
+
+    async def run(
+        self, fault: Fault | None, known: Names, compare: Compare | None = None, patience_s: float = 0.0
+    ) -> Result:
+        """Raises ClusterError, StoreError."""
+        began_s = time.monotonic()
+        await self._states.restore(self._start)
+        await self.observer.begin_run()
+        self.restore_s.append(time.monotonic() - began_s)
+        injection = self._injection = Injection(self._proxy, self.observer, self.operator, fault, known)
+        return await Run(
+            self._settings,
+            self._steps,
+            self._tools,
+            self.observer,
+            self.operator,
+            injection,
+            compare,
+            patience_s,
+        ).result()
+
+    async def _operator(
+        self, port: int, environment: Mapping[str, str], setup: Sequence[Manifest]
+    ) -> Operator:
+        log, name = self._home.log_of("operator"), self._settings.deployment
+        has_namespaces = control.call(self._home, {"op": "status"})["network"] == "netns"
+        host = HOST_ADDRESS if has_namespaces else LOOPBACK
+        pointed = [
+            replace(each, content=operators.pointed_to(each.content, host, port))
+            if is_named(each, name)
+            else each
+            for each in setup
+        ]
+        await asyncio.to_thread(manifests.apply, self._ask, pointed, lambda _: None)
+        if name:
+            client = await self._stack.enter_async_context(Client(self._proxy.admin, "balsa-test-operator"))
+            return await operators.Deployment.find(client, name, log)
+        kubeconfig = self._home.pki / "operator.kubeconfig"
+        replace(self._proxy.admin, server=f"https://{LOOPBACK}:{port}").write(kubeconfig)
+        return operators.Command(self._settings.operator, {**environment, "KUBECONFIG": str(kubeconfig)}, log)
+
+    async def _of_scenario(self, request: Request) -> Response:
+        return await self._current().of_scenario(request)
+
+    async def _of_operator(self, request: Request) -> Response:
+        return await self._current().of_operator(request)
+
+    def _current(self) -> Injection:
+        if self._injection is None:
+            raise ConnectionResetError("no run has begun")
+        return self._injection
+
+
+@asynccontextmanager
+async def prepared(
+    home: Home,
+    settings: Settings,
+    environment: Mapping[str, str],
+    setup: Sequence[Manifest],
+    steps: Sequence[Step],
+) -> AsyncIterator[Stage]:
+    async with AsyncExitStack() as stack:
+        stage = Stage(home, settings, steps, stack)
+        await stage.prepare(environment, setup)
+        yield stage
+
+
+def is_named(manifest: Manifest, deployment: str) -> bool:
+    return (manifest.content["kind"], manifest.content["metadata"]["name"]) == ("Deployment", deployment)
+
+
+def check_deployment(settings: Settings, setup: Sequence[Manifest]) -> None:
+    """Raises BadPlan."""
+    found = [each for each in setup if is_named(each, settings.deployment)]
+    if settings.deployment and len(found) != 1:
+        raise BadPlan(f"the manifests of --setup must have one Deployment named {settings.deployment!r}")
+    try:
+        for each in found:
+            operators.pointed_to(each.content, LOOPBACK, 0)
+    except (KeyError, TypeError, AttributeError):
+        raise BadPlan(f"{found[0]} has no spec.template.spec.containers") from None

@@ -1,0 +1,122 @@
+"""The writes of an operator, and what makes one the same write in another run. Pure."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from itertools import groupby
+from statistics import median
+from typing import Any
+
+from cluster.sweep import names
+from cluster.sweep.names import ANY, Names, Place, Resource
+from control_plane.api import protobuf
+from control_plane.api.body import load_json
+from control_plane.apiserver.routes import RequestInfo
+
+VERBS = ("create", "update", "patch", "delete", "deletecollection")
+LEASES: Resource = ("coordination.k8s.io", "leases")
+# They say nothing about the result of an operator's work, and come at any time.
+NOISE = frozenset(
+    {
+        LEASES,
+        ("", "events"),
+        ("events.k8s.io", "events"),
+        ("kopf.dev", "clusterkopfpeerings"),
+        ("kopf.dev", "kopfpeerings"),
+    }
+)
+REVIEWS = ("authentication.k8s.io", "authorization.k8s.io")
+NOT_STORED = ("token", "exec", "attach", "portforward", "proxy")
+
+
+@dataclass(frozen=True, slots=True)
+class Target:
+    verb: str
+    place: Place
+    subresource: str = ""
+
+    def shown(self, kinds: Mapping[Resource, str]) -> str:
+        named = names.shown(kinds.get(self.place.resource, self.place.resource[1]), self.place)
+        return f"{self.verb} {f'{self.subresource} of ' if self.subresource else ''}{named}"
+
+
+@dataclass(frozen=True, slots=True)
+class Write:
+    """A request as it happened. One that is not `effective` failed, or changed nothing."""
+
+    target: Target
+    status: int
+    effective: bool
+    conditional: bool = False  # it names a resourceVersion
+    remark: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Point:
+    """The `occurrence`-th effective write to a target, whatever other writes come between."""
+
+    target: Target
+    occurrence: int
+
+
+def is_write(info: RequestInfo, query: Mapping[str, Any]) -> bool:
+    if not info.is_resource or info.verb not in VERBS or "dryRun" in query:
+        return False
+    return (
+        (info.group, info.resource) not in NOISE
+        and info.group not in REVIEWS
+        and info.subresource not in NOT_STORED
+    )
+
+
+def target_of(info: RequestInfo, metadata: Mapping[str, Any]) -> Target:
+    resource = (info.group, info.resource)
+    name = info.name or str(metadata.get("name") or f"{metadata.get('generateName', '')}{ANY}")
+    namespace = "" if resource == names.NAMESPACES else info.namespace
+    return Target(info.verb, Place(resource, namespace, name), info.subresource)
+
+
+def metadata_of(body: bytes) -> Mapping[str, Any]:
+    """Return the metadata of an object in JSON or protobuf; nothing for any other body."""
+    try:
+        obj = protobuf.decode(body)[2] if body.startswith(protobuf.MAGIC) else load_json(body)
+    except (ValueError, protobuf.ProtobufError):
+        return {}
+    metadata = obj.get("metadata") if isinstance(obj, dict) else None
+    return metadata if isinstance(metadata, dict) else {}
+
+
+def general(target: Target, known: Names) -> Target:
+    return replace(target, place=known.of(target.place))
+
+
+def points(writes: Iterable[Write], known: Names) -> dict[Point, Write]:
+    counts: Counter[Target] = Counter()
+    found = {}
+    for write in writes:
+        if write.effective:
+            target = general(write.target, known)
+            counts[target] += 1
+            found[Point(target, counts[target])] = write
+    return found
+
+
+def common(runs: Sequence[Mapping[Point, Write]]) -> tuple[list[Point], bool]:
+    """Return the points of all runs in their usual order, and whether every run had just these in this order."""
+    positions = [{point: at for at, point in enumerate(run)} for run in runs]
+    shared = [point for point in runs[0] if all(point in each for each in runs)]
+    shared.sort(key=lambda point: median(each[point] for each in positions))
+    return shared, all(list(run) == shared for run in runs)
+
+
+def lines(done: Iterable[Write], kinds: Mapping[Resource, str]) -> Iterator[str]:
+    """Describe writes. Refused ones that are repeated would hide those that did the harm, and are counted."""
+    for is_refused, some in groupby(done, lambda each: each.status >= 300):
+        texts = [
+            f"{each.target.shown(kinds)}: {each.status}{f' ({each.remark})' * bool(each.remark)}"
+            for each in some
+        ]
+        counted = Counter(texts).items() if is_refused else ((each, 1) for each in texts)
+        yield from (f"{text}, {count} times" if count > 1 else text for text, count in counted)

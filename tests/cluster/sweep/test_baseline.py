@@ -1,0 +1,97 @@
+"""What differs from the calm runs, and what differs by nature."""
+
+from __future__ import annotations
+
+import pytest
+
+from cluster.sweep.baseline import Baseline, Scope, State
+from cluster.sweep.fields import Ignored
+from cluster.sweep.names import Names, Place
+from cluster.sweep.settings import BadPlan
+
+SHOPS = ("example.com", "shops")
+
+
+def state(*objects, creations=1):
+    by_place = {Place(SHOPS, "default", each["metadata"]["name"]): each for each in objects}
+    return State(by_place, dict.fromkeys(by_place, creations))
+
+
+def shop(name="a", metadata=None, **content):
+    return {"kind": "Shop", "metadata": {"name": name, **(metadata or {})}, **content}
+
+
+def told(calm, other, *ignored):
+    scope = Scope(frozenset({SHOPS}), ignored=tuple(map(Ignored.parse, ignored)))
+    baseline = Baseline(calm, Names([each.objects for each in calm]), scope)
+    return [each.text for each in baseline.differences(other)]
+
+
+ENDING = {"deletionTimestamp": "2026-01-01T00:00:00Z", "finalizers": ["x/y"]}
+
+
+@pytest.mark.parametrize(
+    ("other", "text"),
+    [
+        (state(), "Shop/a never appears"),
+        (state(shop(spec={"n": 1}), shop("b")), "Shop/b is left over"),
+        (state(shop(spec={"n": 2})), "Shop/a differs: spec.n is 2, and 1 in the calm run"),
+        (state(shop()), "Shop/a differs: spec.n is missing, and 1 in the calm run"),
+        (state(shop(spec={"n": 1}), creations=2), "Shop/a is deleted and made again"),
+        (state(shop(metadata=ENDING, spec={"n": 1})), "Shop/a is never deleted: the finalizer x/y stays"),
+    ],
+)
+def test_each_kind_of_difference_is_named(other, text):
+    assert told([state(shop(spec={"n": 1}))] * 2, other) == [text]
+
+
+def test_random_names_are_counted():
+    calm = [state(shop("db-x1")), state(shop("db-y2"))]
+    assert told(calm, state(shop("db-z3"))) == []
+    assert told(calm, state(shop("db-z3"), shop("db-z4"))) == [
+        "there are 2 of Shop/db-*, and 1 in the calm run"
+    ]
+
+
+def test_times_the_order_of_conditions_and_generations_do_not_count():
+    def at(second, generation, *types):
+        conditions = [{"type": each, "at": f"2026-01-01T00:00:0{second}Z"} for each in types]
+        status = {"conditions": conditions, "observedGeneration": generation}
+        return state(shop(metadata={"generation": generation}, status=status))
+
+    assert told([at(1, 1, "A", "B")] * 2, at(2, 5, "B", "A")) == []
+
+
+def test_a_random_value_may_be_any_but_has_to_be_the_same_in_both_its_places():
+    def passwords(server, client):
+        return state(shop("server", spec={"key": server}), shop("client", spec={"key": client}))
+
+    calm = [passwords(each, each) for each in ("aaaaaaaa", "bbbbbbbb")]
+    assert told(calm, passwords("cccccccc", "cccccccc")) == []
+    assert told(calm, passwords("cccccccc", "dddddddd")) == [
+        "Shop/server differs: spec.key is not the same as spec.key of Shop/client"
+    ]
+
+
+def test_values_of_secrets_are_not_shown():
+    def secret(value):
+        return state({"kind": "Secret", "metadata": {"name": "a"}, "data": {"key": value}})
+
+    assert told([secret("aHVudGVyMg==")] * 2, secret("eA==")) == [
+        "Secret/a differs: data.key is a value of 1 characters, and a value of 7 characters in the calm run"
+    ]
+
+
+@pytest.mark.parametrize(
+    ("ignored", "count"),
+    [("Shop", 0), ("shop/a:status", 0), ("*:status.tr*", 0), ("Shop/b", 1), ("Shop:spec", 1)],
+)
+def test_the_user_can_ignore_more(ignored, count):
+    assert (
+        len(told([state(shop(status={"tries": 1}))] * 2, state(shop(status={"tries": 2})), ignored)) == count
+    )
+
+
+def test_a_wrong_pattern_is_refused():
+    with pytest.raises(BadPlan, match=r"KIND\[/NAME\]"):
+        Ignored.parse(":status")

@@ -1,0 +1,83 @@
+"""Which faults a sweep tries, in which order, and which reads get an older view."""
+
+from __future__ import annotations
+
+from xml.etree import ElementTree
+
+import pytest
+
+from cluster.sweep import faults, report, text, writes
+from cluster.sweep.baseline import Difference
+from cluster.sweep.names import Names, Place
+from cluster.sweep.older_view import OlderView
+from cluster.sweep.outcome import DIFFERS, NOT_RUN, SAME, UNCONFIRMED, Finding, Outcome, Trial
+from cluster.sweep.settings import BadPlan
+from cluster.sweep.writes import Target, Write
+from control_plane.apiserver.routes import request_info
+
+SECRETS, SHOPS = ("", "secrets"), ("example.com", "shops")
+
+
+def write(verb, resource, name="a", effective=True, conditional=False):
+    return Write(Target(verb, Place(resource, "default", name)), 200, effective, conditional)
+
+
+def planned():
+    done = [
+        write("update", SHOPS, conditional=True),
+        write("delete", SECRETS),
+        write("patch", SHOPS, effective=False),
+    ]
+    return faults.plan(writes.points(done, Names()), [SHOPS, SECRETS], frozenset({SHOPS}))
+
+
+def test_only_possible_faults_are_planned_and_the_likeliest_come_first():
+    names = " ".join(map(str, planned()))
+    assert names == ("stale@2 410@1 kill@1 kill@2 500@1 500@2 409@1 stale@1 lose@1 hold@1 lose@2 429@1 429@2")
+
+
+def test_a_fault_is_chosen_by_kind_by_number_or_by_its_target():
+    chosen = faults.chosen(planned(), ["409", "kill@2", "lose@delete:secrets/default/a:1"])
+    assert list(map(str, chosen)) == ["kill@2", "409@1", "lose@2"]
+    with pytest.raises(BadPlan, match="of its kind there are: kill@1, kill@2"):
+        faults.chosen(planned(), ["kill@3"])
+
+
+def test_writes_in_no_fixed_order_are_recognised_by_their_targets():
+    one, two, odd = write("create", SECRETS, "a"), write("create", SECRETS, "b"), write("patch", SHOPS)
+    runs = [writes.points(each, Names()) for each in ([one, two], [two, odd, one], [one, two])]
+    shared, is_in_order = writes.common(runs)
+    assert ([each.target for each in shared], is_in_order) == ([one.target, two.target], False)
+
+
+def test_a_consistent_read_is_never_old_once_the_operator_has_seen_the_present():
+    view = OlderView(5, {SECRETS, ("", "pods"), ("", "nodes")})
+
+    def is_old(resource, **query):
+        query = {name: [value] for name, value in query.items()}
+        return view.covers(request_info("GET", f"/api/v1/{resource}", query), query)
+
+    assert is_old("secrets")
+    assert not is_old("configmaps"), "it has no cache of what it does not watch"
+    assert not is_old("pods")
+    assert is_old("nodes", resourceVersion="0")
+
+
+@pytest.mark.parametrize(
+    ("verdicts", "status"), [([SAME, NOT_RUN], 0), ([NOT_RUN], 3), ([SAME, UNCONFIRMED], 3)]
+)
+def test_nothing_is_proven_without_a_run_or_with_an_open_difference(verdicts, status):
+    assert Outcome(0, "op", trials=[Trial("kill@1", "", each) for each in verdicts]).status == status
+
+
+def test_an_operators_log_stays_text_in_every_report():
+    log = "<script>\x1b[31m\x00&"
+    finding = Finding(
+        "kill@1", "killed", "a.yaml", [Difference("missing", "a", text="a never appears")], [], log, "b"
+    )
+    outcome = Outcome(0, "op", ["create a"], [Trial("kill@1", "killed", DIFFERS)], [finding])
+    assert outcome.status == 1
+    assert "    <script>&" in "\n".join(text.lines(outcome))
+    assert "&lt;script&gt;&amp;" in report.page(outcome)
+    assert "<script>&" in ElementTree.fromstring(report.junit(outcome)).find(".//failure").text
+    assert report.JUNIT_MARK.match(report.junit(outcome).encode())

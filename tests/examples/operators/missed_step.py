@@ -1,0 +1,27 @@
+"""Unobserved state: it removes members by comparing each event with the one before, which it may not have seen."""
+
+from plain import CONFIGMAPS, REPAIRED, SHOPS, call, delete, ensure, get, name_of, run
+
+sizes = {}
+
+
+def reconcile(cached):
+    name = name_of(cached)
+    size = get(SHOPS, name)["spec"]["size"]
+    wanted = [f"{name}-{number}" for number in range(size)]
+    for each in wanted:
+        ensure(CONFIGMAPS, {"name": each, "labels": {"shop": name}})
+    if REPAIRED:
+        for each in call("GET", f"{CONFIGMAPS}?labelSelector=shop={name}")["items"]:
+            if name_of(each) not in wanted:
+                delete(CONFIGMAPS, name_of(each))
+
+
+def on_event(event):
+    name, size = name_of(event["object"]), event["object"]["spec"]["size"]
+    for number in range(size, 0 if REPAIRED else sizes.get(name, size)):
+        delete(CONFIGMAPS, f"{name}-{number}")
+    sizes[name] = size
+
+
+run(reconcile, on_event=on_event)

@@ -1,0 +1,4 @@
+apiVersion: example.com/v1
+kind: Shop
+metadata: {name: db}
+spec: {size: 1}

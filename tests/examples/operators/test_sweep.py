@@ -1,0 +1,66 @@
+"""`balsa test-operator` on some of the gallery. `make gallery` sweeps all of it."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+from tests.examples.operators import gallery
+from tests.examples.operators.gallery import GALLERY, HERE
+from tests.waiting import until
+
+QUICKLY = ("--settle=0.4s", "--patience=1s")
+SUITE = """
+import pytest
+
+@pytest.mark.balsa_operator("python status_first.py", setup="crd.yaml", only="kill@1", settle="0.4s", patience="1s")
+def test_a_shop(balsa_cluster):
+    balsa_cluster.apply("small.yaml")
+"""
+
+
+def running(mark: str) -> list[str]:
+    found = []
+    for path in Path("/proc").glob("[0-9]*/environ"):
+        try:
+            found += [path.parent.name] * (mark.encode() in path.read_bytes())
+        except OSError:
+            continue
+    return found
+
+
+def test_a_stale_view_and_a_broken_watch_show_their_bugs_and_a_twin_passes() -> None:
+    def sweep(name, repaired=False):
+        return gallery.sweep(name, *QUICKLY, "--only", GALLERY[name].fault, repaired=repaired)
+
+    names = ("stale_size", "missed_deletion")
+    with ThreadPoolExecutor() as pool:  # they mostly wait
+        twin = pool.submit(gallery.sweep, "status_first", "--settle=1s", "--only=kill@1,500@2", repaired=True)
+        for name, outcome in zip(names, pool.map(sweep, names), strict=True):
+            assert outcome["status"] == 1
+            assert GALLERY[name].finding in gallery.told(outcome)[GALLERY[name].fault]
+    assert (twin.result()["status"], twin.result()["runs"]) == (0, 2)
+
+
+def test_a_marked_test_is_a_scenario(tmp_path: Path) -> None:
+    for name in ("plain.py", "status_first.py", "crd.yaml", "small.yaml"):
+        (tmp_path / name).symlink_to(HERE / name)
+    (tmp_path / "test_shop.py").write_text(SUITE)
+    environment = {**gallery.environment(), "MARK": str(tmp_path)}
+    command = [sys.executable, "-m", "pytest", "-q"]
+    done = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True, check=False)
+    assert "✗ killed after write 1 (patch status of Shop/db): ConfigMap/db never appears" in done.stdout
+    assert "1 failed" in done.stdout
+    assert running(f"MARK={tmp_path}") == []
+
+
+def test_nothing_is_left_of_a_sweep_that_is_killed(tmp_path: Path) -> None:
+    mark, began = f"MARK={tmp_path}", tmp_path / "began"
+    words = gallery.words("status_first", "--scenario", f"touch {began}; sleep 999", *QUICKLY)
+    environment = {**gallery.environment(), "MARK": str(tmp_path)}
+    with subprocess.Popen(words, cwd=HERE, env=environment, stderr=subprocess.DEVNULL) as sweep:
+        until(began.exists, "the scenario", 120)
+        sweep.kill()
+    until(lambda: running(mark), "the end of all its processes", 60, wanted=lambda found: not found)
