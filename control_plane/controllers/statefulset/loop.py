@@ -42,7 +42,7 @@ class StatefulSetController(Controller):
         ownership.index_by_owner(self.revisions)
         self.reconcile_each(self.sets)
         self.reconcile_owner(self.pods, "StatefulSet")
-        self.claims.add_handler(on_delete=self._claim_gone)
+        self.claims.add_handler(on_add=self._claim_came_or_went, on_delete=self._claim_came_or_went)
 
     async def reconcile(self, key: str) -> float | None:
         stateful_set = named(self.sets, key)
@@ -128,6 +128,10 @@ class StatefulSetController(Controller):
                 await self._ensure_claims(stateful_set, number)
             for made in identity.make_claims(stateful_set, number):
                 claim = self.claims.get(meta.namespace_of(made), meta.name_of(made))
+                if claim is None and number not in identity.ordinals(stateful_set):  # its last chance
+                    claim = await self.client.find(
+                        PERSISTENT_VOLUME_CLAIMS, meta.name_of(made), meta.namespace_of(made)
+                    )
                 changed = retention.owned(claim, stateful_set, pod) if claim is not None else None
                 if changed is not None:
                     await self.client.update(PERSISTENT_VOLUME_CLAIMS, changed)
@@ -167,8 +171,8 @@ class StatefulSetController(Controller):
                 CONTROLLER_REVISIONS, meta.name_of(old), meta.namespace_of(old), uid=meta.uid_of(old)
             )
 
-    def _claim_gone(self, claim: Object) -> None:
-        """A pod may have waited for it to go, or may need another."""
+    def _claim_came_or_went(self, claim: Object) -> None:
+        """A new one may need an owner. A pod may have waited for one to go, or may need another."""
         for stateful_set in self.sets.list(meta.namespace_of(claim)):
             prefixes = (
                 f"{meta.name_of(each)}-{meta.name_of(stateful_set)}-"

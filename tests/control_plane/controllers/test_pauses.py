@@ -6,10 +6,20 @@ import asyncio
 import copy
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from types import SimpleNamespace
 
 from control_plane.api import meta
 from control_plane.client.errors import ConnectionFailed
-from control_plane.client.gvr import DEPLOYMENTS, JOBS, LEASES, NODES, PODS, REPLICA_SETS
+from control_plane.client.gvr import (
+    DEPLOYMENTS,
+    JOBS,
+    LEASES,
+    NODES,
+    PERSISTENT_VOLUME_CLAIMS,
+    PODS,
+    REPLICA_SETS,
+    STATEFUL_SETS,
+)
 from control_plane.controllers.context import Options
 from control_plane.controllers.controller import Controller
 from control_plane.controllers.deployment import DeploymentController
@@ -17,6 +27,7 @@ from control_plane.controllers.job import JobController
 from control_plane.controllers.main import Manager
 from control_plane.controllers.node_lifecycle import LEASE_NAMESPACE, NodeLifecycleController
 from control_plane.controllers.replicaset import ReplicaSetController
+from control_plane.controllers.statefulset import StatefulSetController
 from control_plane.controllers.taint_eviction import TaintEvictionController
 from tests.control_plane.controllers.objects import node, pod, with_image
 from tests.control_plane.fakeapi import FakeApi
@@ -199,3 +210,28 @@ async def test_a_rollout_that_went_on_is_not_called_stuck() -> None:
             reasons.add((meta.condition(done or {}, "Progressing") or {}).get("reason"))
         assert "ProgressDeadlineExceeded" not in reasons
         assert "NewReplicaSetAvailable" in reasons
+
+
+async def test_a_claim_that_its_cache_lacks_still_goes_with_a_pod_that_is_scaled_away() -> None:
+    class Blind(StatefulSetController):
+        def __init__(self, context) -> None:
+            super().__init__(context)
+            self.claims = SimpleNamespace(get=lambda *_: None)
+
+    world, labels = World(), {"app": "db"}
+    spec = {
+        "replicas": 1,
+        "selector": {"matchLabels": labels},
+        "template": {"metadata": {"labels": labels}, "spec": {"containers": [{"name": "c", "image": "i"}]}},
+        "volumeClaimTemplates": [{"metadata": {"name": "data"}, "spec": {}}],
+        "persistentVolumeClaimRetentionPolicy": {"whenScaled": "Delete"},
+    }
+    world.api.create(STATEFUL_SETS, {"metadata": {"name": "db", "namespace": "default"}, "spec": spec})
+    async with world.loops(Blind):
+        await world.live(2)
+        shrunk = copy.deepcopy(world.api.get(STATEFUL_SETS, "db", "default"))
+        shrunk["spec"]["replicas"] = 0
+        world.api.update(STATEFUL_SETS, shrunk)
+        await world.live(2)
+    claim = world.api.get(PERSISTENT_VOLUME_CLAIMS, "data-db-0", "default")
+    assert [each["name"] for each in meta.owner_references(claim)] == ["db-0"]
