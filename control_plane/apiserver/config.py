@@ -24,6 +24,8 @@ from control_plane.apiserver.limits import MAX_READS_IN_FLIGHT, MAX_WRITES_IN_FL
 from control_plane.apiserver.recording import options as journal_options
 from control_plane.apiserver.recording.options import JournalOptions
 from control_plane.apiserver.services.ranges import Network, PortRange
+from control_plane.apiserver.storage import prefix
+from store.client.login import Login
 from store.component.flags import Parser, parse_duration
 from store.component.process import FatalError
 
@@ -73,6 +75,8 @@ class Config:
     runtime_config: Sequence[tuple[str, str]] = ()  # groups and versions that are off by default
     flags: Mapping[str, object] = field(default_factory=dict)  # as they were given, for /flagz
     listens_on_advertised: bool = field(default=False, kw_only=True)
+    store_prefix: str = field(default=prefix.USUAL, kw_only=True)
+    store_login: Login | None = field(default=None, kw_only=True)
     has_add_ons: bool = field(default=True, kw_only=True)
 
 
@@ -89,6 +93,14 @@ def parser() -> Parser:
     add("--etcd-cafile", type=Path, help="CA of the store's certificates")
     add("--etcd-certfile", type=Path, help="client certificate for the store")
     add("--etcd-keyfile", type=Path, help="private key of that certificate")
+    add(
+        "--etcd-prefix",
+        type=prefix.checked,
+        default=prefix.USUAL,
+        help="what the keys of all objects begin with",
+    )
+    add("--etcd-user", default="", help="user of a store that has authentication enabled")
+    add("--etcd-password-file", type=Path, help="file with the password of that user")
     add(
         "--etcd-compaction-interval",
         type=parse_duration,
@@ -237,6 +249,8 @@ def config(args: argparse.Namespace) -> Config:
         store_ca_file=args.etcd_cafile,
         store_cert_file=args.etcd_certfile,
         store_key_file=args.etcd_keyfile,
+        store_prefix=args.etcd_prefix,
+        store_login=_store_login(args),
         tls_cert_file=tls_cert_file,
         tls_key_file=tls_key_file,
         authentication=access.authentication(args),
@@ -300,3 +314,13 @@ def _runtime_config(text: str) -> tuple[tuple[str, str], ...]:
             known = ", ".join("/".join(each) for each in OFF_BY_DEFAULT)
             raise argparse.ArgumentTypeError(f"unknown api {name!r}; there are {known}, api/all, api/beta")
     return tuple(each for each, wanted in found.items() if wanted)
+
+
+def _store_login(args: argparse.Namespace) -> Login | None:
+    """Raises FatalError."""
+    if bool(args.etcd_user) != bool(args.etcd_password_file):
+        raise FatalError("--etcd-user and --etcd-password-file need each other")
+    try:
+        return Login.read(args.etcd_user, args.etcd_password_file) if args.etcd_user else None
+    except OSError as error:
+        raise FatalError(f"cannot read {error.filename}: {error.strerror}") from error

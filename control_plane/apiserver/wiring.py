@@ -10,7 +10,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from functools import lru_cache
 from random import SystemRandom
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from certs import tls
 from control_plane.api import errors
@@ -51,6 +51,7 @@ from control_plane.apiserver.review_client import ReviewClient
 from control_plane.apiserver.services.allocator import ServiceAllocator
 from control_plane.apiserver.services.dns_service import ensure_dns_service
 from control_plane.apiserver.services.kubernetes_service import KubernetesService
+from control_plane.apiserver.storage import prefix
 from control_plane.apiserver.storage.encryption.client import EncryptingClient
 from control_plane.apiserver.storage.encryption.errors import BadConfiguration
 from control_plane.apiserver.storage.encryption.reload import Encryption
@@ -231,13 +232,16 @@ def _store_reloaders(config: Config, context: ssl.SSLContext | None) -> list[tls
 
 
 def _store(config: Config, context: ssl.SSLContext | None) -> tuple[Encryption | None, StoreClient]:
+    access: dict[str, Any] = {"renaming": prefix.renaming(config.store_prefix), "login": config.store_login}
     if config.encryption_config_file is None:
-        return None, StoreClient(config.store_endpoints, context, longest_timeout_s=LONGEST_STORE_TIMEOUT_S)
+        return None, StoreClient(
+            config.store_endpoints, context, longest_timeout_s=LONGEST_STORE_TIMEOUT_S, **access
+        )
     try:
         encryption = Encryption(config.encryption_config_file, reloads=config.encryption_reload)
     except BadConfiguration as error:
         raise FatalError(str(error)) from error
-    return encryption, EncryptingClient(config.store_endpoints, context, encryption.values)
+    return encryption, EncryptingClient(config.store_endpoints, context, encryption.values, **access)
 
 
 def _recording(

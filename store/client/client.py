@@ -19,6 +19,8 @@ from store.client import types as t
 from store.client.endpoints import Endpoint
 from store.client.errors import LeaseNotFound, StoreError
 from store.client.lease import LeaseKeeper
+from store.client.login import Login
+from store.client.prefix import Renaming
 from store.client.refusals import error_of
 from store.client.transport import Transport
 from store.client.watch import Watch
@@ -35,9 +37,14 @@ class StoreClient:
         ssl_context: ssl.SSLContext | None = None,
         request_timeout_s: float = REQUEST_TIMEOUT_S,
         longest_timeout_s: float = 0.0,
+        *,
+        renaming: Renaming | None = None,
+        login: Login | None = None,
     ) -> None:
         """While calls get no answer within `request_timeout_s`, later ones wait up to `longest_timeout_s`."""
-        self._transport = Transport(endpoints, ssl_context, request_timeout_s, longest_timeout_s)
+        self._transport = Transport(
+            endpoints, ssl_context, request_timeout_s, longest_timeout_s, renaming, login
+        )
         self._watches: set[Watch] = set()
 
     @property

@@ -29,7 +29,7 @@ def error_of(status: int, body: bytes) -> StoreError:
     if body.startswith(NAMELESS):
         return PermissionDenied(
             "this etcd has authentication enabled, and its JSON gateway does not take a client certificate for a "
-            "user: only an etcd without authentication can be used"
+            "user: give a user with a password, and no certificate or one without a common name"
         )
     try:
         answer = decode(ErrorBody, body)

@@ -28,6 +28,8 @@ from store.client.channel import SLOW_S
 from store.client.channel_frames import PROTOCOL
 from store.client.endpoints import ConnectFailed, Endpoint, Endpoints
 from store.client.errors import OutcomeUnknown, StoreError, TooManyRequests, Unavailable
+from store.client.login import Login, Token
+from store.client.prefix import Renaming
 from store.client.refusals import error_of
 from store.component import faults
 from store.component.deadlines import TIMER_RESOLUTION_S
@@ -61,8 +63,12 @@ class Transport:
         ssl_context: ssl.SSLContext | None,
         request_timeout_s: float,
         longest_timeout_s: float = 0.0,
+        renaming: Renaming | None = None,
+        login: Login | None = None,
     ) -> None:
         self.endpoints = Endpoints(urls, ssl_context)
+        self.renaming = renaming
+        self._token = Token(login) if login is not None else None
         self._timeout = AdaptiveTimeout(request_timeout_s, longest_timeout_s)
         self._slots = asyncio.Semaphore(MAX_IN_FLIGHT)
 
@@ -72,7 +78,26 @@ class Transport:
 
     def operate(self, operation: t.Operation, needs_leader: bool = True) -> Awaitable[Any]:
         """Have whichever member can answer carry it out; the response of its kind."""
+        if self.renaming is not None:
+            return self._operate_renamed(self.renaming, operation, needs_leader)
         return self._call(partial(self._operate, operation, needs_leader), codec.is_read_only(operation))
+
+    async def _operate_renamed(
+        self, renaming: Renaming, operation: t.Operation, needs_leader: bool
+    ) -> t.Response:
+        attempt = partial(self._operate, renaming.request(operation), needs_leader)
+        return renaming.response(await self._call(attempt, codec.is_read_only(operation)))
+
+    async def authorization(self, endpoint: Endpoint, timeout_s: float, is_renewed: bool = False) -> bytes:
+        """Return the header line with the user's token, if there is a user. Raises StoreError."""
+        if self._token is None:
+            return b""
+        if is_renewed:
+            self._token.header = None
+        patience_s = min(self.endpoints.patience_s(len(self.endpoints.all) * 2), timeout_s)
+        return await self._token.get(
+            lambda path, body: self._exchange(endpoint, path, body, LEADER_HEADERS, patience_s, timeout_s)
+        )
 
     async def _call(self, attempt: Attempt[T], idempotent: bool) -> T:
         loop = asyncio.get_running_loop()
@@ -121,7 +146,8 @@ class Transport:
         now: float,
         limit: float,
     ) -> Awaitable[t.Response]:
-        needs_http = EXTRA_HEADERS.get() or faults.now.network  # only HTTP has headers, and hooks for faults
+        # Only HTTP has headers, and hooks for faults.
+        needs_http = EXTRA_HEADERS.get() or faults.now.network or self._token
         channel = None if needs_http else endpoint.channel(now)
         if channel is not None and (call := channel_codec.encode_call(operation)):
             return channel.call(call, needs_leader, now, limit)
@@ -156,7 +182,13 @@ class Transport:
         headers = (LEADER_HEADERS if needs_leader else HEADERS) + EXTRA_HEADERS.get()
         async with self._slots:
             patience_s = min(self.endpoints.patience_s(number), limit - now)
-            return await self._exchange(endpoint, path, body, headers, patience_s, limit - now)
+            token = await self.authorization(endpoint, limit - now)
+            try:
+                return await self._exchange(endpoint, path, body, headers + token, patience_s, limit - now)
+            except StoreError as error:
+                if self._token is not None and self._token.is_refused(token, error):
+                    raise Unavailable(error.message, error.code) from error
+                raise
 
     async def _exchange(
         self, endpoint: Endpoint, path: str, body: bytes, headers: bytes, patience_s: float, timeout_s: float
@@ -195,11 +227,12 @@ class Transport:
         self, endpoint: Endpoint, method: str, path: str, body: bytes, timeout_s: float
     ) -> Response:
         """One exchange with exactly this endpoint, without fail-over."""
+        token = (self._token and self._token.header) or b""
         try:
             connection = await endpoint.acquire(timeout_s)
             try:
                 async with asyncio.timeout(timeout_s):
-                    return await connection.request(method, path, body, HEADERS)
+                    return await connection.request(method, path, body, HEADERS + token)
             finally:
                 endpoint.release(connection)
         except (ConnectFailed, ConnectionClosed, ConnectionLost, TimeoutError) as error:

@@ -51,6 +51,8 @@ class Watch:
     ) -> None:
         self._transport = transport
         self._key, self._range_end = key, range_end
+        if transport.renaming is not None:
+            self._key, self._range_end = transport.renaming.stored(key), transport.renaming.stored(range_end)
         self._prev_kv, self._progress_notify, self._filters = prev_kv, progress_notify, filters
         self._next = start_revision
         self._stream: LineStream | None = None
@@ -103,13 +105,15 @@ class Watch:
         endpoint = self._endpoint = self._transport.endpoints.pick(loop.time())
         if endpoint.duplex is None:
             endpoint.duplex = is_duplex(await self._ask_version(endpoint, CREATE_TIMEOUT_S))
+        # A watch with an expired token is refused as one without the permission is.
+        token = await self._transport.authorization(endpoint, CREATE_TIMEOUT_S, is_renewed=True)
         connection = await endpoint.open()
         if self._closed:
             connection.close()
             return
         request = codec.encode({"create_request": self._create_request()}) + b"\n"
         self._stream = connection.open_stream(
-            "/v3/watch", request, LEADER_HEADERS, keep_sending=endpoint.duplex
+            "/v3/watch", request, LEADER_HEADERS + token, keep_sending=endpoint.duplex
         )
 
     def _create_request(self) -> dict[str, object]:
@@ -193,6 +197,8 @@ class Watch:
             self._next = max(self._next, revision + 1)
             return WatchResponse(revision, [], progress=True)
         events = self._fresh(body.events)
+        if self._transport.renaming is not None:
+            events = list(map(self._transport.renaming.event, events))
         return WatchResponse(revision, events) if events else None
 
     def _accept_created(self, body: codec.WatchBody) -> WatchResponse | None:

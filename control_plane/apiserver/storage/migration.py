@@ -22,12 +22,13 @@ import orjson
 
 from control_plane.apiserver.storage import codec, keys
 from control_plane.apiserver.storage.encryption.providers import ENCRYPTED
+from control_plane.apiserver.storage.prefix import FORMAT_KEY
 from store.client.client import StoreClient
 from store.client.errors import LeaseNotFound
 from store.client.types import Compare, KeyValue, Op, Operation, RangeResponse, TxnResponse, prefix_end
 from store.component import logs
 
-MARKER = b"balsa_format"
+MARKER = FORMAT_KEY
 FORMAT = b"3"
 BATCH_OBJECTS = 40  # a transaction may hold 128 operations, and each object takes two
 BATCH_BYTES = 1024 * 1024  # of values; a larger object moves alone

@@ -119,8 +119,10 @@ class DecryptingWatch(Watch):
 class EncryptingClient(StoreClient):
     watch_type = DecryptingWatch
 
-    def __init__(self, endpoints: Sequence[str], context: ssl.SSLContext | None, values: Values) -> None:
-        super().__init__(endpoints, context)
+    def __init__(
+        self, endpoints: Sequence[str], context: ssl.SSLContext | None, values: Values, **options: Any
+    ) -> None:
+        super().__init__(endpoints, context, **options)
         self.values = values
 
     async def is_stale(self, key: bytes) -> bool:

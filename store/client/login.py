@@ -1,0 +1,67 @@
+"""A user of the store, and the token that its password gets."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, field
+from pathlib import Path
+
+import msgspec
+
+from store.client import codec
+from store.client.errors import Code, OutcomeUnknown, StoreError, Unavailable
+
+PATH = "/v3/auth/authenticate"
+NOT_ENABLED = "authentication is not enabled"
+OUTDATED = ("auth store is old", "revision in header is old", "user name is empty")
+
+
+@dataclass(frozen=True, slots=True)
+class Login:
+    user: str
+    password: str = field(repr=False)
+
+    @classmethod
+    def read(cls, user: str, password_file: Path) -> Login:
+        """Raises OSError."""
+        return cls(user, password_file.read_text(errors="surrogateescape").rstrip("\r\n"))
+
+
+class _Granted(msgspec.Struct):
+    token: str
+
+
+class Token:
+    """`header` is the line for requests: None before the next login, and empty where the store wants none."""
+
+    def __init__(self, login: Login) -> None:
+        self.header: bytes | None = None
+        self._request = codec.encode({"name": login.user, "password": login.password})
+        self._one_at_a_time = asyncio.Lock()
+
+    async def get(self, post: Callable[[str, bytes], Awaitable[bytes]]) -> bytes:
+        """Return the header, after a login if one is due. Raises StoreError."""
+        async with self._one_at_a_time:
+            if self.header is None:
+                self.header = await self._log_in(post)
+            return self.header
+
+    def is_refused(self, header: bytes, error: StoreError) -> bool:
+        """Say whether an error means that a token has expired, and if so forget that token."""
+        if error.code != Code.UNAUTHENTICATED and not any(each in error.message for each in OUTDATED):
+            return False
+        if self.header == header:
+            self.header = None
+        return True
+
+    async def _log_in(self, post: Callable[[str, bytes], Awaitable[bytes]]) -> bytes:
+        try:
+            granted = codec.decode(_Granted, await post(PATH, self._request))
+        except OutcomeUnknown as error:  # the caller's own request has not been sent
+            raise Unavailable(error.message, error.code) from error
+        except StoreError as error:
+            if NOT_ENABLED not in error.message:
+                raise
+            return b""
+        return b"Authorization: %s\r\n" % granted.token.encode()
