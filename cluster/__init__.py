@@ -5,6 +5,7 @@ bottom, each layer imports only those below it:
 
     cli.py, commands/   what is typed after `balsa`, and what is printed
     bench/              the load generator, which takes the faults of chaos/
+    sweep/, envtest/    for authors of operators
     chaos/, dashboard/  the engines behind the larger commands, with saved/, log_view/, past/, snapshots/ and why/
     report/             the page and the charts of the HTML reports
     lifecycle/          starting a cluster and changing it, seen from the command that waits for it
@@ -17,6 +18,7 @@ bottom, each layer imports only those below it:
     object_names.py     KIND/NAME, as kubectl reads it
     health.py           why a cluster cannot answer
     client.py, control.py, stop.py          HTTPS to the components; the supervisor's control socket
+    store_access.py     endpoints and credentials of the store, or of an existing etcd
     home.py, cluster_spec.py, errors.py     the paths, the specification and the errors that all share
 """
 

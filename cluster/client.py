@@ -5,7 +5,7 @@ from __future__ import annotations
 import http.client
 import ssl
 from collections.abc import Mapping
-from functools import cached_property
+from functools import cached_property, partial
 from typing import Any
 from urllib.parse import urlsplit
 
@@ -16,6 +16,7 @@ from certs.kubeconfig import KubeConfig
 from cluster.cluster_spec import ClusterSpec
 from cluster.errors import ClusterError
 from cluster.home import Home
+from cluster.store_access import StoreAccess
 from store.component.overload import stretched
 
 REQUEST_TIMEOUT_S = 5.0
@@ -33,7 +34,11 @@ class ClusterClient:
 
     @cached_property
     def store_context(self) -> ssl.SSLContext:
-        return store_context(self.home)
+        return self.store_access.context()
+
+    @property
+    def store_access(self) -> StoreAccess:
+        return StoreAccess.of(self.home, self.spec)
 
     @cached_property
     def api_context(self) -> ssl.SSLContext:
@@ -115,7 +120,7 @@ class ApiClient:
 
 
 def store_context(home: Home) -> ssl.SSLContext:
-    """Make the TLS context with the store's client certificate."""
+    """Make the TLS context with the client certificate for Balsa's own store."""
     return tls.client_context(
         home.pki / "store-ca.crt", home.pki / "store-client.crt", home.pki / "store-client.key"
     )
@@ -136,9 +141,12 @@ def request(
 ) -> tuple[int, bytes]:
     """Send one request, and return status and body. Raises OSError, http.client.HTTPException."""
     parts = urlsplit(url)
-    connection = http.client.HTTPSConnection(
-        parts.hostname or "", parts.port, timeout=stretched(timeout_s), context=context
+    connect = (
+        http.client.HTTPConnection
+        if parts.scheme == "http"
+        else partial(http.client.HTTPSConnection, context=context)
     )
+    connection = connect(parts.hostname or "", parts.port, timeout=stretched(timeout_s))
     try:
         connection.request(method, f"{parts.path}?{parts.query}", body=body, headers=headers or {})
         answer = connection.getresponse()

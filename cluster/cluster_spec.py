@@ -20,6 +20,7 @@ class IpFamily(StrEnum):
     DUAL = "dual"
 
 
+ETCD_PREFIX = "/registry"
 SERVICE_CIDR_6 = "fd00:10:96::/112"
 CLUSTER_CIDR_6 = "fd00:10:244::/56"
 
@@ -63,6 +64,17 @@ class ClusterSpec:
     at_most: dict[str, int] = field(default_factory=dict)
     ip_family: str = IpFamily.IPV4
     node_shapes: list[NodeShape] = field(default_factory=list)  # of the first nodes
+    etcd_servers: str = ""  # with commas; no member of Balsa's store runs then
+    etcd_cafile: str = ""
+    etcd_certfile: str = ""
+    etcd_keyfile: str = ""
+    etcd_user: str = ""
+    etcd_password_file: str = ""
+    etcd_prefix: str = ETCD_PREFIX
+
+    def count(self, setting: str) -> int:
+        """Return how many processes of a kind run. The number of members stays stored while an etcd serves."""
+        return 0 if setting == "stores" and self.etcd_servers else self.counts[setting]
 
     def node_shape(self, number: int) -> NodeShape:
         """Return the labels and taints of node `number`, counted from 1."""
@@ -100,9 +112,11 @@ class ClusterSpec:
         return replace(self, flags={name: given for name, given in changed.items() if given})
 
     def store_names(self) -> list[str]:
-        return numbered("store", self.counts["stores"])
+        return numbered("store", self.count("stores"))
 
     def store_endpoints(self) -> list[str]:
+        if self.etcd_servers:
+            return self.etcd_servers.split(",")
         return [f"https://127.0.0.1:{self.ports[f'{name}/client']}" for name in self.store_names()]
 
     def server(self) -> str:

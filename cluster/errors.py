@@ -16,6 +16,7 @@ ClusterError               one line for the user, who can do something about it
 from __future__ import annotations
 
 EXIT_INTERRUPTED = 130
+NO_OWN_STORE = "this cluster runs on an existing etcd, whose members Balsa neither starts nor disturbs"
 
 
 class ClusterError(Exception):

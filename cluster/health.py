@@ -17,18 +17,23 @@ import threading
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
+from http import HTTPStatus
+from itertools import takewhile
 from pathlib import Path
 from typing import Any, TypeVar
 
 import orjson
 
+from certs.errors import CertsError
 from cluster import client, control
 from cluster.errors import ClusterError, NotRunning, Unavailable
 from cluster.home import Home
+from cluster.store_access import StoreAccess
 from store.component.overload import Deadline
 
 LOOK_INTERVAL_S = 0.3  # what is over by the next look is no trouble: a restart, the pause of a restore
 ELECTION_S = 2.0  # for so long the store may be without a leader, and for longer on a busy machine
+ETCD_TIMEOUT_S = 1.2  # a member without a majority says so after a second
 STARTING_S = 10.0  # until then a member may still be reading its log
 PAUSED, STOPPED, CUT_OFF, DOWN = "paused", "stopped by a signal", "cut off", "down"
 
@@ -38,7 +43,9 @@ T = TypeVar("T")
 
 def trouble(home: Home, *, api: bool = True) -> str:
     """Say why the cluster cannot answer at this moment, or return "". Raises NotRunning, ClusterError."""
-    return diagnose(processes(home), api=api)
+    rows = processes(home)
+    etcd = None if _members(rows) else control.call(home, {"op": "status"}).get("etcd")
+    return (etcd_trouble(StoreAccess(**etcd)) if etcd else "") or diagnose(rows, api=api)
 
 
 def require(home: Home, *, api: bool = True) -> None:
@@ -130,6 +137,28 @@ def store_statuses(home: Home, rows: Sequence[Row]) -> Iterator[tuple[str, dict[
                 status, body = client.request("POST", url, context, b"{}")
                 if status == 200:
                     yield row["name"], orjson.loads(body)
+
+
+def etcd_trouble(etcd: StoreAccess) -> str:
+    """Say why no member of an existing etcd is healthy, or return "". Of other machines, silence is all that we
+    can know."""
+    answers: queue.SimpleQueue[str] = queue.SimpleQueue()
+    for url in etcd.endpoints:
+        threading.Thread(target=lambda url=url: answers.put(_unhealthy(etcd, url)), daemon=True).start()
+    causes = list(takewhile(bool, (answers.get() for _ in etcd.endpoints)))
+    return (
+        f"The etcd cannot answer: {'; '.join(sorted(causes))}." if len(causes) == len(etcd.endpoints) else ""
+    )
+
+
+def _unhealthy(etcd: StoreAccess, url: str) -> str:
+    try:  # with an alarm, such as that of a full disk, it still reads
+        status, _ = client.request(
+            "GET", f"{url}/health?exclude=NOSPACE", etcd.context(), timeout_s=ETCD_TIMEOUT_S
+        )
+    except (*client.FAILURES, CertsError) as error:
+        return f"{url}: {getattr(error, 'strerror', None) or error}"
+    return f"{url} has no leader, or is unhealthy" if status == HTTPStatus.SERVICE_UNAVAILABLE else ""
 
 
 # ---- what follows from it; pure

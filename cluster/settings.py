@@ -13,17 +13,20 @@ Its class says where the value is kept:
 
 from __future__ import annotations
 
+import os
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, replace
 from ipaddress import IPv4Network
 from typing import Any
+from urllib.parse import urlsplit
 
 from cluster.cluster_spec import Bounds, ClusterSpec, IpFamily, NetworkMode
 from cluster.components import COMPONENTS, registry
 from cluster.components.component import Count
 from cluster.home import HOME_VARIABLE
 from control_plane.api import feature_gates
+from control_plane.apiserver.storage import prefix
 from control_plane.cloud.local.instances import ZONES
 from node.images.interface import PullMode
 from node.network.egress.policy import Egress
@@ -127,6 +130,33 @@ class AddressRange(Field):
 
 
 @dataclass(frozen=True, kw_only=True)
+class Parsed(Field):
+    convert: Callable[[str], Any]
+
+    def parse(self, text: str) -> Any:
+        return self.convert(text)
+
+
+@dataclass(frozen=True, kw_only=True)
+class EtcdServers(Field):
+    def parse(self, text: str) -> str:
+        urls = [each.strip().removesuffix("/") for each in text.split(",")]
+        for url, parts in zip(urls, map(urlsplit, urls), strict=True):
+            if (
+                url not in (f"http://{parts.netloc}", f"https://{parts.netloc}")
+                or not parts.port
+                or "@" in url
+            ):
+                raise ValueError(f"{url!r} is no URL such as https://e1:2379")
+        return ",".join(dict.fromkeys(urls))
+
+    def put(self, spec: ClusterSpec, value: str | None) -> ClusterSpec:
+        """Without an etcd, its other settings go too."""
+        usual = {} if value else {each.key: each.get(ClusterSpec()) for each in OF_ETCD}
+        return super().put(replace(spec, **usual), value)
+
+
+@dataclass(frozen=True, kw_only=True)
 class Processes(Setting):
     count: Count
 
@@ -196,6 +226,30 @@ def _runtime_unavailable(runtime: str) -> str:
     return local.obstacle()
 
 
+def _etcd_file(name: str, meaning: str) -> Parsed:
+    return Parsed(name=f"etcd-{name}", metavar="FILE", default="none", help=meaning, convert=os.path.abspath)
+
+
+OF_ETCD: list[Setting] = [
+    EtcdServers(
+        name="etcd-servers",
+        metavar="URL,...",
+        default="Balsa's own store",
+        help="keep the objects in this existing etcd, 3.4 or newer",
+    ),
+    _etcd_file("cafile", "CA of that etcd's certificates"),
+    _etcd_file("certfile", "client certificate for that etcd"),
+    _etcd_file("keyfile", "private key of that certificate"),
+    Field(name="etcd-user", metavar="NAME", default="none", help="user of that etcd"),
+    _etcd_file("password-file", "file with the password of that user"),
+    Parsed(
+        name="etcd-prefix",
+        metavar="PREFIX",
+        default=prefix.USUAL,
+        help="what this cluster's keys in that etcd begin with",
+        convert=prefix.checked,
+    ),
+]
 SETTINGS: list[Setting] = [
     ApiPort(name="port", metavar="PORT", default="a free port", help="port of the API server on 127.0.0.1"),
     Field(
@@ -283,6 +337,7 @@ SETTINGS: list[Setting] = [
         default="those of Kubernetes",
         help="feature gates; those that Balsa does not know or cannot switch are named, and nothing is changed",
     ),
+    *OF_ETCD,
 ]
 
 
@@ -342,4 +397,15 @@ def conflict(spec: ClusterSpec) -> str:
         return f"the range of pods, {pods}, has room for {ranges - 1} nodes"
     if registry.port(spec) == spec.ports["apiserver"]:
         return f"the registry and the API server cannot share port {registry.port(spec)}"
-    return ""
+    return _etcd_conflict(spec)
+
+
+def _etcd_conflict(spec: ClusterSpec) -> str:
+    given = [each.name for each in OF_ETCD if each.get(spec) != each.get(ClusterSpec())]
+    needs = [(name, "etcd-servers") for name in given]
+    for pair in (("etcd-certfile", "etcd-keyfile"), ("etcd-user", "etcd-password-file")):
+        needs += [pair, pair[::-1]]
+    needs += [("etcd-servers", "etcd-cafile")] * ("https://" in spec.etcd_servers)
+    return next(
+        (f"--{one} needs --{other}" for one, other in needs if one in given and other not in given), ""
+    )

@@ -19,7 +19,7 @@ import orjson
 from certs import tls
 from certs.errors import CertsError
 from certs.kubeconfig import KubeConfig
-from cluster import client, health
+from cluster import health
 from cluster.bench.connection import Server
 from cluster.bench.plan import BadUsage
 from cluster.client import ClusterClient
@@ -49,9 +49,14 @@ def own() -> Target:
     """Find the cluster that every other command means. Raises ClusterError."""
     home, spec = spec_file.existing()
     api = replace(KubeConfig.load(home.admin), server=spec.server())
-    store = Server(spec.store_endpoints(), lambda: client.store_context(home))
-    members = f"{len(store.urls)} store member{'s' * (len(store.urls) != 1)}"
-    return Target(f"Balsa with {members}", api_server(api), store, ClusterClient(home, spec))
+    ask = ClusterClient(home, spec)
+    store, login = Server(spec.store_endpoints(), ask.store_access.context), ask.store_access.login()
+    members = (
+        f"{len(store.urls)} {'etcd' if spec.etcd_servers else 'store'} member{'s' * (len(store.urls) != 1)}"
+    )
+    return Target(
+        f"Balsa with {members}", api_server(api), store, ask, (login.user, login.password) if login else None
+    )
 
 
 def kubernetes(path: Path, context: str = "") -> Server:

@@ -17,6 +17,7 @@ from cluster.chaos import words
 from cluster.chaos.plan import Entry, Plan
 from cluster.chaos.words import BadPlan
 from cluster.components import COMPONENTS
+from cluster.errors import NO_OWN_STORE
 from cluster.faults.kinds import KINDS, POD_KILL, Fault
 
 PODS = "pods"
@@ -132,6 +133,11 @@ def _limits(plan: Plan, processes: Processes) -> dict[str, int]:
 def candidates(entry: Entry, processes: Processes) -> list[str]:
     """The processes that it may mean. Raises BadPlan."""
     fitting = {name: of for name, of in processes.items() if KINDS[entry.kind].component in ("", of)}
+    if "store" not in processes.values() and "store" in (
+        KINDS[entry.kind].component,
+        entry.target.partition("-")[0],
+    ):
+        raise BadPlan(f"{entry.kind} cannot strike the store: {NO_OWN_STORE}")
     if entry.leader:
         led = sorted({each for each in fitting.values() if COMPONENTS[each].leader})
         words.choice("the target of a fault with `leader`", entry.target, led)

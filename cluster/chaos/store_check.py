@@ -1,6 +1,7 @@
 """Histories of a cluster's own store, one after another, so that a long run needs no more memory than a short one.
 
 The keys lie outside those of Kubernetes and belong to a lease of the store: they go even if this process is killed.
+An existing etcd gets no faults, and no such load.
 """
 
 from __future__ import annotations
@@ -34,7 +35,7 @@ class StoreCheck:
         """Before each round. Raises StoreError."""
         if self._history is not None and self._history.length >= FULL_OPERATIONS:
             await self.judge()
-        if self._history is None and self._plan.store_clients:
+        if self._history is None and self._plan.store_clients and not self._ask.spec.etcd_servers:
             await self._begin()
 
     async def judge(self) -> None:

@@ -6,6 +6,7 @@ import os
 import sys
 import time
 from argparse import ArgumentParser, Namespace
+from contextlib import suppress
 
 from cluster import stop
 from cluster.commands import selection
@@ -88,10 +89,20 @@ def _check_deletable(home: Home) -> None:
 
 def _delete(home: Home) -> None:
     _forget_contexts(home)
+    of_etcd = _left_in_etcd(home)
     left = layout.remove(home)
-    print(f"deleted the cluster in {home.root}")
+    print(f"deleted the cluster in {home.root}{of_etcd}")
     if left:
         print(f"these files do not belong to the cluster and were kept: {', '.join(left)}")
+
+
+def _left_in_etcd(home: Home) -> str:
+    with suppress(ClusterError):
+        if (spec := spec_file.load(home)) is not None and spec.etcd_servers:
+            from cluster.lifecycle import etcd
+
+            return f"\nits objects stay in the etcd at {spec.etcd_servers}; this deletes them: {etcd.removal(spec)}"
+    return ""
 
 
 def _forget_contexts(home: Home) -> None:

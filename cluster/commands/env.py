@@ -11,8 +11,10 @@ from cluster.commands import selection
 from cluster.errors import ClusterError
 from cluster.home import NAME_VARIABLE, Home
 from cluster.state import spec_file
+from cluster.store_access import StoreAccess
 
 STORE_COMMANDS = ("status", "snapshot")
+OF_SOME_STORES = ("ETCDCTL_CACERT", "ETCDCTL_CERT", "ETCDCTL_KEY", "ETCDCTL_USER")
 
 
 def variables(home: Home, spec: ClusterSpec) -> dict[str, str]:
@@ -20,10 +22,7 @@ def variables(home: Home, spec: ClusterSpec) -> dict[str, str]:
         **({NAME_VARIABLE: home.name} if home.name else {}),
         "KUBECONFIG": str(home.kubeconfig),
         "ETCDCTL_API": "3",
-        "ETCDCTL_ENDPOINTS": ",".join(spec.store_endpoints()),
-        "ETCDCTL_CACERT": str(home.pki / "store-ca.crt"),
-        "ETCDCTL_CERT": str(home.pki / "store-client.crt"),
-        "ETCDCTL_KEY": str(home.pki / "store-client.key"),
+        **StoreAccess.of(home, spec).variables(),
     }
 
 
@@ -48,6 +47,9 @@ def lead_to_own_store(words: list[str]) -> None:
 
 def run(_: Namespace) -> int:
     home, spec = spec_file.existing()
-    for name, value in (selection.variables(home) | variables(home, spec)).items():
+    wanted = selection.variables(home) | variables(home, spec)
+    if stale := [each for each in OF_SOME_STORES if each in os.environ and each not in wanted]:
+        print("unset", *stale)
+    for name, value in wanted.items():
         print(f"export {name}={shlex.quote(value)}")
     return 0

@@ -8,6 +8,7 @@ from collections.abc import Callable
 from cluster import control, health
 from cluster.cluster_spec import ClusterSpec
 from cluster.commands import targets
+from cluster.errors import NO_OWN_STORE, ClusterError
 from cluster.home import Home
 from cluster.state import spec_file
 
@@ -20,6 +21,8 @@ def arguments(parser: ArgumentParser) -> None:
 def _signaller(signal_name: str, past: str) -> Callable[[Namespace], int]:
     def run(args: Namespace) -> int:
         home, spec = spec_file.existing()
+        if spec.etcd_servers and args.target.startswith(("store", "etcd")):
+            raise ClusterError(NO_OWN_STORE)
         rows = health.processes(home)
         if args.leader and signal_name == "SIGCONT":
             names = targets.suspended(rows, args.target)

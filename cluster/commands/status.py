@@ -44,10 +44,12 @@ def run(args: Namespace) -> int:
     answer["unfinished_restore"] = unfinished_restore.warning(home)
     answer["taken_ports"] = [each._asdict() for each in taken]
     answer["trouble"] = trouble
+    answer["etcd"], of_etcd = _etcd(home, spec)
     if args.output == "json":
         print(orjson.dumps(answer, option=orjson.OPT_INDENT_2).decode())
         return 1 if trouble else 0
     remarks = [
+        *of_etcd,
         *displaced,
         *(f"service/{each.service} in {each.namespace}: {each}" for each in taken),
         *_ingress(answer, spec),
@@ -72,6 +74,16 @@ def _ask(home: Home, spec: ClusterSpec) -> tuple[dict[str, str], list[str], str]
     except Unavailable as error:
         leading, displaced, trouble = {}, [], str(error)
     return leading | targets.leaders(home, spec, ["store"]), displaced, trouble
+
+
+def _etcd(home: Home, spec: ClusterSpec) -> tuple[list[dict[str, object]], list[str]]:
+    """Return the members of an existing etcd, as data and as lines."""
+    if not spec.etcd_servers:
+        return [], []
+    from cluster.lifecycle import etcd
+
+    members = etcd.members(ClusterClient(home, spec).store_access)
+    return members, [f"etcd: {etcd.shown(each)}" for each in members]
 
 
 def _displaced_ports(ask: ClusterClient) -> list[str]:

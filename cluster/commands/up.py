@@ -48,6 +48,11 @@ def arguments(parser: ArgumentParser) -> None:
         help="when nodes are removed, delete their local volumes with all data",
     )
     parser.add_argument(
+        "--move-data",
+        action="store_true",
+        help="with other --etcd-servers, or with --reset etcd-servers: stop the cluster and copy its objects there",
+    )
+    parser.add_argument(
         "--delete-after",
         type=int,
         metavar="PID",
@@ -116,7 +121,10 @@ def run(args: Namespace) -> int:
         selection.select(described.name)
     home = Home.resolve()
     wish = ChangeRequest(
-        start.merged(described.chosen, chosen(args)), tuple(args.reset or ()), args.delete_volumes
+        start.merged(described.chosen, chosen(args)),
+        tuple(args.reset or ()),
+        args.delete_volumes,
+        move_data=args.move_data,
     )
     wish = start.with_saved(wish, home, args.saved)
     if args.dry_run:

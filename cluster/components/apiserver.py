@@ -9,6 +9,7 @@ from cluster import control
 from cluster.client import FAILURES, REQUEST_TIMEOUT_S, ClusterClient
 from cluster.cluster_spec import ClusterSpec
 from cluster.components.component import LOCAL, Component, Count, Leaf, Place, Stage, StopPhase
+from cluster.store_access import StoreAccess
 from node.network import addresses
 from store.component.overload import stretched
 
@@ -30,10 +31,7 @@ def _flags(place: Place) -> tuple[str, ...]:
     address, port = place.advertise
     has_own = address == FABRIC_ADDRESS
     return (
-        f"--etcd-servers={','.join(spec.store_endpoints())}",
-        f"--etcd-cafile={pki}/store-ca.crt",
-        f"--etcd-certfile={pki}/store-client.crt",
-        f"--etcd-keyfile={pki}/store-client.key",
+        *StoreAccess.of(place.home, spec).flags(),
         f"--tls-cert-file={pki}/apiserver.crt",
         f"--tls-private-key-file={pki}/apiserver.key",
         f"--client-ca-file={pki}/ca.crt",

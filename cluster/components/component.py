@@ -110,5 +110,5 @@ class Component:
     at_first_use: bool = False
 
     def processes(self, spec: ClusterSpec) -> list[str]:
-        count = spec.counts[self.count.setting]
+        count = spec.count(self.count.setting)
         return self.names(count) if self.names else numbered(self.name, count)

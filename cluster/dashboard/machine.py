@@ -12,10 +12,11 @@ from collections import defaultdict
 from dataclasses import dataclass, field
 from threading import Thread
 from typing import Any
+from urllib.parse import urlsplit
 
 from cluster import control
-from cluster.client import ClusterClient, store_context
-from cluster.cluster_spec import ClusterSpec
+from cluster.client import ClusterClient
+from cluster.cluster_spec import ClusterSpec, numbered
 from cluster.components import COMPONENTS
 from cluster.dashboard.board import Board, Row
 from cluster.dashboard.incidents import Incidents
@@ -23,6 +24,7 @@ from cluster.dashboard.pulse import Pulse
 from cluster.errors import ClusterError
 from cluster.home import Home
 from cluster.log_view import process_logs
+from cluster.store_access import StoreAccess
 from cluster.supervisor import process_table
 from store.client import StoreClient, StoreError
 
@@ -65,7 +67,7 @@ class Machine:
 
     async def run(self) -> None:
         turn, incidents = 0, Incidents(self.pulse)
-        async with StoreClient(self.spec.store_endpoints(), store_context(self.home)) as store:
+        async with StoreAccess.of(self.home, self.spec).client() as store:
             asking = Thread()
             while True:
                 if self.board.is_watched:
@@ -109,7 +111,25 @@ class Machine:
     async def _processes(self) -> list[dict[str, Any]]:
         """Ask the supervisor. Raises ClusterError."""
         answer = await asyncio.to_thread(control.call, self.home, {"op": "status"})
-        return list(answer["processes"])
+        of_etcd = {
+            "component": STORE,
+            "state": "running",
+            "pid": 0,
+            "uptime_s": 0,
+            "restarts": 0,
+            "last_exit": "",
+        }
+        members = [
+            {**of_etcd, "name": name, "port": urlsplit(url).port}
+            for name, url in self._endpoints().items()
+            if self.spec.etcd_servers
+        ]
+        return [*members, *answer["processes"]]
+
+    def _endpoints(self) -> dict[str, str]:
+        """Return the URLs of the store's members by name. Those of an existing etcd are numbered as given."""
+        urls = self.spec.store_endpoints()
+        return dict(zip(self.spec.store_names() or numbered("etcd", len(urls)), urls, strict=True))
 
     def _record_load(self, rows: dict[str, Row], gauges: dict[str, Row]) -> None:
         now_ms, cores = self.board.now_ms(), defaultdict[str, float](float)
@@ -125,7 +145,7 @@ class Machine:
 
     async def _logs(self, store: StoreClient, found: list[dict[str, Any]]) -> dict[str, Row]:
         """Ask the members where they are in the replicated log. One that does not answer is left out."""
-        endpoints = dict(zip(self.spec.store_names(), self.spec.store_endpoints(), strict=True))
+        endpoints = self._endpoints()
         names = [each["name"] for each in found if each["name"] in endpoints]
 
         async def ask(name: str) -> Row | None:

@@ -12,14 +12,14 @@ import contextlib
 import time
 from collections.abc import Awaitable, Callable
 
-from cluster.client import store_context
 from cluster.cluster_spec import ClusterSpec
 from cluster.dashboard.board import Board
 from cluster.dashboard.pulse import Pulse
 from cluster.home import Home
-from store.client import DeleteRangeResponse, RangeResponse, StoreClient, StoreError
+from cluster.store_access import StoreAccess
+from store.client import DeleteRangeResponse, RangeResponse, StoreError
 
-KEY = b"\0balsa dashboard: a key that nobody writes"
+KEY = b"/registry.balsa_probe"  # beside the cluster's own keys, where a user of an etcd may write
 INTERVAL_S = 0.05  # an election after a kill takes little more than 0.1 s
 PROBES_A_SAMPLE = 5
 WARM_UP_PROBES = 15  # they measure the making of connections
@@ -31,7 +31,7 @@ Probe = Callable[[bytes], Awaitable[DeleteRangeResponse | RangeResponse]]
 
 
 async def run(home: Home, spec: ClusterSpec, board: Board, pulse: Pulse, may_write: bool) -> None:
-    async with StoreClient(spec.store_endpoints(), store_context(home), TIMEOUT_S) as store:
+    async with StoreAccess.of(home, spec).client(TIMEOUT_S) as store:
         while True:
             if board.is_watched:
                 await while_watched(store.delete_range if may_write else store.range, board, pulse)

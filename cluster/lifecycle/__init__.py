@@ -3,6 +3,7 @@
 up           the story of `balsa up`: prepare the state, fork the supervisor (`launch`), wait (`readiness`)
 changes      apply the requested settings to the stored specification (pure)
 reconfigure  validate a change (`flag_check`) and carry it out: `rollout`, `store_size`, `node_removal`
+etcd         check an existing etcd, and mark the cluster's keys in it; `store_move` copies them to another store
 declared     the objects that follow from the settings: labels and taints of nodes, the registry's announcement
 manifests    read and apply the manifests of a cluster file
 power        turn the machines of the local cloud off and on

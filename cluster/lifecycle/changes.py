@@ -23,6 +23,7 @@ class ChangeRequest:
     delete_volumes: bool = False
     preferred_ranges: Mapping[str, str] = field(default_factory=dict)
     fill: Callable[[ClusterSpec, Progress], None] | None = None
+    move_data: bool = False  # to another store
 
 
 def apply(spec: ClusterSpec, wish: ChangeRequest) -> ClusterSpec:
@@ -38,10 +39,17 @@ def apply(spec: ClusterSpec, wish: ChangeRequest) -> ClusterSpec:
     return changed
 
 
+def refusal(spec: ClusterSpec, wish: ChangeRequest) -> str:
+    """Say what is asked for in vain in a cluster with this specification, or return ""."""
+    if spec.etcd_servers and "stores" in wish.chosen:
+        return "--stores: no member of Balsa's store runs on an existing etcd; `etcdctl member` changes its members"
+    return ""
+
+
 def differences(before: ClusterSpec, after: ClusterSpec) -> Iterator[str]:
     """Describe each change in one line."""
     for setting, old, new in _changed_settings(before, after):
-        yield f"{setting.name}: {old} → {new}"
+        yield f"{setting.name}: {old if old != '' else setting.default} → {new if new != '' else setting.default}"
     for number in range(1, after.counts["nodes"] + 1):
         if (old_shape := before.node_shape(number)) != (new_shape := after.node_shape(number)):
             yield f"labels and taints of node-{number}: {_shown(old_shape)} → {_shown(new_shape)}"

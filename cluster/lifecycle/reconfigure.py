@@ -27,7 +27,7 @@ def wanted(home: Home, spec: ClusterSpec, wish: ChangeRequest) -> ClusterSpec:
     if wish.fill is not None:
         raise ClusterError(f"there is a cluster in {home.root} already; nothing was changed")
     changed = spec_file.completed(changes.apply(spec, wish))
-    if why := settings.conflict(changed):
+    if why := settings.conflict(changed) or changes.refusal(changed, wish):
         raise ClusterError(f"{why}; nothing was changed")
     others = [name for name, flags in changed.flags.items() if flags != spec.flags.get(name)]
     if others:

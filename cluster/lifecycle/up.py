@@ -70,6 +70,7 @@ def up(
     _check_directory(home)
     instances.restore(home)
     _renew_running(home, progress)
+    _choose_store(home, wish, progress)
     try:
         lock = home.take_lock()
     except AlreadyRunning:
@@ -101,6 +102,28 @@ def _check_directory(home: Home) -> None:
     catalog.remember(home)
 
 
+def _choose_store(home: Home, wish: ChangeRequest, progress: Progress) -> None:
+    """Move the cluster to another store if that is asked for, or else check that its etcd holds it."""
+    if not wish.move_data and not any(each.startswith("etcd_") for each in (*wish.chosen, *wish.reset)):
+        return
+    if (stored := spec_file.load(home)) is None:
+        if wish.move_data:
+            raise ClusterError(f"--move-data: there is no cluster in {home.root}")
+        return
+    from cluster.lifecycle import etcd, store_move  # most clusters need neither
+
+    wanted = reconfigure.wanted(home, stored, wish)
+    if wish.move_data:
+        store_move.move(home, stored, wanted, progress)
+    elif bool(stored.etcd_servers) != bool(wanted.etcd_servers):
+        raise ClusterError(
+            f"this cluster's objects are in {stored.etcd_servers or 'its own store'}, and nothing was changed; "
+            "add --move-data to stop the cluster and copy them"
+        )
+    elif wanted.etcd_servers:
+        etcd.require(home, wanted)
+
+
 def _tidy(home: Home, is_first: bool) -> None:
     """Clean up after a failed start, unless another one has begun already."""
     try:
@@ -109,6 +132,15 @@ def _tidy(home: Home, is_first: bool) -> None:
         return
     network.clean_leftovers(home)
     if is_first:
+        with contextlib.suppress(ClusterError):
+            if (
+                (spec := spec_file.load(home)) is not None
+                and spec.etcd_servers
+                and home.log_of("supervisor").exists()
+            ):
+                from cluster.lifecycle import etcd
+
+                etcd.release(home, spec)
         layout.undo_first_start(home)
     os.close(lock)
 
@@ -253,6 +285,10 @@ def _prepare(home: Home, spec: ClusterSpec) -> None:
         ) from error
     except OSError as error:
         raise _explain(home, error) from error
+    if spec.etcd_servers:
+        from cluster.lifecycle import etcd
+
+        etcd.require(home, spec)
 
 
 def specification(home: Home, wish: ChangeRequest) -> ClusterSpec:
@@ -269,7 +305,7 @@ def specification(home: Home, wish: ChangeRequest) -> ClusterSpec:
             "interface; see `balsa doctor`"
         )
     spec = spec_file.create(**{**(ranges or wish.preferred_ranges), **wish.chosen})
-    if why := settings.conflict(spec):
+    if why := settings.conflict(spec) or changes.refusal(spec, wish):
         raise ClusterError(why)
     if flags := wish.chosen.get("flags"):
         flag_check.check(plan.preview(spec, home), flags)

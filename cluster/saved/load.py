@@ -41,6 +41,10 @@ def request(saved: SavedCluster, home: Home, wish: ChangeRequest) -> ChangeReque
         raise ClusterError(
             f"there is a cluster in {home.root} already; --from starts a new one, so give it another --name"
         )
+    if wish.chosen.get("etcd_servers"):
+        raise ClusterError(
+            "--from starts on Balsa's own store; move the cluster to an etcd afterwards, with --move-data"
+        )
     chosen = _settings(saved)
     _check_fit(chosen, wish.chosen)
     return dataclasses.replace(

@@ -34,7 +34,15 @@ from node.images.store import Name, Store, directory
 from node.images.stream import CHUNK_BYTES
 from store.client.errors import StoreError
 
-OF_THIS_MACHINE = ("port", "registry", "network", "runtime", "proxy_mode")  # settings that are not saved
+# Settings that are not saved.
+OF_THIS_MACHINE = (
+    "port",
+    "registry",
+    "network",
+    "runtime",
+    "proxy_mode",
+    *(each.key for each in settings.OF_ETCD),
+)
 RANGES = ("service_cidr", "cluster_cidr")
 DIRECTORIES = ("nodes/node-*/local-volumes/*", "nodes/node-*/host", "cloud/disks/*/data", "images/*/rootfs")
 RECORDS = ("cloud/disks/*/disk.json", "images/*/config.json")

@@ -23,7 +23,6 @@ from cluster.snapshots.plan import PODS, ROOT, Plan
 from cluster.state import unfinished_restore
 from control_plane.api import meta
 from control_plane.journal.notes import Note, NoteWriter
-from store.client.client import StoreClient
 from store.client.types import DeleteOp, KeyValue, PutOp
 
 LONGEST_PAUSE_S = 5.0
@@ -48,7 +47,7 @@ class States:
 
     def __init__(self, home: Home, ask: ClusterClient) -> None:
         self._home = home
-        self._store = StoreClient(ask.spec.store_endpoints(), ask.store_context)
+        self._store = ask.store_access.client()
         self._notes = NoteWriter(home.journal)
         self._informers = Informers(home, ask)
 

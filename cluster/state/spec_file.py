@@ -10,6 +10,7 @@ names the number and touches nothing.
 
 cluster.json has the settings of its first release, which calls others damaged. So what belongs to components that
 came later is in components.json, and a cluster that is older than a component starts with the default number of it.
+That file has format 2 only for a cluster on an existing etcd, which an older version would start on an empty store.
 """
 
 from __future__ import annotations
@@ -37,7 +38,7 @@ T = TypeVar("T")
 
 FORMAT = 3
 READABLE = (1, 2, 3)  # a start writes the newest
-COMPONENTS_FORMAT = 1
+COMPONENTS_FORMAT = 2
 # What cluster.json is about.
 COUNTS = ("stores", "apiservers", "schedulers", "controller_managers", "nodes", "hollow_nodes")
 FIRST_COMPONENTS = ("store", "apiserver", "scheduler", "controller-manager", "node", "hollow-node")
@@ -81,7 +82,7 @@ def _documents(spec: ClusterSpec) -> tuple[dict[str, Any], dict[str, Any]]:
     counts, later_counts = _divide(spec.counts, lambda name: name in COUNTS)
     first: dict[str, Any] = {"format": FORMAT, "token": spec.token, **{name: counts[name] for name in COUNTS}}
     first |= {name: getattr(spec, name) for name in FIRST_FIELDS}
-    later: dict[str, Any] = {"format": COMPONENTS_FORMAT, "counts": later_counts}
+    later: dict[str, Any] = {"format": COMPONENTS_FORMAT if spec.etcd_servers else 1, "counts": later_counts}
     default = ClusterSpec()
     later |= {
         name: value for name in _LATER_FIELDS if (value := getattr(spec, name)) != getattr(default, name)

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import os
 import sys
+from dataclasses import asdict
 from functools import partial
+from typing import Any
 
 from cluster.cluster_spec import ClusterSpec
 from cluster.components import plan
@@ -12,6 +14,7 @@ from cluster.components.child import Child
 from cluster.errors import ClusterError
 from cluster.home import Home
 from cluster.state import instances, ports, spec_file
+from cluster.store_access import StoreAccess
 from cluster.supervisor import fork, scope, store_members
 from cluster.supervisor.autoscale import Numbers
 from cluster.supervisor.network import ClusterNetwork
@@ -63,12 +66,7 @@ def _supervise(
         home=home,
         children={each.name: Child(each) for each in processes},
         sockets=made.sockets,
-        facts={
-            "network": network.mode,
-            "network_reason": network.reason,
-            "without_ipv6": network.without_ipv6(),
-            "supervisor_pid": os.getpid(),
-        },
+        facts=made.facts,
         exec_=exec_,
         plan=made.processes_now,
         objection=objection,
@@ -86,12 +84,19 @@ class _Made:
         self.numbers = Numbers()
         self._home = home
         self._network = network
+        self.facts: dict[str, Any] = {
+            "network": network.mode,
+            "network_reason": network.reason,
+            "without_ipv6": network.without_ipv6(),
+            "supervisor_pid": os.getpid(),
+        }
         self.sockets = {"apiserver": ports.listen(spec.ports["apiserver"], "apiserver")}
         if network.api_socket is not None:
             self.sockets["fabric"] = network.api_socket
 
     def processes(self) -> list[plan.Process]:
         network = self._network
+        self.facts["etcd"] = asdict(StoreAccess.of(self._home, self.spec)) if self.spec.etcd_servers else None
         spec = network.possible(self.numbers.applied(self.spec))
         node_flags = partial(network.node_flags, ip_family=spec.ip_family)
         return plan.processes(

@@ -16,7 +16,7 @@ from cluster.home import Home
 
 def loss(home: Home, spec: ClusterSpec) -> str:
     """Return the message for a store whose majority has lost its data, or ""."""
-    if not home.good_spec.exists():  # the cluster has never been up
+    if spec.etcd_servers or not home.good_spec.exists():  # the second: the cluster has never been up
         return ""
     names = [name for name in spec.store_names() if name not in spec.joining]
     lost = [name for name in names if not _has_data(home.stores / name)]

@@ -28,7 +28,6 @@ from cluster.sweep.settings import BadPlan, Settings
 from control_plane.apiserver.messages import Request, Response
 from control_plane.client.client import Client
 from node.network.addresses import HOST_ADDRESS
-from store.client.client import StoreClient
 
 MOST_PAUSES = 40  # that the setup may take to come to rest
 
@@ -45,7 +44,7 @@ class Stage:
         self._ask = ClusterClient(home, spec)
         self._states = States(home, self._ask)
         self._proxy = Proxy(home)
-        store = StoreClient(spec.store_endpoints(), self._ask.store_context)
+        store = self._ask.store_access.client()
         self.observer = Observer(store)
         self._injection: Injection | None = None
         for close in (store.close, self._states.close, self._proxy.close):

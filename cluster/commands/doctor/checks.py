@@ -14,7 +14,11 @@ from pathlib import Path
 from cluster.commands.doctor import cgroups
 from cluster.commands.doctor.finding import AS_ROOT, Finding, remedy
 from cluster.commands.doctor.kubectl_version import kubectl
+from cluster.errors import ClusterError
 from cluster.home import Home
+from cluster.lifecycle import etcd
+from cluster.state import spec_file
+from cluster.store_access import StoreAccess
 from cluster.supervisor import fork
 from cluster.supervisor.network import HOW
 from control_plane.api import native
@@ -56,6 +60,7 @@ def examine(home: Home) -> list[Finding]:
         "images": lambda: [_images()],
         "disk": lambda: [_disk(home)],
         "python": lambda: [_python()],
+        "etcd": lambda: _etcd(home),
     }
     return [finding for what, check in checks.items() for finding in _guarded(what, check)]
 
@@ -213,3 +218,21 @@ def _python() -> Finding:
     command = f"unset {native.SWITCH}" if os.environ.get(native.SWITCH) else install
     but = (native.why_not, "the API server is slower, above all with protobuf", remedy(command))
     return Finding("python", f"pure Python {platform.python_version()}", but)
+
+
+def _etcd(home: Home) -> Iterator[Finding]:
+    """Ask the existing etcd of the nearby cluster, if it has one."""
+    try:
+        spec = spec_file.load(home)
+    except ClusterError:  # which every other command names
+        return
+    if spec is None or not spec.etcd_servers:
+        return
+    members = etcd.members(StoreAccess.of(home, spec))
+    silent = [etcd.shown(each) for each in members if not each["role"]]
+    how = f"{len(members) - len(silent)} of {len(members)} endpoints answer; the prefix is {spec.etcd_prefix}"
+    try:
+        etcd.require(home, spec)
+    except ClusterError as error:
+        silent.append(str(error))
+    yield Finding("etcd", how, tuple(silent))

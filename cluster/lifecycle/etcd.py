@@ -1,0 +1,154 @@
+"""An existing etcd as a cluster's store: what is checked before a start, and the mark that says whose its keys are.
+
+The mark lies beside the prefix, as in /registry.balsa_owner, and holds the cluster's token and directory.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from collections.abc import Awaitable, Callable
+from dataclasses import replace
+from pathlib import PurePosixPath
+from typing import TypeVar
+
+from cluster.cluster_spec import ETCD_PREFIX, ClusterSpec
+from cluster.errors import ClusterError
+from cluster.home import Home
+from cluster.store_access import StoreAccess
+from control_plane.apiserver.storage import compactor, keys
+from control_plane.apiserver.storage.prefix import FORMAT_KEY
+from store.client import Compare, Op, PermissionDenied, StatusResponse, StoreClient, StoreError
+from store.client.types import prefix_end
+from store.component.overload import stretched
+
+T = TypeVar("T")
+
+MARK_SUFFIX = ".balsa_owner"
+MARK = (ETCD_PREFIX + MARK_SUFFIX).encode()
+OLDEST = (3, 4)
+TIMEOUT_S = 2.5
+CAUSES = {  # a part of an error, and what it means
+    "CERTIFICATE_VERIFY_FAILED": "its certificate does not fit --etcd-cafile, or the name in its URL",
+    "WRONG_VERSION_NUMBER": "it speaks no TLS; begin its URL with http://",
+    "BAD_CERTIFICATE": "it wants a client certificate that its CA has signed; see --etcd-certfile",
+    "CERTIFICATE_REQUIRED": "it wants a client certificate; see --etcd-certfile",
+    "UNKNOWN_CA": "it wants a client certificate that its CA has signed; see --etcd-certfile",
+    "HTTP 404": "it has no JSON gateway at /v3; Balsa needs etcd 3.4 or newer, with --enable-grpc-gateway",
+    "user name is empty": "it has authentication enabled; see --etcd-user",
+    "authentication failed": "it refuses this user and password",
+    "connection error": "its JSON gateway cannot reach it; its certificate must allow client authentication",
+    "connection": "an etcd also closes connections that lack TLS or a client certificate that it wants",
+}
+
+
+def ask(access: StoreAccess, work: Callable[[StoreClient], Awaitable[T]]) -> T:
+    """Return what `work` does with a client. Raises ClusterError with the cause."""
+
+    async def run() -> T:
+        async with access.client(stretched(TIMEOUT_S)) as client:
+            return await work(client)
+
+    try:
+        return asyncio.run(run())
+    except StoreError as error:
+        raise ClusterError(f"cannot use the etcd at {access.servers}: {explained(access, error)}") from error
+
+
+def explained(access: StoreAccess, error: StoreError) -> str:
+    if isinstance(error, PermissionDenied) and "permission denied" in error.message:
+        own = f" and {FORMAT_KEY.decode()}" * (access.prefix == ETCD_PREFIX)
+        return f"its user needs readwrite on the prefix {access.prefix}, and on {compactor.KEY.decode()}{own}"
+    cause = next((meaning for part, meaning in CAUSES.items() if part in error.message), "")
+    return f"{error.message}; {cause}" if cause else error.message
+
+
+def require(home: Home, spec: ClusterSpec) -> None:
+    """Raise ClusterError unless the etcd holds this cluster. One that has never been up takes a free prefix."""
+    ask(
+        StoreAccess.of(home, spec),
+        lambda client: claim(client, home, spec, may_take=not home.good_spec.exists()),
+    )
+
+
+async def claim(client: StoreClient, home: Home, spec: ClusterSpec, may_take: bool) -> None:
+    """Check that the prefix is this cluster's, or make it so. Raises ClusterError, StoreError."""
+    found = await client.txn(success=[Op.range(each) for each in (MARK, FORMAT_KEY, compactor.KEY)])
+    _check_version(await client.status())
+    owner = next((each.value.decode(errors="replace") for each in found.responses[0].kvs), "")  # type: ignore[union-attr]
+    where = f"the prefix {spec.etcd_prefix} of the etcd at {spec.etcd_servers}"
+    if owner.partition(" ")[0] == spec.token:
+        return
+    if owner:
+        raise ClusterError(
+            f"{where} belongs to another cluster, made in {owner.partition(' ')[2]}; choose another --etcd-prefix. "
+            f"If that cluster is gone, this deletes its data: {removal(spec)}"
+        )
+    if not may_take:
+        raise ClusterError(
+            f"{where} does not hold this cluster, and nothing was changed. If the cluster is to move there, "
+            "add --move-data; if its data are lost, restore a snapshot of the etcd"
+        )
+    await _check_outer(home, spec)
+    is_free = [Compare.version(MARK, "=", 0), Compare.version(keys.ROOT, "=", 0, prefix_end(keys.ROOT))]
+    if not (await client.txn(is_free, [Op.put(MARK, f"{spec.token} {home.root}".encode())])).succeeded:
+        raise ClusterError(f"{where} has keys of somebody else; choose another --etcd-prefix")
+
+
+async def _check_outer(home: Home, spec: ClusterSpec) -> None:
+    """A cluster at /a would take the keys of one at /a/b for its own."""
+    access = replace(StoreAccess.of(home, spec), prefix=ETCD_PREFIX)
+    for outer in PurePosixPath(spec.etcd_prefix).parents[:-1]:
+        try:
+            async with access.client() as plain:
+                is_taken = (await plain.range(f"{outer}{MARK_SUFFIX}".encode())).kvs
+        except PermissionDenied:
+            continue
+        if is_taken:
+            raise ClusterError(f"{spec.etcd_prefix} lies inside {outer}, the prefix of another cluster")
+
+
+def _check_version(status: StatusResponse) -> None:
+    if tuple(map(int, re.findall(r"\d+", status.version)[:2])) < OLDEST:
+        raise ClusterError(f"{status.endpoint} is etcd {status.version}, and Balsa needs 3.4 or newer")
+
+
+def release(home: Home, spec: ClusterSpec) -> None:
+    """Delete what a first start that failed has written. Raises ClusterError."""
+    is_ours = [Compare.value(MARK, "=", f"{spec.token} {home.root}".encode())]
+    deletions = [Op.delete(keys.ROOT, prefix_end(keys.ROOT)), Op.delete(MARK)]
+    ask(StoreAccess.of(home, spec), lambda client: client.txn(is_ours, deletions))
+
+
+def removal(spec: ClusterSpec) -> str:
+    """Return the commands that delete a cluster's keys."""
+    return f"etcdctl del --prefix {spec.etcd_prefix}/; etcdctl del --prefix {spec.etcd_prefix}.balsa_"
+
+
+def members(access: StoreAccess) -> list[dict[str, object]]:
+    """Describe each endpoint as it sees itself. Raises ClusterError."""
+
+    async def one(client: StoreClient, url: str) -> dict[str, object]:
+        try:
+            status = await client.status(url)
+        except StoreError as error:
+            return {"endpoint": url, "role": "", "error": explained(access, error).removeprefix(f"{url}: ")}
+        role = (
+            "leader"
+            if status.leader == status.member_id
+            else "follower"
+            if status.leader
+            else "without a leader"
+        )
+        return {"endpoint": url, "role": role, "version": status.version, "size_bytes": status.db_size_bytes}
+
+    async def everyone(client: StoreClient) -> list[dict[str, object]]:
+        return await asyncio.gather(*(one(client, url) for url in access.endpoints))
+
+    return ask(access, everyone)
+
+
+def shown(member: dict[str, object]) -> str:
+    if not member["role"]:
+        return f"{member['endpoint']} does not answer: {member['error']}"
+    return f"{member['endpoint']} is {member['role']}, version {member['version']}"

@@ -1,0 +1,86 @@
+"""How a cluster's store is reached: Balsa's own members, or an existing etcd."""
+
+from __future__ import annotations
+
+import ssl
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from certs import tls
+from certs.errors import CertsError
+from cluster.cluster_spec import ETCD_PREFIX, ClusterSpec
+from cluster.errors import ClusterError
+from cluster.home import Home
+
+if TYPE_CHECKING:
+    from store.client import StoreClient
+    from store.client.login import Login
+
+REQUEST_TIMEOUT_S = 5.0
+
+
+@dataclass(frozen=True, slots=True)
+class StoreAccess:
+    """The fields are named as the API server's flags, which begin with --etcd-."""
+
+    servers: str
+    cafile: str = ""
+    certfile: str = ""
+    keyfile: str = ""
+    user: str = ""
+    password_file: str = ""
+    prefix: str = ETCD_PREFIX
+
+    @classmethod
+    def of(cls, home: Home, spec: ClusterSpec) -> StoreAccess:
+        if spec.etcd_servers:
+            return cls(*(getattr(spec, f"etcd_{name}") for name in cls.__slots__))
+        files = (str(home.pki / name) for name in ("store-ca.crt", "store-client.crt", "store-client.key"))
+        return cls(",".join(spec.store_endpoints()), *files)
+
+    @property
+    def endpoints(self) -> list[str]:
+        return self.servers.split(",")
+
+    def flags(self) -> list[str]:
+        usual = StoreAccess("")
+        given = (name for name in self.__slots__ if getattr(self, name) != getattr(usual, name))
+        return [f"--etcd-{name.replace('_', '-')}={getattr(self, name)}" for name in given]
+
+    def variables(self) -> dict[str, str]:
+        """Return those of etcdctl. Raises ClusterError."""
+        login = self.login()
+        given = {"ENDPOINTS": self.servers, "CACERT": self.cafile, "CERT": self.certfile, "KEY": self.keyfile}
+        given["USER"] = f"{login.user}:{login.password}" if login else ""
+        return {f"ETCDCTL_{name}": value for name, value in given.items() if value}
+
+    def context(self) -> ssl.SSLContext:
+        """Raises certs.errors.Unreadable."""
+        if not self.cafile:  # its URLs have no TLS
+            return ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        return tls.client_context(self.cafile, self.certfile or None, self.keyfile or None)
+
+    def login(self) -> Login | None:
+        """Raises ClusterError."""
+        if not self.user:
+            return None
+        from store.client.login import Login
+
+        try:
+            return Login.read(self.user, Path(self.password_file))
+        except OSError as error:
+            raise ClusterError(f"cannot read {self.password_file}: {error.strerror}") from error
+
+    def client(self, timeout_s: float = REQUEST_TIMEOUT_S) -> StoreClient:
+        """Make a client for which the cluster's keys begin with /registry. Raises ClusterError."""
+        from control_plane.apiserver.storage import prefix  # most commands need neither
+        from store.client import StoreClient
+
+        try:
+            context = self.context()
+        except CertsError as error:
+            raise ClusterError(str(error)) from error
+        return StoreClient(
+            self.endpoints, context, timeout_s, renaming=prefix.renaming(self.prefix), login=self.login()
+        )
