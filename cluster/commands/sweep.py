@@ -51,7 +51,7 @@ examples:
 exit status: 0 no run differs, 1 there are findings, 2 the flags are wrong, 3 nothing was proven, 130 interrupted
 """
 DURATIONS = {
-    "settle": "time without a write after which a step has settled; a quarter of it if the state is the calm one",
+    "settle": "time without a write after which a step has settled; less if the state is the calm one",
     "patience": "how long the repetition of a run that differs waits for a late retry",
     "timeout": "longest time of a command of the scenario; half of it is the longest time to settle",
     "budget": "time after which no further run begins",

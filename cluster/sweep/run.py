@@ -137,7 +137,9 @@ class Run:
         if self.compare is None:
             await self._quiet(stretched(self.settings.settle_s))
             return
-        await self._quiet(self.settings.pause_s)
+        # What an operator still does after an early step shows after the next one.
+        is_early = number < len(self.steps) - 1 and not self.injection.watches.are_held
+        await self._quiet(self.settings.pause_s / (2 if is_early else 1))
         began_s = time.monotonic()
         held_s = self.settings.settle_s * self.injection.watches.are_held
         end_s = began_s + held_s + max(self.patience_s, stretched(2 * self.settings.settle_s))
