@@ -89,6 +89,18 @@ DRIVERS = {  # name: module or module:function, and what it measures
     "former-start": ("bench.former.start", "idle, likewise"),
     "former-idle": ("bench.former.start:run_idle", "CPU time and memory of an idle cluster, likewise"),
     "after-load": ("bench.cluster.after_load:run", "memory five minutes after an hour of `balsa bench`"),
+    "envtest": (
+        "bench.cluster.envtest",
+        "the start of `balsa envtest`, in turns with the real pair from the PATH",
+    ),
+    "machines": (
+        "bench.cluster.machines",
+        "`balsa join`, and a stream between two machines beside plain VXLAN",
+    ),
+    "many-machines": (
+        "bench.cluster.machines:run_many",
+        "20 machines with 10 pods each, which all reach all",
+    ),
     "agreement": ("bench.agreement:run", "`balsa bench` in turns with wrk and h2load, on the same loads"),
 }
 

@@ -9,6 +9,7 @@ processes that use it read it again (`certs.tls.Reloader`).
 from __future__ import annotations
 
 import datetime
+import hashlib
 import ipaddress
 import warnings
 from collections.abc import Sequence
@@ -112,13 +113,21 @@ class CertificateAuthority:
         """`sans`: DNS names and IP addresses, told apart by their form."""
         return self._issue(common_name, (), sans, (SERVER,))
 
-    def issue_client(self, common_name: str, organizations: Sequence[str] = ()) -> KeyPair:
+    def issue_client(
+        self, common_name: str, organizations: Sequence[str] = (), lifetime: datetime.timedelta | None = None
+    ) -> KeyPair:
         """The common name is the user, the organizations are the groups."""
-        return self._issue(common_name, organizations, (), (CLIENT,))
+        return self._issue(common_name, organizations, (), (CLIENT,), lifetime)
 
-    def issue_peer(self, common_name: str, sans: Sequence[str], organizations: Sequence[str] = ()) -> KeyPair:
+    def issue_peer(
+        self,
+        common_name: str,
+        sans: Sequence[str],
+        organizations: Sequence[str] = (),
+        lifetime: datetime.timedelta | None = None,
+    ) -> KeyPair:
         """For a process that both serves and dials: a store member, a node agent."""
-        return self._issue(common_name, organizations, sans, (SERVER, CLIENT))
+        return self._issue(common_name, organizations, sans, (SERVER, CLIENT), lifetime)
 
     def sign_request(
         self,
@@ -127,12 +136,7 @@ class CertificateAuthority:
         lifetime: datetime.timedelta = LEAF_LIFETIME,
     ) -> bytes:
         """Sign a PKCS#10 request as it stands; return the certificate, PEM. Raises BadRequest."""
-        try:
-            request = x509.load_pem_x509_csr(request_pem)
-        except ValueError as error:
-            raise BadRequest(f"not a PEM certificate request: {error}") from error
-        if not request.is_signature_valid:
-            raise BadRequest("the request's signature does not match its key")
+        request = _checked(request_pem)
         builder = _builder(request.subject, self._certificate.subject, request.public_key(), lifetime)
         try:
             names = request.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
@@ -140,17 +144,24 @@ class CertificateAuthority:
             names = None
         return self._sign_leaf(builder, names, usages)
 
+    def sign_server(self, request_pem: bytes, common_name: str, sans: Sequence[str]) -> bytes:
+        """Certify a request's key for a server with these names, whatever names it asks for. Raises BadRequest."""
+        subject, key = x509.Name([_common_name(common_name)]), _checked(request_pem).public_key()
+        builder = _builder(subject, self._certificate.subject, key, LEAF_LIFETIME)
+        return self._sign_leaf(builder, x509.SubjectAlternativeName(map(_general_name, sans)), (SERVER,))
+
     def _issue(
         self,
         common_name: str,
         organizations: Sequence[str],
         sans: Sequence[str],
         usages: Sequence[x509.ObjectIdentifier],
+        lifetime: datetime.timedelta | None = None,
     ) -> KeyPair:
         key = ec.generate_private_key(ec.SECP256R1())
         attributes = [x509.NameAttribute(NameOID.ORGANIZATION_NAME, each) for each in organizations]
         subject = x509.Name([*attributes, _common_name(common_name)])
-        builder = _builder(subject, self._certificate.subject, key.public_key(), LEAF_LIFETIME)
+        builder = _builder(subject, self._certificate.subject, key.public_key(), lifetime or LEAF_LIFETIME)
         names = x509.SubjectAlternativeName([_general_name(each) for each in sans]) if sans else None
         return KeyPair(self._sign_leaf(builder, names, usages), private_pem(key))
 
@@ -169,6 +180,33 @@ class CertificateAuthority:
         issuer = x509.AuthorityKeyIdentifier.from_issuer_public_key(self._key.public_key())
         builder = builder.add_extension(issuer, critical=False)
         return builder.sign(self._key, hashes.SHA256()).public_bytes(serialization.Encoding.PEM)
+
+
+def new_request(common_name: str) -> tuple[bytes, bytes]:
+    """Make a private key, and return a PKCS#10 request for it and the key, both PEM."""
+    key = ec.generate_private_key(ec.SECP256R1())
+    request = x509.CertificateSigningRequestBuilder(x509.Name([_common_name(common_name)])).sign(
+        key, hashes.SHA256()
+    )
+    return request.public_bytes(serialization.Encoding.PEM), private_pem(key)
+
+
+def key_hash(cert_pem: bytes) -> str:
+    """Return the hash by which kubeadm pins a CA: that of its public key. Raises ValueError."""
+    key = x509.load_pem_x509_certificate(cert_pem).public_key()
+    info = key.public_bytes(serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo)
+    return f"sha256:{hashlib.sha256(info).hexdigest()}"
+
+
+def _checked(request_pem: bytes) -> x509.CertificateSigningRequest:
+    """Raises BadRequest."""
+    try:
+        request = x509.load_pem_x509_csr(request_pem)
+    except ValueError as error:
+        raise BadRequest(f"not a PEM certificate request: {error}") from error
+    if not request.is_signature_valid:
+        raise BadRequest("the request's signature does not match its key")
+    return request
 
 
 def private_pem(key: ec.EllipticCurvePrivateKey) -> bytes:

@@ -54,6 +54,11 @@ class KubeConfig:
             credentials["client-key-data"] = _encode(self.key_data)
         if self.token:
             credentials["token"] = self.token
+        context = {
+            "cluster": cluster,
+            "user": user,
+            **({"namespace": self.namespace} if self.namespace != "default" else {}),
+        }
         return {
             "apiVersion": "v1",
             "kind": "Config",
@@ -67,7 +72,7 @@ class KubeConfig:
                 }
             ],
             "users": [{"name": user, "user": credentials}],
-            "contexts": [{"name": cluster, "context": {"cluster": cluster, "user": user}}],
+            "contexts": [{"name": cluster, "context": context}],
             "current-context": cluster,
             "preferences": {},
         }

@@ -29,7 +29,7 @@ def main(argv: Sequence[str] | None = None) -> int:
 
 
 def _run(words: list[str]) -> int:
-    if "up" in words[:3] or "run" in words[:3]:
+    if {"up", "run", "join"}.intersection(words[:3]):
         from cluster.supervisor import dataclass_cache
 
         dataclass_cache.begin()

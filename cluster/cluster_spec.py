@@ -21,6 +21,7 @@ class IpFamily(StrEnum):
 
 
 ETCD_PREFIX = "/registry"
+MTU_BYTES = 1450  # what VXLAN leaves of an Ethernet
 SERVICE_CIDR_6 = "fd00:10:96::/112"
 CLUSTER_CIDR_6 = "fd00:10:244::/56"
 
@@ -71,6 +72,13 @@ class ClusterSpec:
     etcd_user: str = ""
     etcd_password_file: str = ""
     etcd_prefix: str = ETCD_PREFIX
+    listen: str = ""  # ADDRESS:PORT, for other machines
+    mtu: int = MTU_BYTES  # between pods of two machines
+
+    def outside(self) -> tuple[str, int]:
+        """Return the address and the port for other machines; an empty address where there are none."""
+        address, _, port = self.listen.partition(":")
+        return address, int(port or 0)
 
     def count(self, setting: str) -> int:
         """Return how many processes of a kind run. The number of members stays stored while an etcd serves."""

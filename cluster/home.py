@@ -16,6 +16,7 @@ A named cluster has the same files in `~/.local/share/balsa/clusters/NAME`.
 .balsa/snapshots/.restoring  is there while a restore has not finished
 .balsa/faults/<process>    what `balsa chaos` has broken in it, for as long as that lasts
 .balsa/owner               the process with which a cluster ends that is not to stay
+.balsa/machine.json        on a machine that has joined a cluster elsewhere, in place of cluster.json
 .balsa/lock                held (flock) by the supervisor as long as it lives; its pid is inside
 
 What is added here is added to `state.layout.MADE` too: `balsa down --delete` removes only what it knows.
@@ -83,6 +84,7 @@ class Home:
         self.network = self.root / "network"
         self.faults = self.root / "faults"
         self.owner = self.root / "owner"
+        self.membership = self.root / "machine.json"
 
     @property
     def name(self) -> str:
@@ -129,7 +131,7 @@ class Home:
     def _owner(self) -> int | None:
         """The user whose cluster it is; None: there is none, or it is closed to us."""
         try:
-            return self.spec.stat().st_uid
+            return (self.membership if self.membership.exists() else self.spec).stat().st_uid
         except OSError:
             return None
 

@@ -17,12 +17,12 @@ import os
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, replace
-from ipaddress import IPv4Network
+from ipaddress import IPv4Address, IPv4Network
 from typing import Any
 from urllib.parse import urlsplit
 
 from cluster.cluster_spec import Bounds, ClusterSpec, IpFamily, NetworkMode
-from cluster.components import COMPONENTS, registry
+from cluster.components import COMPONENTS, machine_agent, registry
 from cluster.components.component import Count
 from cluster.home import HOME_VARIABLE
 from control_plane.api import feature_gates
@@ -32,6 +32,8 @@ from node.images.interface import PullMode
 from node.network.egress.policy import Egress
 
 MAX_PORT = 65535
+USUAL_API_PORT = 6443
+MTUS = range(576, 65_486)
 ON, OFF = "on", "off"
 RESERVED_RANGES = ("0.0.0.0/8", "127.0.0.0/8", "169.254.0.0/16", "172.30.0.0/24", "224.0.0.0/3")
 
@@ -154,6 +156,22 @@ class EtcdServers(Field):
         """Without an etcd, its other settings go too."""
         usual = {} if value else {each.key: each.get(ClusterSpec()) for each in OF_ETCD}
         return super().put(replace(spec, **usual), value)
+
+
+@dataclass(frozen=True, kw_only=True)
+class Listen(Field):
+    def parse(self, text: str) -> str:
+        host, colon, port = text.partition(":")
+        try:
+            address = IPv4Address(host)
+        except ValueError:
+            raise ValueError(f"{text!r} is no IPv4 address such as 192.0.2.10") from None
+        if any(address in IPv4Network(each) for each in RESERVED_RANGES):
+            raise ValueError(f"{host} is no address at which other machines can reach this one")
+        return f"{address}:{_number(port, 1, MAX_PORT) if colon else USUAL_API_PORT}"
+
+    def put(self, spec: ClusterSpec, value: str | None) -> ClusterSpec:
+        return super().put(spec, value).with_counts({machine_agent.COUNT: int(bool(value))})
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -337,6 +355,19 @@ SETTINGS: list[Setting] = [
         default="those of Kubernetes",
         help="feature gates; those that Balsa does not know or cannot switch are named, and nothing is changed",
     ),
+    Listen(
+        name="listen",
+        metavar="ADDRESS[:PORT]",
+        default="127.0.0.1 alone",
+        help=f"serve the API (port {USUAL_API_PORT}), NodePorts and ingress there too, and let machines join",
+    ),
+    Parsed(
+        name="mtu",
+        metavar="BYTES",
+        default=str(ClusterSpec().mtu),
+        help="largest packet between pods of two machines: 50 bytes less than the network between them takes",
+        convert=lambda text: _number(text, MTUS[0], MTUS[-1]),
+    ),
     *OF_ETCD,
 ]
 
@@ -397,6 +428,9 @@ def conflict(spec: ClusterSpec) -> str:
         return f"the range of pods, {pods}, has room for {ranges - 1} nodes"
     if registry.port(spec) == spec.ports["apiserver"]:
         return f"the registry and the API server cannot share port {registry.port(spec)}"
+    for own in (spec.cluster_cidr, spec.service_cidr) if spec.listen else ():
+        if IPv4Address(spec.outside()[0]) in IPv4Network(own):
+            return f"--listen {spec.listen} lies in the cluster's own range {own}"
     return _etcd_conflict(spec)
 
 

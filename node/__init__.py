@@ -8,6 +8,7 @@ proxy/    the service proxy
 dns/      the DNS server of each node
 ingress/  the controller and proxy of Ingresses and Gateways
 registry/ a registry on loopback, by which tools push into the store of images
+machine/  the agent that connects the nodes of several machines
 hollow/   many simulated nodes in one process
 """
 

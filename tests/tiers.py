@@ -66,6 +66,7 @@ BY_HARNESS = {
     "tests.store.raft.processes": INTEGRATION,
     "tests.e2e.conftest": E2E,
     "tests.leftovers": E2E,
+    "tests.lan": E2E,
 }
 NOT_FOR_QUICK = re.compile(
     r"^\S*\b(kubectl[.\d]*|etcd|etcdctl|containerd|runc|chromium|node|nginx|docker-registry|nft|helm) "

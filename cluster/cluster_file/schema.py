@@ -51,6 +51,8 @@ def _of_setting(setting: settings.Setting) -> Schema:
         return {"anyOf": [_PORT, {"enum": [settings.ON, settings.OFF, True, False]}]}
     if isinstance(setting, settings.ApiPort):
         return _PORT
+    if setting.name == "mtu":
+        return {"type": "integer", "minimum": settings.MTUS[0], "maximum": settings.MTUS[-1]}
     if choices := [str(each) for each in setting.choices]:
         return {
             "enum": [

@@ -80,6 +80,16 @@ GROUPS = {
             "cloud", "remove, stop and start the machines of nodes, as a cloud does, and make the cloud fail"
         ),
     ),
+    "Add machines": (
+        Command("token", "print the command by which another machine joins this cluster"),
+        Command("join", "make this machine a node of a cluster elsewhere"),
+        Command(
+            "leave",
+            "take this machine out of that cluster",
+            "commands.join:leave_arguments",
+            "commands.join:leave",
+        ),
+    ),
     "Test operators": (
         Command(
             "envtest", "print a directory for KUBEBUILDER_ASSETS, with stand-ins for etcd and kube-apiserver"

@@ -77,6 +77,8 @@ def _down(home: Home, args: Namespace) -> None:
 
 def _check_deletable(home: Home) -> None:
     """Raise NotRunning, before anything is stopped, if there is no cluster to delete."""
+    if home.membership.exists():
+        raise ClusterError("this machine has joined a cluster elsewhere; `balsa leave` ends that")
     if layout.is_removable(home):
         return
     hint = ""

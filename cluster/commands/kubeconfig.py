@@ -4,11 +4,22 @@ from __future__ import annotations
 
 import os
 import shlex
-from argparse import ArgumentParser, Namespace
+import sys
+import time
+from argparse import ArgumentParser, ArgumentTypeError, Namespace
 
+from certs import yaml_text
 from certs.errors import CertsError
+from cluster import health
+from cluster.client import ClusterClient
+from cluster.cluster_spec import ClusterSpec
 from cluster.errors import ClusterError
+from cluster.home import Home
 from cluster.state import kubeconfigs, pki, spec_file
+from control_plane.api import meta
+from store.component.flags import parse_duration
+
+USUAL_S, LONGEST_S = 30 * 86400, 3650 * 86400
 
 
 def arguments(parser: ArgumentParser) -> None:
@@ -24,10 +35,30 @@ def arguments(parser: ArgumentParser) -> None:
             "the current context"
         ),
     )
+    what.add_argument("--user", metavar="NAME", help="print a new kubeconfig for another person")
+    add = parser.add_argument_group("with --user").add_argument
+    add("--role", help="ClusterRole of that person, such as edit or cluster-admin (default: view)")
+    add("-n", "--namespace", help="give the role in this namespace only")
+    add(
+        "--valid-for",
+        type=lifetime,
+        metavar="DURATION",
+        help="time until it ends (default: 720h, which is 30 days)",
+    )
+
+
+def lifetime(text: str) -> float:
+    if not 0 < (seconds := parse_duration(text)) <= LONGEST_S:
+        raise ArgumentTypeError("it has to be longer than 0s, and at most ten years")
+    return seconds
 
 
 def run(args: Namespace) -> int:
     home, spec = spec_file.existing()
+    if args.user is not None:
+        return _for_guest(home, spec, args)
+    if args.role or args.namespace or args.valid_for:
+        raise ClusterError("--role, --namespace and --valid-for need --user")
     try:
         pki.ensure(home, spec)
     except (CertsError, OSError) as error:
@@ -42,4 +73,23 @@ def run(args: Namespace) -> int:
         print(home.kubeconfig.read_text(), end="")
     else:
         print(home.kubeconfig)
+    return 0
+
+
+def _for_guest(home: Home, spec: ClusterSpec, args: Namespace) -> int:
+    from cluster.machines import guests
+
+    role, namespace, lifetime_s = args.role or "view", args.namespace or "", args.valid_for or USUAL_S
+    ask = ClusterClient(home, spec)
+    config, binding = health.guarded(home, lambda: guests.grant(ask, args.user, role, namespace, lifetime_s))
+    print(yaml_text.dump(config.document(kubeconfigs.context_name(home, spec), args.user)), end="")
+    kind = f"rolebinding -n {namespace}" if namespace else "clusterrolebinding"
+    print(
+        f"# {args.user} has the role {role} until {meta.rfc3339(time.time() + lifetime_s)}", file=sys.stderr
+    )
+    print(f"# this ends it sooner: kubectl delete {kind} {binding}", file=sys.stderr)
+    if not spec.listen:
+        print(
+            "# it works on this machine only, since the cluster was started without --listen", file=sys.stderr
+        )
     return 0

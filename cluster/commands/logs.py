@@ -13,7 +13,7 @@ from cluster.client import ApiClient
 from cluster.components import COMPONENTS
 from cluster.errors import ClusterError
 from cluster.home import Home
-from cluster.log_view import merge, process_logs, sources
+from cluster.log_view import merge, process_logs, remote, sources
 from cluster.log_view.merge import TAIL, Span
 from cluster.log_view.selection import Find, Selection
 from cluster.past import moment, source
@@ -158,7 +158,9 @@ def _finder() -> Find:
 
 def _is_process(home: Home, name: str) -> bool:
     """Say whether a name is neither a component's nor a pod's."""
-    return "/" not in name and name not in COMPONENTS and not any(sources.pods(home, f"*_{name}_*"))
+    if "/" in name or name in COMPONENTS or any(sources.pods(home, f"*_{name}_*")):
+        return False
+    return name in sources.processes(home) or remote.client_of(home) is None
 
 
 def _lines(text: str) -> int:

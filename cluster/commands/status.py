@@ -29,8 +29,12 @@ def arguments(parser: ArgumentParser) -> None:
 
 
 def run(args: Namespace) -> int:
-    home, spec = spec_file.existing()
-    leading, displaced, trouble = _ask(home, spec)
+    if (home := Home.find()).membership.exists():
+        spec, leading, (displaced, trouble) = ClusterSpec(), dict[str, str](), _membership(home)
+    else:
+        home, spec = spec_file.existing()
+        leading, displaced, trouble = _ask(home, spec)
+        displaced += [f"other machines reach the cluster at {spec.listen}"] * bool(spec.listen)
     answer = control.call(home, {"op": "status"})
     answer["processes"] = health.with_signals(answer["processes"])
     for row in answer["processes"]:
@@ -74,6 +78,17 @@ def _ask(home: Home, spec: ClusterSpec) -> tuple[dict[str, str], list[str], str]
     except Unavailable as error:
         leading, displaced, trouble = {}, [], str(error)
     return leading | targets.leaders(home, spec, ["store"]), displaced, trouble
+
+
+def _membership(home: Home) -> tuple[list[str], str]:
+    """Return what a machine that has joined says of itself, and what is wrong. Raises ClusterError."""
+    from cluster.machines import member
+    from cluster.state import joined
+
+    own = joined.load(home)
+    return [f"this machine is the node {own.name} of the cluster at {own.first}:{own.port}"], member.trouble(
+        home
+    )
 
 
 def _etcd(home: Home, spec: ClusterSpec) -> tuple[list[dict[str, object]], list[str]]:

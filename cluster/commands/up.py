@@ -126,6 +126,14 @@ def run(args: Namespace) -> int:
         args.delete_volumes,
         move_data=args.move_data,
     )
+    if home.membership.exists():
+        if wish != ChangeRequest({}) or args.file or args.saved or args.dry_run or args.delete_after:
+            raise ClusterError(
+                "this machine has joined a cluster elsewhere, whose first machine has its settings"
+            )
+        from cluster.commands import join
+
+        return join.up(home)
     wish = start.with_saved(wish, home, args.saved)
     if args.dry_run:
         return _dry_run(home, wish, start.preview(described))
@@ -136,6 +144,8 @@ def run(args: Namespace) -> int:
     print(f"the cluster is ready after {time.monotonic() - began:.1f} s. Now type:")
     for line in advice(home):
         print(f"  {line}")
+    if (spec := spec_file.load(home)) is not None and spec.listen:
+        print(as_typed(f"other machines reach it at {spec.listen}; `balsa token` lets them join"))
     if of_images := images.situation(home):
         print(as_typed(of_images))
     return 0

@@ -13,6 +13,7 @@ from cluster.components import (
     controller_manager,
     hollow_node,
     ingress_controller,
+    machine_agent,
     node,
     registry,
     scheduler,
@@ -36,6 +37,7 @@ register(scheduler.COMPONENT)
 register(cloud_controller_manager.COMPONENT)
 register(ingress_controller.COMPONENT)
 register(registry.COMPONENT)
+register(machine_agent.COMPONENT)
 
 
 # What no cluster is made of: a command starts it when it needs it.

@@ -60,7 +60,7 @@ def _flags(place: Place) -> tuple[str, ...]:
 
 def _leaves(spec: ClusterSpec) -> list[Leaf]:
     own = (addresses.of_api_server(number) for number in range(1, spec.bounds("apiservers").most + 1))
-    names = (*LOCAL, *API_NAMES, spec.service_address(), *own)
+    names = (*LOCAL, *API_NAMES, spec.service_address(), *own, *filter(None, spec.outside()[:1]))
     return [
         Leaf("apiserver", "ca", "kube-apiserver", sans=names),
         Leaf("apiserver-kubelet-client", "ca", "kube-apiserver-kubelet-client", ("system:masters",)),
@@ -98,7 +98,7 @@ COMPONENT = Component(
     flags=_flags,
     stop_phase=StopPhase.APISERVER,
     ports=lambda _: ("apiserver",),
-    listen=("apiserver", "fabric"),
+    listen=("apiserver", "fabric", "outside"),
     leaves=_leaves,
     ready=lambda ask: Stage("apiserver ready", lambda: ask.not_ready(ask.spec.ports["apiserver"])),
     not_back=_not_back,

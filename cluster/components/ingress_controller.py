@@ -29,6 +29,7 @@ def _flags(place: Place) -> tuple[str, ...]:
         f"--http-port={ports[f'{place.name}/http']}",
         f"--https-port={ports[f'{place.name}/https']}",
         f"--address={address(place.spec)}",
+        *([f"--external-ip={place.spec.outside()[0]}"] if place.spec.listen else []),
         f"--secure-port={place.port}",
         "--bind-address=127.0.0.1",
         f"--tls-cert-file={pki / NAME}.crt",

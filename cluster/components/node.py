@@ -21,6 +21,11 @@ EVICTION_HARD = (
 )
 PREFIX_OF_NODE = {4: 24, 6: 64}  # by IP version
 IMAGE_GC_HIGH_PERCENT, IMAGE_GC_LOW_PERCENT = 97, 95  # kubelet's 85 and 80, for the same reason
+THRESHOLDS = (
+    f"--eviction-hard={EVICTION_HARD}",
+    f"--image-gc-high-threshold={IMAGE_GC_HIGH_PERCENT}",
+    f"--image-gc-low-threshold={IMAGE_GC_LOW_PERCENT}",
+)
 _RESERVED_LABEL = re.compile(r"([^/]*\.)?(kubernetes|k8s)\.io/")
 
 
@@ -47,20 +52,27 @@ def _flags(place: Place) -> tuple[str, ...]:
         f"--image-dir={home.images}",
         f"--hide-path={home.root}",
         f"--pod-cidr={pod_cidr(place.spec, place.number)}",
-        f"--cluster-cidr={place.spec.cluster_cidrs()}",
-        f"--service-cidr={place.spec.service_cidrs()}",
-        *_load_balancers(place.spec),
+        *cluster_flags(place.spec),
+        *([f"--external-ips=127.0.0.1,{place.spec.outside()[0]}"] if place.spec.listen else []),
         f"--provider-id={provider_id(name)}",
         f"--port={place.port}",
-        f"--eviction-hard={EVICTION_HARD}",
-        f"--image-gc-high-threshold={IMAGE_GC_HIGH_PERCENT}",
-        f"--image-gc-low-threshold={IMAGE_GC_LOW_PERCENT}",
+        *THRESHOLDS,
         f"--tls-cert-file={home.pki / name}.crt",
         f"--tls-private-key-file={home.pki / name}.key",
         f"--client-ca-file={home.pki}/ca.crt",
         *_log_age(place.spec),
         *_registration(place.spec.node_shape(place.number)),
         *place.node_flags(place.number),
+    )
+
+
+def cluster_flags(spec: ClusterSpec) -> tuple[str, ...]:
+    """Return the flags that the nodes of all machines have in common."""
+    return (
+        f"--cluster-cidr={spec.cluster_cidrs()}",
+        f"--service-cidr={spec.service_cidrs()}",
+        *_load_balancers(spec),
+        *([f"--mtu={spec.mtu}"] if spec.listen else []),
     )
 
 

@@ -30,6 +30,7 @@ class Process:
     stop_phase: StopPhase = StopPhase.CLIENT
     server: str = ""
     parting_s: float = 0.0
+    outside: str = ""  # where the socket for other machines listens, if it inherits that
 
     def as_json(self) -> dict[str, Any]:
         return {"name": self.name, "component": self.component, "argv": list(self.argv), "port": self.port}
@@ -71,5 +72,6 @@ def _process(component: Component, place: Place) -> Process:
         final=component.final,
         stop_phase=component.stop_phase,
         parting_s=component.parting_s,
+        outside=place.spec.listen if "outside" in component.listen else "",
         server=place.spec.server() if component.stop_phase is StopPhase.CLIENT else "",
     )

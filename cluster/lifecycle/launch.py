@@ -7,7 +7,7 @@ import os
 import signal
 import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import NoReturn
 
 from cluster.cluster_spec import ClusterSpec
@@ -19,15 +19,19 @@ ENDINGS = {signal.SIGINT, signal.SIGTERM, signal.SIGHUP}
 
 
 def fork_supervisor(home: Home, spec: ClusterSpec, lock: int, exec_: bool) -> int:
+    return fork_detached(home, lock, lambda: main.main(home, spec, lock, exec_))
+
+
+def fork_detached(home: Home, lock: int, supervise: Callable[[], int]) -> int:
     """Fork a child in a session of its own that holds the lock and outlives this command."""
     sys.stdout.flush()
     pid = os.fork()
     if pid == 0:
-        _become_supervisor(home, spec, lock, exec_)
+        _become_supervisor(home, lock, supervise)
     return pid
 
 
-def _become_supervisor(home: Home, spec: ClusterSpec, lock: int, exec_: bool) -> NoReturn:
+def _become_supervisor(home: Home, lock: int, supervise: Callable[[], int]) -> NoReturn:
     status = 1
     try:
         os.setsid()
@@ -36,7 +40,7 @@ def _become_supervisor(home: Home, spec: ClusterSpec, lock: int, exec_: bool) ->
             signal.signal(number, signal.SIG_DFL)
         signal.pthread_sigmask(signal.SIG_UNBLOCK, ENDINGS)
         home.note_pid(lock)
-        status = main.main(home, spec, lock, exec_)
+        status = supervise()
     finally:
         os._exit(status)
 

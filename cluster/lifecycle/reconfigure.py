@@ -10,14 +10,16 @@ import contextlib
 import dataclasses
 
 from cluster import settings
+from cluster.client import ClusterClient
 from cluster.cluster_spec import ClusterSpec
-from cluster.components import plan
+from cluster.components import node, plan
 from cluster.errors import ClusterError
 from cluster.home import Home
 from cluster.lifecycle import changes, flag_check, rollout
 from cluster.lifecycle.changes import ChangeRequest
 from cluster.lifecycle.progress import Progress
 from cluster.state import pki, ports, spec_file
+from control_plane.api import machines
 from node.agent.volumes.local_path import DIRECTORY as LOCAL_VOLUMES
 
 
@@ -87,6 +89,10 @@ def change_running(
     for name, port in changed.ports.items():
         if spec.ports.get(name) != port:
             ports.check_free(port, name)
+    if changed.listen and changed.outside()[1] != spec.outside()[1]:  # else its own agent has the UDP port
+        ports.check_outside(*changed.outside())
+    if spec.listen and changed.counts["nodes"] > spec.counts["nodes"]:
+        _check_room(home, changed)
     try:
         _write_and_roll(home, changed, began, progress)
     except ClusterError:
@@ -94,6 +100,17 @@ def change_running(
         with contextlib.suppress(ClusterError):
             _write_and_roll(home, spec, began, progress)
         raise
+
+
+def _check_room(home: Home, changed: ClusterSpec) -> None:
+    """Raise ClusterError if a new node would get the addresses of a machine that has joined."""
+    joined, _ = ClusterClient(home, changed).api(f"/api/v1/nodes?labelSelector={machines.JOINED}")
+    ranges = {node.pod_cidr(changed, number + 1) for number in range(changed.counts["nodes"])}
+    for each in (joined or {}).get("items", ()):
+        if each["spec"].get("podCIDR") in ranges:
+            raise ClusterError(
+                f"so many nodes need the addresses of {each['metadata']['name']}; nothing was changed"
+            )
 
 
 def _write_and_roll(home: Home, spec: ClusterSpec, began: float, progress: Progress) -> None:

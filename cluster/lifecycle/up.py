@@ -276,6 +276,8 @@ def _prepare(home: Home, spec: ClusterSpec) -> None:
     try:
         for name, port in spec.ports.items():
             ports.check_free(port, name)
+        if spec.listen:
+            ports.check_outside(*spec.outside())
         spec_file.write(home, spec)
         pki.ensure(home, spec)
     except CertsError as error:

@@ -7,7 +7,7 @@ from contextlib import closing, suppress
 from typing import Any
 
 from cluster.home import Home
-from cluster.log_view import sources
+from cluster.log_view import remote, sources
 from cluster.log_view.lines import Line
 from control_plane.api import meta
 from node.agent import ended_logs
@@ -33,7 +33,10 @@ def ended(home: Home, pod: Obj, container: Obj, *, previous: bool, tail: int | N
     # While it waits for its restart, the run that has ended is still the one that is counted.
     attempt = container.get("restartCount", 0) - (previous and "waiting" not in state)
     source, found = f"{meta.name_of(pod)}/{name}", []
-    for each in sources.pods(home, f"*_*_{meta.uid_of(pod)}*"):
+    here = list(sources.pods(home, f"*_*_{meta.uid_of(pod)}*"))
+    if not here and (ask := remote.client_of(home)):
+        found = remote.ended(ask, pod, container, previous)
+    for each in here:
         for path in (
             each.directory / name / f"{attempt}.log",
             each.directory / ended_logs.EARLIER / f"{name}.log",

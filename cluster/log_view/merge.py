@@ -7,16 +7,18 @@ import os
 import re
 import resource
 import sys
+import tempfile
 import time
 from argparse import Namespace
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import cycle
+from pathlib import Path
 
 from cluster.errors import ClusterError
 from cluster.home import Home
-from cluster.log_view import sources
+from cluster.log_view import remote, sources
 from cluster.log_view.lines import Line, Log
 from cluster.log_view.selection import Find, Selection
 from cluster.log_view.sources import Wanted
@@ -39,7 +41,28 @@ class Span:
 
 def show(home: Home, selection: Selection, span: Span, find: Find, args: Namespace) -> None:
     """Print the chosen logs as the flags `previous`, `follow`, `grep` and `timestamps` say. Raises ClusterError."""
-    wanted, printer = selection.wanted(find, _note), _Printer(args)
+    if (ask := remote.client_of(home)) is None:
+        _show(home, selection, span, find, args, lambda wanted: wanted)
+        return
+    with tempfile.TemporaryDirectory(prefix="balsa-logs-", ignore_cleanup_errors=True) as directory:
+        mirror = remote.Mirror(ask, Path(directory), args.follow, _note)
+
+        def mirrored(wanted: Wanted) -> Wanted:
+            mirror.fill(wanted.takes)
+            return replace(wanted, mirror=Path(directory))
+
+        _show(home, selection, span, find, args, mirrored)
+
+
+def _show(
+    home: Home,
+    selection: Selection,
+    span: Span,
+    find: Find,
+    args: Namespace,
+    mirrored: Callable[[Wanted], Wanted],
+) -> None:
+    wanted, printer = mirrored(selection.wanted(find, _note)), _Printer(args)
     logs = list(sources.find(home, wanted))
     selection.check(home, wanted, logs)
     if not logs:
@@ -59,7 +82,7 @@ def show(home: Home, selection: Selection, span: Span, find: Find, args: Namespa
     printer(_merged(found, span))
     if args.follow:
         live = [each for each in logs if sources.is_live(each.path)]
-        _follow(home, _renewed(selection, wanted, find), live, printer)
+        _follow(home, map(mirrored, _renewed(selection, wanted, find)), live, printer)
 
 
 def _note(text: str) -> None:

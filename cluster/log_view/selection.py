@@ -89,7 +89,7 @@ class Selection:
 
     def check(self, home: Home, wanted: Wanted, logs: Sequence[Log]) -> None:
         """Raise ClusterError for a container or a name that has no log."""
-        taken = [each for each in sources.pods(home) if wanted.takes(each)]
+        taken = [each for each in sources.pods(home, mirror=wanted.mirror) if wanted.takes(each)]
         if self.container and taken and not any("/" in each.source for each in logs):
             known = sorted(
                 {path.parent.name for each in taken for path in each.directory.glob("[!_]*/*.log")}
@@ -106,7 +106,7 @@ class Selection:
 
     def previous(self, home: Home, wanted: Wanted, find: Find) -> list[list[Line]]:
         """Return the lines of each chosen container's previous run. Raises ClusterError if none has one."""
-        taken = {each.uid for each in sources.pods(home) if wanted.takes(each)}
+        taken = {each.uid for each in sources.pods(home, mirror=wanted.mirror) if wanted.takes(each)}
         found = [
             attempts.ended(home, pod, container, previous=True)
             for pod in (find(gvr.PODS.path(self.namespace)) or {}).get("items", ())

@@ -46,6 +46,7 @@ class Wanted:
     takes: Callable[[Pod], bool]
     container: str = ""
     with_namespace: bool = False
+    mirror: Path | None = None  # where the logs of other machines' pods were copied to
 
 
 def find(home: Home, wanted: Wanted) -> Iterator[Log]:
@@ -53,7 +54,7 @@ def find(home: Home, wanted: Wanted) -> Iterator[Log]:
         if wanted.names & {path.stem, component_of(path.stem)} or wanted.processes:
             former = [each for each in (path.with_suffix(".log.1"),) if each.exists()]
             yield Log(path.stem, path, former, lines.of_process)
-    for pod in pods(home):
+    for pod in pods(home, mirror=wanted.mirror):
         if wanted.takes(pod):
             yield from _of_pod(pod, wanted)
 
@@ -70,13 +71,13 @@ def processes(home: Home) -> dict[str, Path]:
     raise NotRunning(f"there is no cluster in {home.root}; `balsa up` starts one")
 
 
-def pods(home: Home, pattern: str = "*_*_*") -> Iterator[Pod]:
+def pods(home: Home, pattern: str = "*_*_*", mirror: Path | None = None) -> Iterator[Pod]:
     """Yield the pods that have logs. `pattern` is for NAMESPACE_NAME_UID."""
     places = (
         [EXPORTED_PODS] if _is_export(home) else [f"{home.nodes.name}/*/{each}" for each in (PODS, ENDED)]
     )
-    for place in places:
-        for directory in sorted(home.root.glob(f"{place}/{pattern}")):
+    for root, place in (*((home.root, each) for each in places), *([(mirror, ".")] if mirror else [])):
+        for directory in sorted(root.glob(f"{place}/{pattern}")):
             namespace, name, rest = directory.name.split("_", 2)
             yield Pod(namespace, name, rest.partition(".")[0], directory, _labels(directory))
 

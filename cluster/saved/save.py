@@ -41,6 +41,8 @@ OF_THIS_MACHINE = (
     "network",
     "runtime",
     "proxy_mode",
+    "listen",
+    "mtu",
     *(each.key for each in settings.OF_ETCD),
 )
 RANGES = ("service_cidr", "cluster_cidr")

@@ -35,6 +35,8 @@ MADE: dict[str, tuple[str, ...]] = {
     "kubeconfig.damaged": (),
     "control.sock": (),
     "owner": (),
+    "machine.json": (),
+    "images.sock": (),
     "snapshots": ("*",),
     "store": ("store-*",),
     "nodes": ("node-*", "hollow-nodes"),

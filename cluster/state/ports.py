@@ -33,12 +33,12 @@ def free_ports(count: int, besides: Iterable[int] = ()) -> list[int]:
             each.close()
 
 
-def listen(port: int, owner: str) -> socket.socket:
+def listen(port: int, owner: str, address: str = "127.0.0.1") -> socket.socket:
     """Open a listening socket for children to inherit. Raises PortTaken."""
     listener = socket.socket()
     listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
     try:
-        listener.bind(("127.0.0.1", port))
+        listener.bind((address, port))
         listener.listen(BACKLOG)
     except OSError as error:
         listener.close()
@@ -55,6 +55,25 @@ def check_free(port: int, owner: str) -> None:
             probe.bind(("127.0.0.1", port))
         except OSError as error:
             raise _explain(port, owner, error) from error
+
+
+def check_outside(address: str, port: int) -> None:
+    """Raise PortTaken unless other machines can be served there, by TCP and by UDP."""
+    for kind in (socket.SOCK_STREAM, socket.SOCK_DGRAM):
+        with socket.socket(type=kind) as probe:
+            probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, kind == socket.SOCK_STREAM)
+            try:
+                probe.bind((address, port))
+            except OSError as error:
+                why = (
+                    "this machine does not have that address"
+                    if error.errno == errno.EADDRNOTAVAIL
+                    else error.strerror
+                )
+                raise PortTaken(
+                    f"cannot listen at {address}:{port}: {why}; choose another with --listen ADDRESS[:PORT], "
+                    "or none with --reset listen"
+                ) from error
 
 
 def _explain(port: int, owner: str, error: OSError) -> PortTaken:

@@ -163,6 +163,10 @@ def existing() -> tuple[Home, ClusterSpec]:
     """Find the cluster that a command is about. Raises NotRunning, StateDamaged, StateNewer."""
     home = Home.find()
     spec = load(home)
+    if spec is None and home.membership.exists():
+        raise NotRunning(
+            "this machine has joined a cluster elsewhere; type this command on its first machine"
+        )
     if spec is None:
         raise NotRunning(f"there is no cluster in {home.root}; `balsa up` starts one")
     return home, spec

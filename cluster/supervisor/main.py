@@ -27,7 +27,7 @@ log = logs.get("supervisor")
 
 def main(home: Home, spec: ClusterSpec, lock: int, exec_: bool) -> int:
     """Supervise a cluster until it is stopped, and return the exit status."""
-    _detach(home, lock)
+    detach(home, lock)
     logs.setup(2, "text")
     network: ClusterNetwork | None = None
     owner = Owner.of(home)
@@ -93,6 +93,7 @@ class _Made:
         self.sockets = {"apiserver": ports.listen(spec.ports["apiserver"], "apiserver")}
         if network.api_socket is not None:
             self.sockets["fabric"] = network.api_socket
+        self._listen_outside(spec)
 
     def processes(self) -> list[plan.Process]:
         network = self._network
@@ -110,12 +111,22 @@ class _Made:
         if (port := spec.ports["apiserver"]) != self.spec.ports["apiserver"]:
             previous, self.sockets["apiserver"] = self.sockets["apiserver"], ports.listen(port, "apiserver")
             previous.close()
+        if spec.listen != self.spec.listen:
+            self._listen_outside(spec)
         self.spec = spec
         absent = instances.absent(self._home)
         return [each for each in self.processes() if each.name not in absent]
 
+    def _listen_outside(self, spec: ClusterSpec) -> None:
+        """Raises PortTaken."""
+        address, port = spec.outside()
+        new = {"outside": ports.listen(port, "apiserver", address)} if address else {}
+        if previous := self.sockets.pop("outside", None):
+            previous.close()
+        self.sockets.update(new)
 
-def _detach(home: Home, lock: int) -> None:
+
+def detach(home: Home, lock: int) -> None:
     """Let go of the terminal and of everything but the lock."""
     out = os.open(home.log_of("supervisor"), os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600)
     null = os.open(os.devnull, os.O_RDONLY)

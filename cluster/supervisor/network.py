@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import NoReturn
 
 from cluster.cluster_spec import ClusterSpec, IpFamily, NetworkMode
+from cluster.components import machine_agent
 from cluster.errors import ClusterError
 from cluster.home import Home
 from node import linux
@@ -77,7 +78,9 @@ class ClusterNetwork:
         return "pods share the loopback interface of this machine" if self.fabric is None else ipv6.missing()
 
     def possible(self, spec: ClusterSpec) -> ClusterSpec:
-        """Drop IPv6 from a specification where this machine has none."""
+        """Drop IPv6 from a specification where this machine has none, and the way to other machines' nodes."""
+        if self.fabric is None:
+            spec = spec.with_counts({machine_agent.COUNT: 0})
         if spec.ip_family == IpFamily.IPV4 or not self.without_ipv6():
             return spec
         return dataclasses.replace(spec, ip_family=IpFamily.IPV4)

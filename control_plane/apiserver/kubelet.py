@@ -3,15 +3,19 @@
 from __future__ import annotations
 
 import asyncio
+import socket
 import ssl
 from collections.abc import Mapping, Sequence
+from contextlib import ExitStack
+from ipaddress import ip_address
 from typing import Any
 from urllib.parse import quote, urlencode, urlsplit
 
 import aiohttp
 
-from control_plane.api import errors
+from control_plane.api import errors, machines, meta
 from control_plane.api.kubelet_port import HOST_PORT_ANNOTATION, KUBELET_PORT
+from control_plane.apiserver.egress import AddrInfo, socket_to
 from control_plane.apiserver.messages import Write
 from control_plane.client.streams.duplex import Duplex, SocketDuplex
 from store.component.overload import stretched
@@ -31,8 +35,13 @@ class KubeletClient:
     """`context` None: no client certificate was configured, and nodes cannot be asked."""
 
     def __init__(
-        self, context: ssl.SSLContext | None, address_types: Sequence[str] = DEFAULT_ADDRESS_TYPES
+        self,
+        context: ssl.SSLContext | None,
+        address_types: Sequence[str] = DEFAULT_ADDRESS_TYPES,
+        namespace: str = "",
     ) -> None:
+        """`namespace` is the cluster's network, through which the nodes of other machines are reached."""
+        self._namespace = namespace
         self._context = context
         self._address_types = address_types
         self._session: aiohttp.ClientSession | None = None
@@ -45,7 +54,7 @@ class KubeletClient:
         """Raises StatusError when the node has no usable address."""
         status = node.get("status") or {}
         addresses = status.get("addresses") or []
-        for wanted in self._address_types:
+        for wanted in ("InternalIP",) if machines.JOINED in meta.labels(node) else self._address_types:
             for address in addresses:
                 if address.get("type") == wanted and address.get("address"):
                     host = address["address"]
@@ -60,7 +69,10 @@ class KubeletClient:
         url = urlsplit(self.base_url(node))
         try:
             async with asyncio.timeout(stretched(CONNECT_TIMEOUT_S)):
-                reader, writer = await asyncio.open_connection(url.hostname, url.port, ssl=context)
+                connected = await self._connect(url.hostname or "", url.port or 0)
+                reader, writer = await asyncio.open_connection(
+                    sock=connected, ssl=context, server_hostname=url.hostname
+                )
         except (OSError, TimeoutError) as error:
             raise errors.internal(f"error dialing backend: {error or 'i/o timeout'}") from error
         return SocketDuplex(reader, writer), url.netloc
@@ -83,7 +95,9 @@ class KubeletClient:
         context = self._tls()
         if self._session is None:
             timeout = aiohttp.ClientTimeout(total=None, sock_connect=CONNECT_TIMEOUT_S)
-            connector = aiohttp.TCPConnector(ssl=context, limit=0, keepalive_timeout=15)
+            connector = aiohttp.TCPConnector(
+                ssl=context, limit=0, keepalive_timeout=15, socket_factory=self._socket
+            )
             self._session = aiohttp.ClientSession(
                 connector=connector,
                 timeout=timeout,
@@ -91,6 +105,27 @@ class KubeletClient:
                 cookie_jar=aiohttp.DummyCookieJar(),
             )
         return self._session
+
+    async def _connect(self, host: str, port: int) -> socket.socket:
+        """Raises OSError."""
+        loop, failure = asyncio.get_running_loop(), OSError(f"{host} has no address")
+        for info in await loop.getaddrinfo(host, port, type=socket.SOCK_STREAM):
+            with ExitStack() as unless_connected:
+                try:
+                    made = unless_connected.enter_context(self._socket(info))
+                    made.setblocking(False)
+                    await loop.sock_connect(made, info[4])
+                except OSError as error:
+                    failure = error
+                    continue
+                unless_connected.pop_all()
+                return made
+        raise failure
+
+    def _socket(self, info: AddrInfo) -> socket.socket:
+        if self._namespace and not ip_address(info[4][0].partition("%")[0]).is_loopback:
+            return socket_to(self._namespace, info)
+        return socket.socket(*info[:3])
 
     def _tls(self) -> ssl.SSLContext:
         if self._context is None:

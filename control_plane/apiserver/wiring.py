@@ -137,7 +137,7 @@ def build(config: Config) -> Server:
         admission=AdmissionChain(()),
         authorizer=authorizer,
         services=services,
-        kubelet=KubeletClient(kubelet_tls, config.kubelet_address_types),
+        kubelet=KubeletClient(kubelet_tls, config.kubelet_address_types, config.egress_network_namespace),
         tokens=authentication.token_requests or _NoTokens(),
         token_authenticator=authentication.tokens,
         rules_of=authorization.rules,

@@ -321,6 +321,7 @@ class Agent:
             self._informers, self._network, options.settings.name, options.service_cidr,
             options.node_port_lock, zone=self._zone, stand_in=self._dns, policies=self._policies,
             mode=options.proxy_mode, cluster_cidr=options.cluster_cidr, events=self._events,
+            external_ips=options.settings.external_ips,
         )  # fmt: skip
 
     def _make_dns(self) -> NodeDns | None:

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from node.agent.image_keeper import CollectionPolicy
-from node.images.engines import Engine, of_machine
+from node.images.engines import Docker, Engine, of_machine
 from node.images.interface import PullMode
 from node.images.store import Store, directory
 from node.offline import is_offline
@@ -35,6 +35,12 @@ def add(flags: Parser) -> None:
         default=str(PullMode.AUTO),
         help="auto pulls images, and runs this machine's programs where no registry can be reached; "
         "always runs images only; off pulls nothing and runs this machine's programs",
+    )
+    flags.add_argument(
+        "--image-source",
+        type=Path,
+        metavar="SOCKET",
+        help="Unix socket with Docker's API, which is asked for images before this machine's engines",
     )
     _add_collection(flags)
 
@@ -92,4 +98,5 @@ def store(args: argparse.Namespace) -> Store | None:
 
 
 def engines(args: argparse.Namespace) -> Sequence[Engine]:
-    return () if is_offline() or args.pull == PullMode.OFF else of_machine()
+    own = () if is_offline() or args.pull == PullMode.OFF else of_machine()
+    return (Docker(args.image_source), *own) if args.image_source else own

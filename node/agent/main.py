@@ -11,7 +11,7 @@ import time
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import cache
-from ipaddress import IPv4Network, ip_network
+from ipaddress import IPv4Address, IPv4Network, ip_network
 from pathlib import Path
 from typing import Any
 
@@ -255,6 +255,14 @@ def _network_flags(flags: Parser) -> None:
         help="address of the node inside the cluster's network; in a cluster with two IP families one of each, "
         "with a comma between them, and so the three ranges that follow",
     )
+    add(
+        "--external-ips",
+        type=lambda text: tuple(str(IPv4Address(each)) for each in text.split(",")),
+        default="127.0.0.1",
+        metavar="IP,...",
+        help="addresses of this machine that the node announces; NodePorts are served at them, and at 127.0.0.1",
+    )
+    add("--mtu", type=int, default=0, help="size of the largest packet that pods may send to other machines")
     add("--pod-cidr", default="", metavar="CIDR", help="address range of the pods on this node")
     add(
         "--cluster-cidr",
@@ -388,6 +396,7 @@ def _options(args: argparse.Namespace, root: Path, network: Network, runtime: Ru
         second_pod_cidr=str(network.second.pods) if network.second else "",
         port=args.port,
         has_own_network=network.name == "netns",
+        external_ips=args.external_ips,
         max_pods=args.max_pods,
         labels=dict(_pairs(args.node_labels)),
         taints=_taints(args.register_with_taints),
@@ -523,7 +532,7 @@ def _network(args: argparse.Namespace, root: Path) -> Network:
         outside = Outside(Policy(Egress(args.egress), cluster, offline=is_offline()))
         return NetnsNetwork(
             Path(args.network_directory), args.node_name, ipv6.split(args.node_ip)[0],
-            ipv6.split(args.pod_cidr)[0], outside, balancers, second,
+            ipv6.split(args.pod_cidr)[0], outside, balancers, second, args.mtu,
         )  # fmt: skip
 
     node_ip, pod_cidr = (ipv6.split(each)[0] for each in (args.node_ip, args.pod_cidr))

@@ -69,6 +69,7 @@ class Settings:
     second_ip: str = ""  # these two: of IPv6, in a cluster with both families
     second_pod_cidr: str = ""
     has_own_network: bool = False  # then the usual ports are free at its addresses
+    external_ips: Sequence[str] = ("127.0.0.1",)  # of the machine
 
     @property
     def announced_port(self) -> int:
@@ -182,7 +183,7 @@ def addresses(settings: Settings) -> list[Obj]:
     """InternalIP is the node's address in the cluster's network; its kubelet API is on the host's side."""
     return [
         *({"type": "InternalIP", "address": each} for each in settings.node_ips),
-        {"type": "ExternalIP", "address": "127.0.0.1"},
+        *({"type": "ExternalIP", "address": each} for each in settings.external_ips),
         {"type": "Hostname", "address": settings.name},
     ]
 

@@ -113,6 +113,9 @@ class NodeStatus:
         }
         if stale:
             patch["metadata"] = {"labels": stale}
+        annotations = wanted["metadata"]["annotations"]
+        if missing := annotations.keys() - meta.annotations(self.node).keys():  # somebody else has created it
+            patch.setdefault("metadata", {})["annotations"] = {key: annotations[key] for key in missing}
         if self._settings.pod_cidr and not self.node["spec"].get("podCIDR"):
             patch["spec"] = {key: wanted["spec"][key] for key in ("podCIDR", "podCIDRs")}
         if self._settings.provider_id and not self.node["spec"].get("providerID"):

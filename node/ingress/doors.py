@@ -4,6 +4,7 @@ Browsers take every name under `.localhost` for 127.0.0.1, so HTTP and HTTPS hav
 cluster's own. Besides, all ports are at an address of the cluster in 127.0.0.0/8, under their own numbers where
 this machine gives them away (ports below 1024 are root's on most), and STEP further up otherwise. What is refused
 is tried again every RETRY_S. Pods reach that address too, always under the ports' own numbers.
+An address for other machines, where there is one, is served in the same way.
 """
 
 from __future__ import annotations
@@ -42,6 +43,7 @@ class Doors:
         address: str,
         fixed: Mapping[int, int],
         inside: Inside | None = None,
+        external_ip: str = "",
     ) -> None:
         """`address`: the cluster's own; empty: none. `fixed`: by port of routes, the one at LOCALHOST."""
         self._proxy = proxy
@@ -49,6 +51,7 @@ class Doors:
         self.address = address
         self._fixed = fixed
         self._inside = inside
+        self._external_ip = external_ip
         self._for_pods: dict[int, asyncio.Server] = {}
         self._wanted: dict[int, str] = {}
         self._open: dict[int, dict[str, tuple[Place, asyncio.Server]]] = {}  # by port of routes, and address
@@ -57,7 +60,8 @@ class Doors:
 
     def places(self, port: int) -> list[Place]:
         """Where it can be reached now; LOCALHOST first."""
-        return sorted(place for place, _ in self._open.get(port, {}).values())
+        found = (place for place, _ in self._open.get(port, {}).values())
+        return sorted(found, key=lambda each: (each.address == self._external_ip, each))
 
     async def want(self, ports: Mapping[int, str]) -> None:
         """Ports of routes, with their schemes: http or https."""
@@ -90,14 +94,13 @@ class Doors:
         places = self._open.setdefault(port, {})
         if port in self._fixed and LOCALHOST not in places:
             await self._serve(places, port, scheme, LOCALHOST, [self._fixed[port]])
-        if not self.address:
-            return
-        await self._open_for_pods(port, scheme)
-        there = places.get(self.address)
-        if there is not None and there[0].port == port:
-            return
-        numbers = [port] if there is not None else [port, *range(port + STEP, 65536, STEP)]
-        await self._serve(places, port, scheme, self.address, numbers)
+        if self.address:
+            await self._open_for_pods(port, scheme)
+        for address in filter(None, (self.address, self._external_ip)):
+            there = places.get(address)
+            if there is None or there[0].port != port:
+                numbers = [port] if there is not None else [port, *range(port + STEP, 65536, STEP)]
+                await self._serve(places, port, scheme, address, numbers)
 
     async def _serve(
         self,

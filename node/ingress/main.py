@@ -39,6 +39,7 @@ def parser() -> Parser:
         metavar="IP",
         help="address of 127.0.0.0/8 at which to listen on ports 80 and 443 too, if this user may bind them",
     )
+    add("--external-ip", default="", metavar="IP", help="address for other machines, served as --address is")
     add(
         "--cluster-signing-cert-file",
         default="",
@@ -77,6 +78,7 @@ async def _main(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
         args.egress_network_namespace,
         args.egress,
         args.cluster_ranges,
+        args.external_ip,
     )
     async with Client(config, user_agent=f"balsa-{COMPONENT}", field_manager=COMPONENT) as client:
         server = IngressServer(client, settings)

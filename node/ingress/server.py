@@ -41,6 +41,7 @@ class Settings:
     namespace: str = ""
     egress: Egress = Egress.ON
     ranges: tuple[Network, ...] = ()  # of pods and services; none: every backend is inside the cluster
+    external_ip: str = ""  # at which other machines reach the same ports
 
 
 class IngressServer:
@@ -55,7 +56,9 @@ class IngressServer:
         self._proxy = Proxy(router.decide, Pool(Dialer(self._inside, policy, offline=is_offline()).dial))
         certificates = Certificates(settings.authority, router.has_host)
         fixed = {HTTP: settings.http_port, HTTPS: settings.https_port}
-        self._doors = Doors(self._proxy, certificates.context, settings.address, fixed, self._inside)
+        self._doors = Doors(
+            self._proxy, certificates.context, settings.address, fixed, self._inside, settings.external_ip
+        )
         self.controller = IngressController(
             client, self._informers, backends, router, certificates, self._doors, self._recorder
         )

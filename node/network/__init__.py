@@ -6,6 +6,7 @@ node agent ── netns.py ─┼─ links.py        what is configured inside a
 holder.py               one process per cluster whose descriptors keep all of them alive
 
 egress/                 the way out of the cluster
+overlay/                VXLAN between the fabrics of several machines
 policy/                 NetworkPolicies: who may reach whom
 netfilter/              the kernel's packet filter
 relay.py, datagrams.py  copying between sockets, for the way out and for the service proxy

@@ -74,6 +74,13 @@ def _lead_out(ip: Rtnetlink, address: ipaddress.IPv4Interface, gateway: str) -> 
     ip.route_via("0.0.0.0/0", gateway)
 
 
+def limit_mtu(gateway: str, mtu_bytes: int) -> None:
+    """In a node or a pod: send no larger packets than fit between machines. It is the route that says so, since the
+    ports of one bridge must not differ, and pods may be older than the limit."""
+    with Rtnetlink() as ip:
+        ip.route_via("0.0.0.0/0", gateway, mtu_bytes=mtu_bytes)
+
+
 def plug_node(port: str, node_namespace: str, node_ip: str, pod_cidr: str) -> None:
     """In the fabric: a veth pair from the bridge into the node, and the way to the node's pods."""
     with Rtnetlink() as ip:

@@ -42,9 +42,11 @@ class NetnsNetwork:
         outside: Outside | None = None,
         balancers: ipaddress.IPv4Network | None = None,
         second: SecondFamily | None = None,
+        mtu_bytes: int = 0,
     ) -> None:
         """`directory` is the fabric's. Without `outside` pods reach the cluster only. `balancers`: the range of the
-        load balancers of this machine."""
+        load balancers of this machine. `mtu_bytes`: of the way to other machines, if there is one."""
+        self._mtu_bytes = mtu_bytes
         self.limits = ""  # what does not work, for an event
         self.node_ip = node_ip
         self.pod_cidr = pod_cidr
@@ -88,6 +90,13 @@ class NetnsNetwork:
             await self._visitor.run_in(node.path, partial(links6.set_up_node, self.second))
         await self._lead_out()
         self._find_pods()
+        await self._limit_mtu(node.path, str(gateway.ip))
+        for pod in self._pods.values():
+            await self._limit_mtu(pod.netns_path or "", self._pool.gateway)
+
+    async def _limit_mtu(self, namespace: str, gateway: str) -> None:
+        if self._mtu_bytes:
+            await self._visitor.run_in(namespace, partial(links.limit_mtu, gateway, self._mtu_bytes))
 
     async def _lead_out(self) -> None:
         inside = partial(self._visitor.run_in, self._node_path)
@@ -138,6 +147,7 @@ class NetnsNetwork:
         await self._visitor.run_in(
             pod.path, lambda: links.set_up_pod(interface, self._pool.gateway, self._balancers)
         )
+        await self._limit_mtu(pod.path, self._pool.gateway)
         if self.second and second:
             await self._visitor.run_in(pod.path, partial(links6.set_up_pod, second, self.second))
         if self._pods_through_node:

@@ -33,12 +33,26 @@ SCOPE_UNIVERSE, SCOPE_LINK, SCOPE_HOST, SCOPE_NOWHERE = 0, 253, 254, 255
 TABLE_MAIN, TABLE_LOCAL = 254, 255
 FRA_DST, FRA_IIFNAME, FRA_PRIORITY, FRA_FWMARK, FRA_TABLE = 1, 3, 6, 10, 15
 FR_ACT_TO_TBL, FR_ACT_BLACKHOLE = 1, 6
+RTA_METRICS, RTAX_MTU = 8, 2
+IFLA_VXLAN_ID, IFLA_VXLAN_LOCAL, IFLA_VXLAN_LEARNING, IFLA_VXLAN_AGEING, IFLA_VXLAN_LIMIT = 1, 4, 7, 8, 9
+IFLA_VXLAN_PORT, IFLA_VXLAN_UDP_CSUM = 15, 18
+RTM_NEWNEIGH, RTM_DELNEIGH, NDA_DST, NDA_LLADDR, NUD_PERMANENT, NTF_SELF, AF_BRIDGE = (
+    28,
+    29,
+    1,
+    2,
+    0x80,
+    0x2,
+    7,
+)
 
 FAMILIES = {4: socket.AF_INET, 6: socket.AF_INET6}
 ANSWER_BYTES = 1 << 16
+LEARNED_S, MOST_LEARNED = 5, 65536  # entries of a VXLAN device about senders that it was not told of
 
 _LINK = struct.Struct("=4xiII")  # index, flags, the flags that change
 _ADDRESS = struct.Struct("=BBBxi")  # family, prefix length, flags, interface
+_NEIGHBOUR = struct.Struct("=B3xiHBx")  # family, interface, state, flags
 _ROUTE = struct.Struct("=BB3xBBB4x")  # family, prefix length, author, scope, kind; rules have the same header
 
 
@@ -69,12 +83,34 @@ class Rtnetlink:
     def add_veth(
         self, name: str, bridge: str, peer: str, mtu_bytes: int, peer_namespace_fd: int | None = None
     ) -> None:
-        """One end is a port of the bridge, and up; its peer is down."""
+        """One end is up, and a port of the bridge if one is named; its peer is down."""
         mtu = _number(IFLA_MTU, mtu_bytes)
         place = b"" if peer_namespace_fd is None else _number(IFLA_NET_NS_FD, peer_namespace_fd)
         other = nested(IFLA_INFO_DATA, attribute(VETH_INFO_PEER, _link(peer) + mtu + place))
-        port = _link(name, IFF_UP, IFF_UP) + mtu + _number(IFLA_MASTER, self._index(bridge))
+        port = (
+            _link(name, IFF_UP, IFF_UP) + mtu + (_number(IFLA_MASTER, self._index(bridge)) if bridge else b"")
+        )
         self._add(RTM_NEWLINK, port + nested(IFLA_LINKINFO, text(IFLA_INFO_KIND, "veth"), other))
+
+    def add_vxlan(
+        self,
+        name: str,
+        vni: int,
+        local: tuple[str, int],
+        hardware_address: bytes,
+        mtu_bytes: int,
+        namespace_fd: int,
+    ) -> None:
+        """Make the device in another namespace. Its UDP socket opens in this one, when it is brought up."""
+        options = (
+            *(_number(IFLA_VXLAN_ID, vni), _address(IFLA_VXLAN_LOCAL, local[0])),
+            *(attribute(IFLA_VXLAN_PORT, struct.pack("!H", local[1])), attribute(IFLA_VXLAN_UDP_CSUM, b"\1")),
+            *(attribute(IFLA_VXLAN_LEARNING, b"\1"), _number(IFLA_VXLAN_AGEING, LEARNED_S)),
+            _number(IFLA_VXLAN_LIMIT, MOST_LEARNED),
+        )
+        link = _link(name) + attribute(IFLA_ADDRESS, hardware_address) + _number(IFLA_MTU, mtu_bytes)
+        kind = nested(IFLA_LINKINFO, text(IFLA_INFO_KIND, "vxlan"), nested(IFLA_INFO_DATA, *options))
+        self._add(RTM_NEWLINK, link + _number(IFLA_NET_NS_FD, namespace_fd) + kind)
 
     def set_up(self, name: str, bridge: str = "", arp: bool = True) -> None:
         """Bring the interface up, as a port of this bridge or of none."""
@@ -90,10 +126,33 @@ class Rtnetlink:
         header = _ADDRESS.pack(FAMILIES[address.version], address.network.prefixlen, flags, self._index(name))
         self._add(RTM_NEWADDR, header + attribute(IFA_LOCAL, address.packed))
 
+    # ---- neighbours
+
+    def set_neighbour(
+        self, name: str, address: str, hardware_address: bytes, is_endpoint: bool = False
+    ) -> None:
+        """Add a permanent ARP entry, or with `is_endpoint` a VXLAN device's entry of where it sends frames."""
+        entry = self._neighbour(name, address, hardware_address, is_endpoint)
+        self._ask(RTM_NEWNEIGH, wire.ACK | wire.CREATE | NLM_F_REPLACE, entry)
+
+    def delete_neighbour(
+        self, name: str, address: str, hardware_address: bytes, is_endpoint: bool = False
+    ) -> None:
+        entry = self._neighbour(name, address, hardware_address, is_endpoint)
+        self._ask(RTM_DELNEIGH, wire.ACK, entry, fine=(errno.ENOENT,))
+
+    def _neighbour(self, name: str, address: str, hardware_address: bytes, is_endpoint: bool) -> bytes:
+        family, flags = (AF_BRIDGE, NTF_SELF) if is_endpoint else (socket.AF_INET, 0)
+        header = _NEIGHBOUR.pack(family, self._index(name), NUD_PERMANENT, flags)
+        return header + _address(NDA_DST, address) + attribute(NDA_LLADDR, hardware_address)
+
     # ---- routes
 
-    def route_via(self, destination: str, gateway: str, source: str = "", table: int = TABLE_MAIN) -> None:
+    def route_via(
+        self, destination: str, gateway: str, source: str = "", table: int = TABLE_MAIN, mtu_bytes: int = 0
+    ) -> None:
         way = _address(RTA_GATEWAY, gateway) + (_address(RTA_PREFSRC, source) if source else b"")
+        way += attribute(RTA_METRICS, _number(RTAX_MTU, mtu_bytes)) if mtu_bytes else b""
         self._replace_route(destination, table, SCOPE_UNIVERSE, RTN_UNICAST, way)
 
     def route_on_link(self, destination: str, name: str) -> None:

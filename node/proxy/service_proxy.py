@@ -34,6 +34,7 @@ SYNC_DELAY_S = 0.01
 RETRY_S = 2.0
 PORT_TAKEN = "FailedToListenOnHost"
 BY_SERVICE = "service"
+LOOPBACK = "127.0.0.1"
 USERSPACE, NFTABLES = "userspace", "nftables"
 
 Key = tuple[str, str]  # namespace, name of a Service
@@ -80,9 +81,11 @@ class ServiceProxy:
         mode: str = USERSPACE,
         cluster_cidr: str = "10.244.0.0/16",
         events: EventRecorder | None = None,
+        external_ips: Iterable[str] = (),
     ) -> None:
         """`host_lock`: the file whose owner serves node ports and load balancers on the host; None: nobody does.
-        `cluster_cidr`: the range of all pods."""
+        `cluster_cidr`: the range of all pods. `external_ips`: where that owner serves node ports besides."""
+        self._external_ips = [each for each in external_ips if each != LOOPBACK]
         self._network = network
         self._node_name = node_name
         self._zone = zone
@@ -276,7 +279,7 @@ class ServiceProxy:
         """Tell of the host's ports that cannot be had: their clients reach somebody else, and notice nothing."""
         taken = []
         for listener, error in self._failed.items():
-            if listener in self._table and (listener.on_host or listener.address == "127.0.0.1"):
+            if listener in self._table and (listener.on_host or listener.address == LOOPBACK):
                 namespace, _, name = self._table[listener].service.partition(":")[0].partition("/")
                 taken.append(TakenPort(namespace, name, *listener[:3], error))
         if taken == self._taken:
@@ -312,6 +315,8 @@ class ServiceProxy:
             for listener, rule in self._wanted[key].items():
                 if not listener.on_host or self._serves_on_host(listener):
                     merged.setdefault(listener, rule)
+                if listener.on_host and listener.address == LOOPBACK and self._owner and self._owner.owns:
+                    merged |= {listener._replace(address=each): rule for each in self._external_ips}
         for key in sorted(self._of_pods):
             for listener, rule in self._of_pods[key].items():
                 merged.setdefault(listener, rule)

@@ -8,5 +8,5 @@ the service     methods, service, messages, errors; watch_session, leases, clust
 the state       commands (entries of the Raft log), machine, recovery
 snapshots       snapshot_file; etcd_buckets and etcd_restore for etcd's own format
 metrics         metrics, calls
-`balsa store`   status_command, snapshot_command, verify_command, credentials
+`balsa store`   status_command, snapshot_command, verify_command, certs_command, credentials
 """

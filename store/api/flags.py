@@ -21,7 +21,7 @@ _TEXT = """\
 Run one member of a key-value store that has etcd's v3 API and is replicated by Raft. All members of a cluster need
 the same --initial-cluster and --initial-cluster-token. The --name is the common name of the peer certificate.
 
-Commands about stores, each with its own --help: snapshot, status, verify."""
+Commands about stores, each with its own --help: certs, snapshot, status, verify."""
 
 
 @cache

@@ -47,6 +47,7 @@ STOP_GRACE_S = 2.0
 BACKLOG = 1024
 HANDSHAKE_TIMEOUT_S = 10.0
 COMMANDS = {
+    "certs": "store.api.certs_command",
     "snapshot": "store.api.snapshot_command",
     "status": "store.api.status_command",
     "verify": "store.api.verify_command",

@@ -17,6 +17,7 @@ from control_plane.apiserver.authn.bearer import BearerAuthenticator
 from control_plane.apiserver.authn.bootstrap_token import BootstrapTokenAuthenticator
 from control_plane.apiserver.authn.front_proxy import FrontProxyAuthenticator, FrontProxyHeaders
 from control_plane.apiserver.authn.interface import Authenticator, TokenAuthenticator
+from control_plane.apiserver.authn.machine_token import MachineTokenAuthenticator
 from control_plane.apiserver.authn.oidc import OIDCAuthenticator, OIDCOptions
 from control_plane.apiserver.authn.service_account_tokens import ServiceAccountAuthenticator
 from control_plane.apiserver.authn.token_file import TokenFileAuthenticator, parse_token_file
@@ -143,6 +144,7 @@ def _token_authenticators(
         found.append(ServiceAccountAuthenticator(signatures, issuers, audiences, reader, clock, usage))
     if options.enable_bootstrap_token_auth:
         found.append(for_api(BootstrapTokenAuthenticator(reader, clock)))
+        found.append(for_api(MachineTokenAuthenticator(reader)))
     if options.oidc is not None:
         found.append(for_api(OIDCAuthenticator(options.oidc)))
     if structured is not None:

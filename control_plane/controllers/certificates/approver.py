@@ -6,7 +6,7 @@ its own, `nodeclient` for a new node with a bootstrap token.
 
 from __future__ import annotations
 
-from control_plane.api import meta
+from control_plane.api import machines, meta
 from control_plane.api.meta import Object
 from control_plane.client.gvr import CERTIFICATE_SIGNING_REQUESTS, SUBJECT_ACCESS_REVIEWS
 from control_plane.controllers.certificates import request as requests
@@ -21,6 +21,8 @@ def permissions(request: Object) -> list[tuple[str, str]]:
     """(subresource that the requester must be allowed to create, what is said then), in the order of asking."""
     spec = request["spec"]
     if spec.get("signerName") != requests.KUBELET_CLIENT:
+        return []
+    if machines.GROUP in (spec.get("groups") or ()):  # a certificate would outlast the machine's removal
         return []
     try:
         subject = requests.subject_of(request)

@@ -17,7 +17,7 @@ from node.network.netfilter.wire import attribute, nested, number, text
 
 VERDICT, FIRST, SECOND = 0, 1, 2  # registers of 16 bytes
 WORDS, LAST_WORD = 8, 23
-NETWORK_HEADER, TRANSPORT_HEADER = 1, 2
+LINK_HEADER, NETWORK_HEADER, TRANSPORT_HEADER = 0, 1, 2
 META_MARK, META_INPUT, META_OUTPUT, META_PROTOCOL = 3, 4, 5, 16
 CONNECTION_STATE, CONNECTION_DIRECTION, CONNECTION_MARK = 0, 1, 3
 CONNECTION_STATUS, LED_ELSEWHERE = 2, 0x20  # IPS_DST_NAT
@@ -181,7 +181,11 @@ def first_of_connection() -> tuple[bytes, ...]:
 
 def from_loopback() -> tuple[bytes, ...]:
     """Only packets that came in at the loopback interface, which is the first of every namespace."""
-    return _expression("meta", number(1, FIRST), number(2, META_INPUT)), compare(struct.pack("=I", 1))
+    return from_interface(1)
+
+
+def from_interface(index: int) -> tuple[bytes, ...]:
+    return _expression("meta", number(1, FIRST), number(2, META_INPUT)), compare(struct.pack("=I", index))
 
 
 def to_loopback() -> tuple[bytes, ...]:

@@ -225,3 +225,9 @@ async def test_a_secret_gets_its_accounts_token_and_goes_with_it() -> None:
         api.delete(SERVICE_ACCOUNTS, "robot", "default")
         await clock.advance(1)
         assert api.list(SECRETS) == []
+
+
+def test_a_joined_machine_gets_no_client_certificate_that_would_outlast_its_removal() -> None:
+    groups = ["system:nodes", "balsa:machines"]
+    made = request(requests.KUBELET_CLIENT, pkcs10(*NODE), CLIENT_USAGES, username=NODE[0], groups=groups)
+    assert approver.permissions(made) == []

@@ -51,7 +51,7 @@ export class Members {
     const revision = logs.length ? ` · revision ${number(Math.max(...logs.map((log) => log.revision)))} · ${size(logs[0].size)}` : "";
     setText(this.summary, members.length ? `${logs.length} of ${members.length} answer, quorum ${Math.floor(members.length / 2) + 1}${revision}` : "");
     this.kill.hidden = !this.world.about.isOwner;
-    this.kill.disabled = !this.leader || !this.world.isLive;
+    this.kill.disabled = !this.leader?.pid || !this.world.isLive;
   }
 
   #tile({ name }) {

@@ -1,0 +1,51 @@
+"""The agent by which other machines join a cluster that listens for them."""
+
+from __future__ import annotations
+
+from cluster.cluster_spec import ClusterSpec
+from cluster.components import node
+from cluster.components.component import LOCAL, Component, Count, Leaf, Place
+from node.network import addresses
+
+NAME, COUNT = "machine-agent", "machine_agents"
+FOR_ALL_NODES = ("--egress=", "--proxy-mode=", "--pull=", "--seccomp-default", "--quick-stop")
+
+
+def _flags(place: Place) -> tuple[str, ...]:
+    home, spec = place.home, place.spec
+    address, port = spec.outside()
+    chosen = [each for each in spec.flags.get("node", ()) if each.startswith(FOR_ALL_NODES)]
+    return (
+        f"--kubeconfig={home.pki / NAME}.kubeconfig",
+        f"--network-directory={home.network}",
+        f"--address={address}",
+        f"--port={port}",
+        f"--mtu={spec.mtu}",
+        f"--image-dir={home.images}",
+        f"--cluster-cidr={spec.cluster_cidr}",
+        f"--local-nodes={spec.counts['nodes']}",
+        *(f"--node-flag={each}" for each in (*node.cluster_flags(spec), *chosen)),
+        f"--cluster-signing-cert-file={home.pki}/ca.crt",
+        f"--cluster-signing-key-file={home.pki}/ca.key",
+        f"--secure-port={place.port}",
+        f"--tls-cert-file={home.pki / NAME}.crt",
+        f"--tls-private-key-file={home.pki / NAME}.key",
+        f"--client-ca-file={home.pki}/ca.crt",
+    )
+
+
+def _leaves(spec: ClusterSpec) -> list[Leaf]:
+    """It has the CA's key, so no lesser role would hold it back."""
+    names = (*LOCAL, addresses.of_api_server(1))
+    return [Leaf(NAME, "ca", f"balsa:{NAME}", ("system:masters",), names, kubeconfig=True)] * bool(
+        spec.listen
+    )
+
+
+COMPONENT = Component(
+    name=NAME,
+    module="node.machine.main",
+    count=Count(COUNT, default=0, most=1, is_implied=True),
+    flags=_flags,
+    leaves=_leaves,
+)

@@ -1,0 +1,123 @@
+"""The logs of pods on machines that have joined. They are in no directory here, so the API is asked.
+
+Only the latest run of each container is fetched, and only while the cluster runs.
+"""
+
+from __future__ import annotations
+
+import http.client
+import threading
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import closing, suppress
+from pathlib import Path
+from typing import Any
+
+import orjson
+
+from cluster.client import ANSWER_TIMEOUT_S, FAILURES, ClusterClient
+from cluster.errors import ClusterError
+from cluster.home import Home
+from cluster.log_view.lines import Line
+from cluster.log_view.sources import Pod
+from cluster.state import spec_file
+from control_plane.api import machines, meta
+from control_plane.client import gvr
+from node.agent import ended_logs
+
+MAX_LINES = 100_000  # of one container
+
+Obj = Mapping[str, Any]
+
+
+def client_of(home: Home) -> ClusterClient | None:
+    """Return a client if other machines may have pods."""
+    with suppress(ClusterError):
+        if (spec := spec_file.load(home)) is not None and spec.listen and home.is_running():
+            return ClusterClient(home, spec)
+    return None
+
+
+def ended(ask: ClusterClient, pod: Obj, container: Obj, previous: bool) -> list[Line]:
+    """Return the lines of a run that has ended, unless the pod has gone on since."""
+    now, _ = ask.api(gvr.PODS.path(meta.namespace_of(pod), meta.name_of(pod)))
+    runs = {(each["name"], each.get("restartCount")) for each in _containers(now or {})}
+    if (
+        not now
+        or meta.uid_of(now) != meta.uid_of(pod)
+        or (container["name"], container.get("restartCount")) not in runs
+    ):
+        return []
+    source = f"{meta.name_of(pod)}/{container['name']}"
+    with suppress(*FAILURES):
+        found = _records(ask, pod, {"container": container["name"], "previous": str(previous).lower()})
+        return [Line(time=time.decode(), source=source, text=text) for time, text in found]
+    return []
+
+
+class Mirror:
+    """Copies logs into a directory that looks like a node's."""
+
+    def __init__(
+        self, ask: ClusterClient, directory: Path, follows: bool, warn: Callable[[str], None]
+    ) -> None:
+        self._ask, self._directory, self._follows, self._warn = ask, directory, follows, warn
+
+    def fill(self, takes: Callable[[Pod], bool]) -> None:
+        """Fetch the runs that are not here yet."""
+        nodes, _ = self._ask.api(f"/api/v1/nodes?labelSelector={machines.JOINED}")
+        joined = {meta.name_of(each): each for each in (nodes or {}).get("items", ())}
+        pods, _ = self._ask.api(gvr.PODS.path()) if joined else (None, "")
+        for pod in (each for each in (pods or {}).get("items", ()) if each["spec"].get("nodeName") in joined):
+            names = meta.namespace_of(pod), meta.name_of(pod), meta.uid_of(pod)
+            place = self._directory / "_".join(names)
+            if takes(Pod(*names, place, meta.labels(pod))):
+                self._copy_pod(pod, place)
+
+    def _copy_pod(self, pod: Obj, place: Path) -> None:
+        place.mkdir(exist_ok=True)
+        (place / ended_logs.ABOUT).write_bytes(orjson.dumps({"labels": meta.labels(pod)}))
+        for container in (each for each in _containers(pod) if each.get("containerID")):
+            path = place / container["name"] / f"{container.get('restartCount', 0)}.log"
+            if path.exists():
+                continue
+            path.parent.mkdir(exist_ok=True)
+            last = self._copy(pod, path, {}, b"")
+            if self._follows:
+                threading.Thread(
+                    target=self._copy, args=(pod, path, {"follow": "true"}, last), daemon=True
+                ).start()
+
+    def _copy(self, pod: Obj, path: Path, options: Mapping[str, str], after: bytes) -> bytes:
+        """Append the lines that are later than `after`, and return the last one's time."""
+        time = after
+        try:
+            with path.open("ab", buffering=0) as file:
+                for time, text in _records(self._ask, pod, {"container": path.parent.name, **options}):
+                    if time > after:
+                        file.write(b"%s stdout F %s\n" % (time, text))
+        except FAILURES as error:
+            self._warn(f"the log of {meta.name_of(pod)} on {pod['spec']['nodeName']} is incomplete: {error}")
+        return time
+
+
+def _containers(pod: Obj) -> list[Obj]:
+    status = pod.get("status") or {}
+    return [each for key in ("initContainerStatuses", "containerStatuses") for each in status.get(key) or ()]
+
+
+def _records(ask: ClusterClient, pod: Obj, options: Mapping[str, str]) -> Iterator[tuple[bytes, bytes]]:
+    """Yield the time and text of each line. Raises FAILURES."""
+    path = gvr.PODS.path(meta.namespace_of(pod), meta.name_of(pod), "log")
+    timeout_s = None if "follow" in options else ANSWER_TIMEOUT_S
+    port = ask.spec.ports["apiserver"]
+    with closing(
+        http.client.HTTPSConnection("127.0.0.1", port, timeout=timeout_s, context=ask.api_context)
+    ) as connection:
+        connection.request(
+            "GET", gvr.target(path, {"timestamps": "true", "tailLines": str(MAX_LINES), **options})
+        )
+        if (answer := connection.getresponse()).status != http.client.OK:
+            raise OSError(f"the API server answers {answer.status}")
+        for line in answer:
+            time, _, text = line.removesuffix(b"\n").partition(b" ")
+            yield time, text

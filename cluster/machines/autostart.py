@@ -1,0 +1,88 @@
+"""The systemd unit that starts a joined machine's node after a reboot: the system's for root, else the user's."""
+
+from __future__ import annotations
+
+import hashlib
+import os
+import subprocess
+import sys
+from collections.abc import Mapping
+from contextlib import suppress
+from pathlib import Path
+
+from cluster.home import HOME_VARIABLE, Home
+from cluster.supervisor import fork, scope
+
+KEPT_VARIABLES = ("BALSA_OFFLINE", "BALSA_IMAGES", "BALSA_ENGINES", "HOME", "PATH", "XDG_DATA_HOME")
+TIMEOUT_S = 30.0
+BY_HAND = "after a reboot, `balsa up` in this directory starts the node again"
+UNIT = """\
+[Unit]
+Description=Balsa node
+After=network-online.target
+
+[Service]
+Type=oneshot
+RemainAfterExit=yes
+Environment={environment}
+ExecStart={command} up
+ExecStop={command} down
+
+[Install]
+WantedBy={target}
+"""
+
+
+def enable(home: Home) -> str:
+    """Install the unit if systemd runs, and return what the user should know."""
+    if not scope.SYSTEMD_BOOTED.exists():
+        return f"this machine does not run systemd; {BY_HAND}"
+    path = _path(home)
+    try:
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_text(unit(home, os.environ))
+        _systemctl("enable", path.name)
+    except (OSError, subprocess.SubprocessError) as error:
+        with suppress(OSError):
+            path.unlink()
+        return f"no systemd unit could be installed ({error}); {BY_HAND}"
+    when = (
+        "at your login, or at a reboot after `loginctl enable-linger`" if os.geteuid() else "after a reboot"
+    )
+    return f"{path} starts the node {when}"
+
+
+def disable(home: Home) -> None:
+    if (path := _path(home)).exists():
+        with suppress(OSError, subprocess.SubprocessError):
+            _systemctl("disable", path.name)
+        path.unlink(missing_ok=True)
+
+
+def unit(home: Home, environment: Mapping[str, str]) -> str:
+    kept = {name: environment[name] for name in KEPT_VARIABLES if name in environment} | {
+        HOME_VARIABLE: home.root
+    }
+    command = [sys.executable, "-c", fork.BOOT, str(fork.SOURCE_ROOT)]
+    return UNIT.format(
+        environment=" ".join(_quoted(f"{name}={value}") for name, value in kept.items()),
+        command=" ".join(_quoted(each).replace("$", "$$") for each in command),
+        target="default.target" if os.geteuid() else "multi-user.target",
+    )
+
+
+def _quoted(word: str) -> str:
+    for plain, escaped in (("\\", "\\\\"), ('"', '\\"'), ("\n", "\\n"), ("%", "%%")):
+        word = word.replace(plain, escaped)
+    return f'"{word}"'
+
+
+def _path(home: Home) -> Path:
+    config = Path(os.environ.get("XDG_CONFIG_HOME") or Path("~/.config").expanduser())
+    directory = config / "systemd/user" if os.geteuid() else Path("/etc/systemd/system")
+    return directory / f"balsa-node-{hashlib.sha256(bytes(home.root)).hexdigest()[:8]}.service"
+
+
+def _systemctl(*words: str) -> None:
+    manager = ["--user"] if os.geteuid() else []
+    subprocess.run(["systemctl", *manager, *words], check=True, capture_output=True, timeout=TIMEOUT_S)

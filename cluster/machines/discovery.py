@@ -1,0 +1,109 @@
+"""Whom a joining machine trusts, by kubeadm's protocol.
+
+The cluster's public ConfigMap names its CA. The machine believes it if the token has signed it and the CA has the
+pinned hash. Only then does it send the token anywhere.
+"""
+
+from __future__ import annotations
+
+import base64
+import datetime
+import hmac
+import re
+import ssl
+from dataclasses import replace
+from typing import Any
+
+import orjson
+import yaml
+
+from certs import ca, yaml_text
+from certs.kubeconfig import KubeConfig
+from cluster import client
+from cluster.errors import ClusterError
+from cluster.machines.invitation import CLUSTER_INFO, SIGNATURE
+from control_plane.api import version
+from control_plane.controllers.bootstrap_tokens import signature
+
+MOST_RELEASES_BEHIND = 3  # as for a kubelet
+NEW_TOKEN = "`balsa token` on the first machine makes a new one"  # noqa: S105 - an advice
+
+
+def discover(server: str, token: str, pinned: str) -> KubeConfig:
+    """Return the kubeconfig of the token's bearer. Raises ClusterError, which names the cause."""
+    untrusted = KubeConfig(f"https://{server}", b"")
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    data = _get(untrusted.server, CLUSTER_INFO, context).get("data") or {}
+    trusted = replace(untrusted, ca_data=authority(data, token, pinned), token=token)
+    if (now := datetime.datetime.now(datetime.UTC)) not in ca.Validity.of(trusted.ca_data):
+        raise ClusterError(
+            f"the cluster's CA is not valid at {now:%Y-%m-%d %H:%M} UTC; set this machine's clock"
+        )
+    check_version(str(_get(trusted.server, "/version", trusted.ssl_context()).get("gitVersion")))
+    return trusted
+
+
+def authority(data: dict[str, str], token: str, pinned: str) -> bytes:
+    """Return the CA of cluster-info's data. Pure. Raises ClusterError."""
+    token_id, _, secret = token.partition(".")
+    try:
+        content = data["kubeconfig"]
+        pem = base64.b64decode(
+            yaml_text.load(content.encode())["clusters"][0]["cluster"]["certificate-authority-data"]
+        )
+        found = ca.key_hash(pem)
+    except (LookupError, TypeError, ValueError, AttributeError, yaml.YAMLError):
+        raise ClusterError(
+            "the cluster's ConfigMap cluster-info names no CA; `balsa token` there writes it"
+        ) from None
+    if found != pinned:
+        raise ClusterError(
+            "the cluster's CA has another hash than --discovery-token-ca-cert-hash: this is another cluster than "
+            "that of `balsa token`, or somebody is in between"
+        )
+    if SIGNATURE + token_id not in data:
+        raise ClusterError(
+            f"the cluster does not know the token {token_id}, which may have expired; {NEW_TOKEN}"
+        )
+    if not hmac.compare_digest(
+        data[SIGNATURE + token_id].encode(), signature(content, token_id, secret).encode()
+    ):
+        raise ClusterError(f"the part after the dot is not that of the token {token_id}; {NEW_TOKEN}")
+    return pem
+
+
+def check_version(theirs: str, ours: str = version.GIT_VERSION) -> None:
+    """Pure. Raises ClusterError."""
+    minors = [re.match(r"v1\.(\d+)\..*\+balsa", each) for each in (theirs, ours)]
+    if not (minors[0] and minors[1]):
+        raise ClusterError(
+            f"the cluster is Kubernetes {theirs}, and `balsa join` needs one that Balsa has started"
+        )
+    if not 0 <= int(minors[0][1]) - int(minors[1][1]) <= MOST_RELEASES_BEHIND:
+        raise ClusterError(
+            f"the cluster has version {theirs} and this machine {ours}; a node may be up to "
+            f"{MOST_RELEASES_BEHIND} releases older than its cluster, and never newer"
+        )
+
+
+def _get(server: str, path: str, context: ssl.SSLContext) -> dict[str, Any]:
+    """Raises ClusterError."""
+    try:
+        status, body = client.request("GET", server + path, context)
+        document = orjson.loads(body)
+    except ssl.SSLCertVerificationError as error:
+        raise ClusterError(
+            f"the certificate of {server} is refused: {error.verify_message}. Join with the address of --listen, "
+            "and check this machine's clock"
+        ) from error
+    except (*client.FAILURES, orjson.JSONDecodeError) as error:
+        raise ClusterError(
+            f"no API server answers at {server}: {getattr(error, 'strerror', None) or error}. "
+            "Was the cluster started with --listen, and does its firewall admit that TCP port?"
+        ) from error
+    if status != 200 or not isinstance(document, dict):
+        raise ClusterError(
+            f"{server} answers {status} for {path}; `balsa token` on the first machine prepares it"
+        )
+    return document

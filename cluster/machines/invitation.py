@@ -1,0 +1,112 @@
+"""Bootstrap tokens, with the objects that kubeadm makes beside them. A real kubelet can join with one too."""
+
+from __future__ import annotations
+
+import secrets
+import string
+import time
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+from certs import yaml_text
+from certs.kubeconfig import KubeConfig
+from cluster.client import ClusterClient
+from cluster.errors import ClusterError
+from cluster.lifecycle import manifests
+from cluster.lifecycle.manifests import Manifest
+from control_plane.api import machines, meta
+from store.component.overload import Deadline
+
+Object = dict[str, Any]
+
+CLUSTER_INFO = "/api/v1/namespaces/kube-public/configmaps/cluster-info"
+SIGNATURE = "jws-kubeconfig-"
+RBAC = "rbac.authorization.k8s.io"
+CSR_ROLE = "system:certificates.k8s.io:certificatesigningrequests"
+SIGNING_TIMEOUT_S, POLL_S = 30.0, 0.03
+
+
+def outside_config(ask: ClusterClient) -> KubeConfig:
+    """Return where others find the API and whom they trust, without credentials."""
+    server = f"https://{ask.spec.listen}" if ask.spec.listen else ask.spec.server()
+    return KubeConfig(server, (ask.home.pki / "ca.crt").read_bytes())
+
+
+def create(ask: ClusterClient, ttl_s: float) -> str:
+    """Return a new token, once it can be used. Raises ClusterError."""
+    token_id, secret = (_random(length) for length in (6, 16))
+    apply(ask, *_for_all_tokens(outside_config(ask)), _secret(token_id, secret, time.time() + ttl_s))
+    deadline = Deadline(SIGNING_TIMEOUT_S)
+    while SIGNATURE + token_id not in (ask.api(CLUSTER_INFO)[0] or {}).get("data", ()):
+        if deadline.has_passed():
+            raise ClusterError("no controller manager has signed kube-public/cluster-info with the token")
+        time.sleep(POLL_S)
+    return f"{token_id}.{secret}"
+
+
+def apply(ask: ClusterClient, *objects: Object) -> None:
+    """Raises ClusterError."""
+    manifests.apply(ask, [Manifest(Path("balsa"), each) for each in objects], lambda _: None)
+
+
+def binding(name: str, role: str, group: str, namespace: str = "", role_kind: str = "ClusterRole") -> Object:
+    return _of_rbac("RoleBinding", name, namespace) | {
+        "roleRef": {"apiGroup": RBAC, "kind": role_kind, "name": role},
+        "subjects": [{"apiGroup": RBAC, "kind": "Group", "name": group}],
+    }
+
+
+def _for_all_tokens(config: KubeConfig) -> Iterator[Object]:
+    public = {"apiVersion": "v1", "kind": "Config", "clusters": config.document("", "")["clusters"]}
+    metadata = {"name": "cluster-info", "namespace": "kube-public"}
+    yield {
+        "apiVersion": "v1",
+        "kind": "ConfigMap",
+        "metadata": metadata,
+        "data": {"kubeconfig": yaml_text.dump(public)},
+    }
+    reader = "kubeadm:bootstrap-signer-clusterinfo"
+    rule = {
+        "apiGroups": [""],
+        "resources": ["configmaps"],
+        "resourceNames": ["cluster-info"],
+        "verbs": ["get"],
+    }
+    yield _of_rbac("Role", reader, "kube-public") | {"rules": [rule]}
+    yield binding(reader, reader, "system:unauthenticated", "kube-public", "Role")
+    yield binding("kubeadm:kubelet-bootstrap", "system:node-bootstrapper", machines.BOOTSTRAPPERS)
+    yield binding("kubeadm:node-autoapprove-bootstrap", f"{CSR_ROLE}:nodeclient", machines.BOOTSTRAPPERS)
+    yield binding(
+        "kubeadm:node-autoapprove-certificate-rotation", f"{CSR_ROLE}:selfnodeclient", "system:nodes"
+    )
+    rule = {"apiGroups": [""], "resources": ["nodes"], "verbs": ["list", "watch"]}
+    health = {"apiGroups": [""], "resources": ["nodes/healthz"], "verbs": ["get"]}
+    yield _of_rbac("Role", machines.GROUP) | {"rules": [rule, health]}
+    yield binding(machines.GROUP, machines.GROUP, machines.GROUP)
+
+
+def _of_rbac(kind: str, name: str, namespace: str = "") -> Object:
+    metadata = {"name": name, **({"namespace": namespace} if namespace else {})}
+    return {"apiVersion": f"{RBAC}/v1", "kind": kind if namespace else f"Cluster{kind}", "metadata": metadata}
+
+
+def _secret(token_id: str, secret: str, end_s: float) -> Object:
+    return {
+        "apiVersion": "v1",
+        "kind": "Secret",
+        "metadata": {"name": f"bootstrap-token-{token_id}", "namespace": machines.NAMESPACE},
+        "type": "bootstrap.kubernetes.io/token",
+        "stringData": {
+            "token-id": token_id,
+            "token-secret": secret,
+            "expiration": meta.rfc3339(end_s),
+            "usage-bootstrap-authentication": "true",
+            "usage-bootstrap-signing": "true",
+            "auth-extra-groups": machines.BOOTSTRAPPERS,
+        },
+    }
+
+
+def _random(length: int) -> str:
+    return "".join(secrets.choice(string.ascii_lowercase + string.digits) for _ in range(length))

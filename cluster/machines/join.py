@@ -1,0 +1,181 @@
+"""`balsa join`: trust the cluster, be admitted, try the way for pods, start the node. A failure undoes it all."""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+from bisect import bisect_left
+from collections.abc import Sequence
+from contextlib import ExitStack, closing, suppress
+from dataclasses import dataclass, replace
+
+from certs.ca import KeyPair
+from certs.files import PUBLIC_MODE, write_atomic
+from certs.kubeconfig import KubeConfig
+from cluster.errors import ClusterError
+from cluster.home import Home
+from cluster.lifecycle import flag_check
+from cluster.lifecycle.progress import Progress
+from cluster.machines import discovery, member
+from cluster.state import joined, layout
+from control_plane.api import machines
+from control_plane.api.errors import StatusError
+from control_plane.client.client import Client
+from control_plane.client.errors import ClientError
+from control_plane.client.gvr import NODES
+from node.machine import membership
+from node.machine.enrolment import Denied
+from node.machine.membership import Membership
+from node.machine.nodes import Settings
+from node.network import fabric
+from node.network.overlay import peers, probe
+from node.network.overlay.probe import Probe
+from store.component.overload import stretched
+
+ADMISSION_TIMEOUT_S, SMALL_TIMEOUT_S, LARGE_TIMEOUT_S = 20.0, 4.0, 1.0
+SIZE_TIMEOUT_S = 0.15  # of each size that is tried for the message
+KNOWN_RETRY_S = 0.02
+
+
+@dataclass(frozen=True, slots=True)
+class Request:
+    first: str
+    port: int
+    token: str
+    pinned: str
+    name: str
+    node_flags: Sequence[str] = ()
+
+
+def join(home: Home, wanted: Request, progress: Progress) -> None:
+    """Return when the node is Ready. Raises ClusterError."""
+    allowed = _check_machine(home)
+    bootstrap = discovery.discover(f"{wanted.first}:{wanted.port}", wanted.token, wanted.pinned)
+    progress.done("cluster trusted")
+    own_config = replace(bootstrap, token=machines.new_token(wanted.name))
+    with ExitStack() as undo:
+        with closing(_probe(wanted)) as way:
+            said = {
+                machines.REQUESTED_PROTOCOL: machines.PROTOCOL,
+                machines.TOKEN_HASH: machines.hash_of(own_config.token),
+                machines.ADDRESS: way.address,
+                machines.RELAYED: str(allowed.mode is not fabric.Mode.ROOT).lower(),
+            }
+            undo.callback(_give_up, home, own_config, wanted.name)
+            own, pair = _admission(wanted, bootstrap, own_config, said)
+            progress.done(f"admitted as {own.name}")
+            _try_way(way, own)
+            progress.done("VXLAN passes")
+        _store(home, own, own_config, pair)
+        flag_check.check(joined.processes(home, own, 0), [joined.NODE] * bool(own.own_flags))
+        if why := member.start(home, progress):
+            raise ClusterError(why)
+        undo.pop_all()
+
+
+def _check_machine(home: Home) -> fabric.Capabilities:
+    """Raises ClusterError."""
+    if home.membership.exists():
+        own = joined.load(home)
+        raise ClusterError(
+            f"this machine has joined {own.first} already; `balsa up` starts it, `balsa leave` ends that"
+        )
+    if layout.holds_cluster(home):
+        raise ClusterError(f"there is a cluster in {home.root}; join in another directory, or with --name")
+    layout.check_usable(home)
+    if not (allowed := fabric.capabilities()).netns:
+        raise ClusterError(
+            f"a machine needs network namespaces to join: {'; '.join(allowed.reasons)}; see `balsa doctor`"
+        )
+    return allowed
+
+
+def _probe(wanted: Request) -> Probe:
+    """Raises ClusterError."""
+    try:
+        return Probe(probe.source_towards(wanted.first), (wanted.first, wanted.port))
+    except OSError as error:
+        advice = "; is this machine in the cluster already?" * (error.errno == errno.EADDRINUSE)
+        raise ClusterError(
+            f"cannot use UDP port {wanted.port} for VXLAN: {error.strerror}{advice}"
+        ) from error
+
+
+def _admission(
+    wanted: Request, bootstrap: KubeConfig, own: KubeConfig, said: dict[str, str]
+) -> tuple[Membership, KeyPair]:
+    """Raises ClusterError."""
+
+    async def ask() -> tuple[Membership, KeyPair]:
+        async with (
+            asyncio.timeout(stretched(ADMISSION_TIMEOUT_S)),
+            Client(bootstrap, "balsa") as guest,
+            Client(own, "balsa") as known,
+        ):
+            pair, node = await membership.certificate(guest, wanted.name, said), None
+            while node is None:
+                with suppress(StatusError):  # of an API server that has not heard of the admission yet
+                    node = await known.get(NODES, wanted.name)
+                await asyncio.sleep(KNOWN_RETRY_S)
+        place = (wanted.first, wanted.port, said[machines.ADDRESS], node["spec"]["podCIDR"])
+        return Membership(
+            membership.FORMAT, wanted.name, *place, Settings.of(node), tuple(wanted.node_flags)
+        ), pair
+
+    try:
+        return asyncio.run(ask())
+    except Denied as error:
+        raise ClusterError(f"the cluster refuses this machine: {error}") from error
+    except TimeoutError:
+        raise ClusterError(
+            "the cluster does not answer the request; see `balsa logs machine-agent` there"
+        ) from None
+    except (StatusError, ClientError) as error:
+        raise ClusterError(f"the cluster does not take the token: {error}; {discovery.NEW_TOKEN}") from error
+
+
+def _try_way(way: Probe, own: Membership) -> None:
+    """Raises ClusterError."""
+    between, mtu = f"between {own.address} and {own.first}", own.settings.mtu
+    if not way.passes(own.node_ip, probe.SMALL_BYTES, stretched(SMALL_TIMEOUT_S)):
+        raise ClusterError(
+            f"VXLAN does not pass {between}: open UDP port {own.port} on both machines, in both directions. "
+            "There must be no NAT between them"
+        )
+    if way.passes(own.node_ip, mtu, stretched(LARGE_TIMEOUT_S)):
+        return
+    sizes = range(probe.SMALL_BYTES, mtu)
+    fits = sizes[
+        max(
+            0,
+            bisect_left(
+                sizes, True, key=lambda size: not way.passes(own.node_ip, size, stretched(SIZE_TIMEOUT_S))
+            )
+            - 1,
+        )
+    ]
+    raise ClusterError(
+        f"the network {between} drops packets of more than {fits + peers.OVERHEAD_BYTES} bytes, "
+        f"and pods would send {mtu + peers.OVERHEAD_BYTES}. On the first machine, type: balsa up --mtu {fits}"
+    )
+
+
+def _store(home: Home, own: Membership, config: KubeConfig, pair: KeyPair) -> None:
+    """Raises ClusterError."""
+    files = joined.Files(home)
+    home.create()
+    try:
+        home.lock.touch(0o600)
+        write_atomic(files.ca, config.ca_data, PUBLIC_MODE)
+        config.write(files.kubeconfig, user=own.name)
+        pair.write(files.certificate, files.key)
+        own.write(home.membership)
+    except OSError as error:
+        raise ClusterError(f"cannot write to {home.root}: {error.strerror}") from error
+
+
+def _give_up(home: Home, config: KubeConfig, name: str) -> None:
+    """Free the name, and leave nothing here."""
+    with suppress(ClusterError):
+        member.forget(home)
+    member.resign(config, name)

@@ -1,0 +1,147 @@
+"""A machine that has joined: starting its node, asking how it stands, and leaving."""
+
+from __future__ import annotations
+
+import os
+import signal
+import time
+from contextlib import suppress
+from dataclasses import replace
+from http import HTTPStatus
+
+import orjson
+
+from certs.errors import CertsError
+from certs.kubeconfig import KubeConfig
+from cluster import client, stop
+from cluster.errors import AlreadyRunning, ClusterError, StartFailed, StateDamaged
+from cluster.home import Home
+from cluster.lifecycle import crash_loop, launch
+from cluster.lifecycle.progress import Progress
+from cluster.state import joined, layout
+from cluster.supervisor import joined as supervisor
+from cluster.supervisor import network
+from control_plane.api import machines, meta
+from control_plane.api.meta import Object
+from store.component.overload import Deadline
+
+READY_TIMEOUT_S, LEAVING_TIMEOUT_S, POLL_S = 60.0, 20.0, 0.05
+REMOVED = "the cluster has removed this machine; `balsa leave` tidies up here, and `balsa join` adds it anew"
+
+
+class _Refused(ClusterError):
+    """The cluster does not know this machine."""
+
+
+def start(home: Home, progress: Progress) -> str:
+    """Start the node unless it runs, and wait for it. Return why it is not Ready, or "". It runs on in any case:
+    its cluster may come back. Raises ClusterError."""
+    name, config = joined.load(home).name, config_of(home)
+    with suppress(AlreadyRunning):
+        _launch(home)
+    deadline = Deadline(READY_TIMEOUT_S)
+    while True:
+        progress.waiting(f"{name} Ready")
+        if not home.is_running():
+            raise StartFailed(f"the supervisor ended: {crash_loop.last_words(home, 'supervisor')}")
+        try:
+            if _is_ready(_node(config, name)) and _has_started(home, config):
+                progress.done(f"{name} Ready")
+                return ""
+            why = crash_loop.hopeless(home)
+            if not why and deadline.has_passed():
+                why = f"{name} is not Ready: {crash_loop.last_words(home, joined.NODE)}"
+        except ClusterError as error:
+            why = str(error)
+        if why:
+            progress.clear()
+            return why
+        time.sleep(POLL_S)
+
+
+def trouble(home: Home) -> str:
+    """Say what is wrong between this machine and its cluster, or return "". Raises ClusterError."""
+    name, config = joined.load(home).name, config_of(home)
+    try:
+        return "" if _is_ready(_node(config, name)) else f"{name} is not Ready; see `balsa logs node`"
+    except ClusterError as error:
+        return str(error)
+
+
+def resign(config: KubeConfig, name: str) -> bool:
+    """Have the cluster remove this machine, and say whether it has."""
+    deadline = Deadline(LEAVING_TIMEOUT_S)
+    try:
+        _node(config, name, {"metadata": {"annotations": {machines.LEAVING: "true"}}})
+        while not deadline.has_passed():
+            time.sleep(POLL_S)
+            _node(config, name)
+    except ClusterError as error:
+        return isinstance(error, _Refused)
+    return False
+
+
+def forget(home: Home) -> list[str]:
+    """Stop the node, and delete its state. Return the files that are not Balsa's. Raises ClusterError."""
+    stop.stop(home)
+    network.clean_leftovers(home)
+    return layout.remove(home)
+
+
+def config_of(home: Home) -> KubeConfig:
+    """Raises StateDamaged."""
+    try:
+        return KubeConfig.load(joined.Files(home).kubeconfig)
+    except CertsError as error:
+        raise StateDamaged(f"{error}; `balsa leave` tidies up, and `balsa join` gets a new one") from error
+
+
+def _launch(home: Home) -> None:
+    """Raises AlreadyRunning."""
+    lock = home.take_lock()
+    signal.pthread_sigmask(signal.SIG_BLOCK, launch.ENDINGS)
+    try:
+        network.clean_leftovers(home)
+        launch.fork_detached(home, lock, lambda: supervisor.main(home, lock))
+    finally:
+        os.close(lock)
+        signal.pthread_sigmask(signal.SIG_UNBLOCK, launch.ENDINGS)
+
+
+def _has_started(home: Home, config: KubeConfig) -> bool:
+    """After a restart the Node is still Ready from before, so its agent is asked too."""
+    context = replace(
+        config, insecure=True
+    ).ssl_context()  # on loopback, and its certificate may have expired
+    with suppress(*client.FAILURES):
+        for row in crash_loop.rows(home):
+            if row["name"] == joined.NODE:
+                url = f"https://127.0.0.1:{row['port']}/healthz/started"
+                return client.request("GET", url, context, None, _bearer(config))[0] == HTTPStatus.OK
+    return False
+
+
+def _is_ready(node: Object) -> bool:
+    return (meta.condition(node, "Ready") or {}).get("status") == "True"
+
+
+def _node(config: KubeConfig, name: str, patch: Object | None = None) -> Object:
+    """Read or change this machine's Node. Raises ClusterError."""
+    headers = {**_bearer(config), "Content-Type": "application/merge-patch+json"}
+    method, body = ("PATCH", orjson.dumps(patch)) if patch else ("GET", None)
+    try:
+        status, answer = client.request(
+            method, f"{config.server}/api/v1/nodes/{name}", config.ssl_context(), body, headers
+        )
+    except client.FAILURES as error:
+        raise ClusterError(f"the cluster at {config.server} does not answer: {error}") from error
+    if status in (HTTPStatus.UNAUTHORIZED, HTTPStatus.NOT_FOUND):
+        raise _Refused(REMOVED)
+    if status != HTTPStatus.OK:
+        raise ClusterError(f"the cluster at {config.server} answers {status}")
+    node: Object = orjson.loads(answer)
+    return node
+
+
+def _bearer(config: KubeConfig) -> dict[str, str]:
+    return {"Authorization": f"Bearer {config.token}"}

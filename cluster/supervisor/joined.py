@@ -1,0 +1,71 @@
+"""The supervisor of a machine that has joined a cluster: a network of its own, the machine's agent and one node."""
+
+from __future__ import annotations
+
+import os
+from contextlib import ExitStack, suppress
+from typing import Any
+
+from msgspec.structs import replace
+
+from cluster.components.child import Child
+from cluster.components.plan import Process
+from cluster.errors import ClusterError
+from cluster.home import Home
+from cluster.state import joined, ports
+from cluster.supervisor import network, scope
+from cluster.supervisor.loop import Supervisor
+from cluster.supervisor.main import detach
+from node.network import addresses, fabric
+from node.network.errors import NetworkError
+from node.network.overlay import probe
+from store.component import logs
+
+log = logs.get("supervisor")
+
+
+def main(home: Home, lock: int) -> int:
+    """Supervise until told to stop, and return the exit status."""
+    detach(home, lock)
+    logs.setup(2, "text")
+    with ExitStack() as stack:
+        try:
+            scope.settle(f"Balsa node in {home.root}")
+            fabric.enter(allowed := fabric.capabilities())
+            stack.callback(lambda: network.clean_leftovers(home) if home.is_still(lock) else None)
+            fabric.Fabric.create(home.network, addresses.JOINED_FABRIC_ADDRESS)
+            facts = {
+                "network": "netns",
+                "network_reason": network.HOW[allowed.mode],
+                "supervisor_pid": os.getpid(),
+            }
+            _Following(home, lock, facts).run()
+        except (ClusterError, NetworkError, OSError) as error:
+            log.error("cannot start", reason=error)
+            return 1
+    return 0
+
+
+class _Following(Supervisor):
+    """It restarts its processes when the machine gets another address, or the cluster other settings."""
+
+    def __init__(self, home: Home, lock: int, facts: dict[str, Any]) -> None:
+        super().__init__(home, {}, {}, facts, is_at_home=lambda: home.is_still(lock))
+        [self._kubelet_port] = ports.free_ports(1)
+        self.plan, self.housekeeping = self._planned, self._follow
+        self.children = {each.name: Child(each) for each in self._planned()}
+
+    def _planned(self) -> list[Process]:
+        """Raises ClusterError."""
+        own = joined.load(self.home)
+        with suppress(OSError):  # without a network, the last address is the best guess
+            if (address := probe.source_towards(own.first)) != own.address:
+                (own := replace(own, address=address)).write(self.home.membership)
+        return joined.processes(self.home, own, self._kubelet_port)
+
+    def _follow(self) -> None:
+        try:
+            for name in self._pending():
+                self._change(name)
+        except ClusterError as error:
+            log.error("trying again at the next look", reason=error)

@@ -1,0 +1,29 @@
+"""The tokens of machines that have joined, which `control_plane.api.machines` describes."""
+
+from __future__ import annotations
+
+import base64
+import hmac
+from collections.abc import Sequence
+
+from control_plane.api import machines, meta
+from control_plane.apiserver.admission.interface import Reader
+from control_plane.apiserver.authn.interface import TokenResult, Unauthenticated
+from control_plane.apiserver.authn.user import UserInfo
+
+
+class MachineTokenAuthenticator:
+    def __init__(self, reader: Reader) -> None:
+        self._reader = reader
+
+    async def authenticate_token(self, token: str, audiences: Sequence[str]) -> TokenResult | None:
+        if not (name := machines.name_in(token)):
+            return None
+        node = self._reader.get("", "nodes", "", name)
+        secret = self._reader.get("", "secrets", machines.NAMESPACE, machines.secret_name(name))
+        if node is None or secret is None or secret.get("type") != machines.SIGNER:
+            raise Unauthenticated(f"the machine {name} is not in this cluster")
+        expected = base64.b64encode(f"{meta.uid_of(node)} {machines.hash_of(token)}".encode()).decode()
+        if not hmac.compare_digest(meta.nested(secret, "data", "credential", default=""), expected):
+            raise Unauthenticated(f"the machine {name} has another token")
+        return TokenResult(UserInfo(machines.NODE_USER + name, groups=("system:nodes", machines.GROUP)))

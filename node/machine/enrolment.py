@@ -1,0 +1,171 @@
+"""The first machine admits others. It answers their CertificateSigningRequests, and removes those that leave.
+
+Who has a bootstrap token gets a Node, a range of pods and a lasting credential. Who has that credential gets a new
+certificate for its kubelet API, which is good for nothing else.
+"""
+
+from __future__ import annotations
+
+import base64
+import re
+from dataclasses import dataclass
+
+from certs.ca import CertificateAuthority
+from certs.errors import BadRequest
+from control_plane.api import machines, meta
+from control_plane.api.errors import StatusError, missing_is_fine
+from control_plane.api.meta import Object
+from control_plane.client.client import Client
+from control_plane.client.gvr import CERTIFICATE_SIGNING_REQUESTS, NODES, PODS, SECRETS
+from node.machine import nodes
+from node.machine.nodes import Settings
+from store.component import logs
+
+ADMITTED_BY = "balsa.dev/admitted-by"  # the UID of the request, which may be answered once more after a crash
+OF_FIRST_MACHINE = re.compile(r"(node|hollow)-\d+")
+INVALID = 422
+
+log = logs.get("machines")
+
+
+class Denied(Exception):
+    """The text tells the machine why."""
+
+
+@dataclass(frozen=True, slots=True)
+class Enrolment:
+    """Its methods raise what the client does, and can be repeated."""
+
+    client: Client
+    authority: CertificateAuthority
+    settings: Settings
+    address: str
+    local_nodes: int
+
+    async def answer(self, request: Object) -> None:
+        if meta.nested(request, "status", "certificate") or meta.condition(request, "Denied"):
+            return
+        try:
+            certificate = await self._certify(request)
+        except (Denied, BadRequest, ValueError) as error:
+            log.warning("request denied", request=meta.name_of(request), reason=error)
+            await self._decide(request, "Denied", str(error))
+            return
+        approved = await self._decide(request, "Approved", "The machine is a member of the cluster.")
+        status = {**approved["status"], "certificate": base64.b64encode(certificate).decode()}
+        await self.client.update(CERTIFICATE_SIGNING_REQUESTS, {**approved, "status": status}, "status")
+
+    async def look_after(self, node: Object) -> None:
+        name, said = meta.name_of(node), meta.annotations(node)
+        with missing_is_fine():
+            if machines.LEAVING in said:
+                await self._remove(node)
+            elif said.get(machines.SETTINGS) != self.settings.text():
+                patch = {"metadata": {"annotations": {machines.SETTINGS: self.settings.text()}}}
+                await self.client.patch(NODES, name, patch)
+
+    async def _certify(self, request: Object) -> bytes:
+        """Raises Denied, BadRequest, ValueError."""
+        spec, said = request["spec"], meta.annotations(request)
+        name, groups = said.get(machines.REQUESTED_NAME, ""), spec.get("groups") or ()
+        if machines.GROUP in groups and spec["username"] == machines.NODE_USER + name:
+            node = await self.client.find(NODES, name)
+        elif machines.BOOTSTRAPPERS in groups:
+            node = await self._admit(request, name)
+        else:
+            raise Denied(
+                f"{spec['username']} has neither a token of `balsa token` nor that of the machine {name}"
+            )
+        if node is None:
+            raise Denied(f"the machine {name} was removed")
+        names = [name, nodes.node_ip(node["spec"]["podCIDR"], self.settings.cluster_cidr)]
+        return self.authority.sign_server(base64.b64decode(spec["request"]), machines.NODE_USER + name, names)
+
+    async def _admit(self, request: Object, name: str) -> Object:
+        """Raises Denied, ValueError."""
+        said, there = meta.annotations(request), (await self.client.list(NODES)).items
+        if (theirs := said.get(machines.REQUESTED_PROTOCOL)) != machines.PROTOCOL:
+            raise Denied(
+                f"this machine's Balsa joins by protocol {theirs}, and the cluster's by {machines.PROTOCOL}; "
+                "install the same version on both"
+            )
+        node = next(
+            (each for each in there if meta.annotations(each).get(ADMITTED_BY) == meta.uid_of(request)), None
+        )
+        try:
+            node = node or await self.client.create(NODES, self._node(request, name, there))
+            secret = _secret(node, said.get(machines.TOKEN_HASH, ""))
+            await self.client.patch(
+                SECRETS, meta.name_of(secret), secret, machines.NAMESPACE, "apply", force=True
+            )
+        except StatusError as error:
+            if error.code != INVALID:
+                raise
+            raise Denied(error.message) from error
+        log.info("machine admitted", node=name, address=said[machines.ADDRESS])
+        return node
+
+    def _node(self, request: Object, name: str, there: list[Object]) -> Object:
+        """Raises Denied, ValueError."""
+        said = meta.annotations(request)
+        address = nodes.usable_address(said.get(machines.ADDRESS, ""))
+        _check_unique(name, address, there)
+        if address == self.address:
+            raise Denied("this is the cluster's first machine; `balsa up --nodes N` adds nodes here")
+        if not (pods := nodes.free_range(there, self.settings.cluster_cidr, self.local_nodes)):
+            raise Denied(f"the cluster has no room for another node in {self.settings.cluster_cidr}")
+        annotations = {
+            machines.ADDRESS: address,
+            machines.RELAYED: said.get(machines.RELAYED, "true"),
+            machines.SETTINGS: self.settings.text(),
+            ADMITTED_BY: meta.uid_of(request),
+        }
+        labels = {machines.JOINED: "true", "kubernetes.io/hostname": name}
+        metadata = {"name": name, "labels": labels, "annotations": annotations}
+        return {"metadata": metadata, "spec": {"podCIDR": pods, "podCIDRs": [pods]}}
+
+    async def _decide(self, request: Object, decision: str, message: str) -> Object:
+        if meta.condition(request, "Approved"):
+            return request
+        condition = {"type": decision, "status": "True", "reason": "BalsaMachine", "message": message}
+        decided = {**request, "status": {"conditions": [condition]}}
+        return await self.client.update(CERTIFICATE_SIGNING_REQUESTS, decided, "approval")
+
+    async def _remove(self, node: Object) -> None:
+        """The machine has stopped its pods, so nobody has to wait for them."""
+        name = meta.name_of(node)
+        await self.client.patch(NODES, name, {"spec": {"unschedulable": True}})
+        for pod in (await self.client.list(PODS, field_selector=f"spec.nodeName={name}")).items:
+            with missing_is_fine():
+                await self.client.delete(
+                    PODS, meta.name_of(pod), meta.namespace_of(pod), meta.uid_of(pod), grace_period_s=0
+                )
+        await self.client.delete(NODES, name, uid=meta.uid_of(node))
+        log.info("machine left", node=name)
+
+
+def _check_unique(name: str, address: str, there: list[Object]) -> None:
+    """Raises Denied."""
+    if OF_FIRST_MACHINE.fullmatch(name):
+        raise Denied(
+            f"names such as {name} are those of the first machine's nodes; choose another with --node-name"
+        )
+    for node in there:
+        other = meta.name_of(node)
+        removal = f"if that machine is gone, `kubectl delete node {other}` removes it"
+        if other == name:
+            raise Denied(f"the cluster has a node {name} already; choose another --node-name, or {removal}")
+        if meta.annotations(node).get(machines.ADDRESS) == address:
+            raise Denied(f"the node {other} has the address {address} already; {removal}")
+
+
+def _secret(node: Object, token_hash: str) -> Object:
+    name, uid = meta.name_of(node), meta.uid_of(node)
+    owner = {"apiVersion": "v1", "kind": "Node", "name": name, "uid": uid}
+    return {
+        "apiVersion": "v1",
+        "kind": "Secret",
+        "metadata": {"name": machines.secret_name(name), "ownerReferences": [owner]},
+        "type": machines.SIGNER,
+        "data": {"credential": base64.b64encode(f"{uid} {token_hash}".encode()).decode()},
+    }

@@ -1,0 +1,227 @@
+"""`balsa machine-agent`: connects this machine's nodes to those of the cluster's other machines."""
+
+from __future__ import annotations
+
+import argparse
+import asyncio
+import datetime
+import socket
+from collections.abc import Awaitable, Callable
+from contextlib import AsyncExitStack, suppress
+from functools import cache, partial
+from pathlib import Path
+from typing import Any
+
+from msgspec.structs import replace
+
+from certs import tls
+from certs.ca import LEAF_LIFETIME, CertificateAuthority, Validity
+from certs.errors import CertsError
+from certs.kubeconfig import KubeConfig
+from control_plane.api import machines, meta
+from control_plane.api.errors import StatusError
+from control_plane.api.meta import Object
+from control_plane.client.client import Client
+from control_plane.client.errors import ClientError
+from control_plane.client.gvr import CERTIFICATE_SIGNING_REQUESTS, NODES
+from control_plane.client.informer import Informer, InformerFactory
+from node.images import engines
+from node.images.store import Store, directory
+from node.machine import image_server, membership, nodes
+from node.machine.enrolment import Denied, Enrolment
+from node.machine.image_proxy import ImageProxy
+from node.machine.image_server import ImageServer
+from node.machine.membership import Membership
+from node.machine.nodes import Settings
+from node.network.errors import NetworkError
+from node.network.fabric import Fabric
+from node.network.namespaces import HolderClient, run_in
+from node.network.overlay import peers
+from node.network.overlay.device import Overlay
+from node.offline import is_offline
+from store.component import logs, process
+from store.component.flags import Parser
+from store.component.process import FatalError, Lifecycle
+from store.component.serving import add_serving_flags, health_server
+
+COMPONENT = "machine-agent"
+RETRY_S, LOOK_INTERVAL_S, CERTIFICATE_TIMEOUT_S = 2.0, 60.0, 30.0
+PASSING = (StatusError, ClientError, NetworkError, OSError, Denied, TimeoutError)
+
+Work = Callable[[], Awaitable[None]]
+
+log = logs.get(COMPONENT)
+
+
+def main(argv: list[str]) -> int:
+    return process.run(COMPONENT, parser(), argv, _main)
+
+
+@cache
+def parser() -> Parser:
+    flags = Parser(f"balsa {COMPONENT}", "Connect this machine's nodes to those of other machines, by VXLAN.")
+    add = flags.add_argument
+    add("--kubeconfig", required=True, metavar="FILE", help="kubeconfig file for the API server")
+    add("--network-directory", type=Path, required=True, metavar="DIR", help="that of the cluster's network")
+    add("--address", required=True, metavar="IP", help="address of this machine")
+    add("--port", type=int, required=True, help="UDP port of VXLAN, the same on all machines")
+    add("--mtu", type=int, required=True, help="size of the largest packet between pods of two machines")
+    add("--image-dir", type=Path, required=True, metavar="DIR", help="as the flag of a node")
+    add("--membership", type=Path, metavar="FILE", help="on a machine that has joined: its record")
+    add("--image-socket", type=Path, metavar="PATH", help="there: where its node asks for images")
+    add("--cluster-cidr", metavar="CIDR", help="on the first machine: the range of all pods")
+    add("--local-nodes", type=int, default=0, metavar="N", help="there: how many nodes it has")
+    add("--node-flag", action="append", default=[], metavar="FLAG", help="there: a flag for joined nodes")
+    add("--cluster-signing-cert-file", type=Path, metavar="FILE", help="there: the CA that certifies them")
+    add("--cluster-signing-key-file", type=Path, metavar="FILE", help="private key of that CA")
+    add_serving_flags(flags, 0)
+    return flags
+
+
+async def _main(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
+    async with AsyncExitStack() as stack:
+        try:
+            config = KubeConfig.load(args.kubeconfig)
+            client = await stack.enter_async_context(
+                Client(config, f"balsa-{COMPONENT}", field_manager=COMPONENT)
+            )
+            informers = InformerFactory(client)
+            stack.push_async_callback(informers.stop)
+            loops = await (_joined if args.membership else _first)(args, config, client, informers, stack)
+        except (CertsError, NetworkError, OSError, ValueError) as error:
+            raise FatalError(f"cannot serve VXLAN at {args.address}:{args.port}: {error}") from error
+        await informers.start()
+        tasks = [asyncio.ensure_future(each()) for each in loops]
+        for task in tasks:
+            stack.callback(task.cancel)
+        await lifecycle.until_stopped(*tasks)
+
+
+async def _first(
+    args: argparse.Namespace, _: KubeConfig, client: Client, informers: InformerFactory, stack: AsyncExitStack
+) -> list[Work]:
+    overlay = _overlay(args, stack)
+    settings = Settings(args.cluster_cidr, args.mtu, overlay.is_relayed, tuple(args.node_flag))
+    authority = CertificateAuthority.load(args.cluster_signing_cert_file, args.cluster_signing_key_file)
+    enrolment = Enrolment(client, authority, settings, args.address, args.local_nodes)
+    joined = informers.informer(NODES, label_selector=machines.JOINED)
+    requests = informers.informer(
+        CERTIFICATE_SIGNING_REQUESTS, field_selector=f"spec.signerName={machines.SIGNER}"
+    )
+    store, own = Store(directory(), args.image_dir), () if is_offline() else engines.of_machine()
+    listener = Fabric.attach(args.network_directory).listen(str(peers.FIRST.ip), image_server.PORT)
+    context = tls.server_context(args.tls_cert_file, args.tls_private_key_file, None)
+    stack.push_async_callback(
+        (await ImageServer(client, store, engines.Finder(own)).start(listener, context)).cleanup
+    )
+    if (health := health_server(args)) is not None:
+        await health.start()
+        stack.push_async_callback(health.stop)
+
+    async def connect() -> None:
+        overlay.connect(nodes.peers(joined.list(), args.cluster_cidr, [args.address]))
+        await _each(joined, enrolment.look_after)
+
+    return [
+        partial(_follow, joined, connect),
+        partial(_follow, requests, partial(_each, requests, enrolment.answer)),
+    ]
+
+
+async def _joined(
+    args: argparse.Namespace,
+    config: KubeConfig,
+    client: Client,
+    informers: InformerFactory,
+    stack: AsyncExitStack,
+) -> list[Work]:
+    own = Membership.read(args.membership)
+    overlay, cluster_cidr = _overlay(args, stack, own.node_ip), own.settings.cluster_cidr
+    overlay.connect([peers.first_machine(own.first, cluster_cidr, own.settings.is_relayed)])
+    joined = informers.informer(NODES, label_selector=machines.JOINED)
+    of_node = HolderClient(args.network_directory).open(f"node/{own.name}").path
+    proxy = ImageProxy(config, Store(directory(), args.image_dir), partial(run_in, of_node, socket.socket))
+    stack.push_async_callback((await proxy.start(args.image_socket)).cleanup)
+    said = {machines.ADDRESS: args.address, machines.RELAYED: str(overlay.is_relayed).lower()}
+
+    async def connect() -> None:
+        if (node := joined.get("", own.name)) is None:
+            return
+        settings = _remember(args.membership, node)
+        others = nodes.peers(
+            [each for each in joined.list() if each is not node], cluster_cidr, [args.address, own.first]
+        )
+        overlay.connect([peers.first_machine(own.first, cluster_cidr, settings.is_relayed), *others])
+        if not said.items() <= meta.annotations(node).items():
+            await client.patch(NODES, own.name, {"metadata": {"annotations": said}})
+
+    files = Path(args.tls_cert_file), Path(args.tls_private_key_file)
+    return [partial(_follow, joined, connect), partial(_keep_certified, client, own.name, *files)]
+
+
+def _overlay(args: argparse.Namespace, stack: AsyncExitStack, node_ip: str = "") -> Overlay:
+    overlay = Overlay(args.network_directory, args.address, args.port, args.mtu, node_ip)
+    overlay.open()
+    stack.callback(overlay.close)
+    log.info("serving VXLAN", address=args.address, port=args.port, relayed=overlay.is_relayed)
+    return overlay
+
+
+def _remember(path: Path, node: Object) -> Settings:
+    """Note the cluster's settings for the supervisor, which restarts the processes that they change."""
+    own = Membership.read(path)
+    with suppress(ValueError):  # the first machine writes them again
+        if (settings := Settings.of(node)) != own.settings:
+            (own := replace(own, settings=settings)).write(path)
+    return own.settings
+
+
+async def _follow(informer: Informer, work: Work) -> None:
+    """Do `work` after every change, and again while it fails."""
+    changed = asyncio.Event()
+    informer.add_handler(*[lambda *_: changed.set()] * 3)
+    await informer.wait_synced()
+    while True:
+        changed.clear()
+        if await _succeeds(work):
+            await changed.wait()
+        else:
+            await asyncio.sleep(RETRY_S)
+
+
+async def _each(informer: Informer, handle: Callable[[Object], Awaitable[Any]]) -> None:
+    """One that fails does not hold up the others. Raises the last error."""
+    failure = None
+    for each in informer.list():
+        try:
+            await handle(each)
+        except StatusError as error:
+            failure = failure if error.code in (404, 409) else error  # its next event is on the way
+    if failure is not None:
+        raise failure
+
+
+async def _keep_certified(client: Client, name: str, certificate: Path, key: Path) -> None:
+    """Renew by the wall clock, which alone knows that the machine has been off. The node reads the files again."""
+
+    async def renew() -> None:
+        now = datetime.datetime.now(datetime.UTC)
+        with suppress(OSError, ValueError):
+            if all(each in Validity.of(certificate.read_bytes()) for each in (now, now + LEAF_LIFETIME / 2)):
+                return
+        async with asyncio.timeout(CERTIFICATE_TIMEOUT_S):
+            (await membership.certificate(client, name, {})).write(certificate, key)
+        log.info("renewed the node's certificate")
+
+    while True:
+        is_valid = await _succeeds(renew)
+        await asyncio.sleep(LOOK_INTERVAL_S if is_valid else 5 * RETRY_S)
+
+
+async def _succeeds(work: Work) -> bool:
+    try:
+        await work()
+    except PASSING as error:
+        log.warning("trying again", reason=str(error) or type(error).__name__)
+        return False
+    return True

@@ -1,0 +1,78 @@
+"""What a joined machine knows of itself, and how it asks the cluster for a certificate."""
+
+from __future__ import annotations
+
+import asyncio
+import base64
+from collections.abc import Mapping
+from pathlib import Path
+
+import msgspec
+
+from certs import ca
+from certs.ca import KeyPair
+from certs.files import write_atomic
+from control_plane.api import machines, meta
+from control_plane.client.client import Client
+from control_plane.client.gvr import CERTIFICATE_SIGNING_REQUESTS
+from node.machine import nodes
+from node.machine.enrolment import Denied
+from node.machine.nodes import Settings
+
+FORMAT = 1
+FIRST_LOOK_S, LONGEST_LOOK_S = 0.02, 1.0
+
+
+class Membership(msgspec.Struct, frozen=True):
+    """machine.json. `first` and `port` are where the cluster listens; `address` was this machine's last."""
+
+    format: int
+    name: str
+    first: str
+    port: int
+    address: str
+    pod_cidr: str
+    settings: Settings
+    own_flags: tuple[str, ...] = ()
+
+    @property
+    def node_ip(self) -> str:
+        return nodes.node_ip(self.pod_cidr, self.settings.cluster_cidr)
+
+    @classmethod
+    def read(cls, path: Path) -> Membership:
+        """Raises OSError, ValueError."""
+        data = path.read_bytes()
+        if (written := msgspec.json.decode(data, type=_Numbered).format) != FORMAT:
+            raise ValueError(f"it has format {written}, and this version of Balsa reads {FORMAT}")
+        return msgspec.json.decode(data, type=cls)
+
+    def write(self, path: Path) -> None:
+        write_atomic(path, msgspec.json.format(msgspec.json.encode(self)))
+
+
+class _Numbered(msgspec.Struct):
+    format: int
+
+
+async def certificate(client: Client, name: str, annotations: Mapping[str, str]) -> KeyPair:
+    """Ask for the certificate of the kubelet API, and wait for it. Raises Denied, and what the client does."""
+    request_pem, key_pem = ca.new_request(machines.NODE_USER + name)
+    request = {
+        "metadata": {
+            "generateName": "machine-",
+            "annotations": {machines.REQUESTED_NAME: name, **annotations},
+        },
+        "spec": {
+            "signerName": machines.SIGNER,
+            "usages": ["digital signature", "server auth"],
+            "request": base64.b64encode(request_pem).decode(),
+        },
+    }
+    request, pause_s = await client.create(CERTIFICATE_SIGNING_REQUESTS, request), FIRST_LOOK_S
+    while not (signed := meta.nested(request, "status", "certificate")):
+        if denial := meta.condition(request, "Denied"):
+            raise Denied(denial.get("message", "an administrator has denied the request"))
+        await asyncio.sleep(pause_s := min(pause_s * 1.5, LONGEST_LOOK_S))
+        request = await client.get(CERTIFICATE_SIGNING_REQUESTS, meta.name_of(request))
+    return KeyPair(base64.b64decode(signed), key_pem)

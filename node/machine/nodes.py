@@ -1,0 +1,82 @@
+"""What Node objects say about the machines of a cluster. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from contextlib import suppress
+from ipaddress import IPv4Address, IPv4Network, ip_network
+from itertools import islice
+
+import msgspec
+
+from control_plane.api import machines, meta
+from control_plane.api.meta import Object
+from node.network import addresses
+from node.network.overlay.peers import Peer
+
+MOST_NODES = 100  # as many as have an address in the fabric
+POD_PREFIX = 24
+
+
+class Settings(msgspec.Struct, frozen=True):
+    """What the first machine tells the others."""
+
+    cluster_cidr: str
+    mtu: int
+    is_relayed: bool
+    node_flags: tuple[str, ...]
+
+    def text(self) -> str:
+        return msgspec.json.encode(self).decode()
+
+    @classmethod
+    def of(cls, node: Object) -> Settings:
+        """Raises ValueError."""
+        return msgspec.json.decode(meta.annotations(node).get(machines.SETTINGS, ""), type=cls)
+
+
+def has_joined(node: Object) -> bool:
+    return machines.JOINED in meta.labels(node)
+
+
+def node_ip(pod_cidr: str, cluster_cidr: str) -> str:
+    """A node's address follows from its range of pods, which it cannot change. Raises ValueError."""
+    distance = int(IPv4Network(pod_cidr)[0]) - int(IPv4Network(cluster_cidr)[0])
+    if not 0 < (number := distance >> (32 - POD_PREFIX)) <= MOST_NODES:
+        raise ValueError(f"{pod_cidr} is not the range of a node")
+    return addresses.of_node(number)
+
+
+def free_range(nodes: Iterable[Object], cluster_cidr: str, local_nodes: int) -> str:
+    """Choose the pods' range of a new machine, or return "". The last come first, so that `--nodes` can grow."""
+    taken = [ip_network(each) for node in nodes if (each := node["spec"].get("podCIDR"))]
+    ranges = list(
+        islice(IPv4Network(cluster_cidr).subnets(new_prefix=POD_PREFIX), local_nodes + 1, MOST_NODES + 1)
+    )
+    return next((str(each) for each in reversed(ranges) if not any(map(each.overlaps, taken))), "")
+
+
+def usable_address(text: str) -> str:
+    """Return a machine's address. Raises ValueError."""
+    address = IPv4Address(text)
+    if address.is_loopback or address.is_unspecified or address.is_multicast or address.is_reserved:
+        raise ValueError(f"{text} is no address at which other machines reach this one")
+    return str(address)
+
+
+def peers(nodes: Iterable[Object], cluster_cidr: str, own_addresses: Iterable[str]) -> list[Peer]:
+    """List the joined machines. Of two with one address the one that runs counts: the other is off, and will get
+    another address when it comes back."""
+    found: dict[str, Peer] = {}
+    for node in sorted(filter(has_joined, nodes), key=_is_ready):
+        said, pods = meta.annotations(node), node["spec"].get("podCIDR", "")
+        with suppress(ValueError):
+            address = usable_address(said.get(machines.ADDRESS, ""))
+            found[address] = Peer(
+                address, node_ip(pods, cluster_cidr), (pods,), said.get(machines.RELAYED) == "true"
+            )
+    return [found[each] for each in found.keys() - set(own_addresses)]
+
+
+def _is_ready(node: Object) -> bool:
+    return (meta.condition(node, "Ready") or {}).get("status") == "True"

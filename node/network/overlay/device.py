@@ -1,0 +1,134 @@
+"""The VXLAN device of a machine's fabric. It lives there, and only its UDP socket is on the machine's own network.
+
+Only peers are heard. The filter drops frames unless their source address is a peer's, and the device itself drops a
+frame with such an address that comes from another machine than its permanent entry names.
+"""
+
+from __future__ import annotations
+
+import os
+import socket
+from collections.abc import Collection
+from functools import partial
+from ipaddress import IPv4Address
+from pathlib import Path
+
+from node.network import links
+from node.network.fabric import Fabric
+from node.network.namespaces import HolderClient, run_in
+from node.network.netfilter import expressions as rule
+from node.network.netfilter.batch import Batch, Hook
+from node.network.overlay import offloads, relay
+from node.network.overlay.peers import HARDWARE_PREFIX, VNI, Peer, hardware_address
+from node.network.overlay.relay import Relay
+from node.network.rtnetlink import Rtnetlink
+
+DEVICE, TABLE, PEERS = "vxlan0", "balsa-overlay", "peers"
+BEFORE_ALL = -300  # the priority of the filter
+SOURCE_OFFSET = 6  # in an Ethernet header
+
+
+class Overlay:
+    """Its methods block for some milliseconds, and raise OSError and NetworkError."""
+
+    def __init__(self, directory: Path, address: str, port: int, mtu_bytes: int, node_ip: str = "") -> None:
+        """`directory` is the fabric's. `node_ip` is that of a joined machine's own node."""
+        self._fabric = Fabric.attach(directory)
+        self._address, self._port, self._mtu_bytes, self._node_ip = address, port, mtu_bytes, node_ip
+        self._peers: set[Peer] = set()
+        self._relay: Relay | None = None
+
+    @property
+    def is_relayed(self) -> bool:
+        return self._relay is not None
+
+    def open(self) -> None:
+        self.close()
+        try:
+            self._add_device(self._address)
+        except PermissionError:
+            self._relay = Relay(HolderClient(self._fabric.directory), self._address, self._port)
+            run_in(self._relay.underlay, partial(self._add_device, relay.DEVICE_ADDRESS))
+        run_in(self._fabric.path, self._set_up)
+
+    def close(self) -> None:
+        run_in(self._fabric.path, _delete_device)
+
+    def connect(self, peers: Collection[Peer]) -> None:
+        """Exchange packets with these machines, and with no others."""
+        if (wanted := set(peers)) != self._peers:
+            if self._relay is not None:
+                self._relay.admit({each.address for each in wanted})
+            run_in(self._fabric.path, partial(self._connect, wanted))
+            self._peers = wanted
+
+    def _add_device(self, local: str) -> None:
+        fabric = os.open(self._fabric.path, os.O_RDONLY | os.O_CLOEXEC)
+        try:
+            with Rtnetlink() as ip:
+                ip.add_vxlan(
+                    DEVICE, VNI, (local, self._port), hardware_address(self._address), self._mtu_bytes, fabric
+                )
+        finally:
+            os.close(fabric)
+
+    def _set_up(self) -> None:
+        _admit(())
+        links.spare_bridges()
+        if Path("/proc/sys/net/ipv6").exists():
+            links.sysctl(f"net/ipv6/conf/{DEVICE}/disable_ipv6", "1")
+        # Nodes take all nodes for their neighbours, so the fabric answers for those of other machines.
+        links.sysctl(f"net/ipv4/conf/{links.FABRIC_BRIDGE}/proxy_arp", "1")
+        links.sysctl(f"net/ipv4/neigh/{links.FABRIC_BRIDGE}/proxy_delay", "0")
+        links.sysctl(f"net/ipv4/conf/{DEVICE}/send_redirects", "0")
+        with Rtnetlink() as ip:
+            ip.set_up(DEVICE, arp=False)
+            if self._node_ip:
+                ip.route_on_link(self._node_ip, links.FABRIC_BRIDGE)
+
+    def _connect(self, wanted: set[Peer]) -> None:
+        _admit(wanted)
+        with Rtnetlink() as ip:
+            for peer in self._peers - wanted:
+                _forget(ip, peer)
+            for peer in wanted:
+                _learn(ip, peer)
+        # A virtual link hands frames on with their checksums left open, which a relay cannot tell.
+        offloads.switch(
+            DEVICE, offloads.TX_CHECKSUM, self.is_relayed or not any(each.is_relayed for each in wanted)
+        )
+
+
+def _learn(ip: Rtnetlink, peer: Peer) -> None:
+    theirs = hardware_address(peer.address)
+    ip.set_neighbour(DEVICE, peer.address, theirs, is_endpoint=True)
+    ip.set_neighbour(DEVICE, peer.gateway, theirs)
+    ip.route_on_link(peer.gateway, DEVICE)
+    for each in peer.ranges:
+        ip.route_via(each, peer.gateway)
+
+
+def _forget(ip: Rtnetlink, peer: Peer) -> None:
+    theirs = hardware_address(peer.address)
+    for each in (*peer.ranges, peer.gateway):
+        ip.delete_route(each)
+    ip.delete_neighbour(DEVICE, peer.gateway, theirs)
+    ip.delete_neighbour(DEVICE, peer.address, theirs, is_endpoint=True)
+
+
+def _admit(peers: Collection[Peer]) -> None:
+    arrived, drop = rule.from_interface(socket.if_nametoindex(DEVICE)), rule.verdict(rule.Verdict.DROP)
+    prefix = rule.payload(rule.LINK_HEADER, SOURCE_OFFSET, len(HARDWARE_PREFIX))
+    sender = rule.payload(rule.LINK_HEADER, SOURCE_OFFSET + len(HARDWARE_PREFIX), 4)
+    batch = Batch()
+    batch.renew_table(TABLE)
+    batch.add_set(TABLE, PEERS, [IPv4Address(each.address) for each in peers])
+    batch.add_chain(TABLE, "in", Hook.PREROUTING, BEFORE_ALL)
+    batch.add_rule(TABLE, "in", *arrived, prefix, rule.compare(HARDWARE_PREFIX, rule.UNEQUAL), drop)
+    batch.add_rule(TABLE, "in", *arrived, sender, rule.in_set(PEERS, inverted=True), drop)
+    batch.commit()
+
+
+def _delete_device() -> None:
+    with Rtnetlink() as ip:
+        ip.delete_link(DEVICE)

@@ -1,0 +1,34 @@
+"""The machines of a cluster as ends of VXLAN tunnels. Pure."""
+
+from __future__ import annotations
+
+import socket
+from dataclasses import dataclass
+from ipaddress import IPv4Interface
+
+from node.network.addresses import FABRIC_ADDRESS
+
+VNI = 1
+OVERHEAD_BYTES = 50  # the outer IP and UDP headers, VXLAN's, and the inner Ethernet header
+HARDWARE_PREFIX = b"\x0a\x59"
+FIRST = IPv4Interface(FABRIC_ADDRESS)
+
+
+@dataclass(frozen=True, slots=True, order=True)
+class Peer:
+    """`address` is the machine's own. `gateway` is its address inside the cluster, behind which `ranges` lie."""
+
+    address: str
+    gateway: str
+    ranges: tuple[str, ...]
+    is_relayed: bool = False
+
+
+def first_machine(address: str, cluster_cidr: str, is_relayed: bool) -> Peer:
+    """All that is not known to be elsewhere is sent there. Two halves win over the local bridge's whole range."""
+    return Peer(address, str(FIRST.ip), (*map(str, FIRST.network.subnets()), cluster_cidr), is_relayed)
+
+
+def hardware_address(address: str) -> bytes:
+    """That of a machine's VXLAN device holds the machine's address, so nobody has to be told of it."""
+    return HARDWARE_PREFIX + socket.inet_aton(address)

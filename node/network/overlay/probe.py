@@ -1,0 +1,84 @@
+"""Find out whether VXLAN passes between this machine and the first one, before any network exists here.
+
+Firewalls and hypervisors drop it silently, and pods then only hang. So an ordinary UDP socket sends pings that look
+like those of this machine's node, and waits for the first machine's fabric to answer.
+"""
+
+from __future__ import annotations
+
+import errno
+import socket
+import struct
+import time
+from collections.abc import Callable
+
+from node.network.overlay.peers import FIRST, VNI, hardware_address
+
+SMALL_BYTES = 128
+INTERVAL_S = 0.05
+IP_MTU_DISCOVER, IP_PMTUDISC_PROBE = 10, 3  # never fragment, and ignore what is known of the path
+ECHO_REQUEST, ECHO_REPLY, DONT_FRAGMENT, TTL = 8, 0, 0x4000, 64
+ETHERNET_END, IP_BYTES = 22, 20  # the first counts VXLAN's header too
+
+
+class Probe:
+    def __init__(self, address: str, first: tuple[str, int]) -> None:
+        """Raises OSError if the port is taken."""
+        self.address, self._first = address, first
+        self._socket = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
+        self._socket.setsockopt(socket.IPPROTO_IP, IP_MTU_DISCOVER, IP_PMTUDISC_PROBE)
+        self._socket.settimeout(INTERVAL_S)
+        try:
+            self._socket.bind((address, first[1]))
+        except OSError:
+            self.close()
+            raise
+
+    def close(self) -> None:
+        self._socket.close()
+
+    def passes(self, node_ip: str, size_bytes: int, timeout_s: float) -> bool:
+        """Say whether an inner packet of this size gets there and back."""
+        ping, end_s = self._ping(node_ip, size_bytes), time.monotonic() + timeout_s
+        while time.monotonic() < end_s:
+            try:
+                self._socket.sendto(ping, self._first)
+                while len(answer := self._socket.recv(len(ping) + 1)) != len(ping):
+                    if time.monotonic() >= end_s:
+                        return False
+            except TimeoutError:
+                continue
+            except OSError as error:
+                if error.errno == errno.EMSGSIZE:
+                    return False
+                time.sleep(INTERVAL_S)
+            else:
+                if answer[ETHERNET_END + IP_BYTES] == ECHO_REPLY:
+                    return True
+        return False
+
+    def _ping(self, node_ip: str, size_bytes: int) -> bytes:
+        ends = socket.inet_aton(node_ip) + FIRST.ip.packed
+        ip = _summed(
+            lambda sum_: (
+                struct.pack("!BxH2xHBBH", 0x45, size_bytes, DONT_FRAGMENT, TTL, socket.IPPROTO_ICMP, sum_)
+                + ends
+            )
+        )
+        icmp = _summed(lambda sum_: struct.pack("!BxH", ECHO_REQUEST, sum_)).ljust(
+            size_bytes - IP_BYTES, b"\0"
+        )
+        ethernet = hardware_address(self._first[0]) + hardware_address(self.address) + b"\x08\x00"
+        return struct.pack("!B3xI", 0x08, VNI << 8) + ethernet + ip + icmp
+
+
+def _summed(header: Callable[[int], bytes]) -> bytes:
+    """Return a header with its Internet checksum."""
+    return header(0xFFFF - int.from_bytes(header(0)) % 0xFFFF)
+
+
+def source_towards(address: str) -> str:
+    """Return this machine's address on the way to another one. Nothing is sent. Raises OSError."""
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as asked:
+        asked.connect((address, 9))
+        return str(asked.getsockname()[0])

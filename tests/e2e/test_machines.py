@@ -1,0 +1,248 @@
+"""A cluster on three machines, as docs/guides/several-machines.md has it. One of them joins without root."""
+
+from __future__ import annotations
+
+import datetime
+import json
+import subprocess
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from certs.ca import CertificateAuthority, Validity
+from tests.e2e.test_images import SHELL, files_of_shell
+from tests.lan import SMALL, Host, Lan
+from tests.node.images.build import Image, layer
+from tests.node.images.test_engines import saved
+from tests.waiting import until
+
+TIMEOUT_S = 90
+SERVER = """
+import http.server, socket, threading
+class Name(http.server.BaseHTTPRequestHandler):
+    def do_GET(self):
+        self.send_response(200), self.end_headers()
+        self.wfile.write(f"{socket.gethostname()} {self.client_address[0]} ".encode() + bytes(200_000))
+threading.Thread(target=http.server.ThreadingHTTPServer(("", 8080), Name).serve_forever).start()
+udp = socket.socket(type=socket.SOCK_DGRAM)
+udp.bind(("", 8080))
+while True:
+    print("datagram of", len(data := udp.recvfrom(9000)[0]), flush=True)
+"""
+GET = """
+import sys, urllib.request
+for url in sys.argv[2:]:
+    try:
+        body = urllib.request.urlopen(url, timeout=float(sys.argv[1])).read()
+        print(*body.decode().split()[:2], body.count(0))
+    except OSError:
+        print("silence")
+"""
+SEND = "import socket, sys; socket.socket(type=2).sendto(bytes(int(sys.argv[1])), (sys.argv[2], 8080))"
+WEB = """
+kind: Service
+apiVersion: v1
+metadata: {name: web}
+spec: {type: NodePort, selector: {node: m12}, ports: [{port: 80, targetPort: 8080, nodePort: 30080}]}
+---
+kind: Ingress
+apiVersion: networking.k8s.io/v1
+metadata: {name: web}
+spec: {defaultBackend: {service: {name: web, port: {number: 80}}}}
+"""
+ONLY_FROM_M11 = """
+kind: NetworkPolicy
+apiVersion: networking.k8s.io/v1
+metadata: {name: only}
+spec: {podSelector: {matchLabels: {node: m12}}, ingress: [{from: [{podSelector: {matchLabels: {node: m11}}}]}]}
+"""
+NODES = ("node-1", "m11", "m12")
+
+
+@pytest.fixture(scope="module")
+def lan(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lan]:
+    with Lan(tmp_path_factory.mktemp("lan")) as made:
+        first, *others = made.add(), made.add(), made.add(rootless=True)
+        first.balsa("up", *SMALL, f"--listen={first.address}")
+        made.invitation = first.invitation()
+        for each in others:
+            each.join(made.invitation)
+        for node in NODES:
+            run(first, f"on-{node}", node, "--image=python:3", "--", "python3", "-c", SERVER)
+        first.kubectl("apply", "-f-", stdin=WEB)
+        first.kubectl("wait", "--for=condition=Ready", "pods", "--all", f"--timeout={TIMEOUT_S}s")
+        yield made
+
+
+def run(first: Host, name: str, node: str, *words: str) -> None:
+    spec = {"spec": {"nodeName": node, "terminationGracePeriodSeconds": 0}}
+    first.kubectl("run", name, f"--labels=node={node}", f"--overrides={json.dumps(spec)}", *words)
+
+
+def ips(first: Host) -> dict[str, str]:
+    return {each["metadata"]["name"][3:]: each["status"].get("podIP") for each in first.get("pods")["items"]}
+
+
+def answers(first: Host, node: str, *urls: str, timeout_s: float = 10) -> list[str]:
+    said = first.kubectl("exec", f"on-{node}", "--", "python3", "-c", GET, str(timeout_s), *urls, check=False)
+    return said.splitlines()
+
+
+def from_host(host: Host, url: str) -> str:
+    return host.run(sys.executable, "-c", GET, "10", url)
+
+
+def wait_until_all_are_reached(first: Host, *sources: str) -> None:
+    def wrong(node: str) -> object:
+        there = ips(first)
+        said = answers(first, node, *(f"http://{there[each]}:8080" for each in NODES), timeout_s=3)
+        return said != [f"on-{each} {there[node]} 200000" for each in NODES] and said
+
+    for node in sources:
+        until(
+            lambda node=node: wrong(node),
+            f"answers at {node}",
+            TIMEOUT_S,
+            wanted=lambda found: found is False,
+        )
+
+
+def test_pods_reach_each_other_under_their_own_addresses(lan: Lan) -> None:
+    first = lan.hosts[0]
+    wait_until_all_are_reached(first, *NODES)
+    first.kubectl("exec", "on-m11", "--", "python3", "-c", SEND, "5000", ips(first)["m12"])
+    until(lambda: "datagram of 5000" in first.balsa("logs", "on-m12"), "the first large datagram")
+
+
+def test_services_names_and_policies_hold_across_machines(lan: Lan) -> None:
+    first = lan.hosts[0]
+    until(lambda: answers(first, "m11", "http://web")[0].startswith("on-m12"), "the service")
+    first.kubectl("apply", "-f-", stdin=ONLY_FROM_M11)
+    until(lambda: answers(first, "node-1", "http://web", timeout_s=1) == ["silence"], "the policy")
+    assert answers(first, "m11", "http://web")[0].startswith("on-m12")
+    first.kubectl("delete", "networkpolicy", "only")
+
+
+def test_another_machine_reaches_node_ports_the_ingress_and_with_a_role_the_api(lan: Lan) -> None:
+    first, other, _ = lan.hosts[:3]
+    for url in (f"http://{first.address}:30080", f"http://{other.address}:30080", f"http://{first.address}"):
+        until(lambda url=url: from_host(other, url).startswith("on-m12"), url)
+    said = first.balsa("kubeconfig", "--user=alice", "--role=edit", "--namespace=default", "--valid-for=1h")
+    (other.directory / "alice").write_text(said)
+    assert "Forbidden" in other.kubectl("--kubeconfig=alice", "get", "nodes", check=False)
+    assert "on-m11" in other.kubectl("--kubeconfig=alice", "get", "pods")
+    until(lambda: "on-m11" in first.kubectl("top", "pods", check=False), "its figures")
+    forward = ("kubectl", "--kubeconfig=alice", "port-forward", "on-m12", "9000:8080")
+    with other.start(*forward, stdout=subprocess.PIPE) as forwarding:
+        try:
+            forwarding.stdout.readline()
+            assert from_host(other, "http://127.0.0.1:9000").startswith("on-m12")
+        finally:
+            forwarding.kill()
+    first.run(*said.partition("sooner: ")[2].splitlines()[0].split())
+    until(lambda: "Forbidden" in other.kubectl("--kubeconfig=alice", "get", "pods", check=False), "the end")
+
+
+def test_a_loaded_image_reaches_the_others_and_why_shows_its_last_words(lan: Lan) -> None:
+    first = lan.hosts[0]
+    image = Image(
+        [layer(*files_of_shell()), layer(("words", b"farewell\n"))],
+        {"Cmd": [SHELL, "-c", "read a < /words; echo $a; exit 3"]},
+    )
+    (first.directory / "image.tar").write_bytes(saved("shop:dev", image))
+    first.balsa("image", "load", "image.tar")
+    run(first, "shop", "m11", "--image=shop:dev", "--restart=Never", "--labels=app=shop")
+    until(lambda: "| farewell" in first.balsa("why", "pod/shop", check=False), "its log", TIMEOUT_S)
+    first.kubectl("delete", "pod", "shop", "--wait=false")
+
+
+def test_a_join_that_cannot_work_names_the_cause_and_leaves_nothing(lan: Lan) -> None:
+    first, new = lan.hosts[0], lan.add()
+    _, server, _, token, _, pinned = lan.invitation
+
+    def join(*flags: str) -> str:
+        return new.join(lan.invitation, *flags, check=False)
+
+    assert "does not know the token" in join(f"--token=aaaaaa.{token[7:]}")
+    assert "is not that of the token" in join(f"--token={token[:7]}{'a' * 16}")
+    assert "has another hash" in join(f"--discovery-token-ca-cert-hash={pinned[:7]}{'0' * 64}")
+    assert "has a node m11 already" in join("--node-name=m11")
+    new.sh("nft add table t; nft add chain t in '{ type filter hook input priority 0; }'")
+    new.sh("nft add rule t in meta l4proto udp ip length gt 1400 drop")
+    assert "balsa up --mtu 1350" in join()
+    new.sh("nft add rule t in meta l4proto udp drop")
+    assert f"open UDP port {server.partition(':')[2]}" in join()
+    new.sh("nft delete table t")
+    assert sorted(each["metadata"]["name"] for each in first.get("nodes")["items"]) == sorted(NODES)
+    assert not new.home.exists()
+
+
+def test_only_joined_machines_are_heard(lan: Lan) -> None:
+    """A stranger sends a datagram to a pod: as itself, and with the hardware address of a member."""
+    first, member, stranger = lan.hosts[0], lan.hosts[1], lan.add()
+    pod = ips(first)["node-1"]
+    stranger.sh(
+        f"ip link add vx type vxlan id 1 remote {first.address} dstport 6443; ip link set vx up arp off;"
+        f"ip address add {ips(first)['m11']}/16 dev vx"
+    )
+    for size, number in ((11, stranger.address), (12, member.address)):
+        stranger.sh(
+            f"ip link set vx address 0a:59:c0:00:02:{int(number.split('.')[3]):02x};"
+            f"ip neighbour replace {pod} lladdr 0a:59:c0:00:02:0a dev vx"
+        )
+        stranger.run(
+            sys.executable,
+            "-c",
+            SEND,
+            str(size),
+            pod,
+        )
+    first.kubectl(
+        "exec",
+        "on-m11",
+        "--",
+        "python3",
+        "-c",
+        SEND,
+        "13",
+        pod,
+    )
+    heard = until(lambda: first.kubectl("logs", "on-node-1"), wanted=lambda said: "datagram of 13" in said)
+    assert [line for line in heard.splitlines() if line.startswith("datagram")] == ["datagram of 13"]
+
+
+def test_a_machine_comes_back_after_a_long_time_off_with_another_address(lan: Lan) -> None:
+    first, member = lan.hosts[:2]
+    member.balsa("down", "--now")
+    pki, old = (
+        member.home / "pki",
+        CertificateAuthority.load(first.home / "pki/ca.crt", first.home / "pki/ca.key"),
+    )
+    old.issue_peer("m11", ["m11"], lifetime=datetime.timedelta(seconds=1)).write(
+        pki / "node.crt", pki / "node.key"
+    )
+    member.sh("ip address flush dev eth0; ip address add 192.0.2.99/24 dev eth0")
+    lan.plug(member, False)
+    assert "goes on trying" in member.balsa("up")
+    lan.plug(member, True)
+    tomorrow = datetime.datetime.now(datetime.UTC) + datetime.timedelta(days=1)
+    until(lambda: tomorrow in Validity.of((pki / "node.crt").read_bytes()), "a new certificate", TIMEOUT_S)
+    wait_until_all_are_reached(first, "node-1", "m12")
+
+
+def test_a_removed_machine_is_locked_out_and_its_name_is_free(lan: Lan) -> None:
+    first, member, rootless = lan.hosts[:3]
+    credential = Path(member.directory / "credential")
+    credential.write_bytes((member.home / "pki/machine.kubeconfig").read_bytes())
+    assert "m11" in member.kubectl(f"--kubeconfig={credential}", "get", "node", "m11")
+    first.kubectl("delete", "node", "m11")
+    until(lambda: "has removed this machine" in member.balsa("status", check=False), "the lock")
+    member.balsa("leave")
+    member.join(lan.invitation)
+    assert "logged in" in member.kubectl(f"--kubeconfig={credential}", "get", "node", "m11", check=False)
+
+    assert "could not be told" not in rootless.balsa("leave")
+    assert not rootless.home.exists()
+    assert "m12" not in first.kubectl("get", "nodes,pods")

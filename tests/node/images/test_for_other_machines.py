@@ -1,0 +1,51 @@
+"""What the first machine's image server hands out can be loaded on another one."""
+
+from __future__ import annotations
+
+import socket
+from pathlib import Path
+from types import SimpleNamespace
+
+import aiohttp
+
+from control_plane.api import machines
+from node.images import archive
+from node.images.engines import Finder
+from node.images.reference import normalise
+from node.images.store import Store
+from node.machine.image_server import ImageServer
+from tests.node.images.build import Image, layer
+from tests.node.images.test_engines import saved
+from tests.node.images.test_own_registry import client  # noqa: F401
+
+
+async def review(_, asked):
+    groups = {"machine": [machines.GROUP], "pod": ["system:serviceaccounts"]}[asked["spec"]["token"]]
+    return {"status": {"user": {"groups": groups}}}
+
+
+async def test_pushed_and_built_images_go_to_machines_alone(store: Store, client, tmp_path: Path) -> None:  # noqa: F811
+    pushed, built = (Image([layer(("file", each))]) for each in (b"pushed", b"built"))
+    await client.push(pushed)
+    engine = SimpleNamespace(
+        identify=lambda name: built.id * (name == normalise("built")),
+        export=lambda name, target: target.write_bytes(saved(name, built)),
+    )
+    listener, other = socket.create_server(("127.0.0.1", 0)), Store(tmp_path / "other")
+    runner = await ImageServer(SimpleNamespace(create=review), store, Finder([engine])).start(listener, None)
+
+    async def get(path: str, token: str = "machine") -> tuple[int, bytes]:
+        url = f"http://127.0.0.1:{listener.getsockname()[1]}/images/{path}"
+        async with aiohttp.request("GET", url, headers={"Authorization": f"Bearer {token}"}) as answer:
+            return answer.status, await answer.read()
+
+    try:
+        for name, image in ((f"{client.host}/team/shop:dev", pushed), (normalise("built"), built)):
+            assert image.id.encode() in (await get(f"{name}/json"))[1]
+            (tmp_path / "archive").write_bytes((await get(f"{name}/get"))[1])
+            [loaded] = await archive.load(other, tmp_path / "archive", name=name, engine_id=image.id)
+            assert loaded.id == image.id
+            assert (await get(f"{name}/get", "pod"))[0] == 401
+        assert (await get("unknown/json"))[0] == 404
+    finally:
+        await runner.cleanup()

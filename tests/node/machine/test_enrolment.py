@@ -1,0 +1,93 @@
+"""Whom the first machine admits, and which machines become peers."""
+
+from __future__ import annotations
+
+import base64
+
+import pytest
+from cryptography import x509
+
+from certs import ca
+from control_plane.api import machines, meta
+from control_plane.client.gvr import CERTIFICATE_SIGNING_REQUESTS, NODES
+from node.machine import nodes
+from node.machine.enrolment import Enrolment
+from node.machine.nodes import Settings
+from tests.control_plane.fakeapi import FakeApi
+
+CIDR = "10.244.0.0/16"
+
+
+def node(name, pods, address, ready="True"):
+    metadata = {"name": name, "labels": {machines.JOINED: "true"}, "annotations": {machines.ADDRESS: address}}
+    return {
+        "metadata": metadata,
+        "spec": {"podCIDR": pods},
+        "status": {"conditions": [{"type": "Ready", "status": ready}]},
+    }
+
+
+async def answered(user, group, **annotations):
+    api = FakeApi()
+    api.create(NODES, node("old", "10.244.100.0/24", "192.0.2.11"))
+    said = {
+        machines.REQUESTED_NAME: "old",
+        machines.REQUESTED_PROTOCOL: machines.PROTOCOL,
+        machines.ADDRESS: "192.0.2.12",
+        **{getattr(machines, name): value for name, value in annotations.items()},
+    }
+    spec = {
+        "username": user,
+        "groups": [group],
+        "request": base64.b64encode(ca.new_request("admin")[0]).decode(),
+    }
+    request = api.create(
+        CERTIFICATE_SIGNING_REQUESTS, {"metadata": {"name": "r", "annotations": said}, "spec": spec}
+    )
+    settings = Settings(CIDR, 1450, False, ())
+    await Enrolment(api.client(), ca.CertificateAuthority.create("ca"), settings, "192.0.2.10", 3).answer(
+        request
+    )
+    return api.get(CERTIFICATE_SIGNING_REQUESTS, "r")
+
+
+async def test_a_machine_gets_a_server_certificate_for_its_own_names_whatever_it_asks_for() -> None:
+    request = await answered("system:node:old", machines.GROUP)
+    certificate = x509.load_pem_x509_certificate(base64.b64decode(request["status"]["certificate"]))
+    found = {type(each.value): each.value for each in certificate.extensions}
+    assert [str(each.value) for each in found[x509.SubjectAlternativeName]] == ["old", "172.30.0.110"]
+    assert list(found[x509.ExtendedKeyUsage]) == [ca.SERVER]
+
+
+@pytest.mark.parametrize(
+    ("user", "group", "annotations", "reason"),
+    [
+        ("system:node:other", machines.GROUP, {}, "has neither a token"),
+        ("system:node:old", "system:nodes", {}, "has neither a token"),
+        ("t", machines.BOOTSTRAPPERS, {}, "has a node old already"),
+        ("t", machines.BOOTSTRAPPERS, {"REQUESTED_PROTOCOL": "0"}, "install the same version"),
+        ("t", machines.BOOTSTRAPPERS, {"REQUESTED_NAME": "node-9"}, "the first machine's nodes"),
+        ("t", machines.BOOTSTRAPPERS, {"REQUESTED_NAME": "a", "ADDRESS": "192.0.2.11"}, "has the address"),
+        ("t", machines.BOOTSTRAPPERS, {"REQUESTED_NAME": "a", "ADDRESS": "127.0.0.1"}, "is no address"),
+    ],
+)
+async def test_a_denial_says_why(user, group, annotations, reason) -> None:
+    request = await answered(user, group, **annotations)
+    assert reason in meta.condition(request, "Denied")["message"]
+    assert "certificate" not in request["status"]
+
+
+def test_ranges_are_given_from_the_top_until_the_local_nodes() -> None:
+    assert nodes.free_range([node("a", "10.244.100.0/24", "")], CIDR, 3) == "10.244.99.0/24"
+    assert nodes.free_range([], "10.244.0.0/22", 2) == "10.244.3.0/24"
+    assert nodes.free_range([], "10.244.0.0/22", 3) == ""
+
+
+def test_of_two_machines_with_one_address_the_running_one_is_the_peer() -> None:
+    there = [
+        node("on", "10.244.99.0/24", "192.0.2.11"),
+        node("off", "10.244.98.0/24", "192.0.2.11", "Unknown"),
+        node("damaged", "10.244.97.0/24", "nowhere"),
+        node("impostor", "10.244.96.0/24", "192.0.2.10"),
+    ]
+    assert [each.gateway for each in nodes.peers(there, CIDR, ["192.0.2.10"])] == ["172.30.0.109"]
