@@ -22,6 +22,7 @@ FABRIC_BRIDGE = "br0"
 POD_BRIDGE = "cni0"
 UPLINK = "eth0"
 MTU_BYTES = 65520  # no packet leaves this machine as it is, and a stream of large ones is a quarter faster
+BURST_BYTES = 60_000  # with the headers of all its segments it fits the 64 KiB that a relay copies at once
 BRIDGE_FILTERS = Path("/proc/sys/net/bridge")  # is there when br_netfilter is
 MARKED_PRIORITY = 100  # of a policy route, before those of the main table
 OPEN_TIMEOUT_S = 1.0  # then the pod starts all the same
@@ -79,6 +80,7 @@ def limit_mtu(gateway: str, mtu_bytes: int) -> None:
     ports of one bridge must not differ, and pods may be older than the limit."""
     with Rtnetlink() as ip:
         ip.route_via("0.0.0.0/0", gateway, mtu_bytes=mtu_bytes)
+        ip.limit_bursts(UPLINK, BURST_BYTES)
 
 
 def plug_node(port: str, node_namespace: str, node_ip: str, pod_cidr: str) -> None:

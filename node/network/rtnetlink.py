@@ -23,7 +23,7 @@ RTM_NEWLINK, RTM_DELLINK, RTM_GETLINK, RTM_NEWADDR = 16, 17, 18, 20
 RTM_NEWROUTE, RTM_DELROUTE, RTM_NEWRULE, RTM_DELRULE = 24, 25, 32, 33
 NLM_F_REPLACE, NLM_F_EXCL = 0x100, 0x200
 IFLA_ADDRESS, IFLA_IFNAME, IFLA_MTU, IFLA_MASTER = 1, 3, 4, 10
-IFLA_OPERSTATE, IFLA_LINKINFO, IFLA_NET_NS_FD = 16, 18, 28
+IFLA_OPERSTATE, IFLA_LINKINFO, IFLA_NET_NS_FD, IFLA_GSO_MAX_SIZE = 16, 18, 28, 41
 IFLA_INFO_KIND, IFLA_INFO_DATA, VETH_INFO_PEER = 1, 2, 1
 IFF_UP, IFF_NOARP, IF_OPER_UP = 0x1, 0x80, 6
 IFA_LOCAL, IFA_F_NODAD = 2, 0x2
@@ -116,6 +116,10 @@ class Rtnetlink:
         """Bring the interface up, as a port of this bridge or of none."""
         link = _link(name, IFF_UP if arp else IFF_UP | IFF_NOARP, changed=IFF_UP | IFF_NOARP)
         self._ask(RTM_NEWLINK, wire.ACK, link + _number(IFLA_MASTER, self._index(bridge) if bridge else 0))
+
+    def limit_bursts(self, name: str, size_bytes: int) -> None:
+        """Set how much TCP hands to the interface in one piece (GSO)."""
+        self._ask(RTM_NEWLINK, wire.ACK, _link(name) + _number(IFLA_GSO_MAX_SIZE, size_bytes))
 
     def delete_link(self, name: str) -> None:
         self._ask(RTM_DELLINK, wire.ACK, _link(name), fine=(errno.ENODEV,))

@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from certs.ca import CertificateAuthority, Validity
+from node.network.overlay.peers import hardware_address
 from tests.e2e.test_images import SHELL, files_of_shell
 from tests.lan import SMALL, Host, Lan
 from tests.node.images.build import Image, layer
@@ -179,38 +180,24 @@ def test_a_join_that_cannot_work_names_the_cause_and_leaves_nothing(lan: Lan) ->
     assert not new.home.exists()
 
 
-def test_only_joined_machines_are_heard(lan: Lan) -> None:
-    """A stranger sends a datagram to a pod: as itself, and with the hardware address of a member."""
+@pytest.mark.parametrize("vni", [1, 2])
+def test_only_the_addresses_of_joined_machines_are_heard(lan: Lan, vni: int) -> None:
+    """A stranger sends to a pod: as itself, with a member's hardware address, and with its IP address too."""
     first, member, stranger = lan.hosts[0], lan.hosts[1], lan.add()
-    pod = ips(first)["node-1"]
-    stranger.sh(
-        f"ip link add vx type vxlan id 1 remote {first.address} dstport 6443; ip link set vx up arp off;"
-        f"ip address add {ips(first)['m11']}/16 dev vx"
-    )
-    for size, number in ((11, stranger.address), (12, member.address)):
+    there, sizes = ips(first), [vni * 10 + each for each in (1, 2, 3)]
+    poses = ((stranger, stranger), (member, stranger), (member, member))
+    for size, (hardware, source) in zip(sizes, poses, strict=True):
         stranger.sh(
-            f"ip link set vx address 0a:59:c0:00:02:{int(number.split('.')[3]):02x};"
-            f"ip neighbour replace {pod} lladdr 0a:59:c0:00:02:0a dev vx"
+            f"ip address replace {source.address}/32 dev lo;"
+            f"ip link add vx up address {hardware_address(hardware.address).hex(':')} arp off"
+            f" type vxlan id {vni} local {source.address} remote {first.address} dstport 6443;"
+            f"ip address add {there['m11']}/16 dev vx;"
+            f"ip neighbour add {there['node-1']} lladdr {hardware_address(first.address).hex(':')} dev vx"
         )
-        stranger.run(
-            sys.executable,
-            "-c",
-            SEND,
-            str(size),
-            pod,
-        )
-    first.kubectl(
-        "exec",
-        "on-m11",
-        "--",
-        "python3",
-        "-c",
-        SEND,
-        "13",
-        pod,
-    )
-    heard = until(lambda: first.kubectl("logs", "on-node-1"), wanted=lambda said: "datagram of 13" in said)
-    assert [line for line in heard.splitlines() if line.startswith("datagram")] == ["datagram of 13"]
+        stranger.run(sys.executable, "-c", SEND, str(size), there["node-1"])
+        stranger.sh(f"ip link delete vx; ip address delete {source.address}/32 dev lo")
+    heard = until(lambda: first.kubectl("logs", "on-node-1"), wanted=lambda said: f"of {sizes[2]}\n" in said)
+    assert [each for each in sizes if f"of {each}\n" in heard] == sizes[2:]
 
 
 def test_a_machine_comes_back_after_a_long_time_off_with_another_address(lan: Lan) -> None:

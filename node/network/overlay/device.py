@@ -2,6 +2,9 @@
 
 Only peers are heard. The filter drops frames unless their source address is a peer's, and the device itself drops a
 frame with such an address that comes from another machine than its permanent entry names.
+
+A twin of the device sends to rootless peers. It computes checksums in software, since a virtual link hands frames
+on with their checksums left open, which a relay cannot tell. That is several times slower, so others are spared it.
 """
 
 from __future__ import annotations
@@ -23,7 +26,9 @@ from node.network.overlay.peers import HARDWARE_PREFIX, VNI, Peer, hardware_addr
 from node.network.overlay.relay import Relay
 from node.network.rtnetlink import Rtnetlink
 
-DEVICE, TABLE, PEERS = "vxlan0", "balsa-overlay", "peers"
+DEVICE, TO_RELAYS = "vxlan0", "vxlan1"
+DEVICES = {DEVICE: VNI, TO_RELAYS: VNI + 1}
+TABLE, PEERS = "balsa-overlay", "peers"
 BEFORE_ALL = -300  # the priority of the filter
 SOURCE_OFFSET = 6  # in an Ethernet header
 
@@ -45,14 +50,14 @@ class Overlay:
     def open(self) -> None:
         self.close()
         try:
-            self._add_device(self._address)
+            self._add_devices(self._address)
         except PermissionError:
             self._relay = Relay(HolderClient(self._fabric.directory), self._address, self._port)
-            run_in(self._relay.underlay, partial(self._add_device, relay.DEVICE_ADDRESS))
+            run_in(self._relay.underlay, partial(self._add_devices, relay.DEVICE_ADDRESS))
         run_in(self._fabric.path, self._set_up)
 
     def close(self) -> None:
-        run_in(self._fabric.path, _delete_device)
+        run_in(self._fabric.path, _delete_devices)
 
     def connect(self, peers: Collection[Peer]) -> None:
         """Exchange packets with these machines, and with no others."""
@@ -62,27 +67,25 @@ class Overlay:
             run_in(self._fabric.path, partial(self._connect, wanted))
             self._peers = wanted
 
-    def _add_device(self, local: str) -> None:
-        fabric = os.open(self._fabric.path, os.O_RDONLY | os.O_CLOEXEC)
+    def _add_devices(self, local: str) -> None:
+        fabric, own = os.open(self._fabric.path, os.O_RDONLY | os.O_CLOEXEC), hardware_address(self._address)
         try:
             with Rtnetlink() as ip:
-                ip.add_vxlan(
-                    DEVICE, VNI, (local, self._port), hardware_address(self._address), self._mtu_bytes, fabric
-                )
+                for name, vni in DEVICES.items():
+                    ip.add_vxlan(name, vni, (local, self._port), own, self._mtu_bytes, fabric)
         finally:
             os.close(fabric)
 
     def _set_up(self) -> None:
         _admit(())
         links.spare_bridges()
-        if Path("/proc/sys/net/ipv6").exists():
-            links.sysctl(f"net/ipv6/conf/{DEVICE}/disable_ipv6", "1")
         # Nodes take all nodes for their neighbours, so the fabric answers for those of other machines.
         links.sysctl(f"net/ipv4/conf/{links.FABRIC_BRIDGE}/proxy_arp", "1")
         links.sysctl(f"net/ipv4/neigh/{links.FABRIC_BRIDGE}/proxy_delay", "0")
-        links.sysctl(f"net/ipv4/conf/{DEVICE}/send_redirects", "0")
+        offloads.switch(TO_RELAYS, offloads.TX_CHECKSUM, False)
         with Rtnetlink() as ip:
-            ip.set_up(DEVICE, arp=False)
+            for name in DEVICES:
+                _bring_up(ip, name)
             if self._node_ip:
                 ip.route_on_link(self._node_ip, links.FABRIC_BRIDGE)
 
@@ -92,18 +95,24 @@ class Overlay:
             for peer in self._peers - wanted:
                 _forget(ip, peer)
             for peer in wanted:
-                _learn(ip, peer)
-        # A virtual link hands frames on with their checksums left open, which a relay cannot tell.
-        offloads.switch(
-            DEVICE, offloads.TX_CHECKSUM, self.is_relayed or not any(each.is_relayed for each in wanted)
-        )
+                _learn(ip, peer, TO_RELAYS if peer.is_relayed and not self.is_relayed else DEVICE)
 
 
-def _learn(ip: Rtnetlink, peer: Peer) -> None:
+def _bring_up(ip: Rtnetlink, name: str) -> None:
+    if Path("/proc/sys/net/ipv6").exists():
+        links.sysctl(f"net/ipv6/conf/{name}/disable_ipv6", "1")
+    links.sysctl(f"net/ipv4/conf/{name}/send_redirects", "0")
+    for each in ("all", name):  # an answer may come through the other device
+        links.sysctl(f"net/ipv4/conf/{each}/rp_filter", "0")
+    ip.set_up(name, arp=False)
+
+
+def _learn(ip: Rtnetlink, peer: Peer, way: str) -> None:
     theirs = hardware_address(peer.address)
-    ip.set_neighbour(DEVICE, peer.address, theirs, is_endpoint=True)
-    ip.set_neighbour(DEVICE, peer.gateway, theirs)
-    ip.route_on_link(peer.gateway, DEVICE)
+    for name in DEVICES:
+        ip.set_neighbour(name, peer.address, theirs, is_endpoint=True)
+        ip.set_neighbour(name, peer.gateway, theirs)
+    ip.route_on_link(peer.gateway, way)
     for each in peer.ranges:
         ip.route_via(each, peer.gateway)
 
@@ -112,23 +121,27 @@ def _forget(ip: Rtnetlink, peer: Peer) -> None:
     theirs = hardware_address(peer.address)
     for each in (*peer.ranges, peer.gateway):
         ip.delete_route(each)
-    ip.delete_neighbour(DEVICE, peer.gateway, theirs)
-    ip.delete_neighbour(DEVICE, peer.address, theirs, is_endpoint=True)
+    for name in DEVICES:
+        ip.delete_neighbour(name, peer.gateway, theirs)
+        ip.delete_neighbour(name, peer.address, theirs, is_endpoint=True)
 
 
 def _admit(peers: Collection[Peer]) -> None:
-    arrived, drop = rule.from_interface(socket.if_nametoindex(DEVICE)), rule.verdict(rule.Verdict.DROP)
+    drop = rule.verdict(rule.Verdict.DROP)
     prefix = rule.payload(rule.LINK_HEADER, SOURCE_OFFSET, len(HARDWARE_PREFIX))
     sender = rule.payload(rule.LINK_HEADER, SOURCE_OFFSET + len(HARDWARE_PREFIX), 4)
     batch = Batch()
     batch.renew_table(TABLE)
     batch.add_set(TABLE, PEERS, [IPv4Address(each.address) for each in peers])
     batch.add_chain(TABLE, "in", Hook.PREROUTING, BEFORE_ALL)
-    batch.add_rule(TABLE, "in", *arrived, prefix, rule.compare(HARDWARE_PREFIX, rule.UNEQUAL), drop)
-    batch.add_rule(TABLE, "in", *arrived, sender, rule.in_set(PEERS, inverted=True), drop)
+    for name in DEVICES:
+        arrived = rule.from_interface(socket.if_nametoindex(name))
+        batch.add_rule(TABLE, "in", *arrived, prefix, rule.compare(HARDWARE_PREFIX, rule.UNEQUAL), drop)
+        batch.add_rule(TABLE, "in", *arrived, sender, rule.in_set(PEERS, inverted=True), drop)
     batch.commit()
 
 
-def _delete_device() -> None:
+def _delete_devices() -> None:
     with Rtnetlink() as ip:
-        ip.delete_link(DEVICE)
+        for name in DEVICES:
+            ip.delete_link(name)
