@@ -157,8 +157,9 @@ class Connection(asyncio.Protocol):
         if self._waiter is not None and not self._waiter.done():
             self._waiter.set_exception(ConnectionLost(str(exc or "the server closed the connection")))
         self._waiter = None
-        if self._stream is not None:
-            self._stream.end()
+        stream, self._stream = self._stream, None  # no cycle: an idle process seldom looks for them
+        if stream is not None:
+            stream.end()
 
     def data_received(self, data: bytes) -> None:
         self.last_heard = self._loop.time()

@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+import gc
+import weakref
 from itertools import combinations
+from unittest.mock import Mock
 
 import pytest
 
+from store.component.http_connection import Connection
 from store.component.http_parser import Data, End, Head, HttpEvent, ResponseParser
 from store.component.http_syntax import ProtocolError
 
@@ -101,3 +105,16 @@ def test_whole_responses_and_others_in_turns() -> None:
         parser.feed(other)
         events = parser.feed(b"HTTP/1.1 201 OK\r\nConnection: close\r\nContent-Length: 2\r\n\r\nhi")
         assert events == [Head(201, {b"connection": b"close", b"content-length": b"2"}), Data(b"hi"), End()]
+
+
+async def test_a_connection_whose_stream_has_ended_is_freed_without_the_collector() -> None:
+    connection = Connection("host")
+    connection.connection_made(Mock())
+    stream, seen = connection.open_body("GET", "/", b""), weakref.ref(connection)
+    gc.disable()
+    try:
+        stream.close()
+        del connection, stream
+        assert seen() is None
+    finally:
+        gc.enable()
