@@ -134,7 +134,7 @@ def test_another_machine_reaches_node_ports_the_ingress_and_with_a_role_the_api(
     (other.directory / "alice").write_text(said)
     assert "Forbidden" in other.kubectl("--kubeconfig=alice", "get", "nodes", check=False)
     assert "on-m11" in other.kubectl("--kubeconfig=alice", "get", "pods")
-    until(lambda: "on-m11" in first.kubectl("top", "pods", check=False), "its figures")
+    until(lambda: "on-m11" in other.kubectl("--kubeconfig=alice", "top", "pods", check=False), "its figures")
     forward = ("kubectl", "--kubeconfig=alice", "port-forward", "on-m12", "9000:8080")
     with other.start(*forward, stdout=subprocess.PIPE) as forwarding:
         try:

@@ -28,6 +28,7 @@ AGGREGATION_LABELS: dict[str, str] = {
     "system:aggregate-to-admin": "aggregate-to-admin",
     "system:aggregate-to-edit": "aggregate-to-edit",
     "system:aggregate-to-view": "aggregate-to-view",
+    "balsa:metrics-reader": "aggregate-to-view",
 }
 
 NODE_RULES: tuple[str, ...] = (
@@ -223,6 +224,8 @@ CLUSTER_ROLES: dict[str, tuple[str, ...]] = {
         "patch update | core | pods/status",
         f"create patch update {READ} | coordination.k8s.io | leases",
     ),
+    # Ours: what metrics-server's manifest grants elsewhere, under a name that leaves its own free.
+    "balsa:metrics-reader": (f"{READ} | metrics.k8s.io | nodes pods",),
     # Ours: agents enforce NetworkPolicies, as network plugins do elsewhere, and these select pods of all nodes.
     "balsa:network-policies": (
         "list watch | networking.k8s.io | networkpolicies",
