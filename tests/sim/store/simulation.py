@@ -143,8 +143,10 @@ class Simulation:
         end = leader.replica.core.log.last_index
         names = [self.cluster.name_of.get(each, "") for each in sorted(leader.replica.membership.members)]
         members = [self.cluster.members[name] for name in names if name in self.cluster.members]
-        if any(each not in members for each in self.cluster.alive):
-            return False  # it was removed, and runs on
+        staying = leader.replica.membership.members.keys()
+        removed = [each for each in self.cluster.alive if each not in members]
+        if any(staying & each.replica.membership.members.keys() for each in removed):
+            return False  # it runs on, though it knows somebody who can tell it
         return leader.replica.core.noop_index > 0 and all(
             each.alive and each.replica.core.applied == end for each in members
         )
