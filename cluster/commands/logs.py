@@ -160,7 +160,7 @@ def _is_process(home: Home, name: str) -> bool:
     """Say whether a name is neither a component's nor a pod's."""
     if "/" in name or name in COMPONENTS or any(sources.pods(home, f"*_{name}_*")):
         return False
-    return name in sources.processes(home) or remote.client_of(home) is None
+    return remote.client_of(home) is None or name in sources.processes(home)
 
 
 def _lines(text: str) -> int:

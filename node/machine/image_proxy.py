@@ -29,6 +29,7 @@ class ImageProxy:
                 ssl=config.ssl_context(), socket_factory=lambda _: new_socket(), force_close=True
             ),
             headers={"Authorization": f"Bearer {config.token}"},
+            cookie_jar=aiohttp.DummyCookieJar(),
         )
 
     async def start(self, path: Path) -> web.AppRunner:

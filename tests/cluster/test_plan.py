@@ -157,9 +157,9 @@ def test_free_ports_differ_and_can_be_had() -> None:
 
 
 def test_every_planned_process_has_a_port_and_flags_its_component_takes(home: Home) -> None:
-    spec = spec_file.create(hollow_nodes=5, registry=5001)
+    spec = spec_file.create(hollow_nodes=5, registry=5001, listen="192.0.2.10")
     planned = plan.processes(spec, home, lambda _: ("--network=loopback",), ("172.30.0.1", 6443))
-    assert len(planned) == 3 + 2 + 3 + 1 + 2 + 2 + 1 + 1 + 1
+    assert len(planned) == 3 + 2 + 3 + 1 + 2 + 2 + 1 + 1 + 1 + 1
     used = {process.port for process in planned}
     assert len(used) == len(planned) - 1  # the apiservers share theirs
     assert {process.component for process in planned} == set(COMPONENTS)
