@@ -119,7 +119,7 @@ def _await_boot(root: Shell, console: Path) -> None:
 
 def _command(arch: str, base: Base, payload: Path, console: Path, ports: dict[str, int]) -> list[str]:
     emulator, terminal = EMULATORS[arch]
-    words = f"{emulator} -accel tcg {CLOCK} -nic none -smp 1 -m {MEMORY_MIB} -display none -no-reboot".split()
+    words = f"{emulator} -accel tcg {CLOCK} -nic none -smp 1 -m {MEMORY_MIB} -display none".split()
     words += ["-kernel", str(base.kernel), "-initrd", str(base.initrd), "-serial", f"file:{console}"]
     words += ["-append", f"{KERNEL_OPTIONS} console={terminal}", "-device", "virtio-serial-pci"]
     for disk in (base.disk, payload):

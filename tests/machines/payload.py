@@ -7,6 +7,7 @@ dependencies are cached until pyproject.toml names others.
 from __future__ import annotations
 
 import hashlib
+import platform
 import shutil
 import sys
 import tempfile
@@ -29,7 +30,9 @@ def build(arch: str, work: Path, cache: Path) -> Path:
     root, disk = work / "opt", work / "payload.img"
     packages = root / f"venv/lib/python{PYTHON}/site-packages"
     shutil.copytree(Path(__file__).with_name("guest"), root / "guest")
-    call(sys.executable, "-m", "hatchling", "build", "--target=wheel", f"--directory={work}", cwd=CHECKOUT)
+    pure = [] if MACHINES[arch] == platform.machine() else ["BALSA_PURE_PYTHON=1"]
+    hatchling = ("env", *pure, sys.executable, "-m", "hatchling")
+    call(*hatchling, "build", "--target=wheel", f"--directory={work}", cwd=CHECKOUT)
     (wheel,) = work.glob("*.whl")
     _install(arch, packages, "--no-deps", wheel)
     call("cp", "--archive", f"{_dependencies(arch, cache)}/.", packages)
@@ -57,7 +60,7 @@ def _dependencies(arch: str, cache: Path) -> Path:
 
 
 def _install(arch: str, target: Path, *arguments: str | Path) -> None:
-    tags = ["manylinux2014", *(f"manylinux_2_{each}" for each in GLIBC_MINORS)]
+    tags = ["linux", "manylinux2014", *(f"manylinux_2_{each}" for each in GLIBC_MINORS)]
     platforms = [f"--platform={tag}_{MACHINES[arch]}" for tag in tags]
     options = [f"--target={target}", f"--python-version={PYTHON}", "--only-binary=:all:", *platforms]
     call(*PIP, "install", *options, *arguments)

@@ -11,6 +11,7 @@ SMALLEST = (
     "--stores 1 --apiservers 1 --nodes 1 --controller-managers 1 --schedulers 1 "
     "--cloud-controller-managers 0 --ingress-controllers 0"
 )
+FIRST_ADDRESS, OWN_ADDRESS = "192.0.2.10", "192.0.2.11"
 ENFORCED = "✓ cgroups   cgroup v2: limits of memory and CPU are enforced"
 MEMORY_MAX, CPU_MAX = "67108864", "50000 100000"  # of guest/shop.yaml
 DELEGATION = "/etc/systemd/system/user@.service.d/delegate.conf"
@@ -47,6 +48,11 @@ class Laptop:
         """Stop the terminal's scope, which ends every process in it."""
         self._shells["login"].run("systemctl --user stop terminal.scope")
         self.root.run("wait $terminal || true")
+
+    def reboot(self) -> None:
+        self.root.send("systemctl reboot")
+        self.root.read_until("READY")
+        print("rebooted", flush=True)
 
     def check_nothing_is_left(self) -> None:
         self.root.until("nothing_left")
@@ -177,6 +183,38 @@ def service(laptop: Laptop) -> None:
     laptop.await_logout()
 
 
+def reboot(laptop: Laptop) -> None:
+    """The machine joins a cluster, as root and as a user; after a reboot it comes back, though its link is late."""
+    root = laptop.root
+    root.run("docker build --quiet --tag shop:dev /opt/guest/shop")
+    root.run(f"loginctl enable-linger {USER}")
+    _start_first_machine(root, f"{SMALLEST} --nodes 0 --listen {FIRST_ADDRESS}")
+    root.until("first kubectl apply --filename /opt/guest/shop.yaml")
+    for who in ("", f"ssh {USER}@localhost /opt/venv/bin/"):
+        root.run(f"{who}$(first balsa token | grep --only-matching 'balsa join.*')", "starts the node")
+        _ask_service(root)
+        laptop.reboot()
+        _start_first_machine(root)
+        _ask_service(root)
+        root.until(f"first curl --silent --fail --max-time 30 {OWN_ADDRESS}:30080/Dockerfile", "FROM scratch")
+        root.run(f"{who}balsa leave", "has left")
+    root.run(f"first balsa down --delete && ip netns delete first && loginctl disable-linger {USER}")
+    laptop.await_logout()
+    laptop.check_nothing_is_left()
+
+
+def _start_first_machine(root: Shell, flags: str = "") -> None:
+    """It is a network namespace, in which `first` runs a command."""
+    root.run(
+        "ip netns add first && ip link add lan up type veth peer eth0 netns first && "
+        f"ip address add {OWN_ADDRESS}/24 dev lan && ip -n first address add {FIRST_ADDRESS}/24 dev eth0 && "
+        "ip -n first link set eth0 up && ip -n first link set lo up"
+    )
+    inside = "BALSA_HOME=/root/first BALSA_IMAGES=/root/images KUBECONFIG=/root/first/kubeconfig"
+    root.run(f'first() {{ {inside} nsenter --net=/run/netns/first "$@"; }}; export -f first')
+    root.run(f"first balsa up {flags}")
+
+
 def runtime(laptop: Laptop) -> None:
     """The runtime alone: with cgroups, and with the watch on resident memory that stands in for them."""
     laptop.root.run("uname -srm")
@@ -215,6 +253,7 @@ SCENARIOS: dict[str, dict[str, Scenario]] = {
         "root": root,
         "service": service,
         "runtime": runtime,
+        "reboot": reboot,
     },
     "arm64": {"runtime": runtime},
 }
