@@ -17,7 +17,7 @@ from cluster.home import Home
 from node.network.fabric import Capabilities, Mode
 from node.runtime.process.limits import Limiter
 
-QUESTIONS = ["network", "services", "ports", "isolation", "cgroups", "kubectl", "images", "disk"]
+QUESTIONS = ["network", "services", "ports", "isolation", "cgroups", "kubectl", "images", "disk", "python"]
 
 
 @pytest.fixture

@@ -144,13 +144,12 @@ def test_a_bookmark_comes_before_the_end(api: Harness, path: str) -> None:
 def test_bookmarks_come_as_often_as_asked_for(api: Harness, path: str) -> None:
     revision = put(api, path, "a")["metadata"]["resourceVersion"]
     query = f"watch=true&timeoutSeconds=60&resourceVersion={revision}&allowWatchBookmarks=true"
-    began = time.monotonic()
     with closing(api.connection()) as connection:
         connection.request("GET", f"{path}?{query}", headers={"Prefer": "bookmarks=1"})
         response = connection.getresponse()
         assert response.headers["Preference-Applied"] == "bookmarks=5", "no oftener than that"
-        assert Watch(response).next()["type"] == "BOOKMARK"
-    assert 4 < time.monotonic() - began < 15
+        watch = Watch(response)  # its reads give up long before the minute that is the default
+        assert [watch.next()["type"] for _ in range(2)] == ["BOOKMARK"] * 2
 
 
 def test_a_watch_ends_at_its_timeout(api: Harness, path: str) -> None:

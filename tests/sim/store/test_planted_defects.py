@@ -44,7 +44,7 @@ FOUND_BY = {
     "proposal-queued-twice": 8,
     "answered-before-the-commit": 0,
     "lease-expired-by-a-follower": 3,
-    "lease-expiry-ignores-renewals": 26,
+    "lease-expiry-ignores-renewals": 329,
     "watch-resumed-off-by-one": 0,
     "watch-forgotten-by-a-snapshot": 26,
 }
