@@ -21,11 +21,12 @@ _ON = """
     APIResponseCompression APIServerTracing ContainerRestartRules CRDValidationRatcheting
     CustomResourceFieldSelectors DeploymentReplicaSetTerminatingReplicas DRAAdminAccess DRAPrioritizedList
     DynamicResourceAllocation EnvFiles ExecProbeTimeout HostnameOverride HPAConfigurableTolerance ImageVolume
-    InPlacePodVerticalScaling JobBackoffLimitPerIndex JobManagedBy JobPodReplacementPolicy JobSuccessPolicy
+    InPlacePodLevelResourcesVerticalScaling InPlacePodVerticalScaling InPlacePodVerticalScalingInitContainers
+    JobBackoffLimitPerIndex JobManagedBy JobPodReplacementPolicy JobSuccessPolicy
     KubeletFineGrainedAuthz MatchLabelKeysInPodAffinity MatchLabelKeysInPodTopologySpread MultiCIDRServiceAllocator
     MutatingAdmissionPolicy NFTablesProxyMode NodeDeclaredFeatures NodeInclusionPolicyInPodTopologySpread
     PodDeletionCost PodLevelResources PodLifecycleSleepAction PodObservedGenerationTracking
-    PodReadyToStartContainersCondition PodSchedulingReadiness PortForwardWebsockets
+    PodReadyToStartContainersCondition PodSchedulingReadiness PodTopologyLabelsAdmission PortForwardWebsockets
     RestartAllContainersOnContainerExits SchedulerQueueingHints SidecarContainers
     StructuredAuthenticationConfiguration SupplementalGroupsPolicy TranslateStreamCloseWebsocketRequests WatchList
 """

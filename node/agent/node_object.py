@@ -14,7 +14,11 @@ from node.agent.times import rfc3339
 from node.images.interface import HeldImage
 
 VERSION = GIT_VERSION
-FEATURES = ("RestartAllContainersOnContainerExits",)  # that pods may need of a node (KEP-5328)
+FEATURES = (  # that pods may need of a node (KEP-5328), sorted
+    "InPlacePodLevelResourcesVerticalScaling",
+    "InPlacePodVerticalScalingInitContainers",
+    "RestartAllContainersOnContainerExits",
+)
 RESERVABLE = ("cpu", "memory", "ephemeral-storage", "pid")
 MAX_IMAGES, MAX_NAMES = 50, 5  # listed in the status; names of each
 OWNED = ("MemoryPressure", "DiskPressure", "PIDPressure", "Ready", "PodsNotIsolated")  # conditions

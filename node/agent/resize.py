@@ -67,7 +67,7 @@ def allocation(pod: Obj) -> Allocation:
     found = {
         container["name"]: container.get("resources") or {}
         for role, container in containers_by_role(pod)
-        if role in (Role.MAIN, Role.SIDECAR)
+        if role is not Role.EPHEMERAL
     }
     return {POD: pod_level(pod), **found} if pod_level(pod) else found
 
@@ -187,16 +187,21 @@ def is_due(pod: Obj, container: Obj, status: ContainerStatus) -> bool:
 
 
 def is_done(pod: Obj, latest: Callable[[str], ContainerStatus | None]) -> bool:
-    """All containers run with what is allocated to them."""
-    for name, wanted in allocation(pod).items():
-        if name == POD:
-            continue  # each of its containers knows of it
-        status = latest(name)
+    """All containers run with what is allocated to them. An init container that does not run needs nothing."""
+    for role, container in containers_by_role(pod):
+        status = latest(container["name"])
         if status is None or status.state is not ContainerState.RUNNING:
-            return False
-        if is_due(pod, {"resources": wanted}, status):
+            if role in (Role.MAIN, Role.SIDECAR) and not _initializes(pod, latest):
+                return False
+        elif role is not Role.EPHEMERAL and is_due(pod, container, status):
             return False
     return True
+
+
+def _initializes(pod: Obj, latest: Callable[[str], ContainerStatus | None]) -> bool:
+    """An init container runs: those that follow it will start with what is allocated."""
+    first = (latest(each["name"]) for role, each in containers_by_role(pod) if role is Role.INIT)
+    return any(each is not None and each.state is ContainerState.RUNNING for each in first)
 
 
 def needs_restart(container: Obj, status: ContainerStatus, whole: Obj | None = None) -> bool:
@@ -238,11 +243,13 @@ def event_text(what: str, pod: Obj, error: str = "") -> str:
     """`Pod resize started: {…}`: the containers' amounts, the generation, and what went wrong."""
     allocated = allocation(pod)
     details: dict[str, Any] = {
-        "containers": [
-            {"name": name, "resources": _shown(given)} for name, given in allocated.items() if name != POD
-        ],
-        "generation": pod["metadata"].get("generation", 0),
+        key: [
+            {"name": each["name"], "resources": _shown(allocated[each["name"]])} for each in pod["spec"][key]
+        ]
+        for key in ("initContainers", "containers")
+        if pod["spec"].get(key)
     }
+    details["generation"] = pod["metadata"].get("generation", 0)
     if POD in allocated:
         details["resources"] = _shown(allocated[POD])
     if error:

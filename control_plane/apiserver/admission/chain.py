@@ -27,6 +27,7 @@ from control_plane.apiserver.admission.plugins.extended_resource_toleration impo
 from control_plane.apiserver.admission.plugins.limit_ranger import LimitRanger
 from control_plane.apiserver.admission.plugins.namespace_auto_provision import NamespaceAutoProvision
 from control_plane.apiserver.admission.plugins.namespace_lifecycle import NamespaceLifecycle
+from control_plane.apiserver.admission.plugins.node_declared_features import NodeDeclaredFeatureValidator
 from control_plane.apiserver.admission.plugins.node_restriction import NodeRestriction
 from control_plane.apiserver.admission.plugins.owner_references_permission_enforcement import (
     OwnerReferencesPermissionEnforcement,
@@ -37,6 +38,7 @@ from control_plane.apiserver.admission.plugins.persistent_volume_claim_resize im
 from control_plane.apiserver.admission.plugins.pod_node_selector import PodNodeSelector
 from control_plane.apiserver.admission.plugins.pod_resize import PodResizeValidator
 from control_plane.apiserver.admission.plugins.pod_security import PodSecurity
+from control_plane.apiserver.admission.plugins.pod_topology_labels import PodTopologyLabels
 from control_plane.apiserver.admission.plugins.priority import Priority
 from control_plane.apiserver.admission.plugins.rbac_escalation import RBACEscalation
 from control_plane.apiserver.admission.plugins.resource_quota import ResourceQuota
@@ -78,6 +80,8 @@ PLUGINS: tuple[tuple[Factory, str], ...] = (
     (ClusterTrustBundleAttest, ON),
     (CertificateSubjectRestriction, ON),
     (DefaultIngressClass, ON),
+    (PodTopologyLabels, ON),
+    (NodeDeclaredFeatureValidator, ON),
     (PodResizeValidator, ON),
     (RBACEscalation, ALWAYS),
     (DeviceAdminAccess, ALWAYS),

@@ -319,6 +319,31 @@ async def test_a_resize_from_spec_to_runtime(node: Node) -> None:
     assert json.loads(text)["containers"][0]["resources"]["limits"] == {"cpu": "1", "memory": "128Mi"}
 
 
+async def test_a_resize_of_an_init_container_is_judged_and_completed(node: Node) -> None:
+    pod = make_pod("web", containers=[{"name": "app"}], initContainers=sized()["spec"]["containers"])
+    del pod["metadata"]["uid"]
+    node.api.create(gvr.PODS, pod)
+
+    def first() -> Obj:
+        return next(iter(node.pod("web").get("status", {}).get("initContainerStatuses", ())), {})
+
+    def ask(cpu: str) -> None:
+        pod = node.pod("web")
+        pod["spec"]["initContainers"] = sized(cpu=cpu)["spec"]["containers"]
+        pod["metadata"]["generation"] += 1
+        node.api.update(gvr.PODS, pod)
+
+    await eventually(lambda: "running" in first().get("state", {}))
+    ask("999")
+    await eventually(lambda: (condition(node, "PodResizePending") or {}).get("reason") == "Infeasible")
+    assert first()["resources"]["limits"]["cpu"] == "500m"
+    ask("1")
+    await eventually(lambda: events(node, "ResizeCompleted"))
+    await eventually(lambda: first()["resources"]["limits"]["cpu"] == "1")
+    (container,) = node.runtime.containers.values()
+    assert (container.config.resources.cpu_quota_us, first()["restartCount"]) == (100_000, 0)
+
+
 async def test_a_resize_of_the_pod_as_a_whole(node: Node) -> None:
     pod = as_a_whole()
     del pod["metadata"]["uid"]
