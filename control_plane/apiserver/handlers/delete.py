@@ -83,8 +83,10 @@ async def read_options(ctx: Context) -> DeleteOptions:
 
 async def delete_object(ctx: Context, options: DeleteOptions, *, admitted: bool = False) -> write.Outcome:
     """`admitted`: nobody is asked, as when the server cleans up after a definition."""
+    goes_next = False
 
     async def change(current: Stored) -> write.Plan:
+        nonlocal goes_next
         check_preconditions(ctx, current, options)
         if not admitted:
             await _admit(ctx, current, options)
@@ -92,12 +94,31 @@ async def delete_object(ctx: Context, options: DeleteOptions, *, admitted: bool 
         if mark := hooks.on_mark(ctx.resource):
             mark(marked, ctx.core.clock())
         decided = lifecycle.deletion(marked, rules.strategy(ctx), options, ctx.core.clock())
-        if not decided.remove:
+        goes_next = decided.remove and decided.changed and not options.dry_run
+        if not decided.remove or goes_next:
             return write.Plan(decided.object)
         release = hooks.on_delete(ctx.resource)
         return write.Plan(decided.object, remove=True, also=release(current.object) if release else None)
 
-    return await write.guaranteed_update(ctx, change, options.dry_run)
+    outcome = await write.guaranteed_update(ctx, change, options.dry_run)
+    return await _remove_marked(ctx, outcome.object) if goes_next else outcome
+
+
+async def _remove_marked(ctx: Context, marked: Object) -> write.Outcome:
+    """The second write of a pod's immediate deletion. It does not matter who else has removed the pod meanwhile."""
+
+    async def change(current: Stored) -> write.Plan:
+        if meta.uid_of(current.object) != meta.uid_of(marked):
+            raise errors.not_found(ctx.resource.group, ctx.resource.resource, ctx.info.name)
+        return write.Plan(copied(current.object), remove=True)
+
+    try:
+        written = Stored(marked, int(marked["metadata"]["resourceVersion"]))
+        return await write.guaranteed_update(ctx, change, start=written)
+    except StatusError as error:
+        if not errors.is_not_found(error):
+            raise
+        return write.Outcome(marked, removed=True)
 
 
 async def _admit(ctx: Context, current: Stored, options: DeleteOptions) -> None:

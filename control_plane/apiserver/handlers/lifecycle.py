@@ -7,6 +7,7 @@ Pure functions of the object, the options and the time. Deletion is a decision:
 | has finalizers (or gets one by its propagation policy)  | is marked: deletionTimestamp, grace 0             |
 | is a Pod on a node, not finished, with a grace period   | is marked with the grace; its node removes it     |
 | is marked already                                       | its grace can only be shortened                   |
+| is any other Pod                                        | is marked with grace 0, and then removed          |
 | else                                                    | is removed                                        |
 
 A marked object is removed by the update that takes away its last finalizer, once no grace is left.
@@ -74,7 +75,7 @@ def may_be_removed(obj: Object) -> bool:
 
 @dataclass(slots=True)
 class Deletion:
-    """`remove`: the object goes now. Else `object` (marked) is written, if `changed`."""
+    """`object` (marked) is written, if `changed`. `remove`: then it goes at once."""
 
     object: Object
     remove: bool
@@ -90,9 +91,10 @@ def deletion(obj: Object, strategy: Strategy, options: DeleteOptions, now_s: flo
     grace_s = strategy.grace_period_s(obj, options.grace_period_s)
     held = bool(finalizers) or _has_spec_finalizers(obj)
     if not held and grace_s == 0:
-        if strategy.hooks.grace:  # the answer shows a pod as marked
+        changed = bool(strategy.hooks.grace) and metadata.get("deletionGracePeriodSeconds") != 0
+        if changed:
             _mark(obj, 0, now_s)
-        return Deletion(obj, remove=True, changed=False)
+        return Deletion(obj, remove=True, changed=changed)
     if was_marked and not _shortens(metadata, options, grace_s):
         if not held and not metadata.get("deletionGracePeriodSeconds"):
             return Deletion(obj, remove=True, changed=False)
@@ -113,7 +115,16 @@ def _has_spec_finalizers(obj: Object) -> bool:
 def _mark(obj: Object, grace_s: int, now_s: float) -> None:
     metadata = obj["metadata"]
     is_first = not metadata.get("deletionTimestamp")
-    metadata["deletionTimestamp"] = meta.rfc3339(now_s + grace_s)
+    until_s = now_s + grace_s
+    if before_s := metadata.get(
+        "deletionGracePeriodSeconds"
+    ):  # a shorter period begins when the first one did
+        until_s = (
+            (meta.parse_time(metadata.get("deletionTimestamp")) or now_s + before_s) - before_s + grace_s
+        )
+        if until_s < now_s:  # it is over, but the node is still the one to end the pod
+            until_s, grace_s = now_s, min(grace_s, 1)
+    metadata["deletionTimestamp"] = meta.rfc3339(until_s)
     if obj["kind"] == "Namespace":
         obj.setdefault("status", {})["phase"] = "Terminating"
     if (obj.get("apiVersion"), obj["kind"]) in _MARKED_ONLY:

@@ -113,11 +113,13 @@ async def current_object(ctx: Context, name: str = "", live: bool = False) -> tu
 
 
 async def guaranteed_update(
-    ctx: Context, change: Change, dry_run: bool = False, start_live: bool = False
+    ctx: Context, change: Change, dry_run: bool = False, start_live: bool = False, start: Stored | None = None
 ) -> Outcome:
-    """Apply `change` to the object until it sticks. Raises StatusError: NotFound, Conflict, the change's own."""
+    """Apply `change` to the object until it sticks; `start` is the object, for a caller that is ahead of the cache.
+
+    Raises StatusError: NotFound, Conflict, the change's own."""
     name = ctx.info.name
-    current, certain = await current_object(ctx, name, start_live)
+    current, certain = (start, False) if start else await current_object(ctx, name, start_live)
     for _ in range(MAX_RETRIES):
         if current is None:
             raise errors.not_found(ctx.resource.group, ctx.resource.resource, name)

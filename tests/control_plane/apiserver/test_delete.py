@@ -8,6 +8,7 @@ import pytest
 
 from tests.control_plane.apiserver.harness import Harness
 from tests.control_plane.apiserver.simple_objects import config_map, path_of, pod
+from tests.control_plane.apiserver.test_watch import watching
 
 Object = dict[str, Any]
 
@@ -99,6 +100,20 @@ def test_a_pod_without_a_node_goes_at_once(api: Harness, namespace: str) -> None
     answer = api.request("DELETE", path_of(namespace, "pods", "p"))
     assert answer.body["kind"] == "Pod"
     assert api.request("GET", path_of(namespace, "pods", "p")).status == 404
+
+
+@pytest.mark.parametrize("spec", [{}, {"nodeName": "n1"}], ids=["unbound", "forced"])
+def test_watchers_see_a_pod_marked_before_it_goes(api: Harness, namespace: str, spec: Object) -> None:
+    made = api.create(path_of(namespace, "pods"), pod("p", **spec))["metadata"]
+    options = {"gracePeriodSeconds": 0, "preconditions": {"resourceVersion": made["resourceVersion"]}}
+    with watching(api, path_of(namespace, "pods"), f"resourceVersion={made['resourceVersion']}") as watch:
+        answer = api.request("DELETE", path_of(namespace, "pods", "p"), options).body
+        events = [watch.next()]
+        assert events[0]["type"] == "MODIFIED"
+        events.append(watch.next())
+    assert events[1]["type"] == "DELETED"
+    assert [each["object"]["metadata"]["deletionGracePeriodSeconds"] for each in events] == [0, 0]
+    assert answer["metadata"] == events[1]["object"]["metadata"]
 
 
 def test_dry_run_of_a_deletion(api: Harness, namespace: str) -> None:

@@ -108,11 +108,19 @@ POD = {"nodeName": "n", "terminationGracePeriodSeconds": 20}
         ),
         pytest.param(
             "pods",
-            obj("Pod", POD, deletionTimestamp="t", deletionGracePeriodSeconds=5),
-            DeleteOptions(grace_period_s=2),
+            obj("Pod", POD, deletionTimestamp="2023-11-14T22:13:40Z", deletionGracePeriodSeconds=30),
+            DeleteOptions(grace_period_s=12),
             False,
-            {"deletionTimestamp": "2023-11-14T22:13:22Z", "deletionGracePeriodSeconds": 2},
-            id="shorter",
+            {"deletionTimestamp": "2023-11-14T22:13:22Z", "deletionGracePeriodSeconds": 12},
+            id="shorter, from its beginning",
+        ),
+        pytest.param(
+            "pods",
+            obj("Pod", POD, deletionTimestamp="2023-11-14T22:13:40Z", deletionGracePeriodSeconds=30),
+            DeleteOptions(grace_period_s=5),
+            False,
+            {"deletionTimestamp": "2023-11-14T22:13:20Z", "deletionGracePeriodSeconds": 1},
+            id="shorter, and over already",
         ),
         pytest.param(
             "namespaces",
