@@ -148,7 +148,7 @@ class Agent:
         await self._informers.start()
         await self._server.start(sock, context)
         await self._network.start()
-        await self._serve_inside(context)
+        await self._serve_inside(context, sock.getsockname()[:2])
         self._policies.start()
         await self._runtime.start()
         self._ready = True
@@ -198,12 +198,14 @@ class Agent:
             return limits
         return f"{limits}; this API server refuses the addresses of these pods as endpoints of services"
 
-    async def _serve_inside(self, context: ssl.SSLContext) -> None:
+    async def _serve_inside(self, context: ssl.SSLContext, served: tuple[str, int]) -> None:
         """Serve the kubelet API at the node's own addresses. Not at 0.0.0.0, which has those of services too."""
         settings = self._options.settings
         places = {(settings.node_ip, settings.port)}
         if settings.has_own_network:
             places |= {(each, settings.announced_port) for each in (*settings.node_ips, "127.0.0.1")}
+        else:
+            places.discard(served)
         for address, port in sorted(places):
             try:
                 listener = await self._network.listen(address, port, socket.SOCK_STREAM)
