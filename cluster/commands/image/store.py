@@ -142,7 +142,7 @@ def prune(_: Home, __: Namespace) -> int:
     for each in store.held():
         if each.id not in used:
             freed += store.remove_unused(each.id)
-            print(f"removed {', '.join(_shown_names(each.names))}")
+            print(f"removed {', '.join(_shown_names(each.names)) if each.names else each.id}")
     print(f"freed {mib(freed)}")
     return 0
 
