@@ -85,7 +85,6 @@ MODULES = {
     "control_plane.apiserver.admission.policies.names": "control_plane.cel.policies.names",
     "control_plane.apiserver.admission.policies.type_checking": "control_plane.cel.policies.type_checking",
     "control_plane.apiserver.admission.quota": "control_plane.api.quota",
-    "control_plane.apiserver.series": "store.component.series",
     "control_plane.apiserver.authn.legacy_tokens": "control_plane.api.legacy_tokens",
     "control_plane.apiserver.authn.service_accounts": "control_plane.api.service_accounts",
     "control_plane.apiserver.cel": "control_plane.cel",
@@ -94,6 +93,7 @@ MODULES = {
     "control_plane.apiserver.crd.formats": "control_plane.api.formats",
     "control_plane.apiserver.crd.patterns": "control_plane.api.patterns",
     "control_plane.apiserver.memory": "store.component.memory",
+    "control_plane.apiserver.series": "store.component.series",
     "control_plane.cel.ordering": "balsa_compat.cel_trees",
     "control_plane.cel.overloads": "balsa_compat.cel_trees",
     "control_plane.cel.walk": "balsa_compat.cel_trees",
@@ -165,6 +165,7 @@ NAMES = {
         "INTERRUPT_GRACE_S": "cluster.lifecycle.launch",
         "ENDINGS": "cluster.lifecycle.launch",
     },
+    "cluster.log_view.merge": {"run": "cluster.commands.logs"},
     "cluster.state.instances": {
         "stop": "cluster.lifecycle.power",
         "start": "cluster.lifecycle.power",
@@ -177,7 +178,6 @@ NAMES = {
         "FABRIC_ADDRESS": "cluster.components.apiserver",
         "LOCAL": "cluster.components.component",
     },
-    "cluster.log_view.merge": {"run": "cluster.commands.logs"},
     "cluster.state.spec_file": {"*": "cluster.cluster_spec"},
     "cluster.supervisor": {"*": "cluster.supervisor.loop"},
     "cluster.why.fetch": {"run": "cluster.commands.why"},
@@ -201,6 +201,7 @@ NAMES = {
         "v3_parameters": "control_plane.api.openapi.dialects",
     },
     "control_plane.api.pod_resources": {"is_extended": "control_plane.api.validation.resources"},
+    "control_plane.api.protobuf": {"encode_list": "balsa_compat.unused_control_plane"},
     "control_plane.api.protobuf_special": {
         "parse_duration_ns": "store.component.durations:parse_ns",
         "format_duration": "store.component.durations:written",
@@ -261,6 +262,7 @@ NAMES = {
     },
     "control_plane.apiserver.crd.validate": {"number": "control_plane.apiserver.crd.number_rules"},
     "control_plane.apiserver.egress": {"socket_in": "control_plane.apiserver.egress:_socket_in"},
+    "control_plane.apiserver.handlers.list": {"raw_list": "balsa_compat.unused_control_plane"},
     "control_plane.apiserver.handlers.write": {"to_request_version": "balsa_compat.unused_control_plane"},
     "control_plane.apiserver.messages": {
         "Connection.certificate": "balsa_compat.apiserver",

@@ -4,16 +4,17 @@ from __future__ import annotations
 
 import re
 import time
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, Any
 
-from control_plane.api import errors, meta, names
+from control_plane.api import errors, meta, names, protobuf
 from control_plane.apiserver import conversion
 
 if TYPE_CHECKING:
     from control_plane.api.pod_resources import Resources
     from control_plane.api.registry import Registry
     from control_plane.apiserver.core import Context
+    from control_plane.apiserver.handlers.list import Page
     from control_plane.client.streams.channels import Codec
     from control_plane.client.throttle import TokenBucket
 
@@ -84,3 +85,13 @@ def try_take(self: TokenBucket) -> bool:
 
 graceful = property(lambda strategy: strategy.hooks.grace is not None)
 shutting_down = property(lambda queue: queue._shut_down)
+
+
+def raw_list(ctx: Context, page: Page) -> bytes:
+    from control_plane.apiserver.handlers.list import _json_parts
+
+    return b"".join(_json_parts(ctx, page))
+
+
+def encode_list(head: dict[str, Any], messages: Sequence[bytes]) -> bytes:
+    return b"".join(protobuf.list_parts(head, messages))

@@ -94,19 +94,23 @@ def encode_bare(obj: Object) -> bytes:
     return protobuf_plan.encode(_required(obj.get("apiVersion", ""), obj.get("kind", "")), obj)
 
 
-def encode_list(head: Object, messages: Sequence[bytes]) -> bytes:
-    """Make a whole body of a list that has no items yet, and of its items as `encode_bare` has made them."""
+def list_parts(head: Object, messages: Sequence[bytes]) -> list[bytes]:
+    """Return the parts of a list's body, from the list without items and what `encode_bare` has made of those."""
     api_version, kind = head["apiVersion"], head["kind"]
     tag, parts = _required(api_version, kind).by_name["items"].tag, [encode_bare(head)]
     for message in messages:
         parts += (tag, varint(len(message)), message)
-    return enveloped(api_version, kind, *parts)
+    return _enveloped_parts(api_version, kind, parts)
 
 
 def enveloped(api_version: str, kind: str, *parts: bytes) -> bytes:
     """Make a whole body of the parts of a message."""
+    return b"".join(_enveloped_parts(api_version, kind, parts))
+
+
+def _enveloped_parts(api_version: str, kind: str, parts: Sequence[bytes]) -> list[bytes]:
     # contentEncoding and contentType are always there, as Go writes them.
-    return b"".join((_head(api_version, kind), varint(sum(map(len, parts))), *parts, b"\x1a\x00\x22\x00"))
+    return [_head(api_version, kind), varint(sum(map(len, parts))), *parts, b"\x1a\x00\x22\x00"]
 
 
 @lru_cache(maxsize=1024)

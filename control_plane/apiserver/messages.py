@@ -8,7 +8,7 @@ is handed a writer and returns when the stream has ended.
 from __future__ import annotations
 
 import ssl
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import lru_cache
 from typing import Any
@@ -97,6 +97,14 @@ class Response:
     stream: Stream | None = None
     upgrade: Upgrade | None = None
     warnings: list[str] = field(default_factory=list)
+    # What follows `body` in a list. These are the cache's own bytes: joined, each client would cost a copy of all.
+    rest: Sequence[bytes | memoryview] = ()
+
+    def size_bytes(self) -> int:
+        return len(self.body) + sum(map(len, self.rest))
+
+    def whole_body(self) -> bytes:
+        return b"".join((self.body, *self.rest)) if self.rest else self.body
 
 
 def parse_query(raw: str) -> Query:

@@ -113,7 +113,7 @@ class Pipeline:
         except Exception as error:
             response = failure(error, request)
         response.headers.update(request.answer_headers)
-        size_bytes, duration_s = len(response.body), perf_counter() - began
+        size_bytes, duration_s = response.size_bytes(), perf_counter() - began
         metrics.observe(request, info, self._is_known(info), response.status, size_bytes, duration_s)
         return response if size_bytes < GZIP_THRESHOLD_BYTES else await _compressed(request, response)
 
@@ -334,10 +334,8 @@ async def _compressed(request: Request, response: Response) -> Response:
         return response
     if not accepts_gzip(request.headers.get("Accept-Encoding", "")):
         return response
-    if len(response.body) > GZIP_IN_THREAD_BYTES:
-        response.body = await asyncio.to_thread(gzip, response.body)
-    else:
-        response.body = gzip(response.body)
+    whole, response.rest = response.whole_body(), ()
+    response.body = await asyncio.to_thread(gzip, whole) if len(whole) > GZIP_IN_THREAD_BYTES else gzip(whole)
     response.headers["Content-Encoding"] = "gzip"
     response.headers["Vary"] = "Accept-Encoding"
     return response

@@ -109,7 +109,7 @@ class Event:
             found["requestObject"] = sent
         response = self._response
         if level is Level.RequestResponse and response is not None and response.stream is None:
-            answered = self._parsed(response.body, response.content_type)
+            answered = self._parsed(response.whole_body(), response.content_type)
             if answered is not None:
                 found["responseObject"] = answered
         return found

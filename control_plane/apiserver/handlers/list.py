@@ -41,6 +41,7 @@ from store.client.errors import Compacted, FutureRevision
 from store.client.types import prefix_end
 
 STORE_PAGE_OBJECTS = 500
+JOINED_BYTES = 256 * 1024  # a longer list is put together while it is sent
 _LIST_TOO_OLD = "The resourceVersion for the provided list is too old."
 
 Object = dict[str, Any]
@@ -193,9 +194,9 @@ async def _as_asked(ctx: Context, found: list[tuple[str, bytes, int]]) -> list[t
 
 async def _answer(ctx: Context, target: Target, page: Page, options: ListOptions) -> Response:
     if respond.is_plain(ctx, target):
-        return Response(200, raw_list(ctx, page), JSON, warnings=ctx.warnings)
+        return _of_parts(ctx, _json_parts(ctx, page), JSON)
     if respond.is_plain_protobuf(ctx, target):
-        return Response(200, await _protobuf_list(ctx, page), PROTOBUF, warnings=ctx.warnings)
+        return _of_parts(ctx, await _protobuf_parts(ctx, page), PROTOBUF)
     resource, version, now_s = ctx.resource, target.version, ctx.core.clock()
     is_kept_so = target.media_type == JSON and resource.is_storage_version and not resource.custom
 
@@ -221,13 +222,19 @@ async def _answer(ctx: Context, target: Target, page: Page, options: ListOptions
     return respond.encoded(ctx, target, whole)
 
 
-async def _protobuf_list(ctx: Context, page: Page) -> bytes:
+def _of_parts(ctx: Context, parts: Sequence[bytes | memoryview], content_type: str) -> Response:
+    if sum(map(len, parts)) <= JOINED_BYTES:
+        return Response(200, b"".join(parts), content_type, warnings=ctx.warnings)
+    return Response(200, b"", content_type, warnings=ctx.warnings, rest=parts)
+
+
+async def _protobuf_parts(ctx: Context, page: Page) -> list[bytes]:
     cache, messages, turns = ctx.cache, [], Turns()
     for item, raw in zip(page.items, page.raws, strict=True):
         messages.append(cache.message(item, raw))
         await turns.spend(len(raw))
     head = {"kind": list_kind(ctx), "apiVersion": ctx.resource.api_version, "metadata": page.metadata()}
-    return protobuf.encode_list(head, messages)
+    return protobuf.list_parts(head, messages)
 
 
 async def _in_turns(raws: Sequence[bytes], make: Callable[[bytes], Object]) -> list[Object]:
@@ -251,11 +258,12 @@ def list_kind(ctx: Context) -> str:
     return ctx.resource.list_kind or f"{ctx.resource.kind}List"
 
 
-def raw_list(ctx: Context, page: Page) -> bytes:
-    """The list's JSON, put together from the objects' own bytes."""
+def _json_parts(ctx: Context, page: Page) -> list[bytes | memoryview]:
+    """The list's JSON, made of the objects' own bytes."""
     head = {"kind": list_kind(ctx), "apiVersion": ctx.resource.api_version, "metadata": page.metadata()}
-    if ctx.resource.custom or not page.raws:
-        items = [b",".join(page.raws)]
-    else:
-        items = [b"{", b",{".join(map(codec.without_kind, page.raws))]
-    return b"".join((orjson.dumps(head)[:-1], b',"items":[', *items, b"]}\n"))
+    opening = b"" if ctx.resource.custom else b"{"  # of an item without its kind
+    items: list[bytes | memoryview] = [b"," + opening] * (2 * len(page.raws))
+    items[1::2] = map(codec.without_kind, page.raws) if opening else page.raws
+    if items:
+        items[0] = opening
+    return [orjson.dumps(head)[:-1], b',"items":[', *items, b"]}\n"]

@@ -149,11 +149,19 @@ class HttpConnection(asyncio.Protocol):
         elif response.stream is not None:
             await self._stream(incoming, response, response.stream)
         else:
-            response.headers["Content-Length"] = str(len(response.body))
+            response.headers["Content-Length"] = str(response.size_bytes())
             body = b"" if incoming.method == "HEAD" else response.body
             await self.wire.write(self._head(incoming, response) + body[:PIECE_BYTES])
             for start in range(PIECE_BYTES, len(body), PIECE_BYTES):
                 await self.wire.write(body[start : start + PIECE_BYTES])
+            if response.rest and incoming.method != "HEAD":
+                await self._send_rest(response)
+
+    async def _send_rest(self, response: Response) -> None:
+        rest = response.rest
+        count = max(1, len(rest) * PIECE_BYTES // response.size_bytes())  # that make a piece, on average
+        for start in range(0, len(rest), count):
+            await self.wire.write(b"".join(rest[start : start + count]))
 
     async def _stream(self, incoming: Incoming, response: Response, stream: Stream) -> None:
         """The stream runs for HEAD too, because it owns what it reads from."""

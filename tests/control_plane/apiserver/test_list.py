@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import gzip
+import json
 from typing import Any
 from unittest.mock import ANY
 from urllib.parse import quote
@@ -166,6 +167,20 @@ def test_large_answers_are_compressed_on_request(api: Harness, namespace: str) -
     assert answer.headers["content-encoding"] == "gzip"
     assert b'"big"' in gzip.decompress(answer.raw)
     assert "content-encoding" not in api.request("GET", path).headers
+
+
+def test_a_long_list_arrives_whole_in_every_form(api: Harness, namespace: str) -> None:
+    path = f"/api/v1/namespaces/{namespace}/configmaps"
+    sizes = [10, 900_000, *[20_000] * 20]
+    data = [{"a": "abc"[n % 3] * size} for n, size in enumerate(sizes)]
+    for n, each in enumerate(data):
+        api.create(path, {"metadata": {"name": f"c{n:02}"}, "data": each})
+    plain = api.request("GET", path)
+    assert [each["data"] for each in plain.body["items"]] == data
+    packed = api.request("GET", path, headers={"Accept-Encoding": "gzip"}).raw
+    assert json.loads(gzip.decompress(packed))["items"] == plain.body["items"]
+    binary = api.request("GET", path, headers={"Accept": PROTOBUF}).raw
+    assert protobuf.decode(binary)[2]["items"] == plain.body["items"]
 
 
 def test_lists_across_namespaces(api: Harness, path: str, namespace: str) -> None:
