@@ -35,6 +35,7 @@ LOOK_INTERVAL_S = 0.3  # what is over by the next look is no trouble: a restart,
 ELECTION_S = 2.0  # for so long the store may be without a leader, and for longer on a busy machine
 ETCD_TIMEOUT_S = 1.2  # a member without a majority says so after a second
 STARTING_S = 10.0  # until then a member may still be reading its log
+RECOVERED_S = 2.0  # a process that has crashed again and again counts when it has run for so long
 PAUSED, STOPPED, CUT_OFF, DOWN = "paused", "stopped by a signal", "cut off", "down"
 
 Row = Mapping[str, Any]  # of a process, as the supervisor reports it
@@ -168,9 +169,15 @@ def absence(row: Row) -> str:
     """Say why a process cannot answer, such as "paused", or return ""."""
     if row["state"] in (PAUSED, STOPPED):
         return str(row["state"])
-    if not row["pid"]:
+    if not row["pid"] or _is_between_crashes(row):
         return DOWN
     return CUT_OFF if any(each.startswith("partition") for each in row.get("faults", ())) else ""
+
+
+def _is_between_crashes(row: Row) -> bool:
+    """A process in a crash loop has a PID for much of the time, and answers nobody."""
+    has_crashed = row.get("restarts", 0) > 1 and row.get("last_exit", "").startswith("exit")
+    return bool(has_crashed and row["uptime_s"] < RECOVERED_S)
 
 
 def diagnose(rows: Sequence[Row], *, api: bool = True) -> str:

@@ -19,6 +19,7 @@ from tests.waiting import until
 
 PAUSED, DOWN = {"state": "paused"}, {"state": "restarting", "pid": 0}
 CUT_OFF = {"faults": ["partition (in)"]}
+CRASHING = {"restarts": 2, "last_exit": "exit 1", "uptime_s": 0.4}
 NAMES = ("store-1", "store-2", "store-3", "apiserver-1", "apiserver-2", "node-1")
 
 
@@ -34,6 +35,19 @@ def rows(**changes: dict[str, Any]) -> list[dict[str, Any]]:
     ("changes", "expected"),
     [
         ({}, ""),
+        (
+            {
+                "store1": CRASHING | {"uptime_s": 5},
+                "store2": CRASHING | {"last_exit": "SIGKILL"},
+                "store3": DOWN,
+            },
+            "",
+        ),
+        (
+            {"store1": CRASHING, "store2": DOWN},
+            "The store has no majority: 1 of 3 members run. "
+            "store-1 and store-2 are down; `balsa logs store` may say why.",
+        ),
         ({"store1": PAUSED, "apiserver1": DOWN, "node1": PAUSED}, ""),
         ({"store1": {"faults": ["slow-disk (400 ms)"]}, "store2": {"faults": ["slow-network"]}}, ""),
         (
