@@ -95,12 +95,17 @@ def _draft(path: Path) -> Iterator[BinaryIO]:
         raise ClusterError(f"{path} exists and is not a saved cluster; choose another name")
     draft = path.with_name(f".{path.name}.{os.getpid()}")
     try:
-        descriptor = os.open(draft, os.O_RDWR | os.O_CREAT | os.O_EXCL | os.O_APPEND, 0o600)
+        draft.unlink(missing_ok=True)  # of an earlier process with this PID
+        descriptor = _open_draft(draft)
     except OSError as error:
         raise ClusterError(f"cannot write {path}: {error.strerror}") from error
     try:
         with os.fdopen(descriptor, "a+b") as out:
             yield out
+            if (
+                not draft.exists()
+            ):  # with a directory's descriptor, which this path ignores, `link` follows links
+                os.link(f"/proc/self/fd/{descriptor}", draft, src_dir_fd=descriptor)
         draft.replace(path)
     except OSError as error:
         if error.errno not in (errno.ENOSPC, errno.EDQUOT, errno.EFBIG):
@@ -108,6 +113,14 @@ def _draft(path: Path) -> Iterator[BinaryIO]:
         raise ClusterError(f"cannot write {path}: {error.strerror}; nothing was saved") from error
     finally:
         draft.unlink(missing_ok=True)
+
+
+def _open_draft(draft: Path) -> int:
+    """Open it without a name where the file system can: a killed command then leaves no Secrets behind."""
+    try:
+        return os.open(draft.parent, os.O_RDWR | os.O_TMPFILE | os.O_APPEND, 0o600)
+    except OSError:
+        return os.open(draft, os.O_RDWR | os.O_CREAT | os.O_EXCL | os.O_APPEND, 0o600)
 
 
 def _state(home: Home, spec: ClusterSpec) -> State:

@@ -25,3 +25,12 @@ def test_a_dash_does_not_become_a_file_with_secrets(tmp_path, monkeypatch):
     with pytest.raises(ClusterError, match="standard output"), save._draft(Path("-")):
         pass
     assert list(tmp_path.iterdir()) == []
+
+
+def test_nothing_is_there_until_the_file_is_whole(tmp_path):
+    path = tmp_path / "shop.balsa"
+    with save._draft(path) as out:
+        out.write(b"whole")
+        assert list(tmp_path.iterdir()) == []
+    assert (list(tmp_path.iterdir()), path.read_bytes()) == ([path], b"whole")
+    assert path.stat().st_mode & 0o777 == 0o600
