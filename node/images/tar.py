@@ -15,6 +15,8 @@ from node.images.errors import Damaged
 MAX_HEADER_BYTES = 1 << 20  # of a PAX header or a long name, as in Go's archive/tar
 MAX_METADATA_BYTES = 3 << 20  # of all headers before one file
 MAX_NAME_CHARACTERS = 4096  # PATH_MAX
+_TOO_LONG = f"archive/tar: header field too long: the limit is {MAX_HEADER_BYTES} bytes"
+_EXTENDED = (tarfile.XHDTYPE, tarfile.XGLTYPE, tarfile.GNUTYPE_LONGNAME, tarfile.GNUTYPE_LONGLINK)
 _END = (getattr(tarfile, "EOFHeaderError"), getattr(tarfile, "EmptyHeaderError"))  # noqa: B009 typeshed has neither
 _INVALID = (tarfile.TarError, ValueError, OverflowError, IndexError, RecursionError)
 
@@ -35,7 +37,7 @@ def entries(stream: Stream) -> Iterator[tarfile.TarInfo]:
         metered.left_bytes = MAX_METADATA_BYTES
         archive.pax_headers = {}  # global ones would pile up, and containerd ignores them
         try:
-            entry = tarfile.TarInfo.fromtarfile(archive)
+            entry = _Header.fromtarfile(archive)
         except _END:
             return
         except _INVALID as error:
@@ -64,6 +66,15 @@ def _check(entry: tarfile.TarInfo) -> None:
         raise Damaged("archive/tar: invalid tar header: a size is negative")
 
 
+class _Header(tarfile.TarInfo):
+    """Refuses a declared size at once. A newer `tarfile` would read it in pieces, each of which is allowed."""
+
+    def _proc_member(self, archive: tarfile.TarFile) -> tarfile.TarInfo:
+        if self.type in _EXTENDED and self.size > MAX_HEADER_BYTES:
+            raise Damaged(_TOO_LONG)
+        return super()._proc_member(archive)  # type: ignore[misc,no-any-return]  # meant for subclasses
+
+
 class _Metered:
     """Refuses a read that is too long before any of it is in memory."""
 
@@ -76,6 +87,6 @@ class _Metered:
 
     def read(self, size: int) -> bytes:
         if not 0 <= size <= min(MAX_HEADER_BYTES, self.left_bytes):
-            raise Damaged(f"archive/tar: header field too long: the limit is {MAX_HEADER_BYTES} bytes")
+            raise Damaged(_TOO_LONG)
         self.left_bytes -= size
         return self._stream.read(size)

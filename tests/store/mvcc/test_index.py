@@ -28,10 +28,16 @@ def test_no_dict_holds_more_than_a_small_part_of_the_keys() -> None:
 def test_the_collector_knows_of_nothing_that_holds_many_keys() -> None:
     """To look at a thousand cold keys takes it milliseconds."""
     index = filled()
-    assert not any(gc.is_tracked(each) for each in index._shards)
+    assert not any(map(gc.is_tracked, watched(index)))
     index.compact(b"/key/1", 2)
     index.insert(Record(b"/key/1", b"", 1, 3, 3))
-    assert not any(gc.is_tracked(each) for each in index._shards)
+    assert not any(map(gc.is_tracked, watched(index)))
+
+
+def watched(index: KeyIndex) -> list[object]:
+    """From Python 3.14 on every dict is tracked, until the store's housekeeping freezes it."""
+    entries = [each for shard in index._shards for each in shard.values()]
+    return entries if gc.is_tracked({}) else [*index._shards, *entries]
 
 
 def test_it_is_taken_apart_in_steps() -> None:
