@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import gzip
 import threading
 import time
@@ -61,7 +62,11 @@ def test_a_page_costs_no_more_than_its_length(piece: str) -> None:
         rewritten((piece * (size // len(piece))).encode(), below)
         return time.thread_time() - began_s
 
-    assert seconds(1 << 20) < 64 * max(seconds(1 << 16), 0.005)
+    gc.disable()  # a collection takes as long as the test process is large
+    try:
+        assert seconds(1 << 20) < 64 * max(seconds(1 << 16), 0.005)
+    finally:
+        gc.enable()
 
 
 @pytest.mark.parametrize(
