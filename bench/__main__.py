@@ -93,6 +93,7 @@ DRIVERS = {  # name: module or module:function, and what it measures
         "bench.cluster.envtest",
         "the start of `balsa envtest`, in turns with the real pair from the PATH",
     ),
+    "sweep": ("bench.cluster.sweep:run", "`balsa test-operator` on an operator that makes 20 writes"),
     "machines": (
         "bench.cluster.machines",
         "`balsa join`, and a stream between two machines beside plain VXLAN",
