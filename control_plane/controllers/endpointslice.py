@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import itertools
-from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from control_plane.api import meta
@@ -21,6 +21,7 @@ from control_plane.controllers.controller import named
 from control_plane.controllers.deployment.revision import template_hash
 from control_plane.controllers.endpoint_packing import pack
 from control_plane.controllers.endpoints import target_ref
+from control_plane.controllers.expectations import LOOK_AGAIN_S, Expectations
 from control_plane.controllers.service_backends import Backend, Port
 from control_plane.controllers.service_follower import ServiceFollower
 
@@ -203,8 +204,9 @@ class EndpointSliceController(ServiceFollower):
         self.slices = self.informer(ENDPOINT_SLICES)
         self.slices.add_index(BY_SERVICE, _service_key)
         self.slices.add_handler(
-            on_update=lambda _, new: self._slice_changed(new), on_delete=self._slice_changed
+            self._slice_changed, lambda _, new: self._slice_changed(new), self._slice_changed
         )
+        self.expectations = Expectations(self.slices)
         self.shares: topology_hints.Shares | None = None
         self.changes = trigger_times.TriggerTimes()
         self.nodes.add_handler(
@@ -219,9 +221,14 @@ class EndpointSliceController(ServiceFollower):
         current = [each for each in self.slices.by_index(BY_SERVICE, key) if not meta.is_deleting(each)]
         if service is None or meta.is_deleting(service):
             self.changes.forget(key)
+            self.expectations.forget(key)
             return None  # the slices belong to the service: the garbage collector takes them
         if not service_backends.selects(service):
             return None
+        if not self.expectations.satisfied(
+            key
+        ):  # a plan without our last slices would repeat their endpoints
+            return LOOK_AGAIN_S
         candidates = self.pods.list(meta.namespace_of(service))
         families = service_backends.families(service)
         zones = self._zones()
@@ -235,13 +242,16 @@ class EndpointSliceController(ServiceFollower):
         changed_at = self.changes.observe(key, service, pods)
         for each in (*planned.create, *planned.update):
             trigger_times.annotate(each, changed_at)
-        await self._carry_out(planned)
+        await self._carry_out(key, planned)
         return None if backends == found else LOOK_FOR_NODES_S
 
-    async def _carry_out(self, planned: Plan) -> None:
+    async def _carry_out(self, key: str, planned: Plan) -> None:
+        async def noted(write: Awaitable[Object]) -> None:
+            self.expectations.wrote(key, await write)
+
         await asyncio.gather(
-            *(self.client.create(ENDPOINT_SLICES, each) for each in planned.create),
-            *(self.client.update(ENDPOINT_SLICES, each) for each in planned.update),
+            *(noted(self.client.create(ENDPOINT_SLICES, each)) for each in planned.create),
+            *(noted(self.client.update(ENDPOINT_SLICES, each)) for each in planned.update),
             *(self._delete(each) for each in planned.delete),
         )
 

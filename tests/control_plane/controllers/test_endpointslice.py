@@ -228,3 +228,31 @@ async def test_a_pod_on_a_node_that_is_not_there() -> None:
     running.cancel()
     await asyncio.gather(running, return_exceptions=True)
     await manager.stop()
+
+
+async def test_a_cache_that_lacks_a_new_slice_puts_no_endpoint_into_two() -> None:
+    clock = VirtualClock()
+    api = FakeApi(now=clock.wall)
+    manager = Manager(api.client(clock=clock), Options(), [EndpointSliceController])
+    running = asyncio.ensure_future(manager.run())
+    api.create(NODES, node("n1"))
+
+    async def addresses_after(name: str, port: int) -> list[str]:
+        if name:
+            made = pod(name, ready=True, node="n1", ip=f"10.0.0.{port}")
+            made["spec"]["containers"] = [{"name": "c", "ports": [{"name": "web", "containerPort": port}]}]
+            api.create(PODS, made)
+        await clock.advance(1)
+        await settle()
+        return sorted(each["addresses"][0] for one in api.list(ENDPOINT_SLICES) for each in one["endpoints"])
+
+    await addresses_after("a", 2)
+    api.hold(ENDPOINT_SLICES)
+    api.create(SERVICES, service(ports=[{"name": "web", "port": 80, "targetPort": "web", "protocol": "TCP"}]))
+    assert await addresses_after("", 0) == ["10.0.0.2"]
+    assert await addresses_after("b", 1) == ["10.0.0.2"]
+    api.let_go()
+    assert await addresses_after("", 0) == ["10.0.0.1", "10.0.0.2"]
+    running.cancel()
+    await asyncio.gather(running, return_exceptions=True)
+    await manager.stop()
