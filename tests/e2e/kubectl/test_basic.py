@@ -12,6 +12,9 @@ from tests.kubectl import Kubectl
 SLEEPS = "--image=busybox --command -- sleep 1000"
 
 
+TOPOLOGY = "topology.kubernetes.io/region=local,topology.kubernetes.io/zone=local-a"  # from its node
+
+
 def test_run_get_and_delete(kubectl: Kubectl) -> None:
     check(
         kubectl,
@@ -26,7 +29,7 @@ NAME   READY   STATUS    RESTARTS   AGE     IP     NODE            NOMINATED NOD
 one    1/1     Running   0          <age>   <ip>   node-<number>   <none>           <none>
 $ get pods --show-labels
 NAME   READY   STATUS    RESTARTS   AGE     LABELS
-one    1/1     Running   0          <age>   app=one,tier=back
+one    1/1     Running   0          <age>   app=one,tier=back,{TOPOLOGY}
 $ get pods -L tier
 NAME   READY   STATUS    RESTARTS   AGE     TIER
 one    1/1     Running   0          <age>   back

@@ -38,6 +38,8 @@ Service Account:  default
 Node:             node-<number>/<ip>
 Start Time:       <date>
 Labels:           app=web
+                  topology.kubernetes.io/region=local
+                  topology.kubernetes.io/zone=local-a
 Annotations:      note: hello
 Status:           Running
 IP:               <ip>
