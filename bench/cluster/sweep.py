@@ -2,24 +2,14 @@
 
 from __future__ import annotations
 
-import json
 import statistics
-import subprocess
 from typing import Any
 
-from balsa_cluster.balsa import Balsa
 from tests.examples.operators import gallery
-
-FLAGS = ("--operator", "python whole_application.py", "--setup", "crd.yaml", "--output", "json")
-SCENARIO = ("small.yaml", "large.yaml", "delete:small.yaml")
 
 
 def run() -> dict[str, Any]:
-    command = [*Balsa(gallery.HERE).words, "test-operator", *FLAGS, "--scenario", *SCENARIO]
-    done = subprocess.run(
-        command, cwd=gallery.HERE, env=gallery.environment(), stdout=subprocess.PIPE, check=False
-    )
-    outcome = json.loads(done.stdout)
+    outcome = gallery.sweep("whole_application")
     return {
         "writes": len(outcome["writes"]),
         "runs": outcome["runs"],

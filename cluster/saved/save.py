@@ -102,9 +102,8 @@ def _draft(path: Path) -> Iterator[BinaryIO]:
     try:
         with os.fdopen(descriptor, "a+b") as out:
             yield out
-            if (
-                not draft.exists()
-            ):  # with a directory's descriptor, which this path ignores, `link` follows links
+            if not draft.exists():
+                # Only with `src_dir_fd`, which an absolute path ignores, does Python follow the link in /proc.
                 os.link(f"/proc/self/fd/{descriptor}", draft, src_dir_fd=descriptor)
         draft.replace(path)
     except OSError as error:

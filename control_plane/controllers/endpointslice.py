@@ -225,9 +225,8 @@ class EndpointSliceController(ServiceFollower):
             return None  # the slices belong to the service: the garbage collector takes them
         if not service_backends.selects(service):
             return None
-        if not self.expectations.satisfied(
-            key
-        ):  # a plan without our last slices would repeat their endpoints
+        # A plan without our last slices would repeat their endpoints.
+        if not self.expectations.satisfied(key):
             return LOOK_AGAIN_S
         candidates = self.pods.list(meta.namespace_of(service))
         families = service_backends.families(service)

@@ -187,21 +187,21 @@ def is_due(pod: Obj, container: Obj, status: ContainerStatus) -> bool:
 
 
 def is_done(pod: Obj, latest: Callable[[str], ContainerStatus | None]) -> bool:
-    """All containers run with what is allocated to them. An init container that does not run needs nothing."""
-    for role, container in containers_by_role(pod):
-        status = latest(container["name"])
-        if status is None or status.state is not ContainerState.RUNNING:
-            if role in (Role.MAIN, Role.SIDECAR) and not _initializes(pod, latest):
-                return False
-        elif role is not Role.EPHEMERAL and is_due(pod, container, status):
-            return False
-    return True
-
-
-def _initializes(pod: Obj, latest: Callable[[str], ContainerStatus | None]) -> bool:
-    """An init container runs: those that follow it will start with what is allocated."""
-    first = (latest(each["name"]) for role, each in containers_by_role(pod) if role is Role.INIT)
-    return any(each is not None and each.state is ContainerState.RUNNING for each in first)
+    """All containers run with what is allocated to them. While an init container runs, those that follow it need
+    nothing: they will start with what is allocated."""
+    found = [
+        (role, each, latest(each["name"]))
+        for role, each in containers_by_role(pod)
+        if role is not Role.EPHEMERAL
+    ]
+    running = [
+        (role, each, status)
+        for role, each, status in found
+        if status is not None and status.state is ContainerState.RUNNING
+    ]
+    initializes = any(role is Role.INIT for role, _, _ in running)
+    is_complete = len(running) == sum(role is not Role.INIT for role, _, _ in found)
+    return (initializes or is_complete) and not any(is_due(pod, each, status) for _, each, status in running)
 
 
 def needs_restart(container: Obj, status: ContainerStatus, whole: Obj | None = None) -> bool:

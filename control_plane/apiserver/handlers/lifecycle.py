@@ -115,15 +115,7 @@ def _has_spec_finalizers(obj: Object) -> bool:
 def _mark(obj: Object, grace_s: int, now_s: float) -> None:
     metadata = obj["metadata"]
     is_first = not metadata.get("deletionTimestamp")
-    until_s = now_s + grace_s
-    if before_s := metadata.get(
-        "deletionGracePeriodSeconds"
-    ):  # a shorter period begins when the first one did
-        until_s = (
-            (meta.parse_time(metadata.get("deletionTimestamp")) or now_s + before_s) - before_s + grace_s
-        )
-        if until_s < now_s:  # it is over, but the node is still the one to end the pod
-            until_s, grace_s = now_s, min(grace_s, 1)
+    until_s, grace_s = _end_of_grace(metadata, grace_s, now_s)
     metadata["deletionTimestamp"] = meta.rfc3339(until_s)
     if obj["kind"] == "Namespace":
         obj.setdefault("status", {})["phase"] = "Terminating"
@@ -132,6 +124,16 @@ def _mark(obj: Object, grace_s: int, now_s: float) -> None:
     metadata["deletionGracePeriodSeconds"] = grace_s
     if is_first and metadata.get("generation"):
         metadata["generation"] += 1
+
+
+def _end_of_grace(metadata: Object, grace_s: int, now_s: float) -> tuple[float, int]:
+    """Return when the grace period ends, and its length. A shortened one begins when the first one did."""
+    before_s = metadata.get("deletionGracePeriodSeconds") or 0
+    ends_s = meta.parse_time(metadata.get("deletionTimestamp")) if before_s else None
+    until_s = (ends_s - before_s if ends_s else now_s) + grace_s
+    if until_s < now_s:  # it is over, but the node is still the one to end the pod
+        return now_s, min(grace_s, 1)
+    return until_s, grace_s
 
 
 def _shortens(metadata: Object, options: DeleteOptions, grace_s: int) -> bool:

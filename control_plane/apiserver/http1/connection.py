@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from typing import cast
@@ -149,17 +149,17 @@ class HttpConnection(asyncio.Protocol):
         elif response.stream is not None:
             await self._stream(incoming, response, response.stream)
         else:
-            response.headers["Content-Length"] = str(response.size_bytes())
+            size_bytes = response.size_bytes()
+            response.headers["Content-Length"] = str(size_bytes)
             body = b"" if incoming.method == "HEAD" else response.body
             await self.wire.write(self._head(incoming, response) + body[:PIECE_BYTES])
             for start in range(PIECE_BYTES, len(body), PIECE_BYTES):
                 await self.wire.write(body[start : start + PIECE_BYTES])
             if response.rest and incoming.method != "HEAD":
-                await self._send_rest(response)
+                await self._send_rest(response.rest, size_bytes)
 
-    async def _send_rest(self, response: Response) -> None:
-        rest = response.rest
-        count = max(1, len(rest) * PIECE_BYTES // response.size_bytes())  # that make a piece, on average
+    async def _send_rest(self, rest: Sequence[bytes | memoryview], size_bytes: int) -> None:
+        count = max(1, len(rest) * PIECE_BYTES // size_bytes)  # that make a piece, on average
         for start in range(0, len(rest), count):
             await self.wire.write(b"".join(rest[start : start + count]))
 

@@ -46,10 +46,11 @@ GALLERY = {
     "missed_step": Case(PYTHON, ["large.yaml", "small.yaml"], "410@2", "ConfigMap/db-1 is left over"),
     "restless": Case(PYTHON, CREATE, "", "the writes never stop: Shop/db"),
 }
+CASES = {**GALLERY, "whole_application": Case(PYTHON, [*GROW, "delete:small.yaml"], "", "")}  # it has no bug
 
 
 def words(name: str, *flags: str) -> list[str]:
-    case = GALLERY[name]
+    case = CASES[name]
     chosen = ["--operator", case.command.format(name), "--setup", "crd.yaml", "--scenario", *case.scenario]
     return [*Balsa(HERE).words, "test-operator", *chosen, *flags]
 

@@ -238,9 +238,8 @@ def test_nothing_of_the_host_changes(tmp_path: Path, fabric: Fabric) -> None:
     assert look() == before
 
 
-@pytest.mark.filterwarnings(
-    "ignore:.*(_policy|Policy).* is deprecated:DeprecationWarning"
-)  # since Python 3.14
+# Python 3.14 deprecates event loop policies.
+@pytest.mark.filterwarnings("ignore:.*(_policy|Policy).* is deprecated:DeprecationWarning")
 def test_another_event_loop_policy_does_no_harm(tmp_path: Path, fabric: Fabric) -> None:
     """uvloop's loop cannot open netlink sockets."""
     before = asyncio.get_event_loop_policy()
