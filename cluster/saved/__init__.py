@@ -2,6 +2,7 @@
 
 file     the format, and its checks
 objects  which objects go into the file, and what they become in another cluster (pure)
+checks   what an object must be before it enters the new store (pure)
 save     collect objects, volumes and images; `freeze` holds the pods still meanwhile
 load     write them into a new state directory, before its processes start
 """

@@ -19,13 +19,14 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Annotated, BinaryIO
 
+import msgpack
 import msgspec
 import zstandard
 from msgspec import Meta, Struct
 
 from cluster.cluster_spec import NodeShape
 from cluster.errors import ClusterError
-from node.images.stream import CHUNK_BYTES, Piece
+from node.images.stream import CHUNK_BYTES, Piece, Source
 
 FORMAT = 1
 MAGIC = b"balsa saved cluster, format "
@@ -33,6 +34,7 @@ HEAD = b"%b%d\n" % (MAGIC, FORMAT)
 SIZE_BYTES, CHECKSUM_BYTES = 8, 32
 MAX_INDEX_BYTES = 64 << 20
 MAX_OBJECTS_BYTES = 2 << 30  # the store's default quota
+_MAX_ENTRY_BYTES = 8 << 20
 
 _NAME = r"[A-Za-z0-9][A-Za-z0-9._%-]{0,252}"
 # The directories that a file may have, below the state directory. None of them lies inside another.
@@ -135,15 +137,30 @@ class SavedCluster:
         """Read the keys and values. Raises BadFile."""
         try:
             with self.path.open("rb") as file:
-                piece = Piece(file, self.index.objects.offset, self.index.objects.size_bytes)
-                data = bytearray()
-                for chunk in zstandard.ZstdDecompressor().read_to_iter(piece):
-                    data += chunk
-                    if len(data) > MAX_OBJECTS_BYTES:
-                        raise damaged(self.path, f"its objects have more than {MAX_OBJECTS_BYTES} bytes")
-            return msgspec.msgpack.decode(data, type=dict[bytes, bytes])
-        except (zstandard.ZstdError, msgspec.MsgspecError) as error:
+                self._check_size(self._inflated(file))
+                entries = msgpack.Unpacker(self._inflated(file), max_buffer_size=_MAX_ENTRY_BYTES)
+                return dict(_entry(entries) for _ in range(entries.read_map_header()))
+        except (zstandard.ZstdError, msgpack.UnpackException, ValueError) as error:
             raise damaged(self.path, f"its objects cannot be read ({error})") from error
+
+    def _inflated(self, file: BinaryIO) -> Source:
+        piece = Piece(file, self.index.objects.offset, self.index.objects.size_bytes)
+        return zstandard.ZstdDecompressor().stream_reader(piece)
+
+    def _check_size(self, source: Source) -> None:
+        """Count without keeping anything: a few kilobytes can unpack to more than the machine's memory."""
+        size_bytes = 0
+        while chunk := source.read(CHUNK_BYTES):
+            if (size_bytes := size_bytes + len(chunk)) > MAX_OBJECTS_BYTES:
+                raise damaged(self.path, f"its objects have more than {MAX_OBJECTS_BYTES} bytes")
+
+
+def _entry(entries: msgpack.Unpacker) -> tuple[bytes, bytes]:
+    """Read one key and its value. Raises ValueError, UnpackException."""
+    key, value = entries.unpack(), entries.unpack()
+    if not (isinstance(key, bytes) and isinstance(value, bytes)):
+        raise ValueError("a key or a value is not bytes")
+    return key, value
 
 
 def read(path: Path) -> SavedCluster:

@@ -23,7 +23,7 @@ from cluster.saved.file import Image, Part, SavedCluster
 from cluster.saved.save import OF_THIS_MACHINE, RANGES
 from cluster.state import layout, pod_rights
 from control_plane.apiserver.storage import migration
-from node.images import archive, unpack, unpacker
+from node.images import archive, disk, unpack, unpacker
 from node.images.concurrency import all_or_none, locked
 from node.images.errors import ImagesError, InUse
 from node.images.reference import normalise
@@ -103,6 +103,10 @@ def _fill(saved: SavedCluster, home: Home, spec: ClusterSpec, progress: Progress
                 store.remove_unused(image_id)
         if isinstance(error, ImagesError):
             raise file.damaged(saved.path, str(error)) from error
+        if isinstance(error, OSError) and disk.is_full(error):
+            raise ClusterError(
+                f"cannot unpack {saved.path}: {error.strerror}; nothing was changed"
+            ) from error
         raise
     progress.done("saved cluster unpacked")
 
@@ -152,7 +156,7 @@ def _write_store(saved: SavedCluster, home: Home, spec: ClusterSpec) -> None:
     old = objects.Place(saved.index.home, *(saved.index.ranges.get(key, "") for key in RANGES))
     new = objects.Place(str(home.root), spec.service_cidr, spec.cluster_cidr)
     try:
-        values = objects.moved(saved.objects(), old, new)
+        values = objects.moved(objects.loadable(saved.objects()), old, new)
     except objects.Unreadable as error:
         raise file.BadFile(
             f"{saved.path}: the new cluster cannot have {error}; nothing was changed"

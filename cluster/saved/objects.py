@@ -1,19 +1,22 @@
 """Which objects go into a saved cluster, and what they become in a new one. Pure.
 
 Objects keep their UIDs. Left out is what is signed by the cluster's keys, opens the cluster, or tells of processes
-that the new one does not have: its controllers make all that again.
+that the new one does not have: its controllers make all that again. Joined machines are left out too, and their
+pods are scheduled anew. Their volumes' objects stay, so that a machine that joins the copy finds its data.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Set
 from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv4Network
 from typing import Any
 
+from cluster.saved import checks
 from cluster.snapshots import plan
-from control_plane.api import load_balancers
+from cluster.state import joined
+from control_plane.api import load_balancers, machines, meta
 from control_plane.apiserver.storage import codec
 
 LEFT_OUT = re.compile(
@@ -22,8 +25,12 @@ LEFT_OUT = re.compile(
     rb"|kube-public/(cluster-info|local-registry-hosting))$)"
 )
 SECRETS, SERVICES = b"/registry/secrets/", b"/registry/services/specs/"
-NODES = b"/registry/minions/"
-WITH_PATHS = (b"/registry/persistentvolumes/", b"/registry/volumeattachments/", NODES)
+NODES, _VOLUMES = b"/registry/minions/", b"/registry/persistentvolumes/"
+WITH_PATHS = (_VOLUMES, b"/registry/volumeattachments/", NODES)
+_NAMED_AFTER_NODES = (NODES, b"/registry/csinodes/")
+_BOUND_TO_NODES = (b"/registry/resourceslices/", b"/registry/volumeattachments/")
+_SIGNING_REQUESTS = b"/registry/certificatesigningrequests/"
+_OWN_SIGNERS = ("kubernetes.io/", machines.SIGNER)  # the new CA would sign what the old cluster has approved
 OF_RANGES = (b"/registry/ipaddresses/", b"/registry/servicecidrs/kubernetes")
 TOKEN, BOOTSTRAP_TOKEN = "kubernetes.io/service-account-token", "bootstrap.kubernetes.io/token"
 SLICE_MANAGER = ("endpointslice.kubernetes.io/managed-by", "endpointslice-controller.k8s.io")
@@ -34,19 +41,71 @@ Values = Mapping[bytes, bytes]
 
 
 class Unreadable(ValueError):
-    """A value is encrypted, or no object."""
+    """A value is encrypted, or no valid object."""
 
 
 def portable(values: Values) -> dict[bytes, bytes]:
     """Return what is saved of a cluster's objects. Raises Unreadable."""
-    found = {}
+    found, others = {}, joined_machines(values)
     for key, value in values.items():
         if LEFT_OUT.match(key):
             continue
         obj = decoded(key, value)
-        if (kept := _portable(key, obj)) is not None:
+        kept = _portable(key, obj)
+        if kept is not None and (kept := _without_machines(key, kept, others)) is not None:
             found[key] = value if kept is obj else codec.encode(kept)
     return found
+
+
+def loadable(values: Values) -> dict[bytes, bytes]:
+    """Return what a new cluster takes of a file's objects, whoever has written the file. Raises Unreadable."""
+    found = {}
+    for key, value in values.items():
+        obj = decoded(key, value)
+        try:
+            stored = checks.checked(key, obj)
+        except ValueError as error:
+            raise Unreadable(f"{key.decode(errors='replace')}: {error}") from error
+        found[key] = value if stored == obj else codec.encode(stored)
+    return portable(found)
+
+
+def joined_machines(values: Values) -> set[str]:
+    """Return the names of the nodes that other machines run. Raises Unreadable."""
+    nodes = (decoded(key, value) for key, value in values.items() if key.startswith(NODES))
+    return {meta.name_of(each) for each in nodes if machines.JOINED in meta.labels(each)}
+
+
+def volumes_on(nodes: Set[str], values: Values) -> list[str]:
+    """Describe the volumes whose data lie on these nodes, by their claims. Raises Unreadable."""
+    volumes = (decoded(key, value) for key, value in values.items() if key.startswith(_VOLUMES))
+    return sorted(f"{_claim_of(each)} on {node}" for each in volumes for node in _nodes_of(each) & nodes)
+
+
+def _claim_of(volume: Object) -> str:
+    claim = meta.nested(volume, "spec", "claimRef")
+    return f"{claim.get('namespace')}/{claim.get('name')}" if claim else meta.name_of(volume)
+
+
+def _nodes_of(volume: Object) -> set[str]:
+    terms = meta.nested(volume, "spec", "nodeAffinity", "required", "nodeSelectorTerms", default=())
+    rules = (each for term in terms for kind in term.values() for each in kind or ())
+    return {name for each in rules if each.get("operator") == "In" for name in each.get("values") or ()}
+
+
+def _without_machines(key: bytes, obj: Object, names: Set[str]) -> Object | None:
+    if key.startswith(_NAMED_AFTER_NODES):
+        return None if meta.name_of(obj) in names else obj
+    if not key.startswith((plan.PODS, *_BOUND_TO_NODES)) or meta.nested(obj, "spec", "nodeName") not in names:
+        return obj
+    if not key.startswith(plan.PODS) or any(
+        each.get("kind") == "DaemonSet" for each in meta.owner_references(obj)
+    ):
+        return None
+    unbound = {**obj, "spec": {name: value for name, value in obj["spec"].items() if name != "nodeName"}}
+    if obj["status"].get("phase") in plan.ENDED:
+        return unbound
+    return {**unbound, "status": {**obj["status"], "conditions": []}}
 
 
 def _portable(key: bytes, obj: Object) -> Object | None:
@@ -55,8 +114,10 @@ def _portable(key: bytes, obj: Object) -> Object | None:
         if plan.MIRROR in (metadata.get("annotations") or {}):
             return None
         return obj if status.get("phase") in plan.ENDED else {**obj, "status": plan.fresh_status(obj)}
-    if key.startswith(SECRETS) and obj.get("type") in (TOKEN, BOOTSTRAP_TOKEN):
+    if key.startswith(SECRETS) and obj.get("type") in (TOKEN, BOOTSTRAP_TOKEN, machines.SIGNER):
         return {**obj, "data": {}} if obj["type"] == TOKEN else None
+    if key.startswith(_SIGNING_REQUESTS):
+        return None if meta.nested(obj, "spec", "signerName", default="").startswith(_OWN_SIGNERS) else obj
     if key.startswith(SERVICES) and any(
         load_balancers.is_local(each.get("ip") or "") for each in load_balancers.ingress(obj)
     ):
@@ -135,7 +196,10 @@ def _with_paths(value: Any, old: str, new: str) -> Any:
         return {key: _with_paths(each, old, new) for key, each in value.items()}
     if isinstance(value, list):
         return [_with_paths(each, old, new) for each in value]
-    return new + value.removeprefix(old) if isinstance(value, str) and value.startswith(old) else value
+    if not isinstance(value, str) or not value.startswith(old):
+        return value
+    # A joined machine may have its state at the same path as the first one, and does not move with it.
+    return value if value.startswith(f"{old}nodes/{joined.DIRECTORY}/") else new + value.removeprefix(old)
 
 
 def _address(text: str, old: str, new: str) -> str:

@@ -82,9 +82,8 @@ def save(home: Home, spec: ClusterSpec, path: Path, progress: Progress) -> Summa
             out, Index(str(home.root), state.revision, _settings(spec), ranges, spec.node_shapes, *parts)
         )
     volumes = sum(not each.startswith("images/") for each in directories)
-    return Summary(
-        len(values), objects.secrets(values), volumes, len(images), list(_left_out(spec, wanted, images))
-    )
+    left_out = [*_of_other_machines(state), *_left_out(spec, wanted, images)]
+    return Summary(len(values), objects.secrets(values), volumes, len(images), left_out)
 
 
 @contextlib.contextmanager
@@ -149,6 +148,13 @@ def _settings(spec: ClusterSpec) -> dict[str, str]:
     """Return the settings that differ from their defaults."""
     known = {key: each for key, each in settings.by_key().items() if key not in (*OF_THIS_MACHINE, *RANGES)}
     return {each.name: text for each in known.values() if (text := str(each.get(spec))) != each.default}
+
+
+def _of_other_machines(state: State) -> Iterator[str]:
+    if names := objects.joined_machines(state.values):
+        yield f"the joined machines {', '.join(sorted(names))}; a copy schedules their pods anew"
+    if volumes := objects.volumes_on(names, state.values):
+        yield f"the data of the volumes {', '.join(volumes)}; in a copy, their pods wait for those machines"
 
 
 def _left_out(spec: ClusterSpec, wanted: set[str], images: list[Image]) -> Iterator[str]:

@@ -8,14 +8,14 @@ from cluster.errors import ClusterError, StateDamaged
 from cluster.home import Home
 from node.machine.membership import Membership
 
-NODE = "node"
+NODE, DIRECTORY = "node", "node-joined"
 
 
 class Files:
     def __init__(self, home: Home) -> None:
         self.kubeconfig = home.pki / "machine.kubeconfig"
         self.ca, self.certificate, self.key = (home.pki / each for each in ("ca.crt", "node.crt", "node.key"))
-        self.node = home.nodes / "node-joined"
+        self.node = home.nodes / DIRECTORY
         self.image_socket = home.root / "images.sock"
 
 

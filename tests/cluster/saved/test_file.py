@@ -5,9 +5,12 @@ from __future__ import annotations
 import hashlib
 import io
 import json
+import tarfile
 import time
+import tracemalloc
 from pathlib import Path
 
+import msgpack
 import pytest
 import zstandard
 
@@ -23,6 +26,7 @@ from tests.node.images.build import layer
 
 FIXTURE = Path(__file__).with_name("format-1.balsa")
 VOLUME = "nodes/node-1/local-volumes/pvc-1"
+POD = b"/registry/pods/default/p"
 IMAGE = "docker.io/library/shop:dev"
 
 
@@ -89,6 +93,16 @@ def test_a_newer_format_is_named(tmp_path):
         file.read(tmp_path / "newer")
 
 
+def pod(uid="u", spec=None):
+    metadata = {"name": "p", "namespace": "default", "uid": uid}
+    spec = spec or {"containers": [{"name": "c", "image": "i"}]}
+    return json.dumps({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}).encode()
+
+
+def with_objects(values):
+    return lambda index, part: index.update(objects=part), zstandard.compress(msgpack.packb(values))
+
+
 HOSTILE = {
     "a volume outside": (lambda index, part: index["directories"].update({"../outside": part}), b""),
     "a volume above": (
@@ -98,6 +112,14 @@ HOSTILE = {
     "a key": (lambda index, _: index["records"].update({"pki/ca.key": ""}), b""),
     "flags": (lambda index, _: index["settings"].update(flags="apiserver=--audit-log-path=x"), b""),
     "a part beyond the end": (lambda index, _: index["objects"].update(size_bytes=10**9), b""),
+    "a part that overlaps the index": (
+        lambda index, part: index["directories"].update(
+            {VOLUME: {**part, "size_bytes": part["size_bytes"] + 1}}
+        ),
+        layer(("a", b"b")),
+    ),
+    "a pod whose UID is a path": with_objects({POD: pod(uid="../../../../outside/uid")}),
+    "a pod that is a number": with_objects({POD: pod(spec=7)}),
     "no objects": (
         lambda index, part: index.update(objects=part),
         zstandard.compress(b"\x81\xc4\x01k\xc4\x01v"),
@@ -113,6 +135,30 @@ def test_a_hostile_file_changes_nothing(home, tmp_path, capsys, case):
     assert "forged.balsa" in capsys.readouterr().err
     assert {each.name for each in tmp_path.iterdir()} <= {"forged.balsa", "images"}
     assert Store(tmp_path / "images").ids() == []
+
+
+def test_a_volume_that_cannot_fit_is_named_with_its_size(home, tmp_path, capsys, monkeypatch):
+    monkeypatch.setattr(load, "MAX_VOLUME_BYTES", 1 << 60)
+    entry = tarfile.TarInfo("huge")
+    entry.size = 1 << 59
+    archive = entry.tobuf(tarfile.GNU_FORMAT)
+    path = forged(tmp_path, lambda index, part: index["directories"].update({VOLUME: part}), archive)
+    assert cli.main(["up", "--from", str(path)]) == 1
+    assert f"huge needs {entry.size} bytes" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("limit_bytes", [32 << 20, 128 << 20])
+def test_compressed_zeros_are_refused_without_filling_the_memory(tmp_path, monkeypatch, limit_bytes):
+    monkeypatch.setattr(file, "MAX_OBJECTS_BYTES", limit_bytes)
+    zeros = zstandard.compress(bytes(64 << 20))
+    saved = file.read(forged(tmp_path, lambda index, part: index.update(objects=part), zeros))
+    tracemalloc.start()
+    try:
+        with pytest.raises(file.BadFile, match="more than" if limit_bytes < 64 << 20 else "cannot be read"):
+            saved.objects()
+        assert tracemalloc.get_traced_memory()[1] < 16 << 20
+    finally:
+        tracemalloc.stop()
 
 
 def test_no_file_of_a_volume_leaves_it(home, tmp_path):

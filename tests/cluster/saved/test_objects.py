@@ -6,6 +6,7 @@ import pytest
 
 from cluster.saved import objects
 from cluster.saved.objects import Place
+from control_plane.api import machines
 
 
 def stored(**fields):
@@ -20,6 +21,10 @@ def saved(key, **fields):
 def test_nothing_that_opens_the_cluster_is_saved():
     assert saved(b"secrets/a/t", type=objects.TOKEN, data={"token": "eA=="})["data"] == {}
     assert saved(b"secrets/kube-system/b", type=objects.BOOTSTRAP_TOKEN) is None
+    assert saved(b"secrets/kube-system/balsa-machine-m2", type=machines.SIGNER) is None
+    for signer in ("kubernetes.io/kube-apiserver-client", machines.SIGNER):
+        assert saved(b"certificatesigningrequests/r", spec={"signerName": signer}) is None
+    assert saved(b"certificatesigningrequests/r", spec={"signerName": "shop.example/own"}) is not None
     assert saved(b"configmaps/shop/kube-root-ca.crt") is None
     assert saved(b"secrets/a/own", type="Opaque", data={"a": "eA=="})["data"] == {"a": "eA=="}
     assert saved(b"configmaps/shop/kube-root-ca.crt.mine") is not None
@@ -61,3 +66,86 @@ def test_services_move_into_another_range():
         {"clusterIP": "None", "clusterIPs": ["None"]},
         {"providerID": "x"},
     ]
+
+
+def pod(name="p", node="node-1", metadata=(), **spec):
+    spec = {"nodeName": node, "containers": [{"name": "c", "image": "i"}], **spec}
+    metadata = {"name": name, "namespace": "a", "uid": "u", **dict(metadata)}
+    status = {"phase": "Running", "conditions": [{"type": "PodScheduled", "status": "True"}]}
+    return stored(kind="Pod", metadata=metadata, spec=spec, status=status)
+
+
+def volume(name, node):
+    rule = {"key": "kubernetes.io/hostname", "operator": "In", "values": [node]}
+    spec = {
+        "claimRef": {"namespace": "a", "name": f"data-{name}"},
+        "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [rule]}]}},
+    }
+    return stored(kind="PersistentVolume", metadata={"name": name}, spec=spec)
+
+
+WITH_A_MACHINE = {
+    b"/registry/minions/node-1": stored(kind="Node", metadata={"name": "node-1"}),
+    b"/registry/minions/m2": stored(
+        kind="Node", metadata={"name": "m2", "labels": {machines.JOINED: "true"}}
+    ),
+    b"/registry/secrets/kube-system/balsa-machine-m2": stored(
+        kind="Secret", metadata={"name": "balsa-machine-m2", "namespace": "kube-system"}, type=machines.SIGNER
+    ),
+    b"/registry/pods/a/here": pod("here"),
+    b"/registry/pods/a/there": pod("there", "m2"),
+    b"/registry/pods/a/daemon": pod("daemon", "m2", {"ownerReferences": [{"kind": "DaemonSet"}]}),
+    b"/registry/persistentvolumes/0": volume("0", "node-1"),
+    b"/registry/persistentvolumes/1": volume("1", "m2"),
+}
+
+
+@pytest.mark.parametrize("step", [objects.portable, objects.loadable], ids=["save", "load an earlier file"])
+def test_joined_machines_are_left_out_and_their_pods_are_scheduled_anew(step):
+    found = {
+        key.decode().removeprefix("/registry/"): json.loads(each)
+        for key, each in step(WITH_A_MACHINE).items()
+    }
+    assert sorted(found) == [
+        "minions/node-1",
+        "persistentvolumes/0",
+        "persistentvolumes/1",
+        "pods/a/here",
+        "pods/a/there",
+    ]
+    assert [found[f"pods/a/{each}"]["spec"].get("nodeName") for each in ("here", "there")] == ["node-1", None]
+    assert not found["pods/a/there"]["status"]["conditions"]
+
+
+def test_the_volumes_of_joined_machines_are_named_and_keep_their_paths():
+    assert objects.volumes_on(objects.joined_machines(WITH_A_MACHINE), WITH_A_MACHINE) == ["a/data-1 on m2"]
+    path = "/a/nodes/node-joined/local-volumes/1"
+    values = {b"/registry/persistentvolumes/1": stored(spec={"hostPath": {"path": path}})}
+    (moved,) = objects.moved(values, Place("/a", "", ""), Place("/b", "", "")).values()
+    assert json.loads(moved)["spec"]["hostPath"]["path"] == path
+
+
+@pytest.mark.parametrize(
+    ("key", "value", "reason"),
+    [
+        ("pods/a/p", pod(metadata={"uid": "../../x"}), "cannot be a name or a UID"),
+        ("pods/a/p", pod(metadata={"uid": ""}), "its uid"),
+        ("pods/../p", pod(metadata={"namespace": ".."}), "cannot be a name"),
+        ("pods/a/p", pod("../../x"), "it is called"),
+        ("pods/a/p", pod(volumes=[{"name": "/etc"}]), "its volume '/etc'"),
+        ("pods/a/p", pod(initContainers=[{"name": "../x"}]), "its container '../x'"),
+        ("pods/a/p", pod(containers=None), "no containers"),
+        ("pods/a/p", pod(containers=7), "cannot unmarshal number"),
+        ("secrets/a/p", pod(), "it is a Pod"),
+        ("persistentvolumes/../x", volume("../x", "m2"), "cannot be a name"),
+        (
+            "shop.example/shops/a",
+            stored(apiVersion="shop.example/v1", metadata={"name": 7}),
+            "cannot unmarshal",
+        ),
+        ("nothing", stored(), "no object has such a key"),
+    ],
+)
+def test_an_object_that_no_api_server_would_store_is_refused(key, value, reason):
+    with pytest.raises(objects.Unreadable, match=reason):
+        objects.loadable({b"/registry/" + key.encode(): value})

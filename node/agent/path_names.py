@@ -1,0 +1,37 @@
+"""Names from API objects that become names of files on a node. Pure.
+
+The API server validates them, but a saved cluster, a snapshot, a foreign etcd and static pods bypass it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from node.agent.errors import VolumeError
+from node.agent.pod_spec import Obj, containers_by_role, namespace
+
+
+def is_segment(name: object) -> bool:
+    """Report whether a name, appended to a directory, is an entry of that directory."""
+    return isinstance(name, str) and name not in ("", ".", "..") and "/" not in name and "\0" not in name
+
+
+def segment(name: str) -> str:
+    """Return a name that is safe to append to a directory. Raises VolumeError."""
+    if not is_segment(name):
+        raise VolumeError(f"{name!r} cannot be the name of a file")
+    return name
+
+
+def refusal(pod: Obj) -> str:
+    """Say which of a pod's names would lead out of its directories, or return ""."""
+    unsafe = (f"{field} {name!r}" for field, name in _names(pod) if not is_segment(name))
+    return next((f"its {each} cannot be the name of a file" for each in unsafe), "")
+
+
+def _names(pod: Obj) -> Iterator[tuple[str, object]]:
+    yield "uid", pod["metadata"].get("uid")
+    yield "name", pod["metadata"].get("name")
+    yield "namespace", namespace(pod)
+    yield from (("container", each.get("name")) for _, each in containers_by_role(pod))
+    yield from (("volume", each.get("name")) for each in pod["spec"].get("volumes") or ())
