@@ -42,7 +42,6 @@ def arguments(parser: ArgumentParser) -> None:
     add(
         "--node-name",
         type=_like(LABEL, "worker-1"),
-        default=socket.gethostname().lower(),
         metavar="NAME",
         help="name of the node (default: the host's)",
     )
@@ -52,6 +51,12 @@ def arguments(parser: ArgumentParser) -> None:
         default=[],
         metavar="FLAG",
         help="as in --node-flag=--max-pods=20; can be repeated",
+    )
+    add(
+        "--rejoin",
+        action="store_true",
+        help="on a machine that has joined: follow the cluster to this address, or join the one that has "
+        "replaced it, and keep this node's name and volumes",
     )
     add(
         "--no-autostart",
@@ -64,11 +69,13 @@ def run(args: Namespace) -> int:
     home, began = Home.resolve(), time.monotonic()
     fork.import_aiohttp()
     from cluster.machines import autostart, join
+    from cluster.state import joined
 
     first, port = args.server
-    wanted = join.Request(first, port, args.token, args.pinned, args.node_name, args.node_flag)
+    name = args.node_name or (joined.load(home).name if args.rejoin else _host_name())
+    wanted = join.Request(first, port, args.token, args.pinned, name, args.node_flag)
     with launch.interrupted_by_signals():
-        join.join(home, wanted, Progress(sys.stdout, began))
+        (join.rejoin if args.rejoin else join.join)(home, wanted, Progress(sys.stdout, began))
     print(f"this machine is the node {wanted.name} after {time.monotonic() - began:.1f} s")
     print(as_typed(autostart.BY_HAND if args.no_autostart else autostart.enable(home)))
     return 0
@@ -95,7 +102,7 @@ def leave(args: Namespace) -> int:
     if volumes and not args.delete_volumes:
         raise ClusterError(
             f"this node holds the data of local volumes ({', '.join(volumes)}); nothing was changed. "
-            "--delete-volumes deletes them"
+            "--delete-volumes deletes them, and `balsa join … --rejoin` takes them to another cluster"
         )
     with Progress(sys.stdout, time.monotonic()).during("leaving"):
         stop.stop(home)
@@ -123,6 +130,13 @@ def up(home: Home) -> int:
     if why:
         progress.warn(as_typed(f"{why}; the node goes on trying"))
     return 0
+
+
+def _host_name() -> str:
+    """Raises ClusterError."""
+    if not re.fullmatch(LABEL, name := socket.gethostname().lower()):
+        raise ClusterError(f"the host name {name!r} cannot be that of a node; choose one with --node-name")
+    return name
 
 
 def _server(text: str) -> tuple[str, int]:

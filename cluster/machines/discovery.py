@@ -10,9 +10,11 @@ import base64
 import datetime
 import hmac
 import re
+import socket
 import ssl
 from dataclasses import replace
 from typing import Any
+from urllib.parse import urlsplit
 
 import orjson
 import yaml
@@ -25,6 +27,7 @@ from cluster.machines.invitation import CLUSTER_INFO, SIGNATURE
 from control_plane.api import version
 from control_plane.controllers.bootstrap_tokens import signature
 
+_CONNECT_TIMEOUT_S = 2.0
 MOST_RELEASES_BEHIND = 3  # as for a kubelet
 NEW_TOKEN = "`balsa token` on the first machine makes a new one"  # noqa: S105 - an advice
 
@@ -98,6 +101,12 @@ def _get(server: str, path: str, context: ssl.SSLContext) -> dict[str, Any]:
             "and check this machine's clock"
         ) from error
     except (*client.FAILURES, orjson.JSONDecodeError) as error:
+        if isinstance(error, TimeoutError) and _accepts_connections(server):
+            raise ClusterError(
+                f"{server} accepts connections and then stays silent. A network that drops large packets does "
+                "that: give the network interfaces of both machines an MTU that passes (`ping -M do -s SIZE` "
+                "finds it), and the cluster 50 less with `balsa up --mtu`"
+            ) from error
         raise ClusterError(
             f"no API server answers at {server}: {getattr(error, 'strerror', None) or error}. "
             "Was the cluster started with --listen, and does its firewall admit that TCP port?"
@@ -107,3 +116,13 @@ def _get(server: str, path: str, context: ssl.SSLContext) -> dict[str, Any]:
             f"{server} answers {status} for {path}; `balsa token` on the first machine prepares it"
         )
     return document
+
+
+def _accepts_connections(server: str) -> bool:
+    """Report whether TCP's handshake passes, whose packets are small."""
+    url = urlsplit(server)
+    try:
+        socket.create_connection((url.hostname, url.port or 0), _CONNECT_TIMEOUT_S).close()
+    except OSError:
+        return False
+    return True

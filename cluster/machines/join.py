@@ -1,4 +1,8 @@
-"""`balsa join`: trust the cluster, be admitted, try the way for pods, start the node. A failure undoes it all."""
+"""`balsa join`: trust the cluster, be admitted, try the way for pods, start the node. A failure undoes it all.
+
+With `--rejoin`, a machine that has joined follows its cluster to another address, or joins the cluster that has
+replaced it. Its node's directory is never removed then, since the volumes are in it.
+"""
 
 from __future__ import annotations
 
@@ -9,16 +13,19 @@ from collections.abc import Sequence
 from contextlib import ExitStack, closing, suppress
 from dataclasses import dataclass, replace
 
+from msgspec.structs import replace as replace_fields
+
 from certs.ca import KeyPair
 from certs.files import PUBLIC_MODE, write_atomic
 from certs.kubeconfig import KubeConfig
-from cluster.errors import ClusterError
+from cluster import stop
+from cluster.errors import ClusterError, StateDamaged
 from cluster.home import Home
 from cluster.lifecycle import flag_check
 from cluster.lifecycle.progress import Progress
 from cluster.machines import discovery, member
 from cluster.state import joined, layout
-from control_plane.api import machines
+from control_plane.api import machines, meta
 from control_plane.api.errors import StatusError
 from control_plane.client.client import Client
 from control_plane.client.errors import ClientError
@@ -55,22 +62,61 @@ def join(home: Home, wanted: Request, progress: Progress) -> None:
     own_config = replace(bootstrap, token=machines.new_token(wanted.name))
     with ExitStack() as undo:
         with closing(_probe(wanted)) as way:
-            said = {
-                machines.REQUESTED_PROTOCOL: machines.PROTOCOL,
-                machines.TOKEN_HASH: machines.hash_of(own_config.token),
-                machines.ADDRESS: way.address,
-                machines.RELAYED: str(allowed.mode is not fabric.Mode.ROOT).lower(),
-            }
             undo.callback(_give_up, home, own_config, wanted.name)
-            own, pair = _admission(wanted, bootstrap, own_config, said)
+            own, pair = _admission(wanted, bootstrap, own_config, _whereabouts(way, allowed))
             progress.done(f"admitted as {own.name}")
             _try_way(way, own)
             progress.done("VXLAN passes")
         _store(home, own, own_config, pair)
-        flag_check.check(joined.processes(home, own, 0), [joined.NODE] * bool(own.own_flags))
+        _check_flags(home, own)
         if why := member.start(home, progress):
             raise ClusterError(why)
         undo.pop_all()
+
+
+def rejoin(home: Home, wanted: Request, progress: Progress) -> None:
+    """Point a joined machine to `wanted`, and return when its node is Ready. Raises ClusterError."""
+    before = joined.load(home)
+    if wanted.name != before.name:
+        raise ClusterError(f"this machine's volumes belong to the node {before.name}, so it keeps that name")
+    allowed, wanted = _capabilities(), replace(wanted, node_flags=wanted.node_flags or before.own_flags)
+    _check_flags(home, replace_fields(before, own_flags=tuple(wanted.node_flags)))
+    bootstrap = discovery.discover(f"{wanted.first}:{wanted.port}", wanted.token, wanted.pinned)
+    progress.done("cluster trusted")
+    known = _known_config(home, bootstrap, wanted.name)
+    own_config = known or replace(bootstrap, token=machines.new_token(wanted.name))
+    stop.stop(home)  # it holds the UDP port that the probe needs
+    with ExitStack() as undo, closing(_probe(wanted)) as way:
+        if known is None:
+            undo.callback(member.resign, own_config, wanted.name)
+        own, pair = _admission(wanted, known or bootstrap, own_config, _whereabouts(way, allowed))
+        progress.done(f"admitted as {own.name}")
+        _try_way(way, own)
+        progress.done("VXLAN passes")
+        _store(home, own, own_config, pair)
+        undo.pop_all()
+    if why := member.start(home, progress):
+        raise ClusterError(why)
+
+
+def _known_config(home: Home, bootstrap: KubeConfig, name: str) -> KubeConfig | None:
+    """Return this machine's credential for the cluster of `bootstrap`, if that accepts it. Raises ClusterError."""
+    try:
+        config = replace(bootstrap, token=member.config_of(home).token)
+    except StateDamaged:
+        return None
+    return config if member.is_known(config, name) else None
+
+
+def _check_flags(home: Home, own: Membership) -> None:
+    """Raises ClusterError."""
+    flag_check.check(joined.processes(home, own, 0), [joined.NODE] if own.own_flags else [])
+
+
+def _whereabouts(way: Probe, allowed: fabric.Capabilities) -> dict[str, str]:
+    """Return the annotations by which the other machines reach this one."""
+    is_relayed = allowed.mode is not fabric.Mode.ROOT
+    return {machines.ADDRESS: way.address, machines.RELAYED: str(is_relayed).lower()}
 
 
 def _check_machine(home: Home) -> fabric.Capabilities:
@@ -78,11 +124,17 @@ def _check_machine(home: Home) -> fabric.Capabilities:
     if home.membership.exists():
         own = joined.load(home)
         raise ClusterError(
-            f"this machine has joined {own.first} already; `balsa up` starts it, `balsa leave` ends that"
+            f"this machine has joined {own.first} already; `balsa up` starts it, `balsa leave` ends that. "
+            "If that cluster has moved or was replaced, add --rejoin, which keeps this node's volumes"
         )
     if layout.holds_cluster(home):
         raise ClusterError(f"there is a cluster in {home.root}; join in another directory, or with --name")
     layout.check_usable(home)
+    return _capabilities()
+
+
+def _capabilities() -> fabric.Capabilities:
+    """Raises ClusterError."""
     if not (allowed := fabric.capabilities()).netns:
         raise ClusterError(
             f"a machine needs network namespaces to join: {'; '.join(allowed.reasons)}; see `balsa doctor`"
@@ -95,21 +147,26 @@ def _probe(wanted: Request) -> Probe:
     try:
         return Probe(probe.source_towards(wanted.first), (wanted.first, wanted.port))
     except OSError as error:
-        advice = "; is this machine in the cluster already?" * (error.errno == errno.EADDRINUSE)
+        advice = "; is this machine in the cluster already?" if error.errno == errno.EADDRINUSE else ""
         raise ClusterError(
             f"cannot use UDP port {wanted.port} for VXLAN: {error.strerror}{advice}"
         ) from error
 
 
 def _admission(
-    wanted: Request, bootstrap: KubeConfig, own: KubeConfig, said: dict[str, str]
+    wanted: Request, requester: KubeConfig, own: KubeConfig, whereabouts: dict[str, str]
 ) -> tuple[Membership, KeyPair]:
-    """Raises ClusterError."""
+    """Get a certificate with a bootstrap token, or with the machine's own credential. Raises ClusterError."""
+    said = {
+        machines.REQUESTED_PROTOCOL: machines.PROTOCOL,
+        machines.TOKEN_HASH: machines.hash_of(own.token),
+        **whereabouts,
+    }
 
     async def ask() -> tuple[Membership, KeyPair]:
         async with (
             asyncio.timeout(stretched(ADMISSION_TIMEOUT_S)),
-            Client(bootstrap, "balsa") as guest,
+            Client(requester, "balsa") as guest,
             Client(own, "balsa") as known,
         ):
             pair, node = await membership.certificate(guest, wanted.name, said), None
@@ -117,6 +174,8 @@ def _admission(
                 with suppress(StatusError):  # of an API server that has not heard of the admission yet
                     node = await known.get(NODES, wanted.name)
                 await asyncio.sleep(KNOWN_RETRY_S)
+            if not whereabouts.items() <= meta.annotations(node).items():
+                await known.patch(NODES, wanted.name, {"metadata": {"annotations": whereabouts}})
         place = (wanted.first, wanted.port, said[machines.ADDRESS], node["spec"]["podCIDR"])
         return Membership(
             membership.FORMAT, wanted.name, *place, Settings.of(node), tuple(wanted.node_flags)

@@ -26,7 +26,10 @@ from control_plane.api.meta import Object
 from store.component.overload import Deadline
 
 READY_TIMEOUT_S, LEAVING_TIMEOUT_S, POLL_S = 60.0, 20.0, 0.05
-REMOVED = "the cluster has removed this machine; `balsa leave` tidies up here, and `balsa join` adds it anew"
+REMOVED = (
+    "the cluster has removed this machine; `balsa leave` tidies up here, "
+    "and `balsa join … --rejoin` adds it anew with its volumes"
+)
 
 
 class _Refused(ClusterError):
@@ -63,9 +66,22 @@ def trouble(home: Home) -> str:
     """Say what is wrong between this machine and its cluster, or return "". Raises ClusterError."""
     name, config = joined.load(home).name, config_of(home)
     try:
-        return "" if _is_ready(_node(config, name)) else f"{name} is not Ready; see `balsa logs node`"
+        node = _node(config, name)
     except ClusterError as error:
         return str(error)
+    if not _is_ready(node):
+        return f"{name} is not Ready; see `balsa logs node`"
+    cut_off = meta.condition(node, "NetworkUnavailable") or {}
+    return str(cut_off.get("message", "")) if cut_off.get("status") == "True" else ""
+
+
+def is_known(config: KubeConfig, name: str) -> bool:
+    """Report whether the cluster accepts this credential. Raises ClusterError if it does not answer."""
+    try:
+        _node(config, name)
+    except _Refused:
+        return False
+    return True
 
 
 def resign(config: KubeConfig, name: str) -> bool:

@@ -2,16 +2,23 @@
 
 from __future__ import annotations
 
+import io
 import shutil
+import socket
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
+from certs import ca, yaml_text
+from certs.kubeconfig import KubeConfig
 from cluster.errors import ClusterError
 from cluster.home import Home
 from cluster.lifecycle import flag_check
-from cluster.machines import autostart, discovery
+from cluster.lifecycle.progress import Progress
+from cluster.machines import autostart, discovery, join
 from cluster.state import joined
+from control_plane.controllers.bootstrap_tokens import signature
 
 
 @pytest.mark.parametrize(
@@ -32,6 +39,40 @@ def test_a_wrong_version_is_named(theirs: str, complaint: str) -> None:
 def test_an_answer_without_a_ca_is_refused(data: dict) -> None:
     with pytest.raises(ClusterError, match="names no CA"):
         discovery.authority(data, "abcdef.0123456789abcdef", "sha256:")
+
+
+def cluster_info(pem: bytes, secret: str = "0123456789abcdef") -> dict[str, str]:
+    content = yaml_text.dump(KubeConfig("https://192.0.2.10:6443", pem).document("", ""))
+    return {"kubeconfig": content, "jws-kubeconfig-abcdef": signature(content, "abcdef", secret)}
+
+
+def test_only_the_pinned_ca_under_the_signature_of_the_token_is_trusted() -> None:
+    ours, theirs = (ca.CertificateAuthority.create("ca").cert_pem for _ in range(2))
+    token, pinned = "abcdef.0123456789abcdef", ca.key_hash(ours)
+    assert discovery.authority(cluster_info(ours), token, pinned) == ours
+    with pytest.raises(ClusterError, match="has another hash"):
+        discovery.authority(cluster_info(theirs), token, pinned)
+    with pytest.raises(ClusterError, match="is not that of the token"):
+        discovery.authority(cluster_info(ours, "a" * 16), token, pinned)
+    with pytest.raises(ClusterError, match="does not know the token"):
+        discovery.authority(cluster_info(ours), f"zzzzzz{token[6:]}", pinned)
+
+
+@pytest.mark.parametrize(("connects", "advice"), [(True, "an MTU that passes"), (False, "its firewall")])
+def test_silence_after_the_connection_is_blamed_on_the_mtu(monkeypatch, connects: bool, advice: str) -> None:
+    monkeypatch.setattr(discovery.client, "request", Mock(side_effect=TimeoutError("timed out")))
+    monkeypatch.setattr(socket, "create_connection", Mock(side_effect=None if connects else TimeoutError()))
+    with pytest.raises(ClusterError, match=advice):
+        discovery.discover("127.0.0.1:1", "abcdef.0123456789abcdef", "sha256:")
+
+
+def test_a_machine_that_has_joined_is_told_how_to_keep_its_volumes(tmp_path: Path) -> None:
+    home, progress = Home(tmp_path), Progress(io.StringIO(), 0)
+    shutil.copy(Path(__file__).with_name("machine-format-1.json"), home.membership)
+    with pytest.raises(ClusterError, match="add --rejoin"):
+        join.join(home, join.Request("127.0.0.1", 1, "", "", "other"), progress)
+    with pytest.raises(ClusterError, match="so it keeps that name"):
+        join.rejoin(home, join.Request("127.0.0.1", 1, "", "", "other"), progress)
 
 
 def test_format_1_opens_and_a_newer_one_is_named(tmp_path: Path) -> None:
