@@ -20,6 +20,7 @@ Plan = tuple[dict[str, FieldPlan], list[FieldPlan | None], list[FieldPlan]]  # b
 Kind = IntEnum("Kind", "STRING INTEGER BOOLEAN MESSAGE SCALAR SPECIAL UNSUPPORTED", start=0)
 Shape = IntEnum("Shape", "SINGLE REPEATED MAP INLINE", start=0)
 
+_EXTENSION_MAX_DEPTH = 64  # MAX_DEPTH of native/walk.h
 _KINDS = {"string": Kind.STRING, "int32": Kind.INTEGER, "int64": Kind.INTEGER, "bool": Kind.BOOLEAN}
 _plans: dict[str, Plan] = {}
 
@@ -34,7 +35,10 @@ def encode(message: wire.Message, obj: Any) -> bytes:
 
 def decode(message: wire.Message, data: bytes) -> Any:
     if native.extension is not None and not message.special:
-        made = native.extension.decode_message(plan_of(message), data)
+        try:
+            made = native.extension.decode_message(plan_of(message), data)
+        except wire.TooDeep:  # by the cautious count of `_decode_special`
+            made = NotImplemented
         if made is not NotImplemented:
             return made
     return wire.decode(message, data, 0)
@@ -90,7 +94,8 @@ def _codec(message: wire.Message) -> tuple[Any, Any]:
 
 
 def _decode_special(message: wire.Message, data: bytes) -> Any:
-    return wire.decode(message, data, 1)
+    """Decode a message for the extension, as if it lay at the greatest depth that the extension reaches."""
+    return wire.decode(message, data, _EXTENSION_MAX_DEPTH + 1)
 
 
 def _from_base64(value: str | bytes) -> bytes:

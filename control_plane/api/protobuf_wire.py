@@ -31,6 +31,10 @@ _SIGN_64 = 1 << 63
 _EMPTY: tuple[Any, ...] = ("", 0, False)
 
 
+class TooDeep(ValueError):
+    """Messages are nested beyond MAX_DEPTH."""
+
+
 class Field:
     __slots__ = ("drop_empty", "inline", "kind", "message", "name", "number", "repeated", "tag", "type")
 
@@ -97,7 +101,7 @@ def is_declared(name: str) -> bool:
 
 def decode(message: Message, data: bytes, depth: int, raw_bytes: bool = False) -> Any:
     if depth > MAX_DEPTH:
-        raise ValueError("exceeded max depth")
+        raise TooDeep("exceeded max depth")
     fields = (message if message.linked else message.link()).by_number
     out: Object = {}
     position, end = 0, len(data)
@@ -179,10 +183,15 @@ def _take(field: Field, content: Any, wire: int, out: Object, depth: int, raw_by
         if not (field.drop_empty and value in _EMPTY):
             out[field.name] = value
     elif value is not None:
-        if field.name in out and isinstance(value, dict):  # a message sent in parts is merged
-            value = out[field.name] | value
+        if field.name in out and field.type not in special.JSON_MESSAGES:  # of raw JSON, the last counts
+            value = _merged(out[field.name], value)
         if not (field.drop_empty and value == []):
             out[field.name] = value
+
+
+def _merged(earlier: Any, later: Any) -> Any:
+    """Join the parts of a message that was sent twice. The parts of a union may have different types."""
+    return earlier | later if isinstance(earlier, dict) and isinstance(later, dict) else later
 
 
 def _value(field: Field, content: Any, depth: int) -> Any:

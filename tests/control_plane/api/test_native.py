@@ -139,6 +139,20 @@ def test_nesting(depth):
     assert_agree(protobuf.decode, protobuf.encode(crd))
 
 
+@pytest.mark.parametrize(("outer", "inner"), [(10, 90), (10, 60), (55, 30), (55, 50)])
+def test_depth_counts_on_through_a_message_that_python_decodes(outer, inner):
+    props = {}
+    for key in ["not"] * inner + ["items"] + ["not"] * outer:
+        props = {key: props}
+    spec = {"versions": [{"name": "v1", "schema": {"openAPIV3Schema": props}}]}
+    crd = {"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition", "spec": spec}
+    assert_agree(protobuf.decode, protobuf.encode(crd))
+
+
+def test_of_two_missing_keys_the_same_is_named():
+    assert_agree(lambda pod: trees.created(pod, NODE), {"spec": {"containers": [{"volumeMounts": [{}]}]}})
+
+
 def test_nothing_leaks_where_a_walk_ends_or_gives_up():
     data, text = protobuf.encode(POD), orjson.dumps(POD)
     inputs = [text, text.replace(b'"image":', b'"image":[],"?":'), text.replace(b'"name":', b'"mane":')]

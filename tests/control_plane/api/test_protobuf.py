@@ -13,6 +13,7 @@ from control_plane.api import protobuf, schema
 from control_plane.api.decode import decode
 from control_plane.api.protobuf import ProtobufError
 from control_plane.api.registry import Resource
+from store.component.protobuf import delimited
 from tests.control_plane.api import samples
 from tests.control_plane.api.drawn import KINDS, objects
 
@@ -161,3 +162,18 @@ def test_a_watch_event_is_framed() -> None:
     assert int.from_bytes(frame[:4], "big") == len(frame) - 4
     event = protobuf.decode_message("k8s.io.apimachinery.pkg.apis.meta.v1.WatchEvent", frame[4:])
     assert event == {"type": "ADDED", "object": obj}
+
+
+@pytest.mark.parametrize("first", [b"0", b'"x"', b"[1]", b'{"f:a":{}}'])
+def test_of_raw_json_that_is_sent_twice_the_last_counts(first: bytes) -> None:
+    entry = b"".join(delimited(b"\x3a", delimited(b"\x0a", raw)) for raw in (first, b'{"f:b":{}}'))
+    metadata = delimited(b"\x0a", delimited(b"\x8a\x01", entry))
+    found = protobuf.decode(protobuf.enveloped("v1", "ConfigMap", metadata))[2]
+    assert found["metadata"]["managedFields"] == [{"fieldsV1": {"f:b": {}}}]
+
+
+def test_a_schema_replaces_the_boolean_that_was_sent_before_it() -> None:
+    allows, of_type = b"\x08\x01", delimited(b"\x12", delimited(b"\x2a", b"string"))
+    props = b"".join(delimited(b"\xf2\x01", each) for each in (allows, of_type))
+    name = "k8s.io.apiextensions_apiserver.pkg.apis.apiextensions.v1.JSONSchemaProps"
+    assert protobuf.decode_message(name, props) == {"additionalProperties": {"type": "string"}}

@@ -142,7 +142,8 @@ def _added(value: Any, node: Node | None) -> Tree:
         return found
     assert node is not None
     for element in value:
-        found[element_key(element, node)] = _added(element, node.element) if isinstance(element, dict) else {}
+        key = element_key(element, node)  # first: of two missing keys, the outer one is reported
+        found[key] = _added(element, node.element) if isinstance(element, dict) else {}
     return found
 
 
