@@ -115,8 +115,9 @@ def _parsers(words: list[str]) -> tuple[argparse.ArgumentParser, dict[str, argpa
 
 def _overview() -> str:
     lines = ["Run a Kubernetes-compatible cluster as processes of this machine."]
+    width = max(len(each.name) for group in commands.GROUPS.values() for each in group)
     for title, group in commands.GROUPS.items():
-        lines += ["", f"{title}:", *(f"  {each.name:<12}{each.help}" for each in group)]
+        lines += ["", f"{title}:", *(f"  {each.name:<{width}}  {each.help}" for each in group)]
     return "\n".join(lines)
 
 

@@ -62,6 +62,7 @@ def test_help_and_version(capsys: pytest.CaptureFixture[str]) -> None:
     assert f"balsa {parser.version()}\n" in said
     assert said.count("start the cluster, with the data that it has") == 2
     assert "number of nodes (default: 3)" in said
+    assert "  test-operator  " in said, "the longest name stands apart from its text"
     assert "$BALSA_HOME" in said
 
 
