@@ -19,7 +19,8 @@ Object = dict[str, Any]
 
 
 class SystemStorage:
-    """Raises StatusError NotFound, AlreadyExists, Conflict, and StoreError."""
+    """Raises StatusError NotFound, AlreadyExists, Conflict, and StoreError. Other API servers make the same writes,
+    so after a Conflict the caller can read again at once, and finds the winner's object."""
 
     def __init__(self, core: Core) -> None:
         self._core = core
@@ -68,6 +69,7 @@ class SystemStorage:
                 self._resource(group, resource), namespace, name, expected, obj
             )
         except Changed as error:
+            await self._core.freshness.caught_up()
             raise errors.conflict(group, resource, name) from error
         metadata["resourceVersion"] = str(revision)
         return obj
@@ -80,6 +82,7 @@ class SystemStorage:
         try:
             await self._core.objects.remove(described, namespace, name, stored.revision)
         except Changed as error:
+            await self._core.freshness.caught_up()
             raise errors.conflict(group, resource, name) from error
 
     async def ensure(self, obj: Object) -> bool:

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 import aiohttp
@@ -41,6 +41,7 @@ COALESCE_S = 0.1
 RETRY_MIN_S, RETRY_MAX_S = 0.5, 30.0
 CHECK_TIMEOUT_S = 5.0
 CHECK_ATTEMPTS = 3
+WRITE_ATTEMPTS = 3
 MAX_CHECKS_AT_ONCE = 8
 DOCUMENTS_MAX_AGE_S = 60.0
 
@@ -97,6 +98,7 @@ class Controller:
         async with asyncio.TaskGroup() as group:
             group.create_task(self._follow_definitions())
             group.create_task(self._follow_services())
+            group.create_task(self._follow_conditions())
 
     # --- custom resources
 
@@ -130,7 +132,7 @@ class Controller:
                 try:
                     await storage.delete(registration.GROUP, registration.RESOURCE, "", name)
                 except errors.StatusError as error:
-                    if not errors.is_not_found(error):
+                    if not (errors.is_not_found(error) or errors.is_conflict(error)):  # another was faster
                         raise
 
     # --- other servers
@@ -151,6 +153,14 @@ class Controller:
             wait_s = min((each.due_s for each in self._states.values()), default=float("inf"))
             wait_s = min(max(wait_s - self.core.monotonic(), 0.0), RESYNC_S)
             await _any_change(self._watched(), wait_s)
+
+    async def _follow_conditions(self) -> None:
+        """Keep discovery in step with the conditions, which other servers write too, while checks are under way."""
+        services = self._cache(registration.GROUP, registration.RESOURCE)
+        while True:
+            if self._known:
+                self._publish()
+            await services.wait(RESYNC_S)
 
     def _cache(self, group: str, resource: str) -> ResourceCache:
         return self.core.feed.cache(group, resource)
@@ -174,13 +184,18 @@ class Controller:
             return
         async with gate:
             verdict = availability.by_service(remote, service, slices) or await self._ask(remote)
+            passed = verdict.status == "True"
+            is_due = passed and (seen != state.seen or self._documents_are_old(state))
+            # Before the condition: a client that has waited for it reads discovery next.
+            discovered = is_due and await self._discover(remote)
             written = await self._write(remote, verdict)
-            failed = verdict.status != "True" or not written
+            if is_due:
+                fetched = discovered and await self._fetch_openapi(remote)
+                state.fetched_s = self.core.monotonic() if fetched else float("-inf")
+            failed = not passed or not written or (is_due and not discovered)
             state.failures = state.failures + 1 if failed else 0
             delay_s = min(RETRY_MIN_S * 2 ** min(state.failures, 16), RETRY_MAX_S) if failed else RESYNC_S
             state.due_s = self.core.monotonic() + delay_s
-            if not failed and (seen != state.seen or self._documents_are_old(state)):
-                await self._fetch(remote, state)
             state.seen = seen
 
     def _slices(self, remote: Remote) -> list[Object]:
@@ -210,32 +225,53 @@ class Controller:
         return availability.failed_check(why)
 
     async def _write(self, remote: Remote, verdict: Verdict) -> bool:
-        """Whether the verdict stands in the store."""
-        storage = SystemStorage(self.core)
-        try:
-            stored = await storage.get(registration.GROUP, registration.RESOURCE, "", remote.name)
-            if stored is None:
+        """Write the verdict, and return whether it stands in the store, whoever has written it."""
+        for _ in range(WRITE_ATTEMPTS):
+            try:
+                await self._write_once(remote, verdict)
+            except (StoreError, errors.StatusError) as error:
+                if not errors.is_conflict(error):
+                    log.info("availability not written, looking again", apiservice=remote.name, reason=error)
+                    return False
+            else:
                 return True
-            changed = availability.with_condition(stored, verdict, meta.rfc3339(self.core.clock()))
-            if changed is not None:
-                await storage.update(registration.GROUP, registration.RESOURCE, changed)
-                log.info("availability changed", apiservice=remote.name, reason=verdict.reason)
-        except (StoreError, errors.StatusError) as error:
-            log.info("availability not written, looking again", apiservice=remote.name, reason=error)
-            return False
-        return True
+        return False
+
+    async def _write_once(self, remote: Remote, verdict: Verdict) -> None:
+        storage = SystemStorage(self.core)
+        stored = await storage.get(registration.GROUP, registration.RESOURCE, "", remote.name)
+        if stored is None:
+            return
+        changed = availability.with_condition(stored, verdict, meta.rfc3339(self.core.clock()))
+        if changed is not None:
+            await storage.update(registration.GROUP, registration.RESOURCE, changed)
+            log.info("availability changed", apiservice=remote.name, reason=verdict.reason)
 
     def _documents_are_old(self, state: _State) -> bool:
         return self.core.monotonic() - state.fetched_s >= DOCUMENTS_MAX_AGE_S
 
-    async def _fetch(self, remote: Remote, state: _State) -> None:
+    async def _discover(self, remote: Remote) -> bool:
+        """Fetch and publish the remote's resources, and return whether it has answered."""
         try:
             async with asyncio.timeout(stretched(CHECK_TIMEOUT_S)):
-                self._known[remote.name] = await Fetcher(self.client).fetch(remote)
+                resources = await Fetcher(self.client).resources(remote)
         except (NoDocument, TimeoutError) as error:
             log.warning("no discovery of an aggregated server", apiservice=remote.name, reason=error)
-        else:
-            state.fetched_s = self.core.monotonic()
+            return False
+        self._known[remote.name] = replace(self._known.get(remote.name, Known()), resources=resources)
+        self._publish()
+        return True
+
+    async def _fetch_openapi(self, remote: Remote) -> bool:
+        """Fetch the OpenAPI of a remote that was discovered, and return whether it has answered in time."""
+        resources = self._known[remote.name].resources
+        try:
+            async with asyncio.timeout(stretched(CHECK_TIMEOUT_S)):
+                self._known[remote.name] = await Fetcher(self.client).with_openapi(remote, resources)
+        except TimeoutError:
+            log.warning("no OpenAPI of an aggregated server in time", apiservice=remote.name)
+            return False
+        return True
 
     def _publish(self) -> None:
         remotes = list(self.remotes.current().values())

@@ -46,7 +46,11 @@ class Fetcher:
 
     async def fetch(self, remote: Remote) -> Known:
         """Raises NoDocument when there is no discovery; OpenAPI may be missing."""
-        known = Known(await self._resources(remote))
+        return await self.with_openapi(remote, await self.resources(remote))
+
+    async def with_openapi(self, remote: Remote, resources: list[Object]) -> Known:
+        """Add the OpenAPI documents that the server has to its resources."""
+        known = Known(resources)
         key = remote.path[1:]
         try:
             body = await self._get(remote, f"/openapi/v3/{key}", JSON)
@@ -60,7 +64,8 @@ class Fetcher:
             known.openapi_v2 = None
         return known
 
-    async def _resources(self, remote: Remote) -> list[Object]:
+    async def resources(self, remote: Remote) -> list[Object]:
+        """Fetch the discovery of the group version. Raises NoDocument."""
         try:
             listed = _object(await self._get(remote, "/apis", f"{AGGREGATED_DISCOVERY},{JSON}"))
         except NoDocument:

@@ -105,8 +105,10 @@ class Controller:
         try:
             await self._storage.update(GROUP, SCHEMAS, await _managed(schema, changed))
         except (StoreError, errors.StatusError) as error:
-            if not (errors.is_conflict(error) or errors.is_not_found(error)):
-                log.warning("cannot write a status", flowschema=name, reason=error)
+            if errors.is_conflict(error) or errors.is_not_found(error):
+                written.pop()
+                return True  # the write that came first wakes us
+            log.warning("cannot write a status", flowschema=name, reason=error)
             return False
         return True
 

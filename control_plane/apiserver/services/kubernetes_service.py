@@ -24,6 +24,7 @@ from store.component.ticks import tick
 
 LEASE_TTL_S = 15
 RENEW_INTERVAL_S = 4.0  # as the leases of leaders, with which it shares a sync
+WRITE_ATTEMPTS = 3  # of the endpoints in one turn
 LEASES = b"/registry/masterleases/"  # as kube-apiserver
 
 Object = dict[str, Any]
@@ -66,10 +67,12 @@ class KubernetesService:
 
     async def _reconcile(self, core: Core) -> None:
         await self._hold_lease()
-        found = await self._client.range(LEASES, prefix_end(LEASES), keys_only=True)
-        addresses = sorted({kv.key[len(LEASES) :].decode().partition("/")[0] for kv in found.kvs})
-        await _write(core, endpoints(addresses, self._port))
-        await _write(core, endpoint_slice(addresses, self._port))
+        for _ in range(WRITE_ATTEMPTS):  # a server that was faster may not have seen our lease
+            found = await self._client.range(LEASES, prefix_end(LEASES), keys_only=True)
+            addresses = sorted({kv.key[len(LEASES) :].decode().partition("/")[0] for kv in found.kvs})
+            wanted = (endpoints(addresses, self._port), endpoint_slice(addresses, self._port))
+            if all([await _write(core, each) for each in wanted]):
+                return
 
     async def _hold_lease(self) -> None:
         if self._lease:
@@ -102,24 +105,26 @@ async def _ensure_range(storage: SystemStorage, cidrs: list[str]) -> None:
                 raise
 
 
-async def _write(core: Core, wanted: Object) -> None:
-    """Create the object, or put the wanted addresses into it."""
+async def _write(core: Core, wanted: Object) -> bool:
+    """Create the object, or put the wanted addresses into it. Return False if another write came first."""
     storage = SystemStorage(core)
     if await storage.ensure(deepcopy(wanted)):
-        return
+        return True
     group, _ = meta.group_version(wanted["apiVersion"])
     resource = _RESOURCES[wanted["kind"]]
     stored = await storage.get(group, resource, meta.namespace_of(wanted), meta.name_of(wanted))
     if stored is None:
-        return
+        return False
     new = {**stored, **{field: wanted[field] for field in wanted if field != "metadata"}}
     if new == stored:
-        return
+        return True
     try:
         await storage.update(group, resource, new)
     except StatusError as error:
-        if not is_conflict(error):  # on a conflict another replica was faster; the next turn looks again
+        if not is_conflict(error):
             raise
+        return False
+    return True
 
 
 def service_cidr(cidrs: list[str]) -> Object:
