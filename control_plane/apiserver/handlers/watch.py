@@ -6,7 +6,8 @@ that falls out of the history is cut. A change that moves an object into or out 
 as ADDED or DELETED.
 
 resourceVersion unset: the present state as ADDED events, then changes; 0: the same from whatever the cache has; N:
-changes after N, or an ERROR event with 410 when the history no longer reaches back so far.
+changes after N, or an ERROR event with 410 when the history no longer reaches back so far, or the store has not
+reached N. The client then has N from another store, or from before a restore, and would miss all changes up to it.
 """
 
 from __future__ import annotations
@@ -94,7 +95,7 @@ def _preferred_interval_s(ctx: Context) -> int:
 
 
 async def _start(ctx: Context, options: ListOptions, version: int, chosen: Selection) -> Start:
-    """Raises StatusError; in a watch it becomes an ERROR event."""
+    """Raises StoreError, and StatusError, which in a watch becomes an ERROR event."""
     core, cache = ctx.core, ctx.cache
     wants_state = options.send_initial_events or (version == 0 and options.send_initial_events is None)
     if not options.resource_version:
@@ -102,6 +103,8 @@ async def _start(ctx: Context, options: ListOptions, version: int, chosen: Selec
             raise errors.timeout("the watch cache is not up to date", retry_after_s=1)
     elif version and wants_state:
         await core.freshness.not_older_than(version)
+    elif version > core.feed.revision and version > (current := await core.freshness.store_revision()):
+        raise errors.expired(f"resource version {version} is ahead of the store ({current})")
     if wants_state:
         position, revision = cache.end, core.feed.revision
         there = [(item, entry) for item, entry in cache.entries(chosen.prefix) if chosen.covers(item)]

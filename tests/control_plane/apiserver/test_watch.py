@@ -160,12 +160,11 @@ def test_a_watch_ends_at_its_timeout(api: Harness, path: str) -> None:
     assert time.monotonic() - began > 0.8
 
 
-def test_a_version_of_the_future_is_waited_for(api: Harness, path: str) -> None:
+def test_a_version_that_the_store_has_not_reached_is_gone(api: Harness, path: str) -> None:
     revision = int(put(api, path, "a")["metadata"]["resourceVersion"])
-    with watching(api, path, f"resourceVersion={revision + 1}") as watch:
-        put(api, path, "b")  # revision + 1: known to the client already
-        put(api, path, "c")
-        assert watch.take(1) == [("ADDED", "c")]
+    with watching(api, path, f"resourceVersion={revision + 5000}&allowWatchBookmarks=true") as watch:
+        [event] = watch.rest()
+    assert (event["type"], event["object"]["code"], event["object"]["reason"]) == ("ERROR", 410, "Expired")
 
 
 def test_a_table_watch_sends_its_columns_once(api: Harness, path: str) -> None:
