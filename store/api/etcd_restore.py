@@ -76,13 +76,20 @@ def restore(reader: Reader) -> StoreMachine:
 
 
 def of_values(values: Mapping[bytes, bytes], revision: int) -> StoreMachine:
-    """Make a state with these keys and no history, whose revision is at least `revision`."""
-    numbered = enumerate(sorted(values), FIRST_REVISION + 1)
-    base = [Record(key, values[key], number, number, 1) for number, key in numbered]
-    revision = max(revision, FIRST_REVISION + len(base) + 1)
+    """Make a state without history, in which these keys were written after `revision`."""
+    first = max(revision, FIRST_REVISION) + 1
+    base = [Record(key, values[key], number, number, 1) for number, key in enumerate(sorted(values), first)]
+    revision = first + len(base)
     machine = StoreMachine(LeaseKeeper(lambda: 0.0))
     machine.store = rebuild(revision, revision, base, (), machine.leases)
     return machine
+
+
+def bump_revision(machine: StoreMachine, by: int) -> None:
+    """Raise the revision and drop the history, so that clients which remember a revision read all keys again."""
+    old = machine.store
+    live = filter(None, map(old.index.current, old.index.live_keys(b"", TO_THE_END)))
+    machine.store = rebuild(old.revision + by, old.revision + by, live, (), machine.leases)
 
 
 def _keys(reader: Reader, machine: StoreMachine) -> None:

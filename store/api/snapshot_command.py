@@ -19,7 +19,7 @@ from urllib.parse import urlsplit
 import orjson
 
 from certs.errors import CertsError
-from store.api import credentials, flags, recovery, snapshot_file
+from store.api import credentials, etcd_restore, flags, recovery, snapshot_file
 from store.api.etcd_buckets import EtcdView
 from store.api.machine import StoreMachine
 from store.api.snapshot_file import BadSnapshot
@@ -31,6 +31,7 @@ from store.raft.membership import Membership
 from store.raft.snapshot import SnapshotMeta, SnapshotStore
 
 TIMEOUT_S = 60.0
+MAX_BUMP = 2**53  # leaves room below the 63 bits of a revision
 RESTORED_INDEX, RESTORED_TERM = 2, 1  # of the log's first entry, which the snapshot stands for
 
 _TEXT = """\
@@ -98,6 +99,18 @@ def _parser() -> argparse.ArgumentParser:
     restore.add_argument(
         "--initial-advertise-peer-urls", default="https://127.0.0.1:2380", help="peer URLs of this member"
     )
+    restore.add_argument(
+        "--bump-revision",
+        type=int,
+        default=0,
+        metavar="N",
+        help="raise the revision by N, above all that clients saw after the snapshot; needs --mark-compacted",
+    )
+    restore.add_argument(
+        "--mark-compacted",
+        action="store_true",
+        help="with --bump-revision: drop the history, so that watches fail and their clients read again",
+    )
     restore.set_defaults(command=_restore)
     return parser
 
@@ -150,8 +163,12 @@ def _status(args: argparse.Namespace) -> None:
 
 
 def _restore(args: argparse.Namespace) -> None:
+    if not 0 <= args.bump_revision <= MAX_BUMP or bool(args.bump_revision) != args.mark_compacted:
+        raise FatalError(f"give --mark-compacted together with a --bump-revision from 1 to {MAX_BUMP}")
     snapshot_file.check(args.file)
     machine = snapshot_file.load(args.file)
+    if args.bump_revision:
+        etcd_restore.bump_revision(machine, args.bump_revision)
     directory = flags.data_dir(args)
     if directory.exists():
         raise FatalError(f"{directory} exists already")

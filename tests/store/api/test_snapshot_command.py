@@ -7,7 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from store.api import main, snapshot_command
+from store.api import etcd_restore, main, snapshot_command
+from store.client.errors import Compacted
+from store.client.watch import Watch
 
 from ..conftest import BalsaCluster, TlsFiles, balsa_cluster, wait_ready
 
@@ -63,6 +65,46 @@ async def test_save_and_restore_into_a_new_cluster(
     finally:
         for member in new.members:
             await member.kill()
+
+
+async def test_a_bumped_revision_makes_watchers_read_again(tls: TlsFiles, tmp_path: Path) -> None:
+    file = tmp_path / "snapshot"
+    (tmp_path / "old").mkdir()
+    async with balsa_cluster(tmp_path / "old", tls) as old, old.client() as client:
+        lease = await client.lease_grant(1000)
+        await client.put(b"leased", b"v", lease=lease.id)
+        saved = (await client.put(b"kept", b"v")).revision
+        assert await asyncio.to_thread(main.main, save(old, file)) == 0
+        remembered = (await client.put(b"lost", b"v")).revision
+    (tmp_path / "new").mkdir()
+    new = BalsaCluster(tmp_path / "new", tls, 1)
+    [member] = new.members
+    argv = ["snapshot", "restore", str(file), f"--name={member.name}", "--bump-revision=1000"]
+    argv += [f"--data-dir={tmp_path / 'new' / member.name}", f"--initial-cluster={new.initial_cluster}"]
+    assert main.main(argv) == 1
+    assert main.main([*argv, "--mark-compacted"]) == 0
+    try:
+        await member.start()
+        async with new.client() as client:
+            await wait_ready(client, member.process)
+            with pytest.raises(Compacted):
+                await asyncio.wait_for(_drain(client.watch(b"kept", start_revision=remembered + 1)), 30)
+            await client.lease_revoke(lease.id)
+            found = await client.range(b"a", b"z")
+            assert ([each.key for each in found.kvs], found.revision) == ([b"kept"], saved + 1001)
+    finally:
+        await member.kill()
+
+
+async def _drain(watch: Watch) -> None:
+    async for _ in watch:
+        pass
+
+
+def test_keys_of_a_saved_cluster_get_revisions_above_its_own() -> None:
+    store = etcd_restore.of_values({b"a": b"", b"b": b""}, 5000).store
+    assert 5000 < store.index.current(b"a").mod_revision < store.index.current(b"b").mod_revision
+    assert store.index.current(b"b").mod_revision < store.compact_revision == store.revision
 
 
 def _damage(data: bytes) -> bytes:
