@@ -1,6 +1,7 @@
 """An existing etcd as a cluster's store: what is checked before a start, and the mark that says whose its keys are.
 
-The mark lies beside the prefix, as in /registry.balsa_owner, and holds the cluster's token and directory.
+The mark lies beside the prefix, as in /registry.balsa_owner, and holds the cluster's token and directory. A second
+key, /registry.balsa_moving, is there while a move has not copied all keys.
 """
 
 from __future__ import annotations
@@ -26,6 +27,7 @@ T = TypeVar("T")
 
 MARK_SUFFIX = ".balsa_owner"
 MARK = (ETCD_PREFIX + MARK_SUFFIX).encode()
+MOVING = f"{ETCD_PREFIX}.balsa_moving".encode()
 OLDEST = (3, 4)
 TIMEOUT_S = 2.5
 CAUSES = {  # a part of an error, and what it means
@@ -71,13 +73,19 @@ def require(home: Home, spec: ClusterSpec) -> None:
     )
 
 
-async def claim(client: StoreClient, home: Home, spec: ClusterSpec, may_take: bool) -> None:
+async def claim(
+    client: StoreClient, home: Home, spec: ClusterSpec, may_take: bool, *, for_move: bool = False
+) -> None:
     """Check that the prefix is this cluster's, or make it so. Raises ClusterError, StoreError."""
-    found = await client.txn(success=[Op.range(each) for each in (MARK, FORMAT_KEY, compactor.KEY)])
+    found = await client.txn(success=[Op.range(each) for each in (MARK, MOVING, FORMAT_KEY, compactor.KEY)])
     _check_version(await client.status())
     owner = next((each.value.decode(errors="replace") for each in found.responses[0].kvs), "")  # type: ignore[union-attr]
     where = f"the prefix {spec.etcd_prefix} of the etcd at {spec.etcd_servers}"
     if owner.partition(" ")[0] == spec.token:
+        if found.responses[1].kvs and not for_move:  # type: ignore[union-attr]
+            raise ClusterError(
+                f"a move to {where} has not finished, and nothing was changed; add --move-data to begin it anew"
+            )
         return
     if owner:
         raise ClusterError(
@@ -91,7 +99,8 @@ async def claim(client: StoreClient, home: Home, spec: ClusterSpec, may_take: bo
         )
     await _check_outer(home, spec)
     is_free = [Compare.version(MARK, "=", 0), Compare.version(keys.ROOT, "=", 0, prefix_end(keys.ROOT))]
-    if not (await client.txn(is_free, [Op.put(MARK, f"{spec.token} {home.root}".encode())])).succeeded:
+    marks = [Op.put(MARK, f"{spec.token} {home.root}".encode()), *([Op.put(MOVING, b"")] if for_move else [])]
+    if not (await client.txn(is_free, marks)).succeeded:
         raise ClusterError(f"{where} has keys of somebody else; choose another --etcd-prefix")
 
 

@@ -2,6 +2,11 @@
 
 The source is only read, and the specification names the target once all is there. So a move that is interrupted
 leaves the cluster where it was.
+
+Clients outlive a move, and resume their watches from a revision of the source. So the target's revision is raised
+above the source's before the first key is copied. Balsa's own store begins there. An etcd has no call for this,
+and gets one write for each revision, up to MAX_RAISE. Further behind, it cannot catch up before the clients are
+back, whose watches the API server then refuses as ahead of the store.
 """
 
 from __future__ import annotations
@@ -25,11 +30,15 @@ from cluster.state import pki, spec_file
 from cluster.store_access import StoreAccess
 from cluster.supervisor import fork, store_members
 from control_plane.apiserver.storage import keys, migration
+from store.api import etcd_restore, snapshot_command
 from store.client import KeyValue, Op, StoreClient, StoreError
 from store.client.types import prefix_end
+from store.raft.membership import Membership
 
 PAGE = 200
 TIMEOUT_S = 60.0  # of a request; members may still be reading their logs
+MAX_RAISE = 50_000  # revisions
+PARALLEL_RAISES = 32
 END = prefix_end(keys.ROOT)
 API_SERVERS = b"/registry/masterleases/"  # of those that have just stopped
 
@@ -46,14 +55,21 @@ def move(home: Home, before: ClusterSpec, wanted: ClusterSpec, progress: Progres
         pki.ensure(home, after)
         if not after.etcd_servers:
             _set_aside(home, after)
+            _found_store(home, after, etcd.ask(StoreAccess.of(home, before), _revision))
         for spec in (before, after):
             stack.enter_context(_members(home, spec))
         try:
-            count = asyncio.run(_copy(StoreAccess.of(home, before), StoreAccess.of(home, after)))
+            with progress.during("moving"):
+                count, behind = asyncio.run(_copy(StoreAccess.of(home, before), StoreAccess.of(home, after)))
         except StoreError as error:
             raise ClusterError(f"the move failed, and the cluster stays where it was: {error}") from error
         spec_file.write(home, after)
     progress.done(f"{count:,} keys moved to {after.etcd_servers or 'the store in ' + str(home.stores)}")
+    if behind:
+        progress.warn(
+            f"the etcd's revision is {behind:,} below the former one, so resourceVersions have fallen; clients "
+            "list again when they reconnect, but restart any that is suspended or cut off for long"
+        )
     if before.etcd_servers:
         progress.say(f"the former data stay in the etcd; this deletes them: {etcd.removal(before)}")
 
@@ -67,7 +83,8 @@ def _check(home: Home, before: ClusterSpec, after: ClusterSpec) -> None:
     if _place(home, before) == _place(home, after):
         raise ClusterError("--move-data: the cluster is in this store already; nothing was changed")
     if after.etcd_servers:
-        etcd.ask(StoreAccess.of(home, after), lambda client: etcd.claim(client, home, after, may_take=True))
+        target = StoreAccess.of(home, after)
+        etcd.ask(target, lambda client: etcd.claim(client, home, after, may_take=True, for_move=True))
 
 
 def _place(home: Home, spec: ClusterSpec) -> tuple[int, str] | None:
@@ -85,6 +102,14 @@ def _set_aside(home: Home, spec: ClusterSpec) -> None:
             directory.rename(former)
 
 
+def _found_store(home: Home, spec: ClusterSpec, revision: int) -> None:
+    """Create the members of an empty store whose first write comes after `revision`."""
+    machine = etcd_restore.of_values({}, revision)
+    peers = {name: [f"https://127.0.0.1:{spec.ports[f'{name}/peer']}"] for name in spec.store_names()}
+    for name in peers:
+        snapshot_command.write_member(home.stores / name, machine, Membership.initial(peers, spec.token))
+
+
 @contextmanager
 def _members(home: Home, spec: ClusterSpec) -> Iterator[None]:
     """Run the members of Balsa's own store, if the specification has any."""
@@ -98,18 +123,43 @@ def _members(home: Home, spec: ClusterSpec) -> Iterator[None]:
             os.waitpid(pid, 0)
 
 
-async def _copy(source: StoreAccess, target: StoreAccess) -> int:
-    """Replace the target's keys by the source's, and return their number. Raises StoreError."""
+async def _copy(source: StoreAccess, target: StoreAccess) -> tuple[int, int]:
+    """Replace the target's keys by the source's. Return their number, and by how much the revision has fallen.
+    Raises StoreError."""
     async with source.client(TIMEOUT_S) as old, target.client(TIMEOUT_S) as new:
         marker = await old.range(migration.MARKER)
-        await new.txn(success=[Op.delete(keys.ROOT, END), Op.delete(migration.MARKER)])
+        await new.txn(
+            success=[Op.put(etcd.MOVING, b""), Op.delete(keys.ROOT, END), Op.delete(migration.MARKER)]
+        )
+        behind = await _raise_revision(new, marker.revision)
         leases, count, start, more = {0: 0}, 0, keys.ROOT, True
         while more:
             page = await old.range(start, END, limit=PAGE, revision=marker.revision)
             count += await _write(old, new, page.kvs, leases)
             start, more = page.kvs[-1].key + b"\0" if page.kvs else END, page.more
         await _write(old, new, marker.kvs, leases)  # last: API servers read no history before it
-        return count
+        await new.delete_range(etcd.MOVING)
+        return count, behind
+
+
+async def _revision(client: StoreClient) -> int:
+    return (await client.range(migration.MARKER, count_only=True)).revision
+
+
+async def _raise_revision(client: StoreClient, wanted: int) -> int:
+    """Write until the store has this revision, and return 0. If that would take more than MAX_RAISE writes, make
+    none and return their number."""
+    behind = wanted - await _revision(client)
+    if behind > MAX_RAISE:
+        return behind
+    writes = iter(range(behind))
+
+    async def write() -> None:
+        for _ in writes:
+            await client.put(etcd.MOVING, b"")
+
+    await asyncio.gather(*(write() for _ in range(PARALLEL_RAISES)))
+    return 0
 
 
 async def _write(old: StoreClient, new: StoreClient, kvs: list[KeyValue], leases: dict[int, int]) -> int:

@@ -42,6 +42,14 @@ def uids(api: ApiClient, path: str = MAPS) -> dict[str, str]:
     return {each["metadata"]["name"]: each["metadata"]["uid"] for each in api.find(path)["items"]}
 
 
+def revisions(api: ApiClient) -> list[int]:
+    return [int(each["metadata"]["resourceVersion"]) for each in api.find("/api/v1/namespaces")["items"]]
+
+
+def revision(api: ApiClient) -> int:
+    return int(api.find(MAPS)["metadata"]["resourceVersion"])
+
+
 def test_a_cluster_moves_to_three_members_outlives_their_leader_and_moves_back(
     own: Cluster, tmp_path: Path
 ) -> None:
@@ -51,7 +59,9 @@ def test_a_cluster_moves_to_three_members_outlives_their_leader_and_moves_back(
         assert creates(api, "before")
         before, events = uids(api), until(lambda: uids(api, "/api/v1/events"), "an event")
         assert "add --move-data" in own.balsa("up", *etcd.flags(), check=False)
+        remembered = revision(api)
         own.balsa("up", *etcd.flags(), "--move-data")
+        assert min(revisions(api)) > remembered
         assert before.items() <= uids(api).items()
         assert events.items() <= uids(api, "/api/v1/events").items()
         assert "store" not in {row["component"] for row in own.status()["processes"]}
@@ -66,7 +76,9 @@ def test_a_cluster_moves_to_three_members_outlives_their_leader_and_moves_back(
         ]
         assert sorted(each["role"] for each in own.status()["etcd"]) == ["", "follower", "leader"]
 
+        remembered = revision(api)
         assert "stay in the etcd" in own.balsa("up", "--reset=etcd-servers", "--move-data")
+    assert min(revisions(api)) > remembered
     assert {*before, *acknowledged} <= uids(api).keys()
     assert "create" in own.balsa("history", f"configmap/{acknowledged[0]}")
 
