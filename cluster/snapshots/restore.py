@@ -70,8 +70,10 @@ class States:
     async def restore(self, state: State, name: str = "") -> Plan:
         """Write the state back, wait until the cluster's loops have seen it, and return the first plan. `name` is
         that of its file, if it has one. Raises StoreError, OSError."""
+        # A file may predate a move or a recovery of the store, so its revision does not tell what has changed.
+        base = await self.take() if name else State(state.revision, {})
         with _writers_suspended(self._home):
-            present, changed, _ = await self._look(state.revision)
+            present, changed = await self._since(base)
             done = first = planning.make(state.values, present, changed, meta.now_rfc3339())
             if done.size:
                 unfinished_restore.mark(self._home, name)
@@ -80,7 +82,7 @@ class States:
             if not done.size:
                 break
             await self._informers.reach(news)
-            present, changed, _ = await self._look(state.revision)
+            present, changed = await self._since(base)
             done = planning.leftovers(state.values, present, changed, meta.now_rfc3339())
             news = await self._write(done)
         unfinished_restore.clear(self._home, name)
@@ -116,6 +118,11 @@ class States:
         """Return the pods that are not ready yet, without those that were deleted meanwhile."""
         found = [each for key in pods for each in (await self._store.range(key)).kvs]
         return {each.key: each.value for each in found if not planning.is_ready(each.value)}
+
+    async def _since(self, base: State) -> tuple[set[bytes], dict[bytes, bytes]]:
+        """Return all keys, and the values of `base` with what was written after it."""
+        present, changed, _ = await self._look(base.revision)
+        return present, {**base.values, **changed}
 
     async def _look(self, since: int) -> tuple[set[bytes], dict[bytes, bytes], int]:
         """Return all keys, what was written after the revision `since`, and the present revision."""

@@ -36,7 +36,7 @@ class InMemory(States):
     async def reach(self, _: News) -> None: ...
 
     async def _look(self, since: int) -> tuple[set[bytes], dict[bytes, bytes], int]:
-        return set(self.values), dict(self.values), 2
+        return set(self.values), dict(self.values) if since < 2 else {}, 2
 
     async def _write(self, plan: Plan) -> News:
         if self.is_killed and plan.size:
@@ -86,6 +86,12 @@ async def test_the_mixture_does_not_replace_its_snapshot(home: Home) -> None:
     await interrupt(home, "v1")
     with pytest.raises(ClusterError, match="only whole copy"):
         snapshot.run_snapshot(Namespace(listen=False, name="v1"))
+
+
+async def test_a_file_from_before_the_revision_fell_is_restored(home: Home) -> None:
+    states = InMemory(home)
+    await states.restore(State(5000, OLD.values), "v1")
+    assert states.values == OLD.values
 
 
 WHOLE = msgpack.packb([7, {b"/registry/%d" % number: b"{}" for number in range(600)}])
