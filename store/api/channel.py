@@ -11,6 +11,7 @@ from typing import cast
 
 import msgspec
 
+from store.api import named_writes
 from store.api.calls import Calls
 from store.api.errors import BadRequest, TooManyRequests
 from store.api.http1 import Server
@@ -74,10 +75,16 @@ class ChannelConnection(asyncio.Protocol):
     async def _serve(self, number: int, kind: int, payload: bytes) -> None:
         self._in_flight += 1
         try:
-            request = self._admitted(kind, payload)
-            name, handler = _METHODS[type(request)]
-            response = await self._calls.count(name, handler, self._service, request)
-            kind, payload = frames.RESULT, codec.encode(codec.result(response))
+            if self._in_flight > MAX_IN_FLIGHT:
+                raise TooManyRequests
+            if kind == frames.NAMED_WRITE:
+                payload = await named_writes.write(self._service, self._calls, payload)
+            else:
+                request = self._admitted(kind, payload)
+                name, handler = _METHODS[type(request)]
+                response = await self._calls.count(name, handler, self._service, request)
+                payload = codec.encode(codec.result(response))
+            kind = frames.RESULT
         except RequestError as error:
             kind, payload = frames.ERROR, codec.encode((int(error.code), str(error)))
         except Exception:
@@ -89,8 +96,6 @@ class ChannelConnection(asyncio.Protocol):
 
     def _admitted(self, kind: int, payload: bytes) -> kv.Operation:
         """Raises RequestError."""
-        if self._in_flight > MAX_IN_FLIGHT:
-            raise TooManyRequests
         try:
             request = codec.decode_call(payload).request
         except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:

@@ -52,6 +52,36 @@ class SetDowngrade(Request):
     target: str  # "" ends it
 
 
+class SetVersion(Request):
+    """Every member reads this version of the protocol. The commands below may follow from version 3 on."""
+
+    version: int
+
+
+class OpenSession(Request):
+    id: int
+
+
+class ExpireSessions(Request):
+    """End those that have not been used since the clock of their table showed this."""
+
+    since: int
+
+
+Name = tuple[
+    int, int, int
+]  # session, sequence number, and the number below which all results are acknowledged
+
+
+class Named(msgspec.Struct, array_like=True, forbid_unknown_fields=True, gc=False):
+    """A command that is applied once, however often it stands in the log."""
+
+    session: int
+    number: int
+    acknowledged: int
+    command: bytes
+
+
 Command = (
     PutRequest
     | DeleteRangeRequest
@@ -64,6 +94,10 @@ Command = (
     | LeaseCheckpoint
     | SetAlarm
     | SetDowngrade
+    | SetVersion
+    | OpenSession
+    | ExpireSessions
+    | Named
     | auth.AuthCommand
     | auth.As
 )
@@ -93,6 +127,10 @@ KINDS: dict[int, type[Command]] = {
     22: auth.RoleRevokePermission,
     23: auth.AssignToken,
     24: SetDowngrade,
+    25: SetVersion,
+    26: OpenSession,
+    27: ExpireSessions,
+    28: Named,
 }
 
 _prefixes = {kind: bytes((number,)) for number, kind in KINDS.items()}

@@ -2,8 +2,8 @@
 is under way.
 
 Only one minor version lower is allowed. What is enabled is replicated and shown in every member's status;
-it changes nothing about what is written, since the log's commands and the etcd files of `Snapshot` are those
-that the version before reads.
+it changes nothing about what is written, since the etcd files of `Snapshot` are those that the version before
+reads. It is about etcd's versions, not those of the members' own protocol (see `named_writes`).
 """
 
 from __future__ import annotations

@@ -6,6 +6,7 @@ etcd's.
     ├── NoLeader, TooManyRequests             certainly not applied
     ├── TimedOut, ServerStopped               a write may have been applied
     ├── RequestTooLarge, MessageTooLarge, BadRequest, Unimplemented
+    ├── SessionExpired                        the write's name is forgotten; this attempt was not applied
     ├── Corrupt                               the CORRUPT alarm is set
     ├── MemberNotFound, MemberChangeRefused   membership
     └── WrongVersionFormat, DowngradeRefused, DowngradeInProcess
@@ -45,6 +46,11 @@ class RequestTooLarge(RequestError):
 class TooManyLeases(RequestError):
     code = Code.RESOURCE_EXHAUSTED
     message = "etcdserver: too many leases"
+
+
+class SessionExpired(RequestError):
+    code = Code.FAILED_PRECONDITION
+    message = "balsa: the session has expired"
 
 
 class Corrupt(RequestError):

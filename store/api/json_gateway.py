@@ -15,7 +15,7 @@ from collections.abc import Awaitable, Callable, Mapping
 
 import orjson
 
-from store.api import json_auth
+from store.api import json_auth, named_writes
 from store.api import json_encode as encode
 from store.api.auth import TokenKeeper
 from store.api.calls import Calls
@@ -26,6 +26,7 @@ from store.api.json_names import decode
 from store.api.methods import METHODS, YIELD_RECORDS, Encoder, Row, full_name
 from store.api.probes import Probes
 from store.api.service import StoreService
+from store.client.channel_frames import SESSION_PATH, WRITE_PATH
 from store.component import logs
 from store.mvcc import messages as kv
 from store.mvcc.errors import Code, RequestError
@@ -94,6 +95,8 @@ for _alias, _path in (
 ):
     UNARY[_alias], NAMES[_alias] = UNARY[_path], NAMES[_path]
 
+_OWN_PATHS = (SESSION_PATH.encode(), WRITE_PATH.encode())
+
 StreamHandler = Callable[[HttpRequest, Stream], Awaitable[None]]
 
 
@@ -120,7 +123,8 @@ class JsonGateway:
         try:
             row = UNARY.get(request.path)
             if row is None:
-                return await self._probe(request)
+                is_own = request.method == b"POST" and request.path in _OWN_PATHS
+                return await (self._own(request) if is_own else self._probe(request))
             if request.method != b"POST":
                 return self.error(405, "Method Not Allowed")
             return await self._calls.count(NAMES[request.path], self._unary, request, row)
@@ -159,6 +163,20 @@ class JsonGateway:
             if isinstance(response, kv.RangeResponse) and len(response.kvs) > YIELD_RECORDS:
                 return Response(200, await _encode_long_range(header, response))
             return Response(200, encoder(header, response))
+        finally:
+            self._in_flight -= 1
+
+    async def _own(self, request: HttpRequest) -> Response:
+        """Serve Balsa's own client where it has no channel; as there, in nobody's name."""
+        if self._in_flight >= MAX_IN_FLIGHT:
+            raise TooManyRequests
+        self._in_flight += 1
+        try:
+            if request.path == SESSION_PATH.encode():
+                body = await named_writes.open_session(self._service)
+            else:
+                body = await named_writes.write(self._service, self._calls, request.body)
+            return Response(200, body, "application/msgpack")
         finally:
             self._in_flight -= 1
 

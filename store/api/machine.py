@@ -1,10 +1,12 @@
-"""The replicated state machine: keys, leases, alarms and users behind the engine's `StateMachine` interface.
+"""The replicated state machine: keys, leases, alarms, users and sessions behind the engine's interface.
 
 `apply` turns one log entry into results and watch events. Whatever it does depends on the entry and the
 state alone. What it tells the outside, that a lease was renewed or is gone, that a token counts or a user's
 no longer do, goes through observers, and nothing comes back.
 
-    snapshot = (kind:u8 chunk)*      kinds: alarms, users, downgrade, leases, keys
+    snapshot = (kind:u8 chunk)*      kinds: alarms, users, downgrade, version, sessions, leases, keys
+
+The chunks of version and sessions are left out until all members read them (see `named_writes`).
 """
 
 from __future__ import annotations
@@ -16,10 +18,12 @@ import msgspec
 
 from store.api import commands as c
 from store.api.errors import Corrupt
+from store.api.sessions import Session, SessionTable
 from store.auth import authorize
 from store.auth import messages as auth
 from store.auth.errors import OldRevision, UserEmpty
 from store.auth.table import AuthTable
+from store.client.channel_codec import Refusal
 from store.lease.table import Lease, LeaseTable
 from store.mvcc import snapshot
 from store.mvcc.errors import NoSpace, RequestError
@@ -31,6 +35,7 @@ from store.mvcc.messages import (
     TxnRequest,
 )
 from store.mvcc.store import MvccStore
+from store.raft.codec import LATEST_VERSION, PROTOCOL_VERSION
 from store.raft.interface import Loading
 from store.watch.hub import WatchHub
 
@@ -39,7 +44,7 @@ LEASES_PER_CHUNK = 1000
 Alarm = tuple[int, c.AlarmType]  # member id, kind
 
 
-class LeaseResult(msgspec.Struct):
+class LeaseResult(msgspec.Struct, tag=True):
     revision: int
     id: int
     ttl_s: int
@@ -50,7 +55,7 @@ class AlarmResult(msgspec.Struct):
     alarms: list[Alarm]
 
 
-Result = Response | LeaseResult | AlarmResult | auth.AuthResult | RequestError | None
+Result = Response | LeaseResult | AlarmResult | auth.AuthResult | RequestError | Refusal | None
 
 
 class LeaseObserver(Protocol):
@@ -77,6 +82,8 @@ class StoreMachine:
         self.alarms: set[Alarm] = set()
         self.downgrade = ""  # the version to which it is enabled
         self.auth = AuthTable()
+        self.version = PROTOCOL_VERSION  # that every member must read
+        self.sessions = SessionTable()
         self._retired: list[MvccStore] = []  # replaced by snapshots; large ones are freed in steps
         self._observer = observer
         self._auth_observer = auth_observer
@@ -108,6 +115,7 @@ class StoreMachine:
             self.leases, self.store, self.alarms = table, store, set(head.alarms)
             self.auth = AuthTable(head.users)
             self.downgrade = head.downgrade
+            self.version, self.sessions = head.version, SessionTable(head.session_clock, head.sessions)
             self.hub.reset(store)
             self._observer.replaced(table)
 
@@ -128,6 +136,8 @@ class StoreMachine:
 
     def _apply(self, command: c.Command) -> Result:
         try:
+            if type(command) is c.Named:
+                return self._apply_once(command)
             if self.auth.enabled or isinstance(command, auth.As):
                 command = self._authorized(command)
             if self.alarms:
@@ -139,6 +149,18 @@ class StoreMachine:
             return self._execute(command)
         except RequestError as error:
             return error
+
+    def _apply_once(self, named: c.Named) -> Result:
+        """An error is kept like any result: a repeat must not succeed after its client was told of a failure."""
+        kept = self.sessions.recall(named.session, named.number, named.acknowledged)
+        if kept is not None:
+            repeated: Result = _decode_result(kept)
+            return repeated
+        result = self._apply(c.decode(named.command))
+        if isinstance(result, RequestError):
+            result = Refusal(int(result.code), str(result))
+        self.sessions.record(named.session, named.number, _encode(result))
+        return result
 
     def _authorized(self, command: c.Command) -> c.Command:
         """The command itself, if its user may do it. Who proposes in nobody's name may do what members do."""
@@ -172,11 +194,22 @@ class StoreMachine:
                 return self._set_alarm(command)
             case c.SetDowngrade():
                 self.downgrade = command.target
-                return None
+            case c.SetVersion():
+                self._set_version(command.version)
+            case c.OpenSession():
+                self.sessions.open(command.id)
+            case c.ExpireSessions():
+                self.sessions.expire(command.since)
             case _ if isinstance(command, auth.AuthCommand):
                 return self._change_auth(command)
             case _:
                 return self._lease(command)
+        return None
+
+    def _set_version(self, version: int) -> None:
+        if version > LATEST_VERSION:
+            raise c.UnknownCommand(f"the cluster needs version {version}: this member is older")
+        self.version = max(self.version, version)
 
     def _lease(self, command: c.Command) -> Result:
         match command:
@@ -231,7 +264,7 @@ class StoreMachine:
         return auth.AuthResult(self.store.revision)
 
     def _refuse_under_alarm(self, command: c.Command) -> None:
-        if isinstance(command, c.SetAlarm | c.LeaseRenew | c.LeaseCheckpoint):
+        if isinstance(command, c.SetAlarm | c.LeaseRenew | c.LeaseCheckpoint | c.SetVersion):
             return
         if self.has_alarm("CORRUPT"):
             raise Corrupt
@@ -239,7 +272,9 @@ class StoreMachine:
             raise NoSpace
 
 
-_NEEDS_USER = PutRequest | DeleteRangeRequest | TxnRequest | c.LeaseRevoke | auth.ManagementCommand
+_NEEDS_USER = (
+    PutRequest | DeleteRangeRequest | TxnRequest | c.LeaseRevoke | c.OpenSession | auth.ManagementCommand
+)
 
 
 def needs_space(command: c.Command) -> bool:
@@ -253,10 +288,14 @@ def needs_space(command: c.Command) -> bool:
 
 
 _ALARMS, _USERS, _LEASES, _KEYS, _DOWNGRADE = b"A", b"U", b"L", b"K", b"D"
+_VERSION, _SESSION = b"V", b"S"
 _encode = msgspec.msgpack.Encoder().encode
 _decode_alarms = msgspec.msgpack.Decoder(list[Alarm]).decode
 _decode_users = msgspec.msgpack.Decoder(auth.AuthState).decode
 _decode_leases = msgspec.msgpack.Decoder(list[Lease]).decode
+_decode_version = msgspec.msgpack.Decoder(tuple[int, int]).decode  # with the sessions' clock
+_decode_session = msgspec.msgpack.Decoder(Session).decode
+_decode_result = msgspec.msgpack.Decoder(Response | LeaseResult | Refusal).decode
 
 
 class MachineView:
@@ -266,6 +305,8 @@ class MachineView:
         self._alarms = sorted(machine.alarms)
         self._users = None if machine.auth.is_pristine else machine.auth.dump()
         self._downgrade = machine.downgrade
+        self._version, self._session_clock = machine.version, machine.sessions.clock
+        self._sessions = machine.sessions.dump()
         self._leases = machine.leases.dump()
         self._keys = snapshot.MvccView(machine.store)
 
@@ -276,6 +317,10 @@ class MachineView:
                 yield _USERS + _encode(self._users)
             if self._downgrade:
                 yield _DOWNGRADE + self._downgrade.encode()
+            if self._version > PROTOCOL_VERSION:
+                yield _VERSION + _encode((self._version, self._session_clock))
+            for session in self._sessions:
+                yield _SESSION + _encode(session)
             for start in range(0, len(self._leases), LEASES_PER_CHUNK):
                 yield _LEASES + _encode(self._leases[start : start + LEASES_PER_CHUNK])
             yield from self._keys.chunks(_KEYS)
@@ -294,6 +339,8 @@ class _Head:
         self.users: auth.AuthState | None = None
         self.leases: list[Lease] = []
         self.downgrade = ""
+        self.version, self.session_clock = PROTOCOL_VERSION, 0
+        self.sessions: list[Session] = []
 
 
 def _split(chunks: Iterable[bytes], head: _Head) -> Iterator[bytes]:
@@ -311,6 +358,10 @@ def _split(chunks: Iterable[bytes], head: _Head) -> Iterator[bytes]:
                 head.leases += _decode_leases(body)
             elif kind == _DOWNGRADE:
                 head.downgrade = body.decode()
+            elif kind == _VERSION:
+                head.version, head.session_clock = _decode_version(body)
+            elif kind == _SESSION:
+                head.sessions.append(_decode_session(body))
             else:
                 raise snapshot.Damaged(f"the snapshot has a chunk of unknown kind {kind!r}")
         except (msgspec.MsgspecError, UnicodeDecodeError) as error:

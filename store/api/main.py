@@ -20,7 +20,7 @@ from typing import Any
 
 from certs.errors import CertsError
 from certs.tls import Reloader, client_context, server_context
-from store.api import flags, housekeeping, lone_member, rejoin
+from store.api import flags, housekeeping, lone_member, named_writes, rejoin
 from store.api.auth import TokenKeeper
 from store.api.calls import Calls
 from store.api.channel import ChannelConnection
@@ -92,7 +92,9 @@ async def _serve(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
     tokens = TokenKeeper(loop.time)
     machine = StoreMachine(leases, tokens)
     disk = MeasuredDisk()
-    engine = RaftNode(await _raft_config(args, reloaders), machine, disk=disk)
+    engine = RaftNode(
+        await _raft_config(args, reloaders), machine, disk=disk, version=lambda: machine.version
+    )
     engine.on_leadership(lambda leading: leases.on_leadership(machine.leases, leading))
     sockets = _listen(args)
     await _start(engine, args)
@@ -114,6 +116,8 @@ async def _serve(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
             doors.append(await loop.create_server(accept, sock=sock, backlog=BACKLOG))
             log.info("serving clients", name=args.name, urls=args.listen_client_urls, version=VERSION)
         work = _background(args, service, server, leases, reloaders, loop.time)
+        if isinstance(engine.transport, PeerTransport):
+            work.append(_forever(named_writes.switch_on(service, engine.transport.common_version)))
         tasks += [asyncio.create_task(each) for each in work]
         await lifecycle.until_stopped(*tasks)
     finally:
@@ -156,6 +160,7 @@ def _background(
 ) -> list[Coroutine[Any, Any, None]]:
     return [
         leases.run(service.engine, lambda: service.machine.leases),
+        named_writes.expire_sessions(service),
         housekeeping.release_memory(service),
         housekeeping.shrink_log(service),
         housekeeping.tend_collector(service),

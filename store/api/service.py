@@ -5,6 +5,8 @@ local state machine, serializable ones at once. Requests are checked before they
 malformed one costs no log entry. Every failure is a `RequestError`. Leases' time is kept in `leases`,
 membership in `cluster`, users in `auth`.
 
+A write with a `name` is applied once (see `sessions`). If the state machine refuses it, the result is a `Refusal`.
+
 While authentication is on, a request is allowed what its `caller` is: a door serves it by
 `on_behalf_of(user)`. Nobody is the caller of the service itself; the member's own work is `as_member()`.
 """
@@ -167,7 +169,8 @@ class StoreService:
 
     @property
     def has_leader(self) -> bool:
-        return self.raft().leader_id != 0
+        """A no is never taken from the cache: it would prolong the pause after an election."""
+        return self.raft().leader_id != 0 or self.engine.status().leader_id != 0
 
     def require_leader(self) -> None:
         """For requests that ask not to wait on a member that is cut off (etcd's `hasleader`)."""
@@ -186,17 +189,19 @@ class StoreService:
             self._authorize(request)
         return self.machine.store.range(request)
 
-    def put(self, request: PutRequest) -> Awaitable[PutResponse]:
+    def put(self, request: PutRequest, name: c.Name | None = None) -> Awaitable[PutResponse]:
         check_put(request)
         self.counters.put += 1
-        return self._write(request)
+        return self._write(request, name)
 
-    def delete_range(self, request: DeleteRangeRequest) -> Awaitable[DeleteRangeResponse]:
+    def delete_range(
+        self, request: DeleteRangeRequest, name: c.Name | None = None
+    ) -> Awaitable[DeleteRangeResponse]:
         check_delete(request)
         self.counters.delete += 1
-        return self._write(request)
+        return self._write(request, name)
 
-    async def txn(self, request: TxnRequest) -> TxnResponse:
+    async def txn(self, request: TxnRequest, name: c.Name | None = None) -> TxnResponse:
         check_txn(request, self.limits.txn_ops)
         self.counters.txn += 1
         if is_read_only(request):
@@ -206,29 +211,29 @@ class StoreService:
             if self.machine.auth.enabled:
                 self._authorize(request)
             return self.machine.store.txn(request)
-        response: TxnResponse = await self._write(request)
+        response: TxnResponse = await self._write(request, name)
         return response
 
-    async def compact(self, request: CompactionRequest) -> CompactionResponse:
-        response: CompactionResponse = await self.propose(request)
+    async def compact(self, request: CompactionRequest, name: c.Name | None = None) -> CompactionResponse:
+        response: CompactionResponse = await self.propose(request, name)
         if request.physical:
             await self.release()
         return response
 
     # -- leases --
 
-    async def lease_grant(self, id: int, ttl_s: int) -> LeaseResult:
+    async def lease_grant(self, id: int, ttl_s: int, name: c.Name | None = None) -> LeaseResult:
         if ttl_s > MAX_TTL_S:
             raise LeaseTtlTooLarge
         if len(self.machine.leases) >= MAX_LEASES:
             raise TooManyLeases
         ttl_s = max(ttl_s, self.limits.min_lease_ttl_s)
-        result: LeaseResult = await self._write(c.LeaseGrant(id or secrets.randbits(62) + 1, ttl_s))
+        result: LeaseResult = await self._write(c.LeaseGrant(id or secrets.randbits(62) + 1, ttl_s), name)
         self.counters.leases_granted += 1
         return result
 
-    async def lease_revoke(self, id: int) -> LeaseResult:
-        result: LeaseResult = await self.propose(c.LeaseRevoke(id))
+    async def lease_revoke(self, id: int, name: c.Name | None = None) -> LeaseResult:
+        result: LeaseResult = await self.propose(c.LeaseRevoke(id), name)
         self.counters.leases_revoked += 1
         return result
 
@@ -310,11 +315,11 @@ class StoreService:
 
     # -- proposing and reading --
 
-    def _write(self, command: c.Command) -> Awaitable[Any]:
+    def _write(self, command: c.Command, name: c.Name | None) -> Awaitable[Any]:
         """Propose something that may use space; at the quota raise the alarm instead, as etcd does."""
         if self.machine.store.size_bytes >= self.limits.quota_bytes and needs_space(command):
             return self._raise_no_space()
-        return self.propose(command)
+        return self.propose(command, name)
 
     async def _raise_no_space(self) -> NoReturn:
         member_id = self.engine.status().member_id
@@ -322,12 +327,14 @@ class StoreService:
             await self.propose(c.SetAlarm(member_id, "NOSPACE", active=True))
         raise NoSpace
 
-    async def propose(self, command: c.Command) -> Any:
+    async def propose(self, command: c.Command, name: c.Name | None = None) -> Any:
         if self.machine.auth.enabled and self.caller is not None:
             command = As(self.caller, self.machine.auth.revision, c.encode(command))
         data = c.encode(command)
         if len(data) > self.limits.request_bytes:
             raise RequestTooLarge
+        if name is not None:
+            data = c.encode(c.Named(*name, data))
         self.counters.proposals_pending += 1
         try:
             result = await self.engine.propose(data, self.limits.request_timeout_s)

@@ -9,12 +9,12 @@ from __future__ import annotations
 import asyncio
 import math
 from collections.abc import Callable
+from typing import Any
 
 import msgspec
 
 from store.client import channel_codec as codec
 from store.client import channel_frames as frames
-from store.client import types as t
 from store.client.errors import OutcomeUnknown, from_status
 from store.component.deadlines import Alarm
 from store.component.http_connection import MAX_RESPONSE_BYTES
@@ -22,7 +22,15 @@ from store.component.http_connection import MAX_RESPONSE_BYTES
 MAX_CALLS = 512  # under way on one channel
 SLOW_S = 0.5  # an endpoint that is silent this long is avoided by new requests
 
-_Call = tuple[asyncio.Future[t.Response], float, float]  # its answer, when it was sent, its deadline
+_Call = tuple[asyncio.Future[Any], float, float, float]  # its answer; when it is overdue, slow, and given up
+
+
+class Overdue(Exception):
+    """The call goes on, and `answer` is its future from now on. This spares calls in time a timer of their own."""
+
+    def __init__(self, answer: asyncio.Future[Any]) -> None:
+        super().__init__()
+        self.answer = answer
 
 
 class Channel(asyncio.Protocol):
@@ -45,15 +53,19 @@ class Channel(asyncio.Protocol):
     def is_full(self) -> bool:
         return len(self._calls) >= MAX_CALLS
 
-    def call(
-        self, request: bytes, needs_leader: bool, now: float, deadline: float
-    ) -> asyncio.Future[t.Response]:
+    def call(self, request: bytes, needs_leader: bool, now: float, deadline: float) -> asyncio.Future[Any]:
         """The future raises StoreError."""
-        answer: asyncio.Future[t.Response] = self._loop.create_future()
+        return self.send(frames.CALL_WITH_LEADER if needs_leader else frames.CALL, request, now, deadline)
+
+    def send(
+        self, kind: int, request: bytes, now: float, deadline: float, overdue_at: float = math.inf
+    ) -> asyncio.Future[Any]:
+        """Send a call of any kind. The future raises StoreError, or Overdue."""
+        answer: asyncio.Future[Any] = self._loop.create_future()
         self._number = (self._number + 1) & 0xFFFFFFFF
-        self._calls[self._number] = (answer, now, deadline)
-        self._writer.send(self._number, frames.CALL_WITH_LEADER if needs_leader else frames.CALL, request)
-        self._alarm.set(min(now + SLOW_S, deadline))
+        self._calls[self._number] = (answer, overdue_at, now + SLOW_S, deadline)
+        self._writer.send(self._number, kind, request)
+        self._alarm.set(min(overdue_at, now + SLOW_S, deadline))
         return answer
 
     def retire(self) -> None:
@@ -96,7 +108,7 @@ class Channel(asyncio.Protocol):
         else:
             self.retired = True
 
-    def _end(self, number: int, outcome: t.Response | Exception) -> None:
+    def _end(self, number: int, outcome: object) -> None:
         call = self._calls.pop(number, None)
         if call is None or call[0].done():  # its time was up, or its caller went away
             return
@@ -107,13 +119,23 @@ class Channel(asyncio.Protocol):
 
     def _look_at_time(self, now: float) -> None:
         next_at = math.inf
-        for number, (_, sent_at, deadline) in list(self._calls.items()):
+        for number, (answer, overdue_at, slow_at, deadline) in list(self._calls.items()):
             if deadline <= now:
                 self._end(number, OutcomeUnknown(f"{self._url}: no answer in time"))
                 self.retire()
-            elif sent_at + SLOW_S <= now:
+                continue
+            if overdue_at <= now and not answer.done():
+                later = self._loop.create_future()
+                later.add_done_callback(_retrieve)
+                self._calls[number] = (later, math.inf, slow_at, deadline)
+                answer.set_exception(Overdue(later))
+            if slow_at <= now:
                 self._on_slow(now)
-                next_at = min(next_at, deadline)
-            else:
-                next_at = min(next_at, sent_at + SLOW_S, deadline)
+            next_at = min(next_at, *(at for at in (overdue_at, slow_at, deadline) if at > now))
         self._alarm.set(next_at)
+
+
+def _retrieve(answer: asyncio.Future[Any]) -> None:
+    """Keep an error out of the log whose caller was cancelled before it saw `Overdue`."""
+    if not answer.cancelled():
+        answer.exception()

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Annotated, Any
 
 import msgspec
 from msgspec.structs import astuple
@@ -12,9 +12,46 @@ from store.client.channel_frames import MAX_CALL_BYTES
 from store.client.codec import OPERANDS, RESULTS
 from store.mvcc import messages as kv
 
+
+class Grant(kv.Request):
+    id: kv.Int64
+    ttl_s: kv.Int64
+
+
+class Revoke(kv.Request):
+    id: kv.Int64
+
+
+class WriteOp(kv.RequestOp):
+    """What a named write does. Exactly one field is set."""
+
+    compaction: kv.CompactionRequest | None = None
+    grant: Grant | None = None
+    revoke: Revoke | None = None
+
+
+class Done(msgspec.Struct, tag=True):
+    """The outcome of a compaction, or of a lease's grant or revocation."""
+
+    revision: int
+    lease: int = 0
+    ttl_s: int = 0
+
+
+class Refusal(msgspec.Struct, tag=True):
+    """The outcome of a named write that the state machine has refused, for good."""
+
+    code: int
+    message: str
+
+
+_Number = Annotated[int, msgspec.Meta(ge=0, le=2**63 - 1)]
+
 encode = msgspec.msgpack.Encoder().encode
 decode_call = msgspec.msgpack.Decoder(kv.RequestOp).decode
-decode_result = msgspec.msgpack.Decoder(t.Response).decode
+decode_named = msgspec.msgpack.Decoder(tuple[_Number, _Number, _Number, WriteOp]).decode
+decode_session = msgspec.msgpack.Decoder(_Number).decode
+decode_result = msgspec.msgpack.Decoder(t.Response | Done | Refusal).decode
 decode_error = msgspec.msgpack.Decoder(tuple[int, str]).decode
 
 
@@ -29,6 +66,14 @@ def encode_call(operation: t.Operation) -> bytes | None:
     except _OfManyKeys:
         return None
     return call if len(call) <= MAX_CALL_BYTES else None
+
+
+def write_op(operation: t.Operation) -> kv.RequestOp | None:
+    """Convert a write for a session. None if its answer may be too long for the store to keep."""
+    try:
+        return _operation(operation)
+    except _OfManyKeys:
+        return None
 
 
 def _operation(op: t.Operation) -> kv.RequestOp:

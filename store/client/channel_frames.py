@@ -6,11 +6,15 @@ A client asks a member of Balsa's store for one by an HTTP upgrade. Then both si
 
     kind                          from     msgpack
     CALL, CALL_WITH_LEADER        client   etcd's RequestOp; the second fails at once where no leader is known
-    RESULT                        member   a response of `types`
+    NAMED_WRITE                   client   [session, number, acknowledged, `WriteOp`]; fails at once likewise
+    RESULT                        member   a response of `types`; of a named write also `Done` or `Refusal`
     ERROR                         member   [gRPC code, message]
     GOODBYE                       member   nothing: it stops, and the client closes once it has its answers
 
 Answers come in any order. All frames of one round of the event loop leave in one TLS record.
+
+The RESULT of a named write is its outcome, the same for every repeat. An ERROR is about that one attempt. Without a
+channel, the same msgpack is posted to WRITE_PATH. A POST to SESSION_PATH opens a session, and returns its ID.
 """
 
 from __future__ import annotations
@@ -19,7 +23,8 @@ import asyncio
 import struct
 
 PROTOCOL = b"balsa-channel/1"
-CALL, CALL_WITH_LEADER, RESULT, ERROR, GOODBYE = range(5)
+CALL, CALL_WITH_LEADER, RESULT, ERROR, GOODBYE, NAMED_WRITE = range(6)
+SESSION_PATH, WRITE_PATH = "/balsa/1/session", "/balsa/1/write"
 MAX_CALL_BYTES = 256 * 1024  # larger ones would hold up the others, and go by HTTP
 
 _HEAD = struct.Struct("<IIB")

@@ -2,7 +2,7 @@
 Small calls to Balsa's store take a `channel` instead.
 
 A `StoreClient` may be made anywhere; it touches the network only inside a running loop. Every method raises
-the errors of `store.client.errors` and nothing else. See `transport` for what is retried and `watch` for
+the errors of `store.client.errors` and nothing else. See `failover` for what is retried, and `watch` for
 how a watch resumes.
 """
 
@@ -14,8 +14,9 @@ from collections.abc import Sequence
 from types import TracebackType
 from typing import Any
 
-from store.client import codec
+from store.client import channel_codec, codec
 from store.client import types as t
+from store.client.channel_codec import Done, WriteOp
 from store.client.endpoints import Endpoint
 from store.client.errors import LeaseNotFound, StoreError
 from store.client.lease import LeaseKeeper
@@ -24,6 +25,7 @@ from store.client.prefix import Renaming
 from store.client.refusals import error_of
 from store.client.transport import Transport
 from store.client.watch import Watch
+from store.mvcc.messages import CompactionRequest
 
 REQUEST_TIMEOUT_S = 5.0
 
@@ -40,10 +42,23 @@ class StoreClient:
         *,
         renaming: Renaming | None = None,
         login: Login | None = None,
+        named_writes: bool = False,
+        fence_key: bytes = b"",
     ) -> None:
-        """While calls get no answer within `request_timeout_s`, later ones wait up to `longest_timeout_s`."""
+        """While calls get no answer within `request_timeout_s`, later ones wait up to `longest_timeout_s`.
+
+        With `named_writes`, writes outlive the failure of a member of Balsa's store (see `session`). With
+        `fence_key`, guarded transactions do so on any other store too (see `fence`).
+        """
         self._transport = Transport(
-            endpoints, ssl_context, request_timeout_s, longest_timeout_s, renaming, login
+            endpoints,
+            ssl_context,
+            request_timeout_s,
+            longest_timeout_s,
+            renaming,
+            login,
+            named_writes,
+            fence_key,
         )
         self._watches: set[Watch] = set()
 
@@ -105,9 +120,15 @@ class StoreClient:
 
     async def compact(self, revision: int, physical: bool = False) -> int:
         """Forget what was before `revision`; returns the store's revision."""
-        request = {"revision": str(revision), "physical": physical}
-        body = codec.decode(codec.HeaderOnly, await self._write("/v3/kv/compaction", request))
-        return body.header.revision
+
+        async def unnamed() -> Done:
+            request = {"revision": str(revision), "physical": physical}
+            body = codec.decode(codec.HeaderOnly, await self._write("/v3/kv/compaction", request))
+            return Done(body.header.revision)
+
+        named = WriteOp(compaction=CompactionRequest(revision, physical))
+        done: Done = await self._transport.session.write(named, unnamed)
+        return done.revision
 
     def watch(
         self,
@@ -134,15 +155,24 @@ class StoreClient:
     # -- leases --
 
     async def lease_grant(self, ttl_s: int, id: int = 0) -> t.LeaseGrantResponse:
-        body = await self._write("/v3/lease/grant", {"TTL": str(ttl_s), "ID": str(id)})
-        granted = codec.decode(codec.LeaseGrantBody, body)
-        if granted.error:
-            raise StoreError(granted.error)
-        return t.LeaseGrantResponse(granted.ID, granted.TTL)
+        async def unnamed() -> Done:
+            # A repeat leaves a lease without keys behind, which expires.
+            send = self._read if self._transport.fence is not None and not id else self._write
+            body = await send("/v3/lease/grant", {"TTL": str(ttl_s), "ID": str(id)})
+            granted = codec.decode(codec.LeaseGrantBody, body)
+            if granted.error:
+                raise StoreError(granted.error)
+            return Done(0, granted.ID, granted.TTL)
+
+        done: Done = await self._transport.session.write(
+            WriteOp(grant=channel_codec.Grant(id, ttl_s)), unnamed
+        )
+        return t.LeaseGrantResponse(done.lease, done.ttl_s)
 
     async def lease_revoke(self, id: int) -> None:
         """Delete the lease and every key that is bound to it."""
-        await self._write("/v3/lease/revoke", {"ID": str(id)})
+        named = WriteOp(revoke=channel_codec.Revoke(id))
+        await self._transport.session.write(named, lambda: self._write("/v3/lease/revoke", {"ID": str(id)}))
 
     async def lease_keep_alive(self, id: int) -> int:
         """Renew once; returns the TTL in seconds. Raises LeaseNotFound."""

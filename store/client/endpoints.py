@@ -18,7 +18,7 @@ import contextlib
 import random
 import ssl
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Callable, Collection, Sequence
 from urllib.parse import urlsplit
 
 from store.client.channel import Channel
@@ -61,6 +61,8 @@ class Endpoint:
         self.avoid_until = 0.0
         self.troubled = asyncio.Event()  # that of all endpoints
         self.last_heard = 0.0
+        self.served_at = 0.0  # a member that is cut off is still heard, but serves no call
+        self.is_down = False  # a call has lost its connection or got none, and nothing was answered since
         self.duplex: bool | None = None  # may a watch send more messages on its open request?
         self.offers_channel = False
         self._channel: Channel | None = None
@@ -205,22 +207,27 @@ class Endpoints:
         )  # set whenever a member is slow or fails; whoever waits for it clears it
         self.all = [self._endpoint(url) for url in dict.fromkeys(urls)]
         self._preferred = random.randrange(len(self.all))  # noqa: S311 - spreads load, no secret
+        self.on_moved: list[Callable[[], None]] = []  # told when another endpoint is preferred
 
     def _endpoint(self, url: str) -> Endpoint:
         made = Endpoint(url, self._ssl)
         made.troubled = self.troubled
         return made
 
-    def pick(self, now: float) -> Endpoint:
+    @property
+    def preferred(self) -> Endpoint:
+        return self.all[self._preferred]
+
+    def pick(self, now: float, but: Collection[Endpoint] = ()) -> Endpoint:
         """The preferred endpoint, else the next healthy one, else the one that failed longest ago.
 
         Since every failure makes its endpoint avoided, attempts in a row go round all endpoints.
         """
-        if self.all[self._preferred].avoid_until <= now:
+        if self.all[self._preferred].avoid_until <= now and not but:
             return self.all[self._preferred]
         count = len(self.all)
         ring = [self.all[(self._preferred + i) % count] for i in range(count)]
-        return min(ring, key=lambda endpoint: max(now, endpoint.avoid_until))
+        return min(ring, key=lambda endpoint: (endpoint in but, max(now, endpoint.avoid_until)))
 
     def patience_s(self, attempt: int) -> float:
         if len(self.all) == 1:
@@ -228,9 +235,15 @@ class Endpoints:
         return CONNECT_PATIENCE_S[min(attempt // len(self.all), len(CONNECT_PATIENCE_S) - 1)]
 
     def worked(self, endpoint: Endpoint, asked_at: float) -> None:
+        """Note an answer. A late one from a member that was left does not bring the calls back."""
         endpoint.last_heard = max(endpoint.last_heard, asked_at)
-        if self.all[self._preferred] is not endpoint and endpoint in self.all:
+        endpoint.is_down = False
+        preferred = self.all[self._preferred]
+        if preferred is not endpoint and preferred.avoid_until > asked_at and endpoint in self.all:
             self._preferred = self.all.index(endpoint)
+            endpoint.avoid_until = 0.0
+            for moved in list(self.on_moved):
+                moved()
 
     def replace(self, urls: Sequence[str]) -> None:
         """Other members from now on; those that stay keep their connections."""

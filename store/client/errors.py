@@ -4,6 +4,7 @@
     ├── Unavailable            certainly not applied: no member could take the request in time
     │   └── TooManyRequests    certainly not applied: the store sheds load, slow down and try again
     ├── OutcomeUnknown         a write may have been applied, or may still be; read before trying again
+    ├── SessionExpired         the store has forgotten a write's name; it stays inside the client
     ├── Compacted              the asked revision is compacted; `revision` is the oldest that can be asked for
     ├── FutureRevision         the asked revision does not exist yet on the member that answered
     ├── LeaseNotFound          the lease does not exist or has expired
@@ -61,6 +62,9 @@ class TooManyRequests(Unavailable): ...
 class OutcomeUnknown(StoreError): ...
 
 
+class SessionExpired(StoreError): ...
+
+
 class Compacted(StoreError):
     def __init__(self, revision: int = 0, message: str = "", code: int | None = Code.OUT_OF_RANGE) -> None:
         super().__init__(message or "etcdserver: mvcc: required revision has been compacted", code)
@@ -95,6 +99,7 @@ _NOT_APPLIED = frozenset(
 
 _BY_MESSAGE: dict[str, type[StoreError]] = {
     "etcdserver: mvcc: required revision is a future revision": FutureRevision,
+    "balsa: the session has expired": SessionExpired,
     "etcdserver: requested lease not found": LeaseNotFound,
     "etcdserver: mvcc: database space exceeded": NoSpace,
     "etcdserver: too many requests": TooManyRequests,

@@ -1,41 +1,32 @@
-"""Unary calls with fail-over: which failures lead to another attempt, and which must be told to the caller.
-
-    what happened                                     a read (or idempotent call)     a write
-    no connection, or the member says "no leader"     next endpoint                   next endpoint
-    connection lost after sending, or timeout         next endpoint                   OutcomeUnknown
-    the store answered with another error             raised                          raised
-    the deadline passed before anything was sent      Unavailable                     Unavailable
-
-So a write is never sent a second time unless the first was certainly not applied.
-
-When a call meets silence until its deadline, later calls get more time, and each attempt of a read in proportion.
-"""
+"""Unary calls to the members of a store, by channel or by HTTP. `failover` decides which member is asked when."""
 
 from __future__ import annotations
 
 import asyncio
-import random
+import contextlib
+import math
 import ssl
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Sequence
 from contextvars import ContextVar
 from functools import partial
-from itertools import count
-from typing import Any, TypeVar
+from typing import Any
+
+import msgspec
 
 from store.client import channel_codec, codec
+from store.client import channel_frames as frames
 from store.client import types as t
 from store.client.channel import SLOW_S
-from store.client.channel_frames import PROTOCOL
 from store.client.endpoints import ConnectFailed, Endpoint, Endpoints
-from store.client.errors import OutcomeUnknown, StoreError, TooManyRequests, Unavailable
+from store.client.errors import Code, OutcomeUnknown, SessionExpired, StoreError, Unavailable
+from store.client.failover import Failover
+from store.client.fence import Fence
 from store.client.login import Login, Token
 from store.client.prefix import Renaming
 from store.client.refusals import error_of
+from store.client.session import Session
 from store.component import faults
-from store.component.deadlines import TIMER_RESOLUTION_S
 from store.component.http_connection import ConnectionClosed, ConnectionLost, Response
-from store.component.overload import stretched
-from store.component.timeouts import AdaptiveTimeout
 
 HEADERS = b"Content-Type: application/json\r\n"
 # etcd then refuses at once on a member that knows no leader, instead of letting the request wait
@@ -45,15 +36,6 @@ LEADER_HEADERS = HEADERS + b"Grpc-Metadata-hasleader: true\r\n"
 EXTRA_HEADERS: ContextVar[bytes] = ContextVar("extra_headers", default=b"")
 
 MAX_IN_FLIGHT = 512  # calls of one client by HTTP; more wait for their turn
-READ_ATTEMPT_S = 2.0  # a read that a member has not answered by then is asked of the next one
-BACKOFF_FIRST_S = 0.01  # between rounds of all endpoints; doubles, with jitter
-BACKOFF_LIMIT_S = 0.2
-
-
-T = TypeVar("T")
-Attempt = Callable[[Endpoint, int, float, float], Awaitable[T]]
-"""One exchange with one endpoint, given how many came before it, the time and its deadline. It raises Unavailable
-when nothing can have been applied."""
 
 
 class Transport:
@@ -65,28 +47,64 @@ class Transport:
         longest_timeout_s: float = 0.0,
         renaming: Renaming | None = None,
         login: Login | None = None,
+        named_writes: bool = False,
+        fence_key: bytes = b"",
     ) -> None:
         self.endpoints = Endpoints(urls, ssl_context)
         self.renaming = renaming
         self._token = Token(login) if login is not None else None
-        self._timeout = AdaptiveTimeout(request_timeout_s, longest_timeout_s)
+        self._failover = Failover(self.endpoints, request_timeout_s, longest_timeout_s)
         self._slots = asyncio.Semaphore(MAX_IN_FLIGHT)
+        self._check: asyncio.Task[None] | None = None
+        self.session = Session(
+            self.endpoints, self._open_session, self._write_named, named_writes and not login
+        )
+        stored_key = renaming.stored(fence_key) if renaming is not None else fence_key
+        self.fence = Fence(stored_key, self._repeat, self._try_briefly) if fence_key else None
 
     async def call(self, path: str, body: bytes, *, idempotent: bool, needs_leader: bool = True) -> bytes:
         """POST to whichever member can answer; return the body of its answer."""
-        return await self._call(partial(self._post, path, body, needs_leader), idempotent)
+        attempt = partial(self._post, path, body, needs_leader)
+        return await (self._failover.repeat(attempt) if idempotent else self._failover.once(attempt))
 
     def operate(self, operation: t.Operation, needs_leader: bool = True) -> Awaitable[Any]:
         """Have whichever member can answer carry it out; the response of its kind."""
         if self.renaming is not None:
             return self._operate_renamed(self.renaming, operation, needs_leader)
-        return self._call(partial(self._operate, operation, needs_leader), codec.is_read_only(operation))
+        return self._route(operation, needs_leader)
 
     async def _operate_renamed(
         self, renaming: Renaming, operation: t.Operation, needs_leader: bool
     ) -> t.Response:
-        attempt = partial(self._operate, renaming.request(operation), needs_leader)
-        return renaming.response(await self._call(attempt, codec.is_read_only(operation)))
+        return renaming.response(await self._route(renaming.request(operation), needs_leader))
+
+    def _route(self, operation: t.Operation, needs_leader: bool) -> Awaitable[Any]:
+        if codec.is_read_only(operation):
+            read = self._repeat(operation, needs_leader)
+            return read if self.fence is None or self.session.is_open else self.fence.noted(read)
+        if self.session.is_wanted and (write := channel_codec.write_op(operation)) is not None:
+            return self.session.write(write, partial(self._write_unnamed, operation))
+        return self._write_unnamed(operation)
+
+    def _write_unnamed(self, operation: t.Operation) -> Awaitable[Any]:
+        if self.fence is not None and self.fence.covers(operation):
+            return self.fence.write(operation, self._failover.timeout_s)
+        return self._failover.once(partial(self._operate, operation, True, False))
+
+    def _repeat(self, operation: t.Operation, needs_leader: bool = True) -> Awaitable[Any]:
+        return self._failover.repeat(partial(self._operate, operation, needs_leader, True))
+
+    def _try_briefly(self, operation: t.Operation) -> Awaitable[Any]:
+        return self._failover.once(partial(self._operate, operation, True, False), is_brief=True)
+
+    def check_member(self, key: bytes) -> None:
+        """Read in the background, so that the client leaves a member that hangs though nobody has a call for it."""
+        if len(self.endpoints.all) > 1 and (self._check is None or self._check.done()):
+            self._check = asyncio.create_task(self._read_quietly(key))
+
+    async def _read_quietly(self, key: bytes) -> None:
+        with contextlib.suppress(StoreError):
+            await self._repeat(t.RangeOp(key or b"\0", count_only=True))
 
     async def authorization(self, endpoint: Endpoint, timeout_s: float, is_renewed: bool = False) -> bytes:
         """Return the header line with the user's token, if there is a user. Raises StoreError."""
@@ -99,48 +117,48 @@ class Transport:
             lambda path, body: self._exchange(endpoint, path, body, LEADER_HEADERS, patience_s, timeout_s)
         )
 
-    async def _call(self, attempt: Attempt[T], idempotent: bool) -> T:
-        loop = asyncio.get_running_loop()
-        now = began = loop.time()
-        timeout = self._timeout
-        timeout_s = timeout.seconds
-        deadline = now + timeout_s
-        read_s = READ_ATTEMPT_S * timeout_s / timeout.least_s
-        may_ask_another = idempotent and len(self.endpoints.all) > 1
-        failure: StoreError
-        for number in count():
-            endpoint = self.endpoints.pick(now)
-            limit = min(deadline, now + read_s) if may_ask_another else deadline
-            try:
-                answer = await attempt(endpoint, number, now, limit)
-            except TooManyRequests:
-                raise
-            except Unavailable as error:
-                failure = error
-            except OutcomeUnknown as error:
-                failure = error
-            else:
-                self.endpoints.worked(endpoint, now)
-                if timeout_s > timeout.least_s:
-                    timeout.answered(loop.time() - began)
-                return answer
-            if failure.code is None and loop.time() >= limit - TIMER_RESOLUTION_S:  # silence
-                # One silent member says nothing about the others, unless the whole machine is overloaded.
-                timeout.expired(timeout_s if limit == deadline else stretched(timeout.least_s) / 2)
-            if isinstance(failure, OutcomeUnknown) and not idempotent:
-                raise failure
-            self._failed(endpoint, failure)
-            await self._pause(number + 1, deadline)
-            if (now := loop.time()) >= deadline:
-                break
-        if isinstance(failure, OutcomeUnknown):  # of a read: nothing can have been applied
-            raise Unavailable(failure.message, failure.code) from failure
-        raise failure
+    # -- named writes --
+
+    async def _open_session(self) -> int:
+        body = await self.call(frames.SESSION_PATH, b"", idempotent=True)
+        try:
+            id: int = channel_codec.decode_session(body)
+        except msgspec.DecodeError as error:
+            raise StoreError(f"the answer is no session: {error}") from error
+        return id
+
+    def _write_named(self, call: bytes) -> Awaitable[Any]:
+        return self._failover.repeat(partial(self._send_named, call), is_write=True)
+
+    def _send_named(
+        self, call: bytes, endpoint: Endpoint, number: int, now: float, limit: float
+    ) -> Awaitable[Any]:
+        needs_http = EXTRA_HEADERS.get() or faults.now.network or len(call) > frames.MAX_CALL_BYTES
+        channel = None if needs_http else endpoint.channel(now)
+        if channel is None:
+            return self._post_named(call, endpoint, number, now, limit)
+        return channel.send(frames.NAMED_WRITE, call, now, limit, self._failover.overdue_at(number, now))
+
+    async def _post_named(
+        self, call: bytes, endpoint: Endpoint, number: int, now: float, limit: float
+    ) -> Any:
+        try:
+            body = await self._post(frames.WRITE_PATH, call, True, endpoint, number, now, limit)
+            return channel_codec.decode_result(body)
+        except msgspec.DecodeError as error:
+            raise OutcomeUnknown(f"{endpoint.url}: the answer cannot be read: {error}") from error
+        except StoreError as error:
+            if error.code == Code.NOT_FOUND or error.message.startswith("HTTP 404"):  # another program by now
+                raise SessionExpired(error.message, error.code) from error
+            raise
+
+    # -- one attempt --
 
     def _operate(
         self,
         operation: t.Operation,
         needs_leader: bool,
+        is_repeated: bool,
         endpoint: Endpoint,
         number: int,
         now: float,
@@ -150,7 +168,9 @@ class Transport:
         needs_http = EXTRA_HEADERS.get() or faults.now.network or self._token
         channel = None if needs_http else endpoint.channel(now)
         if channel is not None and (call := channel_codec.encode_call(operation)):
-            return channel.call(call, needs_leader, now, limit)
+            overdue_at = self._failover.overdue_at(number, now) if is_repeated else math.inf
+            kind = frames.CALL_WITH_LEADER if needs_leader else frames.CALL
+            return channel.send(kind, call, now, limit, overdue_at)
         return self._operate_by_gateway(operation, needs_leader, endpoint, number, now, limit)
 
     async def _operate_by_gateway(
@@ -217,7 +237,7 @@ class Transport:
     def _result(self, endpoint: Endpoint, response: Response) -> bytes:
         if endpoint.duplex is None:
             endpoint.duplex = is_duplex(response)
-        endpoint.offers_channel = PROTOCOL in response.headers.get(b"server", b"").split()
+        endpoint.offers_channel = frames.PROTOCOL in response.headers.get(b"server", b"").split()
         # Streams that fail once begun have status 200 and an error in the body.
         if response.status == 200 and not response.body.startswith(b'{"error":'):
             return response.body
@@ -238,25 +258,14 @@ class Transport:
         except (ConnectFailed, ConnectionClosed, ConnectionLost, TimeoutError) as error:
             raise Unavailable(f"{endpoint.url}: {str(error) or type(error).__name__}") from error
 
-    def _failed(self, endpoint: Endpoint, failure: StoreError) -> None:
-        endpoint.avoid(asyncio.get_running_loop().time())
-        if failure.code is None:  # no answer at all: what is idle there is probably dead as well
-            endpoint.drop_idle()
-
     def _mark_slow(self, endpoint: Endpoint) -> None:
         endpoint.avoid(asyncio.get_running_loop().time())
 
-    async def _pause(self, attempt: int, deadline: float) -> None:
-        """Breathe after each full round, so that a cluster without a leader is not hammered."""
-        rounds, rest = divmod(attempt, len(self.endpoints.all))
-        if rest:
-            return
-        pause_s = min(BACKOFF_LIMIT_S, BACKOFF_FIRST_S * 2 ** min(rounds, 10))
-        pause_s *= 0.5 + random.random() / 2  # noqa: S311 - jitter
-        left_s = deadline - asyncio.get_running_loop().time()
-        await asyncio.sleep(max(0.0, min(pause_s, left_s)))
-
     async def close(self) -> None:
+        await self.session.close()
+        if self._check is not None:
+            self._check.cancel()
+            await asyncio.wait([self._check])
         await self.endpoints.close()
 
 

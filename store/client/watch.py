@@ -5,8 +5,9 @@ stream ends for whatever reason, the watch is created again from there on the ne
 below it is dropped. A response of the store carries whole revisions, so no event of a revision is lost or
 doubled at the seam.
 
-The stream of a dead process ends at once; that of a paused or cut-off member is merely silent. So a watch
-that has heard nothing for `SILENCE_S` asks its member for a sign of life and moves on without one.
+The stream of a dead process ends at once; that of a paused or cut-off member is merely silent. So a silent
+watch follows the client's calls when they move to another member, and after `CHECK_S` makes such a call itself.
+One that has heard nothing for `SILENCE_S` asks its member for a sign of life and moves on without one.
 """
 
 from __future__ import annotations
@@ -28,8 +29,10 @@ from store.client.refusals import error_of, stream_error
 from store.client.transport import LEADER_HEADERS, Transport, is_duplex
 from store.client.types import Event, WatchResponse
 from store.component.deadlines import Deadlines
-from store.component.http_connection import ConnectionClosed, LineStream, Response
+from store.component.http_connection import Connection, ConnectionClosed, LineStream, Response
 
+FOLLOW_S = 0.2  # a stream that delivers stays where it is
+CHECK_S = 1.0
 SILENCE_S = 2.0
 CREATE_TIMEOUT_S = 5.0
 RETRY_FIRST_S = 0.01
@@ -56,12 +59,15 @@ class Watch:
         self._prev_kv, self._progress_notify, self._filters = prev_kv, progress_notify, filters
         self._next = start_revision
         self._stream: LineStream | None = None
+        self._connection: Connection | None = None
+        self._opening: asyncio.Timeout | None = None
         self._endpoint: Endpoint | None = None
         self._announced = False
         self._closed = False
         self._failures = 0
         self._deadlines = Deadlines()
         self.on_close: Callable[[Watch], None] = lambda watch: None
+        transport.endpoints.on_moved.append(self._follow_calls)
 
     def __aiter__(self) -> Watch:
         return self
@@ -70,7 +76,7 @@ class Watch:
         while not self._closed:
             try:
                 if self._stream is None:
-                    await self._open()
+                    await self._open_unless_moved()
                 response = await self._receive()
             except (Unavailable, ConnectFailed, ConnectionClosed):
                 await self._fail_over()
@@ -94,11 +100,22 @@ class Watch:
         return True
 
     async def close(self) -> None:
+        if not self._closed:
+            self._transport.endpoints.on_moved.remove(self._follow_calls)
         self._closed = True
         self._drop_stream()
         self.on_close(self)
 
     # -- one stream --
+
+    async def _open_unless_moved(self) -> None:
+        try:
+            async with asyncio.timeout(None) as self._opening:
+                await self._open()
+        except TimeoutError as error:
+            raise Unavailable("the client has moved to another member") from error
+        finally:
+            self._opening = None
 
     async def _open(self) -> None:
         loop = asyncio.get_running_loop()
@@ -107,7 +124,7 @@ class Watch:
             endpoint.duplex = is_duplex(await self._ask_version(endpoint, CREATE_TIMEOUT_S))
         # A watch with an expired token is refused as one without the permission is.
         token = await self._transport.authorization(endpoint, CREATE_TIMEOUT_S, is_renewed=True)
-        connection = await endpoint.open()
+        connection = self._connection = await endpoint.open()
         if self._closed:
             connection.close()
             return
@@ -134,14 +151,22 @@ class Watch:
         if self._stream is None:
             return None
         line = await self._read_line(self._stream)
-        if line is None:
+        if line is None or self._stream is None:
             raise Unavailable("the watch's stream ended")
-        if self._stream is not None and self._stream.head is not None and self._stream.head.status != 200:
+        if self._stream.head is not None and self._stream.head.status != 200:
             raise self._refusal(error_of(self._stream.head.status, line))
-        message = codec.decode(codec.WatchLine, line)
+        message = self._decode(line)
         if message.error is not None:
             raise self._refusal(stream_error(message.error))
         return None if message.result is None else self._accept(message.result)
+
+    def _decode(self, line: bytes) -> codec.WatchLine:
+        try:
+            return codec.decode(codec.WatchLine, line)
+        except StoreError as error:
+            if self._connection is not None and self._connection.gone.is_set():
+                raise Unavailable("the watch's stream ended within a line") from error
+            raise
 
     def _refusal(self, error: StoreError) -> StoreError:
         """What will be refused again is the caller's; everything else is a reason to ask another member."""
@@ -152,13 +177,27 @@ class Watch:
     async def _read_line(self, stream: LineStream) -> bytes | None:
         loop = asyncio.get_running_loop()
         while True:
-            silent_until = max(stream.last_heard, self._last_heard()) + SILENCE_S
+            is_apart = self._endpoint is not self._transport.endpoints.preferred
             try:
-                with self._deadlines.within(max(0.05, silent_until - loop.time())):
+                with self._deadlines.within(
+                    FOLLOW_S if is_apart else self._until_check_s(stream, loop.time())
+                ):
                     return await stream.read()
             except TimeoutError:
-                if loop.time() >= max(stream.last_heard, self._last_heard()) + SILENCE_S:
-                    await self._probe()
+                await self._on_silence(stream, loop.time())
+
+    def _until_check_s(self, stream: LineStream, now: float) -> float:
+        return max(FOLLOW_S, max(stream.last_heard, self._last_heard()) + CHECK_S - now)
+
+    async def _on_silence(self, stream: LineStream, now: float) -> None:
+        self._follow_calls()
+        silent_s = now - max(stream.last_heard, self._last_heard())
+        if self._stream is None:
+            raise Unavailable("the client has moved to another member")
+        if silent_s >= SILENCE_S:
+            await self._probe()
+        elif silent_s >= CHECK_S:
+            self._transport.check_member(self._key)
 
     def _last_heard(self) -> float:
         return self._endpoint.last_heard if self._endpoint is not None else 0.0
@@ -223,6 +262,21 @@ class Watch:
         return events
 
     # -- fail-over --
+
+    def _follow_calls(self) -> None:
+        """Leave a member that the client's calls have left, unless the stream delivers."""
+        now = asyncio.get_running_loop().time()
+        if not self._is_left_behind():
+            return
+        if self._opening is not None and not self._opening.expired():
+            self._opening.reschedule(now)
+        elif self._stream is not None and now >= self._stream.last_heard + FOLLOW_S:
+            self._drop_stream()
+
+    def _is_left_behind(self) -> bool:
+        """Say whether calls go to another member, which has not failed lately."""
+        preferred = self._transport.endpoints.preferred
+        return preferred is not self._endpoint and preferred.avoid_until <= asyncio.get_running_loop().time()
 
     async def _fail_over(self) -> None:
         self._drop_stream()

@@ -3,6 +3,7 @@
 One set of classes serves every encoding: msgspec decodes a JSON request straight into them, and the same
 structs in msgpack are the commands in the Raft log (defaults left out, so a put costs its key, its value
 and a dozen bytes). Enumerations are their names. A gateway fills in the response header from `revision`.
+Responses in msgpack are what sessions keep of named writes, in snapshots too.
 """
 
 from __future__ import annotations
@@ -118,31 +119,31 @@ class CompactionRequest(Request):
 Operation = RangeRequest | PutRequest | DeleteRangeRequest | TxnRequest
 
 
-class RangeResponse(msgspec.Struct):
+class RangeResponse(msgspec.Struct, tag=True):
     revision: int
     kvs: list[Record]
     more: bool = False
     count: int = 0
 
 
-class PutResponse(msgspec.Struct):
+class PutResponse(msgspec.Struct, tag=True):
     revision: int
     prev_kv: Record | None = None
 
 
-class DeleteRangeResponse(msgspec.Struct):
+class DeleteRangeResponse(msgspec.Struct, tag=True):
     revision: int
     deleted: int = 0
     prev_kvs: list[Record] = []
 
 
-class TxnResponse(msgspec.Struct):
+class TxnResponse(msgspec.Struct, tag=True):
     revision: int
     succeeded: bool
     responses: list[RangeResponse | PutResponse | DeleteRangeResponse | TxnResponse]
 
 
-class CompactionResponse(msgspec.Struct):
+class CompactionResponse(msgspec.Struct, tag=True):
     revision: int
 
 

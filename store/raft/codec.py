@@ -19,6 +19,10 @@ import msgspec
 from store.raft.errors import ProtocolError
 
 PROTOCOL_VERSION = 2
+"""What a cluster begins with. A later version counts once every member is known to read it."""
+SESSIONS_VERSION = 3
+"""The same messages; the log and the snapshots may hold clients' sessions."""
+LATEST_VERSION = SESSIONS_VERSION
 MAX_FRAME_BYTES = 32 * 1024 * 1024
 """Holds the largest entry: a batch of commands, or one command of the largest size."""
 

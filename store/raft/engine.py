@@ -23,6 +23,7 @@ from typing import Any
 
 from store.component import logs
 from store.raft.background import Background
+from store.raft.codec import PROTOCOL_VERSION
 from store.raft.config import RaftConfig
 from store.raft.discovery import discover
 from store.raft.disk import Disk, FaultyDisk
@@ -64,7 +65,10 @@ class RaftNode:
         disk: Disk | None = None,
         clock: Callable[[], float] = time.monotonic,
         rng: random.Random | None = None,
+        version: Callable[[], int] = lambda: PROTOCOL_VERSION,
     ) -> None:
+        """`version` tells the version of the protocol that the state machine's data needs."""
+        self._version = version
         self.disk: Disk = disk or FaultyDisk()
         self._config = config
         self._machine = machine
@@ -127,6 +131,7 @@ class RaftNode:
         replica.leadership.callbacks = self._leadership
         replica.on_members = self._members_changed
         replica.greeter.on_expelled = self._expel
+        replica.greeter.version = self._version
         self._turns = Turns(replica, self._config, self._clock, lambda: self._background.look(), self._fail)
         self._background = Background(
             replica,

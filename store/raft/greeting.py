@@ -50,6 +50,8 @@ class Greeter:
         self.on_expelled: Callable[[StorageError], None] = lambda _: None
         """Told why, when this member is none any more; perhaps several times."""
         self.on_founded: Callable[[], None] = lambda: None
+        self.version: Callable[[], int] = lambda: PROTOCOL_VERSION
+        """Tells the version that the cluster has agreed on. Programs that do not read it refuse the greeting."""
         self.parted: set[int] = set()
         """Who has said that this member is removed."""
         self._name = name
@@ -65,7 +67,7 @@ class Greeter:
         own = self._identity
         return {
             "type": "hello",
-            "version": PROTOCOL_VERSION,
+            "version": self.version(),
             "cluster_id": self._cluster_id,
             "member_id": self._member_id,
             "data_id": own.data_id,

@@ -5,6 +5,7 @@ nothing for a while: it may be the only one that takes both for members still, a
 what its certificate says: the common name must be the name of a member, and the greeting that both sides send
 first must name the same cluster. Whether they speak to each other then is for `greeting` to say; until it does,
 the receiver does not hear of the connection. Anything else, and any frame that does not decode, closes it.
+Then each side greets once more, with the latest version that it reads. Programs of version 2 ignore that.
 
 `send` never blocks and never buffers without bound: behind `outbox_bytes` of unsent data the connection is dropped,
 and replication begins again from what was acknowledged. What is lost with a connection is lost, as Raft expects.
@@ -25,7 +26,7 @@ import msgpack
 from store.component import faults, logs, tls_layer
 from store.component.overload import stretched
 from store.component.ticks import until_tick
-from store.raft.codec import LENGTH, PROTOCOL_VERSION, FrameReader, Message, decode, encode
+from store.raft.codec import LATEST_VERSION, LENGTH, PROTOCOL_VERSION, FrameReader, Message, decode, encode
 from store.raft.errors import ProtocolError
 from store.raft.greeting import Greeter, Verdict
 from store.raft.interface import Member
@@ -100,6 +101,7 @@ class _Link(asyncio.Protocol):
         self.owner = owner
         self.peer: Member | None = None
         self.hello: Message | None = None  # the peer's latest greeting
+        self.version = PROTOCOL_VERSION  # the latest that the peer reads
         self.judged: Verdict | None = None  # what this member makes of it
         self.told: Verdict | None = None  # what the peer makes of this member's
         self.transport: asyncio.Transport | None = None
@@ -159,7 +161,9 @@ class _Link(asyncio.Protocol):
     def _receive(self, message: Message) -> None:
         if self.peer is None:
             self.owner._introduce(self, message)
-        elif message["type"] in ("hello", "verdict"):
+        elif message["type"] == "hello":
+            self.version = max(self.version, message["version"])
+        elif message["type"] == "verdict":
             pass  # the peer noted something meanwhile; all that counts is said
         elif message["type"] == "ping":
             self.write({"type": "pong", "number": message["number"]})
@@ -306,6 +310,11 @@ class PeerTransport:
         link.stats.sent_bytes += len(frame)
         return True
 
+    def common_version(self) -> int:
+        """Return the latest version that every member, a learner too, says it reads on a standing connection."""
+        links = (self._links.get(peer) for peer in self._members if peer != self._member_id)
+        return min([LATEST_VERSION, *(link.version if link else PROTOCOL_VERSION for link in links)])
+
     def _dials_anew(self, peer: int, before: Mapping[int, Member]) -> bool:
         known, now = before.get(peer), self._members.get(peer)
         return known is None or now is None or known.peer_urls != now.peer_urls
@@ -380,9 +389,9 @@ class PeerTransport:
 
     def _check_name(self, link: _Link, hello: Message) -> None:
         """Raises ProtocolError."""
-        if hello["version"] != PROTOCOL_VERSION:
+        if not PROTOCOL_VERSION <= hello["version"] <= LATEST_VERSION:
             raise ProtocolError(
-                f"version {hello['version']} of the protocol; this is version {PROTOCOL_VERSION}"
+                f"version {hello['version']} of the protocol; this is version {LATEST_VERSION}"
             )
         if hello["cluster_id"] != self._cluster_id:
             raise ProtocolError(f"a member of cluster {hello['cluster_id']:x}; this is {self._cluster_id:x}")
@@ -423,6 +432,7 @@ class PeerTransport:
             old.abort()
             self._notify_disconnected(member.id)
         self._links[member.id] = link
+        link.write({**receiver.greeter.hello(), "version": LATEST_VERSION})
         receiver.on_connected(member.id)
 
     def _tell_members(self, link: _Link) -> None:

@@ -15,7 +15,7 @@ from store.client import (
     TooManyRequests,
     Unavailable,
     endpoints,
-    transport,
+    failover,
 )
 from store.client.errors import from_status
 from store.component import overload
@@ -134,8 +134,8 @@ async def test_a_read_goes_to_the_next_member(first: bytes) -> None:
 async def test_a_dead_member_costs_little(unused_tcp_port: int, monkeypatch: pytest.MonkeyPatch) -> None:
     """No wait and no pause comes between its refusal and the next member: each would outlast the call."""
     monkeypatch.setattr(endpoints, "CONNECT_PATIENCE_S", (60.0,))
-    monkeypatch.setattr(transport, "BACKOFF_FIRST_S", 60.0)
-    monkeypatch.setattr(transport, "BACKOFF_LIMIT_S", 60.0)
+    monkeypatch.setattr(failover, "BACKOFF_FIRST_S", 60.0)
+    monkeypatch.setattr(failover, "BACKOFF_LIMIT_S", 60.0)
     good = Member(answer(200, PUT))
     dead = f"http://127.0.0.1:{unused_tcp_port}"
     async with serving(good) as urls, StoreClient([dead, *urls]) as client:
@@ -143,16 +143,18 @@ async def test_a_dead_member_costs_little(unused_tcp_port: int, monkeypatch: pyt
         assert (await client.put(b"k", b"v")).revision == 8
 
 
-async def test_a_paused_member_is_passed_over_by_new_connections() -> None:
-    """It accepts (the kernel does) and says nothing; TLS or not, reads move on."""
+async def test_a_read_leaves_a_paused_member_and_later_ones_pass_it_over(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """It accepts (the kernel does) and says nothing."""
+    monkeypatch.setattr(failover, "READ_ATTEMPT_S", 600.0)
     paused, good = Member(None), Member(answer(200, RANGE))
-    async with serving(paused, good) as urls, StoreClient(urls) as client:
+    async with serving(paused, good) as urls, StoreClient(urls, request_timeout_s=600) as client:
         _prefer(client, 0)
-        slow = asyncio.create_task(client.range(b"k"))
-        await asyncio.sleep(0.6)  # the first request has marked the member as slow by now
-        await client.range(b"k")
-        assert not slow.done()
-        await slow
+        async with asyncio.timeout(30):
+            await client.range(b"k")
+            await client.range(b"k")
+    assert (len(paused.requests), len(good.requests)) == (1, 2)
 
 
 async def test_nobody_there_is_unavailable(unused_tcp_port: int) -> None:
@@ -189,7 +191,7 @@ async def test_members_come_and_go() -> None:
 async def test_a_store_that_is_always_too_slow_is_waited_for_in_the_end(
     members: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(transport, "READ_ATTEMPT_S", 0.02)
+    monkeypatch.setattr(failover, "READ_ATTEMPT_S", 0.02)
     monkeypatch.setattr(overload, "slowdown", lambda: 1000)
     slow = [Member(answer(200, RANGE)) for _ in range(members)]
     for member in slow:

@@ -1,0 +1,103 @@
+"""What a member does for named writes: it serves them, switches them on, and ends idle sessions.
+
+The entries of named writes belong to version 3 of the members' protocol, and a member of version 2 stops when it
+meets one. So none is proposed before the leader has heard from every member that it reads them, and has put that
+into the log. From then on members greet with version 3, which older programs refuse.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import secrets
+from collections.abc import Awaitable, Callable
+from typing import Any
+
+import msgspec
+
+from store.api import commands as c
+from store.api.calls import Calls
+from store.api.errors import BadRequest, SessionExpired, Unimplemented
+from store.api.machine import LeaseResult
+from store.api.methods import full_name
+from store.api.service import StoreService
+from store.client import channel_codec as codec
+from store.component import logs
+from store.mvcc import messages as kv
+from store.mvcc.errors import RequestError
+from store.raft.codec import SESSIONS_VERSION
+from store.raft.interface import Role
+
+SESSION_IDLE_S = 300.0  # a session ends after one to two such times without a write
+UPGRADE_INTERVAL_S = 0.25
+
+_HANDLERS: dict[type, tuple[str, Callable[[StoreService, Any, c.Name], Awaitable[Any]]]] = {
+    kv.TxnRequest: (full_name("KV/Txn"), StoreService.txn),
+    kv.PutRequest: (full_name("KV/Put"), StoreService.put),
+    kv.DeleteRangeRequest: (full_name("KV/DeleteRange"), StoreService.delete_range),
+    kv.CompactionRequest: (full_name("KV/Compact"), StoreService.compact),
+    codec.Grant: (full_name("Lease/LeaseGrant"), lambda s, r, name: s.lease_grant(r.id, r.ttl_s, name)),
+    codec.Revoke: (full_name("Lease/LeaseRevoke"), lambda s, r, name: s.lease_revoke(r.id, name)),
+}
+
+_log = logs.get("sessions")
+
+
+async def open_session(service: StoreService) -> bytes:
+    """Open a session, and return its encoded ID. Raises RequestError."""
+    service.require_leader()
+    if not await _is_switched_on(service):
+        raise Unimplemented("balsa: named writes begin when all members can read them")
+    id = secrets.randbits(63)
+    await service.propose(c.OpenSession(id))
+    return codec.encode(id)
+
+
+async def write(service: StoreService, calls: Calls, payload: bytes) -> bytes:
+    """Serve a named write, and return its encoded outcome. A RequestError is about this attempt alone."""
+    try:
+        session, number, acknowledged, operation = codec.decode_named(payload)
+    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
+        raise BadRequest(f"the call cannot be read: {error}") from error
+    request = operation.request or operation.compaction or operation.grant or operation.revoke
+    if (row := _HANDLERS.get(type(request))) is None:
+        raise BadRequest("the call is no write")
+    service.require_leader()
+    if service.machine.version < SESSIONS_VERSION and not await _is_switched_on(service):
+        raise SessionExpired
+    result = await calls.count(row[0], row[1], service, request, (session, number, acknowledged))
+    if isinstance(result, LeaseResult):
+        return codec.encode(codec.Done(result.revision, result.id, result.ttl_s))
+    if isinstance(result, kv.CompactionResponse):
+        return codec.encode(codec.Done(result.revision))
+    return codec.encode(result if isinstance(result, codec.Refusal) else codec.result(result))
+
+
+async def _is_switched_on(service: StoreService) -> bool:
+    if service.machine.version < SESSIONS_VERSION:
+        await service.linearize()  # this member may only be behind
+    return service.machine.version >= SESSIONS_VERSION
+
+
+async def switch_on(service: StoreService, common_version: Callable[[], int]) -> None:
+    """Return once named writes are on. `common_version` tells which version all members are known to read."""
+    while service.machine.version < SESSIONS_VERSION:
+        if _leads(service) and common_version() >= SESSIONS_VERSION:
+            with contextlib.suppress(RequestError):  # tried again below
+                await service.as_member().propose(c.SetVersion(SESSIONS_VERSION))
+                _log.info("all members read named writes", version=SESSIONS_VERSION)
+        await asyncio.sleep(UPGRADE_INTERVAL_S)
+
+
+async def expire_sessions(service: StoreService, idle_s: float = SESSION_IDLE_S) -> None:
+    """End idle sessions while this member leads, for ever."""
+    while True:
+        since = service.machine.sessions.clock
+        await asyncio.sleep(idle_s)
+        if _leads(service) and service.machine.sessions.idle(since):
+            with contextlib.suppress(RequestError):  # they are still idle next time
+                await service.as_member().propose(c.ExpireSessions(since))
+
+
+def _leads(service: StoreService) -> bool:
+    return service.engine.status().role is Role.LEADER

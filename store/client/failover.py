@@ -1,0 +1,261 @@
+"""Which member a call goes to, and which failures lead to another attempt.
+
+    what happened                                   a read, or a named write         any other write
+    no connection, or the member says "no leader"   next member                      next member
+    connection lost after sending, or timeout       next member                      OutcomeUnknown
+    the member is silent                            next member, besides this one    waits
+    the store answered with another error           raised (*)                       raised
+    the deadline passed                             Unavailable (*)                  Unavailable
+
+(*) Not if another attempt of that write may be applied. Then it goes on, for twice the usual time, and ends in
+OutcomeUnknown. So Unavailable always means that nothing was applied.
+
+Overload must not multiply calls. A call has at most one attempt under way at each member; a member that serves
+other calls is not silent; and the time that counts as silence follows the time that answers take. When a call meets
+silence until its deadline, later calls get more time, and each attempt of a read in proportion.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+import random
+from collections.abc import Awaitable, Callable
+from itertools import count
+from typing import Any, Generic, NamedTuple, TypeVar
+
+from store.client.channel import Overdue
+from store.client.endpoints import Endpoint, Endpoints
+from store.client.errors import OutcomeUnknown, StoreError, TooManyRequests, Unavailable
+from store.component.deadlines import TIMER_RESOLUTION_S
+from store.component.overload import stretched
+from store.component.timeouts import HEADROOM, AdaptiveTimeout
+
+SILENCE_S, LONGEST_SILENCE_S = 0.2, 2.0  # after which a call goes to one more member
+READ_ATTEMPT_S = 2.0  # a read that a member has not answered by then is given up there
+BRIEF_ATTEMPT_S = 1.0  # of a write whose caller can find out what became of it
+BACKOFF_FIRST_S = 0.01  # between rounds of all endpoints; grows, with jitter
+BACKOFF_GROWTH = 1.5
+BACKOFF_LIMIT_S = 0.2
+_DOWN_S = 0.01  # of waiting for a member that is probably dead: its listening socket may have outlived it
+_POLL_S = 0.005  # if this process was the silent one, answers are waiting to be read
+
+T = TypeVar("T")
+Attempt = Callable[[Endpoint, int, float, float], Awaitable[T]]
+"""One exchange with one endpoint, given how many came before it, the time and its deadline. It raises Unavailable
+when nothing can have been applied."""
+
+
+class Failover:
+    def __init__(self, endpoints: Endpoints, request_timeout_s: float, longest_timeout_s: float) -> None:
+        self.endpoints = endpoints
+        self.silence = AdaptiveTimeout(SILENCE_S, LONGEST_SILENCE_S)
+        self._timeout = AdaptiveTimeout(request_timeout_s, longest_timeout_s)
+        self._brief = AdaptiveTimeout(BRIEF_ATTEMPT_S, max(request_timeout_s, longest_timeout_s))
+
+    @property
+    def timeout_s(self) -> float:
+        return self._timeout.seconds
+
+    def overdue_at(self, number: int, now: float) -> float:
+        """Return when a channel is to hand this attempt back to `repeat`, which awaits the first one directly."""
+        return math.inf if number else now + self.silence.seconds
+
+    async def repeat(self, attempt: Attempt[T], is_write: bool = False) -> T:
+        """Make a call that may reach the store any number of times."""
+        loop = asyncio.get_running_loop()
+        now = loop.time()
+        endpoint = self.endpoints.pick(now)
+        attempt_s = timeout_s = self._timeout.seconds
+        if not is_write and len(self.endpoints.all) > 1:
+            attempt_s = min(timeout_s, READ_ATTEMPT_S * timeout_s / self._timeout.least_s)
+        first = attempt(endpoint, 0, now, now + attempt_s)
+        if isinstance(first, asyncio.Future):  # on a channel, where a task would cost more than the call
+            try:
+                answer: T = await first
+            except Overdue as overdue:
+                first = overdue.answer
+            except StoreError:
+                pass  # the race finds it in the future
+            else:
+                self.served(endpoint, now, now, loop.time())
+                return answer
+        race = _Race(self, attempt, is_write, now, timeout_s, attempt_s)
+        return await race.run(first, _Sent(endpoint, now, now + attempt_s))
+
+    async def once(self, attempt: Attempt[T], is_brief: bool = False) -> T:
+        """Make a call that is sent again only when it was certainly not applied. A brief one gives a silent member
+        up early, if there is another."""
+        loop = asyncio.get_running_loop()
+        now = began = loop.time()
+        timeout_s = self._timeout.seconds
+        deadline = now + timeout_s
+        attempt_s = self._brief.seconds if is_brief and len(self.endpoints.all) > 1 else timeout_s
+        for number in count(1):
+            sent = _Sent(self.endpoints.pick(now), now, min(deadline, now + attempt_s))
+            try:
+                answer = await attempt(sent.endpoint, number - 1, now, sent.limit)
+            except TooManyRequests:
+                raise
+            except OutcomeUnknown as error:
+                self.failed(sent, error, timeout_s if sent.limit == deadline else 0.0)
+                self._brief.expired(loop.time() - now)
+                raise
+            except Unavailable as error:
+                self.failed(sent, error, timeout_s if sent.limit == deadline else 0.0)
+                await asyncio.sleep(max(0.0, min(self.backoff_s(number), deadline - loop.time())))
+                if (now := loop.time()) >= deadline:
+                    raise
+            else:
+                break
+        self.served(sent.endpoint, began, now, loop.time())
+        self._brief.answered(loop.time() - now)
+        return answer
+
+    def served(self, endpoint: Endpoint, began: float, sent_at: float, now: float) -> None:
+        endpoint.served_at = now
+        self.endpoints.worked(endpoint, sent_at)
+        if self._timeout.seconds > self._timeout.least_s:
+            self._timeout.answered(now - began)
+        if self.silence.seconds > SILENCE_S or HEADROOM * (now - sent_at) > SILENCE_S:
+            self.silence.answered(now - sent_at)
+
+    def failed(self, sent: _Sent, failure: StoreError, expired_s: float) -> None:
+        """Avoid the member. `expired_s` is the call's whole time if this attempt could use it up, else 0."""
+        now = asyncio.get_running_loop().time()
+        sent.endpoint.avoid(now)
+        sent.endpoint.is_down = False
+        if failure.code is not None:
+            return
+        sent.endpoint.drop_idle()  # no answer at all: what is idle there is probably dead as well
+        if now < sent.limit - TIMER_RESOLUTION_S:
+            sent.endpoint.is_down = True
+        else:  # One silent member says nothing about the others, unless the whole machine is overloaded.
+            self._timeout.expired(expired_s or stretched(self._timeout.least_s) / 2)
+
+    def backoff_s(self, attempts: int) -> float:
+        """Return the pause after so many attempts: one after each round, so that an election is not disturbed."""
+        rounds, rest = divmod(attempts, len(self.endpoints.all))
+        if rest:
+            return 0.0
+        pause_s = min(BACKOFF_LIMIT_S, BACKOFF_FIRST_S * BACKOFF_GROWTH ** min(rounds, 20))
+        return pause_s * (0.5 + random.random() / 2)  # noqa: S311 - jitter
+
+
+class _Sent(NamedTuple):
+    endpoint: Endpoint
+    at: float
+    limit: float
+
+
+class _Race(Generic[T]):
+    """The attempts of one call, of which the first answer counts."""
+
+    def __init__(
+        self,
+        failover: Failover,
+        attempt: Attempt[T],
+        is_write: bool,
+        began: float,
+        timeout_s: float,
+        attempt_s: float,
+    ) -> None:
+        self._failover = failover
+        self._attempt = attempt
+        self._is_write = is_write
+        self._began, self._timeout_s, self._attempt_s = began, timeout_s, attempt_s
+        self._clock = asyncio.get_running_loop().time
+        self._open: dict[asyncio.Future[T], _Sent] = {}
+        self._latest: _Sent | None = None  # while it is open
+        self._attempts = 0
+        self._retry_at = self._pause_s = 0.0
+        self._lost: OutcomeUnknown | None = None
+        self._failure: StoreError = Unavailable("no member was asked")
+
+    async def run(self, first: Awaitable[T], sent: _Sent) -> T:
+        self._add(first, sent)
+        try:
+            while self._open or self._clock() < self._deadline:
+                await self._wait()
+                for future in [each for each in self._open if each.done()]:
+                    if self._has_won(future):
+                        return future.result()
+                if self._next_at() <= (now := self._clock()) < self._deadline:
+                    self._send(now)
+        finally:
+            for future in self._open:
+                _abandon(future)
+        if self._is_write and self._lost is not None:
+            raise self._lost
+        if isinstance(self._failure, OutcomeUnknown):  # of a read: nothing can have been applied
+            raise Unavailable(self._failure.message, self._failure.code) from self._failure
+        raise self._failure
+
+    @property
+    def _is_in_doubt(self) -> bool:
+        """Whether an attempt of this write may have been applied, or may still be."""
+        return self._is_write and (self._lost is not None or bool(self._open))
+
+    @property
+    def _deadline(self) -> float:
+        return self._began + self._timeout_s * (2 if self._is_in_doubt else 1)
+
+    def _next_at(self) -> float:
+        """Return when the next attempt is due."""
+        sent = self._latest
+        if len(self._open) >= len(self._failover.endpoints.all):
+            return math.inf
+        if sent is None:
+            return self._retry_at
+        if sent.endpoint.is_down:
+            return sent.at + max(_DOWN_S, self._pause_s)
+        silent_at = max(sent.at, sent.endpoint.served_at) + self._failover.silence.seconds
+        return min(silent_at, sent.at + LONGEST_SILENCE_S)  # a partition may have swallowed this one alone
+
+    async def _wait(self) -> None:
+        now = self._clock()
+        wait_s = min(self._next_at(), self._deadline) - now
+        if not self._open:
+            await asyncio.sleep(wait_s + TIMER_RESOLUTION_S if wait_s > 0 else 0)
+        elif not any(each.done() for each in self._open):
+            timeout_s = max(wait_s, _POLL_S) if now < self._deadline else None  # attempts end by themselves
+            await asyncio.wait(self._open, timeout=timeout_s, return_when=asyncio.FIRST_COMPLETED)
+
+    def _send(self, now: float) -> None:
+        if self._latest is not None:
+            self._latest.endpoint.avoid(now)
+        endpoint = self._failover.endpoints.pick(now, [each.endpoint for each in self._open.values()])
+        sent = _Sent(endpoint, now, min(self._deadline, now + self._attempt_s))
+        self._add(self._attempt(endpoint, self._attempts, now, sent.limit), sent)
+
+    def _add(self, answer: Awaitable[T], sent: _Sent) -> None:
+        self._open[asyncio.ensure_future(answer)] = self._latest = sent
+        self._attempts += 1
+        self._pause_s = self._failover.backoff_s(self._attempts)
+
+    def _has_won(self, future: asyncio.Future[T]) -> bool:
+        """Take an attempt that has ended. Raises its error if that is the call's."""
+        sent, error = self._open.pop(future), future.exception()
+        if error is None:
+            self._failover.served(sent.endpoint, self._began, sent.at, self._clock())
+            return True
+        if not isinstance(error, StoreError):
+            raise error
+        if not isinstance(error, Unavailable | OutcomeUnknown) or isinstance(error, TooManyRequests):
+            if not self._is_in_doubt:
+                raise error
+            if self._lost is not None and not self._open and not isinstance(error, TooManyRequests):
+                raise self._lost from error  # every member would refuse it
+        self._failure = error
+        if isinstance(error, OutcomeUnknown):
+            self._lost = error
+        is_last = sent.limit >= self._began + self._timeout_s
+        self._failover.failed(sent, error, self._timeout_s if is_last else 0.0)
+        if sent is self._latest:
+            self._latest, self._retry_at = None, self._clock() + self._pause_s
+        return False
+
+
+def _abandon(future: asyncio.Future[Any]) -> None:
+    if not future.cancel() and not future.cancelled():
+        future.exception()  # or it would be logged

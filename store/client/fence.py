@@ -1,0 +1,129 @@
+"""Guarded transactions that outlive a member's failure on a store without named writes, by etcd's API alone.
+
+A transaction is guarded if it first compares a key's mod revision for equality, and first puts or deletes that key.
+To repeat one whose answer was lost is not enough. A create that was applied and then deleted would be applied
+again; and the first attempt may still wait in a paused member, and bring the key back long after the second one.
+
+So each also compares the mod revision of one more key, the fence. When an answer is lost:
+
+1. The fence is written. From then on the lost attempt cannot be applied.
+2. The key's history up to the fence tells whether it was. If so, its revision is the answer, without `responses`.
+3. If not, the transaction is sent again.
+
+All clients share the fence. A transaction that fails because another has moved it is sent again too. The fence must
+exist, and keeps its value.
+
+The history does not tell who made a change. If another client made exactly the same one at that time, both succeed.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from typing import Any, TypeGuard
+
+from store.client import types as t
+from store.client.errors import OutcomeUnknown, StoreError, Unavailable
+
+MAX_HISTORY_REVISIONS = 20_000  # that are searched for one write; beyond, its outcome stays unknown
+_READS_PER_TXN = 64
+
+_Send = Callable[[t.Operation], Awaitable[Any]]
+
+
+class Fence:
+    def __init__(self, key: bytes, repeat: _Send, once: _Send) -> None:
+        """`repeat` sends an operation until it is answered. `once` raises OutcomeUnknown instead."""
+        self._key = key
+        self._repeat, self._once = repeat, once
+        self._moved_at = -1  # the fence's mod revision, as last seen; the first write fails and learns it
+        self._revision = 0  # the store's, as last seen
+        self._moving = asyncio.Lock()
+
+    def covers(self, operation: t.Operation) -> TypeGuard[t.TxnOp]:
+        if not (isinstance(operation, t.TxnOp) and operation.compares and operation.success):
+            return False
+        guard, write = operation.compares[0], operation.success[0]
+        return (
+            isinstance(write, t.PutOp | t.DeleteOp)
+            and guard == t.Compare.mod_revision(write.key, "=", guard.operand)  # type: ignore[arg-type]
+            and (isinstance(write, t.PutOp) or bool(guard.operand))
+            and write.key != self._key
+            and all(isinstance(each, t.RangeOp) for each in operation.failure)
+        )
+
+    async def noted(self, call: Awaitable[Any]) -> Any:
+        """Await a call, and note its revision: the later that is, the less history has to be searched."""
+        response = await call
+        self._revision = response.revision
+        return response
+
+    async def write(self, txn: t.TxnOp, timeout_s: float) -> t.TxnResponse:
+        """Send a transaction that the fence `covers`, for up to twice `timeout_s`. Raises StoreError."""
+        clock = asyncio.get_running_loop().time
+        deadline = clock() + 2 * timeout_s
+        while clock() < deadline:
+            moved_at, since = self._moved_at, self._revision
+            try:
+                response = self._unfenced(await self.noted(self._once(self._fenced(txn, moved_at))), moved_at)
+            except OutcomeUnknown as unknown:
+                response = await self._settle(txn, moved_at, since, unknown)
+            if response is not None:
+                return response
+        raise Unavailable("no member has applied the write in time")
+
+    def _fenced(self, txn: t.TxnOp, moved_at: int) -> t.TxnOp:
+        compares = [*txn.compares, t.Compare.mod_revision(self._key, "=", moved_at)]
+        return t.TxnOp(compares, txn.success, [*txn.failure, t.RangeOp(self._key, keys_only=True)])
+
+    def _unfenced(self, response: t.TxnResponse, moved_at: int) -> t.TxnResponse | None:
+        """Return the response as the caller expects it, or None if the fence has moved."""
+        if response.succeeded:
+            return response
+        *responses, fence = response.responses
+        self._moved_at = _mod_revision(fence)
+        return t.TxnResponse(response.revision, False, responses) if self._moved_at == moved_at else None
+
+    async def _settle(
+        self, txn: t.TxnOp, moved_at: int, since: int, unknown: OutcomeUnknown
+    ) -> t.TxnResponse | None:
+        """Return the response of an attempt that was lost, or None if it will never be applied."""
+        if moved_at < 0:
+            return None
+        try:
+            revision = await self._find(txn, since, await self._move(moved_at))
+        except StoreError as error:  # any other error would invite the caller to repeat the write
+            raise unknown from error
+        return t.TxnResponse(revision, True, []) if revision else None
+
+    async def _move(self, moved_at: int) -> int:
+        """Return a revision at which the fence had moved on. Writes that were lost together move it once."""
+        async with self._moving:
+            if self._moved_at <= moved_at:
+                put = t.PutOp(self._key, b"", ignore_value=True, ignore_lease=True)
+                self._moved_at = (await self.noted(self._repeat(put))).revision
+            return self._moved_at
+
+    async def _find(self, txn: t.TxnOp, since: int, until: int) -> int:
+        """Return the revision in (since, until] that made the transaction's change, or 0. Raises StoreError."""
+        key, expected = txn.compares[0].key, txn.compares[0].operand
+        if until - since > MAX_HISTORY_REVISIONS:
+            raise StoreError("too much was written meanwhile")
+        for first in range(since, until, _READS_PER_TXN - 1):
+            revisions = range(first, min(first + _READS_PER_TXN, until + 1))
+            reads = [t.RangeOp(key, revision=each, keys_only=True) for each in revisions]
+            states = [*map(_mod_revision, (await self._repeat(t.TxnOp((), reads))).responses)]
+            for revision, before, after in zip(revisions[1:], states, states[1:], strict=False):
+                if before == expected != after and await self._is_own(txn.success[0], revision):
+                    return revision
+        return 0
+
+    async def _is_own(self, write: t.Operation, revision: int) -> bool:
+        assert isinstance(write, t.PutOp | t.DeleteOp)
+        found = (await self._repeat(t.RangeOp(write.key, revision=revision))).kvs
+        return [each.value for each in found] == ([write.value] if isinstance(write, t.PutOp) else [])
+
+
+def _mod_revision(response: t.Response) -> int:
+    assert isinstance(response, t.RangeResponse)
+    return response.kvs[0].mod_revision if response.kvs else 0

@@ -1,0 +1,92 @@
+"""The client's end of named writes (see `store.api.sessions`): a write may be sent any number of times, and is
+applied once.
+
+The first write opens a session. A store that has none to give (an etcd, or Balsa's while a member is of an older
+version) gets writes without names, and is asked again now and then in the background.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from typing import Any
+
+from store.client import channel_codec as codec
+from store.client.endpoints import Endpoints
+from store.client.errors import SessionExpired, StoreError, Unavailable, from_status
+from store.mvcc.messages import RequestOp
+
+RETRY_S = 1.0  # after Balsa's store has refused a session
+FOREIGN_RETRY_S = 600.0  # after any other has
+MAX_SESSIONS_PER_WRITE = 3
+
+
+class Session:
+    def __init__(
+        self,
+        endpoints: Endpoints,
+        open: Callable[[], Awaitable[int]],
+        send: Callable[[bytes], Awaitable[Any]],
+        is_wanted: bool,
+    ) -> None:
+        """`send` repeats an encoded write until it has an outcome, and raises SessionExpired only if no attempt can
+        have been applied."""
+        self.is_wanted = is_wanted
+        self._endpoints = endpoints
+        self._open, self._send = open, send
+        self._id: int | None = None
+        self._number = 0
+        self._waiting: dict[int, None] = {}  # the numbers of the writes under way, rising
+        self._opening: asyncio.Task[Unavailable | None] | None = None
+        self._retry_at: float | None = None  # set while the store gives no sessions
+
+    @property
+    def is_open(self) -> bool:
+        return self._id is not None
+
+    async def write(self, operation: RequestOp, unnamed: Callable[[], Awaitable[Any]]) -> Any:
+        """Return the outcome of the write, or of `unnamed` where there is no session. Raises StoreError."""
+        for _ in range(MAX_SESSIONS_PER_WRITE):
+            if self._id is None and self.is_wanted:
+                await self._try_to_open()
+            if (id := self._id) is None:
+                return await unnamed()
+            number = self._number = self._number + 1
+            self._waiting[number] = None
+            try:
+                outcome = await self._send(codec.encode((id, number, next(iter(self._waiting)), operation)))
+            except SessionExpired:
+                if self._id == id:
+                    self._id = None
+                continue
+            finally:
+                del self._waiting[number]
+            if type(outcome) is codec.Refusal:
+                raise from_status(outcome.code, outcome.message)
+            return outcome
+        raise Unavailable("the store ends sessions as soon as they are opened")
+
+    async def close(self) -> None:
+        if self._opening is not None:
+            self._opening.cancel()
+            await asyncio.wait([self._opening])
+
+    async def _try_to_open(self) -> None:
+        """Wait for a session, unless the store has refused the last one. Raises Unavailable."""
+        loop = asyncio.get_running_loop()
+        if (self._opening is None or self._opening.done()) and loop.time() >= (self._retry_at or 0.0):
+            self._opening = loop.create_task(self._request())
+        if self._retry_at is None and (opening := self._opening) is not None:
+            await asyncio.wait([opening])  # unlike `await`, a cancelled write leaves it to the others
+            if failure := Unavailable("the client was closed") if opening.cancelled() else opening.result():
+                raise type(failure)(failure.message, failure.code)
+
+    async def _request(self) -> Unavailable | None:
+        try:
+            self._id, self._retry_at = await self._open(), None
+        except Unavailable as error:
+            return error
+        except StoreError:
+            is_balsa = any(each.offers_channel for each in self._endpoints.all)
+            self._retry_at = asyncio.get_running_loop().time() + (RETRY_S if is_balsa else FOREIGN_RETRY_S)
+        return None
