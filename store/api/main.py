@@ -12,6 +12,7 @@ import argparse
 import asyncio
 import importlib
 import os
+import signal
 import socket
 import ssl
 from collections.abc import Callable, Coroutine, Mapping
@@ -98,6 +99,9 @@ async def _serve(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
     engine.on_leadership(lambda leading: leases.on_leadership(machine.leases, leading))
     sockets = _listen(args)
     await _start(engine, args)
+    signal.signal(
+        signal.SIGCONT, lambda *_: engine.note_suspension()
+    )  # the loop's handler would come after timers
     service = StoreService(engine, machine, leases, _limits(args))
     streams = JsonStreams(service, tokens)
     calls = Calls(timed=args.metrics == "extensive")

@@ -182,6 +182,10 @@ class RaftNode:
         await self._stopped.wait()
         return self._failure
 
+    def note_suspension(self) -> None:
+        """Note that the process was stopped and goes on, which is no overload. A signal handler may call this."""
+        self._turns.note_suspension()
+
     # Requests
 
     def propose(

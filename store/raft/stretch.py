@@ -5,6 +5,7 @@ election adds to the load. A stretched member also stands later than the others,
 Only liveness depends on this: no read or write relies on a timeout.
 
 One slow sync or one stall says little (the process may have been suspended), so the shorter of the last two counts.
+A stall that is known to be a suspension does not count at all: members that are paused in turn are not slow.
 """
 
 from __future__ import annotations
@@ -22,6 +23,7 @@ class Stretch:
         self._last_sync_s = self._sync_s = 0.0
         self._last_stall_s = self._stall_s = 0.0
         self._stalled_at = self._stall_noted_at = -math.inf
+        self.was_suspended = False  # since the last timer rang
 
     def synced(self, took_s: float, is_leader: bool) -> bool:
         """Return whether the timeout has changed. A leader does not stretch it for a disk that became slow after
@@ -34,7 +36,8 @@ class Stretch:
         """Note how late a timer rang, and return whether the timeout has changed."""
         if now - self._stall_noted_at > STALL_MEMORY_S:
             self._stall_s = 0.0
-        if DELAYS_PER_TIMEOUT * late_s > self._usual_s:
+        was_suspended, self.was_suspended = self.was_suspended, False
+        if DELAYS_PER_TIMEOUT * late_s > self._usual_s and not was_suspended:
             is_repeated = now - self._stalled_at < STALL_MEMORY_S
             if is_repeated and (stall_s := min(late_s, self._last_stall_s)) >= self._stall_s:
                 self._stall_s, self._stall_noted_at = stall_s, now

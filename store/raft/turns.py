@@ -73,6 +73,9 @@ class Turns:
         self._turn_at = 0.0  # when time itself asks for the next turn; the timer may ring earlier
         self._waiting: list[asyncio.Future[None]] = []
 
+    def note_suspension(self) -> None:
+        self._stretch.was_suspended = True
+
     def wake(self) -> None:
         """Something arrived: take a turn, soon."""
         self._arrivals += 1

@@ -41,3 +41,14 @@ def test_by_stalls(wakes, expected_s):
     for now, late_s in wakes:
         stretch.woke(now, late_s)
     assert stretch.timeout_s == expected_s
+
+
+def test_suspensions_are_no_overload_and_hide_none():
+    stretch = Stretch(1.0)
+    for now in (5, 10):
+        stretch.was_suspended = True
+        stretch.woke(now, 4)
+    assert stretch.timeout_s == 1
+    for now in (12, 14):
+        stretch.woke(now, 1)
+    assert stretch.timeout_s == 4
