@@ -10,6 +10,7 @@ from cluster.client import FAILURES, REQUEST_TIMEOUT_S, ClusterClient
 from cluster.cluster_spec import ClusterSpec
 from cluster.components.component import LOCAL, Component, Count, Leaf, Place, Stage, StopPhase
 from cluster.store_access import StoreAccess
+from control_plane.api import machines
 from node.network import addresses
 from store.component.overload import stretched
 
@@ -52,6 +53,7 @@ def _flags(place: Place) -> tuple[str, ...]:
         f"--proxy-client-key-file={pki}/front-proxy-client.key",
         "--authorization-mode=Node,RBAC",
         "--enable-bootstrap-token-auth=true",
+        *([f"--local-node-names={machines.FIRST_MACHINE_NAMES}"] if spec.listen else []),
         f"--journal-directory={place.home.journal}",
         f"--journal-key-file={pki}/journal.key",
         *place.egress,

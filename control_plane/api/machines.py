@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import hashlib
 import secrets
+from ipaddress import IPv4Network
 
 PROTOCOL = "1"  # of joining and of the overlay network; both ends have to agree
 JOINED = "balsa.dev/joined"
@@ -16,6 +17,12 @@ ADDRESS = "balsa.dev/machine-address"
 RELAYED = "balsa.dev/vxlan-relayed"  # "true" if it runs rootless
 SETTINGS = "balsa.dev/cluster-settings"  # JSON, from the first machine
 LEAVING = "balsa.dev/leaving"
+ADMITTED_BY = "balsa.dev/admitted-by"  # the UID of the request, which may be answered once more after a crash
+
+FIRST_MACHINE_NAMES = r"(node|hollow)-\d+"
+FABRIC = IPv4Network("172.30.0.0/24")  # node N has its address 10 + N, as in node/network/addresses.py
+MOST_NODES = 100  # as many as have an address in the fabric
+POD_PREFIX = 24
 
 # A machine asks with a CertificateSigningRequest, which has ADDRESS and RELAYED too.
 SIGNER = "balsa.dev/machine"
@@ -27,6 +34,14 @@ GROUP, BOOTSTRAPPERS = "balsa:machines", "system:bootstrappers:kubeadm:default-n
 NODE_USER = "system:node:"
 NAMESPACE = "kube-system"
 TOKEN_PREFIX = "balsa-machine:"
+
+
+def node_ip(pod_cidr: str, cluster_cidr: str) -> str:
+    """Derive a node's address from its range of pods, which it cannot change. Raises ValueError."""
+    distance = int(IPv4Network(pod_cidr)[0]) - int(IPv4Network(cluster_cidr)[0])
+    if not 0 < (number := distance >> (32 - POD_PREFIX)) <= MOST_NODES:
+        raise ValueError(f"{pod_cidr} is not the range of a node")
+    return str(FABRIC[10 + number])
 
 
 def new_token(name: str) -> str:

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import argparse
 import ipaddress
+import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cache
 from pathlib import Path
 
 from control_plane.api import feature_gates, releases
+from control_plane.api.remote_nodes import LocalNodes
 from control_plane.api.resources import OFF_BY_DEFAULT
 from control_plane.apiserver import config_access as access
 from control_plane.apiserver import serving_certificate
@@ -50,6 +52,7 @@ class Config:
     kubelet_key_file: Path | None = None
     kubelet_ca_file: Path | None = None
     kubelet_address_types: Sequence[str] = DEFAULT_ADDRESS_TYPES
+    local_nodes: LocalNodes = field(default_factory=LocalNodes)
     enable_admission: Sequence[str] = ()
     disable_admission: Sequence[str] = ()
     event_ttl_s: float = 3600.0
@@ -154,6 +157,13 @@ def parser() -> Parser:
         "--kubelet-preferred-address-types",
         default=",".join(DEFAULT_ADDRESS_TYPES),
         help="types of node addresses to use, in order of preference",
+    )
+    add(
+        "--local-node-names",
+        type=_pattern,
+        metavar="REGEX",
+        help="names of the nodes on this machine: no bootstrap token gets a certificate for one, and no other node "
+        "may name this machine's loopback as its address",
     )
     add(
         "--runtime-config",
@@ -266,6 +276,7 @@ def config(args: argparse.Namespace) -> Config:
         kubelet_key_file=args.kubelet_client_key,
         kubelet_ca_file=args.kubelet_certificate_authority,
         kubelet_address_types=words(args.kubelet_preferred_address_types),
+        local_nodes=LocalNodes(args.local_node_names),
         enable_admission=words(args.enable_admission_plugins),
         disable_admission=words(args.disable_admission_plugins),
         event_ttl_s=args.event_ttl,
@@ -297,6 +308,13 @@ def config(args: argparse.Namespace) -> Config:
 def _optional_apis(args: argparse.Namespace) -> tuple[tuple[str, str], ...]:
     of_gates = (api for gate, api in feature_gates.APIS.items() if gate in args.feature_gates)
     return tuple(dict.fromkeys((*args.runtime_config, *of_gates)))
+
+
+def _pattern(text: str) -> re.Pattern[str]:
+    try:
+        return re.compile(text)
+    except re.error as error:
+        raise argparse.ArgumentTypeError(f"{text!r} is no regular expression: {error}") from None
 
 
 def _runtime_config(text: str) -> tuple[tuple[str, str], ...]:

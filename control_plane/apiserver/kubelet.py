@@ -13,8 +13,9 @@ from urllib.parse import quote, urlencode, urlsplit
 
 import aiohttp
 
-from control_plane.api import errors, machines, meta
+from control_plane.api import errors, meta, remote_nodes
 from control_plane.api.kubelet_port import HOST_PORT_ANNOTATION, KUBELET_PORT
+from control_plane.api.remote_nodes import LocalNodes
 from control_plane.apiserver.egress import AddrInfo, socket_to
 from control_plane.apiserver.messages import Write
 from control_plane.client.streams.duplex import Duplex, SocketDuplex
@@ -39,9 +40,11 @@ class KubeletClient:
         context: ssl.SSLContext | None,
         address_types: Sequence[str] = DEFAULT_ADDRESS_TYPES,
         namespace: str = "",
+        local_nodes: LocalNodes | None = None,
     ) -> None:
         """`namespace` is the cluster's network, through which the nodes of other machines are reached."""
         self._namespace = namespace
+        self._local_nodes = local_nodes or LocalNodes()
         self._context = context
         self._address_types = address_types
         self._session: aiohttp.ClientSession | None = None
@@ -52,16 +55,27 @@ class KubeletClient:
 
     def base_url(self, node: Object) -> str:
         """Raises StatusError when the node has no usable address."""
-        status = node.get("status") or {}
-        addresses = status.get("addresses") or []
-        for wanted in ("InternalIP",) if machines.JOINED in meta.labels(node) else self._address_types:
-            for address in addresses:
-                if address.get("type") == wanted and address.get("address"):
-                    host = address["address"]
-                    port = _host_port(node) if host == LOOPBACK else announced_port(node)
-                    return f"https://[{host}]:{port}" if ":" in host else f"https://{host}:{port}"
-        name = node["metadata"]["name"]
+        for host in filter(None, self._hosts(node)):
+            port = _host_port(node) if host == LOOPBACK else announced_port(node)
+            return f"https://[{host}]:{port}" if ":" in host else f"https://{host}:{port}"
+        addresses, name = meta.nested(node, "status", "addresses", default=[]), meta.name_of(node)
         raise errors.internal(f"no preferred addresses found; known addresses: {addresses} (node {name})")
+
+    def _hosts(self, node: Object) -> list[str]:
+        """List a node's addresses by preference. Our certificate opens the API and every local node, so a node on
+        another machine must not lead us there."""
+        if remote_nodes.has_joined(node):
+            return [remote_nodes.internal_ip(node)]
+        addresses = meta.nested(node, "status", "addresses", default=())
+        hosts = [
+            each.get("address", "")
+            for kind in self._address_types
+            for each in addresses
+            if each.get("type") == kind
+        ]
+        if not self._local_nodes.is_remote(meta.name_of(node), node):
+            return hosts
+        return [each for each in hosts if remote_nodes.may_have(node, each)]
 
     async def dial(self, node: Object) -> tuple[Duplex, str]:
         """A connection of our own to the node's kubelet API, and the host and port it has. Raises StatusError."""
@@ -86,7 +100,7 @@ class KubeletClient:
             url += f"?{urlencode(query)}"
         session = self.session()
         try:
-            return await session.get(url)
+            return await session.get(url, allow_redirects=False)
         except (aiohttp.ClientError, TimeoutError) as error:
             raise errors.internal(f"Get {errors.quote(url)}: {error}") from error
 

@@ -2,7 +2,7 @@
 
 CPU is the difference of two readings of the time used so far: a node that is asked for the first time is read
 twice, a container that was not there the last time has no usage yet, and its pod is left out until it has (as
-metrics-server does). A node that does not answer is left out, its last usage with it.
+metrics-server does). A node that does not answer, or is known not to, is left out, its last usage with it.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ from typing import Any
 import aiohttp
 import orjson
 
+from control_plane.api import meta, remote_nodes
 from control_plane.api.errors import StatusError
 from control_plane.apiserver.kubelet import KubeletClient
 from store.component.overload import stretched
@@ -116,6 +117,8 @@ class NodeUsages:
             del self._known[gone]
 
     async def _of_one(self, node: Object, kubelet: KubeletClient) -> NodeUsage | None:
+        if _is_out_of_reach(node):
+            return None  # it would only hold up the answer until its timeout
         known = self._known.setdefault(node["metadata"]["name"], _Known())
         async with known.lock, self._slots:
             now_s = asyncio.get_running_loop().time()
@@ -134,6 +137,11 @@ class NodeUsages:
             known.reading = None  # it is asked anew the next time
             return
         known.usage = usage(before, known.reading)
+
+
+def _is_out_of_reach(node: Object) -> bool:
+    is_silent = (meta.condition(node, "Ready") or {}).get("status") == "Unknown"
+    return is_silent or (remote_nodes.has_joined(node) and meta.condition_is_true(node, "NetworkUnavailable"))
 
 
 async def _ask(node: Object, kubelet: KubeletClient) -> Reading:

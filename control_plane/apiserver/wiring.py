@@ -137,7 +137,9 @@ def build(config: Config) -> Server:
         admission=AdmissionChain(()),
         authorizer=authorizer,
         services=services,
-        kubelet=KubeletClient(kubelet_tls, config.kubelet_address_types, config.egress_network_namespace),
+        kubelet=KubeletClient(
+            kubelet_tls, config.kubelet_address_types, config.egress_network_namespace, config.local_nodes
+        ),
         tokens=authentication.token_requests or _NoTokens(),
         token_authenticator=authentication.tokens,
         rules_of=authorization.rules,
@@ -369,6 +371,7 @@ def _admission(
         resource_of_kind=resource_of_kind,
         registry=core.registry,
         webhooks=webhooks,
+        local_nodes=config.local_nodes,
     )
     try:
         return build_admission(dependencies, config.enable_admission, config.disable_admission)

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, ClassVar, Protocol
 
 from control_plane.api import errors, meta
 from control_plane.api.registry import Registry
+from control_plane.api.remote_nodes import LocalNodes
 from control_plane.apiserver.admission.interface import AdmissionRequest, Kind, Object, Reader, Writer
 from control_plane.apiserver.authz.escalation import EscalationCheck
 from control_plane.apiserver.authz.interface import Authorizer
@@ -43,6 +44,7 @@ class Dependencies:
     clock: Callable[[], float] = time.monotonic
     sleep: Callable[[float], Awaitable[None]] = asyncio.sleep
     random: random.Random = field(default_factory=random.Random)  # for names of volumes, not for secrets
+    local_nodes: LocalNodes = field(default_factory=LocalNodes)  # NodeRestriction only
 
 
 class Plugin:

@@ -8,11 +8,12 @@ is the fixed rules of `system:node`. Admission (NodeRestriction) checks what onl
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Sequence
 
 from msgspec.structs import replace
 
-from control_plane.api import meta, selectors
+from control_plane.api import machines, meta, remote_nodes, selectors
 from control_plane.apiserver.admission.interface import Object, Reader
 from control_plane.apiserver.authn.user import UserInfo
 from control_plane.apiserver.authz import pod_references
@@ -25,6 +26,7 @@ LEASE_NAMESPACE = "kube-node-lease"
 
 Answer = tuple[Decision, str]
 _ALLOW: Answer = (Decision.ALLOW, "")
+_FIRST_MACHINE = re.compile(machines.FIRST_MACHINE_NAMES)
 _UNRELATED = "no relationship found"
 
 
@@ -60,6 +62,9 @@ class NodeAuthorizer:
             return Decision.NO_OPINION, ""
         if not node:
             return _refuse(f'unknown node for user "{attributes.user.name}"')
+        if machines.GROUP not in attributes.user.groups and self._has_joined(node):
+            # A certificate from the time before a machine took the name.
+            return Decision.DENY, f"node '{node}' is a joined machine, which has a credential of its own"
         special = self._special.get((attributes.group, attributes.resource))
         if special is not None:
             answer = special(node, attributes)
@@ -68,6 +73,11 @@ class NodeAuthorizer:
                 answer = special(node, attributes)
             return answer
         return _ALLOW if rules_allow(self._node_rules, attributes) else _refuse("")
+
+    def _has_joined(self, node: str) -> bool:
+        if _FIRST_MACHINE.fullmatch(node):  # nearly all requests; no machine joins under such a name
+            return False
+        return remote_nodes.has_joined(self._reader.get("", "nodes", "", node))
 
     def _read_namespaced(self, node: str, a: Attributes) -> Answer:
         if a.verb not in ("get", "list", "watch"):

@@ -3,6 +3,7 @@ itself.
 
 The Node authorizer has let the request through by its name; here the object is looked at. Labels below
 node-restriction.kubernetes.io belong to the administrator; of Kubernetes' own a kubelet sets a known few.
+`remote_node_restriction` has further rules for nodes on other machines.
 """
 
 from __future__ import annotations
@@ -13,6 +14,7 @@ from typing import Any
 from control_plane.api import errors, meta
 from control_plane.apiserver.admission.interface import AdmissionRequest, Object, Operation
 from control_plane.apiserver.admission.plugin import Dependencies, Plugin, forbidden
+from control_plane.apiserver.admission.plugins.remote_node_restriction import RemoteNodeRestriction
 from control_plane.apiserver.authz import pod_references
 from control_plane.apiserver.authz.node import LEASE_NAMESPACE, node_name_of
 
@@ -42,9 +44,10 @@ class NodeRestriction(Plugin):
 
     def __init__(self, dependencies: Dependencies) -> None:
         self._reader = dependencies.reader
+        self._remote = RemoteNodeRestriction(dependencies.reader, dependencies.local_nodes)
         self._checks: dict[tuple[str, str], Callable[[str, AdmissionRequest], None]] = {
             ("", "pods"): self._pods,
-            ("", "nodes"): _node,
+            ("", "nodes"): self._nodes,
             ("", "persistentvolumeclaims"): _claim,
             ("", "serviceaccounts"): self._service_account,
             ("coordination.k8s.io", "leases"): _lease,
@@ -53,6 +56,8 @@ class NodeRestriction(Plugin):
         }
 
     async def mutate(self, request: AdmissionRequest) -> None:
+        if request.resource == "certificatesigningrequests" and request.group == "certificates.k8s.io":
+            self._remote.restrict_signing_request(request)
         node = node_name_of(request.user)
         if node is None or request.operation is Operation.CONNECT:
             return
@@ -62,12 +67,17 @@ class NodeRestriction(Plugin):
         if check is not None:
             check(node, request)
 
+    def _nodes(self, node: str, request: AdmissionRequest) -> None:
+        _node(node, request)
+        self._remote.check_node(node, request)
+
     def _pods(self, node: str, request: AdmissionRequest) -> None:
         match request.subresource:
             case "":
                 self._pod(node, request)
             case "status":
                 _pod_status(node, request)
+                self._remote.check_pod_status(node, request)
             case "eviction":
                 self._check_on_node(
                     node, request, f"node {node} can only evict pods with spec.nodeName set to itself"
