@@ -14,6 +14,7 @@ from certs.ca import CertificateAuthority
 from certs.errors import BadRequest
 from control_plane.api import machines, meta
 from control_plane.api.errors import StatusError, missing_is_fine
+from control_plane.api.machines import ADMITTED_BY
 from control_plane.api.meta import Object
 from control_plane.client.client import Client
 from control_plane.client.gvr import CERTIFICATE_SIGNING_REQUESTS, NODES, PODS, SECRETS
@@ -21,8 +22,7 @@ from node.machine import nodes
 from node.machine.nodes import Settings
 from store.component import logs
 
-ADMITTED_BY = "balsa.dev/admitted-by"  # the UID of the request, which may be answered once more after a crash
-OF_FIRST_MACHINE = re.compile(r"(node|hollow)-\d+")
+OF_FIRST_MACHINE = re.compile(machines.FIRST_MACHINE_NAMES)
 INVALID = 422
 
 log = logs.get("machines")
@@ -78,8 +78,11 @@ class Enrolment:
             )
         if node is None:
             raise Denied(f"the machine {name} was removed")
-        names = [name, nodes.node_ip(node["spec"]["podCIDR"], self.settings.cluster_cidr)]
-        return self.authority.sign_server(base64.b64decode(spec["request"]), machines.NODE_USER + name, names)
+        # Not its name, which the machine chooses: that could be the API server's.
+        address = machines.node_ip(node["spec"]["podCIDR"], self.settings.cluster_cidr)
+        return self.authority.sign_server(
+            base64.b64decode(spec["request"]), machines.NODE_USER + name, [address]
+        )
 
     async def _admit(self, request: Object, name: str) -> Object:
         """Raises Denied, ValueError."""

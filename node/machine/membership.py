@@ -15,7 +15,6 @@ from certs.files import write_atomic
 from control_plane.api import machines, meta
 from control_plane.client.client import Client
 from control_plane.client.gvr import CERTIFICATE_SIGNING_REQUESTS
-from node.machine import nodes
 from node.machine.enrolment import Denied
 from node.machine.nodes import Settings
 
@@ -37,7 +36,7 @@ class Membership(msgspec.Struct, frozen=True):
 
     @property
     def node_ip(self) -> str:
-        return nodes.node_ip(self.pod_cidr, self.settings.cluster_cidr)
+        return machines.node_ip(self.pod_cidr, self.settings.cluster_cidr)
 
     @classmethod
     def read(cls, path: Path) -> Membership:

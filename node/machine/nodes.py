@@ -10,12 +10,10 @@ from itertools import islice
 import msgspec
 
 from control_plane.api import machines, meta
+from control_plane.api.machines import MOST_NODES, POD_PREFIX, node_ip
 from control_plane.api.meta import Object
-from node.network import addresses
+from control_plane.api.remote_nodes import has_joined
 from node.network.overlay.peers import Peer
-
-MOST_NODES = 100  # as many as have an address in the fabric
-POD_PREFIX = 24
 
 
 class Settings(msgspec.Struct, frozen=True):
@@ -33,18 +31,6 @@ class Settings(msgspec.Struct, frozen=True):
     def of(cls, node: Object) -> Settings:
         """Raises ValueError."""
         return msgspec.json.decode(meta.annotations(node).get(machines.SETTINGS, ""), type=cls)
-
-
-def has_joined(node: Object) -> bool:
-    return machines.JOINED in meta.labels(node)
-
-
-def node_ip(pod_cidr: str, cluster_cidr: str) -> str:
-    """A node's address follows from its range of pods, which it cannot change. Raises ValueError."""
-    distance = int(IPv4Network(pod_cidr)[0]) - int(IPv4Network(cluster_cidr)[0])
-    if not 0 < (number := distance >> (32 - POD_PREFIX)) <= MOST_NODES:
-        raise ValueError(f"{pod_cidr} is not the range of a node")
-    return addresses.of_node(number)
 
 
 def free_range(nodes: Iterable[Object], cluster_cidr: str, local_nodes: int) -> str:

@@ -51,11 +51,21 @@ async def answered(user, group, **annotations):
     return api.get(CERTIFICATE_SIGNING_REQUESTS, "r")
 
 
-async def test_a_machine_gets_a_server_certificate_for_its_own_names_whatever_it_asks_for() -> None:
-    request = await answered("system:node:old", machines.GROUP)
+@pytest.mark.parametrize(
+    ("user", "group", "name", "address"),
+    [
+        ("system:node:old", machines.GROUP, "old", "172.30.0.110"),
+        ("t", machines.BOOTSTRAPPERS, "kubernetes.default.svc", "172.30.0.109"),
+        ("t", machines.BOOTSTRAPPERS, "192.0.2.10", "172.30.0.109"),
+    ],
+)
+async def test_a_machine_gets_a_server_certificate_for_its_internal_address_alone(
+    user, group, name, address
+) -> None:
+    request = await answered(user, group, REQUESTED_NAME=name)
     certificate = x509.load_pem_x509_certificate(base64.b64decode(request["status"]["certificate"]))
     found = {type(each.value): each.value for each in certificate.extensions}
-    assert [str(each.value) for each in found[x509.SubjectAlternativeName]] == ["old", "172.30.0.110"]
+    assert [str(each.value) for each in found[x509.SubjectAlternativeName]] == [address]
     assert list(found[x509.ExtendedKeyUsage]) == [ca.SERVER]
 
 
