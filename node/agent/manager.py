@@ -11,7 +11,7 @@ import asyncio
 from collections.abc import Callable, Iterable
 from pathlib import Path
 
-from node.agent import admission, container_config, resize, sysctls
+from node.agent import admission, container_config, path_names, resize, sysctls
 from node.agent.errors import Rejected
 from node.agent.parts import Parts
 from node.agent.pod_spec import (
@@ -72,6 +72,8 @@ class PodManager:
         if is_mirror(pod):
             self._mirror(pod)
             return
+        if not _has_safe_names(pod):
+            return
         if worker := self._workers.get(uid(pod)):
             if worker.gone:
                 self._returning[uid(pod)] = pod
@@ -89,7 +91,7 @@ class PodManager:
         worker = self._workers.get(uid(pod))
         if worker is None or worker.gone:
             self.added(pod)
-        else:
+        elif _has_safe_names(pod):
             worker.update(pod)
         self.retry_resizes()
 
@@ -100,7 +102,7 @@ class PodManager:
         self._returning.pop(uid(pod), None)
         worker = self._workers.get(uid(pod))
         if worker is not None:
-            worker.remove(pod)
+            worker.remove(pod if _has_safe_names(pod) else None)
             self.retry_resizes()
 
     def synced(self) -> None:
@@ -208,6 +210,13 @@ class PodManager:
         async for event in self._parts.runtime.events():
             if worker := self._workers.get(event.pod_uid):
                 worker.wake()
+
+
+def _has_safe_names(pod: Obj) -> bool:
+    """Such a pod gets no worker, not even to be rejected: a worker removes the pod's directories at its end."""
+    if why := path_names.refusal(pod):
+        log.error("pod ignored", pod=f"{namespace(pod)}/{name(pod)}", reason=why)
+    return not why
 
 
 def _remains(sandbox: SandboxStatus) -> Obj:

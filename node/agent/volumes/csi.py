@@ -22,6 +22,7 @@ from typing import TYPE_CHECKING, Any
 from control_plane.client import gvr
 from node.agent import times
 from node.agent.errors import MountError, NotAttached, VolumeError
+from node.agent.path_names import segment
 from node.agent.pod_spec import Obj, name, namespace, uid
 from node.agent.volumes import ownership
 from node.agent.volumes.interface import Request, Services, Volume
@@ -137,7 +138,7 @@ async def publish(request: Request, source: Source) -> Volume:
     driver = services.storage.get(source.driver)
     described = await services.find(gvr.CSI_DRIVERS, source.driver, "") or {"spec": {}}
     _check_mode(described, source)
-    place = services.places.pods / uid(request.pod) / "volumes" / DIRECTORY / source.name
+    place = services.places.pods / uid(request.pod) / "volumes" / DIRECTORY / segment(source.name)
     async with driver.lock(source.handle):
         _write(place, source, services.node().name)
         services.volumes_changed()
@@ -273,7 +274,7 @@ async def _secrets(services: Services, wanted: tuple[str, str] | None) -> dict[s
 
 
 def staging_path(root: Path, driver: str, handle: str) -> Path:
-    return root / driver / hashlib.sha256(handle.encode()).hexdigest() / STAGED
+    return root / segment(driver) / hashlib.sha256(handle.encode()).hexdigest() / STAGED
 
 
 def records(pods: Path) -> Iterable[Obj]:

@@ -13,6 +13,7 @@ from pathlib import Path
 
 from node.agent import env_file, metrics
 from node.agent.errors import MountError, NotAttached, VolumeError
+from node.agent.path_names import segment
 from node.agent.pod_spec import Obj, containers_by_role, uid
 from node.agent.volumes import cleanup, csi, nested, subpath
 from node.agent.volumes.interface import Request, Services, Volume
@@ -33,7 +34,8 @@ class VolumeManager:
         self._usage = VolumeUsage(services)
 
     def pod_directory(self, pod_uid: str) -> Path:
-        return self._root / "pods" / pod_uid
+        """Raises VolumeError for a UID that would lead elsewhere."""
+        return self._root / "pods" / segment(pod_uid)
 
     async def set_up(self, pod: Obj) -> None:
         """All volumes that a container uses. Raises VolumeError, named after the first that fails."""
@@ -101,7 +103,7 @@ class VolumeManager:
         """Raises VolumeError when something cannot be removed yet."""
         async with self._lock(pod_uid):
             if places := self._services.places:
-                await self._tear_down_below(places.pods / pod_uid / "volumes")
+                await self._tear_down_below(places.pods / segment(pod_uid) / "volumes")
                 csi.remove_pod(places.pods / pod_uid)
             base = self.pod_directory(pod_uid) / "volumes"
             await self._tear_down_below(base)
@@ -138,7 +140,7 @@ class VolumeManager:
             raise VolumeError(
                 f'MountVolume.SetUp failed for volume "{name}" : no volume plugin matched "{_plugin_field(volume)}"'
             )
-        directory = self.pod_directory(uid(pod)) / "volumes" / plugin.directory / name
+        directory = self.pod_directory(uid(pod)) / "volumes" / plugin.directory / segment(name)
         try:
             with metrics.storage_operation("volume_mount", plugin.directory):
                 return await plugin.set_up(Request(pod, volume, directory, self._services))

@@ -38,7 +38,7 @@ def from_keys(
 ) -> Payload:
     """All keys by their names, or the listed ones by their paths. `missing`: what to say of others."""
     if not items:
-        return {key: File(content, mode) for key, content in keys.items()}
+        return {clean(key): File(content, mode) for key, content in keys.items()}
     files: Payload = {}
     for item in items:
         if item["key"] not in keys:
@@ -60,7 +60,7 @@ def mode_of(given: Any, default: int = DEFAULT_MODE) -> int:
 
 
 def clean(path: str) -> str:
-    """A path inside the volume. The apiserver has checked it; a static pod's has not been."""
+    """A path inside the volume. No API server has checked those of static pods and saved clusters."""
     parts = [part for part in path.split("/") if part not in ("", ".")]
     if not parts or ".." in parts or path.startswith("/") or parts[0].startswith(".."):
         raise VolumeError(f"invalid path: {path!r} must be relative, without '..'")
