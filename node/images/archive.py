@@ -209,6 +209,8 @@ async def keep(store: Store, image: Found, report: Report = _silent, is_loaded: 
         async with locked(store.lock_of(diff_id)):
             if not store.layers.has(diff_id):
                 await unpacker.unpack(part, diff_id)
+            elif is_loaded and not store.packed_layer(diff_id).exists():
+                await asyncio.to_thread(packed.verify, part, diff_id)  # other images will rely on this copy
         if is_loaded:
             await asyncio.to_thread(packed.keep, store, part, diff_id)
         done += part.size_bytes

@@ -18,6 +18,7 @@ from pathlib import Path
 
 from certs.files import write_atomic
 from node.images import parents
+from node.images.errors import Damaged
 
 EMPTY = "empty"
 
@@ -118,4 +119,8 @@ def remove_tree(root: Path) -> None:
 
 
 def hex_of(diff_id: str) -> str:
-    return diff_id.partition(":")[2]
+    """Return the part of a digest that names its files. Raises Damaged."""
+    value = diff_id.partition(":")[2]
+    if "/" in value or value.startswith("."):
+        raise Damaged(f"{diff_id!r} is no digest")
+    return value

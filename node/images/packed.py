@@ -14,9 +14,10 @@ from pathlib import Path
 
 from node.images import disk
 from node.images.concurrency import all_or_none, locked
-from node.images.errors import PullFailed
+from node.images.errors import Damaged, PullFailed
 from node.images.store import Store
-from node.images.stream import CHUNK_BYTES, Piece, is_packed
+from node.images.stream import CHUNK_BYTES, LayerStream, Piece, is_packed
+from node.images.unpack import MAX_LAYER_BYTES
 from node.images.unpacker import Part, Unpacker
 
 FAST = 1  # zstd's level: a third of the size, at the speed of a disk
@@ -37,6 +38,15 @@ def keep(store: Store, part: Part, diff_id: str) -> None:
         draft.replace(place)
     finally:
         draft.unlink(missing_ok=True)
+
+
+def verify(part: Part, diff_id: str) -> None:
+    """Raise Damaged unless the part is this layer. Also raises OSError."""
+    with part.file.open("rb") as source:
+        size_bytes = part.file.stat().st_size if part.size_bytes < 0 else part.size_bytes
+        found = LayerStream(Piece(source, part.offset, size_bytes), MAX_LAYER_BYTES).digest()
+    if found != diff_id:
+        raise Damaged(f'failed to extract layer {diff_id}: wrong diff id calculated on extraction "{found}"')
 
 
 def _copy(source: Piece, target: Path, packed: bool) -> None:

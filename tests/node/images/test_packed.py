@@ -4,9 +4,13 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
+
 from node.images import archive
+from node.images.errors import Damaged
 from node.images.interface import PullMode
 from node.images.store import Store
+from node.images.unpacker import Part
 from node.runtime.process.images import ImageStore
 from tests.node.images.build import Image, layer
 from tests.node.images.test_engines import saved
@@ -47,3 +51,25 @@ async def test_what_is_kept_for_that_goes_with_the_image(store: Store, tmp_path:
     kept = {f"sha256:{each.name}" for each in (store.root / "packed").iterdir()}
     assert kept == {OTHER.id, *store.diff_ids(OTHER.id)}
     assert store.is_packed(OTHER.id)
+
+
+async def test_no_other_bytes_are_kept_under_the_name_of_a_layer_that_is_here(
+    store: Store, tmp_path: Path
+) -> None:
+    await load(store, tmp_path, OTHER, "base:dev")
+    (diff_id,) = store.diff_ids(OTHER.id)
+    store.packed_layer(diff_id).unlink()  # as of an image that was pulled
+    (tmp_path / "false").write_bytes(layer(("a", b"false")))
+    forged = archive.Found((), store.packed_config(OTHER.id).read_bytes(), (Part(tmp_path / "false"),))
+    with pytest.raises(Damaged, match="wrong diff id"):
+        await archive.keep(store, forged)
+    assert not store.packed_layer(diff_id).exists()
+    await load(store, tmp_path, OTHER, "base:dev")
+    assert store.is_packed(OTHER.id)
+
+
+@pytest.mark.parametrize("digest", ["sha256:../../outside", "sha256:/outside", "sha256:.."])
+def test_a_digest_names_no_file_outside_the_store(store: Store, digest: str) -> None:
+    for place in (store.packed_layer, store.pushed_blob, store.lock_of, store.document):
+        with pytest.raises(Damaged, match="is no digest"):
+            place(digest)
