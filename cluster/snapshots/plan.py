@@ -17,10 +17,19 @@ from control_plane.apiserver.storage import codec
 ROOT = b"/registry/"
 PODS = b"/registry/pods/"
 QUICK_STOP = "balsa.dev/quick-stop"  # nodes do not wait for a program that has no handler for its stop signal
-KEPT = tuple(
-    ROOT + each
-    for each in (b"leases/", b"events/", b"minions/", b"csinodes/", b"resourceslices/", b"masterleases/")
+_OF_NODES = (b"leases/", b"events/", b"minions/", b"csinodes/", b"resourceslices/", b"masterleases/")
+# What lets machines in. A restore of these would lock machines out, or make a revoked token work again.
+_OF_MACHINES = (
+    b"secrets/kube-system/balsa-machine-",
+    b"secrets/kube-system/bootstrap-token-",
+    b"configmaps/kube-public/cluster-info",
+    b"clusterroles/balsa:machines",
+    b"clusterrolebindings/balsa:machines",
+    b"clusterrolebindings/kubeadm:",
+    b"roles/kube-public/kubeadm:",
+    b"rolebindings/kube-public/kubeadm:",
 )
+KEPT = tuple(ROOT + each for each in (*_OF_NODES, *_OF_MACHINES))
 SYSTEM_ACCOUNTS = b"/registry/serviceaccounts/kube-system/"
 CONTROLLER_ROLES = b"/registry/clusterroles/system:controller:"
 MIRROR = "kubernetes.io/config.mirror"  # of a static pod: its node's matter
@@ -58,6 +67,8 @@ def make(before: Values, present: Set[bytes], changed: Values, now: str) -> Plan
         if not _is_of_controller(key, before):
             _end(plan, key, changed[key], now)
     for key, value in before.items():
+        if not _is_restored(key):
+            continue
         current = changed.get(key) if key in present else None
         if key in present and (current is None or current == value):
             continue
@@ -75,7 +86,7 @@ def leftovers(before: Values, present: Set[bytes], changed: Values, now: str) ->
         owners = _metadata(changed[key]).get("ownerReferences") or ()
         if owners and not any(_exists(owner["uid"], values) for owner in owners):
             _end(plan, key, changed[key], now)
-    for key in before.keys() - present:
+    for key in filter(_is_restored, before.keys() - present):
         if not key.startswith(PODS) or not _put_pod(plan, key, before[key], None, now):
             plan.put[key] = before[key]
     return plan
@@ -85,6 +96,11 @@ def node_of(value: bytes, key: bytes) -> str:
     """Return the node of a pod, or ""."""
     pod = _decoded(value) if value and key.startswith(PODS) else None
     return str((pod or {}).get("spec", {}).get("nodeName") or "")
+
+
+def _is_restored(key: bytes) -> bool:
+    """A snapshot's file may have any key: of an earlier release, or, on a shared etcd, of somebody else."""
+    return key.startswith(ROOT) and not is_kept(key)
 
 
 def _is_of_controller(key: bytes, before: Values) -> bool:

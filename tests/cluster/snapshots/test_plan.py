@@ -7,8 +7,11 @@ from typing import Any
 import orjson
 import pytest
 
+from certs.kubeconfig import KubeConfig
+from cluster.machines import invitation
 from cluster.snapshots import plan as planning
-from control_plane.apiserver.storage import codec
+from control_plane.api import machines
+from control_plane.apiserver.storage import codec, keys
 
 NOW = "2026-12-21T07:00:00Z"
 CONFIG = b"/registry/configmaps/default/settings"
@@ -126,3 +129,21 @@ def test_the_accounts_of_built_in_controllers_stay() -> None:
     made = {planning.SYSTEM_ACCOUNTS + name: b"{}" for name in (b"job-controller", b"my-controller")}
     found = planning.make(before, {*before, *made}, made, NOW)
     assert found.delete == {planning.SYSTEM_ACCOUNTS + b"my-controller"}
+
+
+def test_what_lets_machines_in_is_neither_removed_nor_brought_back() -> None:
+    for_tokens = invitation._for_all_tokens(KubeConfig("https://192.0.2.10:6443", b""))
+    secrets = [
+        {"kind": "Secret", "metadata": {"name": each, "namespace": machines.NAMESPACE}}
+        for each in (machines.secret_name("m4"), "bootstrap-token-abcdef")
+    ]
+    for each in (*for_tokens, *secrets):
+        item = keys.item(each["metadata"].get("namespace", ""), each["metadata"]["name"])
+        key = f"/registry/{each['kind'].lower()}s/{item}".encode()
+        assert planning.is_kept(key), key
+        assert plan({key: b"revoked since"}, {}) == planning.Plan()
+
+
+def test_a_snapshot_writes_no_key_outside_the_objects() -> None:
+    foreign = {b"/registry.balsa_owner": b"another cluster"}
+    assert plan(foreign, {}) == planning.leftovers(foreign, set(), {}, NOW) == planning.Plan()
