@@ -12,7 +12,7 @@ import dataclasses
 from cluster import settings
 from cluster.client import ClusterClient
 from cluster.cluster_spec import ClusterSpec
-from cluster.components import node, plan
+from cluster.components import machine_agent, node, plan
 from cluster.errors import ClusterError
 from cluster.home import Home
 from cluster.lifecycle import changes, flag_check, rollout
@@ -31,6 +31,8 @@ def wanted(home: Home, spec: ClusterSpec, wish: ChangeRequest) -> ClusterSpec:
     changed = spec_file.completed(changes.apply(spec, wish))
     if why := settings.conflict(changed) or changes.refusal(changed, wish):
         raise ClusterError(f"{why}; nothing was changed")
+    if changed.ip_family != spec.ip_family:
+        _check_no_machines(home, spec)
     others = [name for name, flags in changed.flags.items() if flags != spec.flags.get(name)]
     if others:
         flag_check.check(plan.preview(changed, home), others)
@@ -100,6 +102,20 @@ def change_running(
         with contextlib.suppress(ClusterError):
             _write_and_roll(home, spec, began, progress)
         raise
+
+
+def _check_no_machines(home: Home, spec: ClusterSpec) -> None:
+    """Raise ClusterError if machines have joined, or may have: dual-stack takes none, and cannot be undone."""
+    if not (home.pki / f"{machine_agent.NAME}.crt").exists():  # it has never listened for any
+        return
+    joined, _ = ClusterClient(home, spec).api(f"/api/v1/nodes?labelSelector={machines.JOINED}")
+    if joined is None:
+        why = "the cluster does not answer whether any have joined. Start it first, with `balsa up`"
+    elif names := ", ".join(each["metadata"]["name"] for each in joined["items"]):
+        why = f"these have joined: {names}. `balsa leave` on each removes it"
+    else:
+        return
+    raise ClusterError(f"a dual-stack cluster takes no other machines, and {why}; nothing was changed")
 
 
 def _check_room(home: Home, changed: ClusterSpec) -> None:
