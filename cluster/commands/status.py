@@ -18,7 +18,7 @@ from cluster.errors import Unavailable
 from cluster.home import Home
 from cluster.state import images, instances, spec_file, unfinished_restore
 from cluster.supervisor import process_table
-from control_plane.api import load_balancers, meta
+from control_plane.api import load_balancers, machines, meta
 from node.proxy import host_ports
 
 
@@ -34,7 +34,9 @@ def run(args: Namespace) -> int:
     else:
         home, spec = spec_file.existing()
         leading, displaced, trouble = _ask(home, spec)
-        displaced += [f"other machines reach the cluster at {spec.listen}"] * bool(spec.listen)
+        if spec.listen:
+            displaced.append(f"other machines reach the cluster at {spec.listen}")
+            displaced += [] if trouble else _machines(ClusterClient(home, spec))
     answer = control.call(home, {"op": "status"})
     answer["processes"] = health.with_signals(answer["processes"])
     for row in answer["processes"]:
@@ -78,6 +80,22 @@ def _ask(home: Home, spec: ClusterSpec) -> tuple[dict[str, str], list[str], str]
     except Unavailable as error:
         leading, displaced, trouble = {}, [], str(error)
     return leading | targets.leaders(home, spec, ["store"]), displaced, trouble
+
+
+def _machines(client: ClusterClient) -> list[str]:
+    """Describe each machine that has joined."""
+    nodes, _ = client.api(f"/api/v1/nodes?labelSelector={machines.JOINED}")
+    return [
+        f"joined: {meta.name_of(each)} at {meta.annotations(each).get(machines.ADDRESS)} {_standing(each)}"
+        for each in (nodes or {}).get("items", ())
+    ]
+
+
+def _standing(node: dict[str, Any]) -> str:
+    if not meta.condition_is_true(node, "Ready"):
+        return f"is not Ready; see `balsa why node/{meta.name_of(node)}`"
+    network = meta.condition(node, "NetworkUnavailable") or {}
+    return f"is cut off: {network.get('message')}" if network.get("status") == "True" else "is Ready"
 
 
 def _membership(home: Home) -> tuple[list[str], str]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from cluster.why.cause import Cause
 from cluster.why.world import World, age, plural
-from control_plane.api import meta
+from control_plane.api import machines, meta
 from control_plane.api.quantity import parse_or_zero
 from control_plane.client.types import Obj
 from control_plane.cloud.names import SHUTDOWN
@@ -72,6 +72,13 @@ def trouble(world: World, node: Obj) -> Cause | None:
     return None
 
 
+def cut_off(world: World, pods: list[Obj]) -> tuple[Cause, ...]:
+    """Explain the nodes of these pods that the pod network does not reach."""
+    used = {each["spec"].get("nodeName") for each in pods}
+    nodes = (each for each in world.all("nodes") if meta.name_of(each) in used)
+    return tuple(explain(world, each) for each in nodes if meta.condition_is_true(each, "NetworkUnavailable"))
+
+
 def is_paused(world: World, name: str) -> bool:
     process = world.processes.get(name)
     return process is not None and process.state == "paused"
@@ -90,6 +97,12 @@ def silent(world: World) -> list[str]:
 def _agent(world: World, node: Obj) -> tuple[tuple[Cause, ...], str]:
     """What is wrong with the process that plays the node, and what to do: its log says nothing of a pause."""
     name = HOLLOW_PROCESS if meta.labels(node).get(HOLLOW_LABEL) == "true" else meta.name_of(node)
+    if machines.JOINED in meta.labels(node):  # a local process of the same name is not its agent
+        address = meta.annotations(node).get(machines.ADDRESS, name)
+        return (
+            (),
+            f"on the machine {address}: balsa status; balsa up. If it is gone: kubectl delete node {name}",
+        )
     about, process = f"process/{name}", world.processes.get(name)
     if process is None:
         return (), f"balsa status; balsa logs {name}"
@@ -108,6 +121,7 @@ def _relief(kind: str) -> str:
         "MemoryPressure": "delete pods that use a lot of memory, or set memory limits",
         "DiskPressure": "free disk space on the node",
         "PIDPressure": "find and delete the pod that starts too many processes",
+        "NetworkUnavailable": "repair the network between the node and the others, or drain the node",
     }.get(kind, "see the log of the node's agent")
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from cluster.why import external_addresses, pods, service_hops, service_names
+from cluster.why import external_addresses, nodes, pods, service_hops, service_names
 from cluster.why.cause import Cause, grouped
 from cluster.why.world import World, plural
 from control_plane.api import meta
@@ -21,6 +21,8 @@ def explain(world: World, service: Obj) -> Cause:
     well = well_pods(world, service)
     if found.healthy and (taken := _taken_ports(world, service)) is not None:
         return taken
+    if found.healthy and (lost := nodes.cut_off(world, well)):
+        return Cause(found.about, "has endpoints that other machines cannot reach", because=lost)
     if found.healthy and (shut := service_hops.closed(world, service, well)) is not None:
         return shut
     if found.healthy and (deaf := service_hops.unheard(world, service, well)) is not None:

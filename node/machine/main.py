@@ -7,10 +7,10 @@ import asyncio
 import datetime
 import socket
 from collections.abc import Awaitable, Callable
-from contextlib import AsyncExitStack, suppress
+from contextlib import AsyncExitStack, closing, suppress
 from functools import cache, partial
 from pathlib import Path
-from typing import Any
+from typing import Any, Literal
 
 from msgspec.structs import replace
 
@@ -18,25 +18,27 @@ from certs import tls
 from certs.ca import LEAF_LIFETIME, CertificateAuthority, Validity
 from certs.errors import CertsError
 from certs.kubeconfig import KubeConfig
-from control_plane.api import machines, meta
+from control_plane.api import machines, meta, remote_nodes
 from control_plane.api.errors import StatusError
 from control_plane.api.meta import Object
 from control_plane.client.client import Client
 from control_plane.client.errors import ClientError
+from control_plane.client.events import EventRecorder
 from control_plane.client.gvr import CERTIFICATE_SIGNING_REQUESTS, NODES
 from control_plane.client.informer import Informer, InformerFactory
 from node.images import engines
 from node.images.store import Store, directory
-from node.machine import image_server, membership, nodes
+from node.machine import image_server, membership, nodes, reachability
 from node.machine.enrolment import Denied, Enrolment
 from node.machine.image_proxy import ImageProxy
 from node.machine.image_server import ImageServer
 from node.machine.membership import Membership
 from node.machine.nodes import Settings
+from node.machine.reachability import Reachability
 from node.network.errors import NetworkError
 from node.network.fabric import Fabric
 from node.network.namespaces import HolderClient, run_in
-from node.network.overlay import peers
+from node.network.overlay import peers, probe
 from node.network.overlay.device import Overlay
 from node.offline import is_offline
 from store.component import logs, process
@@ -109,7 +111,10 @@ async def _first(
         CERTIFICATE_SIGNING_REQUESTS, field_selector=f"spec.signerName={machines.SIGNER}"
     )
     store, own = Store(directory(), args.image_dir), () if is_offline() else engines.of_machine()
-    listener = Fabric.attach(args.network_directory).listen(str(peers.FIRST.ip), image_server.PORT)
+    fabric, events = Fabric.attach(args.network_directory), EventRecorder(client, COMPONENT)
+    stack.push_async_callback(events.close)
+    pings = stack.enter_context(closing(run_in(fabric.path, probe.Pings)))
+    listener = fabric.listen(str(peers.FIRST.ip), image_server.PORT)
     context = tls.server_context(args.tls_cert_file, args.tls_private_key_file, None)
     stack.push_async_callback(
         (await ImageServer(client, store, engines.Finder(own)).start(listener, context)).cleanup
@@ -125,6 +130,7 @@ async def _first(
     return [
         partial(_follow, joined, connect),
         partial(_follow, requests, partial(_each, requests, enrolment.answer)),
+        partial(_keep_probing, args, client, events, joined, pings),
     ]
 
 
@@ -199,6 +205,31 @@ async def _each(informer: Informer, handle: Callable[[Object], Awaitable[Any]]) 
             failure = failure if error.code in (404, 409) else error  # its next event is on the way
     if failure is not None:
         raise failure
+
+
+async def _keep_probing(
+    args: argparse.Namespace, client: Client, events: EventRecorder, joined: Informer, pings: probe.Pings
+) -> None:
+    """Ping the joined nodes in rounds, and report those that VXLAN no longer reaches, or reaches again."""
+    state, sizes = Reachability(args.address, args.port, args.mtu), (probe.SMALL_BYTES, args.mtu)
+
+    async def report(node: Object, condition: Object) -> None:
+        patch = {"metadata": {"uid": meta.uid_of(node)}, "status": {"conditions": [condition]}}
+        await client.patch(NODES, meta.name_of(node), patch, "", "strategic", "status")
+        kind: Literal["Normal", "Warning"] = "Warning" if condition["status"] == "True" else "Normal"
+        events.event(
+            {**node, "apiVersion": "v1", "kind": "Node"}, kind, condition["reason"], condition["message"]
+        )
+
+    while True:
+        names = {ip: meta.name_of(each) for each in joined.list() if (ip := remote_nodes.internal_ip(each))}
+        for size in sizes:
+            pings.send(names, size)
+        await asyncio.sleep(reachability.INTERVAL_S)
+        answers = pings.answers()
+        small, large = ({names[ip] for ip in names if (ip, size) in answers} for size in sizes)
+        for node, condition in state.changes(joined.list(), small, large, meta.now_rfc3339()):
+            await _succeeds(partial(report, node, condition))  # or the next round tries again
 
 
 async def _keep_certified(client: Client, name: str, certificate: Path, key: Path) -> None:

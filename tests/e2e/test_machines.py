@@ -200,6 +200,19 @@ def test_only_the_addresses_of_joined_machines_are_heard(lan: Lan, vni: int) -> 
     assert [each for each in sizes if f"of {each}\n" in heard] == sizes[2:]
 
 
+def test_a_machine_whose_vxlan_is_dropped_is_reported_until_it_passes_again(lan: Lan) -> None:
+    first, _, rootless = lan.hosts[:3]
+    rootless.sh("nft add table t; nft add chain t in '{ type filter hook input priority 0; }'")
+    rootless.sh("nft add rule t in meta l4proto udp drop")
+    try:
+        first.kubectl("wait", "--for=condition=NetworkUnavailable", "node/m12", f"--timeout={TIMEOUT_S}s")
+        assert "VXLAN does not pass" in first.balsa("why", "service/web", check=False)
+        assert f"m11 at {lan.hosts[1].address} is Ready" in first.balsa("status")
+    finally:
+        rootless.sh("nft delete table t")
+    first.kubectl("wait", "--for=condition=NetworkUnavailable=False", "node/m12", f"--timeout={TIMEOUT_S}s")
+
+
 def test_a_machine_comes_back_after_a_long_time_off_with_another_address(lan: Lan) -> None:
     first, member = lan.hosts[:2]
     member.balsa("down", "--now")
@@ -226,7 +239,11 @@ def test_a_removed_machine_is_locked_out_and_its_name_is_free(lan: Lan) -> None:
     assert "m11" in member.kubectl(f"--kubeconfig={credential}", "get", "node", "m11")
     first.kubectl("delete", "node", "m11")
     until(lambda: "has removed this machine" in member.balsa("status", check=False), "the lock")
-    member.balsa("leave")
+    (orders := member.home / "nodes/node-joined/local-volumes/pvc-1/orders").parent.mkdir(parents=True)
+    orders.write_text("three chairs")
+    member.join(lan.invitation, "--rejoin")
+    assert orders.read_text() == "three chairs"
+    member.balsa("leave", "--delete-volumes")
     member.join(lan.invitation)
     assert "logged in" in member.kubectl(f"--kubeconfig={credential}", "get", "node", "m11", check=False)
 

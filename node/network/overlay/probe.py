@@ -1,7 +1,8 @@
 """Find out whether VXLAN passes between this machine and the first one, before any network exists here.
 
 Firewalls and hypervisors drop it silently, and pods then only hang. So an ordinary UDP socket sends pings that look
-like those of this machine's node, and waits for the first machine's fabric to answer.
+like those of this machine's node, and waits for the first machine's fabric to answer. Once the network exists,
+`Pings` repeats that from the other end.
 """
 
 from __future__ import annotations
@@ -10,12 +11,14 @@ import errno
 import socket
 import struct
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
+from contextlib import suppress
 
 from node.network.overlay.peers import FIRST, VNI, hardware_address
 
 SMALL_BYTES = 128
 INTERVAL_S = 0.05
+_MOST_REPLIES, _LARGEST_BYTES = 1000, 65535  # in one call, since pods can send any number
 IP_MTU_DISCOVER, IP_PMTUDISC_PROBE = 10, 3  # never fragment, and ignore what is known of the path
 ECHO_REQUEST, ECHO_REPLY, DONT_FRAGMENT, TTL = 8, 0, 0x4000, 64
 ETHERNET_END, IP_BYTES = 22, 20  # the first counts VXLAN's header too
@@ -65,11 +68,41 @@ class Probe:
                 + ends
             )
         )
-        icmp = _summed(lambda sum_: struct.pack("!BxH", ECHO_REQUEST, sum_)).ljust(
-            size_bytes - IP_BYTES, b"\0"
-        )
         ethernet = hardware_address(self._first[0]) + hardware_address(self.address) + b"\x08\x00"
-        return struct.pack("!B3xI", 0x08, VNI << 8) + ethernet + ip + icmp
+        return struct.pack("!B3xI", 0x08, VNI << 8) + ethernet + ip + _echo_request(size_bytes)
+
+
+class Pings:
+    """Pings from the network namespace in which it was made. No method blocks."""
+
+    def __init__(self) -> None:
+        """Raises OSError."""
+        self._socket = socket.socket(socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_ICMP)
+        self._socket.setblocking(False)
+
+    def close(self) -> None:
+        self._socket.close()
+
+    def send(self, addresses: Iterable[str], size_bytes: int) -> None:
+        for each in addresses:
+            with suppress(OSError):  # without a route there is no answer either
+                self._socket.sendto(_echo_request(size_bytes), (each, 0))
+
+    def answers(self) -> set[tuple[str, int]]:
+        """Return the source and size of the replies since the last call."""
+        found = set()
+        with suppress(BlockingIOError):
+            for _ in range(_MOST_REPLIES):
+                packet, (source, _) = self._socket.recvfrom(_LARGEST_BYTES)
+                if packet[IP_BYTES : IP_BYTES + 1] == bytes([ECHO_REPLY]):
+                    found.add((source, len(packet)))
+        return found
+
+
+def _echo_request(size_bytes: int) -> bytes:
+    """Return the ICMP message of an IP packet of this size."""
+    header = _summed(lambda sum_: struct.pack("!BxH", ECHO_REQUEST, sum_))
+    return header.ljust(size_bytes - IP_BYTES, b"\0")
 
 
 def _summed(header: Callable[[int], bytes]) -> bytes:

@@ -12,7 +12,8 @@ from cluster.state import images
 from cluster.why import target
 from cluster.why.cause import Cause
 from cluster.why.world import Process, World
-from tests.cluster.why.build import NOW_S, Obj, check, containers, lease, node, pod, told
+from control_plane.api import machines
+from tests.cluster.why.build import NOW_S, Obj, check, condition, containers, lease, node, obj, pod, told
 
 SILENT = {"nodes": [node(ready="Unknown")], "leases": [lease("node-1", 60)]}
 
@@ -82,3 +83,30 @@ def test_another_program_than_the_images_is_named(state: Obj, tmp_path: Path) ->
         assert (said in told(why("pod/p", world))) is expected
         pods[0]["status"]["containerStatuses"][0]["imageID"] = f"{image}@sha256:0"
         assert said not in told(why("pod/p", world)), "the container has files of its own"
+
+
+JOINED = {"labels": {machines.JOINED: "true"}, "annotations": {machines.ADDRESS: "192.0.2.12"}}
+
+
+def joined(ready: str = "True") -> Obj:
+    made = node("m2", ready)
+    made["metadata"].update(JOINED)
+    return made
+
+
+def test_a_joined_machine_that_is_silent_is_looked_at_where_it_stands() -> None:
+    world = World("default", {"nodes": [joined("Unknown")], "leases": [lease("m2", 60)]}, NOW_S)
+    check(why("node/m2", world), "does not answer", "on the machine 192.0.2.12: balsa status")
+
+
+def test_a_service_names_the_node_that_the_pod_network_does_not_reach() -> None:
+    cut_off, web = joined(), pod(on="m2", status={"phase": "Running", "conditions": [condition("Ready")]})
+    cut_off["status"]["conditions"].append(condition("NetworkUnavailable", message="VXLAN does not pass"))
+    web["metadata"]["labels"] = {"app": "web"}
+    endpoints = {
+        "metadata": {"name": "e", "labels": {"kubernetes.io/service-name": "web"}},
+        "endpoints": [{}],
+    }
+    service = obj("web", spec={"selector": {"app": "web"}})
+    objects = {"nodes": [cut_off], "pods": [web], "services": [service], "endpointslices": [endpoints]}
+    check(why("service/web", World("default", objects, NOW_S)), "VXLAN does not pass", "repair the network")
