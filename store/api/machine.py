@@ -264,7 +264,7 @@ class StoreMachine:
         return auth.AuthResult(self.store.revision)
 
     def _refuse_under_alarm(self, command: c.Command) -> None:
-        if isinstance(command, c.SetAlarm | c.LeaseRenew | c.LeaseCheckpoint | c.SetVersion):
+        if isinstance(command, c.SetAlarm | c.LeaseRenew | c.LeaseCheckpoint):
             return
         if self.has_alarm("CORRUPT"):
             raise Corrupt
@@ -273,7 +273,13 @@ class StoreMachine:
 
 
 _NEEDS_USER = (
-    PutRequest | DeleteRangeRequest | TxnRequest | c.LeaseRevoke | c.OpenSession | auth.ManagementCommand
+    PutRequest
+    | DeleteRangeRequest
+    | TxnRequest
+    | c.LeaseRevoke
+    | c.SetVersion
+    | c.OpenSession
+    | auth.ManagementCommand
 )
 
 

@@ -120,8 +120,6 @@ async def _serve(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
             doors.append(await loop.create_server(accept, sock=sock, backlog=BACKLOG))
             log.info("serving clients", name=args.name, urls=args.listen_client_urls, version=VERSION)
         work = _background(args, service, server, leases, reloaders, loop.time)
-        if isinstance(engine.transport, PeerTransport):
-            work.append(_forever(named_writes.switch_on(service, engine.transport.common_version)))
         tasks += [asyncio.create_task(each) for each in work]
         await lifecycle.until_stopped(*tasks)
     finally:

@@ -1,8 +1,8 @@
 """What a member does for named writes: it serves them, switches them on, and ends idle sessions.
 
 The entries of named writes belong to version 3 of the members' protocol, and a member of version 2 stops when it
-meets one. So none is proposed before the leader has heard from every member that it reads them, and has put that
-into the log. From then on members greet with version 3, which older programs refuse.
+meets one. So the first session is opened only when a member has heard from all others that they read them, and has
+put that into the log. From then on members greet with version 3, which older programs refuse.
 """
 
 from __future__ import annotations
@@ -29,7 +29,6 @@ from store.raft.codec import SESSIONS_VERSION
 from store.raft.interface import Role
 
 SESSION_IDLE_S = 300.0  # a session ends after one to two such times without a write
-UPGRADE_INTERVAL_S = 0.25
 
 _HANDLERS: dict[type, tuple[str, Callable[[StoreService, Any, c.Name], Awaitable[Any]]]] = {
     kv.TxnRequest: (full_name("KV/Txn"), StoreService.txn),
@@ -47,7 +46,7 @@ async def open_session(service: StoreService) -> bytes:
     """Open a session, and return its encoded ID. Raises RequestError."""
     service.require_leader()
     if not await _is_switched_on(service):
-        raise Unimplemented("balsa: named writes begin when all members can read them")
+        await _switch_on(service)
     id = secrets.randbits(63)
     await service.propose(c.OpenSession(id))
     return codec.encode(id)
@@ -79,14 +78,12 @@ async def _is_switched_on(service: StoreService) -> bool:
     return service.machine.version >= SESSIONS_VERSION
 
 
-async def switch_on(service: StoreService, common_version: Callable[[], int]) -> None:
-    """Return once named writes are on. `common_version` tells which version all members are known to read."""
-    while service.machine.version < SESSIONS_VERSION:
-        if _leads(service) and common_version() >= SESSIONS_VERSION:
-            with contextlib.suppress(RequestError):  # tried again below
-                await service.as_member().propose(c.SetVersion(SESSIONS_VERSION))
-                _log.info("all members read named writes", version=SESSIONS_VERSION)
-        await asyncio.sleep(UPGRADE_INTERVAL_S)
+async def _switch_on(service: StoreService) -> None:
+    """Raises RequestError."""
+    if service.engine.common_version() < SESSIONS_VERSION:
+        raise Unimplemented("balsa: named writes begin when all members can read them")
+    await service.propose(c.SetVersion(SESSIONS_VERSION))
+    _log.info("all members read named writes", version=SESSIONS_VERSION)
 
 
 async def expire_sessions(service: StoreService, idle_s: float = SESSION_IDLE_S) -> None:
@@ -94,10 +91,6 @@ async def expire_sessions(service: StoreService, idle_s: float = SESSION_IDLE_S)
     while True:
         since = service.machine.sessions.clock
         await asyncio.sleep(idle_s)
-        if _leads(service) and service.machine.sessions.idle(since):
+        if service.engine.status().role is Role.LEADER and service.machine.sessions.idle(since):
             with contextlib.suppress(RequestError):  # they are still idle next time
                 await service.as_member().propose(c.ExpireSessions(since))
-
-
-def _leads(service: StoreService) -> bool:
-    return service.engine.status().role is Role.LEADER

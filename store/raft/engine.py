@@ -210,6 +210,10 @@ class RaftNode:
     def status(self) -> RaftStatus:
         return self._replica.status()
 
+    def common_version(self) -> int:
+        transport = self.transport
+        return transport.common_version() if isinstance(transport, PeerTransport) else PROTOCOL_VERSION
+
     def shrink_log_if_quiet(self, state_bytes: int) -> None:
         self._replica.compaction.shrink_if_quiet(state_bytes)
 

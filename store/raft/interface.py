@@ -141,6 +141,9 @@ class Engine(Protocol):
 
     def status(self) -> RaftStatus: ...
 
+    def common_version(self) -> int:
+        """Return the latest version of the protocol that every member is known to read."""
+
     def shrink_log_if_quiet(self, state_bytes: int) -> None:
         """Call now and then, with the size of the state machine: a log at rest gives its memory back."""
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
+from store.raft.codec import LATEST_VERSION
 from store.raft.interface import Member, NotLeader, RaftError, RaftStatus, Role, StateMachine
 
 MEMBER_ID = 1
@@ -19,6 +20,7 @@ class InstantEngine:
         self.failure: RaftError | None = None
         self.read_failure: RaftError | None = None
         self.has_leader = True
+        self.version = LATEST_VERSION
         self.members = (Member(MEMBER_ID, "m1", ("https://127.0.0.1:2380",), ("https://127.0.0.1:2379",)),)
 
     async def start(self) -> None: ...
@@ -43,6 +45,9 @@ class InstantEngine:
         index = self.index
         role = Role.LEADER if self.has_leader else Role.FOLLOWER
         return RaftStatus(9, MEMBER_ID, "m1", role, 3, leader, index, index, index, 0, 0, self.members)
+
+    def common_version(self) -> int:
+        return self.version
 
     def on_leadership(self, callback: Callable[[bool], None]) -> None: ...
 
