@@ -13,7 +13,8 @@ from multiprocessing import get_context
 from multiprocessing.pool import AsyncResult
 
 from tests.sim.store import mutations
-from tests.sim.store.simulation import Report, run_seed
+from tests.sim.store.scenarios import SCENARIOS
+from tests.sim.store.simulation import Report
 
 SEEDS_PER_TASK = 10
 SHOWN_EVERY = 500
@@ -33,30 +34,33 @@ def main(argv: list[str]) -> int:
     parser.add_argument("--jobs", type=int, default=os.cpu_count() or 1, help="processes")
     parser.add_argument("--mutate", default="", help="with a defect of tests/sim/store/mutations.py put back")
     parser.add_argument("--mutations", nargs="*", metavar="NAME", help="find every defect (or these)")
+    parser.add_argument(
+        "--scenario", choices=SCENARIOS, default="client", help="raft: without the API server's client"
+    )
     args = parser.parse_args(argv)
     if args.mutations is not None:
         return _hunt(args.mutations, args.seeds, args.jobs)
     if args.seed is not None:
-        return _one(args.seed, args.trace, args.raising, args.mutate)
+        return _one(args.seed, args.trace, args.raising, args.mutate, args.scenario)
     first, _, last = (args.seeds or f"{args.first}-{args.first + 199}").partition("-")
     seeds: Iterable[int] = range(int(first), int(last or first) + 1)
     if args.minutes is not None:
         seeds = count(args.first)
-    return _many(seeds, args.minutes, args.jobs, args.mutate)
+    return _many(seeds, args.minutes, args.jobs, args.mutate, args.scenario)
 
 
-def _one(seed: int, trace: bool, raising: bool, mutate: str) -> int:
+def _one(seed: int, trace: bool, raising: bool, mutate: str, scenario: str) -> int:
     with mutations.applied(mutate):
-        report = run_seed(seed, print if trace else None, raising)
+        report = SCENARIOS[scenario](seed, print if trace else None, raising).run()
     for name in Report.__slots__:
         print(f"{name:<11} {getattr(report, name)}")
     return 1 if report.violation else 0
 
 
-def _many(seeds: Iterable[int], minutes: float | None, jobs: int, mutate: str) -> int:
+def _many(seeds: Iterable[int], minutes: float | None, jobs: int, mutate: str, scenario: str) -> int:
     began = time.monotonic()
     total, kinds, failed = Counter[str](), Counter[str](), []
-    for report in _reports(seeds, minutes, jobs, mutate):
+    for report in _reports(seeds, minutes, jobs, mutate, scenario):
         total.update(
             seeds=1,
             operations=report.operations,
@@ -65,13 +69,15 @@ def _many(seeds: Iterable[int], minutes: float | None, jobs: int, mutate: str) -
             terms=report.terms,
             locks=report.locks,
             watched=report.watched,
+            api_writes=report.api_writes,
+            api_unknown=report.api_unknown,
             virtual_s=int(report.virtual_s),
         )
         kinds.update(report.kinds)
         if report.violation:
             failed.append(report)
             print(
-                f"seed {report.seed}: {report.violation}\n  replay: {_replay(report.seed, mutate)}",
+                f"seed {report.seed}: {report.violation}\n  replay: {_replay(report.seed, mutate, scenario)}",
                 flush=True,
             )
         if total["seeds"] % SHOWN_EVERY == 0:
@@ -85,12 +91,15 @@ def _many(seeds: Iterable[int], minutes: float | None, jobs: int, mutate: str) -
     return 1 if failed else 0
 
 
-def _replay(seed: int, mutate: str) -> str:
-    return f"python -m tests.sim.store --seed {seed}{f' --mutate {mutate}' if mutate else ''} --trace"
+def _replay(seed: int, mutate: str, scenario: str) -> str:
+    defect = f" --mutate {mutate}" if mutate else ""
+    return f"python -m tests.sim.store --scenario {scenario} --seed {seed}{defect} --trace"
 
 
-def _reports(seeds: Iterable[int], minutes: float | None, jobs: int, mutate: str) -> Iterator[Report]:
-    tasks = ((batch, mutate) for batch in _batches(seeds, minutes))
+def _reports(
+    seeds: Iterable[int], minutes: float | None, jobs: int, mutate: str, scenario: str
+) -> Iterator[Report]:
+    tasks = ((batch, mutate, scenario) for batch in _batches(seeds, minutes))
     if jobs <= 1:
         for task in tasks:
             yield from _run_batch(task)
@@ -119,10 +128,10 @@ def _batches(seeds: Iterable[int], minutes: float | None) -> Iterator[list[int]]
         yield batch
 
 
-def _run_batch(task: tuple[list[int], str]) -> list[Report]:
-    seeds, mutate = task
+def _run_batch(task: tuple[list[int], str, str]) -> list[Report]:
+    seeds, mutate, scenario = task
     with mutations.applied(mutate):
-        return [run_seed(seed) for seed in seeds]
+        return [SCENARIOS[scenario](seed).run() for seed in seeds]
 
 
 def _hunt(names: list[str], seeds: str, jobs: int) -> int:
@@ -134,7 +143,7 @@ def _hunt(names: list[str], seeds: str, jobs: int) -> int:
         found = None
         for seed in range(int(first), int(last) + 1):
             with mutations.applied(name):
-                report = run_seed(seed)
+                report = SCENARIOS[mutations.scenario(name)](seed).run()
             if report.violation:
                 found = report
                 break

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 from store.raft import Join, Limits, Member
 from tests.sim.store.disk import SimDisk
@@ -42,6 +42,8 @@ class Cluster:
         self.clock_drift = rng.choice([0.0, 0.01, 0.04])
         self.network = Network(world, self.members, _weather(world))
         self.removed: list[str] = []
+        self.on_booted: list[Callable[[SimMember], None]] = []
+        self.on_died: list[Callable[[SimMember, bool], None]] = []
         self.served_at = 0.0
         self.faults_to_come = True
         self._first = [chr(ord("A") + number) for number in range(size)]
@@ -121,6 +123,8 @@ class Cluster:
     def died(self, member: SimMember, machine_too: bool) -> None:
         self.network.died(member.name, machine_too)
         self.world.after(SUPERVISED_S, self.restart, member)
+        for died in self.on_died:
+            died(member, machine_too)
 
     def members_changed(self, member: SimMember) -> None:
         self.network.members_changed(member.name)

@@ -129,6 +129,8 @@ class SimMember:
         self.replica.on_members = self._members_changed
         self.replica.greeter.on_expelled = self._expel
         self._members_changed(self.replica.membership)
+        for booted in self.cluster.on_booted:
+            booted(self)
         self._wake()
 
     def die(self, machine_too: bool) -> None:
@@ -401,14 +403,7 @@ class SimMember:
         self._propose(command, done)
 
     def read(self, request: Any, answer: Answer) -> None:
-        boot, invariants = self.boots, self.cluster.invariants
-        floor = invariants.highest_commit
-
-        def done(index: int, error: RaftError | None) -> None:
-            if boot != self.boots:
-                return
-            if error is None:
-                invariants.read_served(self, floor)
+        def done(index: int, error: Exception | None) -> None:
             if error is not None:
                 answer(None, error)
                 return
@@ -418,16 +413,29 @@ class SimMember:
             except RequestError as refused:
                 answer(None, refused)
 
+        self.read_index(done)
+
+    def read_index(self, answer: Answer) -> None:
+        boot, invariants = self.boots, self.cluster.invariants
+        floor = invariants.highest_commit
+
+        def done(index: int, error: RaftError | None) -> None:
+            if boot != self.boots:
+                return
+            if error is None:
+                invariants.read_served(self, floor)
+            answer(index, error)
+
         self.replica.requests.reads.submit(self.clock() + REQUEST_TIMEOUT_S, done)
         self._wake()
 
     def change(self, change: Change, answer: Answer) -> None:
-        self._submit(b"", change, answer)
+        self.submit(b"", change, answer)
 
     def _propose(self, command: c.Command, done: Answer) -> None:
-        self._submit(c.encode(command), None, done)
+        self.submit(c.encode(command), None, done)
 
-    def _submit(self, command: bytes, change: Change | None, answer: Answer) -> None:
+    def submit(self, command: bytes, change: Change | None, answer: Answer) -> None:
         what, ledger = command if change is None else change.pack(), self.cluster.invariants.ledger
 
         def done(result: Any, error: RaftError | None) -> None:

@@ -8,6 +8,7 @@ the product knows of it.
 
 from __future__ import annotations
 
+import math
 from collections import deque
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
@@ -19,11 +20,18 @@ from msgspec.structs import replace
 import tests.sim.store.disk as sim_disk
 import tests.sim.store.member as sim_member
 from store.api import commands as c
+from store.api import named_writes
 from store.api.leases import LeaseKeeper
+from store.api.sessions import SessionTable
+from store.client import failover
+from store.client.errors import OutcomeUnknown, SessionExpired
+from store.client.fence import Fence
+from store.client.session import Session
 from store.lease.table import LeaseTable
 from store.raft import adapter, applier, safety, watermark
 from store.raft.adapter import Core
 from store.raft.applier import Applier
+from store.raft.codec import LATEST_VERSION
 from store.raft.election import Candidacy
 from store.raft.greeting import Greeter, Verdict
 from store.raft.install import Installer
@@ -50,6 +58,11 @@ def applied(name: str) -> Iterator[None]:
         for where, attribute, make in TABLE[name]:
             stack.enter_context(patch.object(where, attribute, make(where.__dict__[attribute])))
         yield
+
+
+def scenario(name: str) -> str:
+    """Return the scenario in which this defect can show."""
+    return "client" if name.startswith("client-") else "raft"
 
 
 def mutation(name: str, where: Any, attribute: str) -> Callable[[Callable[[Any], Any]], Callable[[Any], Any]]:
@@ -537,3 +550,85 @@ def _watch_lost(right: Any) -> Any:
         self._store = store
 
     return reset
+
+
+# The hop from the API server
+
+
+@mutation("client-repeat-applied-again", SessionTable, "recall")
+def _results_not_recalled(right: Any) -> Any:
+    def recall(self: SessionTable, *name: int) -> None:
+        right(self, *name)
+
+    return recall
+
+
+@mutation("client-acknowledged-name-applied-again", SessionTable, "_forget")
+def _no_floor(right: Any) -> Any:
+    def forget(self: SessionTable, session: Any, floor: int) -> None:
+        right(self, session, floor)
+        session.floor = 0
+
+    return forget
+
+
+@mutation("client-expired-session-opened-by-a-write", SessionTable, "recall")
+def _opened_by_a_write(right: Any) -> Any:
+    def recall(self: SessionTable, id: int, *numbers: int) -> Any:
+        if id not in self._sessions:
+            self.open(id)
+        return right(self, id, *numbers)
+
+    return recall
+
+
+@mutation("client-results-not-in-snapshots", SessionTable, "dump")
+def _snapshot_without_results(right: Any) -> Any:
+    return lambda self: [replace(each, results={}) for each in right(self)]
+
+
+@mutation("client-lost-write-called-unavailable", failover._Race, "__init__")
+def _no_doubt(right: Any) -> Any:
+    """An error of the last attempt is taken for that of the write."""
+    return lambda self, owner, attempt, is_write, *times: right(self, owner, attempt, False, *times)
+
+
+@mutation("client-lost-write-named-anew", Session, "__init__")
+def _named_anew(right: Any) -> Any:
+    def init(self: Session, endpoints: Any, open: Any, send: Any, is_wanted: bool) -> None:
+        async def send_or_expire(call: bytes) -> Any:
+            try:
+                return await send(call)
+            except OutcomeUnknown as error:
+                raise SessionExpired(error.message) from error
+
+        right(self, endpoints, open, send_or_expire, is_wanted)
+
+    return init
+
+
+@mutation("client-switched-on-beside-an-old-member", named_writes, "_switch_on")
+def _switched_on_early(right: Any) -> Any:
+    return lambda service: service.propose(c.SetVersion(LATEST_VERSION))
+
+
+@mutation("client-lost-attempt-not-fenced-off", Fence, "_fenced")
+def _not_fenced(right: Any) -> Any:
+    def fenced(self: Fence, txn: Any, moved_at: int) -> Any:
+        return (
+            replace(right(self, txn, moved_at), compares=txn.compares)
+            if moved_at >= 0
+            else right(self, txn, moved_at)
+        )
+
+    return fenced
+
+
+@mutation("client-history-not-searched", Fence, "_find")
+def _only_the_present(right: Any) -> Any:
+    return lambda self, txn, since, until: right(self, txn, max(since, until - 2), until)
+
+
+@mutation("client-stays-with-a-silent-member", failover._Race, "_next_at")
+def _never_resent(right: Any) -> Any:
+    return lambda self: math.inf if self._open else right(self)

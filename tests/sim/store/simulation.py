@@ -41,6 +41,8 @@ class Report:
     terms: int = 0
     locks: int = 0
     watched: int = 0
+    api_writes: int = 0
+    api_unknown: int = 0
     virtual_s: float = 0.0
     events: int = 0
     digest: int = 0
@@ -176,7 +178,14 @@ class Simulation:
             if member is not None:
                 store, leases = member.machine.store, member.machine.leases
                 table = sorted((each.id, each.ttl_s, each.renewals, sorted(each.keys)) for each in leases)
-                states[member.name] = (store.revision, store.compact_revision, store.log.last_hash, table)
+                sessions = (member.machine.version, member.machine.sessions.dump())
+                states[member.name] = (
+                    store.revision,
+                    store.compact_revision,
+                    store.log.last_hash,
+                    table,
+                    sessions,
+                )
         if len({repr(each) for each in states.values()}) > 1:
             raise Violation(f"equal states: {states}")
 

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import pytest
 
+from tests.sim.store.scenarios import SCENARIOS
 from tests.sim.store.seeds import assert_holds
-from tests.sim.store.simulation import run_seed
 
 SEEDS = 10
+CLIENT_SEEDS = 3
 ONCE_FAILED = (307, 1181)  # a livelock of elections; removed members that know nobody who stays
 
 
@@ -16,11 +17,14 @@ def test_seed(seed: int) -> None:
     assert_holds(seed)
 
 
-def test_a_seed_replays_exactly() -> None:
+@pytest.mark.parametrize("seed", range(CLIENT_SEEDS))
+def test_seed_with_the_api_servers_client(seed: int) -> None:
+    assert_holds(seed, "client")
+
+
+@pytest.mark.parametrize("scenario", SCENARIOS)
+def test_a_seed_replays_exactly(scenario: str) -> None:
     traces: list[list[str]] = [[], []]
-    reports = [run_seed(5, trace.append) for trace in traces]
+    reports = [SCENARIOS[scenario](5, trace.append).run() for trace in traces]
     assert traces[0] == traces[1]
     assert reports[0] == reports[1]
-
-
-ONCE_FAILED = (307, 1181)  # a livelock of elections; removed members that know nobody who stays

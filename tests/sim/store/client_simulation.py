@@ -1,0 +1,97 @@
+"""The scenario `client`: a simulation in which two API servers' clients use the store beside the others."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable, Iterator
+from types import SimpleNamespace
+from unittest.mock import patch
+
+from store.api import named_writes, service, sessions
+from store.client import endpoints, failover
+from store.component import overload, tls_layer
+from tests.sim.store.api_clients import ApiClient, Write, check_exactly_once
+from tests.sim.store.event_loop import WorldLoop
+from tests.sim.store.hop import Hop
+from tests.sim.store.invariants import Violation
+from tests.sim.store.simulation import REST_S, Report, Simulation
+
+_SYNC_MEMBERS_S = 2.0
+_MOST_CANCELLATIONS = 10
+
+
+class ClientSimulation(Simulation):
+    def __init__(self, seed: int, trace: Callable[[str], None] | None = None, raising: bool = False) -> None:
+        super().__init__(seed, trace, raising)
+        self.writes: list[Write] = []
+        self._loop = WorldLoop(self.world)
+
+    def _run(self) -> None:
+        with self._loop.running(), self._seeded():
+            self._hop = Hop(self.cluster, self._loop, self.faults.calm)
+            with patch.object(tls_layer, "connect", self._hop.connect):
+                self._clients = [ApiClient(self._hop, f"a{number}", self.writes) for number in range(2)]
+                self._follow_members()
+                try:
+                    super()._run()
+                finally:
+                    self._end_tasks()
+
+    @contextlib.contextmanager
+    def _seeded(self) -> Iterator[None]:
+        """Let the seed decide what the product leaves to chance or to the machine, and make a bound small."""
+        rng = self.world.rng
+        secrets = SimpleNamespace(randbits=rng.getrandbits)
+        most_sessions = (
+            sessions.MAX_SESSIONS if self.faults.calm else rng.choice([2, 3, sessions.MAX_SESSIONS])
+        )
+        with (
+            patch.object(failover, "random", rng),
+            patch.object(endpoints, "random", rng),
+            patch.object(named_writes, "secrets", secrets),
+            patch.object(service, "secrets", secrets),
+            patch.object(overload, "slowdown", lambda: 1.0),
+            patch.object(sessions, "MAX_SESSIONS", most_sessions),
+        ):
+            yield
+
+    def _follow_members(self) -> None:
+        for client in self._clients:
+            client.follow_members()
+        self.world.after(_SYNC_MEMBERS_S, self._follow_members)
+
+    def _check_calm(self) -> None:
+        super()._check_calm()
+        if failures := [each for client in self._clients for each in client.failures]:
+            raise Violation(f"availability: only followers were cut off, and a call failed: {failures[0]!r}")
+
+    def _rest(self) -> None:
+        self._hop.breaking = self._hop.stalling = 0.0
+        for client in self._clients:
+            client.stopped = True
+        super()._rest()
+        if not self.world.run(
+            REST_S, lambda: all(each.is_at_rest for each in self._clients) and self._agreed()
+        ):
+            raise Violation(
+                "progress: a write of an API server never ended, or its watch never got everything"
+            )
+
+    def _judge(self) -> None:
+        super()._judge()
+        check_exactly_once(self.writes, self.cluster.invariants.events)
+
+    def _end_tasks(self) -> None:
+        """Leave no coroutine to the garbage collector. What goes wrong by now is no finding."""
+        self._hop.close()
+        for _ in range(_MOST_CANCELLATIONS):
+            has_tasks = self._loop.cancel_tasks()
+            with contextlib.suppress(Exception):
+                self.world.run(0.001)
+                if not has_tasks:
+                    return
+
+    def _fill(self, report: Report) -> None:
+        super()._fill(report)
+        report.api_writes = len(self.writes)
+        report.api_unknown = sum(each.revision is None for each in self.writes)

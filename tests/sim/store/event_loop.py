@@ -1,0 +1,79 @@
+"""An asyncio event loop in the world's virtual time, so that asynchronous code of the product runs unchanged."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Coroutine, Iterator
+from contextlib import contextmanager
+from typing import Any
+
+from tests.sim.store.world import World
+
+_EPOCH_S = 1000.0  # the product takes 0 for long ago
+
+
+class WorldLoop(asyncio.AbstractEventLoop):
+    """It has timers and tasks, and no sockets. An error that nobody handles is raised out of `World.run`."""
+
+    def __init__(self, world: World) -> None:
+        self._world = world
+        self._errors: list[BaseException] = []
+        self._tasks: dict[asyncio.Task[Any], None] = {}
+
+    @contextmanager
+    def running(self) -> Iterator[None]:
+        asyncio._set_running_loop(self)
+        try:
+            yield
+        finally:
+            asyncio._set_running_loop(None)
+
+    def spawn(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
+        """Start a task whose failure ends the simulation."""
+        task = self.create_task(work)
+        task.add_done_callback(lambda _: task.cancelled() or task.result())
+        return task
+
+    def cancel_tasks(self) -> bool:
+        """Return whether there were any."""
+        return any([task.cancel() for task in self._tasks])  # noqa: C419 - all of them
+
+    def time(self) -> float:
+        return _EPOCH_S + self._world.now
+
+    def call_soon(self, callback: Callable[..., Any], *args: Any, context: Any = None) -> asyncio.Handle:
+        handle = asyncio.Handle(callback, args, self, context)
+        self._world.after(0.0, self._run, handle)
+        return handle
+
+    def call_later(self, delay: float, callback: Callable[..., Any], *args: Any, context: Any = None) -> Any:
+        return self.call_at(self.time() + delay, callback, *args, context=context)
+
+    def call_at(self, when: float, callback: Callable[..., Any], *args: Any, context: Any = None) -> Any:
+        handle = asyncio.TimerHandle(when, callback, args, self, context)
+        self._world.after(max(0.0, when - self.time()) + 1e-6, self._run, handle)  # never early by rounding
+        return handle
+
+    def create_future(self) -> asyncio.Future[Any]:
+        return asyncio.Future(loop=self)
+
+    def create_task(self, coro: Any, **options: Any) -> asyncio.Task[Any]:
+        task = asyncio.Task(coro, loop=self, **options)
+        self._tasks[task] = None
+        task.add_done_callback(self._tasks.pop)
+        return task
+
+    def get_debug(self) -> bool:
+        return False
+
+    def call_exception_handler(self, context: dict[str, Any]) -> None:
+        self._errors.append(context.get("exception") or RuntimeError(context["message"]))
+
+    def _timer_handle_cancelled(self, handle: asyncio.TimerHandle) -> None:
+        pass
+
+    def _run(self, handle: asyncio.Handle) -> None:
+        if not handle.cancelled():
+            handle._run()
+        if self._errors:
+            raise self._errors.pop(0)

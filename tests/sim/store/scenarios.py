@@ -1,0 +1,8 @@
+"""What a seed can run. `raft` has plain clients only; `client` adds the API server's, and its hop."""
+
+from __future__ import annotations
+
+from tests.sim.store.client_simulation import ClientSimulation
+from tests.sim.store.simulation import Simulation
+
+SCENARIOS: dict[str, type[Simulation]] = {"raft": Simulation, "client": ClientSimulation}
