@@ -235,6 +235,7 @@ def _store_reloaders(config: Config, context: ssl.SSLContext | None) -> list[tls
 
 def _store(config: Config, context: ssl.SSLContext | None) -> tuple[Encryption | None, StoreClient]:
     access: dict[str, Any] = {"renaming": prefix.renaming(config.store_prefix), "login": config.store_login}
+    access |= {"named_writes": True, "fence_key": prefix.FORMAT_KEY}
     if config.encryption_config_file is None:
         return None, StoreClient(
             config.store_endpoints, context, longest_timeout_s=LONGEST_STORE_TIMEOUT_S, **access

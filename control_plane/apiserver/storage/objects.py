@@ -1,13 +1,12 @@
 """Objects in the store: read live, created, swapped and removed, each by one transaction.
 
 Every write compares the object's own key (absent, or at the revision that was read); `Also` adds what must
-hold and happen in the same transaction (a service's addresses). A write whose answer was lost is looked up
-again: when the store holds exactly what was sent, it happened.
+hold and happen in the same transaction (a service's addresses). The store's client sees to it that a write whose
+answer was lost is applied once; it needs that first comparison for it on an etcd (`store.client.fence`).
 """
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any
 
@@ -18,12 +17,7 @@ from control_plane.apiserver.storage import codec, keys
 from control_plane.apiserver.storage.leases import EventLeases
 from control_plane.apiserver.storage.measuring import measured
 from store.client.client import StoreClient
-from store.client.errors import OutcomeUnknown, StoreError, Unavailable
 from store.client.types import Compare, KeyValue, Op, Operation, RangeResponse, TxnResponse
-from store.component.overload import stretched
-
-LOOK_TIMEOUT_S = 5.0
-LOOK_DELAY_S = 0.1
 
 Object = dict[str, Any]
 
@@ -118,13 +112,7 @@ class Objects:
     ) -> int:
         """Delete what is at `expected_revision`; the revision of the deletion. Raises Changed, AlsoFailed."""
         key = self.key(resource, namespace, name)
-        try:
-            response = await self._txn(key, expected_revision, Op.delete(key), also)
-        except OutcomeUnknown as unknown:
-            found = await self._look(key, unknown)
-            if found.kvs:
-                raise
-            return found.revision
+        response = await self._txn(key, expected_revision, Op.delete(key), also)
         self._check(response, expected_revision)
         if self.wrote is not None:
             self.wrote(key, response.revision, False)
@@ -147,30 +135,11 @@ class Objects:
         return found, revision or page.revision, page.more, page.count
 
     async def _put(self, key: bytes, expected: int, value: bytes, also: Also | None, lease: int) -> int:
-        try:
-            response = await self._txn(key, expected, Op.put(key, value, lease), also)
-        except OutcomeUnknown as unknown:
-            found = await self._look(key, unknown)
-            if found.kvs and found.kvs[0].value == value and found.kvs[0].mod_revision > expected:
-                return found.kvs[0].mod_revision
-            raise
+        response = await self._txn(key, expected, Op.put(key, value, lease), also)
         self._check(response, expected)
         if self.wrote is not None:
             self.wrote(key, response.revision, expected > 0)
         return response.revision
-
-    async def _look(self, key: bytes, unknown: OutcomeUnknown) -> RangeResponse:
-        """What is there after a write whose answer was lost, once the store answers again. Raises `unknown` when it
-        does not: an error that invites to repeat the write would be a lie."""
-        try:
-            async with asyncio.timeout(stretched(LOOK_TIMEOUT_S)):
-                while True:
-                    try:
-                        return await self._client.range(key)
-                    except Unavailable:
-                        await asyncio.sleep(LOOK_DELAY_S)
-        except (StoreError, TimeoutError) as error:
-            raise unknown from error
 
     async def _txn(self, key: bytes, expected: int, write: Operation, also: Also | None) -> TxnResponse:
         more = also or Also()
