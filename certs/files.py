@@ -24,6 +24,14 @@ def write_atomic(path: Path, data: bytes, mode: int = PRIVATE_MODE) -> None:
         raise
 
 
+def remove_abandoned(directory: Path, name: str = "") -> None:
+    """Remove the temporary files that killed processes have left, of one file or of all. Raises OSError."""
+    for each in directory.glob(".*"):
+        final, _, pid = each.name[1:].rpartition(".")
+        if final and name in ("", final) and pid.isdigit() and not Path("/proc", pid).exists():
+            each.unlink(missing_ok=True)
+
+
 def _write(path: Path, data: bytes, mode: int) -> None:
     descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, mode)
     with os.fdopen(descriptor, "wb") as file:

@@ -31,7 +31,7 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Any
 
-from certs.files import write_atomic
+from certs.files import remove_abandoned, write_atomic
 from node.images import powers, uses
 from node.images.errors import InUse, StoreError
 from node.images.interface import HeldImage, UnpackedImage
@@ -98,6 +98,7 @@ class Store:
 
     def names(self) -> list[Name]:
         files = [each for folder in (self._names, *self._own_names) for each in _children(folder)]
+        files = [each for each in files if each.suffix == ".json"]  # others are half written
         found = sorted(filter(None, map(_read_name, files)), key=lambda each: (each.name, each.at_s))
         return list({each.name: each for each in found}.values())
 
@@ -226,6 +227,8 @@ class Store:
         with self._alone() as is_alone:
             if is_alone:
                 self.layers.tidy()
+                for folder in (self._names, self._images, self._packed, self.layers.directory):
+                    remove_abandoned(folder)
                 for each in self.blobs.glob(f"{SPOOLED}*"):
                     each.unlink(missing_ok=True)
 

@@ -124,6 +124,7 @@ async def load_archive(store: Store, home: Home, file: Path, name: str) -> None:
     from node.images import archive  # few commands need it
 
     bar = Bar(sys.stderr, file.name)
+    store.tidy()
     try:
         loaded = await archive.load(store, file, lambda *state: bar.report("", *state), name)
     except ImagesError as error:
