@@ -15,7 +15,7 @@ from cluster.errors import ClusterError, NotRunning
 from cluster.home import HOME_VARIABLE, Home
 from cluster.lifecycle.progress import Progress, error_line
 from cluster.past import server as past_server
-from cluster.state import catalog, kubeconfigs, layout, spec_file
+from cluster.state import catalog, intents, kubeconfigs, layout, spec_file
 from cluster.supervisor import network
 
 
@@ -77,7 +77,7 @@ def _down(home: Home, args: Namespace) -> None:
 
 def _check_deletable(home: Home) -> None:
     """Raise NotRunning, before anything is stopped, if there is no cluster to delete."""
-    if home.membership.exists():
+    if not intents.is_deleting(home) and (home.membership.exists() or intents.Join.read(home)):
         raise ClusterError("this machine has joined a cluster elsewhere; `balsa leave` ends that")
     if layout.is_removable(home):
         return

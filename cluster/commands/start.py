@@ -3,6 +3,7 @@ precedence. What only the files need is imported when there is one."""
 
 from __future__ import annotations
 
+import dataclasses
 import sys
 import time
 from argparse import ArgumentParser, Namespace
@@ -70,7 +71,7 @@ def with_saved(wish: ChangeRequest, home: Home, saved: Path | None) -> ChangeReq
 
     with Progress(sys.stdout, time.monotonic()).during("checking the file"):
         checked = file.read(saved)
-    return load.request(checked, home, wish)
+    return dataclasses.replace(load.request(checked, home, wish), source=str(checked.path))
 
 
 def preview(described: Description) -> list[str]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import shlex
+import sys
 import time
 from argparse import ArgumentParser, ArgumentTypeError, Namespace
 from functools import cache, partial
@@ -17,8 +18,9 @@ from cluster.commands.hints import as_typed, home_assignment
 from cluster.components import COMPONENTS, plan
 from cluster.errors import ClusterError
 from cluster.home import HOME_VARIABLE, Home
-from cluster.lifecycle import changes, up
+from cluster.lifecycle import changes, unfinished, up
 from cluster.lifecycle.changes import ChangeRequest
+from cluster.lifecycle.progress import Progress
 from cluster.state import images, layout, spec_file
 from cluster.supervisor import owner
 
@@ -126,6 +128,8 @@ def run(args: Namespace) -> int:
         args.delete_volumes,
         move_data=args.move_data,
     )
+    if not args.dry_run:
+        unfinished.clear(home, Progress(sys.stdout, began), from_saved=args.saved is not None)
     if home.membership.exists():
         if wish != ChangeRequest({}) or args.file or args.saved or args.dry_run or args.delete_after:
             raise ClusterError(
@@ -133,6 +137,7 @@ def run(args: Namespace) -> int:
             )
         from cluster.commands import join
 
+        unfinished.check(home)
         return join.up(home)
     wish = start.with_saved(wish, home, args.saved)
     if args.dry_run:

@@ -7,6 +7,7 @@ etcd         check an existing etcd, and mark the cluster's keys in it; `store_m
 declared     the objects that follow from the settings: labels and taints of nodes, the registry's announcement
 manifests    read and apply the manifests of a cluster file
 power        turn the machines of the local cloud off and on
+unfinished   finish, undo or refuse what a killed command has left
 crash_loop   find out why a process keeps exiting
 progress     what a person sees meanwhile
 """

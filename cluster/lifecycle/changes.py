@@ -24,6 +24,7 @@ class ChangeRequest:
     preferred_ranges: Mapping[str, str] = field(default_factory=dict)
     fill: Callable[[ClusterSpec, Progress], None] | None = None
     move_data: bool = False  # to another store
+    source: str = ""  # the file from which `fill` takes the data
 
 
 def apply(spec: ClusterSpec, wish: ChangeRequest) -> ClusterSpec:

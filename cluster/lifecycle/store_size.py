@@ -1,7 +1,8 @@
 """More or fewer members of a running store, one at a time.
 
 A new one starts as a learner, which does not count for the majority until it has all data (`store.api.rejoin`). One
-that goes is taken out of the membership before its process ends, so that the others need it no more.
+that goes is taken out of the membership before its process ends, so that the others need it no more. The wanted
+number is written first, as an intent, and every step can be repeated, so the next `balsa up` finishes the change.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ from cluster.errors import ClusterError
 from cluster.home import Home
 from cluster.lifecycle import rollout
 from cluster.lifecycle.progress import Progress
-from cluster.state import pki, ports, spec_file
+from cluster.state import intents, pki, ports, spec_file
 from node.agent.errors import VolumeError
 from node.agent.volumes import cleanup
 from store.component.overload import Deadline
@@ -34,6 +35,17 @@ UNPROMOTED = "it does not have all data yet"
 def resize(home: Home, spec: ClusterSpec, count: int, began: float, progress: Progress) -> ClusterSpec:
     """Add or remove members until there are `count`, and tell the store's clients. Raises ClusterError."""
     rollout.check_possible(home)
+    intents.Resize(stores=count).write(home)
+    try:
+        spec = _resize(home, spec, count, began, progress)
+    except ClusterError:
+        intents.Resize.clear(home)  # or every `balsa up` would fail likewise
+        raise
+    intents.Resize.clear(home)
+    return spec
+
+
+def _resize(home: Home, spec: ClusterSpec, count: int, began: float, progress: Progress) -> ClusterSpec:
     for name in spec.joining:  # this was interrupted
         spec = _join(home, spec, name, began, progress)
     while spec.counts["stores"] < count:
@@ -41,6 +53,7 @@ def resize(home: Home, spec: ClusterSpec, count: int, began: float, progress: Pr
     while spec.counts["stores"] > count:
         spec = _remove(home, spec, began, progress)
     rollout.roll(home, spec, began, progress)
+    _delete(home, f"store-{count + 1}")  # if its removal was interrupted
     return spec
 
 
@@ -53,8 +66,8 @@ def _add(home: Home, spec: ClusterSpec, began: float, progress: Progress) -> Clu
     for listener in ("client", "peer"):
         ports.check_free(larger.ports[f"{name}/{listener}"], name)
     _delete(home, name)  # of a previous member of this name
+    pki.ensure(home, larger)  # first: a member that the specification names may be started at any time
     spec_file.write(home, larger)
-    pki.ensure(home, larger)
     try:
         control.call(home, {"op": "change", "process": name})
         return _join(home, larger, name, began, progress)
@@ -93,6 +106,7 @@ def _remove(home: Home, spec: ClusterSpec, began: float, progress: Progress) -> 
     number = spec.counts["stores"]
     name = f"store-{number}"
     ask = ClusterClient(home, spec)
+    _delete(home, f"store-{number + 1}")  # if its removal was interrupted
     peer_url = f"https://127.0.0.1:{spec.ports[f'{name}/peer']}"
     for member in _members(ask, name):
         if peer_url in member.get("peerURLs", []):

@@ -39,10 +39,11 @@ from cluster.lifecycle import (
     readiness,
     reconfigure,
     rollout,
+    unfinished,
 )
 from cluster.lifecycle.changes import ChangeRequest
 from cluster.lifecycle.progress import Progress
-from cluster.state import catalog, instances, layout, pki, ports, spec_file, unfinished_restore
+from cluster.state import catalog, instances, intents, layout, pki, ports, spec_file, unfinished_restore
 from cluster.supervisor import network
 
 START_TIMEOUT_S = 180.0  # a busy machine takes its time; what is hopeless is found at once
@@ -94,6 +95,7 @@ def up(
 
 
 def _check_directory(home: Home) -> None:
+    unfinished.check(home)
     try:
         layout.check_usable(home)
     except OSError as error:
@@ -149,7 +151,7 @@ def _remove_filling(home: Home) -> None:
     """Remove all that came from a saved cluster. Logs stay if there are any: they say why the start failed."""
     with contextlib.suppress(ClusterError, OSError):
         if any(home.logs.iterdir()):
-            layout.undo_first_start(home, also=("cloud", "images"))
+            layout.undo_first_start(home, also=("cloud", "images", intents.Fill.FILE))
         else:
             layout.remove(home)
 
@@ -219,10 +221,13 @@ def _start(
         if stored is not None:
             _tell(stored, wanted, progress)
         spec = wanted if stored is None else reconfigure.grown(stored, wanted)
+        if wish.fill is not None:
+            intents.Fill(source=wish.source).write(home)
         with _kept_unless_started(home, stored):
             _prepare(home, spec)
         if wish.fill is not None:
             wish.fill(spec, progress)
+            intents.Fill.clear(home)
         # until there is somebody who stops the supervisor
         signal.pthread_sigmask(signal.SIG_BLOCK, launch.ENDINGS)
         supervisor = launch.fork_supervisor(home, spec, lock, exec_)
@@ -269,6 +274,7 @@ def _finish(
     declared.publish(home, stored, spec)
     if stored is not None:
         reconfigure.settle(home, stored, spec, wish, began, progress)
+        unfinished.finish_resize(home, wish, began, progress)
 
 
 def _prepare(home: Home, spec: ClusterSpec) -> None:

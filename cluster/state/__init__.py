@@ -8,5 +8,6 @@ ports        free ports and listening sockets on the loopback interface
 instances    which machines of the local cloud are stopped or deleted
 images       which images run this machine's programs
 pod_rights   work on files that belong to the users of pods
+intents      what a command was about to do, in case it is killed
 unfinished_restore  the mark of a `balsa restore` that was interrupted
 """

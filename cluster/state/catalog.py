@@ -12,6 +12,7 @@ import os
 from pathlib import Path
 
 from cluster.home import Home, clusters_directory
+from cluster.state import intents
 
 LINKS = ".links"
 
@@ -47,7 +48,8 @@ def homes(*besides: Home) -> list[Home]:
 
 def _is_ours(home: Home) -> bool:
     try:
-        return home.spec.stat().st_uid == os.geteuid()
+        known_by = home.root / intents.DELETE if intents.is_deleting(home) else home.spec
+        return known_by.stat().st_uid == os.geteuid()
     except OSError:
         return False
 

@@ -3,7 +3,8 @@
 
 A directory holds a cluster when its cluster.json is Balsa's, or, where that file is lost or damaged, when
 certificates and data of a store are there. It is free for a new cluster when it holds nothing, or only what a first
-start leaves that was stopped before there was any data.
+start leaves that was stopped before there was any data. Anything between is the remains of a cluster, as after an
+`rm -rf` that stopped half-way: `up` refuses them, and `down --delete` removes them.
 """
 
 from __future__ import annotations
@@ -18,16 +19,18 @@ from fnmatch import fnmatch
 from pathlib import Path
 
 from cluster.errors import ClusterError, NotRunning, WrongDirectory
-from cluster.home import HOME_VARIABLE, Home
-from cluster.state import catalog
+from cluster.home import DEFAULT_NAME, HOME_VARIABLE, Home
+from cluster.state import catalog, intents
 from node import linux, subordinate_ids
 from node.agent.errors import VolumeError
 from node.agent.volumes import cleanup
 
 _CERTIFICATES = ("*.crt", "*.key", "*.pub", "*.kubeconfig")
-# In the order of removal, so that one that was interrupted can be repeated: the certificates, by which the
-# directory is known, go last. Of a folder: which names in it are Balsa's; a file has none.
+# In the order of removal, so that one that was interrupted can be repeated: its intent and the certificates, by
+# which the directory is known, go last. Of a folder: which names in it are Balsa's; a file has none.
 MADE: dict[str, tuple[str, ...]] = {
+    intents.Settings.FILE: (),
+    intents.Resize.FILE: (),
     "cluster.json": (),
     "cluster.json.good": (),
     "components.json": (),
@@ -49,8 +52,12 @@ MADE: dict[str, tuple[str, ...]] = {
     "logs": ("*.log", "*.log.1"),
     "pki.old": _CERTIFICATES,  # the advice for damaged ones is to put them there
     "pki": _CERTIFICATES,
+    intents.Fill.FILE: (),
+    intents.Join.FILE: (),
+    intents.DELETE: (),
     "lock": (),
 }
+_DATA = ("cluster.json.good", "store/store-[0-9]*", "nodes/node-[0-9]*", "nodes/node-joined", "cloud/disks/*")
 EMPTY_DISK = "lost+found"  # what a file system has from its beginning
 MAX_NAMED = 3
 _HALF_WRITTEN = re.compile(r"\.(.+)\.\d+")  # certs.files.write_atomic was interrupted
@@ -73,7 +80,13 @@ def check_usable(home: Home) -> None:
             f"{home.root} is a symbolic link to {home.root.readlink()}, which does not exist; "
             f"create that directory, or set ${HOME_VARIABLE} to another one"
         )
-    if not home.root.exists() or holds_cluster(home) or _has_held_cluster(home):
+    if not home.root.exists() or holds_cluster(home):
+        return
+    if _has_data(home) and not home.membership.exists() and is_removable(home):
+        raise WrongDirectory(
+            f"{home.root} contains the remains of a cluster; `balsa down --delete` removes them"
+        )
+    if _has_held_cluster(home):
         return
     if not home.root.is_dir():
         raise WrongDirectory(f"{home.root} is not a directory; set ${HOME_VARIABLE} to another path")
@@ -92,11 +105,14 @@ def remove(home: Home) -> list[str]:
     _check_mounts(home)
     lock = home.take_lock()
     try:
-        for name, patterns in MADE.items():
-            _remove_made(home.root / name, patterns)
+        with contextlib.suppress(OSError):  # a disk without room for it needs the removal most
+            (home.root / intents.DELETE).touch(0o600)
+            intents.sync_directory(home.root)
         for each in home.root.iterdir():
             if each.name != _final(each.name) in MADE:
                 each.unlink()
+        for name, patterns in MADE.items():
+            _remove_made(home.root / name, patterns)
         left = sorted(each.name for each in home.root.iterdir() if each.name != EMPTY_DISK)
         if not left and not _is_needed(home.root):
             home.root.rmdir()
@@ -114,7 +130,7 @@ def undo_first_start(home: Home, also: tuple[str, ...] = ()) -> None:
     """Remove what a failed first start wrote, so that the next can have other settings. The logs and the commands
     set for images stay, unless `also` names their folders."""
     with contextlib.suppress(VolumeError, OSError):  # what stays is in nobody's way
-        for name in ("cluster.json", "components.json", "kubeconfig", "store", "nodes", *also, "pki"):
+        for name in ("cluster.json", "components.json", "kubeconfig", "store", "nodes", "pki", *also):
             _remove_made(home.root / name, MADE[name])
 
 
@@ -122,8 +138,22 @@ def is_removable(home: Home) -> bool:
     return home.root.is_dir() and (
         holds_cluster(home)
         or _has_held_cluster(home)
+        or intents.is_deleting(home)
         or (home.lock.is_file() and not _not_of_a_first_start(home))
+        or _is_remains(home)
     )
+
+
+def _is_remains(home: Home) -> bool:
+    """Recognise any part of a cluster's files, if nothing else is there. Names as common as `logs` or `images`
+    count only in a directory that is called as Balsa calls its own."""
+    entries = list(home.root.iterdir())
+    is_named = home.root.name == DEFAULT_NAME or bool(home.name)
+    return bool(entries) and (is_named or _has_data(home)) and all(map(_is_made, entries))
+
+
+def _has_data(home: Home) -> bool:
+    return any(any(home.root.glob(each)) for each in _DATA)
 
 
 def _has_held_cluster(home: Home) -> bool:
@@ -137,13 +167,15 @@ def _not_of_a_first_start(home: Home) -> list[str]:
 
 def _is_of_a_first_start(entry: Path) -> bool:
     """Recognise what an interrupted first start leaves: folders and logs, but no data."""
+    return _is_made(entry) and not (entry.name in ("store", "nodes") and any(entry.iterdir()))
+
+
+def _is_made(entry: Path) -> bool:
+    """Recognise a file or folder that is all Balsa's. A cluster.json of Balsa is known by its content instead."""
     name = _final(entry.name)
     if name not in MADE or not MADE[name]:
         return name == EMPTY_DISK or (name in MADE and entry.name != "cluster.json" and not entry.is_dir())
-    if not entry.is_dir():
-        return False
-    inside = set(entry.iterdir())
-    return not inside if name in ("store", "nodes") else inside == set(_made_in(entry, MADE[name]))
+    return entry.is_dir() and set(entry.iterdir()) == set(_made_in(entry, MADE[name]))
 
 
 def _made_in(folder: Path, patterns: tuple[str, ...]) -> Iterator[Path]:

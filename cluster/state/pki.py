@@ -110,6 +110,8 @@ def _ensure_leaf(home: Home, authority: CertificateAuthority, leaf: Leaf, server
     cert, key = home.pki / f"{leaf.file}.crt", home.pki / f"{leaf.file}.key"
     config = home.pki / f"{leaf.file}.kubeconfig"
     if not (key.exists() and _is_fresh(cert, authority, leaf.sans)):
+        if not key.exists():
+            cert.unlink(missing_ok=True)  # or a kill would leave it, fresh, beside a new key
         _issue(authority, leaf).write(cert, key)
     if leaf.kubeconfig:
         wanted = KubeConfig(server, authority.cert_pem, cert.read_bytes(), key.read_bytes())

@@ -11,6 +11,7 @@ names the number and touches nothing.
 cluster.json has the settings of its first release, which calls others damaged. So what belongs to components that
 came later is in components.json, and a cluster that is older than a component starts with the default number of it.
 That file has format 2 only for a cluster on an existing etcd, which an older version would start on an empty store.
+A change to both files is first written whole as an intent, so that a killed command leaves no half of it.
 """
 
 from __future__ import annotations
@@ -32,7 +33,7 @@ from cluster.cluster_spec import ClusterSpec
 from cluster.components import COMPONENTS
 from cluster.errors import NotRunning, StateDamaged, StateNewer
 from cluster.home import Home
-from cluster.state import ports
+from cluster.state import intents, ports
 
 T = TypeVar("T")
 
@@ -65,11 +66,15 @@ def create(**chosen: Any) -> ClusterSpec:
 
 def write(home: Home, spec: ClusterSpec) -> None:
     first, later = _documents(spec)
-    if any(value for name, value in later.items() if name != "format"):
-        _write(home.components, later)
-    else:
-        home.components.unlink(missing_ok=True)
+    if not any(value for name, value in later.items() if name != "format"):
+        later = {}
+    before = _read(home.spec)
+    changes_both = before not in (None, _encoded(first)) and _read(home.components) != _encoded(later)
+    if changes_both or intents.Settings.read(home) is not None:
+        intents.Settings(cluster=first, components=later).write(home)
+    _write(home.components, later)
     _write(home.spec, first)
+    intents.Settings.clear(home)
 
 
 def keep_copy(home: Home, spec: ClusterSpec) -> None:
@@ -98,16 +103,30 @@ def _divide(values: dict[str, T], is_first: Callable[[str], bool]) -> tuple[dict
 
 
 def _write(path: Path, document: dict[str, Any]) -> None:
-    """Write a document, unless the file has it already."""
-    data = orjson.dumps(document, option=orjson.OPT_INDENT_2)
-    if not path.exists() or path.read_bytes() != data:
+    """Write a document, unless the file has it already. An empty one has no file."""
+    if (data := _encoded(document)) is None:
+        path.unlink(missing_ok=True)
+    elif not path.exists() or path.read_bytes() != data:
         write_atomic(path, data)
+
+
+def _encoded(document: dict[str, Any]) -> bytes | None:
+    return orjson.dumps(document, option=orjson.OPT_INDENT_2) if document else None
+
+
+def _contents(home: Home) -> tuple[bytes | None, bytes | None]:
+    """Return what cluster.json and components.json hold, or are about to. Raises StateDamaged, StateNewer."""
+    if (first := _read(home.spec)) is None:
+        return None, None
+    if (intent := intents.Settings.read(home)) is not None:
+        return _encoded(intent.cluster), _encoded(intent.components)
+    return first, _read(home.components)
 
 
 def load(home: Home) -> ClusterSpec | None:
     """Read the specification; None if there is no cluster yet. A process that has no port gets one, which stays
     once it is written. Raises StateDamaged, StateNewer."""
-    data = _read(home.spec)
+    data, later = _contents(home)
     if data is None:
         return None
     try:
@@ -118,11 +137,10 @@ def load(home: Home) -> ClusterSpec | None:
         spec.server()
     except (ValueError, KeyError, TypeError, AttributeError) as error:
         raise StateDamaged(f"{home.spec} is damaged ({_reason(error)}); {_way_back(home)}") from error
-    return completed(_with_later_components(home, spec))
+    return completed(_with_later_components(home, spec, later))
 
 
-def _with_later_components(home: Home, spec: ClusterSpec) -> ClusterSpec:
-    data = _read(home.components)
+def _with_later_components(home: Home, spec: ClusterSpec, data: bytes | None) -> ClusterSpec:
     if data is None:
         return spec
     try:
@@ -175,7 +193,8 @@ def existing() -> tuple[Home, ClusterSpec]:
 def lost(home: Home) -> StateDamaged:
     """Make the error for a cluster that has its data but no specification."""
     return StateDamaged(
-        f"{home.spec} is missing, but {home.root} contains the data of a cluster; {_way_back(home)}"
+        f"{home.spec} is missing, but {home.root} contains the data of a cluster; {_way_back(home)}. "
+        "To delete what is left instead: balsa down --delete"
     )
 
 

@@ -6,12 +6,12 @@ so. It holds the snapshot's name, or nothing for a snapshot that a test suite ke
 
 from __future__ import annotations
 
-import os
 import shlex
 from pathlib import Path
 
 from certs.files import write_atomic
 from cluster.home import Home
+from cluster.state import intents
 
 DEFAULT_SNAPSHOT = "default"
 
@@ -33,11 +33,7 @@ def mark(home: Home, name: str) -> None:
     if name or snapshot(home) is None:
         write_atomic(path(home), name.encode())
     if name:  # a test suite restores too often for a second sync, and does not outlive the machine
-        directory = os.open(home.snapshots, os.O_RDONLY)
-        try:
-            os.fsync(directory)
-        finally:
-            os.close(directory)
+        intents.sync_directory(home.snapshots)
 
 
 def clear(home: Home, name: str) -> None:

@@ -1,0 +1,58 @@
+"""What a start does about commands that were killed. `state.intents` lists what they leave."""
+
+from __future__ import annotations
+
+import shlex
+
+from cluster.errors import AlreadyRunning, StateDamaged
+from cluster.home import Home
+from cluster.lifecycle import changes
+from cluster.lifecycle.changes import ChangeRequest
+from cluster.lifecycle.progress import Progress
+from cluster.state import intents, layout, spec_file
+
+
+def finish_deletion(home: Home, progress: Progress) -> None:
+    """Remove the rest of a cluster whose deletion has begun. Raises ClusterError."""
+    if intents.is_deleting(home):
+        progress.say(f"finishing the interrupted deletion of {home.root}")
+        layout.remove(home)
+
+
+def clear(home: Home, progress: Progress, *, from_saved: bool) -> None:
+    """Remove a cluster that is half deleted, or half unpacked if this start unpacks too. Raises ClusterError."""
+    finish_deletion(home, progress)
+    if from_saved and intents.Fill.read(home) is not None and not home.is_running():
+        progress.say(f"removing the half-unpacked cluster in {home.root}")
+        layout.remove(home)
+
+
+def check(home: Home) -> None:
+    """Raise ClusterError, with the way out, if the directory holds only a part of a cluster."""
+    if (fill := intents.Fill.read(home)) is not None:
+        if home.is_running():
+            raise AlreadyRunning(f"another command is unpacking a cluster in {home.root}")
+        raise StateDamaged(
+            f"the cluster in {home.root} was not unpacked whole; `balsa up --from {shlex.quote(fill.source)}` "
+            "begins it anew, and `balsa down --delete` removes it"
+        )
+    if (join := intents.Join.read(home)) is not None:
+        raise StateDamaged(
+            f"this machine has not finished joining {join.server}; repeat `balsa join`, or `balsa leave` undoes it"
+        )
+
+
+def finish_resize(home: Home, request: ChangeRequest, began: float, progress: Progress) -> None:
+    """Give the running store the size that an interrupted command wanted, or else the one that this request names.
+    Raises ClusterError."""
+    if (resize := intents.Resize.read(home)) is None or (spec := spec_file.load(home)) is None:
+        return
+    if spec.etcd_servers:  # it has moved since
+        intents.Resize.clear(home)
+        return
+    from cluster.lifecycle import store_size
+
+    is_named = "stores" in (*request.chosen, *request.reset)
+    count = changes.apply(spec, request).counts["stores"] if is_named else resize.stores
+    progress.say(f"finishing the interrupted change to --stores {count}")
+    spec_file.keep_copy(home, store_size.resize(home, spec, count, began, progress))

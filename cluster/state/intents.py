@@ -1,0 +1,96 @@
+"""What a command was about to do. It writes that first, so that the next command can finish or undo its work.
+
+Each kind is one file in the state directory, which is there from before the first step until after the last:
+
+    unfinished-fill.json       `up --from` is unpacking; `up` refuses the cluster, and `up --from` begins anew
+    unfinished-resize.json     `up --stores` is adding or removing members; `up` goes on with it
+    unfinished-settings.json   cluster.json and components.json are being replaced; it counts in their place
+    unfinished-join.json       `join` may have been admitted; `join` goes on, and `leave` undoes it
+    unfinished-delete          files are being removed; `up`, `join`, `leave` and `down --delete` remove the rest
+
+The last one is empty, so that a full disk has room for it. `unfinished_restore` has the mark of `balsa restore`.
+"""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+from typing import Any, ClassVar, Self
+
+import msgspec
+
+from certs.files import write_atomic
+from cluster.errors import StateDamaged, StateNewer
+from cluster.home import Home
+
+FORMAT = 1
+DELETE = "unfinished-delete"
+
+
+class _Format(msgspec.Struct):
+    format: int
+
+
+class _Intent(msgspec.Struct, kw_only=True):
+    FILE: ClassVar[str]
+    format: int = FORMAT
+
+    def write(self, home: Home) -> None:
+        """Put the intent on the disk, before anything that follows. Raises OSError."""
+        write_atomic(home.root / self.FILE, msgspec.json.encode(self))
+        sync_directory(home.root)
+
+    @classmethod
+    def read(cls, home: Home) -> Self | None:
+        """Return the intent, or None if no such command is unfinished. Raises StateDamaged, StateNewer."""
+        path = home.root / cls.FILE
+        try:
+            data = path.read_bytes()
+            if msgspec.json.decode(data, type=_Format).format > FORMAT:
+                raise StateNewer(f"{path} was written by a newer version of Balsa; use that version")
+            return msgspec.json.decode(data, type=cls)
+        except (FileNotFoundError, NotADirectoryError):
+            return None
+        except (OSError, msgspec.MsgspecError) as error:
+            raise StateDamaged(f"cannot read {path}, which an interrupted command left: {error}") from error
+
+    @classmethod
+    def clear(cls, home: Home) -> None:
+        (home.root / cls.FILE).unlink(missing_ok=True)
+
+
+class Fill(_Intent):
+    FILE = "unfinished-fill.json"
+    source: str
+
+
+class Resize(_Intent):
+    FILE = "unfinished-resize.json"
+    stores: int
+
+
+class Settings(_Intent):
+    FILE = "unfinished-settings.json"
+    cluster: dict[str, Any]
+    components: dict[str, Any]
+
+
+class Join(_Intent):
+    FILE = "unfinished-join.json"
+    name: str
+    server: str
+    authority: bytes
+    token: str
+
+
+def is_deleting(home: Home) -> bool:
+    return os.path.isfile(home.root / DELETE)  # noqa: PTH113 - false, too, where the directory is closed
+
+
+def sync_directory(path: Path) -> None:
+    """Make the names in a directory survive a power failure. Raises OSError."""
+    directory = os.open(path, os.O_RDONLY)
+    try:
+        os.fsync(directory)
+    finally:
+        os.close(directory)
