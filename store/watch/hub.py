@@ -45,10 +45,12 @@ class History(Protocol):
 class WatchHub:
     def __init__(self, store: History) -> None:
         self._store = store
-        self._groups: dict[Spec, set[Watcher]] = {}  # of synced watchers
+        self._groups: dict[
+            Spec, dict[Watcher, None]
+        ] = {}  # of synced watchers; ordered, so that a seed replays
         self._by_key: dict[bytes, list[Spec]] = {}  # groups that watch one key
         self._ranges: dict[Spec, None] = {}  # groups that watch a range, in order of creation
-        self._streams: set[WatchStream] = set()
+        self._streams: dict[WatchStream, None] = {}
 
     def __len__(self) -> int:
         return sum(len(stream.watchers) for stream in self._streams)
@@ -65,13 +67,13 @@ class WatchHub:
 
     def open_stream(self, on_ready: Callable[[], None]) -> WatchStream:
         stream = WatchStream(on_ready)
-        self._streams.add(stream)
+        self._streams[stream] = None
         return stream
 
     def close_stream(self, stream: WatchStream) -> None:
         for id in list(stream.watchers):
             self._remove(stream, id)
-        self._streams.discard(stream)
+        self._streams.pop(stream, None)
 
     def create(
         self,
@@ -255,9 +257,9 @@ class WatchHub:
         spec = watcher.spec
         group = self._groups.get(spec)
         if group is not None:
-            group.add(watcher)
+            group[watcher] = None
             return
-        self._groups[spec] = {watcher}
+        self._groups[spec] = {watcher: None}
         if spec.range_end:
             self._ranges[spec] = None
         else:
@@ -269,7 +271,7 @@ class WatchHub:
         watcher.synced = False
         spec = watcher.spec
         group = self._groups[spec]
-        group.discard(watcher)
+        group.pop(watcher, None)
         if group:
             return
         del self._groups[spec]
