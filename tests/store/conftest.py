@@ -125,6 +125,7 @@ class BalsaMember:
             *("--peer-trusted-ca-file", str(tls.ca)),
         ]
         self.flags: list[str] = []
+        self.source: Path | None = None  # of another release
         self.pass_fds: tuple[int, ...] = ()
         self.process: asyncio.subprocess.Process | None = None
 
@@ -139,6 +140,7 @@ class BalsaMember:
                 stdout=log,
                 stderr=log,
                 pass_fds=self.pass_fds,
+                cwd=self.source,
             )
 
     async def kill(self) -> None:

@@ -1,0 +1,71 @@
+"""Members of the last release without named writes, replaced one at a time while a client writes."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+
+from store.client import Compare, Op
+from tests.compatibility.release import is_known, unpack
+from tests.store.conftest import BalsaCluster, tls, wait_ready  # noqa: F401 - a fixture
+from tests.waiting import eventually
+
+VERSION_2 = "295a40f3"
+FENCE = b"fence"
+
+pytestmark = pytest.mark.skipif(
+    not is_known(VERSION_2), reason=f"the git history here does not reach {VERSION_2}"
+)
+
+
+async def test_a_rolling_upgrade_fails_no_write_and_then_keeps_old_members_out(tmp_path, tls):  # noqa: F811
+    (old := tmp_path / "source").mkdir()
+    unpack(VERSION_2, old)
+    cluster = BalsaCluster(tmp_path, tls, 3)
+    written, is_done = [0], False
+
+    async def write():
+        while not is_done:
+            guard = Compare.mod_revision(b"k", "=", written[-1])
+            response = await client.txn([guard], [Op.put(b"k", b"%d" % len(written))])
+            assert response.succeeded
+            written.append(response.revision)
+
+    async def restart(member, source):
+        await member.terminate()
+        member.source = source
+        await member.start()
+        async with cluster.client(member.url) as alone:
+            await wait_ready(alone, member.process)
+        enough = len(written) + 60
+        await eventually(lambda: len(written) > enough or writer.done())
+
+    try:
+        for member in cluster.members:
+            member.source, member.flags = old, ["--snapshot-count=20"]
+            await member.start()
+        async with cluster.client(named_writes=True, fence_key=FENCE, request_timeout_s=30) as client:
+            await wait_ready(client)
+            await client.put(FENCE, b"")
+            writer = asyncio.create_task(write())
+            first, second, third = cluster.members
+            for member, source in ((first, None), (first, old), (first, None), (second, None)):
+                await restart(member, source)
+                assert not client._transport.session.is_open
+            await restart(third, None)
+            await eventually(lambda: client._transport.session.is_open)
+            await restart(first, None)
+            is_done = True
+            await writer
+            assert (await client.range(b"k")).kvs[0].version == len(written) - 1
+            assert len({await client.hash_kv(url, written[-1]) for url in cluster.urls}) == 1
+
+            await third.terminate()
+            third.source = old
+            await third.start()
+            assert await asyncio.wait_for(third.process.wait(), 60) != 0
+            await client.put(b"k", b"the others go on")
+    finally:
+        for member in cluster.members:
+            await member.kill()

@@ -1,0 +1,159 @@
+"""Named writes at a member: a repeat gets the first outcome, and a forgotten name is never applied."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from pathlib import Path
+
+import pytest
+
+from store.api import commands as c
+from store.api import named_writes, sessions
+from store.api.calls import Calls
+from store.api.errors import BadRequest, SessionExpired, Unimplemented
+from store.api.leases import LeaseKeeper
+from store.api.machine import StoreMachine
+from store.api.service import StoreService
+from store.client import Compare, Op
+from store.client import channel_codec as codec
+from store.mvcc.messages import CompactionRequest
+from store.raft.codec import PROTOCOL_VERSION
+from tests.waiting import eventually
+
+from .doubles import InstantEngine
+
+RECORDED = Path(__file__).with_name("recorded") / "version-3.json"
+PUT = codec.write_op(Op.put(b"k", b"v"))
+WRITES = {
+    "put": codec.write_op(Op.put(b"k", b"2", prev_kv=True)),
+    "delete": codec.write_op(Op.delete(b"k", prev_kv=True)),
+    "create": codec.write_op(Op.txn([Compare.version(b"new", "=", 0)], [Op.put(b"new", b"")])),
+    "lost race": codec.write_op(Op.txn([Compare.version(b"k", "=", 0)], [Op.delete(b"k")], [Op.range(b"k")])),
+    "compaction": codec.WriteOp(compaction=CompactionRequest(2)),
+    "grant": codec.WriteOp(grant=codec.Grant(0, 60)),
+    "revoke": codec.WriteOp(revoke=codec.Revoke(7)),
+    "refused": codec.write_op(Op.put(b"k", b"", lease=8)),
+}
+
+
+class Member:
+    def __init__(self) -> None:
+        leases = LeaseKeeper(lambda: 0.0)
+        self.machine = StoreMachine(leases)
+        self.engine = InstantEngine(self.machine)
+        self.service = StoreService(self.engine, self.machine, leases)
+
+    async def open(self) -> int:
+        return codec.decode_session(await named_writes.open_session(self.service))
+
+    async def write(self, session, number, operation=PUT, acknowledged=1):
+        call = codec.encode((session, number, acknowledged, operation))
+        return codec.decode_result(await named_writes.write(self.service, Calls(), call))
+
+    def copy(self) -> Member:
+        other = Member()
+        other.machine.restore(self.machine.snapshot().chunks())
+        return other
+
+
+@pytest.fixture
+def member() -> Member:
+    return Member()
+
+
+@pytest.mark.parametrize("operation", WRITES.values(), ids=WRITES)
+async def test_a_repeat_gets_the_first_outcome_also_from_a_snapshot(member, operation):
+    session = await member.open()
+    await member.write(session, 1)
+    await member.service.lease_grant(7, 60)
+    first = await member.write(session, 2, operation)
+    await member.service.lease_grant(8, 60)  # what was refused would succeed now
+    for each in (member, member.copy()):
+        before = each.machine.store.revision, each.machine.leases.ids()
+        assert await each.write(session, 2, operation) == first
+        assert (each.machine.store.revision, each.machine.leases.ids()) == before
+
+
+@pytest.mark.parametrize("number", [3, 2**62], ids=["the next", "far ahead"])
+async def test_acknowledged_names_are_refused_whether_or_not_they_were_applied(member, number):
+    session = await member.open()
+    await member.write(session, 1)
+    size_bytes = member.machine.sessions.size_bytes
+    await member.write(session, number, acknowledged=number)
+    for each in (member, member.copy()):
+        for forgotten in (1, 2):
+            with pytest.raises(SessionExpired):
+                await each.write(session, forgotten)
+        assert (each.machine.store.revision, each.machine.sessions.size_bytes) == (3, size_bytes)
+
+
+@pytest.mark.parametrize(("bound", "value"), [("MAX_SESSIONS", 2), ("MAX_RESULT_BYTES", 400)])
+async def test_at_a_bound_the_least_recently_used_session_ends(member, monkeypatch, bound, value):
+    monkeypatch.setattr(sessions, bound, value)
+    busy, idle = await member.open(), await member.open()
+    await member.write(idle, 1)
+    kept = await member.write(busy, 1)
+    await member.write(await member.open(), 1)
+    assert await member.write(busy, 1) == kept
+    with pytest.raises(SessionExpired):
+        await member.write(idle, 1)
+
+
+async def test_the_leader_ends_idle_sessions_by_one_entry(member):
+    session = await member.open()
+    index = member.engine.index
+    expiry = asyncio.create_task(named_writes.expire_sessions(member.service, 0.001))
+    await eventually(lambda: not member.machine.sessions)
+    expiry.cancel()
+    assert member.engine.index == index + 1
+    with pytest.raises(SessionExpired):
+        await member.write(session, 1)
+
+
+async def test_an_expiry_spares_a_session_that_was_used_meanwhile(member):
+    session = await member.open()
+    expiry = c.ExpireSessions(member.machine.sessions.clock)
+    first = await member.write(session, 1)
+    await member.service.propose(expiry)
+    assert await member.write(session, 1) == first
+
+
+async def test_a_large_session_passes_through_a_snapshot_in_pieces(member, monkeypatch):
+    monkeypatch.setattr(sessions, "_PIECE_BYTES", 1)
+    session = await member.open()
+    first = [await member.write(session, number) for number in (1, 2, 3)]
+    copy = member.copy()
+    assert len(member.machine.sessions.dump()) == 3
+    assert [await copy.write(session, number) for number in (1, 2, 3)] == first
+
+
+async def test_beside_an_older_member_nothing_new_enters_the_log_or_a_snapshot(member):
+    member.engine.version = PROTOCOL_VERSION
+    with pytest.raises(Unimplemented):
+        await member.open()
+    with pytest.raises(SessionExpired):
+        await member.write(1, 1)
+    assert member.engine.index == 0
+    assert {chunk[:1] for chunk in member.machine.snapshot().chunks()} == {b"A", b"K"}
+
+
+@pytest.mark.parametrize(
+    "call", [b"", b"\xc1", codec.encode((1, -1, 0, PUT)), codec.encode((1, 1, 0, {})), codec.encode([1])]
+)
+async def test_what_is_no_named_write_is_refused(member, call):
+    with pytest.raises(BadRequest):
+        await named_writes.write(member.service, Calls(), call)
+
+
+@pytest.mark.parametrize("source", ["log", "snapshot"])
+async def test_the_recorded_data_of_version_3_opens(member, source):
+    """The file holds what the first release of that version wrote for `WRITES`. It never changes."""
+    recorded = json.loads(RECORDED.read_text())
+    data = [*map(bytes.fromhex, recorded[source])]
+    if source == "log":
+        member.machine.apply(1, data)
+    else:
+        member.machine.restore(data)
+    outcomes = [await member.write(recorded["session"], number) for number in range(2, 2 + len(WRITES))]
+    assert list(map(repr, outcomes)) == recorded["outcomes"]
