@@ -12,6 +12,7 @@ import pytest
 
 from certs import ca, yaml_text
 from certs.kubeconfig import KubeConfig
+from cluster import cli
 from cluster.errors import ClusterError
 from cluster.home import Home
 from cluster.lifecycle import flag_check
@@ -73,6 +74,15 @@ def test_a_machine_that_has_joined_is_told_how_to_keep_its_volumes(tmp_path: Pat
         join.join(home, join.Request("127.0.0.1", 1, "", "", "other"), progress)
     with pytest.raises(ClusterError, match="so it keeps that name"):
         join.rejoin(home, join.Request("127.0.0.1", 1, "", "", "other"), progress)
+
+
+def test_leave_deletes_no_volume_unasked(tmp_path: Path, monkeypatch, capsys) -> None:
+    monkeypatch.setenv("BALSA_HOME", str(tmp_path))
+    shutil.copy(Path(__file__).with_name("machine-format-1.json"), Home(tmp_path).membership)
+    (volume := joined.Files(Home(tmp_path)).node / "local-volumes/pvc-1").mkdir(parents=True)
+    assert cli.main(["leave"]) == 1
+    assert "holds the data of local volumes (pvc-1)" in capsys.readouterr().err
+    assert volume.is_dir()
 
 
 def test_format_1_opens_and_a_newer_one_is_named(tmp_path: Path) -> None:
