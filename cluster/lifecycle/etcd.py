@@ -90,7 +90,8 @@ async def claim(
     if owner:
         raise ClusterError(
             f"{where} belongs to another cluster, made in {owner.partition(' ')[2]}; choose another --etcd-prefix. "
-            f"If that cluster is gone, this deletes its data: {removal(spec)}"
+            "If that cluster's machine is lost, docs/guides/existing-etcd.md shows how to take its objects over; "
+            f"this deletes its data: {removal(spec)}"
         )
     if not may_take:
         raise ClusterError(
