@@ -51,6 +51,7 @@ class ApiClient:
         self.name = name
         self.stopped = False
         self.failures: list[StoreError] = []  # of calls that began in a session
+        self.longest_s = 0.0  # of those
         self._hop, self._rng, self._writes = hop, hop.world.rng, writes
         self._client = StoreClient(hop.urls, named_writes=True, fence_key=FENCE)
         self._pace_s = self._rng.choice([0.2, 0.5])
@@ -71,13 +72,15 @@ class ApiClient:
         while not self.stopped:
             await asyncio.sleep(self._rng.uniform(0, 2 * self._pace_s))
             act = self._rng.choices([self._change_object, self._put, self._use_lease], [6, 2, 1])[0]
-            is_named = self._client._transport.session.is_open
+            is_named, began = self._client._transport.session.is_open, self._hop.world.now
             try:
                 await act()
             except (Unavailable, OutcomeUnknown) as error:
                 self._hop.world.trace(self.name, f"{type(error).__name__}: {error}")
                 if is_named:
                     self.failures.append(error)
+            if is_named:
+                self.longest_s = max(self.longest_s, self._hop.world.now - began)
 
     async def _make_fence(self) -> None:
         while True:

@@ -14,6 +14,7 @@ from tests.sim.store.api_clients import ApiClient, Write, check_exactly_once
 from tests.sim.store.event_loop import WorldLoop
 from tests.sim.store.hop import Hop
 from tests.sim.store.invariants import Violation
+from tests.sim.store.member import REQUEST_TIMEOUT_S
 from tests.sim.store.simulation import REST_S, Report, Simulation
 
 _SYNC_MEMBERS_S = 2.0
@@ -64,6 +65,10 @@ class ClientSimulation(Simulation):
         super()._check_calm()
         if failures := [each for client in self._clients for each in client.failures]:
             raise Violation(f"availability: only followers were cut off, and a call failed: {failures[0]!r}")
+        if (longest_s := max(each.longest_s for each in self._clients)) >= REQUEST_TIMEOUT_S:
+            raise Violation(
+                f"availability: a call waited {longest_s:.1f} s, until a cut-off follower gave it up"
+            )
 
     def _rest(self) -> None:
         self._hop.breaking = self._hop.stalling = 0.0

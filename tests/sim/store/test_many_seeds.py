@@ -17,3 +17,8 @@ SEEDS = range(int(FIRST), int(LAST or FIRST) + 1)
 def test_seeds(first: int) -> None:
     for seed in range(first, min(first + SEEDS_PER_TEST, SEEDS.stop)):
         assert_holds(seed)
+
+
+def test_seeds_with_the_api_servers_client() -> None:
+    for seed in SEEDS[:SEEDS_PER_TEST]:
+        assert_holds(seed, "client")

@@ -9,7 +9,7 @@ from __future__ import annotations
 import pytest
 
 from tests.sim.store import mutations
-from tests.sim.store.simulation import run_seed
+from tests.sim.store.scenarios import SCENARIOS
 
 SEARCHED_SEEDS = 200
 FOUND_BY = {
@@ -47,6 +47,16 @@ FOUND_BY = {
     "lease-expiry-ignores-renewals": 329,
     "watch-resumed-off-by-one": 0,
     "watch-forgotten-by-a-snapshot": 26,
+    "client-repeat-applied-again": 0,
+    "client-acknowledged-name-applied-again": 0,
+    "client-expired-session-opened-by-a-write": 17,
+    "client-results-not-in-snapshots": 2,
+    "client-lost-write-called-unavailable": 21,
+    "client-lost-write-named-anew": 10,
+    "client-switched-on-beside-an-old-member": 5,
+    "client-lost-attempt-not-fenced-off": 22,
+    "client-history-not-searched": 5,
+    "client-stays-with-a-silent-member": 23,
 }
 WITHOUT_A_SEED = {
     "B3-acknowledgement-without-term",
@@ -65,8 +75,9 @@ WITHOUT_A_SEED = {
 def test_a_defect_is_found(name: str) -> None:
     known = FOUND_BY[name]
     seeds = [known, *(seed for seed in range(SEARCHED_SEEDS) if seed != known)]
+    scenario = SCENARIOS[mutations.scenario(name)]
     with mutations.applied(name):
-        assert any(run_seed(seed).violation for seed in seeds), f"{name} was not found"
+        assert any(scenario(seed).run().violation for seed in seeds), f"{name} was not found"
 
 
 def test_every_defect_is_listed() -> None:
