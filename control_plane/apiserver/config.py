@@ -52,7 +52,6 @@ class Config:
     kubelet_key_file: Path | None = None
     kubelet_ca_file: Path | None = None
     kubelet_address_types: Sequence[str] = DEFAULT_ADDRESS_TYPES
-    local_nodes: LocalNodes = field(default_factory=LocalNodes)
     enable_admission: Sequence[str] = ()
     disable_admission: Sequence[str] = ()
     event_ttl_s: float = 3600.0
@@ -81,6 +80,7 @@ class Config:
     store_prefix: str = field(default=prefix.USUAL, kw_only=True)
     store_login: Login | None = field(default=None, kw_only=True)
     has_add_ons: bool = field(default=True, kw_only=True)
+    local_nodes: LocalNodes = field(default_factory=LocalNodes)
 
 
 @cache
