@@ -81,8 +81,9 @@ class KubernetesService:
             except StoreError:
                 self._lease = 0
         if not self._lease:
-            self._lease = (await self._client.lease_grant(LEASE_TTL_S)).id
-            await self._client.put(self._key, codec.encode(_holder(self._address)), lease=self._lease)
+            lease = (await self._client.lease_grant(LEASE_TTL_S)).id
+            await self._client.put(self._key, codec.encode(_holder(self._address)), lease=lease)
+            self._lease = lease  # only now: a put that has failed is to be made again
 
 
 def _holder(address: str) -> Object:
