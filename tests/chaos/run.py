@@ -125,8 +125,11 @@ class Chaos:
             gc.unfreeze()
 
     def _client(self) -> StoreClient:
-        """One more client, that prefers another member than the one before."""
-        self._clients.append(self.cluster.client(*self.cluster.urls_from(len(self._clients))))
+        """One more client, that prefers another member than the one before. Every second one names its writes."""
+        number = len(self._clients)
+        self._clients.append(
+            self.cluster.client(*self.cluster.urls_from(number), named_writes=number % 2 == 1)
+        )
         return self._clients[-1]
 
     async def _strike_until(self, end: float) -> None:

@@ -38,7 +38,7 @@ from store.component.http_syntax import ProtocolError as BadResponse
 from store.component.protobuf import Malformed
 from store.mvcc import messages as kv
 from store.mvcc.snapshot import Damaged
-from store.raft.codec import MAX_FRAME_BYTES, FrameReader, decode, encode
+from store.raft.codec import LATEST_VERSION, MAX_FRAME_BYTES, FrameReader, decode, encode
 from store.raft.errors import ProtocolError, StorageError
 from store.raft.interface import RaftStatus, Role
 from store.raft.membership import Membership
@@ -104,9 +104,14 @@ def api_request(data: bytes) -> bool:
 def channel(data: bytes) -> bool:
     try:
         found = channel_frames.FrameReader(channel_frames.MAX_CALL_BYTES).feed(data)
-        return bool([channel_codec.decode_call(payload) for _, _, payload in found])
+        return bool([_decode_call(kind, payload) for _, kind, payload in found])
     except (channel_frames.FrameTooLarge, msgspec.DecodeError, UnicodeDecodeError, RecursionError):
         return False
+
+
+def _decode_call(kind: int, payload: bytes) -> object:
+    is_named = kind == channel_frames.NAMED_WRITE
+    return (channel_codec.decode_named if is_named else channel_codec.decode_call)(payload)
 
 
 def http1_response(data: bytes) -> bool:
@@ -354,6 +359,9 @@ def _wal() -> list[bytes]:
 
 def _machine() -> machine.StoreMachine:
     state = machine.StoreMachine(LeaseKeeper(lambda: 0.0))
+    state.version = LATEST_VERSION
+    state.sessions.open(1)
+    state.sessions.record(1, 1, b"result")
     state.leases.grant(7, 60)
     for number in range(5):
         state.store.put(kv.PutRequest(b"k%d" % number, b"v" * number, lease=7 * (number % 2)))
@@ -402,7 +410,12 @@ _SEEDS: dict[str, Callable[[], list[bytes]]] = {
     "http1-response": _responses,
     "api-request": _http1,
     "channel": lambda: [
-        channel_frames.pack(1, 0, channel_codec.encode_call(Op.txn([], [Op.put(b"k", b"v")])))
+        channel_frames.pack(1, 0, channel_codec.encode_call(Op.txn([], [Op.put(b"k", b"v")]))),
+        channel_frames.pack(
+            1,
+            channel_frames.NAMED_WRITE,
+            channel_codec.encode((1, 2, 1, channel_codec.write_op(Op.put(b"k", b"v")))),
+        ),
     ],
     "http2": _http2,
     "header-block": lambda: [_block()],
