@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import shlex
 
+from cluster.cluster_spec import ClusterSpec
 from cluster.errors import AlreadyRunning, StateDamaged
 from cluster.home import Home
 from cluster.lifecycle import changes
@@ -42,17 +43,21 @@ def check(home: Home) -> None:
         )
 
 
-def finish_resize(home: Home, request: ChangeRequest, began: float, progress: Progress) -> None:
+def finish_resize(
+    home: Home, spec: ClusterSpec, request: ChangeRequest, began: float, progress: Progress
+) -> ClusterSpec:
     """Give the running store the size that an interrupted command wanted, or else the one that this request names.
-    Raises ClusterError."""
-    if (resize := intents.Resize.read(home)) is None or (spec := spec_file.load(home)) is None:
-        return
+    Return the specification that it has then. Raises ClusterError."""
+    if (resize := intents.Resize.read(home)) is None:
+        return spec
     if spec.etcd_servers:  # it has moved since
         intents.Resize.clear(home)
-        return
+        return spec
     from cluster.lifecycle import store_size
 
     is_named = "stores" in (*request.chosen, *request.reset)
     count = changes.apply(spec, request).counts["stores"] if is_named else resize.stores
     progress.say(f"finishing the interrupted change to --stores {count}")
-    spec_file.keep_copy(home, store_size.resize(home, spec, count, began, progress))
+    resized = store_size.resize(home, spec, count, began, progress)
+    spec_file.keep_copy(home, resized)
+    return resized

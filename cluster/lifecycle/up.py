@@ -273,8 +273,8 @@ def _finish(
         progress.warn(mixture)
     declared.publish(home, stored, spec)
     if stored is not None:
+        spec = unfinished.finish_resize(home, spec, wish, began, progress)
         reconfigure.settle(home, stored, spec, wish, began, progress)
-        unfinished.finish_resize(home, wish, began, progress)
 
 
 def _prepare(home: Home, spec: ClusterSpec) -> None:
