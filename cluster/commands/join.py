@@ -92,11 +92,15 @@ def leave_arguments(parser: ArgumentParser) -> None:
 
 def leave(args: Namespace) -> int:
     from cluster.machines import autostart, member
-    from cluster.state import joined
+    from cluster.state import intents, joined
     from node.agent.volumes.local_path import DIRECTORY
 
     home, name, has_left = Home.resolve(), "NAME", False
-    if not home.membership.exists():
+    if intents.is_deleting(home):  # the cluster was told before that began
+        member.forget(home)
+        print(f"this machine has left the cluster, and {home.root} is tidied up")
+        return 0
+    if not home.membership.exists() and intents.Join.read(home) is None:
         raise ClusterError(f"this machine has joined no cluster in {home.root}")
     volumes = sorted(each.name for each in (joined.Files(home).node / DIRECTORY).glob("*"))
     if volumes and not args.delete_volumes:
@@ -107,6 +111,8 @@ def leave(args: Namespace) -> int:
     with Progress(sys.stdout, time.monotonic()).during("leaving"):
         stop.stop(home)
         with suppress(ClusterError):  # damaged files do not keep anybody in
+            has_left = member.resign_unfinished(home)
+        with suppress(ClusterError):
             name = joined.load(home).name
             has_left = member.resign(member.config_of(home), name)
     autostart.disable(home)

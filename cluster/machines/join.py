@@ -2,6 +2,9 @@
 
 With `--rejoin`, a machine that has joined follows its cluster to another address, or joins the cluster that has
 replaced it. Its node's directory is never removed then, since the volumes are in it.
+
+The machine's credential is written as an intent before the cluster hears of it. So after a kill, the same command
+goes on under the name that was taken, and `balsa leave` frees that name.
 """
 
 from __future__ import annotations
@@ -21,10 +24,10 @@ from certs.kubeconfig import KubeConfig
 from cluster import stop
 from cluster.errors import ClusterError, StateDamaged
 from cluster.home import Home
-from cluster.lifecycle import flag_check
+from cluster.lifecycle import flag_check, unfinished
 from cluster.lifecycle.progress import Progress
 from cluster.machines import discovery, member
-from cluster.state import joined, layout
+from cluster.state import intents, joined, layout
 from control_plane.api import machines, meta
 from control_plane.api.errors import StatusError
 from control_plane.client.client import Client
@@ -56,14 +59,20 @@ class Request:
 
 def join(home: Home, wanted: Request, progress: Progress) -> None:
     """Return when the node is Ready. Raises ClusterError."""
+    unfinished.finish_deletion(home, progress)
+    if home.membership.exists() and intents.Join.read(home) is not None:
+        rejoin(home, wanted, progress)  # its node may have run since, and have volumes
+        return
     allowed = _check_machine(home)
     bootstrap = discovery.discover(f"{wanted.first}:{wanted.port}", wanted.token, wanted.pinned)
     progress.done("cluster trusted")
-    own_config = replace(bootstrap, token=machines.new_token(wanted.name))
+    own_config = _pending_config(home, bootstrap, wanted.name)
+    requester = own_config if member.is_known(own_config, wanted.name) else bootstrap
     with ExitStack() as undo:
         with closing(_probe(wanted)) as way:
             undo.callback(_give_up, home, own_config, wanted.name)
-            own, pair = _admission(wanted, bootstrap, own_config, _whereabouts(way, allowed))
+            _note_intent(home, own_config, wanted.name)
+            own, pair = _admission(wanted, requester, own_config, _whereabouts(way, allowed))
             progress.done(f"admitted as {own.name}")
             _try_way(way, own)
             progress.done("VXLAN passes")
@@ -72,6 +81,7 @@ def join(home: Home, wanted: Request, progress: Progress) -> None:
         if why := member.start(home, progress):
             raise ClusterError(why)
         undo.pop_all()
+    intents.Join.clear(home)
 
 
 def rejoin(home: Home, wanted: Request, progress: Progress) -> None:
@@ -83,20 +93,46 @@ def rejoin(home: Home, wanted: Request, progress: Progress) -> None:
     _check_flags(home, replace_fields(before, own_flags=tuple(wanted.node_flags)))
     bootstrap = discovery.discover(f"{wanted.first}:{wanted.port}", wanted.token, wanted.pinned)
     progress.done("cluster trusted")
-    known = _known_config(home, bootstrap, wanted.name)
-    own_config = known or replace(bootstrap, token=machines.new_token(wanted.name))
+    own_config = _known_config(home, bootstrap, wanted.name) or _pending_config(home, bootstrap, wanted.name)
+    is_known = member.is_known(own_config, wanted.name)
     stop.stop(home)  # it holds the UDP port that the probe needs
     with ExitStack() as undo, closing(_probe(wanted)) as way:
-        if known is None:
+        if intents.Join.read(home) is None:  # a failure then leaves the files as they were
+            undo.callback(intents.Join.clear, home)
+        if not is_known:
             undo.callback(member.resign, own_config, wanted.name)
-        own, pair = _admission(wanted, known or bootstrap, own_config, _whereabouts(way, allowed))
+        _note_intent(home, own_config, wanted.name)
+        requester = own_config if is_known else bootstrap
+        own, pair = _admission(wanted, requester, own_config, _whereabouts(way, allowed))
         progress.done(f"admitted as {own.name}")
         _try_way(way, own)
         progress.done("VXLAN passes")
         _store(home, own, own_config, pair)
         undo.pop_all()
+    intents.Join.clear(home)
     if why := member.start(home, progress):
         raise ClusterError(why)
+
+
+def _pending_config(home: Home, bootstrap: KubeConfig, name: str) -> KubeConfig:
+    """Return the credential of an interrupted join to this cluster under this name, or else a new one."""
+    earlier = intents.Join.read(home)
+    if earlier is not None and (earlier.name, earlier.authority) == (name, bootstrap.ca_data):
+        return replace(bootstrap, token=earlier.token)
+    member.resign_unfinished(home)
+    return replace(bootstrap, token=machines.new_token(name))
+
+
+def _note_intent(home: Home, config: KubeConfig, name: str) -> None:
+    """Raises ClusterError."""
+    home.create()
+    try:
+        home.lock.touch(0o600)
+        intents.Join(name=name, server=config.server, authority=config.ca_data, token=config.token).write(
+            home
+        )
+    except OSError as error:
+        raise ClusterError(f"cannot write to {home.root}: {error.strerror}") from error
 
 
 def _known_config(home: Home, bootstrap: KubeConfig, name: str) -> KubeConfig | None:
@@ -222,9 +258,7 @@ def _try_way(way: Probe, own: Membership) -> None:
 def _store(home: Home, own: Membership, config: KubeConfig, pair: KeyPair) -> None:
     """Raises ClusterError."""
     files = joined.Files(home)
-    home.create()
     try:
-        home.lock.touch(0o600)
         write_atomic(files.ca, config.ca_data, PUBLIC_MODE)
         config.write(files.kubeconfig, user=own.name)
         pair.write(files.certificate, files.key)
@@ -236,5 +270,7 @@ def _store(home: Home, own: Membership, config: KubeConfig, pair: KeyPair) -> No
 def _give_up(home: Home, config: KubeConfig, name: str) -> None:
     """Free the name, and leave nothing here."""
     with suppress(ClusterError):
-        member.forget(home)
+        stop.stop(home)
     member.resign(config, name)
+    with suppress(ClusterError):
+        member.forget(home)  # last, since the credential goes with it

@@ -18,7 +18,7 @@ from cluster.errors import AlreadyRunning, ClusterError, StartFailed, StateDamag
 from cluster.home import Home
 from cluster.lifecycle import crash_loop, launch
 from cluster.lifecycle.progress import Progress
-from cluster.state import joined, layout
+from cluster.state import intents, joined, layout
 from cluster.supervisor import joined as supervisor
 from cluster.supervisor import network
 from control_plane.api import machines, meta
@@ -95,6 +95,13 @@ def resign(config: KubeConfig, name: str) -> bool:
     except ClusterError as error:
         return isinstance(error, _Refused)
     return False
+
+
+def resign_unfinished(home: Home) -> bool:
+    """Free the name that an interrupted join may have taken, and say whether that is done. Raises ClusterError."""
+    if (earlier := intents.Join.read(home)) is None:
+        return False
+    return resign(KubeConfig(earlier.server, earlier.authority, token=earlier.token), earlier.name)
 
 
 def forget(home: Home) -> list[str]:
