@@ -15,6 +15,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import BinaryIO
 
+from certs.files import remove_abandoned
 from cluster import health, settings
 from cluster.client import ClusterClient
 from cluster.cluster_spec import ClusterSpec
@@ -94,6 +95,7 @@ def _draft(path: Path) -> Iterator[BinaryIO]:
         raise ClusterError(f"{path} exists and is not a saved cluster; choose another name")
     draft = path.with_name(f".{path.name}.{os.getpid()}")
     try:
+        remove_abandoned(path.parent, path.name)  # they hold Secrets
         draft.unlink(missing_ok=True)  # of an earlier process with this PID
         descriptor = _open_draft(draft)
     except OSError as error:
