@@ -10,7 +10,7 @@ ARGS ?=
 unexport PYTHONDONTWRITEBYTECODE
 
 .PHONY: help up down status check test test-integration test-e2e test-upgrade test-all test-peers test-machines
-.PHONY: sim chaos gallery fuzz pictures format bench clean
+.PHONY: sim chaos interruptions gallery fuzz pictures format bench clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / {printf "  make %-17s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -97,6 +97,9 @@ sim: .venv/.dev ## simulate stores with faults, from seeds (ARGS="--minutes 30",
 
 chaos: .venv/.dev ## kill and disturb a real store under load, and check its answers (ARGS=--minutes=30)
 	@$(BIN)/python -m tests.chaos $(ARGS)
+
+interruptions: .venv/.dev ## kill each command at each of its steps, and check the next one (ARGS="-k move_data")
+	@BALSA_TEST_EVERY_STEP=1 $(BIN)/python -m pytest -s --timeout=0 tests/cluster/state/test_intents.py tests/e2e/test_killed_commands.py $(ARGS)
 
 gallery: .venv/.dev ## sweep the example operators, each with its bug (the repaired ones: ARGS="--twins 1")
 	@$(BIN)/python -m tests.examples.operators.gallery $(ARGS)

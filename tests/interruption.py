@@ -52,6 +52,8 @@ class Step:
 
 def sweep(trial: Callable[[Step], None], *chosen: str) -> None:
     """Run the trial for each chosen step, or for every step and then for none. Fail with all that failed."""
+    import pytest  # the command, which runs under this file, does without it
+
     stride, failures = int(os.environ.get(EVERY_STEP, "0")), []
     is_full = stride > 0
     with tempfile.TemporaryDirectory() as notes:
@@ -60,7 +62,7 @@ def sweep(trial: Callable[[Step], None], *chosen: str) -> None:
             try:
                 trial(step)
                 assert step.reached or (is_full and number), "the command has no such step"
-            except Exception:
+            except (Exception, pytest.fail.Exception):
                 failures.append(where)
                 print(traceback.format_exc())
             outcome = "FAILED" if where in failures else "ok"
