@@ -8,7 +8,9 @@ from __future__ import annotations
 
 import ctypes
 import errno
+import fcntl
 import os
+import select
 import signal
 
 CLONE_NEWNS = 0x00020000
@@ -123,7 +125,30 @@ def fork_into(flags: int) -> int:
 
 def pidfd_open(pid: int) -> int:
     """A Python that was built to run on old systems too, as conda's is, has neither this nor the next in `os`."""
+    if not 0 < pid < 2**31:  # ctypes would cut it off
+        raise ProcessLookupError(errno.ESRCH, os.strerror(errno.ESRCH))
     return _check(_libc.syscall(_SYS_PIDFD_OPEN, pid, 0), "pidfd_open")
+
+
+def has_ended(pidfd: int, timeout_s: float | None = 0.0) -> bool:
+    """Report whether a process has exited, after waiting for that so long."""
+    waiting = select.poll()
+    waiting.register(pidfd, select.POLLIN)
+    return bool(waiting.poll(None if timeout_s is None else timeout_s * 1000))
+
+
+def tie_to(lifeline: int) -> None:
+    """Have the kernel kill this process when a pipe loses its last writer. `lifeline` is the reading end, and has
+    to stay open. Unlike with PR_SET_PDEATHSIG, several processes can keep this one alive, and none need be its
+    parent."""
+    fcntl.fcntl(lifeline, fcntl.F_SETOWN, os.getpid())
+    fcntl.fcntl(lifeline, fcntl.F_SETSIG, signal.SIGKILL)
+    fcntl.fcntl(lifeline, fcntl.F_SETFL, os.O_ASYNC | os.O_NONBLOCK)
+    try:
+        os.read(lifeline, 1)
+    except BlockingIOError:
+        return
+    os.kill(os.getpid(), signal.SIGKILL)  # the writers were gone already
 
 
 def memfd_create(name: str) -> int:

@@ -9,13 +9,14 @@ The launcher's process calls, while it has one thread:
     …
     net.destroy()
 
-Nothing of the host is touched, and all of it ends with the holder: on `destroy`, with the launcher (the holder
-dies with its parent), or with a crash.
+Nothing of the host is touched, and all of it ends with the holder: on `destroy`, with the launcher and all its
+forks (the holder hangs on a lifeline), or with a crash.
 """
 
 from __future__ import annotations
 
 import contextlib
+import fcntl
 import ipaddress
 import os
 import select
@@ -40,7 +41,7 @@ import os, sys
 sys.path.insert(0, sys.argv[1])
 from node.network.holder import serve
 try:
-    serve(sys.argv[2], 3, sys.argv[3] == "True")
+    serve(sys.argv[2], 3, False)
 except OSError as error:
     os.write(3, str(error).encode())
 """  # a small interpreter of its own: a fork would keep a copy of all the launcher's memory
@@ -210,10 +211,13 @@ def _await_end(handle: int, pid: int) -> None:
 
 def _start_holder(directory: Path, die_with_parent: bool) -> None:
     reader, writer = os.pipe()
+    lifeline = _lifeline() if die_with_parent else None
     pid = os.fork()
     if pid == 0:
-        _become_holder(directory, reader, writer, die_with_parent)
+        _become_holder(directory, writer, lifeline)
     os.close(writer)
+    if lifeline is not None:
+        os.close(lifeline)
     ready = os.read(reader, 1024)
     os.close(reader)
     if ready != b"+":
@@ -221,17 +225,26 @@ def _start_holder(directory: Path, die_with_parent: bool) -> None:
         raise NetworkError(f"the holder of the cluster's namespaces cannot start: {ready.decode()}")
 
 
-def _become_holder(directory: Path, reader: int, writer: int, die_with_parent: bool) -> None:
+def _lifeline() -> int:
+    """Return the reading end of a pipe. The other stays open for as long as this process and its forks live, also
+    when they execute new code."""
+    reader, writer = os.pipe()
+    os.set_inheritable(writer, True)
+    return reader
+
+
+def _become_holder(directory: Path, writer: int, lifeline: int | None) -> None:
     try:
         os.setsid()
         os.chdir("/")
         null = os.open(os.devnull, os.O_RDWR)
-        for number in (0, 1, 2):
-            os.dup2(null, number)
-        os.dup2(writer, 3)
-        os.closerange(4, 4096)
-        os.set_inheritable(3, True)
-        words = [str(Path(__file__).parents[2]), str(directory.absolute()), str(die_with_parent)]
+        kept = [null, null, null, writer, null if lifeline is None else lifeline]
+        for number, each in enumerate([fcntl.fcntl(each, fcntl.F_DUPFD, len(kept)) for each in kept]):
+            os.dup2(each, number)
+        os.closerange(len(kept), os.sysconf("SC_OPEN_MAX"))
+        if lifeline is not None:
+            linux.tie_to(4)
+        words = [str(Path(__file__).parents[2]), str(directory.absolute())]
         os.execv(sys.executable, [sys.executable, "-I", "-S", "-c", HOLDER, *words])
     except BaseException as error:
         with contextlib.suppress(OSError):
