@@ -21,7 +21,7 @@ from typing import Any
 
 import uvloop
 
-from store.component import faults, logs
+from store.component import faults, logs, watchdog
 from store.component.flags import Parser
 from store.component.ticks import until_tick
 
@@ -105,6 +105,7 @@ async def _supervised(args: argparse.Namespace, main: Main) -> None:
     loop.call_later(SETTLED_S, _return_free_memory)
     loop.set_exception_handler(_unhandled)
     faults.listen()
+    watchdog.start()
     task = asyncio.create_task(main(args, lifecycle))
     waiter = asyncio.create_task(lifecycle.stopping.wait())
     await asyncio.wait([task, waiter], return_when=asyncio.FIRST_COMPLETED)

@@ -1,0 +1,27 @@
+"""Tell whoever started this process that its event loop still turns, as with systemd's watchdog.
+
+BALSA_WATCHDOG names an inherited eventfd. Without the variable nothing happens.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+
+from store.component.ticks import until_tick
+
+VARIABLE = "BALSA_WATCHDOG"
+INTERVAL_S = 4.0
+
+
+def start() -> None:
+    """The variable is taken out of the environment, since our children do not have the descriptor."""
+    if number := os.environ.pop(VARIABLE, ""):
+        os.set_inheritable(int(number), False)
+        _beat(int(number))
+
+
+def _beat(descriptor: int) -> None:
+    os.eventfd_write(descriptor, 1)
+    loop = asyncio.get_running_loop()
+    loop.call_later(until_tick(INTERVAL_S, loop.time()), _beat, descriptor)
