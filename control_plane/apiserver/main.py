@@ -55,7 +55,7 @@ async def _main(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
     http = HTTPServer(server.pipeline, sockets, server.tls_context, _own_socket(settings))
     await http.start()
     if settings.listen_fds:
-        asyncio.get_running_loop().add_signal_handler(signal.SIGUSR1, http.part)
+        asyncio.get_running_loop().add_signal_handler(signal.SIGUSR1, _part, server, http)
     log.info("listening", port=settings.secure_port, store=",".join(settings.store_endpoints))
     tasks = [
         asyncio.create_task(server.core.feed.run()),
@@ -122,6 +122,13 @@ async def _stand_back_without_store(server: Server, http: HTTPServer, shared: so
     await StoreMonitor(
         Siblings(shared), http, core.freshness.store_revision, tell_watchers, server.client.troubled
     ).run()
+
+
+def _part(server: Server, http: HTTPServer) -> None:
+    """End the watches too, while there is time to tell their clients with the next answer to go elsewhere."""
+    http.part(has_time=True)
+    server.core.stopping.set()
+    server.core.feed.wake_watchers()
 
 
 async def _stop(server: Server, http: HTTPServer, settings: Config) -> None:

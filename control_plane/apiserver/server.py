@@ -87,8 +87,10 @@ class HTTPServer:
         """From now on a response ends its connection, so that clients move to another replica."""
         self._serving.draining = self._is_ending = True
 
-    def part(self) -> None:
-        """Leave new connections to others that accept on the same sockets, and send them the clients too."""
+    def part(self, has_time: bool = False) -> None:
+        """Leave new connections to others that accept on the same sockets, and send them the clients too.
+        `has_time`: the server goes on for a while, so a connection need end only with an answer that says so."""
+        self._serving.ends_unannounced = not has_time
         self.drain()
         self._has_parted = True
         self._stop_listening()

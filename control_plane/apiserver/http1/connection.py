@@ -37,6 +37,7 @@ class Serving:
     handler: Handler
     connections: set[HttpConnection] = field(default_factory=set)
     draining: bool = False
+    ends_unannounced: bool = True  # also after a stream that began before, and whose client may send again
 
 
 class HttpConnection(asyncio.Protocol):
@@ -174,7 +175,7 @@ class HttpConnection(asyncio.Protocol):
         await self.wire.write(self._head(incoming, response))
         await stream(self.wire.write_chunk)
         await self.wire.write(responses.LAST_CHUNK)
-        if self._serving.draining:  # since the head was sent
+        if self._serving.draining and self._serving.ends_unannounced:  # since the head was sent
             incoming.keep_alive = False
 
     def _head(self, incoming: Incoming, response: Response) -> bytes:
