@@ -56,6 +56,7 @@ from node.dns.names import usual_address
 from node.dns.node_dns import DnsOptions, NodeDns
 from node.dns.upstream import Server
 from node.network import ipv6
+from node.network.held_sockets import HeldSockets
 from node.network.interface import Network
 from node.network.policy.gate import PolicyGate
 from node.network.policy.surroundings import Surroundings
@@ -323,7 +324,7 @@ class Agent:
             self._informers, self._network, options.settings.name, options.service_cidr,
             options.node_port_lock, zone=self._zone, stand_in=self._dns, policies=self._policies,
             mode=options.proxy_mode, cluster_cidr=options.cluster_cidr, events=self._events,
-            external_ips=options.settings.external_ips,
+            external_ips=options.settings.external_ips, held=HeldSockets.of_supervisor(),
         )  # fmt: skip
 
     def _make_dns(self) -> NodeDns | None:

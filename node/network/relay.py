@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import os
 import socket
 import struct
 from collections.abc import Awaitable, Callable
@@ -19,8 +20,11 @@ from node.network.namespaces import LISTEN_BACKLOG
 
 BUFFER_BYTES = 256 * 1024
 MAX_CONNECTIONS = 4096  # of one listener; more are reset at once
+DETACH_TIMEOUT_S = 2.0  # for connections to be made, and for buffers to be written
+DETACH_INTERVAL_S = 0.01
 
 Address = tuple[str, int]
+Pair = tuple[socket.socket, socket.socket]  # towards the client, and towards the server
 Reach = Callable[
     [Address, Address], Awaitable[socket.socket | None]
 ]  # from whom, and to which of our addresses
@@ -32,6 +36,7 @@ class TcpRelay:
         self._server: asyncio.Server | None = None
         self.connections: set[_Side] = set()
         self._tasks: set[asyncio.Task[None]] = set()
+        self._has_ended = False
 
     async def start(self, listening: socket.socket) -> None:
         loop = asyncio.get_running_loop()
@@ -54,13 +59,44 @@ class TcpRelay:
 
     def abort(self) -> None:
         """End every connection now: the process is stopping."""
+        self._has_ended = True
         for task in self._tasks:
             task.cancel()
         for side in list(self.connections):
             side.abort()
 
+    async def detach(self) -> list[Pair]:
+        """Stop copying, and return the sockets of the connections, for another process to `attach`. Those whose
+        peers do not take what we have read for them stay here. Call it after `close`."""
+        loop = asyncio.get_running_loop()
+        deadline_s = loop.time() + DETACH_TIMEOUT_S
+        pairs: list[Pair] = []
+        while True:
+            await asyncio.sleep(DETACH_INTERVAL_S)  # the loop may have accepted one that we do not know yet
+            pairs += filter(None, [each.detach() for each in list(self.connections)])
+            if not self.connections or loop.time() >= deadline_s:
+                return pairs
+
+    async def attach(self, pair: Pair) -> None:
+        """Go on copying between two sockets."""
+        loop, sides = asyncio.get_running_loop(), []
+        try:
+            for each in pair:
+                sides.append((await loop.create_connection(lambda: _Side(None), sock=each))[1])
+        except OSError:  # a peer has reset it meanwhile
+            for side in sides:
+                side.abort()
+            for each in pair[len(sides) :]:
+                each.close()
+            return
+        client, server = sides
+        if not client.closed:
+            client._owner = self
+            self.connections.add(client)
+        client.join(server)
+
     def accepted(self, client: _Side) -> None:
-        if self._server is None or len(self.connections) > MAX_CONNECTIONS:
+        if self._has_ended or len(self.connections) > MAX_CONNECTIONS:
             client.abort()
             return
         task = asyncio.get_running_loop().create_task(self._splice(client))
@@ -95,6 +131,7 @@ class _Side(asyncio.Protocol):
         self._resets = False
         self._early = b""  # what came before the other side was there
         self._eof = False
+        self._is_detaching = False
         self.closed = False
         self.peer: Address = ("", 0)
         self.local: Address = ("", 0)
@@ -124,6 +161,35 @@ class _Side(asyncio.Protocol):
             return
         self._ends_with_reset(True)
         self._transport.abort()
+
+    def detach(self) -> Pair | None:
+        """Stop reading on both sides. When all that was read is written, give up the sockets without ending
+        them."""
+        other = self._other
+        if (
+            other is None
+            or self.closed
+            or other.closed
+            or self._transport is None
+            or other._transport is None
+        ):
+            return None
+        transports = (self._transport, other._transport)
+        if any(each.is_closing() for each in transports):
+            return None
+        self._is_detaching = other._is_detaching = True
+        for each in transports:
+            each.pause_reading()
+        if any(each.get_write_buffer_size() for each in transports):
+            return None
+        client, server = (
+            socket.socket(fileno=os.dup(each.get_extra_info("socket").fileno())) for each in transports
+        )
+        self._other = other._other = None
+        for each in transports:
+            each.abort()
+        self.closed = other.closed = True
+        return client, server
 
     def _ends_with_reset(self, yes: bool) -> None:
         """How the connection ends when it is closed, or with this process."""
@@ -168,6 +234,8 @@ class _Side(asyncio.Protocol):
             self._other._transport.pause_reading()
 
     def resume_writing(self) -> None:
+        if self._is_detaching:
+            return
         if self._other is not None and self._other._transport is not None and not self._other.closed:
             self._other._transport.resume_reading()
 

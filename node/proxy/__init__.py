@@ -12,5 +12,7 @@ refusals.py         has the kernel refuse what NetworkPolicies forbid, before th
 health_check.py     says whether a service has endpoints on this node
 status.py           kube-proxy's ports 10256 and 10249: health, mode, and what metrics.py counts
 host_ports.py       node ports and load balancers on the host's loopback, which one agent of the cluster owns
+shared_listener.py  how the other agents stand in for that one
+handover.py         established connections, from an agent that is restarted to its successor
 local_addresses.py  the addresses of services belong to the node
 """

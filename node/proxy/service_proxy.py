@@ -18,6 +18,7 @@ from control_plane.client.events import WARNING, EventRecorder
 from control_plane.client.gvr import ENDPOINT_SLICES, NODES, PODS, SERVICES
 from control_plane.client.informer import Informer, InformerFactory
 from node.network.errors import FilterError
+from node.network.held_sockets import HeldSockets
 from node.network.interface import Network
 from node.network.policy.gate import PolicyGate
 from node.proxy import metrics, nftables, pod_ports, rules
@@ -82,9 +83,12 @@ class ServiceProxy:
         cluster_cidr: str = "10.244.0.0/16",
         events: EventRecorder | None = None,
         external_ips: Iterable[str] = (),
+        held: HeldSockets | None = None,
     ) -> None:
         """`host_lock`: the file whose owner serves node ports and load balancers on the host; None: nobody does.
-        `cluster_cidr`: the range of all pods. `external_ips`: where that owner serves node ports besides."""
+        `cluster_cidr`: the range of all pods. `external_ips`: where that owner serves node ports besides.
+        `held`: the supervisor's sockets, with which every agent can stand in for the owner."""
+        self._stands_in = held is not None and host_lock is not None
         self._external_ips = [each for each in external_ips if each != LOOPBACK]
         self._network = network
         self._node_name = node_name
@@ -92,7 +96,7 @@ class ServiceProxy:
         self._stand_in = stand_in
         self._policies = policies
         self._addresses = LocalAddresses(network, service_cidr, cluster_cidr)
-        self._userspace = Userspace(network, self._addresses, policies)
+        self._userspace = Userspace(network, self._addresses, policies, held, self._owns_host)
         self._proxier: Proxier = self._userspace
         self._mode, self._cluster_cidr = mode, cluster_cidr
         self.limits = ""  # why the mode is not the one that was asked for
@@ -123,6 +127,7 @@ class ServiceProxy:
 
     async def start(self) -> None:
         """Serve from now on; the informers may be started before or after."""
+        await self._userspace.take_over()
         await self._addresses.start()
         await self._choose()
         await self._serve_status()
@@ -279,7 +284,9 @@ class ServiceProxy:
         """Tell of the host's ports that cannot be had: their clients reach somebody else, and notice nothing."""
         taken = []
         for listener, error in self._failed.items():
-            if listener in self._table and (listener.on_host or listener.address == LOOPBACK):
+            if listener in self._table and (
+                self._owns_host() if listener.on_host else listener.address == LOOPBACK
+            ):
                 namespace, _, name = self._table[listener].service.partition(":")[0].partition("/")
                 taken.append(TakenPort(namespace, name, *listener[:3], error))
         if taken == self._taken:
@@ -315,7 +322,7 @@ class ServiceProxy:
             for listener, rule in self._wanted[key].items():
                 if not listener.on_host or self._serves_on_host(listener):
                     merged.setdefault(listener, rule)
-                if listener.on_host and listener.address == LOOPBACK and self._owner and self._owner.owns:
+                if listener.on_host and listener.address == LOOPBACK and self._listens_on_host():
                     merged |= {listener._replace(address=each): rule for each in self._external_ips}
         for key in sorted(self._of_pods):
             for listener, rule in self._of_pods[key].items():
@@ -324,7 +331,13 @@ class ServiceProxy:
 
     def _serves_on_host(self, listener: Listener) -> bool:
         """On the loopback network the node's own address may be the host's already."""
-        return self._owner is not None and self._owner.owns and listener.address != self._network.node_ip
+        return self._listens_on_host() and listener.address != self._network.node_ip
+
+    def _listens_on_host(self) -> bool:
+        return self._stands_in or self._owns_host()
+
+    def _owns_host(self) -> bool:
+        return self._owner is not None and self._owner.owns
 
 
 def service_of_slice(each: dict[str, Any]) -> list[str]:

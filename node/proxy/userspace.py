@@ -1,7 +1,8 @@
 """The proxy that listens: for each listener of the table a socket, whose connections this process copies.
 
 It needs nothing of the kernel. Servers see this node instead of their clients, so NetworkPolicies are asked here.
-A listener that cannot be opened (its port is taken) is tried again with the next table.
+A listener that cannot be opened (its port is taken) is tried again with the next table. Under a supervisor, the
+ports of the host and the established connections outlive this process (shared_listener.py, handover.py).
 """
 
 from __future__ import annotations
@@ -13,13 +14,16 @@ from functools import partial
 from typing import Protocol
 
 from control_plane.api.protocols import FORWARDED
+from node.network.held_sockets import HeldSockets
 from node.network.interface import Network
 from node.network.namespaces import bound_socket
 from node.network.policy.gate import PolicyGate
+from node.proxy import handover
 from node.proxy.balancer import Balancer
 from node.proxy.health_check import HealthCheck
 from node.proxy.local_addresses import LocalAddresses
 from node.proxy.rules import HEALTH, Backend, Listener, Rule, Table
+from node.proxy.shared_listener import SharedListener
 from node.proxy.userspace_tcp import CONNECT_TIMEOUT_S, Connect, TcpListener
 from node.proxy.userspace_udp import UdpListener
 from store.component import logs
@@ -48,7 +52,17 @@ KINDS: dict[str, Callable[[Balancer, Connect], Running]] = {
 
 
 class Userspace:
-    def __init__(self, network: Network, addresses: LocalAddresses, policies: PolicyGate | None) -> None:
+    def __init__(
+        self,
+        network: Network,
+        addresses: LocalAddresses,
+        policies: PolicyGate | None,
+        held: HeldSockets | None = None,
+        owns_host: Callable[[], bool] = lambda: True,
+    ) -> None:
+        self._held = held
+        self._owns_host = owns_host
+        self._handover: tuple[socket.socket, socket.socket] | None = None
         self._network = network
         self._addresses = addresses
         self._policies = policies
@@ -56,9 +70,26 @@ class Userspace:
         self._closing: set[Running] = set()  # no longer listening, their connections go on
         self._failed: dict[Listener, str] = {}
 
+    async def take_over(self) -> None:
+        """Go on with the connections that the previous agent has left."""
+        if self._held is None:
+            return
+        try:
+            self._handover = await self._held.handover()
+        except OSError as error:
+            log.warning("connections will not outlive this agent", error=str(error))
+            return
+        balancer = Balancer(Rule("", ()), asyncio.get_running_loop().time, partial(self._admits, "TCP"))
+        left = TcpListener(balancer, self._connect)
+        self._closing.add(left)
+        for pair in handover.take(self._handover[1]):
+            await left.attach(pair)
+
     async def apply(self, table: Table) -> dict[Listener, str]:
         for listener in [each for each in self._running if each not in table]:
             await self._close(self._running.pop(listener))
+            if listener.on_host and self._held is not None:
+                await self._held.release(listener.address, listener.port, _kind(listener))
         self._failed = {listener: why for listener, why in self._failed.items() if listener in table}
         for listener, rule in table.items():
             running = self._running.get(listener)
@@ -82,8 +113,17 @@ class Userspace:
             running.end_forbidden()
 
     async def close(self) -> None:
-        for running in (*self._running.values(), *self._closing):
+        everyone = (*self._running.values(), *self._closing)
+        for running in everyone:
             await running.close()
+        if self._handover is not None:
+            detached = await asyncio.gather(
+                *(each.detach() for each in filter(None, map(_relay_of, everyone)))
+            )
+            handover.leave(self._handover[0], [pair for pairs in detached for pair in pairs])
+            for end in self._handover:
+                end.close()
+        for running in everyone:
             running.abort()
         self._running.clear()
         self._closing.clear()
@@ -100,6 +140,8 @@ class Userspace:
         admits = partial(self._admits, listener.protocol)
         balancer = Balancer(rule, asyncio.get_running_loop().time, admits)
         running = KINDS[listener.protocol](balancer, self._connect)
+        if listener.on_host and self._held is not None and isinstance(running, TcpListener | UdpListener):
+            running = SharedListener(running, self._owns_host)
         try:
             listening = await self._socket(listener)
             try:
@@ -116,7 +158,9 @@ class Userspace:
         self._running[listener] = running
 
     async def _socket(self, listener: Listener) -> socket.socket:
-        kind = FORWARDED.get(listener.protocol, socket.SOCK_STREAM)  # a health check is no protocol
+        kind = _kind(listener)
+        if listener.on_host and self._held is not None:
+            return await self._held.listen(listener.address, listener.port, kind)
         if listener.on_host:
             return bound_socket(listener.address, listener.port, kind)
         return await self._network.listen(listener.address, listener.port, kind)
@@ -130,5 +174,14 @@ class Userspace:
         return await self._network.connect(backend.address, backend.port, kind, timeout_s=CONNECT_TIMEOUT_S)
 
 
+def _kind(listener: Listener) -> socket.SocketKind:
+    return FORWARDED.get(listener.protocol, socket.SOCK_STREAM)  # a health check is no protocol
+
+
+def _relay_of(running: Running) -> TcpListener | None:
+    inner = running.inner if isinstance(running, SharedListener) else running
+    return inner if isinstance(inner, TcpListener) else None
+
+
 def _has_connections(running: Running) -> bool:
-    return isinstance(running, TcpListener) and bool(running.connections)
+    return (relay := _relay_of(running)) is not None and bool(relay.connections)

@@ -1,0 +1,78 @@
+"""A port of the host whose socket all agents of the machine have, and that one of them serves.
+
+The owner (host_ports.py) accepts. The others only watch the socket's queue, and accept for a while when clients
+have been waiting there for NEGLECT_S: the owner is paused, or hangs. They do not accept all the time, since each
+agent keeps session affinity and UDP flows for itself.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import select
+import socket
+from collections.abc import Callable
+
+from node.network.held_sockets import until_readable
+from node.proxy.userspace_tcp import TcpListener
+from node.proxy.userspace_udp import UdpListener
+
+NEGLECT_S = 0.2
+STICKY_NEGLECT_S = 1.0  # where clients would notice another agent; a busy owner gets this long
+SAMPLE_INTERVAL_S = 0.02
+REST_S = 0.1  # after the owner has taken a client
+STAND_IN_S = 5.0
+
+
+class SharedListener:
+    def __init__(self, inner: TcpListener | UdpListener, is_owner: Callable[[], bool]) -> None:
+        self.inner = inner
+        self.balancer = inner.balancer
+        self._is_owner = is_owner
+        self._socket: socket.socket | None = None
+        self._watching: asyncio.Task[None] | None = None
+
+    async def start(self, listening: socket.socket) -> None:
+        self._socket = listening
+        if self._is_owner():
+            await self.inner.start(listening.dup())
+        else:
+            self._watching = asyncio.create_task(self._stand_by(listening))
+
+    async def close(self) -> None:
+        if self._watching is not None:
+            self._watching.cancel()
+            await asyncio.gather(self._watching, return_exceptions=True)
+        await self.inner.close()
+        if self._socket is not None:
+            self._socket.close()
+
+    def end_forbidden(self) -> None:
+        self.inner.end_forbidden()
+
+    def abort(self) -> None:
+        self.inner.abort()
+
+    async def _stand_by(self, listening: socket.socket) -> None:
+        """Return when this agent has become the owner, and serves for good."""
+        while True:
+            await until_readable(listening)
+            if not await self._is_our_turn(listening):
+                await asyncio.sleep(REST_S)
+                continue
+            await self.inner.start(listening.dup())
+            await asyncio.sleep(STAND_IN_S)
+            if self._is_owner():
+                return
+            await self.inner.close()
+
+    async def _is_our_turn(self, listening: socket.socket) -> bool:
+        is_sticky = self.balancer.rule.affinity_timeout_s or isinstance(self.inner, UdpListener)
+        queue = select.poll()
+        queue.register(listening, select.POLLIN)
+        for _ in range(round((STICKY_NEGLECT_S if is_sticky else NEGLECT_S) / SAMPLE_INTERVAL_S)):
+            if self._is_owner():
+                return True
+            if not queue.poll(0):
+                return False
+            await asyncio.sleep(SAMPLE_INTERVAL_S)
+        return True
