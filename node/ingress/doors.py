@@ -19,6 +19,7 @@ from dataclasses import dataclass
 from node.ingress.inside import Inside
 from node.ingress.proxy.client_side import Entrance, Proxy
 from node.network.errors import NetworkError
+from node.network.held_sockets import HeldSockets
 from node.network.namespaces import LISTEN_BACKLOG, bound_socket
 from store.component import logs
 
@@ -44,8 +45,11 @@ class Doors:
         fixed: Mapping[int, int],
         inside: Inside | None = None,
         external_ip: str = "",
+        held: HeldSockets | None = None,
     ) -> None:
-        """`address`: the cluster's own; empty: none. `fixed`: by port of routes, the one at LOCALHOST."""
+        """`address`: the cluster's own; empty: none. `fixed`: by port of routes, the one at LOCALHOST.
+        `held`: the supervisor's sockets, in which clients wait while this process is replaced."""
+        self._held = held
         self._proxy = proxy
         self._context = context
         self.address = address
@@ -73,10 +77,12 @@ class Doors:
         async with self._one_at_a_time:
             before = {port: self.places(port) for port in self._open}
             for port in [each for each in self._open if each not in self._wanted]:
-                for _, server in self._open.pop(port).values():
-                    server.close()
-                if port in self._for_pods:
-                    self._for_pods.pop(port).close()
+                for place, server in self._open.pop(port).values():
+                    await self._give_up(place, server)
+                if port in self._for_pods and self._inside is not None:
+                    await self._give_up(
+                        Place(self.address, port), self._for_pods.pop(port), self._inside.path
+                    )
             for port, scheme in self._wanted.items():
                 await self._open_port(port, scheme)
             return before != {port: self.places(port) for port in self._open}
@@ -114,7 +120,7 @@ class Doors:
         numbers_there = self._numbers[address]
         for number in numbers:
             try:
-                listening = bound_socket(address, number, socket.SOCK_STREAM)
+                listening = await self._listen(address, number)
             except OSError as error:
                 log.debug("port refused", address=address, port=number, error=error.strerror)
                 continue
@@ -122,7 +128,7 @@ class Doors:
             before = places.get(address)
             places[address], numbers_there[port] = (Place(address, number), server), number
             if before is not None:
-                before[1].close()
+                await self._give_up(*before)
             log.info("listening", address=address, port=number, for_port=port)
             return
 
@@ -130,12 +136,22 @@ class Doors:
         if self._inside is None or port in self._for_pods:
             return
         try:
-            listening = await self._inside.listen(self.address, port)
+            listening = await self._inside.listen(self.address, port, self._held)
         except (OSError, NetworkError) as error:
             log.warning("pods cannot reach this port", port=port, error=str(error))
             return
         if listening is not None:
             self._for_pods[port] = await self._accept(listening, Entrance(scheme, port, port))
+
+    async def _listen(self, address: str, port: int) -> socket.socket:
+        if self._held is None:
+            return bound_socket(address, port, socket.SOCK_STREAM)
+        return await self._held.listen(address, port, socket.SOCK_STREAM)
+
+    async def _give_up(self, place: Place, server: asyncio.Server, namespace: str = "") -> None:
+        server.close()
+        if self._held is not None:
+            await self._held.release(place.address, place.port, socket.SOCK_STREAM, namespace)
 
     async def _accept(self, listening: socket.socket, entrance: Entrance) -> asyncio.Server:
         return await asyncio.get_running_loop().create_server(

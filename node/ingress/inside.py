@@ -11,6 +11,7 @@ import socket
 from ipaddress import IPv4Network
 
 from node.network import balancer_routes
+from node.network.held_sockets import HeldSockets
 from node.network.links import FABRIC_BRIDGE
 from node.network.namespaces import Visitor, bound_socket, unbound_socket
 from node.network.rtnetlink import Rtnetlink
@@ -21,7 +22,7 @@ STOCK = 16  # sockets that are made in one visit
 class Inside:
     def __init__(self, namespace: str) -> None:
         """`namespace`: the path of the cluster's; empty where pods share this machine's network."""
-        self._path = namespace
+        self.path = namespace
         self._visitor = Visitor()
         self._stock: dict[bool, list[socket.socket]] = {False: [], True: []}  # by whether they are for IPv6
         self._one_at_a_time = asyncio.Lock()
@@ -37,11 +38,14 @@ class Inside:
             raise
         return made
 
-    async def listen(self, address: str, port: int) -> socket.socket | None:
+    async def listen(self, address: str, port: int, held: HeldSockets | None = None) -> socket.socket | None:
         """Bind a loopback address that nodes route here; None where pods share this machine's. Raises OSError."""
-        if not self._path:
+        if not self.path:
             return None
-        return await self._visitor.run_in(self._path, lambda: _bound_for_pods(address, port))
+        await self._visitor.run_in(self.path, lambda: _route_here(address))
+        if held is not None:
+            return await held.listen(address, port, socket.SOCK_STREAM, self.path)
+        return await self._visitor.run_in(self.path, lambda: bound_socket(address, port, socket.SOCK_STREAM))
 
     def close(self) -> None:
         for stock in self._stock.values():
@@ -50,12 +54,12 @@ class Inside:
             stock.clear()
 
     async def _socket(self, address: str) -> socket.socket:
-        if not self._path:
+        if not self.path:
             return unbound_socket(address, socket.SOCK_STREAM)
         stock = self._stock[":" in address]
         async with self._one_at_a_time:
             if not stock:
-                stock += await self._visitor.run_in(self._path, lambda: _some(address))
+                stock += await self._visitor.run_in(self.path, lambda: _some(address))
             return stock.pop()
 
 
@@ -63,7 +67,6 @@ def _some(address: str) -> list[socket.socket]:
     return [unbound_socket(address, socket.SOCK_STREAM) for _ in range(STOCK)]
 
 
-def _bound_for_pods(address: str, port: int) -> socket.socket:
+def _route_here(address: str) -> None:
     with Rtnetlink() as ip:
         balancer_routes.set_up_node(ip, FABRIC_BRIDGE, IPv4Network(address))
-    return bound_socket(address, port, socket.SOCK_STREAM)

@@ -20,7 +20,7 @@ from store.component.serving import add_serving_flags, health_server
 
 COMPONENT = "ingress-controller"
 DEFAULT_PORT = 10254
-DRAIN_S = 8.0  # the supervisor waits for 10
+DRAIN_S = 7.0  # after a second of parting; the supervisor waits for 10
 
 
 def main(argv: list[str]) -> int:

@@ -23,8 +23,10 @@ from node.ingress.proxy.client_side import Proxy
 from node.ingress.proxy.server_side import Pool
 from node.ingress.router import Router
 from node.network.egress.policy import Egress, Network, Policy
+from node.network.held_sockets import HeldSockets
 from node.offline import is_offline
 
+PARTING_S = 1.0  # a client that sends a request within this time is told that its connection ends
 EVERYWHERE = (ip_network("0.0.0.0/0"), ip_network("::/0"))
 
 
@@ -56,8 +58,15 @@ class IngressServer:
         self._proxy = Proxy(router.decide, Pool(Dialer(self._inside, policy, offline=is_offline()).dial))
         certificates = Certificates(settings.authority, router.has_host)
         fixed = {HTTP: settings.http_port, HTTPS: settings.https_port}
+        held = HeldSockets.of_supervisor()
         self._doors = Doors(
-            self._proxy, certificates.context, settings.address, fixed, self._inside, settings.external_ip
+            self._proxy,
+            certificates.context,
+            settings.address,
+            fixed,
+            self._inside,
+            settings.external_ip,
+            held,
         )
         self.controller = IngressController(
             client, self._informers, backends, router, certificates, self._doors, self._recorder
@@ -75,6 +84,7 @@ class IngressServer:
     async def stop(self, drain_s: float) -> None:
         """After `run`. Clients have so long to get their answers."""
         await self._doors.close()
+        await self._proxy.part(min(PARTING_S, drain_s))
         await self._proxy.drain(drain_s)
         await self.controller.close()
         await self._informers.stop()

@@ -4,12 +4,14 @@ Bounds: the size of a head, the time for it, the time of silence between request
 number of connections. An answer that comes before the end of its request's body lets the client finish, up to
 MAX_SURPLUS_BYTES.
 
-Draining: who is idle is let go at once, the others after their answer. Tunnels (WebSockets) end with the process.
+Parting: every answer ends its connection. Draining: who is idle is let go at once, the others after their answer.
+Tunnels (WebSockets) end with the process.
 """
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import time
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
@@ -33,6 +35,7 @@ HEAD_TIMEOUT_S = 30.0
 IDLE_TIMEOUT_S = 75.0
 CHECK_INTERVAL_S = 5.0
 LINGER_S = 1.0
+HANDSHAKE_S = 0.2  # a connection that was just accepted is known only after its TLS handshake
 MAX_CONNECTIONS = 8192
 MAX_EARLY_BYTES = 64 * 1024  # of requests that come before the answer to the last one
 MAX_SURPLUS_BYTES = 1024 * 1024
@@ -86,7 +89,7 @@ class Proxy:
         self.pool = pool
         self.mirrors = Mirrors(pool)
         self.connections: set[Connection] = set()
-        self.draining = False
+        self.draining = self.parting = False
         self._changed = asyncio.Event()
         self._http2_servers: Http2Servers | None = None
 
@@ -109,16 +112,26 @@ class Proxy:
         for connection in list(self.connections):
             connection.end_forbidden()
 
+    async def part(self, timeout_s: float) -> None:
+        """Let clients leave with their next answer. Closing an idle connection could cross a request on its way."""
+        self.parting = True
+        await asyncio.sleep(min(HANDSHAKE_S, timeout_s))
+        with contextlib.suppress(TimeoutError):
+            await self._until_empty(timeout_s)
+
+    async def _until_empty(self, timeout_s: float) -> None:
+        async with asyncio.timeout(timeout_s):
+            while self.connections:
+                self._changed.clear()
+                await self._changed.wait()
+
     async def drain(self, timeout_s: float) -> None:
         """Nobody is accepted any more."""
         self.draining = True
         for connection in list(self.connections):
             connection.end_when_idle()
         try:
-            async with asyncio.timeout(timeout_s):
-                while self.connections:
-                    self._changed.clear()
-                    await self._changed.wait()
+            await self._until_empty(timeout_s)
         except TimeoutError:
             for connection in list(self.connections):
                 connection.abort()
@@ -217,7 +230,7 @@ class ClientConnection(DataProtocol):
     def _begin(self, request: Request, rest: bytes) -> None:
         self._since_s = time.monotonic()
         self._request = request
-        if self._proxy.draining:
+        if self._proxy.draining or self._proxy.parting:
             request.keep_alive = False
         plan = self._proxy.decide(request, self._entrance, self._told)
         if isinstance(plan, Answer):
