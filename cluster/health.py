@@ -176,8 +176,12 @@ def absence(row: Row) -> str:
 
 def _is_between_crashes(row: Row) -> bool:
     """A process in a crash loop has a PID for much of the time, and answers nobody."""
-    has_crashed = row.get("restarts", 0) > 1 and row.get("last_exit", "").startswith("exit")
-    return bool(has_crashed and row["uptime_s"] < RECOVERED_S)
+    return bool(row.get("restarts", 0) > 1 and has_crashed(row) and row["uptime_s"] < RECOVERED_S)
+
+
+def has_crashed(row: Row) -> bool:
+    """Report whether a process's last exit was its own doing. Supervisors of earlier releases only describe it."""
+    return bool(row.get("crashed", row.get("last_exit", "").startswith("exit")))
 
 
 def diagnose(rows: Sequence[Row], *, api: bool = True) -> str:

@@ -6,6 +6,7 @@ standard library is used here.
 
 from __future__ import annotations
 
+import contextlib
 import os
 import signal
 import sys
@@ -26,6 +27,7 @@ def stop(home: Home, now: bool = False) -> bool:
     gracefully. Returns when the last process is gone. Raises ClusterError."""
     if not home.is_running():
         return False
+    signal_supervisor(home, signal.SIGCONT)
     pid = home.supervisor_pid()
     try:
         control.call(home, {"op": "stop", "now": now})
@@ -39,10 +41,16 @@ def stop(home: Home, now: bool = False) -> bool:
     return True
 
 
-def _terminate(home: Home, pid: int) -> None:
+def signal_supervisor(home: Home, number: signal.Signals) -> None:
+    """Send a signal without the supervisor's help, if there is one."""
+    _terminate(home, home.supervisor_pid(), number)
+
+
+def _terminate(home: Home, pid: int, number: signal.Signals = signal.SIGTERM) -> None:
     """Unless the number is of another process by now: this one has the lock open."""
     if any(_is_same(each, home.lock) for each in Path(f"/proc/{pid}/fd").glob("*")):
-        os.kill(pid, signal.SIGTERM)
+        with contextlib.suppress(ProcessLookupError):
+            os.kill(pid, number)
 
 
 def _is_same(one: Path, other: Path) -> bool:

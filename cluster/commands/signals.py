@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import signal
 from argparse import ArgumentParser, Namespace
 from collections.abc import Callable
 
-from cluster import control, health
+from cluster import control, health, stop
 from cluster.cluster_spec import ClusterSpec
 from cluster.commands import targets
 from cluster.errors import NO_OWN_STORE, ClusterError
@@ -14,7 +15,7 @@ from cluster.state import spec_file
 
 
 def arguments(parser: ArgumentParser) -> None:
-    parser.add_argument("target", help="a process (store-1), a component (store) or all")
+    parser.add_argument("target", help="a process (store-1), a component (store), supervisor or all")
     parser.add_argument("--leader", action="store_true", help="only the leader of the component")
 
 
@@ -23,6 +24,9 @@ def _signaller(signal_name: str, past: str) -> Callable[[Namespace], int]:
         home, spec = spec_file.existing()
         if spec.etcd_servers and args.target.startswith(("store", "etcd")):
             raise ClusterError(NO_OWN_STORE)
+        if args.target == control.SUPERVISOR and not args.leader:
+            print(f"{past} {args.target} (pid {_signal_supervisor(home, signal_name)})")
+            return 0
         rows = health.processes(home)
         if args.leader and signal_name == "SIGCONT":
             names = targets.suspended(rows, args.target)
@@ -35,6 +39,15 @@ def _signaller(signal_name: str, past: str) -> Callable[[Namespace], int]:
         return 0
 
     return run
+
+
+def _signal_supervisor(home: Home, signal_name: str) -> int:
+    """Return its PID. One that is paused cannot be asked to resume itself. Raises ClusterError."""
+    if signal_name == "SIGCONT":
+        stop.signal_supervisor(home, signal.SIGCONT)
+    return int(
+        control.call(home, {"op": "signal", "process": control.SUPERVISOR, "signal": signal_name})["pid"]
+    )
 
 
 def _leader(home: Home, spec: ClusterSpec, component: str) -> dict[str, str]:

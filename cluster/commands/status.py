@@ -45,7 +45,9 @@ def run(args: Namespace) -> int:
         row.pop("argv")
     taken = host_ports.taken(home.nodes / host_ports.LOCK)
     answer["ip_family"] = spec.ip_family
-    answer["supervisor_memory_bytes"] = process_table.pss_bytes(answer["supervisor_pid"])
+    answer["supervisor_memory_bytes"] = sum(
+        process_table.pss_bytes(answer.get(each, 0)) for each in ("supervisor_pid", "standby_pid")
+    )
     answer["absent"] = instances.remarks(home)
     answer["unfinished_restore"] = unfinished_restore.warning(home)
     answer["taken_ports"] = [each._asdict() for each in taken]
@@ -168,9 +170,18 @@ def _print_status(answer: dict[str, Any], remarks: list[str]) -> None:
             print(as_typed(f"{row['name']} has the fault {fault}; `balsa chaos heal` ends it"))
     for remark in filter(None, (*answer["absent"], *remarks)):
         print(as_typed(remark))
-    print(
-        f"supervisor: pid {answer['supervisor_pid']}, {_mib(answer['supervisor_memory_bytes'])}; all: {_mib(total)}"
-    )
+    if outdated := [row["name"] for row in answer["processes"] if row.get("outdated")]:
+        print(f"still to be restarted, for new code or certificates: {', '.join(outdated)}")
+    print(f"supervisor: {_supervisor(answer)}, {_mib(answer['supervisor_memory_bytes'])}; all: {_mib(total)}")
+
+
+def _supervisor(answer: dict[str, Any]) -> str:
+    text = f"pid {answer['supervisor_pid']}"
+    if standby := answer.get("standby_pid"):
+        text += f", standby {standby}"
+    if takeovers := answer.get("takeovers"):
+        text += f", replaced {'once' if takeovers == 1 else f'{takeovers} times'}"
+    return text
 
 
 def _families(answer: dict[str, Any]) -> str:

@@ -105,4 +105,5 @@ COMPONENT = Component(
     ready=lambda ask: Stage("apiserver ready", lambda: ask.not_ready(ask.spec.ports["apiserver"])),
     not_back=_not_back,
     parting_s=PARTING_S,
+    uses_network=True,
 )

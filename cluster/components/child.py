@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from enum import StrEnum
+from typing import NamedTuple
 
 from cluster.components.plan import Process
 
@@ -13,6 +14,14 @@ class State(StrEnum):
     PAUSED = "paused"
     RESTARTING = "restarting"
     STOPPED = "stopped"
+
+
+class Handles(NamedTuple):
+    """The descriptors by which a supervisor holds a process, whether or not it is its parent."""
+
+    pidfd: int
+    lifeline: int  # the process dies when its last holder closes it
+    heartbeat: int  # an eventfd
 
 
 @dataclass(slots=True)
@@ -31,3 +40,8 @@ class Child:
     down_until: float = 0.0  # a fault keeps it from being started again before
     killed_pid: int = 0  # killed on request, which is no crash and brings no delay
     successor: Process | None = None
+    handles: Handles | None = None  # while it runs
+    has_crashed: bool = False  # its last exit was its own doing
+    is_outdated: bool = False  # it runs with earlier code or certificates
+    is_executed: bool = False  # it runs the code that was on the disk at its start, not the supervisor's
+    is_hung: bool = False  # it is being killed for that

@@ -86,7 +86,7 @@ class Component:
     has taken a previous one's place cannot do its work yet, and is empty when it can. `leader` names the process
     that leads; what the others are then called is `follower`. `parting_s`: so long before it ends, a process that
     leaves others behind is told by SIGUSR1 to send its clients to them. `at_first_use`: not started before somebody
-    asks the supervisor for it.
+    asks the supervisor for it. `uses_network`: it works inside the cluster's network namespaces.
     """
 
     name: str
@@ -108,6 +108,7 @@ class Component:
     follower: str = "standby"
     parting_s: float = 0.0
     at_first_use: bool = False
+    uses_network: bool = False
 
     def processes(self, spec: ClusterSpec) -> list[str]:
         count = spec.count(self.count.setting)

@@ -55,5 +55,7 @@ COMPONENT = Component(
     flags=_flags,
     ports=_ports,
     leaves=lambda _: [Leaf(NAME, "ca", f"balsa:{NAME}", sans=LOCAL, kubeconfig=True)],
+    not_back=lambda client, process: client.not_ready(client.spec.ports[process]),
     at_first_use=True,
+    uses_network=True,
 )

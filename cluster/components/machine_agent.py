@@ -48,4 +48,5 @@ COMPONENT = Component(
     count=Count(COUNT, default=0, most=1, is_implied=True),
     flags=_flags,
     leaves=_leaves,
+    uses_network=True,
 )

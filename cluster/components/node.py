@@ -147,4 +147,6 @@ COMPONENT = Component(
     flags=_flags,
     leaves=_leaves,
     ready=_ready,
+    uses_network=True,
+    not_back=lambda client, process: client.not_ready(client.spec.ports[process], "/healthz/started"),
 )

@@ -50,6 +50,10 @@ class Cable:
             raise ClusterError(f"the node's network cannot be changed: {error}") from error
         self._state = state
 
+    def forget_state(self) -> None:
+        """Have the next `set` rewire the link, which somebody else may have changed."""
+        self._state = None
+
     def _rewire(self, wanted: Faults) -> None:
         with Rtnetlink() as ip:
             self._stop_copying(ip)

@@ -13,7 +13,6 @@ from __future__ import annotations
 
 import itertools
 import os
-import select
 import time
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
@@ -52,9 +51,7 @@ class Lease:
     holder: int | None  # a pidfd
 
     def is_over(self, now: float) -> bool:
-        return now >= self.ends_at or (
-            self.holder is not None and bool(select.select([self.holder], [], [], 0)[0])
-        )
+        return now >= self.ends_at or (self.holder is not None and linux.has_ended(self.holder))
 
     def as_json(self) -> dict[str, Any]:
         left_s = max(0.0, self.ends_at - time.monotonic())
@@ -99,6 +96,17 @@ class Leases:
 
     def of(self, process: str) -> list[str]:
         return [str(lease.fault) for lease in self._on(process)]
+
+    def ids(self) -> list[int]:
+        return list(self._held)
+
+    def heal_unknown(self) -> None:
+        """End the faults that a previous supervisor began and could not tell us of any more."""
+        for name in self._children():
+            if (self._home.faults / name).exists() and not self._on(name):
+                if self._has_cables and self._children()[name].process.component == "node":
+                    self._cables.setdefault(name, Cable(self._home, name)).forget_state()
+                self._heal(name)
 
     def due(self) -> list[float]:
         """Return the times at which `expire` has to be called."""

@@ -7,7 +7,7 @@ import re
 from collections import defaultdict
 from typing import Any
 
-from cluster import control
+from cluster import control, health
 from cluster.errors import ClusterError
 from cluster.home import Home
 
@@ -60,7 +60,7 @@ def _unquoted(text: str) -> str:
 
 
 def _fails(row: dict[str, Any]) -> bool:
-    return bool(row["restarts"] >= RESTARTS and row["last_exit"].startswith("exit"))
+    return bool(row["restarts"] >= RESTARTS and health.has_crashed(row))
 
 
 def rows(home: Home) -> list[dict[str, Any]]:

@@ -12,6 +12,7 @@ from typing import NoReturn
 
 from cluster.cluster_spec import ClusterSpec
 from cluster.home import Home
+from cluster.stop import stop as stop_cluster
 from cluster.supervisor import main
 
 INTERRUPT_GRACE_S = 2.0
@@ -43,6 +44,27 @@ def _become_supervisor(home: Home, lock: int, supervise: Callable[[], int]) -> N
         status = supervise()
     finally:
         os._exit(status)
+
+
+class Launched:
+    """The supervisor that this command has started, or the standby that has taken its place."""
+
+    def __init__(self, home: Home, pid: int) -> None:
+        self._home = home
+        self._pid = pid
+        self._was_killed = False
+
+    def is_alive(self) -> bool:
+        with contextlib.suppress(ChildProcessError):
+            ended, status = os.waitpid(self._pid, os.WNOHANG)
+            if not ended:
+                return True
+            self._was_killed = os.WIFSIGNALED(status)
+        return self._was_killed and self._home.is_running()
+
+    def stop(self) -> None:
+        if self.is_alive():
+            stop_cluster(self._home) if self._was_killed else stop(self._pid)
 
 
 def is_alive(pid: int) -> bool:

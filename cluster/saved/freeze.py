@@ -14,6 +14,7 @@ from cluster import control
 from cluster.errors import ClusterError
 from cluster.home import Home
 from cluster.supervisor import process_table
+from node.runtime import leftovers
 from store.component.overload import Deadline
 
 GO_ON = ("store", "apiserver", "scheduler", "controller-manager")  # they touch no volume, and hold leases
@@ -28,6 +29,8 @@ def frozen(home: Home) -> Iterator[None]:
     """Stop the processes while the block runs. Those that were stopped before stay so. Raises ClusterError."""
     status = control.call(home, {"op": "status"})
     spared = {row["pid"] for row in status["processes"] if row["component"] in GO_ON}
+    if "code" in status:  # earlier releases restart no process that hangs
+        control.call(home, {"op": "freezing", "holder": os.getpid()})
     with subprocess.Popen(
         ["/bin/sh", "-c", THAW],
         stdin=subprocess.PIPE,
@@ -38,11 +41,7 @@ def frozen(home: Home) -> Iterator[None]:
         assert guard.stdin is not None
         deadline = Deadline(TIMEOUT_S)
         # A process may fork before the signal reaches it, so this goes on until none runs.
-        while running := [
-            pid
-            for pid in process_table.descendants(status["supervisor_pid"])
-            if pid not in spared and _runs(pid)
-        ]:
+        while running := [pid for pid in _processes(home) if pid not in spared and _runs(pid)]:
             if deadline.has_passed():
                 raise ClusterError(f"process {running[0]} of the cluster does not stop; nothing was saved")
             for pid in running:
@@ -51,6 +50,15 @@ def frozen(home: Home) -> Iterator[None]:
                     os.kill(pid, signal.SIGSTOP)
             time.sleep(POLL_S)
         yield
+
+
+def _processes(home: Home) -> list[int]:
+    """List all but the supervisor and its standby. One that has taken over is not the ancestor of the others."""
+    status = control.call(home, {"op": "status"})
+    roots = [row["pid"] for row in status["processes"] if row["pid"]]
+    roots += [pid for node in home.nodes.glob("*/") for pid in leftovers.keepers(node)]
+    everyone = [*roots, *process_table.descendants(status["supervisor_pid"], *roots)]
+    return [pid for pid in everyone if pid != status.get("standby_pid")]
 
 
 def _runs(pid: int) -> bool:

@@ -180,15 +180,15 @@ def _writers_suspended(home: Home) -> Iterator[None]:
     running = [row["name"] for row in rows if (row["component"], row["state"]) == ("apiserver", "running")]
     try:
         for name in running:
-            _signal(home, name, {"signal": "SIGSTOP", "for_s": LONGEST_PAUSE_S})
+            _signal(home, name, "SIGSTOP", LONGEST_PAUSE_S)
         yield
     finally:
         for name in running:
-            _signal(home, name, {"signal": "SIGCONT"})
+            _signal(home, name, "SIGCONT")
 
 
-def _signal(home: Home, name: str, request: Mapping[str, object]) -> None:
+def _signal(home: Home, name: str, signal_name: str, for_s: float = 0.0) -> None:
     try:
-        control.call(home, {"op": "signal", "process": name, **request})
+        control.call(home, {"op": "signal", "process": name, "signal": signal_name, "for_s": for_s})
     except NoSuchProcess:  # it has just ended, and writes nothing either
         return

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from cluster import control
+from cluster.errors import ClusterError
 from cluster.home import Home
 from node.images.store import Store, directory
 from node.offline import is_offline
@@ -12,10 +14,21 @@ from node.runtime.process import decisions, set_images
 from node.runtime.process.set_images import normalise
 
 
+def decided_for_host(home: Home) -> dict[str, str]:
+    """Map the images for which the running cluster has reached no registry to the reason."""
+    if not (home.images / decisions.FOLDER).exists():
+        return {}
+    try:
+        status = control.call(home, {"op": "status"})
+    except ClusterError:
+        return {}
+    return decisions.on_host(home.images, status["supervisor_pid"], status.get("run", ""))
+
+
 def host_files_check(home: Home) -> Callable[[str], bool]:
     """Return a test of whether the containers of an image run this machine's programs."""
     store = Store(directory(), home.images)
-    on_host = decisions.on_host(home.images, home.supervisor_pid())
+    on_host = decided_for_host(home)
 
     def check(image: str) -> bool:
         try:
@@ -37,7 +50,7 @@ def situation(home: Home) -> str:
             "BALSA_OFFLINE is set: images are pulled from registries on this machine only; containers of others "
             "run the programs of this machine; see `balsa image --help`"
         )
-    if names := decisions.on_host(home.images, home.supervisor_pid()):
+    if names := decided_for_host(home):
         return (
             f"no registry could be reached for {', '.join(names)}: their containers run the programs of this "
             "machine until the next `balsa up`"

@@ -2,6 +2,12 @@
 
 main           its set-up and teardown: the systemd `scope`, the cluster's `network`, the listening sockets
 loop           its event loop: restarts with backoff, the control socket, rolling changes, shutdown
+succession     how it is replaced itself: by its `standby` when it is killed, by new code with its `record`
+requests       check what comes through the control socket
+listeners      sockets that it holds for nodes and the ingress controller
+watchdog       find the processes that hang
+rolling        replace processes one at a time, as its client
+spawn          start a process that any supervisor can hold
 fork, heap     start a component as a fork that shares the supervisor's imported code
 autoscale      the number of API servers, by their CPU load
 renewal        renew certificates before they expire

@@ -15,13 +15,15 @@ import signal
 import sys
 import traceback
 from collections.abc import Callable, Iterable, Sequence
+from functools import partial
 from pathlib import Path
 from typing import Any, NoReturn
 
 from certs import tls
-from cluster import components
+from cluster import components, source
 from cluster.errors import ClusterError
 from cluster.supervisor import dataclass_cache, heap
+from node import linux
 
 PR_SET_PDEATHSIG = 1
 PR_SET_NAME = 15
@@ -31,7 +33,7 @@ INHERITED = Path("/dev/stderr")  # as a log; it cannot always be opened by that 
 CA_FILE_VARIABLE = "SSL_CERT_FILE"
 HANDLED = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGCHLD)  # by the supervisor
 
-SOURCE_ROOT = Path(__file__).resolve().parents[2]
+SOURCE_ROOT = source.ROOT
 BOOT = """\
 import sys
 sys.path.insert(0, sys.argv.pop(1))
@@ -95,35 +97,65 @@ def start(
     title: str,
     exec_: bool = False,
     outlives: bool = False,
+    lifeline: int | None = None,
 ) -> int:
     """Fork a child that runs `balsa <component> <argv>`; return its pid. It dies with its parent, unless it
-    `outlives` it.
+    `outlives` it, or has a `lifeline` (see `linux.tie_to`)."""
+    if not exec_:
+        share(component)
+    kept = [*inherit, *([] if lifeline is None else [lifeline])]
+    run = partial(_run, component, list(argv), kept, exec_)
+    return start_function(run, log, kept, title=title, outlives=outlives, lifeline=lifeline)
+
+
+def start_function(
+    run: Callable[[], int],
+    log: Path,
+    inherit: Sequence[int],
+    *,
+    title: str,
+    outlives: bool = False,
+    lifeline: int | None = None,
+) -> int:
+    """As `start`, for a function that returns the exit status.
 
     A signal that comes before the child has handlers of its own waits: ours, which the child inherits, would take
     it and do nothing there.
     """
-    if not exec_:
-        share(component)
-    parent = 0 if outlives else os.getpid()
+    parent = os.getpid()
     before = signal.pthread_sigmask(signal.SIG_BLOCK, HANDLED)
-    pid = os.fork()
-    if pid == 0:
-        _child(parent, title, log, inherit, lambda: _run(component, list(argv), inherit, exec_))
-    signal.pthread_sigmask(signal.SIG_SETMASK, before)
+    try:
+        pid = os.fork()
+        if pid == 0:
+            _child(partial(_attach, parent, outlives, lifeline), title, log, inherit, run)
+    finally:
+        signal.pthread_sigmask(signal.SIG_SETMASK, before)
     return pid
 
 
-def _child(parent: int, title: str, log: Path, inherit: Sequence[int], run: Callable[[], int]) -> NoReturn:
-    """Run a component in the forked child, and never return. It dies with `parent`, unless that is 0."""
+def _attach(parent: int, outlives: bool, lifeline: int | None) -> None:
+    """Decide what this process ends with. One with a lifeline stays in its parent's process group: in one of its
+    own, it would get SIGHUP if the parent died while it was paused."""
+    if lifeline is not None:
+        linux.tie_to(lifeline)
+    elif outlives:
+        os.setsid()
+    else:
+        _libc.prctl(PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
+        if os.getppid() != parent:  # it died before the line above
+            os._exit(EXIT_CRASHED)
+        os.setpgid(0, 0)
+
+
+def _child(
+    attach: Callable[[], None], title: str, log: Path, inherit: Sequence[int], run: Callable[[], int]
+) -> NoReturn:
+    """Run a component in the forked child, and never return."""
     status = EXIT_CRASHED
     try:
-        if parent:
-            _libc.prctl(PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
-            if os.getppid() != parent:  # it died before the line above
-                os._exit(EXIT_CRASHED)
+        attach()
         _libc.prctl(PR_SET_NAME, title.encode()[:15], 0, 0, 0)
-        os.setpgid(0, 0) if parent else os.setsid()
-        _reset_signals()
+        reset_signals()
         _redirect(log)
         close_others(inherit)
         status = run()
@@ -149,8 +181,10 @@ def _exec(component: str, argv: list[str], inherit: Sequence[int]) -> NoReturn:
     os.execv(sys.executable, [sys.executable, "-c", BOOT, str(SOURCE_ROOT), component, *argv])
 
 
-def _reset_signals() -> None:
-    signal.set_wakeup_fd(-1)
+def reset_signals(closes_wakeup: bool = False) -> None:
+    """Give a fork the default handlers in place of the supervisor's."""
+    if (wakeup := signal.set_wakeup_fd(-1)) >= 0 and closes_wakeup:
+        os.close(wakeup)
     for number in HANDLED:
         signal.signal(number, signal.SIG_DFL)
     signal.pthread_sigmask(signal.SIG_UNBLOCK, HANDLED)

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import os
 from contextlib import ExitStack, suppress
+from functools import partial
+from pathlib import Path
 from typing import Any
 
 from msgspec.structs import replace
@@ -14,8 +16,9 @@ from cluster.errors import ClusterError
 from cluster.home import Home
 from cluster.state import joined, ports
 from cluster.supervisor import network, scope
-from cluster.supervisor.loop import Supervisor
 from cluster.supervisor.main import detach
+from cluster.supervisor.record import Record
+from cluster.supervisor.succession import ReplaceableSupervisor
 from node.network import addresses, fabric
 from node.network.errors import NetworkError
 from node.network.overlay import probe
@@ -46,12 +49,32 @@ def main(home: Home, lock: int) -> int:
     return 0
 
 
-class _Following(Supervisor):
+def resume(previous: Record) -> int:
+    """As `main.resume`."""
+    home = Home(Path(previous.home))
+    kubelet_port = next(each.port for each in previous.children if each.name == joined.NODE)
+    supervisor = _Following(home, previous.lock, dict(previous.facts), kubelet_port)
+    supervisor.adopt(previous)
+    supervisor.run()
+    if home.is_still(previous.lock):
+        network.clean_leftovers(home)
+    return 0
+
+
+class _Following(ReplaceableSupervisor):
     """It restarts its processes when the machine gets another address, or the cluster other settings."""
 
-    def __init__(self, home: Home, lock: int, facts: dict[str, Any]) -> None:
-        super().__init__(home, {}, {}, facts, is_at_home=lambda: home.is_still(lock))
-        [self._kubelet_port] = ports.free_ports(1)
+    def __init__(self, home: Home, lock: int, facts: dict[str, Any], kubelet_port: int = 0) -> None:
+        super().__init__(
+            lock,
+            home=home,
+            children={},
+            sockets={},
+            facts=facts,
+            is_at_home=lambda: home.is_still(lock),
+            mend_network=partial(network.mend, home, fabric.Fabric.attach(home.network)),
+        )
+        self._kubelet_port = kubelet_port or ports.free_ports(1)[0]
         self.plan, self.housekeeping = self._planned, self._follow
         self.children = {each.name: Child(each) for each in self._planned()}
 

@@ -4,8 +4,8 @@ It is one thread around one selector, with neither an event loop nor a lock, so 
 A process that dies is started again at once the first time, then after a delay that doubles from
 `RESTART_DELAY_S` to `RESTART_DELAY_LIMIT_S`; one that has run for `STABLE_S` starts with no delay again. One that
 ends for good, as its exit status says, is left alone; one that must not be started now waits until it may.
-It holds the sockets that several processes accept on, so that a connection waits in the kernel while one of
-them is being replaced.
+One that hangs is killed. It holds the listening sockets, so that a connection waits in the kernel while a process
+is being replaced. It can be killed itself: succession.py says how another takes over.
 
 A cluster that changes is changed process by process: whoever changes it writes down what it is to be, asks which
 processes differ from that (`pending`) and names them one after another (`change`).
@@ -21,23 +21,26 @@ import socket
 import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
-from cluster import control
-from cluster.components import AT_FIRST_USE
+from cluster import control, source
+from cluster.components import AT_FIRST_USE, COMPONENTS
 from cluster.components.child import Child, State
 from cluster.components.component import StopPhase
 from cluster.components.plan import Process
 from cluster.errors import ClusterError, NoSuchProcess
+from cluster.faults.leases import Leases
 from cluster.home import Home
-from cluster.supervisor import autoscale, fork, process_table
+from cluster.supervisor import autoscale, fork, process_table, requests, spawn, watchdog
 from cluster.supervisor.autoscale import Numbers
+from cluster.supervisor.listeners import Listeners
 from cluster.supervisor.owner import Owner
-from store.component import faults, logs
+from cluster.supervisor.watchdog import Watchdog
+from node import linux
+from node.runtime.process import decisions
+from store.component import logs
 from store.component.overload import stretched
-
-if TYPE_CHECKING:
-    from cluster.faults.leases import Leases
+from store.component.ticks import until_tick
 
 RESTART_DELAY_S = 0.1
 RESTART_DELAY_LIMIT_S = 10.0
@@ -45,6 +48,8 @@ STABLE_S = 30.0
 STOP_GRACE_S = 10.0
 HOUSEKEEPING_S = 30.0
 LOG_SIZE_LIMIT_BYTES = 16 * 1024 * 1024
+ERROR_DELAY_S = 0.5  # after a turn of the loop that has failed
+ALONE_PARTING = 0.25  # of the usual time, for a process whose clients have nobody else to go to
 
 log = logs.get("supervisor")
 
@@ -68,47 +73,122 @@ class Supervisor:
     hurried: bool = False
     is_graceful: bool = True  # at the end, nodes stop their containers before these are killed
     wakeup: socket.socket = field(init=False)
-    selector: selectors.BaseSelector = field(default_factory=selectors.DefaultSelector)
+    # Not epoll, whose list of descriptors a fork would share.
+    selector: selectors.BaseSelector = field(default_factory=selectors.PollSelector)
+    listener: socket.socket | None = None  # the control socket
+    listeners: Listeners = field(default_factory=Listeners)
+    mend_network: Callable[[], bool] = lambda: False  # makes it anew if it is lost, and says so
+    helpers: list[Child] = field(default_factory=list)  # they are not restarted
+    _watchdog: Watchdog = field(init=False, default_factory=Watchdog)
+    _freezers: list[int] = field(init=False, default_factory=list)  # pidfds of commands that stop processes
+    _check_at: float = field(init=False, default=0.0)
+    _tidy_at: float = field(init=False, default=0.0)
 
     def run(self) -> None:
         """Supervise until a signal or the control socket says to stop."""
-        fork.become_subreaper()
-        for stale in self.home.faults.glob("*"):  # of a supervisor that was killed
-            stale.unlink()
-        self.wakeup = self._listen_for_signals()
-        listener = control.listen(self.home)
-        self.selector.register(listener, selectors.EVENT_READ)
-        self.selector.register(self.wakeup, selectors.EVENT_READ)
-        if self.owner is not None:
-            self.selector.register(self.owner, selectors.EVENT_READ)
-        tidy_at = time.monotonic() + HOUSEKEEPING_S
-        if not self.exec_:
-            fork.import_all(dict.fromkeys(each.process.component for each in self.children.values()))
-        for child in self.children.values():
-            self._start(child)
+        self._begin()
         while not self.stopping:
-            now = time.monotonic()
-            if now >= tidy_at:
-                self._tidy()
-                tidy_at = now + HOUSEKEEPING_S
-            self._follow_load(now)
-            self._wait(min(self._next_due(), tidy_at) - now)
-            control.serve_one(listener, self._handle)
-            self._look_for_owner()
-            if self.leases is not None:
-                self.leases.expire(everything=self.stopping)
-            self._start_due()
+            try:
+                self._turn()
+            except Exception:  # the cluster is worth more than whatever has failed
+                log.exception("unexpected error")
+                self._show_life()
+                time.sleep(ERROR_DELAY_S)
         self._stop_all()
-        listener.close()
+        assert self.listener is not None
+        self.listener.close()
         if self.is_at_home():
             self.home.control.unlink(missing_ok=True)
 
+    def _begin(self) -> None:
+        """Start the processes, or adopt those of the code that ran before an upgrade."""
+        fork.become_subreaper()
+        for stale in self.home.faults.glob("*"):  # of a cluster that has crashed
+            stale.unlink()
+        self.wakeup = self._listen_for_signals()
+        is_upgrade = self.listener is not None
+        self.listener = self.listener or control.listen(self.home)
+        self.selector.register(self.listener, selectors.EVENT_READ)
+        if self.owner is not None:
+            self.selector.register(self.owner, selectors.EVENT_READ)
+        self._tidy_at = time.monotonic() + HOUSEKEEPING_S
+        run = self.facts.setdefault("run", decisions.session_of(os.getpid()))
+        os.environ[decisions.SESSION_VARIABLE] = run
+        self.facts.pop("code", None)
+        if not self.exec_:
+            fork.import_all(dict.fromkeys(each.process.component for each in self.children.values()))
+        for child in self.children.values():
+            if child.handles is not None:
+                self.selector.register(child.handles.pidfd, selectors.EVENT_READ)
+            elif not is_upgrade:
+                self._start(child)
+        self.facts["code"] = source.identify()
+
+    def _turn(self) -> None:
+        self._checkpoint()
+        now = time.monotonic()
+        if now >= self._check_at:
+            self._check_at = now + until_tick(watchdog.LOOK_INTERVAL_S, now)
+            self._check(now)
+        if now >= self._tidy_at:
+            self._tidy_at = now + HOUSEKEEPING_S
+            self._tidy()
+        self._follow_load(now)
+        self._checkpoint()
+        self._wait(self._next_due() - time.monotonic())
+        self._serve()
+        self._look_for_owner()
+        if self.leases is not None:
+            self.leases.expire(everything=self.stopping)
+        self._start_due()
+
     def _wait(self, timeout_s: float) -> None:
-        """Wait for a signal, a control connection or the timeout; then reap."""
+        """Wait for a signal, a control connection, an exit or the timeout; then reap."""
         self.selector.select(max(0.0, timeout_s))
         with contextlib.suppress(BlockingIOError):
             self.wakeup.recv(4096)
         self._reap()
+
+    def _check(self, now: float) -> None:
+        """Kill the processes that hang, and restart those whose network is lost."""
+        self._show_life()
+        self.listeners.tidy(self.children, now)
+        for ended in [each for each in self._freezers if linux.has_ended(each)]:
+            self._freezers.remove(ended)
+            os.close(ended)
+        if self.mend_network():
+            self._restart_in_new_network()
+        for child in self._watchdog.look(filter(self._should_respond, self.children.values())):
+            log.warning("killing a process that hangs", process=child.process.name)
+            child.is_hung, child.killed_pid = True, child.pid
+            _kill(child, signal.SIGKILL)
+
+    def _restart_in_new_network(self) -> None:
+        log.warning("the holder of the network has ended; restarting pods, and the processes that reach them")
+        planned = {each.name: each for each in self.plan()}
+        for name, child in self.children.items():
+            if name in planned and COMPONENTS[child.process.component].uses_network:
+                child.process, child.killed_pid = planned[name], child.pid
+                child.successor = child.successor and planned[name]
+                if child.pid:
+                    _kill(child, signal.SIGKILL)
+
+    def _should_respond(self, child: Child) -> bool:
+        has_fault = self.leases is not None and self.leases.of(child.process.name)
+        return child.state is State.RUNNING and not (child.kill_at or has_fault or self._freezers)
+
+    # For a supervisor that can be replaced; see succession.py
+
+    def _checkpoint(self) -> None:
+        """Let a successor know all that has changed."""
+
+    def _show_life(self) -> None:
+        """Show a successor that we do not hang."""
+
+    def _upgrade(self, argv: list[str]) -> dict[str, Any]:
+        raise ClusterError("this supervisor cannot be upgraded")
+
+    # Signals, and the owner
 
     def _look_for_owner(self) -> None:
         """Stop when the owner has exited, unless somebody has taken the cluster over."""
@@ -123,9 +203,11 @@ class Supervisor:
         reader.setblocking(False)
         writer.setblocking(False)
         signal.set_wakeup_fd(writer.detach(), warn_on_full_buffer=False)
+        self.selector.register(reader, selectors.EVENT_READ)
         signal.signal(signal.SIGCHLD, lambda *_: None)
         for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
             signal.signal(number, self._on_stop_signal)
+        signal.pthread_sigmask(signal.SIG_UNBLOCK, fork.HANDLED)
         return reader
 
     def _on_stop_signal(self, *_: object) -> None:
@@ -139,17 +221,24 @@ class Supervisor:
         process = child.process
         passed = [self.sockets[name].fileno() for name in process.listen if name in self.sockets]
         argv = [*process.argv, *(f"--listen-fd={descriptor}" for descriptor in passed)]
-        os.environ[faults.VARIABLE] = str(self.home.faults / process.name)
-        child.pid = fork.start(
-            process.component,
-            argv,
-            self.home.log_of(process.name),
-            passed,
-            title=process.name,
-            exec_=self.exec_,
-        )
-        del os.environ[faults.VARIABLE]
-        child.state, child.started_at = State.RUNNING, time.monotonic()
+        child.is_executed = self._needs_exec(child)
+        child.pid, child.handles = spawn.component(self.home, process, argv, passed, child.is_executed)
+        self.selector.register(child.handles.pidfd, selectors.EVENT_READ)
+        child.state, child.started_at, child.is_outdated = State.RUNNING, time.monotonic(), False
+
+    def _needs_exec(self, child: Child) -> bool:
+        """After a `git pull`, a fork would mix our code with the modules that it imports later. So the process runs
+        what is on the disk; but if that has just crashed, ours gets a try."""
+        if self.exec_ or "code" not in self.facts:
+            return self.exec_
+        return not (child.is_executed and child.has_crashed) and not source.is_same(self.facts["code"])
+
+    def _start_helper(self, name: str, start: Callable[[int], int]) -> int:
+        """Start a process that is not restarted, and ends with the cluster at the latest; return its PID."""
+        pid, handles = spawn.tied(lambda lifeline, _: start(lifeline))
+        self.helpers.append(Child(Process(name, name, (), 0), State.RUNNING, pid, handles=handles))
+        self.selector.register(handles.pidfd, selectors.EVENT_READ)
+        return pid
 
     def _start_due(self) -> None:
         now = time.monotonic()
@@ -158,10 +247,10 @@ class Supervisor:
                 self._restart(child, now)
             elif child.pid and 0 < child.end_at <= now:
                 child.end_at = 0.0
-                os.kill(child.pid, signal.SIGTERM)
+                _kill(child, signal.SIGTERM)
             elif child.pid and 0 < child.kill_at <= now:
                 log.warning("did not stop in time", process=child.process.name)
-                os.kill(child.pid, signal.SIGKILL)
+                _kill(child, signal.SIGKILL)
                 child.kill_at = now + STOP_GRACE_S
             elif child.pid and 0 < child.resume_at <= now:
                 self._signal(child.process.name, "SIGCONT")
@@ -172,6 +261,7 @@ class Supervisor:
             log.error("not started again", process=child.process.name, reason=why)
             return
         child.restarts += 1
+        child.due = now + RESTART_DELAY_LIMIT_S  # if the machine has no process to give
         self._start(child)
 
     def _next_due(self) -> float:
@@ -180,30 +270,41 @@ class Supervisor:
         due += [child.resume_at for child in self.children.values() if child.pid and child.resume_at]
         due += [self.look_at] if self.numbers.components else []
         due += self.leases.due() if self.leases is not None else []
-        return min(due, default=time.monotonic() + HOUSEKEEPING_S)
+        return min([*due, self._check_at])
 
     def _reap(self) -> None:
-        by_pid = {child.pid: child for child in self.children.values() if child.pid}
-        while True:
-            try:
-                pid, status = os.waitpid(-1, os.WNOHANG)
-            except ChildProcessError:
-                return
-            if pid == 0:
-                return
-            if pid in by_pid:
-                self._died(by_pid[pid], status)
+        """Find the processes that have ended. Those that we have adopted are not our children."""
+        statuses: dict[int, int] = {}
+        with contextlib.suppress(ChildProcessError):
+            while (reaped := os.waitpid(-1, os.WNOHANG))[0]:
+                statuses[reaped[0]] = reaped[1]
+        for child in filter(_has_ended, list(self.children.values())):
+            self._died(child, statuses.get(child.pid, process_table.exit_status(child.pid)))
+        for helper in list(filter(_has_ended, self.helpers)):
+            self._let_go(helper)
+            self.helpers.remove(helper)
 
-    def _died(self, child: Child, status: int) -> None:
+    def _let_go(self, child: Child) -> None:
+        if child.handles is not None:
+            self.selector.unregister(child.handles.pidfd)
+            for descriptor in child.handles:
+                os.close(descriptor)
+        child.pid, child.handles = 0, None
+
+    def _died(self, child: Child, status: int | None) -> None:
+        """`status`: the wait status, if it is known."""
         was_killed = 0 < child.killed_pid == child.pid
-        child.last_exit, child.pid = _describe(status), 0
+        status = signal.SIGKILL if was_killed and status is None else status
+        child.last_exit = "hung" if child.is_hung else _describe(status)
+        child.has_crashed, child.is_hung = _is_crash(status), False
+        self._let_go(child)
         if self.stopping:
             child.state = State.STOPPED
             return
         if child.kill_at:
             self._succeed(child)
             return
-        if os.WIFEXITED(status) and (meaning := child.process.final.get(os.WEXITSTATUS(status))):
+        if status is not None and (meaning := child.process.final.get(os.waitstatus_to_exitcode(status))):
             child.state, child.last_exit = State.STOPPED, f"{child.last_exit} ({meaning})"
             log.warning("process ended for good", process=child.process.name, how=child.last_exit)
             return
@@ -217,31 +318,63 @@ class Supervisor:
 
     # The control socket
 
-    def _handle(self, request: dict[str, Any]) -> dict[str, Any]:
-        match request.get("op"):
+    def _serve(self) -> None:
+        assert self.listener is not None
+        control.serve_one(self.listener, self._answer)
+
+    def _answer(self, request: dict[str, Any]) -> dict[str, Any]:
+        """Handle a request. A successor knows what it has changed before the client hears of it."""
+        try:
+            return self._handle(request)
+        except ClusterError:
+            raise
+        except Exception as error:
+            log.exception("a request has failed", op=request.get("op"))
+            raise ClusterError(f"the supervisor cannot do that: {error!r}") from error
+        finally:
+            self._checkpoint()
+
+    def _handle(self, message: dict[str, Any]) -> dict[str, Any]:
+        request = requests.checked(message)
+        match request["op"]:
             case "status":
-                rows = [self._show(each) for each in self.children.values()]
-                return {**self.facts, "by_load": self.numbers.shown(), "processes": rows}
+                return self._status()
             case "signal":
-                for_s = float(request.get("for_s") or 0.0)
-                return self._signal(str(request.get("process")), str(request.get("signal")), for_s)
-            case "inject" | "heal" | "faults":
-                return self._leases().handle(request)
+                return self._signal(request["process"], request["signal"], request.get("for_s", 0.0))
+            case "inject":
+                return self._inject(request)
+            case "heal" | "faults":
+                return self._leases().handle(dict(request))
             case "pending":
                 return {"processes": list(self._pending())}
             case "use":
-                self.numbers.use(str(request.get("component")))
-                self._change_number(str(request.get("component")))
-                return {}
+                return self._use(request["component"])
             case "change":
-                return self._change(str(request.get("process")))
+                return self._change(request["process"])
             case "start":
-                return self._start_besides(str(request["program"]), list(request["argv"]))
+                return self._start_besides(request["program"], request["argv"])
+            case "freezing":
+                self._freezers.append(spawn.pidfd_of(request["holder"]))
+            case "listen":
+                return self.listeners.listen(request, self.children)
+            case "release":
+                return self.listeners.release(request, self.children)
+            case "handover":
+                return self.listeners.handover(request, self.children)
+            case "upgrade":
+                return self._upgrade(request["argv"])
+            case "renew":  # nothing here has certificates
+                return {"restarted": []}
             case "stop":
                 self.stopping, self.is_graceful = True, not request.get("now")
-                return {}
-            case other:
-                raise ClusterError(f"unknown operation {other!r}")
+        return {}
+
+    def _status(self) -> dict[str, Any]:
+        return {
+            **self.facts,
+            "by_load": self.numbers.shown(),
+            "processes": [self._show(each) for each in self.children.values()],
+        }
 
     def _show(self, child: Child) -> dict[str, Any]:
         return {
@@ -251,27 +384,30 @@ class Supervisor:
             "restarts": child.restarts,
             "uptime_s": round(time.monotonic() - child.started_at, 1) if child.pid else 0,
             "last_exit": child.last_exit,
+            "crashed": child.has_crashed,
+            "outdated": child.is_outdated and bool(child.pid),
             "faults": self.leases.of(child.process.name) if self.leases is not None else [],
         }
 
     def _leases(self) -> Leases:
         if self.leases is None:
-            from cluster.faults.leases import Leases  # most clusters never need it
-
             self.leases = Leases(
                 self.home, lambda: self.children, self._signal, self.facts.get("network") == "netns"
             )
         return self.leases
 
+    def _inject(self, request: control.Inject) -> dict[str, Any]:
+        return self._leases().handle(dict(request))
+
     def _signal(self, name: str, text: str, for_s: float = 0.0) -> dict[str, Any]:
         """Send a signal to a process. A pause ends after `for_s` at the latest."""
+        number = signal.Signals[text]
         child = self.children.get(name)
         if child is None:
             raise NoSuchProcess(f"there is no process {name!r}; `balsa status` lists the processes")
         if not child.pid:
             raise NoSuchProcess(f"{name} is not running ({child.state})")
-        number = signal.Signals[text]
-        os.kill(child.pid, number)
+        _kill(child, number)
         child.resume_at = time.monotonic() + for_s if for_s else 0.0
         if number is signal.SIGSTOP:
             child.state = State.PAUSED
@@ -283,11 +419,21 @@ class Supervisor:
         return {"pid": child.pid}
 
     def _start_besides(self, program: str, argv: list[str]) -> dict[str, Any]:
-        """Start a helper of a command, which is not restarted and ends with the cluster at the latest."""
         if program not in AT_FIRST_USE:
             raise ClusterError(f"unknown program {program!r}")
-        log_file = self.home.log_of(program)
-        return {"pid": fork.start(program, argv, log_file, (), title=program, exec_=self.exec_)}
+        log_file, exec_ = self.home.log_of(program), self.exec_ or not source.is_same(self.facts.get("code"))
+
+        def start(lifeline: int) -> int:
+            return fork.start(program, argv, log_file, (), title=program, exec_=exec_, lifeline=lifeline)
+
+        return {"pid": self._start_helper(program, start)}
+
+    def _use(self, component: str) -> dict[str, Any]:
+        if component not in COMPONENTS:
+            raise ClusterError(f"unknown component {component!r}")
+        self.numbers.use(component)
+        self._change_number(component)
+        return {}
 
     # Changing
 
@@ -297,8 +443,14 @@ class Supervisor:
         now = {
             name: child.successor if child.kill_at else child.process for name, child in self.children.items()
         }
+        old = {
+            name for name, each in self.children.items() if each.is_outdated and each.pid and not each.kill_at
+        }
         gone = dict.fromkeys(name for name in now if name not in wanted)
-        return {**{name: each for name, each in wanted.items() if now.get(name) != each}, **gone}
+        return {
+            **{name: each for name, each in wanted.items() if now.get(name) != each or name in old},
+            **gone,
+        }
 
     def _change(self, name: str) -> dict[str, Any]:
         pending = self._pending()
@@ -310,13 +462,14 @@ class Supervisor:
             self._add(successor)
             return {}
         assert child is not None  # what is there neither now nor later is not pending
-        parting_s = child.process.parting_s if successor is None else 0.0
+        replicas = sum(each.process.component == child.process.component for each in self.children.values())
+        parting_s = child.process.parting_s * (1.0 if replicas > 1 else ALONE_PARTING)
         now = time.monotonic()
         child.successor, child.kill_at = successor, now + parting_s + STOP_GRACE_S
         child.end_at = now + parting_s if parting_s else 0.0
         if child.pid:
-            os.kill(child.pid, signal.SIGCONT)
-            os.kill(child.pid, signal.SIGUSR1 if parting_s else signal.SIGTERM)
+            _kill(child, signal.SIGCONT)
+            _kill(child, signal.SIGUSR1 if parting_s else signal.SIGTERM)
         else:
             self._succeed(child)
         return {}
@@ -343,7 +496,7 @@ class Supervisor:
             log.error("cannot follow the load", component=component, reason=error)
 
     def _add(self, process: Process) -> None:
-        child = Child(process)
+        child = Child(process, State.RESTARTING)
         order = {name: place for place, name in enumerate([each.name for each in self.plan()])}
         everyone = {**self.children, process.name: child}
         self.children = {
@@ -356,31 +509,43 @@ class Supervisor:
         if child.successor is None:
             del self.children[child.process.name]
             return
-        self.children[child.process.name] = successor = Child(child.successor)
+        self.children[child.process.name] = successor = Child(child.successor, State.RESTARTING)
         self._start(successor)
 
     # Ending
 
     def _stop_all(self) -> None:
+        """A successor finishes this if we are killed."""
         self.stopping = True
+        self._checkpoint()
+        assert self.listener is not None
+        self.selector.unregister(self.listener)
         for phase in StopPhase:
             self._stop([child for child in self.children.values() if child.process.stop_phase is phase])
-        process_table.kill_descendants(os.getpid())
+        for child in (*self.children.values(), *self.helpers):
+            if child.handles is not None:
+                _kill(child, signal.SIGKILL)
+                linux.has_ended(child.handles.pidfd, STOP_GRACE_S)
+        self._end_descendants()
         log.info("stopped")
+
+    def _end_descendants(self) -> None:
+        process_table.kill_descendants(os.getpid())
 
     def _stop(self, children: list[Child]) -> None:
         for child in children:
             if child.pid:
-                os.kill(child.pid, signal.SIGCONT)
+                _kill(child, signal.SIGCONT)
                 with_containers = self.is_graceful and child.process.component == "node"
-                os.kill(child.pid, signal.SIGUSR1 if with_containers else signal.SIGTERM)
+                _kill(child, signal.SIGUSR1 if with_containers else signal.SIGTERM)
         deadline = time.monotonic() + stretched(STOP_GRACE_S)
         while any(child.pid for child in children) and time.monotonic() < deadline and not self.hurried:
+            self._show_life()
             self._wait(0.05)
         for child in children:
             if child.pid:
                 log.warning("did not stop in time", process=child.process.name)
-                os.kill(child.pid, signal.SIGKILL)
+                _kill(child, signal.SIGKILL)
 
     # Housekeeping
 
@@ -393,6 +558,15 @@ class Supervisor:
             _bound_log(self.home, child.process.name)
         _bound_log(self.home, "supervisor")
         self.housekeeping()
+
+
+def _kill(child: Child, number: signal.Signals) -> None:
+    with contextlib.suppress(ProcessLookupError):  # an adopted process is reaped by somebody else
+        os.kill(child.pid, number)
+
+
+def _has_ended(child: Child) -> bool:
+    return child.handles is not None and linux.has_ended(child.handles.pidfd)
 
 
 def _is_settled(child: Child, now: float) -> bool:
@@ -410,7 +584,15 @@ def _bound_log(home: Home, name: str) -> None:
         log.warning("cannot rotate a log", path=path, error=error)
 
 
-def _describe(status: int) -> str:
+def _describe(status: int | None) -> str:
+    if status is None:
+        return "ended"
     if os.WIFSIGNALED(status):
-        return signal.Signals(os.WTERMSIG(status)).name
+        number = os.WTERMSIG(status)
+        return signal.Signals(number).name if number in tuple(signal.Signals) else f"signal {number}"
     return f"exit {os.WEXITSTATUS(status)}"
+
+
+def _is_crash(status: int | None) -> bool:
+    faults = (signal.SIGSEGV, signal.SIGBUS, signal.SIGILL, signal.SIGABRT)
+    return status is not None and (os.WIFEXITED(status) or os.WTERMSIG(status) in faults)

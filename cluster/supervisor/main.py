@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import os
+import socket
 import sys
 from dataclasses import asdict
 from functools import partial
+from pathlib import Path
 from typing import Any
 
-from cluster.cluster_spec import ClusterSpec
+from cluster.cluster_spec import ClusterSpec, NetworkMode
 from cluster.components import plan
 from cluster.components.child import Child
 from cluster.errors import ClusterError
@@ -19,7 +21,9 @@ from cluster.supervisor import fork, scope, store_members
 from cluster.supervisor.autoscale import Numbers
 from cluster.supervisor.network import ClusterNetwork
 from cluster.supervisor.owner import Owner, delete_if_orphaned
+from cluster.supervisor.record import Record
 from cluster.supervisor.renewal import Renewal, RenewingSupervisor
+from node.network.fabric import Fabric
 from store.component import logs
 
 log = logs.get("supervisor")
@@ -37,7 +41,7 @@ def main(home: Home, spec: ClusterSpec, lock: int, exec_: bool) -> int:
         unit = scope.settle(f"Balsa cluster in {home.root}")  # before anything is forked
         network = ClusterNetwork.create(home, spec)
         log.info("systemd scope", unit=unit)
-        _supervise(home, spec, network, exec_, lock, owner)
+        _supervisor(_Made(home, spec, network), exec_, lock, owner).run()
     except ClusterError as error:
         log.error("cannot start", reason=error)
         return 1
@@ -51,17 +55,38 @@ def main(home: Home, spec: ClusterSpec, lock: int, exec_: bool) -> int:
     return 0
 
 
-def _supervise(
-    home: Home, spec: ClusterSpec, network: ClusterNetwork, exec_: bool, lock: int, owner: Owner | None
-) -> None:
-    made = _Made(home, spec, network)
-    processes = made.processes()
-    log.info("starting", processes=len(processes), network=network.mode, how=network.reason)
+def resume(previous: Record) -> int:
+    """Supervise the cluster of the code that ran in this process before, and return the exit status. If this fails,
+    the previous standby goes on."""
+    home = Home(Path(previous.home))
+    sockets, owner = previous.opened_sockets(), Owner.of(home)
+    if (spec := spec_file.load(home)) is None:
+        raise spec_file.lost(home)
+    mode = NetworkMode(previous.facts["network"])
+    fabric = Fabric.attach(home.network) if mode is NetworkMode.NETNS else None
+    network = ClusterNetwork(mode, previous.facts["network_reason"], home, fabric, sockets.get("fabric"))
+    made = _Made(home, spec, network, sockets)
+    for each in previous.children:
+        made.numbers.use(each.component)
+    supervisor = _supervisor(made, previous.exec_, previous.lock, owner)
+    supervisor.adopt(previous)
+    supervisor.run()
+    if home.is_still(previous.lock):
+        network.destroy()
+        delete_if_orphaned(home, owner, previous.lock)
+    return 0
+
+
+def _supervisor(made: _Made, exec_: bool, lock: int, owner: Owner | None) -> RenewingSupervisor:
+    home, processes = made.home, made.processes()
+    log.info(
+        "starting", processes=len(processes), network=made.facts["network"], how=made.facts["network_reason"]
+    )
 
     def objection(process: plan.Process) -> str:
         return store_members.loss(home, made.spec) if process.component == "store" else ""
 
-    RenewingSupervisor(
+    return RenewingSupervisor(
         Renewal(home, lambda: made.spec),
         home=home,
         children={each.name: Child(each) for each in processes},
@@ -73,16 +98,25 @@ def _supervise(
         is_at_home=lambda: home.is_still(lock),
         owner=owner,
         numbers=made.numbers,
-    ).run()
+        mend_network=made.mend_network,
+        lock=lock,
+    )
 
 
 class _Made:
     """What the cluster is made of, and the sockets that its apiservers share."""
 
-    def __init__(self, home: Home, spec: ClusterSpec, network: ClusterNetwork) -> None:
+    def __init__(
+        self,
+        home: Home,
+        spec: ClusterSpec,
+        network: ClusterNetwork,
+        sockets: dict[str, socket.socket] | None = None,
+    ) -> None:
+        """`sockets`: those that are open already, after an upgrade."""
         self.spec = spec
         self.numbers = Numbers()
-        self._home = home
+        self.home = home
         self._network = network
         self.facts: dict[str, Any] = {
             "network": network.mode,
@@ -90,36 +124,46 @@ class _Made:
             "without_ipv6": network.without_ipv6(),
             "supervisor_pid": os.getpid(),
         }
-        self.sockets = {"apiserver": ports.listen(spec.ports["apiserver"], "apiserver")}
+        self.sockets = sockets or {"apiserver": ports.listen(spec.ports["apiserver"], "apiserver")}
         if network.api_socket is not None:
             self.sockets["fabric"] = network.api_socket
         self._listen_outside(spec)
 
     def processes(self) -> list[plan.Process]:
         network = self._network
-        self.facts["etcd"] = asdict(StoreAccess.of(self._home, self.spec)) if self.spec.etcd_servers else None
+        self.facts["etcd"] = asdict(StoreAccess.of(self.home, self.spec)) if self.spec.etcd_servers else None
         spec = network.possible(self.numbers.applied(self.spec))
         node_flags = partial(network.node_flags, ip_family=spec.ip_family)
         return plan.processes(
-            spec, self._home, node_flags, network.advertise(self.spec), network.egress_flags()
+            spec, self.home, node_flags, network.advertise(self.spec), network.egress_flags()
         )
 
     def processes_now(self) -> list[plan.Process]:
         """Plan the processes from the stored specification. An API server keeps the socket of a previous port until
         it ends. Raises ClusterError."""
-        spec = spec_file.load(self._home) or self.spec
-        if (port := spec.ports["apiserver"]) != self.spec.ports["apiserver"]:
+        spec = spec_file.load(self.home) or self.spec
+        if (port := spec.ports["apiserver"]) != self.sockets["apiserver"].getsockname()[1]:
             previous, self.sockets["apiserver"] = self.sockets["apiserver"], ports.listen(port, "apiserver")
             previous.close()
-        if spec.listen != self.spec.listen:
-            self._listen_outside(spec)
+        self._listen_outside(spec)
         self.spec = spec
-        absent = instances.absent(self._home)
+        absent = instances.absent(self.home)
         return [each for each in self.processes() if each.name not in absent]
+
+    def mend_network(self) -> bool:
+        """Raises ClusterError."""
+        if not self._network.mend():
+            return False
+        assert self._network.api_socket is not None
+        self.sockets["fabric"].close()
+        self.sockets["fabric"] = self._network.api_socket
+        return True
 
     def _listen_outside(self, spec: ClusterSpec) -> None:
         """Raises PortTaken."""
         address, port = spec.outside()
+        if "outside" in self.sockets and self.sockets["outside"].getsockname() == (address, port):
+            return
         new = {"outside": ports.listen(port, "apiserver", address)} if address else {}
         if previous := self.sockets.pop("outside", None):
             previous.close()

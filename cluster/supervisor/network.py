@@ -11,6 +11,7 @@ import os
 import secrets
 import socket
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import NoReturn
 
@@ -73,6 +74,17 @@ class ClusterNetwork:
             raise ClusterError(f"cannot set up the cluster's network: {error}") from error
         return cls(NetworkMode.NETNS, HOW[allowed.mode], home, made, listener)
 
+    def mend(self) -> bool:
+        """Make the network anew if the holder of its namespaces has been killed, and report whether that was so.
+        Raises ClusterError."""
+        if self.fabric is None or not mend(self.home, self.fabric):
+            return False
+        try:
+            self.api_socket = run_in(self.fabric.path, partial(_shared_listener, self.fabric.address))
+        except (NetworkError, OSError) as error:
+            raise ClusterError(f"cannot set up the cluster's network: {error}") from error
+        return True
+
     def without_ipv6(self) -> str:
         """Say why clusters have IPv4 only here, or return ""."""
         return "pods share the loopback interface of this machine" if self.fabric is None else ipv6.missing()
@@ -112,6 +124,18 @@ class ClusterNetwork:
         if self.fabric is not None:
             self.fabric.destroy()
         _end_pods(self.home)
+
+
+def mend(home: Home, made: Fabric) -> bool:
+    """Make a fabric anew if it is lost, and report whether it was. Its pods end. Raises ClusterError."""
+    if Path(made.path).exists():
+        return False
+    _end_pods(home)
+    try:
+        made.path = Fabric.create(home.network, str(made.interface)).path
+    except (NetworkError, OSError) as error:
+        raise ClusterError(f"cannot set up the cluster's network: {error}") from error
+    return True
 
 
 def _shared_listener(gateway: str) -> socket.socket:

@@ -23,25 +23,33 @@ def pss_bytes(pid: int) -> int:
 
 def cpu_s(pid: int) -> float:
     """Return the CPU time that a process has used; 0 if it cannot be read."""
-    try:
-        fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
-    except OSError:
-        return 0.0
-    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+    fields = _fields(pid)
+    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK") if fields else 0.0
 
 
-def descendants(root: int) -> list[int]:
-    """List all descendants of `root`, parents before children."""
+def state(pid: int) -> str:
+    """Return the letter of a process's state, such as "T" for one that a signal has stopped; "" if it is gone."""
+    return next(iter(_fields(pid)), "")
+
+
+def exit_status(pid: int) -> int | None:
+    """Return the wait status of somebody else's child, unless its parent has reaped it already."""
+    fields = _fields(pid)
+    return int(fields[49]) if fields[:1] == ["Z"] and len(fields) > 49 else None
+
+
+def descendants(root: int, *others: int) -> list[int]:
+    """List all descendants of these processes, parents before children."""
     children: dict[int, list[int]] = {}
     for entry in Path("/proc").iterdir():
         if entry.name.isdigit():
-            children.setdefault(_parent(entry), []).append(int(entry.name))
-    found, queue = [], [root]
+            children.setdefault(_parent(int(entry.name)), []).append(int(entry.name))
+    found, queue = [], [root, *others]
     while queue:
         direct = children.get(queue.pop(0), [])
         found += direct
         queue += direct
-    return found
+    return list(dict.fromkeys(found))
 
 
 def kill_descendants(root: int) -> None:
@@ -61,8 +69,13 @@ def _reap(pids: list[int]) -> None:
             os.waitpid(pid, 0)
 
 
-def _parent(entry: Path) -> int:
+def _parent(pid: int) -> int:
+    return int(fields[1]) if (fields := _fields(pid)) else 0
+
+
+def _fields(pid: int) -> list[str]:
+    """Return the fields of /proc/PID/stat that follow the name; none if the process is gone."""
     try:
-        return int((entry / "stat").read_text().rpartition(")")[2].split()[1])
-    except (OSError, IndexError):
-        return 0
+        return Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].decode().split()
+    except OSError:
+        return []

@@ -3,7 +3,8 @@
 A laptop sleeps and a clock is set, while the monotonic clock notices neither. So the supervisor looks at the dates
 every time it tidies, and whenever `balsa up` asks. Members of the store read renewed files by themselves. Other
 processes keep certificates in TLS contexts and in open connections, so they are restarted, while pods run on:
-one at each look while their previous certificates are still valid, and all at once when these are not.
+one at a time, each ready before the next, while their previous certificates are still valid, and all at once when
+these are not.
 """
 
 from __future__ import annotations
@@ -13,19 +14,25 @@ import os
 import signal
 import time
 from collections.abc import Callable, Mapping
+from contextlib import suppress
+from functools import partial
 from typing import Any
 
 from certs.ca import Validity
 from certs.errors import CertsError
+from cluster import control
 from cluster.cluster_spec import ClusterSpec
 from cluster.components.child import Child, State
 from cluster.errors import ClusterError
 from cluster.home import Home
 from cluster.state import pki
-from cluster.supervisor.loop import STOP_GRACE_S, Supervisor
+from cluster.supervisor import fork, rolling
+from cluster.supervisor.loop import STOP_GRACE_S
+from cluster.supervisor.succession import ReplaceableSupervisor
 from store.component import logs
 
 RELOADING = ("store",)  # components that need no restart for a new leaf
+_ROLLOUT = "rollout"
 
 log = logs.get("supervisor")
 
@@ -41,7 +48,7 @@ class Renewal:
         self._outdated: dict[int, Validity] = {}  # by PID: what it held at a renewal
 
     def look(self, children: Mapping[str, Child], now: datetime.datetime) -> list[Child]:
-        """Renew what is due, and return the processes to restart now. Raises CertsError, OSError."""
+        """Renew what is due, and return the processes to restart first. Raises CertsError, OSError."""
         alive = {each.pid: each for each in children.values() if each.pid and not each.kill_at}
         self._outdated = {pid: held for pid, held in self._outdated.items() if pid in alive}
         self._held &= pki.validity(self._home, self._spec())  # commands issue certificates too
@@ -49,6 +56,13 @@ class Renewal:
             self._renew(alive, now)
         outdated = [alive[pid] for pid in self._outdated if alive[pid].state is State.RUNNING]
         return [each for each in outdated if now not in self._outdated[each.pid]] or outdated[:1]
+
+    def has_previous(self, child: Child) -> bool:
+        """Report whether a process holds certificates from before a renewal."""
+        return child.pid in self._outdated
+
+    def has_invalid(self, child: Child, now: datetime.datetime) -> bool:
+        return self.has_previous(child) and now not in self._outdated[child.pid]
 
     def _renew(self, alive: Mapping[int, Child], now: datetime.datetime) -> None:
         pki.ensure(self._home, self._spec())
@@ -61,7 +75,7 @@ class Renewal:
         self._authorities = pki.validity_of_authorities(self._home)
 
 
-class RenewingSupervisor(Supervisor):
+class RenewingSupervisor(ReplaceableSupervisor):
     """Also answers {"op": "renew"} with the names of the processes that it restarts."""
 
     def __init__(self, renewal: Renewal, **fields: Any) -> None:
@@ -70,21 +84,38 @@ class RenewingSupervisor(Supervisor):
 
     def renew(self) -> list[str]:
         """Renew what is due, and return the names of the processes that restart. Raises ClusterError."""
+        now = datetime.datetime.now(datetime.UTC)
         try:
-            outdated = self._renewal.look(self.children, datetime.datetime.now(datetime.UTC))
+            first = self._renewal.look(self.children, now)
         except (CertsError, OSError) as error:
             raise ClusterError(f"cannot renew the certificates: {error}") from error
-        for child in outdated:
+        previous = [each for each in self.children.values() if self._renewal.has_previous(each)]
+        for child in previous:
+            child.is_outdated = True
+        for child in (each for each in first if self._renewal.has_invalid(each, now)):
             log.info("restarting for new certificates", process=child.process.name)
             child.successor, child.kill_at = child.process, time.monotonic() + STOP_GRACE_S
-            os.kill(child.pid, signal.SIGTERM)
-        return [each.process.name for each in outdated]
+            with suppress(ProcessLookupError):
+                os.kill(child.pid, signal.SIGTERM)
+        return [each.process.name for each in previous]
+
+    def _roll(self) -> None:
+        """Have a child restart the outdated processes, since waiting for each would block us."""
+
+        def start(lifeline: int) -> int:
+            run, output = partial(rolling.replace_outdated, self.home), self.home.log_of(control.SUPERVISOR)
+            return fork.start_function(run, output, [lifeline], title=_ROLLOUT, lifeline=lifeline)
+
+        is_due = any(each.is_outdated and each.pid and not each.kill_at for each in self.children.values())
+        if is_due and not any(each.process.name == _ROLLOUT for each in self.helpers):
+            self._start_helper(_ROLLOUT, start)
 
     def _renew_or_log(self) -> None:
         try:
             self.renew()
         except ClusterError as error:  # such as a full disk
             log.error("trying again at the next look", reason=error)
+        self._roll()
 
-    def _handle(self, request: dict[str, Any]) -> dict[str, Any]:
-        return {"restarted": self.renew()} if request.get("op") == "renew" else super()._handle(request)
+    def _handle(self, message: dict[str, Any]) -> dict[str, Any]:
+        return {"restarted": self.renew()} if message.get("op") == "renew" else super()._handle(message)

@@ -86,6 +86,7 @@ def _hold_login() -> int | None:
     with contextlib.suppress(OSError):
         os.posix_spawnp("cat", ["balsa-login"], {}, file_actions=[(os.POSIX_SPAWN_DUP2, reader, 0)])
     os.close(reader)
+    os.set_inheritable(writer, True)  # an upgrade executes new code
     return writer
 
 

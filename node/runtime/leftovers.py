@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 from pathlib import Path
 
@@ -12,6 +13,23 @@ def end_pods(node_root: Path) -> None:
     """Blocks until they are gone."""
     end_processes(node_root)
     end_containerd(node_root)
+
+
+def keepers(node_root: Path) -> list[int]:
+    """List the PIDs of the processes that all pods of a node descend from: their shims, or containerd's keeper."""
+    from node.runtime.process.sandbox import Sandbox
+
+    found = []
+    for directory in (node_root / BUILT_IN / "sandboxes").glob("*"):
+        with contextlib.suppress(OSError):
+            found.append(Sandbox.shim_pid(directory))
+    if (node_root / CONTAINERD).exists():
+        from node.runtime.cri.containerd import keeper, local
+
+        if local.is_kept(node_root / CONTAINERD):
+            with contextlib.suppress(OSError, ValueError):
+                found.append(int((node_root / CONTAINERD / keeper.PID).read_text()))
+    return [pid for pid in found if pid]
 
 
 def end_processes(node_root: Path, but: str = "") -> bool:

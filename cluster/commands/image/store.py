@@ -15,6 +15,7 @@ from cluster.commands.image.progress import Bar, mib
 from cluster.errors import ClusterError
 from cluster.home import Home
 from cluster.state import pod_rights
+from cluster.state.images import decided_for_host
 from node.images import uses
 from node.images.errors import ImagesError, InUse, Unreachable
 from node.images.reference import normalise
@@ -47,7 +48,7 @@ def ls(home: Home, args: Namespace, commands: Mapping[str, str] | None = None) -
         for name in _shown_names(each.names)
     ]
     rows.sort(key=lambda row: str(row["name"]))
-    on_host = decisions.on_host(home.images, home.supervisor_pid())
+    on_host = decided_for_host(home)
     if args.output == "json":
         print(json.dumps({"images": rows, "onThisMachinesPrograms": on_host, "commands": commands}, indent=2))
         return 0

@@ -21,6 +21,7 @@ from certs.files import write_atomic
 
 FOLDER = "decided"
 HOST, REGISTRY = "host", "registry"
+SESSION_VARIABLE = "BALSA_RUN"  # a supervisor names its run, which outlasts the supervisor's process
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,7 +34,7 @@ class Decision:
 class Decisions:
     def __init__(self, images: Path) -> None:
         self._folder = images / FOLDER
-        self._session = session_of(os.getppid())
+        self._session = os.environ.get(SESSION_VARIABLE) or session_of(os.getppid())
 
     def of(self, reference: str) -> Decision | None:
         found = _read(self._folder / quote(reference, safe=""))
@@ -59,9 +60,9 @@ class Decisions:
             os.close(descriptor)
 
 
-def on_host(images: Path, supervisor: int) -> dict[str, str]:
+def on_host(images: Path, supervisor: int, session: str = "") -> dict[str, str]:
     """For the commands: the names whose containers run this machine's programs, with the reason."""
-    session = session_of(supervisor)
+    session = session or session_of(supervisor)
     found = {}
     for each in sorted((images / FOLDER).glob("[!.]*")):
         decision = _read(each)

@@ -89,4 +89,4 @@ def test_a_process_may_leave_the_cluster_with_its_fault(supervisor: Supervisor) 
 def test_a_bad_request_breaks_nothing(supervisor: Supervisor, wrong: dict[str, Any]) -> None:
     with pytest.raises(ClusterError):
         inject(supervisor, "pause", **wrong)
-    assert (supervisor.children["store-1"].state, supervisor.leases.of("store-1")) == (State.RUNNING, [])
+    assert (supervisor.children["store-1"].state, supervisor._leases().of("store-1")) == (State.RUNNING, [])

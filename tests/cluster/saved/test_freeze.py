@@ -10,10 +10,12 @@ from tests.waiting import until
 
 FREEZES = """
 import os, sys
+from pathlib import Path
 from cluster import control
+from cluster.home import Home
 from cluster.saved import freeze
 control.call = lambda *_: {"supervisor_pid": int(sys.argv[1]), "processes": []}
-with freeze.frozen(None):
+with freeze.frozen(Home(Path("/nonexistent"))):
     print(flush=True)
     input()
 """

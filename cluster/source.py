@@ -1,0 +1,57 @@
+"""Which code a process runs, so that a command can tell whether a cluster runs the same.
+
+A checkout changes with every `git pull`, while its version number stays. So the code is known by a digest of its
+files. Sizes and times of modification are quicker to read, and decide alone when they are unchanged.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import os
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+from typing import TypedDict
+
+ROOT = Path(__file__).resolve().parents[1]
+_PACKAGES = ("certs", "store", "control_plane", "node", "cluster")
+_DIGEST_BYTES = 8
+
+
+class Identity(TypedDict):
+    digest: str  # of the files' names and contents
+    stamp: str  # of their places, sizes and times
+
+
+def identify(root: Path = ROOT) -> Identity:
+    """Return the identity of the code that is on the disk now."""
+    return {"stamp": _stamp(root), "digest": _digest(root)}
+
+
+def is_same(known: Identity | None, root: Path = ROOT) -> bool:
+    """Report whether the code on the disk is the known one. Releases that recorded none give None."""
+    return known is not None and (known["stamp"] == _stamp(root) or known["digest"] == _digest(root))
+
+
+def _stamp(root: Path) -> str:
+    found = hashlib.blake2b(digest_size=_DIGEST_BYTES)
+    for path in _files(root):
+        with suppress(OSError):  # it is being replaced
+            status = os.stat(path)  # noqa: PTH116 - every command does this for 1,700 files
+            found.update(os.fsencode(f"{path} {status.st_size} {status.st_mtime_ns}"))
+    return found.hexdigest()
+
+
+def _digest(root: Path) -> str:
+    found = hashlib.blake2b(digest_size=_DIGEST_BYTES)
+    for path in _files(root):
+        with suppress(OSError):
+            found.update(os.fsencode(path.removeprefix(str(root))) + b"\0" + Path(path).read_bytes())
+    return found.hexdigest()
+
+
+def _files(root: Path) -> Iterator[str]:
+    for package in _PACKAGES:
+        for directory, folders, names in os.walk(root / package):
+            folders[:] = sorted(each for each in folders if not each.startswith("_"))  # caches
+            yield from (f"{directory}/{each}" for each in sorted(names) if each.endswith(".py"))

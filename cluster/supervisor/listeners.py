@@ -1,0 +1,114 @@
+"""Sockets that the supervisor holds for its processes, so that they outlive them: NodePorts, load balancers and the
+ingress controller's ports. node/network/held_sockets.py is the other side.
+
+    listen    → {"descriptors": [the socket]}, bound by us, or {"errno": 98}. All who ask get the same socket.
+    release   → {}. The socket is closed when no process claims it.
+    handover  → {"descriptors": [a socket pair]}, in which a process leaves its connections for its successor.
+
+The claims of a process that has ended stay until its successor has run for STALE_S, or another process releases the
+same socket: meanwhile, connections wait in the kernel. What a process may claim is bounded by the limit on open
+files.
+"""
+
+from __future__ import annotations
+
+import socket
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from cluster import control
+from cluster.components.child import Child
+from cluster.errors import ClusterError
+from node.network.errors import NetworkError
+from node.network.namespaces import bound_socket, socket_in
+
+STALE_S = 20.0
+
+
+class Endpoint(NamedTuple):
+    address: str
+    port: int
+    kind: int
+    namespace: str  # the path of a network namespace; empty for the machine's
+
+
+@dataclass(slots=True)
+class Held:
+    socket: socket.socket
+    claims: dict[str, int] = field(default_factory=dict)  # by the name of a process: the PID that made it
+
+
+@dataclass(slots=True)
+class Listeners:
+    held: dict[Endpoint, Held] = field(default_factory=dict)
+    handovers: dict[str, tuple[socket.socket, socket.socket]] = field(default_factory=dict)
+
+    def listen(self, request: control.Listener, children: Mapping[str, Child]) -> control.Message:
+        name, endpoint = _name_of(request["pid"], children), _endpoint(request)
+        if endpoint not in self.held:
+            try:
+                self.held[endpoint] = Held(_bind(endpoint))
+            except OSError as error:
+                return {"errno": error.errno}
+        self.held[endpoint].claims[name] = request["pid"]
+        return {"descriptors": [self.held[endpoint].socket.fileno()]}
+
+    def release(self, request: control.Listener, children: Mapping[str, Child]) -> control.Message:
+        if (held := self.held.get(_endpoint(request))) is not None:
+            others = {each.pid for each in children.values()} - {request["pid"]}
+            held.claims = {name: pid for name, pid in held.claims.items() if pid in others}
+            self._close_unclaimed()
+        return {}
+
+    def handover(self, request: control.Handover, children: Mapping[str, Child]) -> control.Message:
+        if (name := _name_of(request["pid"], children)) not in self.handovers:
+            self.handovers[name] = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+        return {"descriptors": [each.fileno() for each in self.handovers[name]]}
+
+    def tidy(self, children: Mapping[str, Child], now: float) -> None:
+        """Close what is held for processes that have left the cluster, or whose successors do not want it."""
+        for held in self.held.values():
+            held.claims = {
+                name: pid
+                for name, pid in held.claims.items()
+                if name in children and not _is_stale(pid, children[name], now)
+            }
+        self._close_unclaimed()
+        for name in self.handovers.keys() - children.keys():
+            for each in self.handovers.pop(name):
+                each.close()
+
+    def sockets(self) -> list[socket.socket]:
+        pairs = (each for pair in self.handovers.values() for each in pair)
+        return [*(each.socket for each in self.held.values()), *pairs]
+
+    def _close_unclaimed(self) -> None:
+        for endpoint in [endpoint for endpoint, held in self.held.items() if not held.claims]:
+            self.held.pop(endpoint).socket.close()
+
+
+def _is_stale(claimant: int, child: Child, now: float) -> bool:
+    return child.pid not in (0, claimant) and now - child.started_at >= STALE_S
+
+
+def _endpoint(request: control.Listener) -> Endpoint:
+    return Endpoint(request["address"], request["port"], request["kind"], request["namespace"])
+
+
+def _name_of(pid: int, children: Mapping[str, Child]) -> str:
+    for name, child in children.items():
+        if child.pid == pid > 0:
+            return name
+    raise ClusterError(f"{pid} is no process of this cluster")
+
+
+def _bind(endpoint: Endpoint) -> socket.socket:
+    """Raises OSError, ClusterError."""
+    address, port, kind = endpoint.address, endpoint.port, socket.SocketKind(endpoint.kind)
+    if not endpoint.namespace:
+        return bound_socket(address, port, kind)
+    try:
+        return socket_in(endpoint.namespace, address, port, kind)
+    except NetworkError as error:
+        raise ClusterError(str(error)) from error

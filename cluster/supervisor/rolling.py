@@ -1,0 +1,132 @@
+"""Replace processes one at a time, each ready before the next, as a client of the supervisor.
+
+`balsa up` does so for changed settings and new code, and a child of the supervisor for renewed certificates. They
+take turns by a lock. A process that ends instead of becoming ready stops the rollout: the others run on as before.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import os
+import time
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager
+
+from cluster import control, health
+from cluster.client import ClusterClient
+from cluster.components import COMPONENTS
+from cluster.errors import ClusterError, StartFailed
+from cluster.health import Row
+from cluster.home import Home
+from cluster.state import spec_file
+from store.component.overload import Deadline
+
+POLL_INTERVAL_S = 0.05
+TIMEOUT_S = 60.0
+_REPLICATED = ("store", "apiserver")  # clients notice when too few of them run
+
+Waiting = Callable[[str], object]  # is told again and again what is waited for
+
+
+class Crashed(StartFailed):
+    """A new process has ended; its log says why."""
+
+    def __init__(self, process: str) -> None:
+        super().__init__(f"{process} cannot start")
+        self.process = process
+
+
+def replace_pending(client: ClusterClient, waiting: Waiting, only_outdated: bool = False) -> Iterator[str]:
+    """Yield "NAME started" or "NAME ended" for each process. Raises ClusterError, and the rest stays pending."""
+    with turn(client.home, waiting):
+        names = control.call(client.home, {"op": "pending"})["processes"]
+        rows = {row["name"]: row for row in health.processes(client.home)}
+        if only_outdated:
+            names = [name for name in names if name in rows and _may_renew(rows[name], rows.values())]
+        for name in sorted(names, key=lambda name: name not in rows or not health.absence(rows[name])):
+            _await_replicas(client, name, waiting)
+            control.call(client.home, {"op": "change", "process": name})
+            yield f"{name} {wait(client, name, waiting)}"
+
+
+def replace_outdated(home: Home) -> int:
+    """Restart the outdated processes, and return an exit status. The output goes to the supervisor's log."""
+    try:
+        if (spec := spec_file.load(home)) is not None:
+            for _ in replace_pending(ClusterClient(home, spec), lambda _: None, only_outdated=True):
+                pass
+    except ClusterError as error:
+        print(f"the restart of outdated processes has stopped: {error}")
+        return 1
+    return 0
+
+
+@contextmanager
+def turn(home: Home, waiting: Waiting) -> Iterator[None]:
+    """Wait until nobody else replaces processes. The lock is on the directory of the logs, which is always
+    there."""
+    lock = os.open(home.logs, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        while not _try_lock(lock):
+            waiting("another restart")
+            time.sleep(POLL_INTERVAL_S)
+        yield
+    finally:
+        os.close(lock)
+
+
+def wait(client: ClusterClient, name: str, waiting: Waiting) -> str:
+    """Wait until a process is ready or gone, and return "started" or "ended". Raises StartFailed."""
+    deadline = Deadline(TIMEOUT_S)
+    while row := next((each for each in health.processes(client.home) if each["name"] == name), None):
+        if row["state"] != "stopping":
+            if health.has_crashed(row):
+                raise Crashed(name)
+            if not (missing := COMPONENTS[row["component"]].not_back(client, name)):
+                return "started"
+            if deadline.has_passed():
+                raise StartFailed(f"{name} is not ready after {TIMEOUT_S:.0f} s: {missing}")
+        waiting(name)
+        time.sleep(POLL_INTERVAL_S)
+    return "ended"
+
+
+def needed_first(rows: Sequence[Row], name: str) -> list[Row]:
+    """Return the other replicas, which have to be well before a working process may stop. Pure."""
+    own = next((row for row in rows if row["name"] == name), None)
+    if own is None or own["component"] not in _REPLICATED or health.absence(own):
+        return []
+    others = (row for row in rows if row["component"] == own["component"] and row is not own)
+    return [row for row in others if row["state"] != "stopped"]
+
+
+def _may_renew(own: Row, rows: Iterable[Row]) -> bool:
+    """Unasked, nothing is restarted beside a process of the same component that is paused or fails."""
+    alike = (row for row in rows if row["component"] == own["component"] and row["state"] != "stopped")
+    return bool(own["outdated"]) and not any(map(health.absence, alike))
+
+
+def _await_replicas(client: ClusterClient, name: str, waiting: Waiting) -> None:
+    """A replica may be under a fault, or be left half-way by a command that was killed."""
+    deadline = Deadline(TIMEOUT_S)
+    while why := next(filter(None, _unwell(client, needed_first(health.processes(client.home), name))), ""):
+        if deadline.has_passed():
+            raise ClusterError(f"{name} is not restarted while {why}")
+        waiting(name)
+        time.sleep(POLL_INTERVAL_S)
+
+
+def _unwell(client: ClusterClient, rows: Sequence[Row]) -> Iterator[str]:
+    for row in rows:
+        if state := health.absence(row) or (row["state"] if row["state"] == "stopping" else ""):
+            yield f"{row['name']} is {state}"
+        elif why := COMPONENTS[row["component"]].not_back(client, row["name"]):
+            yield f"{row['name']} is not ready: {why}"
+
+
+def _try_lock(descriptor: int) -> bool:
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except BlockingIOError:
+        return False
+    return True

@@ -1,0 +1,63 @@
+"""Start a process so that any supervisor of the cluster can hold it, and so that it ends with the last of them."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Sequence
+
+from cluster.components.child import Handles
+from cluster.components.plan import Process
+from cluster.errors import ClusterError
+from cluster.home import Home
+from cluster.supervisor import fork
+from node import linux
+from node.network import held_sockets
+from store.component import faults, watchdog
+
+
+def component(
+    home: Home, process: Process, argv: Sequence[str], sockets: Sequence[int], exec_: bool
+) -> tuple[int, Handles]:
+    """Start a process of the plan, and return its PID and handles. Raises OSError."""
+
+    def start(lifeline: int, heartbeat: int) -> int:
+        variables = {
+            faults.VARIABLE: str(home.faults / process.name),
+            watchdog.VARIABLE: str(heartbeat),
+            held_sockets.VARIABLE: str(home.control),
+        }
+        os.environ.update(variables)
+        try:
+            log, inherit = home.log_of(process.name), [*sockets, heartbeat]
+            return fork.start(
+                process.component, argv, log, inherit, title=process.name, exec_=exec_, lifeline=lifeline
+            )
+        finally:
+            for name in variables:
+                del os.environ[name]
+
+    return tied(start)
+
+
+def tied(start: Callable[[int, int], int]) -> tuple[int, Handles]:
+    """Call `start` with the child's end of a lifeline and with its heartbeat; it returns the PID. Raises
+    OSError."""
+    childs_end, lifeline = os.pipe()
+    heartbeat = os.eventfd(0, os.EFD_NONBLOCK | os.EFD_CLOEXEC)
+    try:
+        pid = start(childs_end, heartbeat)
+        return pid, Handles(linux.pidfd_open(pid), lifeline, heartbeat)
+    except BaseException:
+        os.close(lifeline)
+        os.close(heartbeat)
+        raise
+    finally:
+        os.close(childs_end)
+
+
+def pidfd_of(pid: int) -> int:
+    """Open a process that a request names. Raises ClusterError."""
+    try:
+        return linux.pidfd_open(pid)
+    except OSError as error:
+        raise ClusterError(f"there is no process {pid}") from error

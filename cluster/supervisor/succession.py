@@ -1,0 +1,159 @@
+"""A supervisor that can be replaced: by its standby when it is killed (standby.py), and by new code in an upgrade
+(record.py). The processes of the cluster notice neither."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import signal
+from collections.abc import Callable
+from functools import partial
+from typing import Any
+
+from cluster import control
+from cluster.errors import ClusterError
+from cluster.supervisor import fork, record
+from cluster.supervisor.loop import Supervisor
+from cluster.supervisor.standby import Standby
+from store.component import logs
+
+log = logs.get("supervisor")
+
+
+class ReplaceableSupervisor(Supervisor):
+    """`lock`: the descriptor of the state directory's lock. Without it there is no standby."""
+
+    def __init__(self, lock: int = -1, **fields: Any) -> None:
+        super().__init__(**fields)
+        self._lock = lock
+        self._standby = Standby()
+        self._known_to_standby: object = None
+        self._afterwards: Callable[[], None] | None = None  # when the answer is sent
+
+    def adopt(self, previous: record.Record) -> None:
+        """Take over what the code before an upgrade has left, in place of starting the processes."""
+        self.children = previous.adopted(self.plan())
+        self.listener = record.opened(previous.control)
+        self.listeners = previous.opened_listeners()
+        self._standby = Standby(*previous.standby)
+        self.facts |= {name: previous.facts[name] for name in ("run", "takeovers") if name in previous.facts}
+
+    # The standby
+
+    def _checkpoint(self) -> None:
+        """Fork a new standby if ours is out of date. In the standby, this returns when it has taken over."""
+        while self._lock >= 0 and (
+            (state := self._state()) != self._known_to_standby or not self._standby.is_well()
+        ):
+            try:
+                takes_over = self._standby.renew()
+            except OSError as error:
+                log.error("cannot start a standby", reason=error)
+                return
+            self._known_to_standby = state
+            if not takes_over:
+                return
+            self._take_over()
+
+    def _state(self) -> object:
+        """Return what a successor has to know, as something that can be compared."""
+        return (
+            [
+                (each.process, each.pid, each.state, each.kill_at, each.resume_at, each.is_outdated)
+                for each in (*self.children.values(), *self.helpers)
+            ],
+            [*self.sockets.values(), *self.listeners.sockets(), *self._freezers],
+            [dict(each.claims) for each in self.listeners.held.values()],
+            self.leases.ids() if self.leases is not None else [],
+            (self.stopping, self.owner),
+        )
+
+    def _take_over(self) -> None:
+        self.selector.unregister(self.wakeup)
+        self.wakeup.close()
+        self.wakeup = self._listen_for_signals()
+        self._afterwards = None
+        fork.become_subreaper()
+        with contextlib.suppress(OSError):  # such as a full disk
+            self.home.note_pid(self._lock)
+        log.warning("took over from a supervisor that has ended", previous=self.facts.get("supervisor_pid"))
+        self.facts |= {"supervisor_pid": os.getpid(), "takeovers": self.facts.get("takeovers", 0) + 1}
+        if self.home.faults.exists():
+            self._leases().heal_unknown()
+
+    def _show_life(self) -> None:
+        self._standby.beat()
+
+    def _end_descendants(self) -> None:
+        self._standby.dismiss()
+        super()._end_descendants()
+
+    # Requests about the supervisor itself
+
+    def _serve(self) -> None:
+        super()._serve()
+        afterwards, self._afterwards = self._afterwards, None
+        if afterwards is not None:
+            afterwards()
+
+    def _status(self) -> dict[str, Any]:
+        return {**super()._status(), "standby_pid": self._standby.pid}
+
+    def _inject(self, request: control.Inject) -> dict[str, Any]:
+        """The supervisor's own death needs no lease: its standby ends it at once."""
+        others = [each for each in request["processes"] if each != control.SUPERVISOR]
+        if others == request["processes"]:
+            return super()._inject(request)
+        if request["fault"].get("kind") != "kill":
+            raise ClusterError("the only fault of the supervisor is kill")
+        self._require_standby()
+        answer = super()._inject({**request, "processes": others}) if others else {"id": 0}
+        self._signal(control.SUPERVISOR, "SIGKILL")
+        return answer
+
+    def _signal(self, name: str, text: str, for_s: float = 0.0) -> dict[str, Any]:
+        if name != control.SUPERVISOR:
+            return super()._signal(name, text, for_s)
+        if text not in ("SIGKILL", "SIGSTOP", "SIGCONT"):
+            raise ClusterError("the supervisor can be killed, paused and resumed; `balsa down` stops it")
+        self._require_standby()
+        log.info("signalled", process=name, signal=text)
+        self._afterwards = partial(signal.raise_signal, signal.Signals[text])
+        return {"pid": os.getpid()}
+
+    def _upgrade(self, argv: list[str]) -> dict[str, Any]:
+        self._require_standby()
+        if self.leases is not None and self.leases.due():
+            raise ClusterError("faults are in force; `balsa chaos heal` ends them")
+        if self._freezers or any(each.kill_at or each.resume_at for each in self.children.values()):
+            raise ClusterError("another command is changing the cluster; try again in a moment")
+        self._afterwards = partial(self._execute, argv)
+        return {}
+
+    def _require_standby(self) -> None:
+        if not self._standby.is_well():
+            raise ClusterError("the supervisor has no standby; try again in a moment")
+
+    def _execute(self, argv: list[str]) -> None:
+        log.info("executing new code")
+        try:
+            record.execute(argv, self._record())
+        except (OSError, ValueError) as error:
+            log.error("cannot execute the new code", reason=error)
+
+    def _record(self) -> record.Record:
+        assert self.listener is not None
+        held, handovers = self.listeners.held, self.listeners.handovers
+        return record.Record(
+            format=record.FORMAT,
+            home=str(self.home.root),
+            lock=self._lock,
+            control=self.listener.fileno(),
+            exec_=self.exec_,
+            facts=self.facts,
+            standby=(self._standby.pid, self._standby.pidfd, self._standby.pipe),
+            children=[record.running(each) for each in self.children.values()],
+            sockets={name: each.fileno() for name, each in self.sockets.items()},
+            listeners=[(endpoint, each.socket.fileno(), each.claims) for endpoint, each in held.items()],
+            handovers={name: (one.fileno(), other.fileno()) for name, (one, other) in handovers.items()},
+        )

@@ -1,0 +1,77 @@
+"""The supervisor holds a socket for as long as a process, or its successor, may want it."""
+
+import errno
+import socket
+
+import pytest
+
+from cluster.components.child import Child, State
+from cluster.components.plan import Process
+from cluster.supervisor.listeners import STALE_S, Listeners
+from tests import ports
+
+
+class Cluster:
+    def __init__(self):
+        self.listeners, self.port = Listeners(), ports.free_port()
+        self.children = {
+            f"node-{pid}": Child(Process("", "node", (), 0), State.RUNNING, pid) for pid in (1, 2)
+        }
+
+    def send(self, op, pid):
+        request = {
+            "pid": pid,
+            "address": "127.0.0.1",
+            "port": self.port,
+            "kind": socket.SOCK_STREAM,
+            "namespace": "",
+        }
+        return getattr(self.listeners, op)(request, self.children)
+
+    def accepts(self, now=0.0):
+        self.listeners.tidy(self.children, now)
+        with socket.socket() as client:
+            return client.connect_ex(("127.0.0.1", self.port)) == 0
+
+
+@pytest.fixture
+def cluster():
+    made = Cluster()
+    yield made
+    made.listeners.tidy({}, 0.0)
+    assert made.listeners.sockets() == []
+
+
+def test_all_get_the_same_socket_until_the_last_releases_it(cluster):
+    assert cluster.send("listen", 1) == cluster.send("listen", 2)
+    cluster.send("release", 1)
+    assert cluster.accepts()
+    cluster.send("release", 2)
+    assert not cluster.accepts()
+
+
+def test_it_waits_for_a_successor_but_not_for_ever(cluster):
+    cluster.send("listen", 1)
+    cluster.children["node-1"].pid = 0
+    assert cluster.accepts(now=1000.0)
+    cluster.children["node-1"].pid, cluster.children["node-1"].started_at = 3, 1000.0
+    assert cluster.accepts(now=1001.0)
+    assert not cluster.accepts(now=1000.0 + STALE_S)
+
+
+def test_a_dead_process_does_not_keep_what_a_living_one_releases(cluster):
+    cluster.send("listen", 1)
+    cluster.children["node-1"].pid = 0
+    cluster.send("release", 2)
+    assert not cluster.accepts()
+
+
+def test_a_taken_port(cluster):
+    with socket.create_server(("127.0.0.1", cluster.port)):
+        assert cluster.send("listen", 1) == {"errno": errno.EADDRINUSE}
+
+
+def test_each_node_has_its_own_handover(cluster):
+    first = cluster.send("handover", 1)
+    cluster.children["node-1"].pid = 3
+    assert cluster.send("handover", 3) == first != cluster.send("handover", 2)

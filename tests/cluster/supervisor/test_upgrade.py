@@ -1,0 +1,66 @@
+"""Today's code adopts the record of every released supervisor, and tells its own code from other code."""
+
+import os
+import shutil
+from pathlib import Path
+
+import pytest
+
+from cluster import source
+from cluster.components.child import Child, State
+from cluster.components.plan import Process
+from cluster.errors import ClusterError
+from cluster.home import Home
+from cluster.supervisor import record
+from cluster.supervisor.loop import Supervisor
+
+FORMAT_1 = (Path(__file__).parent / "record-format-1.json").read_bytes()
+
+
+def test_format_1():
+    previous, planned = record.decode(FORMAT_1), Process("store-1", "store", ("--new",), 20001)
+    assert sorted(previous.descriptors()) == [3, 5, 6, 9, 10, 11, 12, 13, 14, 15, 20, 21]
+    store, node = previous.adopted([planned]).values()
+    assert (store.process.argv, store.pid, store.state, store.is_outdated) == (
+        ("--new",),
+        43,
+        State.PAUSED,
+        True,
+    )
+    assert store.handles.lifeline == 11
+    assert (node.state, node.handles, node.is_outdated) == (State.RESTARTING, None, False)
+
+
+def test_a_later_format_is_refused():
+    with pytest.raises(ClusterError, match="newer release"):
+        record.decode(FORMAT_1.replace(b'"format": 1', b'"format": 2'))
+
+
+def test_code_is_known_by_its_contents(tmp_path):
+    module = tmp_path / "a" / "node" / "agent" / "__init__.py"
+    module.parent.mkdir(parents=True)
+    module.write_text("x = 1")
+    known = source.identify(tmp_path / "a")
+    os.utime(module, (1, 1))
+    assert source.is_same(known, tmp_path / "a")
+    assert source.is_same(known, shutil.copytree(tmp_path / "a", tmp_path / "b"))
+    module.write_text("x = 2")
+    assert not source.is_same(known, tmp_path / "a")
+    assert not source.is_same(None, tmp_path / "b")
+
+
+@pytest.mark.parametrize(
+    ("is_same", "was_executed", "has_crashed", "executes"),
+    [
+        (True, False, True, False),
+        (False, False, False, True),
+        (False, True, False, True),
+        (False, True, True, False),
+    ],
+)
+def test_which_code_a_restarted_process_runs(
+    tmp_path, monkeypatch, is_same, was_executed, has_crashed, executes
+):
+    monkeypatch.setattr(source, "is_same", lambda _: is_same)
+    child = Child(Process("node-1", "node", (), 0), is_executed=was_executed, has_crashed=has_crashed)
+    assert Supervisor(Home(tmp_path), {}, {}, {"code": {}})._needs_exec(child) is executes
