@@ -8,7 +8,7 @@ import textwrap
 from collections.abc import Iterator
 
 from certs.errors import CertsError
-from cluster import commands
+from cluster import commands, control, source
 from cluster.commands import env, selection, suggestions
 from cluster.commands.hints import as_typed
 from cluster.components import AT_FIRST_USE, COMPONENTS, load
@@ -18,6 +18,18 @@ from cluster.lifecycle.progress import error_line
 from cluster.state import catalog
 
 DISTRIBUTIONS = ("balsa-cluster", "balsa")
+# These replace or end the running cluster, or are not about it.
+_WITHOUT_WARNING = (
+    *selection.ABOUT_ALL,
+    "up",
+    "down",
+    "join",
+    "leave",
+    "run",
+    "test-operator",
+    "open",
+    "env",
+)
 
 
 def run(words: list[str]) -> int:
@@ -29,6 +41,7 @@ def run(words: list[str]) -> int:
     try:
         if name := getattr(args, "cluster_name", ""):
             selection.select(name)
+        _warn_of_other_code(args.command_name)
         status: int = args.run(args)
         sys.stdout.flush()
     except NotRunning as error:
@@ -47,6 +60,19 @@ def run(words: list[str]) -> int:
         complain(f"{error.strerror or error}: {error.filename}" if error.filename else str(error))
         return 1
     return status
+
+
+def _warn_of_other_code(command: str) -> None:
+    if command in _WITHOUT_WARNING:
+        return
+    try:
+        status = control.call(Home.find(), {"op": "status"})
+    except ClusterError:  # the command says so itself, if it needs the cluster
+        return
+    if not source.is_same(status.get("code")):
+        how = "upgrades it while its pods run on" if "code" in status else "restarts it with this one"
+        text = f"warning: the cluster runs another version of Balsa than this command; `balsa up` {how}"
+        print(as_typed(text), file=sys.stderr)
 
 
 def complain(text: str) -> None:

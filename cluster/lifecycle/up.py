@@ -40,6 +40,7 @@ from cluster.lifecycle import (
     reconfigure,
     rollout,
     unfinished,
+    upgrade,
 )
 from cluster.lifecycle.changes import ChangeRequest
 from cluster.lifecycle.progress import Progress
@@ -70,6 +71,7 @@ def up(
     progress = Progress(sys.stdout, began)
     _check_directory(home)
     instances.restore(home)
+    upgrade.upgrade(home, began, progress, check=lambda: specification(home, wish))
     _renew_running(home, progress)
     _choose_store(home, wish, progress)
     try:
@@ -178,7 +180,7 @@ def _join(home: Home, wish: ChangeRequest, began: float, progress: Progress) -> 
 
 def _renew_running(home: Home, progress: Progress) -> None:
     """Have a supervisor look at the certificates now: the machine may just have woken up. Stop a cluster that is
-    left with invalid ones, so that it starts anew: an older Balsa runs it, or it has another clock."""
+    left with invalid ones, so that it starts anew: it has another clock."""
     if not home.is_running() or (spec := spec_file.load(home)) is None:
         return
     failure = None
@@ -188,7 +190,7 @@ def _renew_running(home: Home, progress: Progress) -> None:
     except NotRunning:  # it is starting, with certificates that were just looked at
         return
     except ClusterError as error:
-        failure = None if "unknown operation" in str(error) else error
+        failure = error
     if datetime.datetime.now(datetime.UTC) in pki.validity(home, spec):
         return
     if failure is not None:
@@ -230,16 +232,16 @@ def _start(
             intents.Fill.clear(home)
         # until there is somebody who stops the supervisor
         signal.pthread_sigmask(signal.SIG_BLOCK, launch.ENDINGS)
-        supervisor = launch.fork_supervisor(home, spec, lock, exec_)
+        supervisor = launch.Launched(home, launch.fork_supervisor(home, spec, lock, exec_))
     finally:
         os.close(lock)
     try:
         signal.pthread_sigmask(signal.SIG_UNBLOCK, launch.ENDINGS)
         meanwhile()
         with _kept_unless_started(home, stored):
-            reached = _wait(home, spec, lambda: launch.is_alive(supervisor), began, progress)
+            reached = _wait(home, spec, supervisor.is_alive, began, progress)
     except BaseException:
-        launch.stop(supervisor)
+        supervisor.stop()
         raise
     return stored, spec, reached
 

@@ -1,0 +1,89 @@
+"""Bring a running cluster to the code of this command.
+
+The supervisor executes the new code in place, and adopts its own processes. They are then restarted one at a time,
+while pods run on. Supervisors of the releases that recorded no code cannot do that, so their clusters are stopped.
+"""
+
+from __future__ import annotations
+
+import sys
+import time
+from collections.abc import Callable
+from pathlib import Path
+
+from cluster import control, source, stop
+from cluster.errors import ClusterError, NotRunning, StartFailed
+from cluster.home import Home
+from cluster.lifecycle import crash_loop, rollout
+from cluster.lifecycle.progress import Progress
+from cluster.state import pki, spec_file
+from cluster.supervisor import main, record, rolling
+from store.component import logs
+
+_BOOT = """\
+import sys
+sys.path.insert(0, sys.argv[1])
+from balsa_compat import hook
+hook.leave_out()
+from cluster.lifecycle.upgrade import resume
+sys.exit(resume(int(sys.argv[2])))
+"""
+
+
+def upgrade(home: Home, began: float, progress: Progress, check: Callable[[], object] = lambda: None) -> None:
+    """Do nothing unless the cluster runs, and runs other code. `check` may refuse the command before anything is
+    restarted for it. Raises ClusterError."""
+    try:
+        status = control.call(home, {"op": "status"})
+    except NotRunning:
+        return
+    if source.is_same(status.get("code")):
+        return
+    check()
+    spec = None if home.membership.exists() else spec_file.load(home)
+    if "code" not in status:
+        progress.say(
+            "the cluster runs an earlier release of Balsa; restarting it, and its pods, with this one"
+        )
+        with progress.during("stopping"):
+            stop.stop(home)
+        return
+    progress.say("the cluster runs other code than this command; restarting its processes, while pods run on")
+    if spec is not None:
+        pki.ensure(home, spec)  # new code may need more certificates
+    with rolling.turn(home, progress.waiting):
+        _replace_supervisor(home)
+    progress.reached("supervisor started", time.monotonic() - began)
+    if spec is not None:
+        rollout.roll(home, spec, began, progress)
+    else:
+        for name in control.call(home, {"op": "pending"})["processes"]:
+            control.call(home, {"op": "change", "process": name})
+
+
+def resume(descriptor: int) -> int:
+    """Go on as the supervisor whose record this is, and return the exit status."""
+    logs.setup(2, "text")
+    try:
+        previous = record.read(descriptor)
+        if Home(Path(previous.home)).membership.exists():
+            from cluster.supervisor import joined
+
+            return joined.resume(previous)
+        return main.resume(previous)
+    except ClusterError as error:
+        logs.get("supervisor").error("cannot take over", reason=error)
+        return 1
+
+
+def _replace_supervisor(home: Home) -> None:
+    """The next request waits in the socket until the new code answers it, or the old standby."""
+    try:
+        control.call(home, {"op": "upgrade", "argv": [sys.executable, "-c", _BOOT, str(source.ROOT)]})
+    except ClusterError as error:
+        raise ClusterError(f"the cluster cannot be upgraded now: {error}") from error
+    if not source.is_same(control.call(home, {"op": "status"}).get("code")):
+        raise StartFailed(
+            f"the new supervisor cannot start, and the cluster runs on as before: "
+            f"{crash_loop.last_words(home, control.SUPERVISOR)}; `balsa down` and `balsa up` restart it all"
+        )
