@@ -33,8 +33,7 @@ class Faults:
     def __init__(self, ask: ClusterClient, planned: Sequence[Entry]) -> None:
         """Draw the victims. Raises BadPlan if the cluster has none."""
         self._ask = ask
-        rows = strikes.processes(ask.home)
-        processes = {name: row["component"] for name, row in rows.items() if row["state"] != "stopped"}
+        processes = strikes.victims(ask.home)
         self._strikes = [_drawn(each, processes) for each in planned]
         self._landings: list[asyncio.Future[tuple[int, list[str]]]] = []
         self.blows: list[Blow] = []

@@ -17,6 +17,7 @@ from cluster.chaos import words
 from cluster.chaos.plan import Entry, Plan
 from cluster.chaos.words import BadPlan
 from cluster.components import COMPONENTS
+from cluster.control import SUPERVISOR
 from cluster.errors import NO_OWN_STORE
 from cluster.faults.kinds import KINDS, POD_KILL, Fault
 
@@ -132,14 +133,14 @@ def _limits(plan: Plan, processes: Processes) -> dict[str, int]:
 
 def candidates(entry: Entry, processes: Processes) -> list[str]:
     """The processes that it may mean. Raises BadPlan."""
-    fitting = {name: of for name, of in processes.items() if KINDS[entry.kind].component in ("", of)}
+    fitting = {name: of for name, of in processes.items() if _can_strike(entry, of)}
     if "store" not in processes.values() and "store" in (
         KINDS[entry.kind].component,
         entry.target.partition("-")[0],
     ):
         raise BadPlan(f"{entry.kind} cannot strike the store: {NO_OWN_STORE}")
     if entry.leader:
-        led = sorted({each for each in fitting.values() if COMPONENTS[each].leader})
+        led = sorted({each for each in fitting.values() if each in COMPONENTS and COMPONENTS[each].leader})
         words.choice("the target of a fault with `leader`", entry.target, led)
     names = sorted(
         name for name, component in fitting.items() if entry.target in ("", "all", name, component)
@@ -151,6 +152,13 @@ def candidates(entry: Entry, processes: Processes) -> list[str]:
     if len(names) < (entry.count or 1):
         raise BadPlan(f"count is {entry.count}, but {entry.kind} finds only {', '.join(names)}")
     return names
+
+
+def _can_strike(entry: Entry, component: str) -> bool:
+    """The supervisor holds all other faults, so it can only be killed, and only by name."""
+    if component == SUPERVISOR:
+        return entry.kind == "kill" and entry.target == SUPERVISOR
+    return KINDS[entry.kind].component in ("", component)
 
 
 def drawn(entry: Entry, processes: Sequence[str], rng: random.Random) -> Strike:

@@ -28,6 +28,17 @@ def processes(home: Home) -> dict[str, dict[str, Any]]:
     return {row["name"]: row for row in control.call(home, {"op": "status"})["processes"]}
 
 
+def victims(home: Home) -> dict[str, str]:
+    """Map what a fault can strike to its component. The supervisor is a component of its own."""
+    status = control.call(home, {"op": "status"})
+    if "code" not in status:  # it loads its code for faults only now, and dies if that has changed
+        raise ClusterError(
+            "an earlier release of Balsa runs this cluster; `balsa up` restarts it with this one"
+        )
+    running = {row["name"]: row["component"] for row in status["processes"] if row["state"] != "stopped"}
+    return {**running, control.SUPERVISOR: control.SUPERVISOR}
+
+
 def land(
     ask: ClusterClient,
     strike: Strike,
@@ -43,14 +54,15 @@ def land(
         begins()
         return 0, _kill_pods(ask, strike, names)
     names = list(strike.processes) or [_leader(ask, strike.entry.target, spare)]
-    asked = {
+    request: control.Inject = {
+        "op": "inject",
         "fault": dataclasses.asdict(strike.fault),
         "processes": names,
         "for_s": strike.for_s,
         "holder": holder,
     }
     begins()
-    return control.call(ask.home, {"op": "inject", **asked})["id"], names
+    return control.call(ask.home, request)["id"], names
 
 
 def _leader(ask: ClusterClient, component: str, spare: Collection[str]) -> str:

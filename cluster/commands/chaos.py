@@ -116,7 +116,7 @@ def _run(args: Namespace) -> int:
             f"the report cannot be written to {wanted}; --report FILE names another place"
         ) from error
     ask = ClusterClient(*spec_file.existing())
-    rounds = Schedule(plan, _components(ask))
+    rounds = Schedule(plan, strikes.victims(ask.home))
     if args.dry_run:
         return _preview(args, plan, rounds)
     if why := files.kept(wanted, path):
@@ -166,11 +166,6 @@ def _settings(args: Namespace) -> Settings:
     return settings
 
 
-def _components(ask: ClusterClient) -> dict[str, str]:
-    rows = strikes.processes(ask.home)
-    return {name: row["component"] for name, row in rows.items() if row["state"] != "stopped"}
-
-
 def _preview(args: Namespace, plan: Plan, rounds: Schedule) -> int:
     """Print the rounds that would run if the cluster recovered at once."""
     shown, at_s = [], 0.0
@@ -193,7 +188,7 @@ def _inject(args: Namespace) -> int:
     if not entry.target:
         raise BadPlan(f"name what {entry.kind} is to strike: a process, a component or all")
     ask, rng = ClusterClient(*spec_file.existing()), random.SystemRandom()
-    names = [] if entry.kind == POD_KILL else schedule.candidates(entry, _components(ask))
+    names = [] if entry.kind == POD_KILL else schedule.candidates(entry, strikes.victims(ask.home))
     rng.shuffle(names)
     strike = schedule.drawn(entry, [] if entry.leader else sorted(names[: entry.count]), rng)
     lease, struck = strikes.land(ask, strike, args.holder)
@@ -210,7 +205,8 @@ def _list(args: Namespace) -> int:
 
 
 def _heal(args: Namespace) -> int:
-    answer = control.call(spec_file.existing()[0], {"op": "heal", **({"ids": args.ids} if args.ids else {})})
+    request: control.Faults = {"op": "heal", "ids": args.ids} if args.ids else {"op": "heal"}
+    answer = control.call(spec_file.existing()[0], request)
     lines = [f"healed {_named(each)}" for each in answer["faults"]]
     _print(args, answer, lines or [f"no {'such ' * bool(args.ids)}fault is in force"])
     return 0

@@ -64,9 +64,16 @@ OPTIONS = {  # as the help text shows them; a range is the default
 }
 KINDS = {
     "kill": Kind(
-        help="the process is killed, and stays away",
+        help="the process is killed, and stays away; the supervisor is replaced at once",
         kills=True,
-        usual=("store leader", "apiserver", "controller-manager leader", "scheduler leader", "node"),
+        usual=(
+            "store leader",
+            "apiserver",
+            "controller-manager leader",
+            "scheduler leader",
+            "node",
+            "supervisor",
+        ),
     ),
     "pause": Kind(help="the process is frozen", pauses=True, usual=("store leader", "apiserver")),
     "partition": Kind(
