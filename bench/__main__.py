@@ -19,8 +19,8 @@ DRIVERS = {  # name: module or module:function, and what it measures
     ),
     "pods": ("bench.cluster.pods", "from a pod's creation to Running, one by one and 50 at once"),
     "failover": (
-        "bench.cluster.failover",
-        "the longest time without a write when the store's leader is killed",
+        "bench.failover.table",
+        "what plain clients feel of every single fault, beside kube-apiserver and etcd from the PATH",
     ),
     "store": ("bench.store.bars", "the four drivers below, together"),
     "store-requests": ("bench.store.bars:run_requests", "puts, ranges, watches and failover beside etcd"),

@@ -52,8 +52,13 @@ def _commands(home: Home, ports: dict[str, int]) -> Iterator[list[str]]:
             f"--trusted-ca-file={pki}/store-ca.crt",
         ),
     ]
-    yield [
-        *("kube-apiserver", "--bind-address=127.0.0.1", f"--secure-port={ports['apiserver']}"),
+    yield apiserver_command(home, ports["apiserver"], store)
+
+
+def apiserver_command(home: Home, port: int, store: str) -> list[str]:
+    pki = home.pki
+    return [
+        *("kube-apiserver", "--bind-address=127.0.0.1", f"--secure-port={port}"),
         *(
             "--advertise-address=127.0.0.1",
             "--endpoint-reconciler-type=none",

@@ -1,0 +1,130 @@
+"""One kube-apiserver on three etcd members with their default timeouts, all from the PATH; and the faults of its
+store. Nothing here cuts a member off."""
+
+from __future__ import annotations
+
+import random
+import signal
+import subprocess
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from functools import partial
+
+import orjson
+
+from bench.cluster.home import fresh_home, start
+from bench.failover.balsa import KILLED_S, PAUSED_S, Begins, Fault, until
+from bench.failover.clients import Server
+from bench.former.kubernetes import apiserver_command
+from cluster import client as http
+from cluster import stop
+from cluster.client import ClusterClient
+from cluster.home import Home
+from cluster.state import spec_file
+
+
+@contextmanager
+def running() -> Iterator[Kubernetes]:
+    with fresh_home() as home:
+        start(home, nodes=0)  # for its certificates and ports
+        stop.stop(home)
+        peer = Kubernetes(home)
+        try:
+            peer.start()
+            yield peer
+        finally:
+            peer.end()
+
+
+class Kubernetes:
+    def __init__(self, home: Home) -> None:
+        spec = spec_file.load(home)
+        assert spec is not None
+        self._home, self._ports, self._client = home, spec.ports, ClusterClient(home, spec)
+        self._members = spec.store_names()
+        self._processes: dict[str, subprocess.Popen[bytes]] = {}
+        self.api = Server("127.0.0.1", spec.ports["apiserver"], self._client.api_context)
+
+    def start(self) -> None:
+        for name in self._members:
+            self._start(name, self._etcd(name))
+        stores = ",".join(self._url(name) for name in self._members)
+        self._start("apiserver", apiserver_command(self._home, self.api.port, stores))
+        until(
+            lambda: (
+                not self._client.not_ready(self.api.port)
+                and self._client.api("/api/v1/namespaces/default")[0]
+            )
+        )
+
+    def end(self) -> None:
+        for process in self._processes.values():
+            process.kill()
+            process.wait()
+
+    def faults(self) -> dict[str, Fault]:
+        return {
+            "kill the store's leader": partial(self._kill, True),
+            "kill a follower": partial(self._kill, False),
+            "pause the store's leader": partial(self._pause, True),
+            "pause a follower": partial(self._pause, False),
+        }
+
+    def _kill(self, leads: bool, begins: Begins) -> None:
+        name = self._member(leads)
+        begins()
+        self._processes[name].kill()
+        self._processes[name].wait()
+        time.sleep(KILLED_S)
+        self._start(name, self._etcd(name))
+        self._until_well()
+
+    def _pause(self, leads: bool, begins: Begins) -> None:
+        process = self._processes[self._member(leads)]
+        begins()
+        process.send_signal(signal.SIGSTOP)
+        time.sleep(PAUSED_S)
+        process.send_signal(signal.SIGCONT)
+        self._until_well()
+
+    def _until_well(self) -> None:
+        for name in self._members:
+            until(partial(self._is_healthy, name))
+
+    def _is_healthy(self, name: str) -> bool:
+        return bool((self._client.store(f"{self._url(name)}/health")[0] or {}).get("health") == "true")
+
+    def _member(self, leads: bool) -> str:
+        leader = until(lambda: next(filter(self._leads, self._members), None))
+        return leader if leads else random.choice([each for each in self._members if each != leader])
+
+    def _leads(self, name: str) -> bool:
+        with suppress(*http.FAILURES):
+            url = f"{self._url(name)}/v3/maintenance/status"
+            status = orjson.loads(http.request("POST", url, self._client.store_context, b"{}")[1])
+            return "leader" in status and status["leader"] == status["header"]["member_id"]
+        return False
+
+    def _start(self, name: str, command: list[str]) -> None:
+        self._processes[name] = subprocess.Popen(
+            command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL
+        )
+
+    def _url(self, name: str, listener: str = "client") -> str:
+        return f"https://127.0.0.1:{self._ports[f'{name}/{listener}']}"
+
+    def _etcd(self, name: str) -> list[str]:
+        pki, peer = self._home.pki, self._url(name, "peer")
+        files = (
+            f"cert-file={pki / name}.crt",
+            f"key-file={pki / name}.key",
+            f"trusted-ca-file={pki}/store-ca.crt",
+        )
+        return [
+            *("etcd", f"--name={name}", f"--data-dir={self._home.root / 'etcd' / name}"),
+            *(f"--listen-peer-urls={peer}", f"--initial-advertise-peer-urls={peer}"),
+            *(f"--listen-client-urls={self._url(name)}", f"--advertise-client-urls={self._url(name)}"),
+            f"--initial-cluster={','.join(f'{each}=' + self._url(each, 'peer') for each in self._members)}",
+            *(f"--{side}{each}" for side in ("", "peer-") for each in files),
+        ]
