@@ -35,6 +35,7 @@ PROBE_TIMEOUT_S, LONGEST_PROBE_S = 1.0, 30.0
 PENALTY_S = 1.0
 CHANNEL_RETRY_S = 1.0
 CHANNEL_REFUSED_RETRY_S = 60.0  # a proxy before the member does not let it through
+STANDBY_INTERVAL_S = 1.0  # between looks whether every member has a channel
 CLOSE_PATIENCE_S = 0.5  # for the other side to say good-bye
 
 
@@ -207,6 +208,7 @@ class Endpoints:
         )  # set whenever a member is slow or fails; whoever waits for it clears it
         self.all = [self._endpoint(url) for url in dict.fromkeys(urls)]
         self._preferred = random.randrange(len(self.all))  # noqa: S311 - spreads load, no secret
+        self.standby_at = 0.0  # when `open_standby_channels` is due
         self.on_moved: list[Callable[[], None]] = []  # told when another endpoint is preferred
 
     def _endpoint(self, url: str) -> Endpoint:
@@ -228,6 +230,14 @@ class Endpoints:
         count = len(self.all)
         ring = [self.all[(self._preferred + i) % count] for i in range(count)]
         return min(ring, key=lambda endpoint: (endpoint in but, max(now, endpoint.avoid_until)))
+
+    def open_standby_channels(self, now: float) -> None:
+        """Keep a channel to every member of Balsa's store, so that calls need no handshake to move to another."""
+        self.standby_at = now + STANDBY_INTERVAL_S
+        for endpoint in self.all:
+            if endpoint.duplex is None:  # it has never answered
+                endpoint.offers_channel = True
+            endpoint.channel(now)
 
     def patience_s(self, attempt: int) -> float:
         if len(self.all) == 1:

@@ -133,6 +133,8 @@ class Transport:
     def _send_named(
         self, call: bytes, endpoint: Endpoint, number: int, now: float, limit: float
     ) -> Awaitable[Any]:
+        if now >= self.endpoints.standby_at:
+            self.endpoints.open_standby_channels(now)
         needs_http = EXTRA_HEADERS.get() or faults.now.network or len(call) > frames.MAX_CALL_BYTES
         channel = None if needs_http else endpoint.channel(now)
         if channel is None:

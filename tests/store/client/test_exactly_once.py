@@ -43,7 +43,8 @@ async def test_no_write_fails_or_is_doubled_and_the_watch_goes_on(tmp_path, tls)
         is_done = False
         writers = [asyncio.create_task(write(value)) for value in (*[b"small"] * 7, bytes(MAX_CALL_BYTES))]
         watcher = asyncio.create_task(watch())
-        await eventually(lambda: client._transport.session.is_open)
+        now = asyncio.get_running_loop().time
+        await eventually(lambda: all(each.channel(now()) for each in client._transport.endpoints.all))
         for fault in (signal.SIGSTOP, signal.SIGTERM, signal.SIGKILL):
             await goes_on()
             member = cluster.members[cluster.urls.index(client._transport.endpoints.preferred.url)]
