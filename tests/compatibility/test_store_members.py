@@ -8,7 +8,8 @@ import pytest
 
 from store.client import Compare, Op
 from tests.compatibility.release import is_known, unpack
-from tests.store.conftest import BalsaCluster, tls, wait_ready  # noqa: F401 - a fixture
+from tests.ports import free_port
+from tests.store.conftest import BalsaCluster, BalsaMember, tls, wait_ready  # noqa: F401 - a fixture
 from tests.waiting import eventually
 
 VERSION_2 = "295a40f3"
@@ -50,7 +51,7 @@ async def test_a_rolling_upgrade_fails_no_write_and_then_keeps_old_members_out(t
             await client.put(FENCE, b"")
             writer = asyncio.create_task(write())
             first, second, third = cluster.members
-            for member, source in ((first, None), (first, old), (first, None), (second, None)):
+            for member, source in ((first, None), (second, None), (first, old), (first, None)):
                 await restart(member, source)
                 assert not client._transport.session.is_open
             await restart(third, None)
@@ -60,6 +61,15 @@ async def test_a_rolling_upgrade_fails_no_write_and_then_keeps_old_members_out(t
             await writer
             assert (await client.range(b"k")).kvs[0].version == len(written) - 1
             assert len({await client.hash_kv(url, written[-1]) for url in cluster.urls}) == 1
+
+            peer_url = f"https://127.0.0.1:{free_port()}"
+            added = await client.member_add([peer_url], is_learner=True)
+            late = BalsaMember(tmp_path, tls, "m4", free_port(), f"{cluster.initial_cluster},m4={peer_url}")
+            late.source, late.flags = old, ["--initial-cluster-state=existing"]
+            cluster.members.append(late)
+            await late.start()
+            await eventually(lambda: "version 3 of the protocol; this is version 2" in late.log.read_text())
+            assert added in await client.members()  # it has not started, and counts for nothing
 
             await third.terminate()
             third.source = old
