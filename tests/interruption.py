@@ -83,8 +83,9 @@ class _Killer:
     def step(self, description: str) -> None:
         if not self._is_on or NO_STEPS.search(description):
             return
-        self._repeats = self._repeats + 1 if description == self._last else 1
-        self._last = description
+        kind = re.sub(r"\d{3,}", "", description)  # without PIDs, times and the like
+        self._repeats = self._repeats + 1 if kind == self._last else 1
+        self._last = kind
         if self._repeats > MAX_REPEATS:
             return
         self._count[0] += 1
