@@ -452,6 +452,13 @@ NAMES = {
         "error_of": "store.client.refusals",
         "stream_error": "store.client.refusals",
     },
+    "store.client.transport": {
+        "Attempt": "store.client.failover",
+        "BACKOFF_FIRST_S": "store.client.failover",
+        "BACKOFF_LIMIT_S": "store.client.failover",
+        "READ_ATTEMPT_S": "store.client.failover",
+        "T": "store.client.failover",
+    },
     "store.component.http_parser": {
         "ProtocolError": "store.component.http_syntax",
         "MAX_CHUNK_LINE_BYTES": "store.component.http_syntax",
