@@ -53,7 +53,7 @@ def _dependencies(arch: str, cache: Path) -> Path:
     if not finished.exists():
         with tempfile.TemporaryDirectory(dir=cache) as work:
             pinned = f"{WITHOUT_WHEEL}=={metadata.version(WITHOUT_WHEEL)}"
-            call(*PIP, "wheel", "--no-deps", f"--wheel-dir={work}", pinned)
+            call(*PIP, "wheel", "--use-pep517", "--no-deps", f"--wheel-dir={work}", pinned)
             _install(arch, Path(work, "packages"), f"--find-links={work}", *wanted)
             Path(work, "packages").rename(finished)
     return finished
