@@ -1,5 +1,5 @@
-"""Sockets that the supervisor holds for its processes, so that they outlive them: NodePorts, load balancers and the
-ingress controller's ports. node/network/held_sockets.py is the other side.
+"""Sockets that the supervisor holds for its processes, so that they outlive them: NodePorts, load balancers, DNS
+and the ingress controller's ports. node/network/held_sockets.py is the other side.
 
     listen    → {"descriptors": [the socket]}, bound by us, or {"errno": 98}. All who ask get the same socket.
     release   → {}. The socket is closed when no process claims it.
@@ -14,6 +14,7 @@ from __future__ import annotations
 
 import socket
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
@@ -58,6 +59,9 @@ class Listeners:
         if (held := self.held.get(_endpoint(request))) is not None:
             others = {each.pid for each in children.values()} - {request["pid"]}
             held.claims = {name: pid for name, pid in held.claims.items() if pid in others}
+            if not held.claims:
+                with suppress(OSError):  # stop listening now, though the standby has it too
+                    held.socket.shutdown(socket.SHUT_RDWR)
             self._close_unclaimed()
         return {}
 

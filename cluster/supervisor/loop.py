@@ -40,6 +40,7 @@ from node import linux
 from node.runtime.process import decisions
 from store.component import logs
 from store.component.overload import stretched
+from store.component.process import allow_open_files
 from store.component.ticks import until_tick
 
 RESTART_DELAY_S = 0.1
@@ -103,6 +104,7 @@ class Supervisor:
     def _begin(self) -> None:
         """Start the processes, or adopt those of the code that ran before an upgrade."""
         fork.become_subreaper()
+        allow_open_files()
         for stale in self.home.faults.glob("*"):  # of a cluster that has crashed
             stale.unlink()
         self.wakeup = self._listen_for_signals()

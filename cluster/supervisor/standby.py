@@ -1,8 +1,9 @@
 """The supervisor's standby: a fork of it that sleeps, and goes on in its place when it dies or hangs.
 
 A fork has all that the supervisor knows and holds: its children, sockets, namespaces, faults and the lock. So the
-supervisor makes a new standby after every change, and before it answers the request that caused it. A process that
-it started after the last fork is unknown to the standby, and dies with the supervisor by its lifeline.
+supervisor makes a new standby after every change, and before it answers the request that caused it (for listeners,
+a moment after). A process that it started after the last fork is unknown to the standby, and dies with the
+supervisor by its lifeline.
 
 The supervisor writes heartbeats into a pipe, and the standby takes over at the pipe's end. Both the supervisor
 and a new standby kill the previous one before they close its pipe, since either may die first: there is always one

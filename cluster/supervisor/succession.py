@@ -4,8 +4,10 @@
 from __future__ import annotations
 
 import contextlib
+import math
 import os
 import signal
+import time
 from collections.abc import Callable
 from functools import partial
 from typing import Any
@@ -17,6 +19,8 @@ from cluster.supervisor.loop import Supervisor
 from cluster.supervisor.standby import Standby
 from store.component import logs
 
+CLAIMS_DELAY_S = 0.2
+
 log = logs.get("supervisor")
 
 
@@ -27,7 +31,8 @@ class ReplaceableSupervisor(Supervisor):
         super().__init__(**fields)
         self._lock = lock
         self._standby = Standby()
-        self._known_to_standby: object = None
+        self._known_to_standby: tuple[object, object] = (None, None)
+        self._claims_due_at = 0.0
         self._afterwards: Callable[[], None] | None = None  # when the answer is sent
 
     def adopt(self, previous: record.Record) -> None:
@@ -42,18 +47,34 @@ class ReplaceableSupervisor(Supervisor):
 
     def _checkpoint(self) -> None:
         """Fork a new standby if ours is out of date. In the standby, this returns when it has taken over."""
-        while self._lock >= 0 and (
-            (state := self._state()) != self._known_to_standby or not self._standby.is_well()
-        ):
+        while self._lock >= 0 and self._needs_new_standby():
             try:
                 takes_over = self._standby.renew()
             except OSError as error:
                 log.error("cannot start a standby", reason=error)
+                self._claims_due_at = 0.0
                 return
-            self._known_to_standby = state
+            self._known_to_standby, self._claims_due_at = (self._state(), self._claims()), 0.0
             if not takes_over:
                 return
             self._take_over()
+
+    def _needs_new_standby(self) -> bool:
+        """Listeners are claimed in bursts, and the processes have them too, so these changes wait for more."""
+        state, claims = self._known_to_standby
+        if self._state() != state or not self._standby.is_well():
+            return True
+        if self._claims() == claims:
+            self._claims_due_at = 0.0
+            return False
+        self._claims_due_at = self._claims_due_at or time.monotonic() + CLAIMS_DELAY_S
+        return time.monotonic() >= self._claims_due_at
+
+    def _next_due(self) -> float:
+        return min(super()._next_due(), self._claims_due_at or math.inf)
+
+    def _claims(self) -> object:
+        return self.listeners.sockets(), [dict(each.claims) for each in self.listeners.held.values()]
 
     def _state(self) -> object:
         """Return what a successor has to know, as something that can be compared."""
@@ -62,8 +83,7 @@ class ReplaceableSupervisor(Supervisor):
                 (each.process, each.pid, each.state, each.kill_at, each.resume_at, each.is_outdated)
                 for each in (*self.children.values(), *self.helpers)
             ],
-            [*self.sockets.values(), *self.listeners.sockets(), *self._freezers],
-            [dict(each.claims) for each in self.listeners.held.values()],
+            [*self.sockets.values(), *self._freezers],
             self.leases.ids() if self.leases is not None else [],
             (self.stopping, self.owner),
         )

@@ -32,7 +32,7 @@ class Silence:
 
     def add(self, state: str, cpu_s: float, slowdown: float) -> None:
         """Count one interval. `state` is the letter of /proc; "t" says that a debugger holds the process."""
-        weight = COMPUTING_WEIGHT if cpu_s > self.cpu_s else 1.0
+        weight = COMPUTING_WEIGHT if state == "R" or cpu_s > self.cpu_s else 1.0
         self.cpu_s = cpu_s
         self.stopped_s = self.stopped_s + LOOK_INTERVAL_S if state == "T" else 0.0
         self.silent_s = 0.0 if state == "t" else self.silent_s + LOOK_INTERVAL_S * weight / slowdown

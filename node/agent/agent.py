@@ -115,6 +115,7 @@ class Agent:
         )  # fmt: skip
         self._are_pods_known = False
         self._measured = self._measure()
+        self._held = HeldSockets.of_supervisor()
         self._dns = self._make_dns()
         self._policies = self._make_policies()
         services = self._volume_services()
@@ -324,7 +325,7 @@ class Agent:
             self._informers, self._network, options.settings.name, options.service_cidr,
             options.node_port_lock, zone=self._zone, stand_in=self._dns, policies=self._policies,
             mode=options.proxy_mode, cluster_cidr=options.cluster_cidr, events=self._events,
-            external_ips=options.settings.external_ips, held=HeldSockets.of_supervisor(),
+            external_ips=options.settings.external_ips, held=self._held,
         )  # fmt: skip
 
     def _make_dns(self) -> NodeDns | None:
@@ -336,7 +337,7 @@ class Agent:
             options.service_cidr, options.dns.domain, options.name_servers,
             host_address=lambda: self._network.host_address,
         )  # fmt: skip
-        return NodeDns(self._informers, self._network, self._client.clock, wanted)
+        return NodeDns(self._informers, self._network, self._client.clock, wanted, self._held)
 
     def _make_policies(self) -> PolicyGate:
         options, usual = self._options, usual_address(self._options.service_cidr)

@@ -26,6 +26,7 @@ from node.dns.resolver import Resolver
 from node.dns.server import DatagramServer, StreamServer
 from node.dns.upstream import Server, Upstream
 from node.dns.zone import Zone
+from node.network.held_sockets import HeldSockets
 from node.network.interface import Network
 from node.proxy.rules import Listener
 from store.component import logs
@@ -46,8 +47,15 @@ class DnsOptions:
 
 class NodeDns:
     def __init__(
-        self, informers: InformerFactory, network: Network, clock: Clock, options: DnsOptions
+        self,
+        informers: InformerFactory,
+        network: Network,
+        clock: Clock,
+        options: DnsOptions,
+        held: HeldSockets | None = None,
     ) -> None:
+        """`held`: the supervisor's sockets, in which queries wait while the agent is replaced."""
+        self._held = held
         self._network = network
         self._services = informers.informer(SERVICES)
         self._usual_address = usual_address(options.service_cidr)
@@ -81,6 +89,8 @@ class NodeDns:
         wanted = self._wanted()
         for listener in [each for each in self._running if each in taken or each not in wanted]:
             await self._running.pop(listener).close()
+            if self._held is not None:
+                await self._held.release(*self._endpoint(listener))
 
     async def stand_in(self, taken: Container[Listener]) -> dict[Listener, str]:
         """Listen where no service does; where that fails, and why."""
@@ -112,11 +122,17 @@ class NodeDns:
             if address
         }
 
+    def _endpoint(self, listener: Listener) -> tuple[str, int, socket.SocketKind, str]:
+        kind = socket.SOCK_STREAM if listener.protocol == "TCP" else socket.SOCK_DGRAM
+        return listener.address, listener.port, kind, self._network.host_netns_path or ""
+
     async def _start(self, listener: Listener, resolver: Resolver) -> DatagramServer | StreamServer:
-        is_tcp = listener.protocol == "TCP"
-        kind = socket.SOCK_STREAM if is_tcp else socket.SOCK_DGRAM
-        bound = await self._network.listen(listener.address, listener.port, kind)
-        server = StreamServer(resolver) if is_tcp else DatagramServer(resolver)
+        address, port, kind, namespace = self._endpoint(listener)
+        if self._held is None:
+            bound = await self._network.listen(address, port, kind)
+        else:
+            bound = await self._held.listen(address, port, kind, namespace)
+        server = StreamServer(resolver) if kind is socket.SOCK_STREAM else DatagramServer(resolver)
         try:
             await server.start(bound)
         except BaseException:

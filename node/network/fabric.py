@@ -19,7 +19,6 @@ import contextlib
 import fcntl
 import ipaddress
 import os
-import select
 import signal
 import socket
 import sys
@@ -203,7 +202,7 @@ def destroy(directory: Path) -> None:
 
 
 def _await_end(handle: int, pid: int) -> None:
-    if not select.select([handle], [], [], STOP_TIMEOUT_S)[0]:
+    if not linux.has_ended(handle, STOP_TIMEOUT_S):
         os.kill(pid, signal.SIGKILL)
     with contextlib.suppress(ChildProcessError):
         os.waitpid(pid, 0)

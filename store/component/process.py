@@ -68,7 +68,7 @@ def run(component: str, parser: Parser, argv: Sequence[str], main: Main) -> int:
     args = parser.parse(argv)
     logs.setup(args.v, args.log_format)
     log = logs.get(component)
-    _allow_open_files()
+    allow_open_files()
     gc.set_threshold(*COLLECT_AFTER)
     try:
         uvloop.run(_supervised(args, main))
@@ -82,7 +82,7 @@ def run(component: str, parser: Parser, argv: Sequence[str], main: Main) -> int:
     return 0
 
 
-def _allow_open_files() -> None:
+def allow_open_files() -> None:
     """Each watch and each connection takes one or two, and shells often start programs with 1,024. Not more
     than needed: pods inherit it, and some programs go through all numbers up to their limit."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)

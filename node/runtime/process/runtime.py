@@ -12,7 +12,6 @@ import contextlib
 import dataclasses
 import os
 import secrets
-import select
 import signal
 import time
 from collections.abc import AsyncIterator, Collection, Mapping, Sequence
@@ -414,6 +413,6 @@ def kill_all(root: Path, but: Collection[Path] = ()) -> None:
                 os.kill(pid, signal.SIGTERM)
     deadline = time.monotonic() + stretched(STOP_TIMEOUT_S)
     for handle in ending:
-        select.select([handle], [], [], max(deadline - time.monotonic(), 0.0))
+        linux.has_ended(handle, max(deadline - time.monotonic(), 0.0))
         os.close(handle)
     limits.sweep(root)

@@ -24,7 +24,8 @@ LOOKS = 10  # more than a stopped process gets
         ("T", False, 20, 14),
         ("S", False, 1, 30),
         ("S", False, 4, 120),
-        ("R", True, 1, 120),
+        ("S", True, 1, 120),
+        ("R", False, 1, 120),
         ("t", False, 1, None),
     ],
 )
