@@ -14,7 +14,7 @@ from cluster import settings, stop
 from cluster.commands.hints import as_typed
 from cluster.errors import ClusterError
 from cluster.home import Home
-from cluster.lifecycle import launch
+from cluster.lifecycle import launch, upgrade
 from cluster.lifecycle.progress import Progress
 from cluster.supervisor import fork
 
@@ -129,6 +129,7 @@ def up(home: Home) -> int:
     from cluster.machines import member
 
     progress = Progress(sys.stdout, time.monotonic())
+    upgrade.upgrade(home, time.monotonic(), progress)
     progress.say(f"starting the node in {home.root}")
     if (why := member.start(home, progress)) == member.REMOVED:
         stop.stop(home)
