@@ -1,4 +1,5 @@
-"""Compile the optional C extension (control_plane/api/native) for a wheel, or in place for a checkout.
+"""Compile the optional C extension (control_plane/api/native) for a wheel, or in place for a checkout; and note
+in a package which commit it was built from.
 
 Without a compiler or Python's headers the package is built without it, and runs as pure Python.
 """
@@ -6,6 +7,7 @@ Without a compiler or Python's headers the package is built without it, and runs
 from __future__ import annotations
 
 import os
+import runpy
 import shlex
 import shutil
 import subprocess
@@ -35,6 +37,10 @@ class NativeHook(BuildHookInterface):
     def initialize(self, version: str, build_data: dict[str, Any]) -> None:
         sources = Path(self.root) / FOLDER
         self._scratch = tempfile.TemporaryDirectory()
+        if version != "editable":
+            self._note_commit(build_data)
+        if self.target_name != "wheel":
+            return
         binary = Path(self._scratch.name) / BINARY
         if why := compile_extension(sources, binary):
             self.app.display_warning(f"Balsa will run without its C extension: {why}")
@@ -45,6 +51,13 @@ class NativeHook(BuildHookInterface):
             platform = sysconfig.get_platform().replace("-", "_").replace(".", "_")
             build_data.update(pure_python=False, tag=f"cp311-abi3-{platform}")
             build_data["force_include"][str(binary)] = f"balsa_cluster/_lib/{FOLDER}/{BINARY}"
+
+    def _note_commit(self, build_data: dict[str, Any]) -> None:
+        find = runpy.run_path(f"{self.root}/cluster/commit.py")["find"]
+        (note := Path(self._scratch.name, "COMMIT")).write_text(find(Path(self.root)))
+        build_data["force_include"][str(note)] = (
+            "balsa_cluster/_lib/COMMIT" if self.target_name == "wheel" else "COMMIT"
+        )
 
     def finalize(self, version: str, build_data: dict[str, Any], artifact_path: str) -> None:
         self._scratch.cleanup()

@@ -118,7 +118,7 @@ def _parsers(words: list[str]) -> tuple[argparse.ArgumentParser, dict[str, argpa
         allow_abbrev=False,
     )
     parser.add_argument(
-        "--version", action="version", version=f"balsa {version()}" if "--version" in words else ""
+        "--version", action="version", version=_version_line() if "--version" in words else ""
     )
     _add_name(parser)
     subparsers = parser.add_subparsers(required=True, metavar="COMMAND", prog="balsa", help=argparse.SUPPRESS)
@@ -184,6 +184,12 @@ def for_completion(words: list[str]) -> argparse.ArgumentParser:
         if isinstance(action, argparse._SubParsersAction):
             action.help = None  # hidden only from --help, which shows the commands in groups
     return parser
+
+
+def _version_line() -> str:
+    from cluster import commit
+
+    return f"balsa {version()}" + (f" ({found})" if (found := commit.find()) else "")
 
 
 def version() -> str:

@@ -23,6 +23,8 @@ Offers = dict[str, dict[str, Parameters | None]]  # module → `function` or `Cl
 
 
 def offered() -> Offers:
+    if Path("balsa_compat").exists():  # its adapters would hide the release's own parameters
+        import_module("balsa_compat.hook").leave_out()
     files = [file for package in PACKAGES for file in sorted(Path(package).rglob("*.py"))]
     names = [".".join(file.with_suffix("").parts).removesuffix(".__init__") for file in files]
     return {name: dict(_of_module(name)) for name in names if not name.endswith("__main__")}

@@ -10,7 +10,9 @@ from dataclasses import dataclass
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
-COMMITS = {1: "c7c3ed48a9", 2: "38d42fcd8f", 3: "949ce35209"}
+FIRST, SECOND, THIRD = RELEASES = {"c7c3ed48a9": "0.1.0", "87baeba7a7": "0.1.0", "295a40f3": "0.1.0"}
+"""Every released commit, with its version. What they offered keeps working, and what they stored opens."""
+COMMITS = {1: FIRST, 2: "38d42fcd8f", 3: SECOND}
 """The stored format → the release that this repository promises to open. Who changes the
 format adds a commit that writes the new one."""
 PACKAGES = ("certs", "store", "control_plane", "node", "cluster")

@@ -24,9 +24,9 @@ import pytest
 
 from tests import leftovers
 from tests.compatibility import release
+from tests.compatibility.release import FIRST, RELEASES
 
 HERE = Path(__file__).parent
-FIRST, SECOND = RELEASES = ("c7c3ed48a9", "87baeba7a7")
 
 # Records to which the second release added a field before the first one's last. A call with that many positional
 # arguments cannot mean both, and means what it meant in the second. By name, the fields of both releases work.

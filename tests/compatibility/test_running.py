@@ -12,7 +12,7 @@ from certs.kubeconfig import KubeConfig
 from cluster.client import ApiClient
 from cluster.home import Home
 from tests import leftovers
-from tests.compatibility.release import is_known, unpack
+from tests.compatibility.release import SECOND, THIRD, is_known, unpack
 from tests.e2e.conftest import Cluster
 
 SMALL = ("--stores=1", "--apiservers=1", "--schedulers=0", "--controller-managers=1", "--nodes=1")
@@ -20,7 +20,7 @@ CONFIG_MAPS = "/api/v1/namespaces/default/configmaps"
 
 
 @pytest.mark.timeout(360)
-@pytest.mark.parametrize("commit", ["87baeba", "295a40f"])
+@pytest.mark.parametrize("commit", [SECOND, THIRD])
 def test_up_restarts_a_cluster_of_an_earlier_release(commit: str, tmp_path: Path) -> None:
     if not is_known(commit):
         pytest.skip(f"the git history here does not reach {commit}")

@@ -7,12 +7,12 @@ import asyncio
 import pytest
 
 from store.client import Compare, Op
-from tests.compatibility.release import is_known, unpack
+from tests.compatibility.release import THIRD, is_known, unpack
 from tests.ports import free_port
 from tests.store.conftest import BalsaCluster, BalsaMember, tls, wait_ready  # noqa: F401 - a fixture
 from tests.waiting import eventually
 
-VERSION_2 = "295a40f3"
+VERSION_2 = THIRD
 FENCE = b"fence"
 
 pytestmark = pytest.mark.skipif(

@@ -32,6 +32,13 @@ def test_there_is_one_top_level_package(wheel: zipfile.ZipFile) -> None:
     assert {name for name in top if not name.endswith(".dist-info")} == {"balsa_cluster"}
 
 
+def test_it_knows_its_commit(wheel: zipfile.ZipFile) -> None:
+    head = subprocess.run(
+        ["git", "rev-parse", "--short=7", "HEAD"], cwd=ROOT, capture_output=True, check=False
+    )
+    assert wheel.read("balsa_cluster/_lib/COMMIT").startswith(head.stdout.strip())
+
+
 def test_all_that_runs_is_inside_and_nothing_that_was_built(wheel: zipfile.ZipFile) -> None:
     inside = {name.removeprefix("balsa_cluster/_lib/") for name in wheel.namelist()}
     tracked = subprocess.run(
