@@ -10,5 +10,6 @@ a write            defaults/, strategy/, validation/, conversion, former_version
 kubectl get        tables/
 values             meta, field_order, copying, names, quantity, selectors, protocols, formats, patterns, uris, pem
 rules of kinds     placement, pod_resources, pod_templates, profiles, quota/, flowcontrol, device_taints,
-                   service_accounts, legacy_tokens, ingress_classes, ingress_status, load_balancers, kubelet_port, machines
+                   service_accounts, legacy_tokens, ingress_classes, ingress_status, load_balancers, kubelet_port,
+                   machines, remote_nodes
 """

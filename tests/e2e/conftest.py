@@ -50,7 +50,10 @@ class Cluster:
         return "".join(texts)
 
     def status(self) -> dict[str, Any]:
-        found: dict[str, Any] = json.loads(self.balsa("status", "-o", "json", check=False))
+        said = self.balsa(
+            "status", "-o", "json", check=False
+        )  # with warnings, if a file was edited meanwhile
+        found: dict[str, Any] = json.JSONDecoder().raw_decode(said)[0]
         return found
 
     def process(self, name: str) -> dict[str, Any]:
