@@ -35,7 +35,10 @@ def main(argv: list[str]) -> int:
     parser.add_argument("--mutate", default="", help="with a defect of tests/sim/store/mutations.py put back")
     parser.add_argument("--mutations", nargs="*", metavar="NAME", help="find every defect (or these)")
     parser.add_argument(
-        "--scenario", choices=SCENARIOS, default="client", help="raft: without the API server's client"
+        "--scenario",
+        choices=SCENARIOS,
+        default="client",
+        help="raft: without the API server's client; hop: only that",
     )
     args = parser.parse_args(argv)
     if args.mutations is not None:

@@ -47,14 +47,14 @@ class Write:
 
 
 class ApiClient:
-    def __init__(self, hop: Hop, name: str, writes: list[Write]) -> None:
+    def __init__(self, hop: Hop, name: str, writes: list[Write], paces_s: Sequence[float]) -> None:
         self.name = name
         self.stopped = False
         self.failures: list[StoreError] = []  # of calls that began in a session
         self.longest_s = 0.0  # of those
         self._hop, self._rng, self._writes = hop, hop.world.rng, writes
         self._client = StoreClient(hop.urls, named_writes=True, fence_key=FENCE)
-        self._pace_s = self._rng.choice([0.2, 0.5])
+        self._pace_s = self._rng.choice(paces_s)
         self._watched = 0  # how many of the cluster's changes the watch has passed
         self._writers = [hop.loop.spawn(self._write_on()) for _ in range(_WRITERS)]
         hop.loop.spawn(self._watch())

@@ -1,4 +1,4 @@
-"""The scenario `client`: a simulation in which two API servers' clients use the store beside the others."""
+"""Simulations in which two API servers' clients use the store: beside the others in `client`, alone in `hop`."""
 
 from __future__ import annotations
 
@@ -19,9 +19,12 @@ from tests.sim.store.simulation import REST_S, Report, Simulation
 
 _SYNC_MEMBERS_S = 2.0
 _MOST_CANCELLATIONS = 10
+_HOP_WRITES, _HOP_FAULTS = 25, 2
 
 
 class ClientSimulation(Simulation):
+    PACES_S: tuple[float, ...] = (0.2, 0.5)  # between a writer's calls
+
     def __init__(self, seed: int, trace: Callable[[str], None] | None = None, raising: bool = False) -> None:
         super().__init__(seed, trace, raising)
         self.writes: list[Write] = []
@@ -31,7 +34,9 @@ class ClientSimulation(Simulation):
         with self._loop.running(), self._seeded():
             self._hop = Hop(self.cluster, self._loop, self.faults.calm)
             with patch.object(tls_layer, "connect", self._hop.connect):
-                self._clients = [ApiClient(self._hop, f"a{number}", self.writes) for number in range(2)]
+                self._clients = [
+                    ApiClient(self._hop, f"a{number}", self.writes, self.PACES_S) for number in range(2)
+                ]
                 self._follow_members()
                 try:
                     super()._run()
@@ -100,3 +105,24 @@ class ClientSimulation(Simulation):
         super()._fill(report)
         report.api_writes = len(self.writes)
         report.api_unknown = sum(each.revision is None for each in self.writes)
+
+
+class HopSimulation(ClientSimulation):
+    """Short and dense, for many seeds: three members, and no other clients but the one that compacts."""
+
+    SIZES = (3,)
+    SETTLE_S = 0.0
+    PACES_S = (0.1, 0.2)
+
+    def __init__(self, seed: int, trace: Callable[[str], None] | None = None, raising: bool = False) -> None:
+        super().__init__(seed, trace, raising)
+        for each in (*self.workers, *self.lockers, *self.watchers):
+            each.stopped = True
+        self.watchers = []
+        self._begun = 0
+
+    def _enough(self) -> bool:
+        if len(self.writes) > self._begun:
+            self._begun, self.cluster.served_at = len(self.writes), self.world.now
+        self.cluster.faults_to_come = self.faults.count < _HOP_FAULTS
+        return self._begun >= _HOP_WRITES and self.faults.count >= _HOP_FAULTS

@@ -62,7 +62,7 @@ def applied(name: str) -> Iterator[None]:
 
 def scenario(name: str) -> str:
     """Return the scenario in which this defect can show."""
-    return "client" if name.startswith("client-") else "raft"
+    return "hop" if name.startswith("client-") else "raft"
 
 
 def mutation(name: str, where: Any, attribute: str) -> Callable[[Callable[[Any], Any]], Callable[[Any], Any]]:

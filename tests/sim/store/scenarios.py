@@ -1,8 +1,13 @@
-"""What a seed can run. `raft` has plain clients only; `client` adds the API server's, and its hop."""
+"""What a seed can run. `raft` has plain clients only; `client` adds the API server's, and its hop; `hop` has
+only those, and takes a fraction of the time."""
 
 from __future__ import annotations
 
-from tests.sim.store.client_simulation import ClientSimulation
+from tests.sim.store.client_simulation import ClientSimulation, HopSimulation
 from tests.sim.store.simulation import Simulation
 
-SCENARIOS: dict[str, type[Simulation]] = {"raft": Simulation, "client": ClientSimulation}
+SCENARIOS: dict[str, type[Simulation]] = {
+    "raft": Simulation,
+    "client": ClientSimulation,
+    "hop": HopSimulation,
+}

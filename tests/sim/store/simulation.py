@@ -50,12 +50,15 @@ class Report:
 
 
 class Simulation:
+    SIZES: tuple[int, ...] = (3, 3, 5)
+    SETTLE_S = 6.0  # for the calls of plain clients to end
+
     def __init__(self, seed: int, trace: Callable[[str], None] | None = None, raising: bool = False) -> None:
         self.seed = seed
         logging.getLogger("store").setLevel(logging.CRITICAL)  # what members would log is in the trace
         self.world = World(seed, trace)
         rng = self.world.rng
-        self.cluster = Cluster(self.world, rng.choice([3, 3, 5]), raising)
+        self.cluster = Cluster(self.world, rng.choice(self.SIZES), raising)
         self.history: list[Operation] = []
         self.holders: dict[str, float] = {}
         pace_s = rng.choice([0.03, 0.08, 0.15])
@@ -121,7 +124,7 @@ class Simulation:
         weather = self.cluster.network.weather
         for client in (*self.workers, *self.lockers, self.compactor):
             client.stopped = True
-        self.world.run(6.0)
+        self.world.run(self.SETTLE_S)
         weather.loss = weather.duplication = weather.reordering = 0.0
         for member in self.cluster.members.values():
             member.disk.failing = False
