@@ -17,6 +17,8 @@ SILENT = "its log is empty"
 TAIL_BYTES = 64 * 1024
 _REPORT = re.compile(r"\S+Z (DEBUG|INFO|WARNING) ")
 _REASON = re.compile(r'\breason=("(?:[^"\\]|\\.)*"|\S+)')
+_DATA_LOST = "does not contain its data any more"  # of a store member; here no other is left to join
+_START_OVER = ". With no other member left, restore its data, or start over with `balsa down --delete`"
 
 
 def failing(home: Home) -> dict[str, str]:
@@ -32,7 +34,8 @@ def hopeless(home: Home) -> str:
     for alike in by_component.values():
         if all(map(_fails, alike)):
             first = alike[0]["name"]
-            return f"{first} cannot start: {last_words(home, first)}"
+            words = last_words(home, first)
+            return f"{first} cannot start: {words}{_START_OVER if _DATA_LOST in words else ''}"
     return ""
 
 
