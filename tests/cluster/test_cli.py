@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import os
 import pkgutil
+import re
 import shutil
 import subprocess
 import sys
@@ -59,7 +60,7 @@ def test_help_and_version(capsys: pytest.CaptureFixture[str]) -> None:
             cli.main(words)
         assert not ended.value.code
     said = capsys.readouterr().out
-    assert f"balsa {parser.version()}\n" in said
+    assert re.search(rf"^balsa {re.escape(parser.version())}( \([0-9a-f]+(-dirty)?\))?$", said, re.MULTILINE)
     assert said.count("start the cluster, with the data that it has") == 2
     assert "number of nodes (default: 3)" in said
     assert "  test-operator  " in said, "the longest name stands apart from its text"

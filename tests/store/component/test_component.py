@@ -130,7 +130,7 @@ def test_more_files_may_be_open_than_a_shell_allows() -> None:
     before = resource.getrlimit(resource.RLIMIT_NOFILE)
     try:
         resource.setrlimit(resource.RLIMIT_NOFILE, (min(1024, before[1]), before[1]))
-        process._allow_open_files()
+        process.allow_open_files()
         assert resource.getrlimit(resource.RLIMIT_NOFILE) == (min(process.OPEN_FILES, before[1]), before[1])
     finally:
         resource.setrlimit(resource.RLIMIT_NOFILE, before)
