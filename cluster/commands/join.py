@@ -74,10 +74,15 @@ def run(args: Namespace) -> int:
     first, port = args.server
     name = args.node_name or (joined.load(home).name if args.rejoin else _host_name())
     wanted = join.Request(first, port, args.token, args.pinned, name, args.node_flag)
+    of_autostart: list[str] = []
+
+    def enable() -> None:
+        of_autostart.append(autostart.BY_HAND if args.no_autostart else autostart.enable(home))
+
     with launch.interrupted_by_signals():
-        (join.rejoin if args.rejoin else join.join)(home, wanted, Progress(sys.stdout, began))
+        (join.rejoin if args.rejoin else join.join)(home, wanted, Progress(sys.stdout, began), enable)
     print(f"this machine is the node {wanted.name} after {time.monotonic() - began:.1f} s")
-    print(as_typed(autostart.BY_HAND if args.no_autostart else autostart.enable(home)))
+    print(as_typed(of_autostart[0]))
     return 0
 
 

@@ -12,7 +12,7 @@ from __future__ import annotations
 import asyncio
 import errno
 from bisect import bisect_left
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import ExitStack, closing, suppress
 from dataclasses import dataclass, replace
 
@@ -57,11 +57,14 @@ class Request:
     node_flags: Sequence[str] = ()
 
 
-def join(home: Home, wanted: Request, progress: Progress) -> None:
-    """Return when the node is Ready. Raises ClusterError."""
+def join(
+    home: Home, wanted: Request, progress: Progress, last_step: Callable[[], object] = lambda: None
+) -> None:
+    """Return when the node is Ready. Until `last_step` is done, the join counts as unfinished. Raises
+    ClusterError."""
     unfinished.finish_deletion(home, progress)
     if home.membership.exists() and intents.Join.read(home) is not None:
-        rejoin(home, wanted, progress)  # its node may have run since, and have volumes
+        rejoin(home, wanted, progress, last_step)  # its node may have run since, and have volumes
         return
     allowed = _check_machine(home)
     bootstrap = discovery.discover(f"{wanted.first}:{wanted.port}", wanted.token, wanted.pinned)
@@ -81,10 +84,13 @@ def join(home: Home, wanted: Request, progress: Progress) -> None:
         if why := member.start(home, progress):
             raise ClusterError(why)
         undo.pop_all()
+    last_step()
     intents.Join.clear(home)
 
 
-def rejoin(home: Home, wanted: Request, progress: Progress) -> None:
+def rejoin(
+    home: Home, wanted: Request, progress: Progress, last_step: Callable[[], object] = lambda: None
+) -> None:
     """Point a joined machine to `wanted`, and return when its node is Ready. Raises ClusterError."""
     before = joined.load(home)
     if wanted.name != before.name:
@@ -109,6 +115,7 @@ def rejoin(home: Home, wanted: Request, progress: Progress) -> None:
         progress.done("VXLAN passes")
         _store(home, own, own_config, pair)
         undo.pop_all()
+    last_step()
     intents.Join.clear(home)
     if why := member.start(home, progress):
         raise ClusterError(why)
