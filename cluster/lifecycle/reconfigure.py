@@ -56,7 +56,11 @@ def settle(
         spec = store_size.resize(home, spec, stores, began, progress)
         spec_file.keep_copy(home, spec)
     names = _leaving(home, spec, wish)
-    no_more_hollow = before.counts["hollow_nodes"] > spec.counts["hollow_nodes"]
+    is_named = "hollow_nodes" in (
+        *wish.chosen,
+        *wish.reset,
+    )  # a killed command may have written the number only
+    no_more_hollow = is_named or before.counts["hollow_nodes"] > spec.counts["hollow_nodes"]
     if not names and not no_more_hollow:
         return
     from cluster.lifecycle import node_removal  # with the nodes' runtime, which a start does without

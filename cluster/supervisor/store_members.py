@@ -24,6 +24,10 @@ def loss(home: Home, spec: ClusterSpec) -> str:
         return ""
     if len(lost) == len(names):
         left = "delete the cluster with `balsa down --delete`, and create a new one with `balsa up`"
+        if not home.components.exists():
+            left += (
+                f". If its objects are in an existing etcd, restore {home.components.name}, which names that"
+            )
     else:
         left = (
             "save the data of the other members, as docs/guides/store-recovery.md describes under "
