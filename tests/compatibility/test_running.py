@@ -34,7 +34,9 @@ def test_up_restarts_a_cluster_of_an_earlier_release(commit: str, tmp_path: Path
             (checkout / package).symlink_to(ROOT / package)
 
         assert "the cluster runs another version of Balsa" in cluster.balsa("status")
-        assert "`balsa up` restarts it" in cluster.balsa("chaos", "inject", "pause", "node", check=False)
+        assert "an earlier release of Balsa runs this cluster" in cluster.balsa(
+            "chaos", "inject", "pause", "node", check=False
+        )
         assert "nothing was changed" in cluster.balsa("up", "--flag=node=--no-such-flag", check=False)
         assert home.is_running()
         assert "runs an earlier release of Balsa; restarting it" in cluster.balsa("up")
