@@ -14,6 +14,7 @@ from bench.failover import table
 from bench.failover.balsa import Balsa
 from bench.former.code import PACKAGES, ROOT, Code
 from cluster import control
+from cluster.errors import NotRunning
 from cluster.home import Home
 from cluster.supervisor import process_table
 from node.network.namespaces import HolderClient
@@ -128,9 +129,10 @@ def test_a_lost_network_is_made_anew(own: Checkout) -> None:
 
 def test_nothing_outlives_the_supervisor_and_its_standby(own: Checkout) -> None:
     def kill_both() -> bool:
-        if not own.state.is_running():
+        try:
+            status = own.status()
+        except NotRunning:
             return True
-        status = own.status()
         os.kill(status["supervisor_pid"], signal.SIGSTOP)
         os.kill(status["standby_pid"], signal.SIGKILL)
         os.kill(status["supervisor_pid"], signal.SIGKILL)
