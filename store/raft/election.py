@@ -10,6 +10,10 @@ refuses pre-votes and votes, so that a member that comes back from a partition c
 
 A member whose disk lost entries that it may have acknowledged does not stand, and votes as if it still had them,
 until a leader has replaced them (`watermark`).
+
+Of two voters, the one that stays may need the removed one's vote to learn of the removal. It gets that vote even if
+its log is shorter: two commit nothing that is not on both disks, and the removed one will never lead to send the
+rest.
 """
 
 from __future__ import annotations
@@ -33,6 +37,7 @@ class Electorate:
 
     def __init__(self, member_id: int, voters: frozenset[int]) -> None:
         self.member_id = member_id
+        self.is_removed = False
         self.adopt(voters)
 
     def adopt(self, voters: frozenset[int]) -> None:
@@ -146,7 +151,7 @@ class Candidacy:
 
     def on_pre_vote(self, peer: int, message: Message) -> None:
         now = self._clock()
-        is_behind = (message["last_log_term"], message["last_log_index"]) < self._log_end()
+        is_behind = self._log_end_of(peer, message) < self._log_end()
         granted = message["term"] > self._core.term and not self.vouches_for_leader(now) and not is_behind
         if granted:
             self._elections.agreed_to_another(now)
@@ -168,11 +173,12 @@ class Candidacy:
         higher = message["term"] > self._core.term
         if higher and not message["transfer"] and self.vouches_for_leader(now):
             return
-        if (message["last_log_term"], message["last_log_index"]) < self._core.log.wal.floor:
+        term, index = self._log_end_of(peer, message)
+        if (term, index) < self._core.log.wal.floor:
             if higher:
                 self._core.step_down(message["term"])
             return
-        self._core.receive(peer, message)
+        self._core.receive(peer, {**message, "last_log_term": term, "last_log_index": index})
         if self._core.log.vote == peer and self._core.term == message["term"]:
             self._elections.agreed_to_another(now)
 
@@ -198,6 +204,12 @@ class Candidacy:
         _log.info("standing for election", term=self._core.term + 1, handed_over=self._core.asked_to_lead)
         self._elections.stood(now)
         self._core.campaign()
+
+    def _log_end_of(self, candidate: int, message: Message) -> tuple[int, int]:
+        """Return the term and index that the candidate's log counts as ending at."""
+        end = message["last_log_term"], message["last_log_index"]
+        is_only_one_left = self._electorate.is_removed and self._electorate.voters == {candidate}
+        return max(end, self._log_end()) if is_only_one_left and end[1] >= self._core.applied else end
 
     def _log_end(self) -> tuple[int, int]:
         log = self._core.log

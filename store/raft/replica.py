@@ -416,7 +416,7 @@ class Replica:
             self._connected.discard(peer)
             self._replication.reset(peer)
         if me not in membership.members and not self.removed:
-            self.removed = True
+            self.removed = self._electorate.is_removed = True
             self.step_down()
         self.on_members(membership)
 

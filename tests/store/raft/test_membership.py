@@ -155,6 +155,26 @@ def test_the_one_that_stays_of_two_goes_on_alone_after_a_crash() -> None:
     cluster.run(5, until=lambda: alone.core.is_leader)
 
 
+def test_the_one_that_stays_of_two_gets_the_vote_of_a_removed_leader_with_a_longer_log() -> None:
+    cluster = SimulatedCluster("AB")
+    a, b = cluster.elect("A"), cluster.members["B"]
+    cluster.settle()
+    removed = a.change(Change(Operation.REMOVE, member("A")))
+    a.turn()
+    cluster.deliver()
+    cluster.cut.add(("A", "B"))  # B gets neither the next entry nor the news that the removal is committed
+    a.propose(b"behind the removal")
+    a.turn()
+    cluster.run(1, until=lambda: removed.done)
+    assert a.replica.removed
+    assert len(a.log) > len(b.log)
+    assert len(b.replica.membership.voters) == 2
+    cluster.heal()
+    cluster.run(5, until=lambda: b.replica.membership.voters == {b.id})
+    outcome = b.propose(b"x")
+    cluster.run(5, until=lambda: outcome.succeeded)
+
+
 def test_members_are_remembered_across_restarts_and_snapshots() -> None:
     cluster = SimulatedCluster("ABC", snapshot_count=10, catch_up_entries=0)
     a = cluster.elect("A")
