@@ -1,4 +1,4 @@
-"""Asking clients for a certificate without judging it in the handshake, as Go's `tls.RequestClientCert` does.
+"""Asking clients for a certificate without verifying it in the handshake, as Go's `tls.RequestClientCert` does.
 
 A server with more than one way to authenticate must not end a connection over a certificate that it does not know:
 a token may come with the request. Python's `ssl` can only refuse such certificates, OpenSSL can let them through,

@@ -106,10 +106,10 @@ def _refresh(root: MappingNode, kind: str, entry: dict[str, Any]) -> bool:
     return entry["name"] in known and _put(root, kind, entry)
 
 
-def _put_context(root: MappingNode, name: str, context: dict[str, str], former: str) -> bool:
+def _put_context(root: MappingNode, name: str, context: dict[str, str], previous: str) -> bool:
     """The namespace that the user has chosen stays."""
     known = {_scalar(each, "name"): _get(each, "context") for each in _entries(root, "contexts").value}
-    namespace = _scalar(known.get(name, known.get(former)), "namespace")
+    namespace = _scalar(known.get(name, known.get(previous)), "namespace")
     chosen = {"namespace": namespace} if namespace else {}
     return _put(root, "contexts", {"name": name, "context": {**context, **chosen}})
 

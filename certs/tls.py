@@ -56,7 +56,7 @@ def server_context(
 def ask_clients(context: ssl.SSLContext, ca_files: Sequence[StrPath]) -> bool:
     """Have a server ask for certificates of these authorities, and let everybody through: who has none, or another
     one, authenticates otherwise or not at all. What a certificate says counts only once `certs.verification` has
-    judged it. False where this Python cannot do so, and the handshake judges. Raises Unreadable."""
+    verified it. False where this Python cannot do so, and the handshake verifies it. Raises Unreadable."""
     for path in ca_files:
         _load_ca(context, path)
     return not ca_files or request_client_certificates(context, ca_files)

@@ -219,7 +219,7 @@ def _documents(loader: type[Loader], text: str, lines_before: int = 0) -> Iterat
         mark, context = error.problem_mark, f" ({error.context})" if error.context else ""
         place = f"line {lines_before + mark.line + 1}, column {mark.column + 1}: " if mark else ""
         near = "\n".join(text.split("\n")[max(mark.line - 1, 0) : mark.line + 1]) if mark else ""
-        hint = next((f"; {said}" for slip, said in _SLIPS if re.search(slip, near, re.MULTILINE)), "")
+        hint = next((f"; {advice}" for slip, advice in _SLIPS if re.search(slip, near, re.MULTILINE)), "")
         raise BadYaml(f"{place}{error.problem}{context}{hint}") from error
     except yaml.reader.ReaderError as error:
         line = lines_before + text.count("\n", 0, max(text.find(chr(error.character)), 0)) + 1

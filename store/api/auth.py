@@ -1,4 +1,4 @@
-"""Authentication and authorization as the doors see it: users, roles, tokens, and on whose behalf a request
+"""Authentication and authorization as the transports see it: users, roles, tokens, and on whose behalf a request
 comes.
 
 Passwords are checked here, against the replicated table, and only hashes and digests are proposed. The table

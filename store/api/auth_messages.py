@@ -1,6 +1,6 @@
-"""Requests of etcd's Auth, Lock and Election services, for either door, and what each asks of the service.
+"""Requests of etcd's Auth, Lock and Election services, for either transport, and what each asks of the service.
 
-`AUTH` and `CONCURRENCY` are tables: method → (request, handler). A handler returns what the doors encode.
+`AUTH` and `CONCURRENCY` are tables: method → (request, handler). A handler returns what the transports encode.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""How many calls began and how each ended, by method, through both doors; under the names that gRPC's servers
+"""How many calls began and how each ended, by method, through both transports; under the names that gRPC's servers
 give to Prometheus. With `timed` also how long each took, which costs a little more."""
 
 from __future__ import annotations

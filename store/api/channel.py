@@ -1,7 +1,7 @@
-"""The member's end of a channel (see `store.client.channel_frames`): the door that Balsa's own client prefers.
+"""The member's end of a channel (see `store.client.channel_frames`): the transport that Balsa's own client prefers.
 
-It leads to the same service as the other doors, and its calls are counted under the same names. Like a request of
-the JSON gateway without a token, a call is made in nobody's name.
+It leads to the same service as the other transports, and its calls are counted under the same names. Like a request
+of the JSON gateway without a token, a call is made in nobody's name.
 """
 
 from __future__ import annotations

@@ -172,7 +172,7 @@ class Concurrency:
         return (await self._service.txn(TxnRequest([held], [op]))).succeeded
 
     async def _withdraw(self, key: bytes, revision: int) -> None:
-        """On the way out; if it fails the lease sees to it."""
+        """Runs during clean-up. If it fails, the lease's expiry removes the key."""
         try:
             op = RequestOp(request_delete_range=DeleteRangeRequest(key))
             await asyncio.shield(self._while_held(LeaderKey(b"", key, revision), op))

@@ -1,5 +1,5 @@
 """How the process of a member ends that the cluster does without: each way has an exit status of its own, so that
-whoever supervises it can tell them from a failure that a restart may mend."""
+whoever supervises it can tell them from a failure that a restart may fix."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Joining a running cluster: its identity and members are asked of it, through the client door.
+"""Joining a running cluster: its identity and members are asked of it, through the client listener.
 
 The member was added before (`member add`), by its peer URLs; that is how it finds itself in the list. Who
 answers may not have applied the addition yet, and is asked again for a while. The member shows its peer

@@ -1,6 +1,6 @@
 """`balsa store`: one member, from flags to a serving process and back; beside it commands about members.
 
-Start: flags → TLS → engine (which loads what is on the disk) → client door, once the member takes part. Stop:
+Start: flags → TLS → engine (which loads what is on the disk) → client listener, once the member takes part. Stop:
 no new connections, what is in flight is answered, the leader hands over, the log is closed. If the engine fails
 the process ends with its reason; whoever supervises it starts it again. A member that the cluster does without
 ends with a status of its own (`endings`), or comes back as a new one (`rejoin`).
@@ -111,20 +111,20 @@ async def _serve(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
     server.keepalive_min_time_s = args.grpc_keepalive_min_time
     server.upgrades[channel_frames.PROTOCOL] = partial(ChannelConnection, server, service, calls)
     methods = GrpcMethods(service, tokens, calls)
-    doors: list[asyncio.Server] = []
+    listeners: list[asyncio.Server] = []
     tasks = [asyncio.create_task(_until_failed(engine, args))]
     try:
         await lifecycle.until_stopped(*tasks, asyncio.create_task(engine.begun()))
         for sock, has_tls in sockets if not lifecycle.stopping.is_set() else ():
-            accept = _door(server, methods, client_tls if has_tls else None)
-            doors.append(await loop.create_server(accept, sock=sock, backlog=BACKLOG))
+            accept = _protocol_factory(server, methods, client_tls if has_tls else None)
+            listeners.append(await loop.create_server(accept, sock=sock, backlog=BACKLOG))
             log.info("serving clients", name=args.name, urls=args.listen_client_urls, version=VERSION)
         work = _background(args, service, server, leases, reloaders, loop.time)
         tasks += [asyncio.create_task(each) for each in work]
         await lifecycle.until_stopped(*tasks)
     finally:
-        for door in doors:
-            door.close()
+        for listener in listeners:
+            listener.close()
         for sock, _ in sockets:
             sock.close()
         for task in tasks:
@@ -134,7 +134,9 @@ async def _serve(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
         await asyncio.gather(engine.stop(), server.stop(STOP_GRACE_S))
 
 
-def _door(server: Server, methods: GrpcMethods, tls: ssl.SSLContext | None) -> Callable[[], asyncio.Protocol]:
+def _protocol_factory(
+    server: Server, methods: GrpcMethods, tls: ssl.SSLContext | None
+) -> Callable[[], asyncio.Protocol]:
     if tls is None:
         return partial(PlainDoor, server, methods)
     return tls_layer.accepting(partial(Door, server, methods), tls, HANDSHAKE_TIMEOUT_S)

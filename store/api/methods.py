@@ -1,6 +1,6 @@
-"""The unary methods of the service: name → (request, handler), one row each, for every door.
+"""The unary methods of the service: name → (request, handler), one row each, for every transport.
 
-Names are etcd's (`Service/Method`); a door adds to each the path and the encoder that are its own.
+Names are etcd's (`Service/Method`); a transport adds to each the path and the encoder that are its own.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The etcd v3 service: typed requests in, typed responses out, whatever the door they came through.
+"""The etcd v3 service: typed requests in, typed responses out, whatever the transport they came through.
 
 Writes are proposed to the engine; linearizable reads wait for the read index and are answered from the
 local state machine, serializable ones at once. Requests are checked before they are proposed, so that a
@@ -7,7 +7,7 @@ membership in `cluster`, users in `auth`.
 
 A write with a `name` is applied once (see `sessions`). If the state machine refuses it, the result is a `Refusal`.
 
-While authentication is on, a request is allowed what its `caller` is: a door serves it by
+While authentication is on, a request is allowed what its `caller` is: a transport serves it by
 `on_behalf_of(user)`. Nobody is the caller of the service itself; the member's own work is `as_member()`.
 """
 

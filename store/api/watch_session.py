@@ -1,4 +1,4 @@
-"""A watch stream, whatever the door: many watches on one call, created, cancelled and answered while it lasts.
+"""A watch stream, whatever the transport: many watches on one call, created, cancelled and answered while it lasts.
 
 A single task turns between its two sources, the client's messages and the hub's outbox. A response is
 encoded when the client can take it: while it cannot, the hub keeps the outbox, and then the watchers fall
@@ -17,7 +17,7 @@ from store.api.service import StoreService
 from store.component.ticks import until_tick
 from store.watch.stream import Spec, WatchResponse, WatchStream
 
-MAX_WATCH_STREAMS = 10_000  # at one member, through both doors; more are refused
+MAX_WATCH_STREAMS = 10_000  # at one member, through both transports; more are refused
 LEADER_CHECK_S = 0.8
 LEADERLESS_S = 3.0  # a stream that asked for it ends when its member has known no leader for this long
 FRAGMENT_BYTES = 3 * 512 * 1024  # a watcher that takes fragments gets longer responses in pieces, as in etcd
@@ -26,7 +26,7 @@ WRITE_BYTES = 256 * 1024  # responses are joined to writes of about this size
 
 class WatchSession(ABC):
     def __init__(self, service: StoreService, wake: asyncio.Event, wants_leader: bool) -> None:
-        """`wake` is set by the door too, when a message has come or the client has gone."""
+        """`wake` is set by the transport too, when a message has come or the client has gone."""
         self._service = service
         self._wake = wake
         self._hub = service.machine.hub
@@ -36,7 +36,7 @@ class WatchSession(ABC):
         self._timer: asyncio.TimerHandle | None = None
         self._is_leaderless = False
 
-    # -- the door's part --
+    # -- the transport's part --
 
     @abstractmethod
     def ended(self) -> bool:

@@ -97,7 +97,7 @@ def _compare(compare: t.Compare) -> kv.Compare:
 
 def result(response: kv.Response, is_nested: bool = False) -> t.Response:
     if isinstance(response, kv.TxnResponse):
-        revision = 0 if is_nested else response.revision  # as etcd and the other doors answer
+        revision = 0 if is_nested else response.revision  # as etcd and the other transports answer
         return t.TxnResponse(
             revision, response.succeeded, [result(each, True) for each in response.responses]
         )

@@ -107,14 +107,14 @@ class Endpoint:
             raise
         return waiter.result()
 
-    async def _wait(self, waiter: asyncio.Future[Connection], patience_s: float) -> None:
+    async def _wait(self, waiter: asyncio.Future[Connection], connect_timeout_s: float) -> None:
         """A member that answers others is only busy."""
         loop = asyncio.get_running_loop()
-        limit = loop.time() + max(patience_s, self._connect_timeout.seconds)
-        while not (await asyncio.wait({waiter}, timeout=patience_s))[0]:
-            if self.last_heard < loop.time() - patience_s or loop.time() > limit:
+        limit = loop.time() + max(connect_timeout_s, self._connect_timeout.seconds)
+        while not (await asyncio.wait({waiter}, timeout=connect_timeout_s))[0]:
+            if self.last_heard < loop.time() - connect_timeout_s or loop.time() > limit:
                 waiter.cancel()
-                raise ConnectFailed(f"{self.url}: no connection within {patience_s:g} s")
+                raise ConnectFailed(f"{self.url}: no connection within {connect_timeout_s:g} s")
 
     def release(self, connection: Connection) -> None:
         self.last_heard = max(self.last_heard, connection.last_heard)

@@ -280,7 +280,8 @@ class Chunks:
                 taken = self._end_in(data)
         payload = b"".join(seen)
         framing_bytes = self._framing_bytes + taken - len(payload)
-        if framing_bytes > self._max_line_bytes * (len(seen) or 1) + MAX_TRAILER_BYTES * self._after_size:
+        trailer_bytes = MAX_TRAILER_BYTES if self._after_size else 0
+        if framing_bytes > self._max_line_bytes * (len(seen) or 1) + trailer_bytes:
             raise BadMessage(400, "a chunk's size line or the trailer is too long")
         if payload and self.payload is not None:
             self.payload.append(payload)

@@ -1,4 +1,4 @@
-"""The flags of a process's own HTTPS door (health and metrics), and the door made from them."""
+"""The flags of a process's own HTTPS listener (health and metrics), and the server made from them."""
 
 from __future__ import annotations
 
@@ -44,13 +44,13 @@ def health_server(
     if not args.secure_port or not args.tls_cert_file:
         return None
     context = server_context(args.tls_cert_file, args.tls_private_key_file, args.client_ca_file or None)
-    door = socket.socket(socket.AF_INET6 if ":" in args.bind_address else socket.AF_INET)
-    door.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    listener = socket.socket(socket.AF_INET6 if ":" in args.bind_address else socket.AF_INET)
+    listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
     try:
-        door.bind((args.bind_address, args.secure_port))
+        listener.bind((args.bind_address, args.secure_port))
     except OSError as error:
-        door.close()
+        listener.close()
         raise FatalError(
             f"cannot listen on {args.bind_address}:{args.secure_port}: {error.strerror}"
         ) from error
-    return HealthServer(door, context, live, ready)
+    return HealthServer(listener, context, live, ready)

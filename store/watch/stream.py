@@ -37,7 +37,7 @@ class Spec(msgspec.Struct, frozen=True):
 
 
 class Batch(msgspec.Struct, gc=False):
-    """Changes for one group, in order. `encoded…` are the doors', filled when the first watcher is written
+    """Changes for one group, in order. `encoded…` are the transports', filled when the first watcher is written
     to."""
 
     events: list[Event]

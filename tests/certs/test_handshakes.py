@@ -1,4 +1,4 @@
-"""What a handshake lets through: anchors of every kind, on both sides, and servers that ask without judging."""
+"""What a handshake lets through: anchors of every kind, on both sides, and servers that ask without verifying."""
 
 from __future__ import annotations
 
@@ -143,7 +143,7 @@ def test_a_bundle_without_certificates(text: str) -> None:
 
 
 async def test_a_python_that_hides_its_openssl(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The handshake judges as it did: nobody gets in who would not otherwise."""
+    """The handshake verifies as it did: nobody gets in who would not otherwise."""
     monkeypatch.setattr("certs.openssl._library", lambda: None)
     (tmp_path / "ca.crt").write_bytes(ROOT.pem)
     SERVER.write(tmp_path / "server.pem", MIDDLE)

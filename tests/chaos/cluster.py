@@ -191,12 +191,12 @@ class ChaosCluster(BalsaCluster):
             await _until_done(lambda: client.member_promote(new), ignore="can only promote a learner member")
 
 
-async def _until_done(ask: Any, ignore: str = "\0") -> Any:
+async def _until_done(send: Any, ignore: str = "\0") -> Any:
     """Ask until it is done; `ignore` is what a second asking is told when the first was heard after all."""
     deadline = asyncio.get_running_loop().time() + STOP_TIMEOUT_S
     while True:
         try:
-            return await ask()
+            return await send()
         except StoreError as error:
             text = str(error)
             if ignore in text and "in sync" not in text:

@@ -1,7 +1,7 @@
-"""One run: load, a fault at a time with rest between, members that are lost and removed meanwhile, then judgement
-and a report.
+"""One run: load, a fault at a time with rest between, members that are lost and removed meanwhile, then
+verification and a report.
 
-The faults, the load and the judgement are those of `balsa chaos`. Besides, no client may be left without a word.
+The faults, the load and the verification are those of `balsa chaos`. Besides, no client may be left without a word.
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ class Report:
     operations: int = 0
     unanswered: int = 0
     changes: int = 0
-    calm_per_s: float = 0.0  # operations per second between faults
+    baseline_per_s: float = 0.0  # operations per second between faults
     late_s: float = 0.0  # the load's own loop, at most: so much of what follows is not the store's
     steps: int = 0
     longest_s: float = 0.0  # until a client was told something
@@ -56,7 +56,7 @@ class Report:
         lines = [
             f"seed {self.seed}: {self.operations} operations in {self.seconds:.0f} s, {self.unanswered} without an "
             f"answer, {self.changes} changes, each seen once and in order by every watcher",
-            f"linearizable ({self.steps} steps of search); {self.calm_per_s:.0f} operations/s between faults; "
+            f"linearizable ({self.steps} steps of search); {self.baseline_per_s:.0f} operations/s between faults; "
             f"the load itself was late by {self.late_s:.2f} s at most",
             f"beside the faults: {', '.join(f'{what} {number}' for what, number in self.members.items())}; the "
             f"longest operation took {self.longest_s:.2f} s",
@@ -111,7 +111,7 @@ class Chaos:
             stop.set()
             await asyncio.gather(ticking, losing)
             self.report.seconds = loop.time() - began
-            await self._judge(history)
+            await self._verify(history)
             self._measure(began)
             return self.report
         finally:
@@ -245,23 +245,23 @@ class Chaos:
         one.break_()
         return "mixed"
 
-    # Judgement
+    # Verification
 
-    async def _judge(self, history: History) -> None:
-        report, judgement = self.report, await history.judge(self.cluster.urls)
+    async def _verify(self, history: History) -> None:
+        report, result = self.report, await history.judge(self.cluster.urls)
         report.members = self._members.counts
         report.longest_s = max(worker.longest_s for worker in history.workers)
         if report.longest_s > HANGING_S:
             raise Violation(f"a client heard nothing for {report.longest_s:.1f} s")
-        self.finished = [each.returned for each in judgement.operations if each.succeeded is not None]
-        report.operations = len(judgement.operations)
+        self.finished = [each.returned for each in result.operations if each.succeeded is not None]
+        report.operations = len(result.operations)
         report.unanswered = report.operations - len(self.finished)
-        report.changes, report.steps = judgement.changes, judgement.steps
+        report.changes, report.steps = result.changes, result.steps
 
     def _measure(self, began: float) -> None:
         finished = sorted(self.finished)
         episodes = self.report.episodes
-        calm_s, calm_operations, at = 0.0, 0, began
+        baseline_s, baseline_operations, at = 0.0, 0, began
         for number, episode in enumerate(episodes):
             until = episodes[number + 1].began if number + 1 < len(episodes) else episode.ended + self._rest_s
             inside = [episode.began, *(each for each in finished if episode.began <= each <= until), until]
@@ -270,8 +270,8 @@ class Chaos:
             end = episode.began if episode is not None else began + self.report.seconds
             settled = at + (1.0 if at > began else 0.0)  # after a fault it takes a moment
             if end > settled:
-                calm_s += end - settled
-                calm_operations += sum(settled <= each < end for each in finished)
+                baseline_s += end - settled
+                baseline_operations += sum(settled <= each < end for each in finished)
             if episode is not None:
                 at = episode.ended
-        self.report.calm_per_s = calm_operations / calm_s if calm_s else 0.0
+        self.report.baseline_per_s = baseline_operations / baseline_s if baseline_s else 0.0

@@ -51,10 +51,10 @@ async def last_words(member: BalsaMember) -> str:
     assert member.process is not None
     process = member.process
     await eventually(lambda: process.returncode is not None, f"{member.name} ends")
-    said = member.log.read_text()
+    output = member.log.read_text()
     assert process.returncode == 1
-    assert "Traceback" not in said
-    return said.splitlines()[-1]
+    assert "Traceback" not in output
+    return output.splitlines()[-1]
 
 
 async def lose_what_only_two_had(cluster: BalsaCluster) -> None:

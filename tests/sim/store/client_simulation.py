@@ -32,7 +32,7 @@ class ClientSimulation(Simulation):
 
     def _run(self) -> None:
         with self._loop.running(), self._seeded():
-            self._hop = Hop(self.cluster, self._loop, self.faults.calm)
+            self._hop = Hop(self.cluster, self._loop, self.faults.is_mild)
             with patch.object(tls_layer, "connect", self._hop.connect):
                 self._clients = [
                     ApiClient(self._hop, f"a{number}", self.writes, self.PACES_S) for number in range(2)
@@ -49,7 +49,7 @@ class ClientSimulation(Simulation):
         rng = self.world.rng
         secrets = SimpleNamespace(randbits=rng.getrandbits)
         most_sessions = (
-            sessions.MAX_SESSIONS if self.faults.calm else rng.choice([2, 3, sessions.MAX_SESSIONS])
+            sessions.MAX_SESSIONS if self.faults.is_mild else rng.choice([2, 3, sessions.MAX_SESSIONS])
         )
         with (
             patch.object(failover, "random", rng),
@@ -66,8 +66,8 @@ class ClientSimulation(Simulation):
             client.follow_members()
         self.world.after(_SYNC_MEMBERS_S, self._follow_members)
 
-    def _check_calm(self) -> None:
-        super()._check_calm()
+    def _check_mild(self) -> None:
+        super()._check_mild()
         if failures := [each for client in self._clients for each in client.failures]:
             raise Violation(f"availability: only followers were cut off, and a call failed: {failures[0]!r}")
         if (longest_s := max(each.longest_s for each in self._clients)) >= REQUEST_TIMEOUT_S:
@@ -87,8 +87,8 @@ class ClientSimulation(Simulation):
                 "progress: a write of an API server never ended, or its watch never got everything"
             )
 
-    def _judge(self) -> None:
-        super()._judge()
+    def _verify(self) -> None:
+        super()._verify()
         check_exactly_once(self.writes, self.cluster.invariants.events)
 
     def _end_tasks(self) -> None:

@@ -54,13 +54,13 @@ class Caller:
 
     def call(
         self,
-        ask: Callable[[SimMember, Answer], None],
+        send: Callable[[SimMember, Answer], None],
         idempotent: bool,
         done: Callable[[Any, Exception | None], None],
     ) -> None:
         """The error is a RequestError, `Lost` (outcome unknown) or `Nobody` (not applied)."""
         self._calls += 1
-        _Call(self, ask, idempotent, done).attempt()
+        _Call(self, send, idempotent, done).attempt()
 
     def next_endpoint(self) -> None:
         self._endpoint = self.world.rng.choice(sorted(self.cluster.members))
@@ -79,8 +79,8 @@ class Nobody(Exception):
 
 
 class _Call:
-    def __init__(self, caller: Caller, ask: Callable[..., None], idempotent: bool, done: Answer) -> None:
-        self._caller, self._ask, self._idempotent, self._done = caller, ask, idempotent, done
+    def __init__(self, caller: Caller, send: Callable[..., None], idempotent: bool, done: Answer) -> None:
+        self._caller, self._send, self._idempotent, self._done = caller, send, idempotent, done
         self._world = caller.world
         self._deadline = self._world.now + DEADLINE_S
         self._attempts = 0
@@ -113,7 +113,7 @@ class _Call:
                 self._world.after(self._delay_s(), self._answered, number, result, error)
 
         self._world.after(0.0, self._watch_connection, member, boot, number)
-        self._ask(member, answer)
+        self._send(member, answer)
 
     def _watch_connection(self, member: SimMember, boot: int, number: int) -> None:
         """A member that dies closes its connections."""
@@ -164,7 +164,7 @@ class Worker(Caller):
         super().__init__(cluster, name)
         self._history = history
         self._pace_s = pace_s
-        self._asker = Asker(name, self.world.rng)
+        self._chooser = Asker(name, self.world.rng)
         self._think()
 
     def _think(self) -> None:
@@ -175,11 +175,11 @@ class Worker(Caller):
     def _act(self) -> None:
         if self.stopped:
             return
-        operation = self._asker.choose(KEYS, self.world.now)
+        operation = self._chooser.choose(KEYS, self.world.now)
         self._history.append(operation)
         reads_only = not operation.is_write
 
-        def ask(member: SimMember, answer: Answer) -> None:
+        def send(member: SimMember, answer: Answer) -> None:
             if reads_only:
                 member.read(_request(operation), answer)
             else:
@@ -187,7 +187,7 @@ class Worker(Caller):
 
         def done(response: Any, error: Exception | None) -> None:
             if error is None:
-                self._asker.told(operation, response, self.world.now)
+                self._chooser.told(operation, response, self.world.now)
                 self.cluster.served_at = self.world.now
             elif isinstance(error, Nobody):
                 self._history.remove(operation)
@@ -199,7 +199,7 @@ class Worker(Caller):
                 )
             self._think()
 
-        self.call(ask, reads_only, done)
+        self.call(send, reads_only, done)
 
 
 def _request(operation: Operation) -> Any:

@@ -1,7 +1,7 @@
 """What goes wrong: a fault now and then, of kinds that the seed prefers, healed after a while.
 
 Each seed draws its own weights, so that some seeds are all partitions, others all crashes (swarm testing). A
-`calm` seed isolates followers one at a time and nothing else: there the leader must not change, which is
+mild seed isolates followers one at a time and nothing else: there the leader must not change, which is
 what pre-vote and check-quorum are for.
 """
 
@@ -13,13 +13,13 @@ from tests.sim.store.cluster import Cluster
 from tests.sim.store.member import SimMember
 from tests.sim.store.membership import MemberFaults
 
-PATIENCE_S = 3.0
+MAX_IDLE_S = 3.0
 LOOK_S = 0.05
 TRAPS = ("response_vote", "next_node_idx", "request_vote", "append_entries", "snapshot_chunk", "read_reply")
 
 
 class Faults:
-    def __init__(self, cluster: Cluster, pace_s: float, calm: bool) -> None:
+    def __init__(self, cluster: Cluster, pace_s: float, is_mild: bool) -> None:
         rng = cluster.world.rng
         self.cluster = cluster
         self.world = cluster.world
@@ -54,18 +54,18 @@ class Faults:
         for fault in (self.hold_leader, self.damage_log):  # they need luck besides, so every seed has them
             self._all.append(fault)
             self._weights.append(rng.choice([1, 4, 8]))
-        if calm:
+        if is_mild:
             self._all, self._weights = [self.isolate_follower], [1]
         elif rng.random() < 0.4:
             self._all.append(self.membership)
             self._weights.append(3)
-        self.calm = calm
+        self.is_mild = is_mild
         self.world.after(0.8 + rng.random(), self._strike)
 
     def _strike(self) -> None:
         if self.stopped:
             return
-        if self.cluster.idle_s > PATIENCE_S:  # so much is broken that nobody is served: let it heal
+        if self.cluster.idle_s > MAX_IDLE_S:  # so much is broken that nobody is served: let it heal
             self._later(0.5, 2.0, self._strike)
             return
         fault = self.world.rng.choices(self._all, self._weights)[0]
@@ -169,7 +169,7 @@ class Faults:
         others = [each for each in self.cluster.members if each != name]
         links = [pair for other in others for pair in ((name, other), (other, name))]
         self.cluster.network.cut.update(links)
-        self.world.after(self._pace_s * 0.05 + 2.5 * self.world.rng.random(), self._mend, links)
+        self.world.after(self._pace_s * 0.05 + 2.5 * self.world.rng.random(), self._reconnect, links)
 
     def split(self) -> None:
         self.count += 1
@@ -184,7 +184,7 @@ class Faults:
         for one, other in links:  # nobody notices; both sides do; or the larger one alone
             if how > 0.75 or (how > 0.4 and (one in side) == (len(side) > len(names) // 2)):
                 self.cluster.network.hang_up(one, other)
-        self._later(0.3, 5.0, self._mend, links)
+        self._later(0.3, 5.0, self._reconnect, links)
 
     def one_way(self) -> None:
         """Some links in one direction only: who cannot hear can still speak."""
@@ -198,9 +198,9 @@ class Faults:
             links = [(a, b) for a in names for b in names if a != b and rng.random() < 0.3]
         self.count += 1
         self.cluster.network.cut.update(links)
-        self._later(0.3, 4.0, self._mend, links)
+        self._later(0.3, 4.0, self._reconnect, links)
 
-    def _mend(self, links: list[tuple[str, str]]) -> None:
+    def _reconnect(self, links: list[tuple[str, str]]) -> None:
         self.cluster.network.cut.difference_update(links)
 
     def lag(self) -> None:
@@ -254,7 +254,7 @@ class Faults:
             network.hold(*link)
 
         def release() -> None:
-            self._mend(lost)
+            self._reconnect(lost)
             for link in held:
                 network.deliver_held(*link, then_close=rng.random() < 0.8)
 
@@ -282,24 +282,26 @@ class Faults:
 
         def deposed() -> None:
             network.cut.update([*alone, *((b, a) for a, b in alone)])
-            self._mend(back)
+            self._reconnect(back)
             hand_back(20)
 
-        def hand_back(patience: int) -> None:
+        def hand_back(tries: int) -> None:
             now = self.cluster.leader
             if now is leader:
                 few = [(a, b) for each in rest[1:] for a, b in ((one, each), (each, one))]
                 network.cut.update(few)
                 self._later(0.1, 0.5, network.let_go, two, one)
-                self._later(0.6, 1.5, self._mend, [*few, *cut, *alone, *((b, a) for a, b in (*cut, *alone))])
+                self._later(
+                    0.6, 1.5, self._reconnect, [*few, *cut, *alone, *((b, a) for a, b in (*cut, *alone))]
+                )
                 return
-            if patience == 0:
+            if tries == 0:
                 network.let_go(two, one)
-                self._mend([*cut, *alone, *((b, a) for a, b in (*cut, *alone))])
+                self._reconnect([*cut, *alone, *((b, a) for a, b in (*cut, *alone))])
                 return
             if now is not None and leader.alive and not now.replica.leadership.transferring:
                 now.replica.transfer(leader.id, now.clock() + 1.0)
-            self.world.after(0.1, hand_back, patience - 1)
+            self.world.after(0.1, hand_back, tries - 1)
 
         self._later(0.6, 2.0, deposed)
 
@@ -316,10 +318,10 @@ class Faults:
         weather.loss, weather.duplication, weather.reordering = 0.2, 0.2, 0.3
         self.count += 1
 
-        def calm() -> None:
+        def recover() -> None:
             weather.loss, weather.duplication, weather.reordering = before
 
-        self._later(0.3, 2.0, calm)
+        self._later(0.3, 2.0, recover)
 
     # Disks
 

@@ -40,14 +40,14 @@ assert c.KINDS[_LAST_OLD_KIND + 1] is c.SetVersion
 
 
 class Hop:
-    def __init__(self, cluster: Cluster, loop: WorldLoop, is_calm: bool) -> None:
+    def __init__(self, cluster: Cluster, loop: WorldLoop, is_mild: bool) -> None:
         rng = cluster.world.rng
         self.cluster, self.world, self.loop = cluster, cluster.world, loop
-        self.breaking = 0.0 if is_calm else rng.choice([0.0, 0.01, 0.04])
-        self.stalling = 0.0 if is_calm else rng.choice([0.0, 0.01, 0.04])
-        self.session_idle_s = 300.0 if is_calm else rng.choice([0.3, 2.0, 300.0])
+        self.breaking = 0.0 if is_mild else rng.choice([0.0, 0.01, 0.04])
+        self.stalling = 0.0 if is_mild else rng.choice([0.0, 0.01, 0.04])
+        self.session_idle_s = 300.0 if is_mild else rng.choice([0.3, 2.0, 300.0])
         self._upgrading = rng.choice([0.0, 0.7, 1.0])
-        is_mixed = not is_calm and rng.random() < 0.35
+        is_mixed = not is_mild and rng.random() < 0.35
         self.old = {name for name in cluster.members if is_mixed and rng.random() < 0.5}
         self._fronts = {name: _Front(self, member) for name, member in cluster.members.items()}
         cluster.on_booted.append(self._booted)

@@ -76,13 +76,13 @@ class Ledger:
 class Invariants:
     def __init__(self) -> None:
         self.leaders: dict[int, str] = {}
-        self.events: list[Record] = []  # every change, in order: what watches are judged by
+        self.events: list[Record] = []  # every change, in order: what watches are checked against
         self._entries: dict[tuple[int, int], tuple[int, int]] = {}  # index, term → crc, term before
         self._committed: dict[int, tuple[int, int]] = {}  # index → term, crc
         self._commits: list[tuple[int, int]] = []  # (term in which it was noticed, index), both rising
         self._applied: dict[int, tuple[int, int, int]] = {}  # index → crc of commands, revision, hash after
         self._votes: dict[tuple[str, int], str] = {}
-        self._said: dict[str, _Said] = defaultdict(_Said)
+        self._promises: dict[str, _Promises] = defaultdict(_Promises)
         self._seen: dict[str, _Seen] = {}
         self._forgetful: set[str] = set()
         self.ledger = Ledger()
@@ -101,12 +101,12 @@ class Invariants:
     def booted(self, member: SimMember) -> None:
         log = member.storage.log
         if member.name in self._owed:  # from here on that stands for the entries which it acknowledged
-            self._said[member.name].index = 0
+            self._promises[member.name].index = 0
         if PROMISES:
             self._check_memory(member)
         self._seen[member.name] = _Seen(log.base_index, member.storage.applied)
         append, truncate, apply = log.append, log.truncate, member.machine.apply
-        said = self._said[member.name]
+        promises = self._promises[member.name]
 
         def checked_append(entry: tuple[bytes, int, int]) -> None:
             before = log.entries[-1][2]
@@ -115,8 +115,8 @@ class Invariants:
 
         def noted_truncate(index: int) -> None:
             truncate(index)
-            if said.index >= index:
-                said.index, said.index_term = log.entries[-1][1], log.entries[-1][2]
+            if promises.index >= index:
+                promises.index, promises.index_term = log.entries[-1][1], log.entries[-1][2]
 
         def checked_apply(index: int, commands: Sequence[bytes]) -> Sequence[Any]:
             before = member.machine.store.revision
@@ -138,7 +138,7 @@ class Invariants:
 
     def lost_disk(self, member: SimMember) -> None:
         self._forgetful.add(member.name)
-        self._said.pop(member.name, None)
+        self._promises.pop(member.name, None)
 
     def log_damaged(self, member: SimMember) -> None:
         log = member.storage.log
@@ -146,9 +146,9 @@ class Invariants:
         self._owed[member.name] = max(synced, self._owed.get(member.name, NOWHERE))
 
     def installed(self, member: SimMember) -> None:
-        said, log = self._said[member.name], member.storage.log
-        if said.index > log.last_index:
-            said.index, said.index_term = log.last_index, log.entries[-1][2]
+        promises, log = self._promises[member.name], member.storage.log
+        if promises.index > log.last_index:
+            promises.index, promises.index_term = log.last_index, log.entries[-1][2]
 
     def turned(self, member: SimMember) -> None:
         core, seen = member.replica.core, self._seen[member.name]
@@ -266,10 +266,10 @@ class Invariants:
     # Promises
 
     def promised(self, member: SimMember, target: str, message: Message) -> None:
-        said, term = self._said[member.name], message["term"]
+        promises, term = self._promises[member.name], message["term"]
         if PROMISES and member.name in self._forgetful:
             self.fail(f"{member.name} lost its disk, and answers {target} with a {message['type']}")
-        said.term = max(said.term, term)
+        promises.term = max(promises.term, term)
         if message["type"] == "response_vote":
             self._check_support(member, target, term)
             if self._votes.setdefault((member.name, term), target) != target:
@@ -278,15 +278,15 @@ class Invariants:
                     f"after a vote for {self._votes[member.name, term]}"
                 )
         elif not message["success"]:
-            said.refusals += 1
-            if said.refusals > MAX_REFUSALS:
+            promises.refusals += 1
+            if promises.refusals > MAX_REFUSALS:
                 self.fail(f"catching up: {member.name} has refused {MAX_REFUSALS} appends in a row")
         else:
-            said.refusals = 0
+            promises.refusals = 0
             index = message["next_node_idx"] - 1
             entry_term = member.storage.log.term_at(index)
-            if index > said.index and entry_term is not None:
-                said.index, said.index_term = index, entry_term
+            if index > promises.index and entry_term is not None:
+                promises.index, promises.index_term = index, entry_term
 
     def stood(self, member: SimMember, request: Message) -> None:
         self._candidates[member.name, request["term"]] = request["last_log_term"], request["last_log_index"]
@@ -300,22 +300,22 @@ class Invariants:
             )
 
     def _check_memory(self, member: SimMember) -> None:
-        said, log = self._said[member.name], member.storage.log
-        if log.term < said.term:
-            self.fail(f"{member.name} forgot term {said.term}: its disk says {log.term}")
+        promises, log = self._promises[member.name], member.storage.log
+        if log.term < promises.term:
+            self.fail(f"{member.name} forgot term {promises.term}: its disk says {log.term}")
         vote = self._votes.get((member.name, log.term))
         if vote is not None and log.vote != member.cluster.members[vote].id:
             self.fail(f"{member.name} forgot its vote for {vote} in term {log.term}")
-        if log.entries[0][2] > said.index_term:  # by a snapshot: others were committed there
+        if log.entries[0][2] > promises.index_term:  # by a snapshot: others were committed there
             self.installed(member)
-        if said.index > log.base_index and log.term_at(said.index) != said.index_term:
+        if promises.index > log.base_index and log.term_at(promises.index) != promises.index_term:
             self.fail(
-                f"{member.name} forgot entry {said.index} of term {said.index_term}, which it acknowledged; "
-                f"its log ends at {log.last_index}"
+                f"{member.name} forgot entry {promises.index} of term {promises.index_term}, "
+                f"which it acknowledged; its log ends at {log.last_index}"
             )
 
 
-class _Said:
+class _Promises:
     """The furthest that a member has committed itself to in its messages."""
 
     __slots__ = ("index", "index_term", "refusals", "term")

@@ -3,7 +3,7 @@
 The duties are those of `RaftNode`, in its order: a turn when something arrived or is due, a sync that takes
 as long as the disk takes and during which inputs only gather, then what the sync allowed. Snapshots are
 written a piece at a time between turns. A member that is told that the cluster does without it ends as there:
-for its clients at once, for its peers when they can do without it. What a door of the store does for its clients
+for its clients at once, for its peers when they can do without it. What the store's API does for its clients
 (`store/api/service`) is `write` and `read`.
 """
 
@@ -73,7 +73,7 @@ class SimMember:
 
     @property
     def serves(self) -> bool:
-        """Whether clients find an open door."""
+        """Whether clients find an open listener."""
         return self.alive and self.expelled is None
 
     @property
@@ -192,7 +192,7 @@ class SimMember:
         else:
             self.world.after(0.1, self._part, boot, deadline)
 
-    def judge(self, other: SimMember) -> Verdict | None:
+    def verdict_on(self, other: SimMember) -> Verdict | None:
         """None if it dies of it."""
         verdicts: list[Verdict] = []
         self._guard(lambda: verdicts.append(self.replica.greeter.judge(other.replica.greeter.hello())))
@@ -391,7 +391,7 @@ class SimMember:
             self.crash_after = "now"
         return self.cluster.network.send(self.name, target, message)
 
-    # What a door does
+    # What the API does
 
     def write(self, command: c.Command, answer: Answer) -> None:
         def done(result: Any, error: RaftError | None) -> None:

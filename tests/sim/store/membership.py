@@ -30,7 +30,7 @@ class MemberFaults:
         self._newcomer: Member | None = None  # and who takes its place
         self._damaged: SimMember | None = None
         self._changed_at = -math.inf
-        self._patient_until = 0.0  # with the member that was asked; it may have died
+        self._waits_until = 0.0  # with the member that was asked; it may have died
 
     # Come and go
 
@@ -129,7 +129,7 @@ class MemberFaults:
             return
         self.world.after(LOOK_S, self._replace)
         among = [each for each in self.cluster.alive if each.serves and not each.paused and each is not lost]
-        if self.world.now < self._patient_until or not among:
+        if self.world.now < self._waits_until or not among:
             return
         through = self.world.rng.choice(among)
         members = through.replica.membership.members
@@ -149,8 +149,8 @@ class MemberFaults:
         else:
             self._in_place_of = None
             return
-        self._patient_until = self.world.now + REQUEST_TIMEOUT_S
+        self._waits_until = self.world.now + REQUEST_TIMEOUT_S
         self._ask(through, change, self._heard)
 
     def _heard(self) -> None:
-        self._patient_until = 0.0
+        self._waits_until = 0.0

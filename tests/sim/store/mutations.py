@@ -317,11 +317,11 @@ def _learner_counts(right: Any) -> Any:
 def _emptied_counts(right: Any) -> Any:
     """Members are known by their ids alone."""
 
-    def judge(self: Greeter, hello: Any) -> Verdict:
+    def mutated(self: Greeter, hello: Any) -> Verdict:
         verdict: Verdict = right(self, hello)
         return Verdict.KNOWN if verdict is Verdict.FORGOTTEN else verdict
 
-    return judge
+    return mutated
 
 
 @mutation("emptied-member-counts", Greeter, "takes_part")

@@ -201,7 +201,7 @@ def _introduce(one: SimMember, other: SimMember) -> bool:
     """What both say before anything else; whether they speak to each other from now on. The second round tells what
     the first has changed."""
     for speaker, listener in 2 * ((one, other), (other, one)):
-        verdict = listener.judge(speaker)
+        verdict = listener.verdict_on(speaker)
         if verdict is None:
             return False
         speaker.told(listener, verdict)

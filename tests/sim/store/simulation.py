@@ -1,4 +1,4 @@
-"""One seed, one run: a cluster, its clients, its faults; then calm, and judgement.
+"""One seed, one run: a cluster, its clients, its faults; then a time without faults, and the checks.
 
 After the faults everything is healed and started again. The cluster must then come to rest within a bounded
 time with all members in the same state; every watcher must have everything; the history must be linearizable.
@@ -26,7 +26,7 @@ LONGEST_S = 120.0
 """Virtual time after which the faults of a seed end, and again, after which it is stuck."""
 REST_S = 40.0
 """Virtual time within which a healed cluster must agree."""
-CALM_SHARE = 0.08
+MILD_SHARE = 0.08
 
 
 @dataclass(slots=True)
@@ -74,11 +74,11 @@ class Simulation:
             Watcher(self.cluster, "w3", Spec(b"k", b"l"), faithful=True),
         ]
         self.compactor = Compactor(self.cluster, 1.0)
-        calm = rng.random() < CALM_SHARE
-        if calm:
+        is_mild = rng.random() < MILD_SHARE
+        if is_mild:
             weather = self.cluster.network.weather
             weather.loss = weather.duplication = weather.reordering = 0.0
-        self.faults = Faults(self.cluster, 3.0 if calm else rng.choice([0.4, 0.8, 1.5]), calm)
+        self.faults = Faults(self.cluster, 3.0 if is_mild else rng.choice([0.4, 0.8, 1.5]), is_mild)
 
     def run(self) -> Report:
         report = Report(self.seed)
@@ -101,16 +101,16 @@ class Simulation:
             self.faults.stopped = True  # so much was broken so often; in peace it must go on
         if not self._enough() and not world.run(LONGEST_S, self._enough):
             raise Violation(f"progress: {len(self.history)} operations in {LONGEST_S:g} s of virtual time")
-        if self.faults.calm:
-            self._check_calm()
+        if self.faults.is_mild:
+            self._check_mild()
         self._rest()
-        self._judge()
+        self._verify()
 
     def _enough(self) -> bool:
         self.cluster.faults_to_come = self.faults.count < MIN_FAULTS
         return len(self.history) >= MIN_OPERATIONS + 20 and self.faults.count >= MIN_FAULTS
 
-    def _check_calm(self) -> None:
+    def _check_mild(self) -> None:
         leaders = self.cluster.invariants.leaders
         if len(leaders) > 1:
             raise Violation(
@@ -163,7 +163,7 @@ class Simulation:
             for each in self.cluster.members.values()
         )
 
-    def _judge(self) -> None:
+    def _verify(self) -> None:
         self._check_equal()
         give_hints(self.history, self.cluster.invariants.events)
         verdict = check(self.history)

@@ -338,7 +338,7 @@ async def test_a_watch_leaves_a_paused_member(tmp_path: Path, tls: TlsFiles) -> 
 
 
 async def test_an_inherited_socket(tmp_path: Path, tls: TlsFiles) -> None:
-    """The supervisor opens the door; the member only answers it."""
+    """The supervisor opens the listener; the member only accepts from it."""
     cluster = BalsaCluster(tmp_path, tls, 1)
     member = cluster.members[0]
     with socket.socket() as listening:
@@ -379,9 +379,9 @@ async def test_a_bad_start_says_why_in_one_line(
     assert member.process is not None
     async with asyncio.timeout(DEADLINE_S):
         assert await member.process.wait() == 1
-    said = member.log.read_bytes()
-    assert reason in said
-    assert b"Traceback" not in said
+    output = member.log.read_bytes()
+    assert reason in output
+    assert b"Traceback" not in output
 
 
 async def test_a_member_without_quorum_says_so(tmp_path: Path, tls: TlsFiles) -> None:

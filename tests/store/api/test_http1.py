@@ -25,19 +25,19 @@ def parse(raw: bytes, size: int | None = None) -> list[Event]:
 
 
 def summary(events: list[Event]) -> list[object]:
-    told: list[object] = []
+    reported: list[object] = []
     for event in events:
         match event:
             case Request():
-                told.append((event.method, event.path, event.body, event.keep_alive))
+                reported.append((event.method, event.path, event.body, event.keep_alive))
             case Body():
-                if told and isinstance(told[-1], bytes):
-                    told[-1] += event.data
+                if reported and isinstance(reported[-1], bytes):
+                    reported[-1] += event.data
                 else:
-                    told.append(event.data)
+                    reported.append(event.data)
             case EndOfBody():
-                told.append("end")
-    return told
+                reported.append("end")
+    return reported
 
 
 GOOD = {

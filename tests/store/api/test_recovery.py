@@ -97,9 +97,9 @@ async def test_a_lost_quorum_with_one_directory_left(
         assert run("verify", str(directory)) == 1  # it is in use
         assert "another process uses" in capsys.readouterr().err
     assert run("verify", str(directory)) == 0
-    said = capsys.readouterr().out
+    output = capsys.readouterr().out
     assert re.fullmatch(
-        r"member m3 of .*: term \d+, entry \d+, snapshot at entry \d+, .* 150 keys, .*\n", said
+        r"member m3 of .*: term \d+, entry \d+, snapshot at entry \d+, .* 150 keys, .*\n", output
     )
     assert run("snapshot", "save", str(snapshot), "--data-dir", str(directory)) == 0
     assert run("snapshot", "verify", str(snapshot)) == 0
@@ -125,9 +125,9 @@ async def test_a_damaged_log_is_refused_and_what_precedes_is_saved(
         await member.start()
         assert member.process is not None
         assert await asyncio.wait_for(member.process.wait(), START_TIMEOUT_S) == 1
-        said = member.log.read_text().splitlines()[-1]
-        assert re.search(rf"{log} is corrupt at offset \d+: a record does not match its checksum", said)
-        assert f"balsa store snapshot save FILE --data-dir {directory} --up-to-damage" in said
+        output = member.log.read_text().splitlines()[-1]
+        assert re.search(rf"{log} is corrupt at offset \d+: a record does not match its checksum", output)
+        assert f"balsa store snapshot save FILE --data-dir {directory} --up-to-damage" in output
 
     assert run("verify", str(directory)) == 1
     assert "is corrupt at offset" in capsys.readouterr().err
@@ -161,10 +161,10 @@ async def test_a_disk_that_fails_ends_the_process_and_loses_nothing(
                 await keep_writing(client)
             assert member.process is not None
             assert await asyncio.wait_for(member.process.wait(), START_TIMEOUT_S) == 1
-            said = member.log.read_text()
-            assert "cannot go on" in said
-            assert "cannot write the log" in said
-            assert "Traceback" not in said
+            output = member.log.read_text()
+            assert "cannot go on" in output
+            assert "cannot write the log" in output
+            assert "Traceback" not in output
             member.break_()
             await member.start()
             await wait_ready(client, member.process)
@@ -175,7 +175,7 @@ async def test_a_disk_that_fails_ends_the_process_and_loses_nothing(
 
 
 @pytest.mark.skipif(shutil.which("etcdctl") is None, reason="no etcdctl on this machine")
-async def test_a_full_store_and_the_way_out(tls: TlsFiles, tmp_path: Path) -> None:
+async def test_a_full_store_and_its_recovery(tls: TlsFiles, tmp_path: Path) -> None:
     """As etcd's operators do it: delete, compact, defragment, disarm."""
     async with balsa_cluster(tmp_path, tls, flags=["--quota-backend-bytes=300000"]) as cluster:
         etcdctl = Etcdctl(cluster.urls[0], tls)

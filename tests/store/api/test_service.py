@@ -38,7 +38,7 @@ def fixture() -> Fixture:
     return Fixture()
 
 
-async def test_the_quota_raises_an_alarm_and_there_is_a_way_out() -> None:
+async def test_the_quota_raises_an_alarm_and_the_store_can_recover() -> None:
     fixture = Fixture(Limits(quota_bytes=2000))
     service = fixture.service
     for number in range(8):

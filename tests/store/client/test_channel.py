@@ -79,10 +79,10 @@ async def test_each_of_many_calls_gets_its_own_answer(store):
 
 async def test_a_write_without_an_answer_has_an_unknown_outcome(store):
     process = store.members[0].process
-    async with store.client(request_timeout_s=2) as hasty, store.client(request_timeout_s=60) as patient:
-        channels = [await channel_of(each) for each in (hasty, patient)]
+    async with store.client(request_timeout_s=2) as hasty, store.client(request_timeout_s=60) as slow:
+        channels = [await channel_of(each) for each in (hasty, slow)]
         process.send_signal(signal.SIGSTOP)
-        waiting = asyncio.create_task(patient.put(b"a", b"1"))
+        waiting = asyncio.create_task(slow.put(b"a", b"1"))
         with pytest.raises(OutcomeUnknown, match="no answer in time"):
             await hasty.put(b"a", b"1")
         process.kill()

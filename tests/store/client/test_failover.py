@@ -48,8 +48,8 @@ class Member:
         try:
             while True:
                 head = await reader.readuntil(b"\r\n\r\n")
-                _, told, length = head.lower().partition(b"content-length:")
-                if told:  # a watch goes on sending
+                _, reported, length = head.lower().partition(b"content-length:")
+                if reported:  # a watch goes on sending
                     await reader.readexactly(int(length.split(b"\r\n")[0]))
                 self.requests.append(head.split(b" ")[1])
                 reply = self.script.pop(0) if len(self.script) > 1 else self.script[0]

@@ -33,18 +33,18 @@ class Collector(DataProtocol):
 async def exchange(seed: int) -> None:
     rng = random.Random(seed)
     loop = asyncio.get_running_loop()
-    said, heard = [], []
+    sent, heard = [], []
     for _ in range(CONNECTIONS):
         near, far = socket.socketpair()
         transport, _ = await loop.create_connection(asyncio.Protocol, sock=near)
         _, protocol = await loop.create_connection(Collector, sock=far)
-        said.append((transport, rng.randbytes(SIZE_BYTES)))
+        sent.append((transport, rng.randbytes(SIZE_BYTES)))
         heard.append(protocol)
     for start in range(0, SIZE_BYTES, 50_000):
-        for transport, data in said:
+        for transport, data in sent:
             transport.write(data[start : start + 50_000])
         await asyncio.sleep(0)
-    for (transport, data), protocol in zip(said, heard, strict=True):
+    for (transport, data), protocol in zip(sent, heard, strict=True):
         transport.close()
         async with asyncio.timeout(20):
             await protocol.ended.wait()

@@ -233,14 +233,14 @@ async def test_a_client_must_have_the_authority(tls, context):
 
 
 @pytest.mark.parametrize(
-    "said", [b"", b"\x16\x03\x01", b"GET / HTTP/1.1\r\n\r\n"], ids=["nothing", "half", "HTTP"]
+    "sent", [b"", b"\x16\x03\x01", b"GET / HTTP/1.1\r\n\r\n"], ids=["nothing", "half", "HTTP"]
 )
 @on_both_loops
-async def test_who_does_not_shake_hands_is_cut_off(tls, said):
+async def test_who_does_not_shake_hands_is_cut_off(tls, sent):
     server, client = Peer(), Peer()
     async with listening(tls, server, timeout_s=0.05) as port:
         await tls_layer.connect(client, HOST, port, None)
-        client.transport.write(said)
+        client.transport.write(sent)
         await client.lost()
         assert server.transport is None
 

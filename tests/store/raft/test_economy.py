@@ -234,9 +234,9 @@ def test_the_spare_follower_takes_the_place_of_a_silent_one() -> None:
 
 
 def test_clients_of_the_spare_follower_do_not_wait() -> None:
-    for ask in (lambda member: member.propose(b"x"), lambda member: member.read()):
+    for send in (lambda member: member.propose(b"x"), lambda member: member.read()):
         cluster, a, _, spare = burst()
-        outcome = ask(spare)
+        outcome = send(spare)
         for member in (spare, a, spare, a, spare):
             member.turn()
             cluster.deliver()

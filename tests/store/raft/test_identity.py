@@ -165,7 +165,7 @@ def test_a_member_that_was_removed_while_it_was_away_is_told() -> None:
     assert c.replica.greeter.has_parted
 
 
-def test_who_lags_does_not_judge_of_whom_it_cannot_know_yet() -> None:
+def test_who_lags_gives_no_verdict_on_whom_it_cannot_know_yet() -> None:
     cluster = SimulatedCluster("ABC")
     a = cluster.elect("A")
     lagging = cluster.members["C"]

@@ -228,7 +228,7 @@ def test_power_loss_of_a_follower_at_any_step_of_installing() -> None:
         assert c.machine.commands == a.machine.commands, f"at operation {step}"
 
 
-def test_a_piece_of_a_later_terms_snapshot_ends_a_leaders_reign() -> None:
+def test_a_piece_of_a_later_terms_snapshot_ends_the_leadership() -> None:
     """Found by the simulation (seed 62): a deposed leader installed it and went on leading in its old term."""
     cluster = SimulatedCluster("ABC")
     a = cluster.elect("A")

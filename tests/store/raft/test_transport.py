@@ -35,7 +35,7 @@ class Refused(Exception):
 
 async def greet(cluster: Cluster, context: ssl.SSLContext | None, hello: bytes) -> bytes:
     """Connect to member a, say something, and return what it says until it hangs up. Raises Refused."""
-    said = b""
+    received = b""
     try:
         reader, writer = await asyncio.open_connection(*address(cluster, "a"), ssl=context)
     except OSError as error:
@@ -43,16 +43,16 @@ async def greet(cluster: Cluster, context: ssl.SSLContext | None, hello: bytes) 
     try:
         writer.write(hello)
         async with asyncio.timeout(ANSWER_S):
-            said = await reader.read(-1)
+            received = await reader.read(-1)
     except OSError as error:
         raise Refused from error
     finally:
         writer.close()
         with suppress(OSError, ssl.SSLError):
             await writer.wait_closed()
-    if not said:
+    if not received:
         raise Refused
-    return said
+    return received
 
 
 def hello(cluster: Cluster, **changes: int) -> bytes:

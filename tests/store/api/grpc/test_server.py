@@ -1,4 +1,4 @@
-"""The door as clients meet it: an independent gRPC client, HTTP/1.1 beside it, and what no client should do."""
+"""The listener as clients meet it: an independent gRPC client, HTTP/1.1 beside it, and what no client should do."""
 
 from __future__ import annotations
 
