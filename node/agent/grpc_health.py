@@ -71,8 +71,8 @@ async def _read_status(reader: asyncio.StreamReader, writer: asyncio.StreamWrite
 def _verdict(body: bytes) -> tuple[bool, str]:
     if len(body) < 5:
         return False, "service unhealthy (the server answered with an error)"
-    said = dict(protobuf.fields(body[5:])).get(1)
-    status = said if isinstance(said, int) else 0
+    serving = dict(protobuf.fields(body[5:])).get(1)
+    status = serving if isinstance(serving, int) else 0
     name = _STATUS_NAMES.get(status, str(status))
     return status == SERVING, f'service healthy (responded with "{name}")' if status == SERVING else (
         f'service unhealthy (responded with "{name}")'

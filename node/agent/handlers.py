@@ -116,14 +116,14 @@ class Handlers:
         try:
             async with asyncio.timeout(timeout_s):
                 sock = await self._connector(timeout_s)(target.address, port)
-                ok, said = await grpc_health.check(
+                ok, message = await grpc_health.check(
                     sock, action.get("service") or "", f"{target.address}:{port}"
                 )
         except (TimeoutError, ConnectionRefusedError):
             return Result(
                 False, f'timeout: failed to connect service "{target.address}:{port}" within {timeout_s:g}s'
             )
-        return Result(ok, said)
+        return Result(ok, message)
 
     def _connector(self, timeout_s: float) -> http_get.Connect:
         async def connect(address: str, port: int) -> socket.socket:

@@ -351,14 +351,14 @@ async def _run(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
 
 def _listen_for_shutdown(lifecycle: Lifecycle) -> asyncio.Event:
     """SIGTERM stops the agent alone; SIGUSR1 says that the whole node stops, with its containers."""
-    told = asyncio.Event()
+    signalled = asyncio.Event()
 
     def shut_down() -> None:
-        told.set()
+        signalled.set()
         lifecycle.stopping.set()
 
     asyncio.get_running_loop().add_signal_handler(signal.SIGUSR1, shut_down)
-    return told
+    return signalled
 
 
 async def _ended(starting: asyncio.Task[None]) -> None:
@@ -475,7 +475,7 @@ def _dns(args: argparse.Namespace) -> dns.DnsSettings:
 
 
 def _name_servers(args: argparse.Namespace) -> Callable[[], Sequence[Server]]:
-    """Where nothing leads out, those of the machine are not asked either: a question is a way out, too."""
+    """Where nothing leads out, those of the machine are not asked either: a DNS query is egress, too."""
     try:
         given = [Server.parse(each) for each in args.dns_upstream.split(",") if each]
     except ValueError as error:

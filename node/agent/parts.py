@@ -84,7 +84,7 @@ class NoDevices:
 NO_DEVICES = NoDevices()
 
 
-async def _without_walls(_pod: Obj, _sandbox_id: str) -> None: ...
+async def _without_policies(_pod: Obj, _sandbox_id: str) -> None: ...
 
 
 async def _no_class(_name: str) -> None: ...
@@ -121,7 +121,7 @@ class Parts:
     says_pod_ip: bool = False
     unsafe_sysctls: Sequence[str] = ()  # that pods may have nevertheless
     devices: Devices = NO_DEVICES
-    build_walls: Callable[[Obj, str], Awaitable[None]] = _without_walls  # before containers start
+    build_walls: Callable[[Obj, str], Awaitable[None]] = _without_policies  # before containers start
     runtime_class: Callable[[str], Awaitable[Obj | None]] = _no_class
 
     def tell(self, pod: Obj, reason: str, message: str, container: str = "") -> None:

@@ -83,8 +83,8 @@ class Resizer:
         before = self.state.trouble
         if before is None or before.message.split("(")[0] != message.split("(")[0]:
             self._parts.warn(pod, "ResizeError", resize.event_text("error", pod, message))
-        trouble = Trouble(message, self._parts.clock.wall() + RETRY_S)
-        self.state = replace(self.state, trouble=trouble, begun=True)
+        problem = Trouble(message, self._parts.clock.wall() + RETRY_S)
+        self.state = replace(self.state, trouble=problem, begun=True)
 
 
 def urgency(resizer: Resizer) -> tuple[bool, int, bool, float]:

@@ -97,7 +97,7 @@ class KubeletServer:
         await self.serve_on(sock, context)
 
     async def serve_on(self, sock: socket.socket, context: ssl.SSLContext) -> None:
-        """Another door to the same."""
+        """Serve the same on another listener."""
         assert self._runner is not None
         await web.SockSite(self._runner, sock, ssl_context=context).start()
 

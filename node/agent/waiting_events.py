@@ -10,7 +10,7 @@ from node.agent.view import BackOff, ImageBackOff
 class WaitingEvents:
     def __init__(self, parts: Parts) -> None:
         self._parts = parts
-        self._told: dict[str, tuple[str, int]] = {}  # container -> what it waits for, which time
+        self._reported: dict[str, tuple[str, int]] = {}  # container -> what it waits for, which time
 
     def back_off(self, pod: Obj, action: BackOff) -> None:
         if self._first(action.name, ("restart", action.attempt)):
@@ -24,10 +24,10 @@ class WaitingEvents:
 
     def forget(self, container: str) -> None:
         """It is being started."""
-        self._told.pop(container, None)
+        self._reported.pop(container, None)
 
     def _first(self, container: str, what: tuple[str, int]) -> bool:
-        if self._told.get(container) == what:
+        if self._reported.get(container) == what:
             return False
-        self._told[container] = what
+        self._reported[container] = what
         return True

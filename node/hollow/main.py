@@ -89,9 +89,9 @@ async def _run(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
         nodes = HollowNodes(client, informers, names(args.name_prefix, args.count), shape, VERSION)
         defaults = Defaults(args.start_delay, args.run_duration, args.stop_delay)
         pods = HollowPods(client, informers, nodes.address_of, nodes.is_silent, defaults)
-        door = health_server(args, ready={"nodes": nodes.missing})
-        if door is not None:
-            await door.start()
+        health = health_server(args, ready={"nodes": nodes.missing})
+        if health is not None:
+            await health.start()
         await informers.start()
         renewal = asyncio.create_task(keep_renewed(client, args.kubeconfig))
         tasks = [asyncio.create_task(nodes.run(), name="nodes"), asyncio.create_task(pods.run(), name="pods")]
@@ -103,8 +103,8 @@ async def _run(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
                 task.cancel()
             await asyncio.gather(renewal, *tasks, return_exceptions=True)
             await informers.stop()
-            if door is not None:
-                await door.stop()
+            if health is not None:
+                await health.stop()
 
 
 def _shape(args: argparse.Namespace) -> Shape:

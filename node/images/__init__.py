@@ -1,1 +1,1 @@
-"""Container images: found, fetched, unpacked and looked after, whatever runtime uses them."""
+"""Container images: found, fetched, unpacked and garbage-collected, whatever runtime uses them."""

@@ -62,8 +62,8 @@ class Authenticator:
         offered = challenges.parse(challenge.splitlines())
         where = "" if is_same_server(self._endpoint.url, url) else f" (redirected to {origin(url)})"
         if is_repeated:
-            said = [each.parameters["error"] for each in offered if "error" in each.parameters]
-            message = f"server message: {said[0]}: " if said else ""
+            errors = [each.parameters["error"] for each in offered if "error" in each.parameters]
+            message = f"server message: {errors[0]}: " if errors else ""
             raise PullFailed(f"{DENIED}: {message}authorization failed{where}")
         known = await self._credentials_for(url)
         bearers = [each for each in offered if each.scheme == "bearer" and each.parameters.get("realm")]
@@ -88,11 +88,11 @@ class Authenticator:
         is_own = is_same_server(self._endpoint.url, url)
         return self._endpoint.path if is_own or found is None else found[1]
 
-    async def _token(self, said: dict[str, str], path: str, known: Credentials | None) -> str:
+    async def _token(self, parameters: dict[str, str], path: str, known: Credentials | None) -> str:
         """Fetch a token by GET, or with an identity token by POST, as OAuth has it."""
-        query = {"scope": said.get("scope") or f"repository:{path}:pull"}
-        query |= {"service": said["service"]} if "service" in said else {}
-        url = said["realm"]
+        query = {"scope": parameters.get("scope") or f"repository:{path}:pull"}
+        query |= {"service": parameters["service"]} if "service" in parameters else {}
+        url = parameters["realm"]
         if known is not None and known.identity_token:
             form = {**query, "grant_type": "refresh_token", "client_id": "balsa"}
             form["refresh_token"] = known.identity_token

@@ -56,18 +56,18 @@ class Enrolment:
         await self.client.update(CERTIFICATE_SIGNING_REQUESTS, {**approved, "status": status}, "status")
 
     async def look_after(self, node: Object) -> None:
-        name, said = meta.name_of(node), meta.annotations(node)
+        name, annotations = meta.name_of(node), meta.annotations(node)
         with missing_is_fine():
-            if machines.LEAVING in said:
+            if machines.LEAVING in annotations:
                 await self._remove(node)
-            elif said.get(machines.SETTINGS) != self.settings.text():
+            elif annotations.get(machines.SETTINGS) != self.settings.text():
                 patch = {"metadata": {"annotations": {machines.SETTINGS: self.settings.text()}}}
                 await self.client.patch(NODES, name, patch)
 
     async def _certify(self, request: Object) -> bytes:
         """Raises Denied, BadRequest, ValueError."""
-        spec, said = request["spec"], meta.annotations(request)
-        name, groups = said.get(machines.REQUESTED_NAME, ""), spec.get("groups") or ()
+        spec, annotations = request["spec"], meta.annotations(request)
+        name, groups = annotations.get(machines.REQUESTED_NAME, ""), spec.get("groups") or ()
         if machines.GROUP in groups and spec["username"] == machines.NODE_USER + name:
             node = await self.client.find(NODES, name)
         elif machines.BOOTSTRAPPERS in groups:
@@ -86,8 +86,8 @@ class Enrolment:
 
     async def _admit(self, request: Object, name: str) -> Object:
         """Raises Denied, ValueError."""
-        said, there = meta.annotations(request), (await self.client.list(NODES)).items
-        if (theirs := said.get(machines.REQUESTED_PROTOCOL)) != machines.PROTOCOL:
+        annotations, there = meta.annotations(request), (await self.client.list(NODES)).items
+        if (theirs := annotations.get(machines.REQUESTED_PROTOCOL)) != machines.PROTOCOL:
             raise Denied(
                 f"this machine's Balsa joins by protocol {theirs}, and the cluster's by {machines.PROTOCOL}; "
                 "install the same version on both"
@@ -97,7 +97,7 @@ class Enrolment:
         )
         try:
             node = node or await self.client.create(NODES, self._node(request, name, there))
-            secret = _secret(node, said.get(machines.TOKEN_HASH, ""))
+            secret = _secret(node, annotations.get(machines.TOKEN_HASH, ""))
             await self.client.patch(
                 SECRETS, meta.name_of(secret), secret, machines.NAMESPACE, "apply", force=True
             )
@@ -105,13 +105,13 @@ class Enrolment:
             if error.code != INVALID:
                 raise
             raise Denied(error.message) from error
-        log.info("machine admitted", node=name, address=said[machines.ADDRESS])
+        log.info("machine admitted", node=name, address=annotations[machines.ADDRESS])
         return node
 
     def _node(self, request: Object, name: str, there: list[Object]) -> Object:
         """Raises Denied, ValueError."""
-        said = meta.annotations(request)
-        address = nodes.usable_address(said.get(machines.ADDRESS, ""))
+        given = meta.annotations(request)
+        address = nodes.usable_address(given.get(machines.ADDRESS, ""))
         _check_unique(name, address, there)
         if address == self.address:
             raise Denied("this is the cluster's first machine; `balsa up --nodes N` adds nodes here")
@@ -119,7 +119,7 @@ class Enrolment:
             raise Denied(f"the cluster has no room for another node in {self.settings.cluster_cidr}")
         annotations = {
             machines.ADDRESS: address,
-            machines.RELAYED: said.get(machines.RELAYED, "true"),
+            machines.RELAYED: given.get(machines.RELAYED, "true"),
             machines.SETTINGS: self.settings.text(),
             ADMITTED_BY: meta.uid_of(request),
         }

@@ -148,7 +148,7 @@ async def _joined(
     of_node = HolderClient(args.network_directory).open(f"node/{own.name}").path
     proxy = ImageProxy(config, Store(directory(), args.image_dir), partial(run_in, of_node, socket.socket))
     stack.push_async_callback((await proxy.start(args.image_socket)).cleanup)
-    said = {machines.ADDRESS: args.address, machines.RELAYED: str(overlay.is_relayed).lower()}
+    annotations = {machines.ADDRESS: args.address, machines.RELAYED: str(overlay.is_relayed).lower()}
 
     async def connect() -> None:
         if (node := joined.get("", own.name)) is None:
@@ -158,8 +158,8 @@ async def _joined(
             [each for each in joined.list() if each is not node], cluster_cidr, [args.address, own.first]
         )
         overlay.connect([peers.first_machine(own.first, cluster_cidr, settings.is_relayed), *others])
-        if not said.items() <= meta.annotations(node).items():
-            await client.patch(NODES, own.name, {"metadata": {"annotations": said}})
+        if not annotations.items() <= meta.annotations(node).items():
+            await client.patch(NODES, own.name, {"metadata": {"annotations": annotations}})
 
     files = Path(args.tls_cert_file), Path(args.tls_private_key_file)
     return [partial(_follow, joined, connect), partial(_keep_certified, client, own.name, *files)]

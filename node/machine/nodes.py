@@ -55,11 +55,11 @@ def peers(nodes: Iterable[Object], cluster_cidr: str, own_addresses: Iterable[st
     another address when it comes back."""
     found: dict[str, Peer] = {}
     for node in sorted(filter(has_joined, nodes), key=_is_ready):
-        said, pods = meta.annotations(node), node["spec"].get("podCIDR", "")
+        annotations, pods = meta.annotations(node), node["spec"].get("podCIDR", "")
         with suppress(ValueError):
-            address = usable_address(said.get(machines.ADDRESS, ""))
+            address = usable_address(annotations.get(machines.ADDRESS, ""))
             found[address] = Peer(
-                address, node_ip(pods, cluster_cidr), (pods,), said.get(machines.RELAYED) == "true"
+                address, node_ip(pods, cluster_cidr), (pods,), annotations.get(machines.RELAYED) == "true"
             )
     return [found[each] for each in found.keys() - set(own_addresses)]
 

@@ -5,9 +5,9 @@ node agent ── netns.py ─┼─ links.py        what is configured inside a
                         └─ namespaces.py   entering one from a thread; the client of the holder
 holder.py               one process per cluster whose descriptors keep all of them alive
 
-egress/                 the way out of the cluster
+egress/                 connections that leave the cluster
 overlay/                VXLAN between the fabrics of several machines
 policy/                 NetworkPolicies: who may reach whom
 netfilter/              the kernel's packet filter
-relay.py, datagrams.py  copying between sockets, for the way out and for the service proxy
+relay.py, datagrams.py  copying between sockets, for egress and for the service proxy
 """

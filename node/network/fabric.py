@@ -5,7 +5,7 @@ The launcher's process calls, while it has one thread:
     allowed = fabric.capabilities()           # in which mode; the reasons are for `balsa doctor`
     fabric.enter(allowed)                     # an ordinary user becomes root of a user namespace here
     net = Fabric.create(directory)            # forks the holder
-    listener = net.listen(net.address, 6443)  # the apiserver's door on the inside
+    listener = net.listen(net.address, 6443)  # the apiserver's listener on the inside
     …
     net.destroy()
 
@@ -78,7 +78,7 @@ def capabilities() -> Capabilities:
 
 def without_way_out(allowed: Capabilities) -> str:
     """Why pods would reach nothing outside the cluster; empty: they would. Found out in the same way."""
-    return _try_in_child(allowed.mode is Mode.USER_NAMESPACE, _open_way_out)
+    return _try_in_child(allowed.mode is Mode.USER_NAMESPACE, _open_egress)
 
 
 def problem_inside(allowed: Capabilities, work: Callable[[], None]) -> str:
@@ -90,7 +90,7 @@ def _make_fabric() -> None:
     links.set_up_fabric(ipaddress.IPv4Interface(FABRIC_ADDRESS))
 
 
-def _open_way_out() -> None:
+def _open_egress() -> None:
     from node.network.egress import way_out
     from node.network.egress.policy import Egress, Policy
 

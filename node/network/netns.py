@@ -64,7 +64,7 @@ class NetnsNetwork:
         self._spare = SpareSockets(lambda work: self._visitor.run_in(self._node_path, work))
         self._outside = outside
         self._balancers = balancers
-        self._ways_out: list[WayOut] = []
+        self._egresses: list[WayOut] = []
 
     async def start(self) -> None:
         """Raises HolderGone when there is no fabric."""
@@ -110,7 +110,7 @@ class NetnsNetwork:
 
     async def _open(self, inside: way_out.Inside, outside: Outside, version: int) -> None:
         try:
-            self._ways_out.append(await WayOut.open(inside, outside, version))
+            self._egresses.append(await WayOut.open(inside, outside, version))
         except NoWayOut as error:
             self.limits = self.limits or f"pods reach nothing outside the cluster: {error}"
             return
@@ -123,8 +123,8 @@ class NetnsNetwork:
     async def close(self) -> None:
         """The namespaces stay: pods go on."""
         self._spare.close()
-        while self._ways_out:
-            await self._ways_out.pop().close()
+        while self._egresses:
+            await self._egresses.pop().close()
 
     async def setup_pod(self, sandbox_id: str) -> PodNetwork:
         if sandbox_id in self._pods:

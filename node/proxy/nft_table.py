@@ -1,12 +1,12 @@
 """The service proxy as a table of the kernel's packet filter, for one family of addresses. Pure.
 
-    a packet's address, protocol and port           ─ doors ────▶ a chain, by the number of backends
+    a packet's address, protocol and port           ─ `doors` ──▶ a chain, by the number of backends
     the same, with a number which that chain draws  ─ backends ─▶ address and port that the packet is led to
 
 So a change of a service is a change of a few entries: chains are made once for each number of backends, and stay.
 With affinity, the number leads to a backend's lasting id (`ids`), `clients` keeps each client's id for the service
 port (`ports`: the same at all of its addresses), and `members` leads from there to the backend for as long as it
-exists. What has no door ends at this node, which owns the
+exists. What has no entry in `doors` ends at this node, which owns the
 addresses of services, and is refused.
 
 Upstream has a chain for each service and each endpoint (pkg/proxy/nftables/proxier.go). This decides the same.

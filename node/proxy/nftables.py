@@ -2,7 +2,7 @@
 
 Servers see their true clients. Connections do not depend on this process, and neither does the table, which the
 next agent replaces in one step. What the kernel cannot do is left to the userspace proxy: listeners on the host and
-at loopback addresses, and endpoints outside the cluster, to which the way out leads.
+at loopback addresses, and endpoints outside the cluster, which are reached through egress.
 """
 
 from __future__ import annotations
@@ -171,8 +171,8 @@ class _Kernel:
 
     def _renew(self, sockets: set[Listener]) -> NftTable:
         """A new table, then the step from the former one."""
-        former = [name for name in tables(self.place.family) if name.startswith(PREFIX)]
-        name = next(name for each in count(1) if (name := f"{PREFIX}{each}") not in former)
+        previous = [name for name in tables(self.place.family) if name.startswith(PREFIX)]
+        name = next(name for each in count(1) if (name := f"{PREFIX}{each}") not in previous)
         made = NftTable(name, self.place)
         batch = Batch(self.place.family)
         made.create(batch)
@@ -180,7 +180,7 @@ class _Kernel:
         for each in (made.sockets((), sockets), *made.changes({}, self.table)):
             each.commit()
         batch = Batch(self.place.family)
-        made.open(batch, former)
+        made.open(batch, previous)
         batch.commit()
         return made
 

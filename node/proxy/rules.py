@@ -5,9 +5,9 @@ belong to every node, so that each client of one has come from inside the cluste
 latter. A listener without endpoints is not made at all: connections are refused. The exception is the health check
 port, which says how many endpoints are here.
 
-Two doors are on the host: node ports at 127.0.0.1, and the load balancers that this machine gives to services.
-Pods reach the latter too: the node has their addresses, with the ports that the service wants (kube-proxy as well
-keeps such connections inside the cluster).
+Two kinds of listeners are on the host: node ports at 127.0.0.1, and the load balancers that this machine gives to
+services. Pods reach the latter too: the node has their addresses, with the ports that the service wants (kube-proxy
+as well keeps such connections inside the cluster).
 
 Addresses are texts, in the form that the API has; a listener and its backends are of one family.
 """

@@ -41,11 +41,11 @@ class TcpListener(TcpRelay):
             if backend is None:
                 break
             try:
-                async with asyncio.timeout(PATIENCE_S if has_choice else None) as patience:
+                async with asyncio.timeout(PATIENCE_S if has_choice else None) as timeout:
                     return await self._connect(backend, socket.SOCK_STREAM)
             except OSError:
                 failed |= {backend}
-                silent = backend if patience.expired() else silent
+                silent = backend if timeout.expired() else silent
         if silent is not None:
             with contextlib.suppress(OSError):
                 return await self._connect(silent, socket.SOCK_STREAM)

@@ -186,7 +186,7 @@ class WithBuiltIn:
         return await (await self._by(handler)).pull_image(image, has_command, request)
 
     async def list_images(self) -> list[HeldImage]:
-        """The built-in one's are those of `balsa image ls`, which all clusters share; it looks after them all the
+        """The built-in one's are those of `balsa image ls`, which all clusters share; it manages them all the
         same."""
         found = [await runtime.list_images() for runtime in self._running()]
         return found[0]

@@ -81,8 +81,8 @@ class Claims:
         await self._came()
 
     async def deregister(self, name: str) -> None:
-        if former := self._drivers.pop(name, None):
-            await former[0].close()
+        if previous := self._drivers.pop(name, None):
+            await previous[0].close()
 
     # ---- pods
 

@@ -38,8 +38,8 @@ class CsiDriver:
     async def introduce(self) -> NodeInfo:
         """Before anything else. Raises VolumeError."""
         info = await self._call("NodeGetInfo", {}, "NodeGetInfoResponse")
-        told = await self._call("NodeGetCapabilities", {}, "NodeGetCapabilitiesResponse")
-        self._abilities = {each.get("rpc", {}).get("type", 0) for each in told.get("capabilities", ())}
+        response = await self._call("NodeGetCapabilities", {}, "NodeGetCapabilitiesResponse")
+        self._abilities = {each.get("rpc", {}).get("type", 0) for each in response.get("capabilities", ())}
         topology = info.get("accessible_topology", {}).get("segments", {})
         return NodeInfo(info.get("node_id", ""), info.get("max_volumes_per_node", 0), topology)
 

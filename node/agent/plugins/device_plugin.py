@@ -72,8 +72,10 @@ class DevicePlugin:
                     f"{SERVICE}/GetDevicePluginOptions", asked, "DevicePluginOptions", TIMEOUT_S, wait=True
                 )
             lists = self._connection.stream(f"{SERVICE}/ListAndWatch", ("Empty", {}), "ListAndWatchResponse")
-            async for told in lists:
-                self.devices = {each["ID"]: each.get("health") == HEALTHY for each in told.get("devices", ())}
+            async for response in lists:
+                self.devices = {
+                    each["ID"]: each.get("health") == HEALTHY for each in response.get("devices", ())
+                }
                 self._changed()
             why = "it has ended its list"
         except CallFailed as error:

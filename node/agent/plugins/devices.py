@@ -69,8 +69,8 @@ class Devices:
         from node.agent.plugins.device_plugin import DevicePlugin  # few nodes have one
 
         path = self._places.of_node(endpoint) or self._places.device_plugins / Path(endpoint)
-        if former := self._plugins.pop(name, None):
-            await former.close()
+        if previous := self._plugins.pop(name, None):
+            await previous.close()
         self._plugins[name] = DevicePlugin(name, path, options, self._changed)
         if name not in self._allocations.resources:
             self._allocations.resources.add(name)

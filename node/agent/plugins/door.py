@@ -39,9 +39,9 @@ class Door:
         for each in self._path.iterdir():
             if stat.S_ISSOCK(each.lstat().st_mode):
                 each.unlink()
-        door = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
-        door.bind(self._short(NAME))
-        self._listener = await asyncio.start_unix_server(self._lead, sock=door, backlog=LISTEN_BACKLOG)
+        listener = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
+        listener.bind(self._short(NAME))
+        self._listener = await asyncio.start_unix_server(self._lead, sock=listener, backlog=LISTEN_BACKLOG)
 
     async def close(self) -> None:
         if self._listener is not None:

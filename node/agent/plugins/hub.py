@@ -40,7 +40,7 @@ class Plugins:
         self.storage = StorageDrivers(places, self._csi_node, came)
         self.devices = Devices(places, changed, self._cdi, live)
         self._claims = Claims(places, client.find, self._cdi, came)
-        self._door = Door(places.device_plugins, self._register_devices)
+        self._registration = Door(places.device_plugins, self._register_devices)
         handlers: dict[str, Handler] = {
             "CSIPlugin": self.storage,
             "DevicePlugin": self.devices,
@@ -53,7 +53,7 @@ class Plugins:
         self.places.make()
         self.devices.load()
         self._claims.load()
-        await self._door.start()
+        await self._registration.start()
         await self._watcher.look()
 
     async def run(self) -> None:
@@ -64,7 +64,7 @@ class Plugins:
         await self._watcher.run()
 
     async def close(self) -> None:
-        await self._door.close()
+        await self._registration.close()
         await self.storage.close()
         await self.devices.close()
         await self._claims.close()

@@ -55,5 +55,5 @@ class StorageDrivers:
             await self._forget(name)
 
     async def _forget(self, name: str) -> None:
-        if former := self._drivers.pop(name, None):
-            await former.close()
+        if previous := self._drivers.pop(name, None):
+            await previous.close()

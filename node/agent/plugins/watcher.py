@@ -83,9 +83,9 @@ class Watcher:
             info = await connection.call(f"{SERVICE}/GetInfo", ("InfoRequest", {}), "PluginInfo", TIMEOUT_S)
             problem = await self._take(path, seen, info)
             status = {"plugin_registered": not problem, "error": problem}
-            told = "RegistrationStatus", status
+            request = "RegistrationStatus", status
             await connection.call(
-                f"{SERVICE}/NotifyRegistrationStatus", told, "RegistrationStatusResponse", TIMEOUT_S
+                f"{SERVICE}/NotifyRegistrationStatus", request, "RegistrationStatusResponse", TIMEOUT_S
             )
             if problem:
                 self._failed(path, seen, problem)

@@ -87,8 +87,8 @@ class _Command:
             sizes=terminal_sizes(resize) if resize else None,
         )
         outcome = await outcome_of(run, ends, what)
-        if said := outcome.encode(self._version):
-            await streams["error"].write(said)
+        if encoded := outcome.encode(self._version):
+            await streams["error"].write(encoded)
         for kind in ("stdout", "stderr", "error"):
             if kind in streams:
                 await streams[kind].end()

@@ -43,8 +43,8 @@ async def serve(request: web.Request, options: Options, run: Run, what: str) -> 
         await channels.write(_first(options), b"")  # tells the client that the connection stands
         outcome = await outcome_of(run, streams, what)
         stdin.discard()
-        if said := outcome.encode(channels.codec.version):
-            await channels.write(Channel.ERROR, said)
+        if encoded := outcome.encode(channels.codec.version):
+            await channels.write(Channel.ERROR, encoded)
 
     await channels.serve(command)
     return channels.response
@@ -60,7 +60,7 @@ class Channels:
     """A WebSocket as channels to read from and write to.
 
     Nothing is written before the client is ready: client-go's, which speak v5, begin to read before they have made
-    their streams, and discard what comes for the others (kubernetes#131189, mended in 1.34). Their first message
+    their streams, and discard what comes for the others (kubernetes#131189, fixed in 1.34). Their first message
     shows that all are there; who has nothing to say is given `CLIENT_READY_TIMEOUT_S`."""
 
     def __init__(self, response: web.WebSocketResponse, codec: Codec) -> None:
@@ -139,7 +139,7 @@ class Pipe:
         self._ended = False
         self._discarding = False
         self._arrived = asyncio.Event()
-        self._roomy = asyncio.Event()
+        self._has_room = asyncio.Event()
 
     async def read(self) -> bytes:
         while not self._unread:
@@ -149,14 +149,14 @@ class Pipe:
             await self._arrived.wait()
         data = bytes(self._unread)
         self._unread.clear()
-        self._roomy.set()
+        self._has_room.set()
         return data
 
     async def feed(self, data: bytes) -> None:
         """Waits while too much is unread."""
         while len(self._unread) >= MAX_UNREAD_BYTES and not self._discarding:
-            self._roomy.clear()
-            await self._roomy.wait()
+            self._has_room.clear()
+            await self._has_room.wait()
         if not self._discarding:
             self._unread += data
             self._arrived.set()
@@ -168,7 +168,7 @@ class Pipe:
     def discard(self) -> None:
         self._discarding = True
         self._unread.clear()
-        self._roomy.set()
+        self._has_room.set()
 
 
 async def accept(request: web.Request, protocol: str) -> web.WebSocketResponse:

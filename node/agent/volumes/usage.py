@@ -74,8 +74,8 @@ class VolumeUsage:
         driver = self._services.storage.get(record["driverName"])
         if not driver.can(csi.TELLS_USAGE):
             return {}
-        said = await driver.usage(record["volumeHandle"], volume.path)
-        by_unit = {each.get("unit", 0): each for each in said}
+        usage = await driver.usage(record["volumeHandle"], volume.path)
+        by_unit = {each.get("unit", 0): each for each in usage}
         return {key: by_unit[unit].get(what, 0) for key, (unit, what) in _FIELDS.items() if unit in by_unit}
 
 

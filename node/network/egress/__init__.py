@@ -1,4 +1,4 @@
-"""The way out: pods reach what this machine reaches, through sockets of the machine's own namespace.
+"""Egress: pods reach what this machine reaches, through sockets of the machine's own namespace.
 
     policy.py     which addresses lead out, and where to; pure
     rules.py      what takes packets out of the node's namespace: nftables and a policy route

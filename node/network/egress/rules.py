@@ -85,12 +85,12 @@ def _refuse(batch: Batch, matching: Iterable[bytes], code: int) -> None:
     batch.add_rule(TABLE, "taken", *matching, unreachable(code))
 
 
-def _hand_over(batch: Batch, leaves: Iterable[bytes], doors: Doors, version: int) -> None:
-    if doors.holds:
+def _hand_over(batch: Batch, leaves: Iterable[bytes], ports: Doors, version: int) -> None:
+    if ports.holds:
         batch.add_rule(TABLE, "held", *first_of_connection(), *leaves, hold(QUEUES[version]))
         batch.add_rule(TABLE, "taken", *has_mark(REFUSED), reset())
         _refuse(batch, has_mark(NO_NETWORK), CODES[version][Unreachable.NETWORK])
         _refuse(batch, has_mark(NO_HOST), CODES[version][Unreachable.HOST])
-    for number, port in ((socket.IPPROTO_TCP, doors.tcp_port), (socket.IPPROTO_UDP, doors.udp_port)):
+    for number, port in ((socket.IPPROTO_TCP, ports.tcp_port), (socket.IPPROTO_UDP, ports.udp_port)):
         taken = (*to_socket(LISTENING[version], port), *set_mark(OUT), verdict(Verdict.ACCEPT))
         batch.add_rule(TABLE, "taken", *protocol(number), *leaves, *taken)

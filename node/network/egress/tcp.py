@@ -1,4 +1,4 @@
-"""The way out for TCP: first the connection to the outside, then the pod's.
+"""Egress for TCP: first the connection to the outside, then the pod's.
 
     first packet held ─ connected ────▶ let go; the pod's connection is accepted and joined to ours
                       ├ refused, no route ─▶ answered so

@@ -1,4 +1,4 @@
-"""The way out for UDP: a flow for each pair of a pod's port and a destination.
+"""Egress for UDP: a flow for each pair of a pod's port and a destination.
 
 A flow has two connected sockets: one to the outside, and one inside the node's namespace that stands for the
 destination and is connected to the pod. The kernel gives the latter all further datagrams of the pod (TPROXY looks

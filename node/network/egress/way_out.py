@@ -1,4 +1,4 @@
-"""The way out of one node, put together."""
+"""The egress of one node, put together."""
 
 from __future__ import annotations
 
@@ -57,15 +57,15 @@ class WayOut:
         """Of one IP version. Replaces what an agent before has left. Raises NoWayOut, which says why there is
         none."""
         try:
-            doors = await inside(partial(open_doors, outside.policy, version))
+            sockets = await inside(partial(open_doors, outside.policy, version))
         except (OSError, FilterError) as error:
             raise NoWayOut(str(error)) from error
-        if doors.held is None:
+        if sockets.held is None:
             log.warning("no NFQUEUE: egress connections are accepted before their destination has answered")
-        tcp = TcpWayOut(outside, doors.held)
+        tcp = TcpWayOut(outside, sockets.held)
         udp = UdpWayOut(outside, lambda destination, pod: inside(partial(_stand_for, destination, pod)))
-        await tcp.start(doors.tcp)
-        udp.start(doors.udp)
+        await tcp.start(sockets.tcp)
+        udp.start(sockets.udp)
         return cls(tcp, udp, inside)
 
     async def close(self) -> None:

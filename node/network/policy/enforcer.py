@@ -1,7 +1,7 @@
-"""Keeps the walls of this node's pods equal to what NetworkPolicies say.
+"""Keeps the packet filters of this node's pods equal to what NetworkPolicies say.
 
-Whatever changes (policies, labels, addresses) leads to one new table after DELAY_S; pods whose walls differ get
-new rules, each in one step. A new pod has its walls before its first container starts. What the kernel refuses is
+Whatever changes (policies, labels, addresses) leads to one new table after DELAY_S; pods whose filters differ get
+new rules, each in one step. A new pod has its filter before its first container starts. What the kernel refuses is
 told by an event at each policy, and tried again every RETRY_S.
 """
 
@@ -49,8 +49,8 @@ class Enforcer:
         judges_led: Callable[[], bool] = lambda: False,
     ) -> None:
         """`judges_led`: whether the node itself leads connections to services."""
-        self._judges_led = judges_led
-        self._led: list[dict[Address, Openings]] = []  # the node's walls, by family
+        self._filters_led = judges_led
+        self._led: list[dict[Address, Openings]] = []  # the node's filters, by family
         self._newcomers: object = None  # what the node's table of them was made from
         self._network = network
         self._surroundings = surroundings
@@ -61,7 +61,9 @@ class Enforcer:
         self._visitor = Visitor()
         self.families = _families(network, surroundings)
         self._open = (OPEN,) * len(self.families)
-        self._walls: dict[str, tuple[Walls, ...]] = {}  # that stand, by sandbox and in the order of families
+        self._installed: dict[
+            str, tuple[Walls, ...]
+        ] = {}  # that stand, by sandbox and in the order of families
         self._unknown = None if surroundings.marker.exists() else self._open  # those of other sandboxes
         self._problem = ""
         self._one_at_a_time = asyncio.Lock()
@@ -132,20 +134,22 @@ class Enforcer:
             wanted = {
                 name: tuple(each.walls(pod.ips) for each in self.families) for name, pod in local.items()
             }
-            self._walls = {name: walls for name, walls in self._walls.items() if name in local}
-            if self._judges_led():
-                await self._judge_led([pod.ips for pod in local.values()])
+            self._installed = {
+                name: isolation for name, isolation in self._installed.items() if name in local
+            }
+            if self._filters_led():
+                await self._filter_led([pod.ips for pod in local.values()])
             await self._build(local, wanted)
             await self._spare_newcomers([pod.ips for pod in local.values()])
         self._changed()
 
     async def _build(self, local: dict[str, PodNetwork], wanted: dict[str, tuple[Walls, ...]]) -> None:
         """The marker is there before the first wall, and until after the last."""
-        is_open = all(walls == self._open for walls in wanted.values())
+        is_open = all(isolation == self._open for isolation in wanted.values())
         if not is_open:
             self._surroundings.marker.touch()
-        different = [name for name in local if self._walls.get(name, self._unknown) != wanted[name]]
-        batches = {walls: self._batches(walls) for walls in {wanted[name] for name in different}}
+        different = [name for name in local if self._installed.get(name, self._unknown) != wanted[name]]
+        batches = {isolation: self._batches(isolation) for isolation in {wanted[name] for name in different}}
         problems = await asyncio.gather(
             *(self._build_one(name, local[name], wanted[name], batches[wanted[name]]) for name in different)
         )
@@ -155,13 +159,13 @@ class Enforcer:
             if is_open:
                 self._surroundings.marker.unlink(missing_ok=True)
 
-    async def _judge_led(self, local: Sequence[Sequence[str]]) -> None:
-        """Before the pods' own walls, which rely on it. Raises FilterError and OSError."""
+    async def _filter_led(self, local: Sequence[Sequence[str]]) -> None:
+        """Before the pods' own filters, which rely on it. Raises FilterError and OSError."""
         wanted = [each.egress(local) for each in self.families]
         if wanted != self._led:
             batches = [
-                led.table(walls, of.nodes, NODE_PORTS[0])
-                for walls, of in zip(wanted, self.families, strict=True)
+                led.table(isolation, of.nodes, NODE_PORTS[0])
+                for isolation, of in zip(wanted, self.families, strict=True)
             ]
             assert self._network.host_netns_path is not None
             await self._visitor.run_in(self._network.host_netns_path, partial(_commit, batches, False))
@@ -178,22 +182,25 @@ class Enforcer:
             await self._visitor.run_in(self._network.host_netns_path, partial(_commit, batches, False))
             self._newcomers = wanted
 
-    def _batches(self, walls: tuple[Walls, ...]) -> list[Batch]:
-        return [rules.table(each, of.version) for each, of in zip(walls, self.families, strict=True)]
+    def _batches(self, isolation: tuple[Walls, ...]) -> list[Batch]:
+        return [rules.table(each, of.version) for each, of in zip(isolation, self.families, strict=True)]
 
     async def _build_one(
-        self, sandbox: str, pod: PodNetwork, walls: tuple[Walls, ...], batches: Sequence[Batch]
+        self, sandbox: str, pod: PodNetwork, isolation: tuple[Walls, ...], batches: Sequence[Batch]
     ) -> str:
         """What the kernel has against it."""
         assert pod.netns_path is not None
-        is_first = walls != self._open and self._walls.get(sandbox, self._unknown) in (None, self._open)
+        is_first = isolation != self._open and self._installed.get(sandbox, self._unknown) in (
+            None,
+            self._open,
+        )
         try:
             await self._visitor.run_in(pod.netns_path, partial(_commit, batches, is_first))
         except HolderGone:
             return ""  # and so is the pod
         except (FilterError, OSError) as error:
             return str(error)
-        self._walls[sandbox] = walls
+        self._installed[sandbox] = isolation
         return ""
 
     def _report(self, problem: str) -> None:

@@ -1,4 +1,5 @@
-"""NetworkPolicies in one IP family of a node: who is its nodes and services, the table, and the walls of its pods.
+"""NetworkPolicies in one IP family of a node: who is its nodes and services, the table, and the filters of its
+pods.
 
 Nodes are let in everywhere. They speak for pods that use services, and ask the table before they do.
 """
@@ -91,7 +92,7 @@ class Family:
         return [Pod(DNS_NAMESPACE, "", each, DNS_LABELS, DNS_PORTS) for each in mine]
 
     def egress(self, pods: Iterable[Iterable[str]]) -> dict[Address, Openings]:
-        """Of those that have walls on the way out, what the policies open."""
+        """Return what the policies allow to each pod that is isolated for egress."""
         found = {address: self.table.walls(address).egress for each in pods if (address := self.own(each))}
         return {address: openings for address, openings in found.items() if openings is not None}
 
@@ -106,12 +107,12 @@ class Family:
     def walls(self, addresses: Iterable[str]) -> Walls:
         """Of the pod that has these, with an opening for nodes: they ask before they speak for somebody."""
         address = self.own(addresses)
-        walls = self.table.walls(address) if address is not None else OPEN
-        if walls.ingress is not None:
+        isolation = self.table.walls(address) if address is not None else OPEN
+        if isolation.ingress is not None:
             nodes = (self.nodes, ip_network(self.gateway), self.services)
-            walls = replace(walls, ingress=(Opening(blocks=nodes), *walls.ingress))
-        if walls.egress is not None:
+            isolation = replace(isolation, ingress=(Opening(blocks=nodes), *isolation.ingress))
+        if isolation.egress is not None:
             services = Opening(blocks=(*self._asking, *self.balancers))
             node_ports = Opening(blocks=(self.nodes,), ports=NODE_PORTS)
-            walls = replace(walls, egress=(services, node_ports, *walls.egress))
-        return walls
+            isolation = replace(isolation, egress=(services, node_ports, *isolation.egress))
+        return isolation

@@ -26,7 +26,7 @@ class PolicyGate:
         self._surroundings = surroundings
         self._enforcer: Enforcer | None = None
         self._listeners: list[Callable[[], None]] = []
-        self._judges_led = False
+        self._filters_led = False
         self._policies = informers.informer(NETWORK_POLICIES, optional=True)
 
     def start(self) -> None:
@@ -55,7 +55,7 @@ class PolicyGate:
 
     def judge_led(self) -> None:
         """The node's packet filter leads connections to services from now on, and nobody asks `admits` for them."""
-        self._judges_led = True
+        self._filters_led = True
         if self._enforcer is not None:
             self._enforcer.mark()
 
@@ -68,7 +68,7 @@ class PolicyGate:
         return self._enforcer is None or self._enforcer.admits(client, server, protocol, port)
 
     async def pod_starts(self, pod: Object, sandbox_id: str) -> None:
-        """It has its address and no containers yet. Returns when its walls stand."""
+        """It has its address and no containers yet. Returns when its packet filter is installed."""
         if self._enforcer is not None:
             await self._enforcer.pod_starts(pod, sandbox_id)
 
@@ -92,7 +92,7 @@ class PolicyGate:
                 self._policies,
                 self._surroundings,
                 self._changed,
-                lambda: self._judges_led,
+                lambda: self._filters_led,
             )
         return self._enforcer
 

@@ -1,8 +1,8 @@
 """What pods may reach through services, where the node's packet filter leads their connections
 (node/proxy/nftables.py).
 
-A pod's own walls see the address of the service, not the pod behind it. So they let services pass, and the node
-judges: by the address that the connection was led to. At the server, its own walls see the true client.
+A pod's own rules see the address of the service, not the pod behind it. So they let services pass, and the node
+filters, by the address that the connection was led to. At the server, its own rules see the true client.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ TABLE = "balsa-policy-led"
 
 
 def table(walls: Mapping[Address, Openings], nodes: Network, node_ports: Ports) -> Batch:
-    """Replaces the node's former ones in one step. `walls`: of its pods that have some on the way out."""
+    """Replace the node's rules in one step. `walls` has those of its pods that are isolated for egress."""
     batch = Batch(IPV6 if nodes.version == 6 else IPV4)
     if not walls:
         batch.delete_table(TABLE)
@@ -48,7 +48,7 @@ def table(walls: Mapping[Address, Openings], nodes: Network, node_ports: Ports) 
     batch.add_map(TABLE, "themselves", (ADDRESS, ADDRESS))
     batch.add_entries(TABLE, "themselves", {2 * each.packed: b"" for each in walls})
     batch.add_set(TABLE, "nodes", (nodes,))
-    _add_judge(batch, size // 4)
+    _add_filter_chain(batch, size // 4)
     for name, hook in (("passing", Hook.FORWARD), ("ending", Hook.INPUT)):
         batch.add_chain(TABLE, name, hook)
         batch.add_rule(TABLE, name, *is_led_elsewhere(), verdict(Verdict.JUMP, "judge"))
@@ -61,7 +61,7 @@ def table(walls: Mapping[Address, Openings], nodes: Network, node_ports: Ports) 
     return batch
 
 
-def _add_judge(batch: Batch, words: int) -> None:
+def _add_filter_chain(batch: Batch, words: int) -> None:
     """A pod always reaches itself."""
     both = client(batch.family), server_reached(batch.family, WORDS + words)
     batch.add_chain(TABLE, "judge")

@@ -1,4 +1,4 @@
-"""The walls of one pod for the kernel, inside the pod's namespace.
+"""The NetworkPolicy rules of one pod for the kernel, inside the pod's namespace.
 
 in ──┬ begun by the pod ──▶ egress          both chains look at the connection as it began, so that an answer
      └ begun by others ───▶ ingress         goes where its question may: a connection that a new policy forbids
@@ -39,7 +39,7 @@ QUESTIONS_OF_NEIGHBOURS = 130, 143  # types of ICMPv6: of multicast groups, rout
 
 
 def table(walls: Walls, version: int = 4) -> Batch:
-    """Replaces the pod's former walls in one step. `version`: of IP."""
+    """Replace the pod's rules in one step. `version`: of IP."""
     batch = Batch(IPV6 if version == 6 else IPV4)
     if walls == OPEN:
         batch.delete_table(TABLE)
@@ -51,8 +51,8 @@ def table(walls: Walls, version: int = 4) -> Batch:
         if openings is not None:
             add_wall(batch, TABLE, name, openings, other)
     free = [is_related(), _between_neighbours()] if version == 6 else [is_related()]
-    _add_door(batch, "in", Hook.INPUT, [from_loopback(), *free], begun="ingress", answered="egress")
-    _add_door(batch, "out", Hook.OUTPUT, [to_loopback(), *free], begun="egress", answered="ingress")
+    _add_base_chain(batch, "in", Hook.INPUT, [from_loopback(), *free], begun="ingress", answered="egress")
+    _add_base_chain(batch, "out", Hook.OUTPUT, [to_loopback(), *free], begun="egress", answered="ingress")
     return batch
 
 
@@ -68,10 +68,10 @@ def _between_neighbours() -> tuple[bytes, ...]:
     )
 
 
-def _add_door(
+def _add_base_chain(
     batch: Batch, name: str, hook: Hook, free: Iterable[tuple[bytes, ...]], begun: str, answered: str
 ) -> None:
-    """`free` comes through always. `begun` judges connections whose first packet comes this way, `answered` the
+    """`free` comes through always. `begun` filters connections whose first packet comes this way, `answered` the
     others."""
     batch.add_chain(TABLE, name, hook)
     for each in free:

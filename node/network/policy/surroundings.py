@@ -1,4 +1,4 @@
-"""What the walls of pods need to know of their node."""
+"""What the packet filters of pods need to know of their node."""
 
 from __future__ import annotations
 
@@ -16,5 +16,5 @@ class Surroundings:
     # Where the service proxy answers, which asks for each connection; IPv4 first.
     services: Sequence[IPv4Network | IPv6Network]
     name_servers: Callable[[], Iterable[str]]  # addresses at which this node itself answers DNS
-    marker: Path  # a file that exists while pods of this node have walls, for the next agent
+    marker: Path  # a file that exists while pods of this node are isolated, for the next agent
     has_no_effect: Callable[[Object, str], None]  # of a policy, and why

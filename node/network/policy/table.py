@@ -1,6 +1,6 @@
 """What NetworkPolicies let pods send and receive, as a function of policies, pods and namespaces. Pure.
 
-A pod that no policy selects for a direction is open in it; else its walls have the openings of all policies that
+A pod that no policy selects for a direction is open in it; else its filter has the openings of all policies that
 do, and no others. A connection needs an opening on both sides. Pods of the host's network are part of their node,
 which cannot be told from what it does for its pods: it is let in everywhere.
 
@@ -123,14 +123,14 @@ class Table:
         self._policies: dict[str, list[_Policy]] = defaultdict(list)
         for policy in policies:
             self._policies[policy["metadata"]["namespace"]].append(_Policy(policy, self._select, version))
-        self._walls: dict[Address, Walls] = {}
+        self._by_address: dict[Address, Walls] = {}
         self._answers: dict[tuple[str, str, str, int], bool] = {}
 
     def walls(self, address: Address) -> Walls:
-        found = self._walls.get(address)
+        found = self._by_address.get(address)
         if found is None:
             pod = self._pods.get(address)
-            found = self._walls[address] = self._walls_of(pod) if pod is not None else OPEN
+            found = self._by_address[address] = self._isolation_of(pod) if pod is not None else OPEN
         return found
 
     def admits(self, client: str, server: str, protocol: str, port: int) -> bool:
@@ -153,7 +153,7 @@ class Table:
             for openings, other in ways
         )
 
-    def _walls_of(self, pod: Pod) -> Walls:
+    def _isolation_of(self, pod: Pod) -> Walls:
         policies = [
             each for each in self._policies.get(pod.namespace, ()) if each.selector.matches(pod.labels)
         ]

@@ -55,10 +55,10 @@ async def at(endpoint: str, node_root: Path, network: Network, hidden: Sequence[
         )
     service = Service(path)
     try:
-        said = await service.connect()
+        response = await service.connect()
     except OSError as error:
         raise RuntimeError_(f"{endpoint}: {error.strerror}") from error
     finally:
         await service.close()
-    name, version = said.get("runtime_name", "unknown"), said.get("runtime_version", "unknown")
+    name, version = response.get("runtime_name", "unknown"), response.get("runtime_version", "unknown")
     return CriRuntime(node_root / DIRECTORY, path, network, name=name, version=version, hidden=hidden)

@@ -1,4 +1,4 @@
-"""The control groups of the pods of a runtime that lives with the node: `<parent>/pod<uid>`, and in it a group for
+"""The cgroups of the pods of a runtime that lives with the node: `<parent>/pod<uid>`, and in it a group for
 each container, which the runtime makes. What the pod may have as a whole is set here, as kubelet does it.
 """
 

@@ -108,9 +108,9 @@ async def _join(session: Session, streams: Streams, ends_input: bool) -> int:
         if (sink := getattr(streams, kind)) is not None
     ]
     try:
-        said = await _all_of(error)
+        output = await _all_of(error)
         await asyncio.gather(*taking)
-        return _exit_code(said)
+        return _exit_code(output)
     finally:
         for task in (*feeding, *taking):
             task.cancel()
@@ -119,14 +119,14 @@ async def _join(session: Session, streams: Streams, ends_input: bool) -> int:
 
 async def _all_of(stream: Stream) -> bytes:
     """The server may hang up when it has said all. Raises StreamReset when it has said nothing."""
-    said = b""
+    output = b""
     try:
         while piece := await stream.read():
-            said += piece
+            output += piece
     except StreamReset:
-        if not said:
+        if not output:
             raise
-    return said
+    return output
 
 
 async def _feed(source: Source, stream: Stream, ends: bool) -> None:
@@ -149,9 +149,9 @@ async def _resize(stream: Stream, sizes: AsyncIterator[TerminalSize]) -> None:
             await stream.write(json.dumps({"Width": size.width, "Height": size.height}).encode())
 
 
-def _exit_code(said: bytes) -> int:
+def _exit_code(output: bytes) -> int:
     """Of a Status; nothing said is success. Raises StartError."""
-    status = json.loads(said) if said else {}
+    status = json.loads(output) if output else {}
     if status.get("status") != "Failure":
         return 0
     for cause in (status.get("details") or {}).get("causes") or []:

@@ -220,7 +220,7 @@ class ImageStore:
             return False
         return self._decisions.settle(reference, HOST, str(error)).source == HOST
 
-    # ---- looking after them
+    # ---- managing them
 
     def keep_used(self, containers: Sequence[ContainerRecord]) -> None:
         """All others may be removed. The names of image volumes may stand for newer ones by now."""

@@ -60,7 +60,7 @@ class Records:
     def __init__(self, root: Path) -> None:
         self.root = root
         self.sandboxes = root / "sandboxes"
-        self._rubbish = Rubbish(root / "removed")
+        self._trash = Rubbish(root / "removed")
 
     def sandbox_directory(self, sandbox_id: str) -> Path:
         return self.sandboxes / sandbox_id
@@ -85,13 +85,13 @@ class Records:
 
     def load_sandboxes(self) -> Iterator[SandboxRecord]:
         """Those that were completely written; the others are removed."""
-        self._rubbish.empty()
+        self._trash.empty()
         if not self.sandboxes.is_dir():
             return
         for directory in self.sandboxes.iterdir():
             document = _read(directory / "sandbox.json")
             if document is None:
-                self._rubbish.throw(directory)
+                self._trash.throw(directory)
                 continue
             document["config"] = _sandbox_config(document["config"])
             document["ips"] = tuple(document["ips"])
@@ -101,7 +101,7 @@ class Records:
         for directory in (self.sandbox_directory(sandbox_id) / "containers").iterdir():
             document = _read(directory / "config.json")
             if document is None:
-                self._rubbish.throw(directory)
+                self._trash.throw(directory)
                 continue
             document["config"] = _container_config(document["config"])
             if user := document.get("user"):
@@ -113,15 +113,15 @@ class Records:
         return _read(self.container_directory(record.sandbox_id, record.id) / "status.json")
 
     def remove_sandbox(self, sandbox_id: str) -> None:
-        self._rubbish.throw(self.sandbox_directory(sandbox_id))
+        self._trash.throw(self.sandbox_directory(sandbox_id))
 
     def remove_container(self, sandbox_id: str, container_id: str) -> None:
-        self._rubbish.throw(self.container_directory(sandbox_id, container_id))
+        self._trash.throw(self.container_directory(sandbox_id, container_id))
 
     def remove_files(self, sandbox_id: str, container_id: str) -> None:
         """Of a container that has ended: nobody can see them any more, nor will."""
         directory = self.container_directory(sandbox_id, container_id)
-        self._rubbish.throw(directory / WRITABLE, directory / VOLUMES)
+        self._trash.throw(directory / WRITABLE, directory / VOLUMES)
 
     def written_by(self, sandbox_id: str, container_id: str) -> list[Path]:
         """The directories in which lies what a container has changed of its root file system."""

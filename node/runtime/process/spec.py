@@ -1,7 +1,7 @@
 """From CRI's container configuration to the launch spec that the shim carries out. Pure but for a look at the
 image's users and at what is mounted.
 
-The spec is JSON in the container's directory. All that needs judgement is decided here; the shim only obeys.
+The spec is JSON in the container's directory. Everything is decided here; the shim only obeys.
 """
 
 from __future__ import annotations

@@ -48,7 +48,7 @@ class Reviewer:
         }
 
 
-class Door:
+class Guarded:
     def __init__(self) -> None:
         self.ca, self.reviewer = CertificateAuthority.create("ca"), Reviewer()
         self.clock = VirtualClock(wall_s=time.time() + 60)
@@ -72,8 +72,8 @@ class Door:
 
 
 @pytest.fixture
-def door() -> Door:
-    return Door()
+def guarded() -> Guarded:
+    return Guarded()
 
 
 @pytest.mark.parametrize(
@@ -89,64 +89,66 @@ def door() -> Door:
         pytest.param("/metricsfoo", "GET", ("get", "proxy"), id="no metrics"),
     ],
 )
-async def test_each_path_needs_its_right(door: Door, path: str, method: str, right: tuple[str, str]) -> None:
-    door.reviewer.rights = set()
-    assert await door.ask(path, "good", method=method) == 403
-    await door.clock.advance(access.DENIED_TTL_S)
-    door.reviewer.rights = {right}
-    assert await door.ask(path, "good", method=method) == 200
+async def test_each_path_needs_its_right(
+    guarded: Guarded, path: str, method: str, right: tuple[str, str]
+) -> None:
+    guarded.reviewer.rights = set()
+    assert await guarded.ask(path, "good", method=method) == 403
+    await guarded.clock.advance(access.DENIED_TTL_S)
+    guarded.reviewer.rights = {right}
+    assert await guarded.ask(path, "good", method=method) == 200
 
 
-async def test_a_token_that_nobody_knows_and_none_at_all(door: Door) -> None:
-    assert await door.ask("/metrics", "bad") == 401
-    assert await door.ask("/metrics") == 401
-    assert await door.ask("/healthz") == 401
-    assert await door.ask("/healthz", "good") == 403
+async def test_a_token_that_nobody_knows_and_none_at_all(guarded: Guarded) -> None:
+    assert await guarded.ask("/metrics", "bad") == 401
+    assert await guarded.ask("/metrics") == 401
+    assert await guarded.ask("/healthz") == 401
+    assert await guarded.ask("/healthz", "good") == 403
 
 
-async def test_answers_are_remembered_for_a_while(door: Door) -> None:
+async def test_answers_are_remembered_for_a_while(guarded: Guarded) -> None:
     for _ in range(3):
-        assert await door.ask("/metrics", "good") == 200
-        assert await door.ask("/stats", "good") == 403
-        assert await door.ask("/metrics", "bad") == 401
-    kinds = [kind for kind, _ in door.reviewer.asked]
+        assert await guarded.ask("/metrics", "good") == 200
+        assert await guarded.ask("/stats", "good") == 403
+        assert await guarded.ask("/metrics", "bad") == 401
+    kinds = [kind for kind, _ in guarded.reviewer.asked]
     assert (kinds.count("TokenReview"), kinds.count("SubjectAccessReview")) == (2, 2)
-    review = next(spec for kind, spec in door.reviewer.asked if kind == "SubjectAccessReview")
+    review = next(spec for kind, spec in guarded.reviewer.asked if kind == "SubjectAccessReview")
     assert (review["user"], review["groups"], review["extra"]) == (
         SCRAPER, ["system:serviceaccounts"], {"a": ["b"]}
     )  # fmt: skip
-    door.reviewer.rights = {("get", "stats")}
-    await door.clock.advance(access.DENIED_TTL_S)
-    assert await door.ask("/stats", "good") == 200
-    assert await door.ask("/metrics", "good") == 200
-    await door.clock.advance(access.ALLOWED_TTL_S)
-    assert await door.ask("/metrics", "good") == 403
+    guarded.reviewer.rights = {("get", "stats")}
+    await guarded.clock.advance(access.DENIED_TTL_S)
+    assert await guarded.ask("/stats", "good") == 200
+    assert await guarded.ask("/metrics", "good") == 200
+    await guarded.clock.advance(access.ALLOWED_TTL_S)
+    assert await guarded.ask("/metrics", "good") == 403
 
 
-async def test_an_api_server_that_is_down_is_asked_again(door: Door) -> None:
-    door.reviewer.is_down = True
-    assert await door.ask("/metrics", "good") == 401
-    door.reviewer.is_down = False
-    assert await door.ask("/metrics", "good") == 200
-    door.reviewer.is_down = True
-    assert await door.ask("/metrics", "good") == 200
-    assert await door.ask("/stats", "good") == 403
+async def test_an_api_server_that_is_down_is_asked_again(guarded: Guarded) -> None:
+    guarded.reviewer.is_down = True
+    assert await guarded.ask("/metrics", "good") == 401
+    guarded.reviewer.is_down = False
+    assert await guarded.ask("/metrics", "good") == 200
+    guarded.reviewer.is_down = True
+    assert await guarded.ask("/metrics", "good") == 200
+    assert await guarded.ask("/stats", "good") == 403
 
 
-async def test_certificates(door: Door) -> None:
-    door.reviewer.is_down = True
-    assert await door.ask("/pods", shown=door.certificate(access.API_CLIENT)) == 200
-    assert await door.ask("/pods", shown=door.certificate("admin", access.ADMIN_GROUP)) == 200
-    door.reviewer.is_down = False
-    somebody = door.certificate("somebody", "system:nodes")
-    assert await door.ask("/metrics", shown=somebody) == 200
-    assert await door.ask("/pods", shown=somebody) == 403
-    assert [kind for kind, _ in door.reviewer.asked] == ["SubjectAccessReview"] * 3
+async def test_certificates(guarded: Guarded) -> None:
+    guarded.reviewer.is_down = True
+    assert await guarded.ask("/pods", shown=guarded.certificate(access.API_CLIENT)) == 200
+    assert await guarded.ask("/pods", shown=guarded.certificate("admin", access.ADMIN_GROUP)) == 200
+    guarded.reviewer.is_down = False
+    somebody = guarded.certificate("somebody", "system:nodes")
+    assert await guarded.ask("/metrics", shown=somebody) == 200
+    assert await guarded.ask("/pods", shown=somebody) == 403
+    assert [kind for kind, _ in guarded.reviewer.asked] == ["SubjectAccessReview"] * 3
 
 
-async def test_a_certificate_of_another_authority_says_nothing(door: Door) -> None:
+async def test_a_certificate_of_another_authority_says_nothing(guarded: Guarded) -> None:
     """Least of all that its owner is an administrator; but a token may come with it."""
-    forged = door.certificate("admin", access.ADMIN_GROUP, ca=CertificateAuthority.create("ca"))
-    assert await door.ask("/pods", shown=forged) == 401
-    assert await door.ask("/metrics", "good", shown=forged) == 200
-    assert await door.ask("/pods", "good", shown=forged) == 403
+    forged = guarded.certificate("admin", access.ADMIN_GROUP, ca=CertificateAuthority.create("ca"))
+    assert await guarded.ask("/pods", shown=forged) == 401
+    assert await guarded.ask("/metrics", "good", shown=forged) == 200
+    assert await guarded.ask("/pods", "good", shown=forged) == 403

@@ -127,7 +127,7 @@ def test_offline(value: str, offline: bool, monkeypatch: pytest.MonkeyPatch) -> 
         pytest.param("0", ["--dns-upstream=192.0.2.9"], ["192.0.2.9"], id="another one"),
         pytest.param("1", [], [], id="offline"),
         pytest.param("1", ["--dns-upstream=192.0.2.9"], ["192.0.2.9"], id="offline, but named"),
-        pytest.param("0", ["--egress=off"], [], id="no way out"),
+        pytest.param("0", ["--egress=off"], [], id="no egress"),
     ],
 )
 def test_who_is_asked_for_other_names(

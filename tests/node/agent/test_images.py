@@ -123,7 +123,7 @@ PULLED = r'Successfully pulled image "app" in \d+m?s \(\d+m?s including waiting\
 
 
 @pytest.mark.parametrize(
-    ("policy", "here", "told"),
+    ("policy", "here", "expected"),
     [
         pytest.param("IfNotPresent", None, ['Pulling image "app"', PULLED], id="it is not here"),
         pytest.param("IfNotPresent", {}, [ALREADY], id="it is here"),
@@ -132,7 +132,7 @@ PULLED = r'Successfully pulled image "app" in \d+m?s \(\d+m?s including waiting\
         pytest.param("Never", {}, [ALREADY], id="it must be here, and is"),
     ],
 )
-async def test_events_of_a_pull(world: World, policy: str, here: Obj | None, told: list[str]) -> None:
+async def test_events_of_a_pull(world: World, policy: str, here: Obj | None, expected: list[str]) -> None:
     world.runtime.in_registry["app"] = ImageStatus("app", id="sha256:1", size_bytes=7)
     if here is not None:
         world.runtime.images["app"] = ImageStatus("app", **here)
@@ -140,8 +140,8 @@ async def test_events_of_a_pull(world: World, policy: str, here: Obj | None, tol
     world.run(pod)
     await eventually(lambda: world.phase(pod) == "Running")
     found = [message for _, reason, message in world.events.events if reason in ("Pulling", "Pulled")]
-    assert len(found) == len(told)
-    for words, message in zip(told, found, strict=True):
+    assert len(found) == len(expected)
+    for words, message in zip(expected, found, strict=True):
         assert words == message or re.fullmatch(words, message)
 
 

@@ -49,14 +49,14 @@ async def test_look(tmp_path: Path, known: dict[str, Any] | None, stays: bool, h
     directory = tmp_path / "v"
     directory.mkdir()
     (directory / "data").write_text("x")
-    said = ["before"]
+    content = ["before"]
 
     async def read(name: str) -> dict[str, Any] | None:
         return None if known is None else volume(str(directory), **known)
 
     async def report(names: str) -> None:
-        said[0] = names
+        content[0] = names
 
-    await LocalVolumes(tmp_path, read, lambda: said[0], report, SystemClock()).look()
+    await LocalVolumes(tmp_path, read, lambda: content[0], report, SystemClock()).look()
     assert directory.exists() is stays
-    assert said == [held]
+    assert content == [held]

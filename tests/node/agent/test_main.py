@@ -59,11 +59,11 @@ def test_a_signal_while_it_starts_ends_it(flags: list[str], after_s: float) -> N
             process.stdout.readline()
             time.sleep(after_s)
             process.terminate()
-            said, _ = process.communicate(timeout=GRACE_PERIOD_S / 2)  # it does not wait that out
+            output, _ = process.communicate(timeout=GRACE_PERIOD_S / 2)  # it does not wait that out
         finally:
             process.kill()
-    assert process.returncode in (0, -signal.SIGTERM), said  # the latter before it has handlers
-    assert "Traceback" not in said
+    assert process.returncode in (0, -signal.SIGTERM), output  # the latter before it has handlers
+    assert "Traceback" not in output
 
 
 @pytest.mark.parametrize(

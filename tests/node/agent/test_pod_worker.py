@@ -101,7 +101,7 @@ async def test_a_pod_becomes_running_and_ready(world: World) -> None:
 
 
 @pytest.mark.parametrize(
-    ("found", "handler", "said"),
+    ("found", "handler", "expected"),
     [
         ({"handler": "kata"}, "kata", []),
         (None, "", ['Failed to create pod sandbox: runtimeclass.node.k8s.io "small" not found']),
@@ -109,7 +109,7 @@ async def test_a_pod_becomes_running_and_ready(world: World) -> None:
     ids=["there", "gone meanwhile"],
 )
 async def test_the_handler_of_a_runtime_class(
-    world: World, found: Obj | None, handler: str, said: list[str]
+    world: World, found: Obj | None, handler: str, expected: list[str]
 ) -> None:
     async def lookup(name: str) -> Obj | None:
         return {"small": found}[name]
@@ -117,8 +117,10 @@ async def test_the_handler_of_a_runtime_class(
     world.parts = replace(world.parts, runtime_class=lookup)
     world.run(make_pod(runtimeClassName="small"))
     await eventually(lambda: bool(world.runtime.sandboxes or world.events.events))
-    assert [each.config.handler for each in world.runtime.sandboxes.values()] == [handler] * bool(handler)
-    assert [text for kind, _, text in world.events.events if kind == "Warning"] == said
+    assert [each.config.handler for each in world.runtime.sandboxes.values()] == (
+        [handler] if handler else []
+    )
+    assert [text for kind, _, text in world.events.events if kind == "Warning"] == expected
 
 
 @pytest.mark.parametrize("unconfined", [True, False])
@@ -155,8 +157,8 @@ async def test_a_failing_container_backs_off(world: World) -> None:
     assert container["lastState"]["terminated"]["exitCode"] == 3
     assert container["restartCount"] == 1
     assert world.phase(pod) == "Running"
-    said = "Back-off restarting failed container main in pod web_default(uid-web)"
-    assert ("Warning", "BackOff", said) in world.events.events
+    expected = "Back-off restarting failed container main in pod web_default(uid-web)"
+    assert ("Warning", "BackOff", expected) in world.events.events
 
 
 @pytest.mark.parametrize(("code", "phase"), [(0, "Succeeded"), (1, "Failed")], ids=["well", "badly"])

@@ -1,4 +1,4 @@
-"""In-place resize: the judgement, what follows from it in the plan and the status, and a pod's whole resize."""
+"""In-place resize: the decision, what follows from it in the plan and the status, and a pod's whole resize."""
 
 from __future__ import annotations
 
@@ -68,7 +68,7 @@ def as_a_whole(name: str = "web", resources: Obj = WHOLE, **more: Any) -> Obj:
         ),
     ],
 )  # fmt: skip
-def test_judgement(pod: Obj, others: list[Obj], expected: Pending | None) -> None:
+def test_decision(pod: Obj, others: list[Obj], expected: Pending | None) -> None:
     assert resize.judge(pod, NODE, others) == expected
 
 
@@ -118,7 +118,7 @@ def test_what_an_earlier_agent_had_given_a_pod_as_a_whole() -> None:
     after = as_a_whole(resources=MORE)
     assert resize.adopted(after, world.containers)[resize.POD] == WHOLE
     world = Running(make_pod("web", containers=[{"name": "main"}, {"name": "side"}]))
-    assert resize.adopted(after, world.containers)[resize.POD] == {}, "it has to be judged first"
+    assert resize.adopted(after, world.containers)[resize.POD] == {}, "it has to be admitted first"
 
 
 @pytest.mark.parametrize(
@@ -319,7 +319,7 @@ async def test_a_resize_from_spec_to_runtime(node: Node) -> None:
     assert json.loads(text)["containers"][0]["resources"]["limits"] == {"cpu": "1", "memory": "128Mi"}
 
 
-async def test_a_resize_of_an_init_container_is_judged_and_completed(node: Node) -> None:
+async def test_a_resize_of_an_init_container_is_admitted_and_completed(node: Node) -> None:
     pod = make_pod("web", containers=[{"name": "app"}], initContainers=sized()["spec"]["containers"])
     del pod["metadata"]["uid"]
     node.api.create(gvr.PODS, pod)

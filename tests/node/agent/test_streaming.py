@@ -113,10 +113,10 @@ async def messages(websocket: Any) -> list[bytes]:
 @pytest.mark.parametrize("protocol", ["v5.channel.k8s.io", "v4.channel.k8s.io"])
 async def test_exec_over_a_websocket(http: ClientSession, protocol: str) -> None:
     async with http.ws_connect(EXEC, protocols=[protocol]) as websocket:
-        said = await messages(websocket)
-    assert said[:2] == [b"\x01", b"\x02done"]
-    status = json.loads(said[2][1:])
-    assert said[2][0] == 3
+        received = await messages(websocket)
+    assert received[:2] == [b"\x01", b"\x02done"]
+    status = json.loads(received[2][1:])
+    assert received[2][0] == 3
     assert status["details"]["causes"] == [{"reason": "ExitCode", "message": "3"}]
     assert websocket.close_code == 1000
 
@@ -125,8 +125,8 @@ async def test_v5_ends_the_input(http: ClientSession) -> None:
     async with http.ws_connect(EXEC + "&input=1", protocols=["v5.channel.k8s.io"]) as websocket:
         await websocket.send_bytes(b"\x00hello")
         await websocket.send_bytes(b"\xff\x00")
-        said = await messages(websocket)
-    assert b"\x01hello" in said
+        received = await messages(websocket)
+    assert b"\x01hello" in received
 
 
 async def test_v5_says_nothing_before_the_client_does(
@@ -138,25 +138,25 @@ async def test_v5_says_nothing_before_the_client_does(
             await websocket.receive(timeout=0.2)
     async with http.ws_connect(EXEC, protocols=["v5.channel.k8s.io"]) as websocket:
         await websocket.send_bytes(b"\xff\x00")
-        said = await messages(websocket)
-    assert said[:2] == [b"\x01", b"\x02done"]
+        received = await messages(websocket)
+    assert received[:2] == [b"\x01", b"\x02done"]
 
 
 async def test_base64_and_an_error(http: ClientSession) -> None:
     path = "/exec/ns/p/c?command=broken&output=1"
     async with http.ws_connect(path, protocols=["v4.base64.channel.k8s.io"]) as websocket:
-        said = await messages(websocket)
-    assert said[0] == b"1"
-    assert said[1].startswith(b"3")
+        received = await messages(websocket)
+    assert received[0] == b"1"
+    assert received[1].startswith(b"3")
 
 
 async def test_a_terminal_s_size_over_a_websocket(http: ClientSession) -> None:
     path = "/exec/ns/p/c?command=0&output=1&error=1&tty=1"
     async with http.ws_connect(path, protocols=["v5.channel.k8s.io"]) as websocket:
         await websocket.send_bytes(b'\x04{"Width":100,"Height":40}\n')
-        said = await messages(websocket)
-    assert b"\x01100x40" in said
-    assert json.loads(said[-1][1:])["status"] == "Success"
+        received = await messages(websocket)
+    assert b"\x01100x40" in received
+    assert json.loads(received[-1][1:])["status"] == "Success"
 
 
 async def test_garbage_in_a_websocket_closes_it(http: ClientSession) -> None:
@@ -223,11 +223,11 @@ async def test_port_forward_over_spdy(port: int) -> None:
         data = await session.open({"streamtype": "data", **headers})
         await data.write(b"shout")
         await data.end()
-        said, problem = await read_all(data), await read_all(error)
+        received, problem = await read_all(data), await read_all(error)
         if target == "80":
-            assert (said, problem) == (b"SHOUT", b"")
+            assert (received, problem) == (b"SHOUT", b"")
         else:
-            assert said == b""
+            assert received == b""
             assert (b"error forwarding port 81 to pod p_ns" if target == "81" else b"invalid port") in problem
     task.cancel()
     await asyncio.gather(task, return_exceptions=True)
@@ -237,9 +237,9 @@ async def test_port_forward_over_channels(http: ClientSession) -> None:
     path = "/portForward/ns/p?port=81"
     async with http.ws_connect(path, protocols=["v5.channel.k8s.io", "v4.channel.k8s.io"]) as websocket:
         assert websocket.protocol == "v4.channel.k8s.io"
-        said = await messages(websocket)
-    assert said[:2] == [b"\x00\x51\x00", b"\x01\x51\x00"]
-    assert said[2].startswith(b"\x01error forwarding port 81")
+        received = await messages(websocket)
+    assert received[:2] == [b"\x00\x51\x00", b"\x01\x51\x00"]
+    assert received[2].startswith(b"\x01error forwarding port 81")
 
 
 @pytest.mark.parametrize(

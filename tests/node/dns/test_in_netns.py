@@ -54,10 +54,10 @@ class Node:
     async def ask(self, name: str, address: str = USUAL, by_tcp: bool = False) -> str:
         """The answer's records, its code where it has none, or why there is no answer."""
         query = dns.message.make_query(name, "A")
-        ask = dns.query.tcp if by_tcp else dns.query.udp
+        send = dns.query.tcp if by_tcp else dns.query.udp
 
         def work() -> dns.message.Message:
-            return run_in(self.pod, lambda: ask(query, address, timeout=0.3))
+            return run_in(self.pod, lambda: send(query, address, timeout=0.3))
 
         try:
             answer = await asyncio.get_running_loop().run_in_executor(None, work)

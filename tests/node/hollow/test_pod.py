@@ -13,11 +13,11 @@ from node.hollow.pod import HollowPod, Stage
 T0 = 1_700_000_000.0
 
 
-def made(policy: str = "Always", deleting: bool = False, status: Any = None, **said: str) -> HollowPod:
+def made(policy: str = "Always", deleting: bool = False, status: Any = None, **annotations: str) -> HollowPod:
     obj: dict[str, Any] = {
         "metadata": {
             "name": "p", "uid": "u", "generation": 1,
-            "annotations": {PREFIX + key.replace("_", "-"): text for key, text in said.items()},
+            "annotations": {PREFIX + key.replace("_", "-"): text for key, text in annotations.items()},
         },
         "spec": {"containers": [{"name": "c", "image": "i"}], "restartPolicy": policy},
         "status": status or {},

@@ -72,7 +72,7 @@ async def test_archives(store: Store, tmp_path: Path, data: bytes, options: Any,
 @pytest.mark.parametrize(
     ("data", "options", "words"),
     [
-        pytest.param(b"rubbish" * 200, {}, "this is no archive of images", id="rubbish"),
+        pytest.param(b"garbage" * 200, {}, "this is no archive of images", id="garbage"),
         pytest.param(b"", {}, "this is no archive of images", id="nothing"),
         pytest.param(tar({"a": b"x"}), {}, "neither manifest.json nor index.json", id="another archive"),
         pytest.param(layout(), {}, "has no images", id="no images"),

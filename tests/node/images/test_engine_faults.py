@@ -86,7 +86,7 @@ async def test_a_silent_engine_is_named_with_containerd_too(store: Store, silent
 
 
 @pytest.mark.parametrize(
-    ("status", "body", "said"),
+    ("status", "body", "expected"),
     [
         (503, '{"message": "Docker Desktop is manually paused"}', "503.*manually paused"),
         (200, "<html>", "is not that of Docker or Podman"),
@@ -96,11 +96,11 @@ async def test_a_silent_engine_is_named_with_containerd_too(store: Store, silent
     ids=["paused", "no JSON", "deep", "long"],
 )
 async def test_an_answer_that_says_nothing_of_the_image(
-    tmp_path: Path, store: Store, docker: TroubledDocker, status: int, body: str, said: str
+    tmp_path: Path, store: Store, docker: TroubledDocker, status: int, body: str, expected: str
 ) -> None:
     docker.description = web.Response(status=status, text=body)
     images = node(tmp_path, store, docker.path)
-    with pytest.raises(ImageError, match=said):
+    with pytest.raises(ImageError, match=expected):
         await images.look("shop:dev")
     docker.description = None
     await images.look("shop:dev")

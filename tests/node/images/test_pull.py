@@ -216,7 +216,7 @@ async def _redirect(request: web.Request) -> web.Response:
 
 
 @pytest.mark.parametrize(
-    ("trouble", "kind", "words"),
+    ("interceptor", "kind", "words"),
     [
         pytest.param(
             _status(404), NotFound, 'failed to resolve reference "{name}": {name}: not found', id="404"
@@ -235,10 +235,10 @@ async def _redirect(request: web.Request) -> web.Response:
     ],
 )  # fmt: skip
 async def test_answers_that_are_none(
-    registry: Registry, store: Store, puller: Puller, trouble: Any, kind: type[Exception], words: str
+    registry: Registry, store: Store, puller: Puller, interceptor: Any, kind: type[Exception], words: str
 ) -> None:
     name = registry.push("a:1", Image([BASE]))
-    registry.trouble = trouble
+    registry.trouble = interceptor
     with pytest.raises(kind) as failed:
         await puller.pull(name)
     assert type(failed.value) is kind

@@ -142,8 +142,8 @@ def test_layers_that_are_refused(root: Path, entries: list[Entry], words: str) -
     ("change", "words"),
     [
         pytest.param(lambda data: data[:1000], "unexpected EOF", id="cut off"),
-        pytest.param(lambda data: data[:1536] + b"x" * 600, "invalid tar header", id="rubbish after a file"),
-        pytest.param(lambda _: b"x" * 2000, "invalid tar header", id="rubbish"),
+        pytest.param(lambda data: data[:1536] + b"x" * 600, "invalid tar header", id="garbage after a file"),
+        pytest.param(lambda _: b"x" * 2000, "invalid tar header", id="garbage"),
         pytest.param(lambda _: b"\x1f\x8b\x08" + b"x" * 100, "gzip: invalid data", id="not gzip"),
         pytest.param(lambda _: b"\x28\xb5\x2f\xfd" + b"x" * 100, "zstd: invalid data", id="not zstd"),
     ],

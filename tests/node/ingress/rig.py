@@ -17,7 +17,7 @@ from node.proxy.rules import Backend, Rule
 
 Talk = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]
 PORT = 80
-PATIENCE_S = 10.0
+TIMEOUT_S = 10.0
 
 
 class Rig:
@@ -86,7 +86,7 @@ class Rig:
         await self.proxy.drain(0.1)
         for writer in self._clients:
             writer.close()
-        async with asyncio.timeout(PATIENCE_S):
+        async with asyncio.timeout(TIMEOUT_S):
             await asyncio.gather(*self._talking)
 
 
@@ -100,15 +100,15 @@ class Talker:
         self.writer.write(data)
 
     async def until(self, end: bytes) -> bytes:
-        async with asyncio.timeout(PATIENCE_S):
+        async with asyncio.timeout(TIMEOUT_S):
             return await self.reader.readuntil(end)
 
     async def exactly(self, count: int) -> bytes:
-        async with asyncio.timeout(PATIENCE_S):
+        async with asyncio.timeout(TIMEOUT_S):
             return await self.reader.readexactly(count)
 
     async def rest(self) -> bytes:
-        async with asyncio.timeout(PATIENCE_S):
+        async with asyncio.timeout(TIMEOUT_S):
             return await self.reader.read()
 
     async def head(self) -> tuple[int, dict[str, str]]:

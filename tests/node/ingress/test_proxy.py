@@ -28,9 +28,9 @@ async def test_one_connection_serves_many_requests(rig: Rig) -> None:
     assert [status for status, _, _ in answers] == [200] * 5
     assert answers[3][2].endswith(b"Content-Length: 3\r\n\r\nabc")
     assert rig.accepted == 1
-    told = answers[0][2].decode()
+    reported = answers[0][2].decode()
     for line in ("X-Forwarded-For: 127.0.0.1", "X-Forwarded-Proto: http", "X-Forwarded-Host: shop.localhost"):
-        assert line in told
+        assert line in reported
 
 
 async def test_bodies_are_not_collected(rig: Rig) -> None:
@@ -169,7 +169,7 @@ async def test_who_has_no_server(rig: Rig) -> None:
 
 
 async def one_answer_only(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    """Then it hangs up, as if its patience had ended when the next request came."""
+    """Then it hangs up, as if its idle timeout had expired when the next request came."""
     await reader.readuntil(b"\r\n\r\n")
     writer.write(b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok")
     await reader.readuntil(b"\r\n\r\n")

@@ -19,17 +19,17 @@ LOW = Entrance("http", 80, 80, {80: 80, 443: 443})
 
 
 def decide(
-    route: Route, target: str = "/", entrance: Entrance = HERE, chance: float = 0.0
+    route: Route, target: str = "/", listening: Entrance = HERE, chance: float = 0.0
 ) -> Forward | Answer:
     router = Router(lambda each: Balancer(Rule(each.name, ()), lambda: 0.0), lambda: chance)
     router.tables = {80: Table({"": [route]})}
     return router.decide(
-        read_request(f"GET {target} HTTP/1.1\r\nHost: a.com:{entrance.port}".encode()), entrance, b""
+        read_request(f"GET {target} HTTP/1.1\r\nHost: a.com:{listening.port}".encode()), listening, b""
     )
 
 
 @pytest.mark.parametrize(
-    ("redirect", "entrance", "location"),
+    ("redirect", "listening", "location"),
     [
         (Redirect(scheme="https"), HERE, "https://a.com:20443/old/x?y=z"),
         (Redirect(scheme="https"), LOW, "https://a.com/old/x?y=z"),
@@ -40,9 +40,9 @@ def decide(
         (Redirect(path=NewPath("/new", of_prefix=False)), LOW, "http://a.com/new?y=z"),
     ],
 )
-def test_redirects(redirect: Redirect, entrance: Entrance, location: str) -> None:
+def test_redirects(redirect: Redirect, listening: Entrance, location: str) -> None:
     """To where this machine has the port that is meant."""
-    answer = decide(Route("route", "/old", redirect=redirect), "/old/x?y=z", entrance)
+    answer = decide(Route("route", "/old", redirect=redirect), "/old/x?y=z", listening)
     assert answer == Answer(302, "", f"Location: {location}\r\n".encode())
 
 

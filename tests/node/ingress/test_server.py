@@ -125,10 +125,10 @@ class World:
         return {each["reason"]: each["message"] for each in self.api.list(EVENTS)}
 
 
-async def answered(ask: Callable[[], Awaitable[Collection[str]]], expected: str) -> None:
+async def answered(send: Callable[[], Awaitable[Collection[str]]], expected: str) -> None:
     """Ask until that is in the answer; empty: until nobody answers."""
     await eventually(
-        ask, repr(expected), wanted=lambda answer: expected in answer if expected else not answer
+        send, repr(expected), wanted=lambda answer: expected in answer if expected else not answer
     )
 
 

@@ -30,7 +30,7 @@ def node(name, pods, address, ready="True"):
 async def answered(user, group, **annotations):
     api = FakeApi()
     api.create(NODES, node("old", "10.244.100.0/24", "192.0.2.11"))
-    said = {
+    expected = {
         machines.REQUESTED_NAME: "old",
         machines.REQUESTED_PROTOCOL: machines.PROTOCOL,
         machines.ADDRESS: "192.0.2.12",
@@ -42,7 +42,7 @@ async def answered(user, group, **annotations):
         "request": base64.b64encode(ca.new_request("admin")[0]).decode(),
     }
     request = api.create(
-        CERTIFICATE_SIGNING_REQUESTS, {"metadata": {"name": "r", "annotations": said}, "spec": spec}
+        CERTIFICATE_SIGNING_REQUESTS, {"metadata": {"name": "r", "annotations": expected}, "spec": spec}
     )
     settings = Settings(CIDR, 1450, False, ())
     await Enrolment(api.client(), ca.CertificateAuthority.create("ca"), settings, "192.0.2.10", 3).answer(

@@ -105,9 +105,9 @@ async def test_without_it_a_pod_has_no_address_that_policies_do_not_know(fabric:
 
 @needs_ipv6
 async def test_a_cluster_gets_it_while_it_runs(fabric: Fabric) -> None:
-    former = node_of(fabric, 1, None)
-    await former.start()
-    old = await former.setup_pod("old")
+    previous = node_of(fabric, 1, None)
+    await previous.start()
+    old = await previous.setup_pod("old")
     grown = node_of(fabric, 1, second_of(1))
     await grown.start()
     new = await grown.setup_pod("new")

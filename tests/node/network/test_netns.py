@@ -127,7 +127,7 @@ async def test_the_loopback_of_a_pod_stays_its_own(fabric: Fabric) -> None:
                 return False
             return True
 
-    door = await node.listen("127.7.0.1", 80, socket.SOCK_STREAM)
+    listener = await node.listen("127.7.0.1", 80, socket.SOCK_STREAM)
     private = [
         socket_in(path or "", "127.0.0.1", 80, socket.SOCK_STREAM) for path in (node.host_netns_path, one)
     ]
@@ -136,13 +136,13 @@ async def test_the_loopback_of_a_pod_stays_its_own(fabric: Fabric) -> None:
     for gateway in ("10.244.1.1", "10.244.1.2"):
         run_in(two, partial(lead_to, gateway))
         assert not await is_heard("127.0.0.1")
-    for each in (door, *private):
+    for each in (listener, *private):
         each.close()
 
 
-async def test_a_door_on_the_fabric(fabric: Fabric, nodes: list[NetnsNetwork]) -> None:
+async def test_a_listener_on_the_fabric(fabric: Fabric, nodes: list[NetnsNetwork]) -> None:
     pod = await nodes[1].setup_pod("pod")
-    with fabric.listen(fabric.address, 6443) as door:
+    with fabric.listen(fabric.address, 6443) as listener:
         loop = asyncio.get_running_loop()
 
         def knock() -> str:
@@ -150,7 +150,7 @@ async def test_a_door_on_the_fabric(fabric: Fabric, nodes: list[NetnsNetwork]) -
                 return str(connection.getsockname()[0])
 
         source = loop.run_in_executor(None, run_in, pod.netns_path or "", knock)
-        connection, peer = await loop.sock_accept(door)
+        connection, peer = await loop.sock_accept(listener)
         connection.close()
         assert await source == peer[0] == pod.ips[0]
 

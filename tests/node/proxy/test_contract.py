@@ -154,11 +154,11 @@ def test_what_a_pod_may_not_reach_it_does_not_reach_through_a_service(town: Town
         pytest.skip("there the proxy asks for each connection: test_policies.py")
     bob, cem = (IPv4Address(town.pods[name].address) for name in ("bob", "cem"))
     nodes, open_to_cem = IPv4Network("172.30.0.0/24"), (Opening(frozenset({cem})),)
-    walls = partial(led.table, nodes=nodes, node_ports=NODE_PORTS[0])
+    isolating = partial(led.table, nodes=nodes, node_ports=NODE_PORTS[0])
     town.serve("ann")
     with run_in(town.path_of("bob"), partial(socket.create_connection, (SERVICE, 80), 5)) as before:
         assert before.recv(100).startswith(b"ann")
-        run_in(town.path_of("node-1"), walls({bob: open_to_cem}).commit)
+        run_in(town.path_of("node-1"), isolating({bob: open_to_cem}).commit)
         before.send(b"?")
         with pytest.raises(ConnectionResetError):
             before.recv(1)
@@ -175,5 +175,5 @@ def test_what_a_pod_may_not_reach_it_does_not_reach_through_a_service(town: Town
         "bob": ["bob", "bob", "bob"],
         "cem": ["cem", "cem", "cem"],
     }
-    run_in(town.path_of("node-1"), walls({}).commit)
+    run_in(town.path_of("node-1"), isolating({}).commit)
     assert town.who("bob", SERVICE) == "cem"

@@ -131,10 +131,10 @@ async def test_services_from_pods_nodes_and_the_host(fabric: Fabric, api: FakeAp
     publish(api, target.ips[0])
     publish_host_port(api, target.ips[0])
 
-    async def answered(path: str | None, ask: Any, address: str, port: int, expected: bytes) -> None:
+    async def answered(path: str | None, send: Any, address: str, port: int, expected: bytes) -> None:
         async def right() -> bool:
             def work() -> bytes:
-                return run_in(path, lambda: ask(address, port)) if path else ask(address, port)
+                return run_in(path, lambda: send(address, port)) if path else send(address, port)
 
             return await loop.run_in_executor(None, work) == expected
 

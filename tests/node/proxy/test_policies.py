@@ -17,7 +17,7 @@ from node.proxy.userspace_udp import UdpListener
 from tests.waiting import eventually
 
 HERE = "127.0.0.1"
-PATIENCE_S = 10.0
+TIMEOUT_S = 10.0
 
 
 class Policies:
@@ -38,7 +38,7 @@ class Policies:
 async def connect(backend: Backend, kind: socket.SocketKind) -> socket.socket:
     made = socket.socket(socket.AF_INET, kind)
     made.setblocking(False)
-    return await finish_connect(made, backend.address, backend.port, "", PATIENCE_S)
+    return await finish_connect(made, backend.address, backend.port, "", TIMEOUT_S)
 
 
 @pytest.fixture
@@ -56,13 +56,13 @@ async def test_connections(policies: Policies) -> None:
     loop = asyncio.get_running_loop()
     with ExitStack() as closing:
         server = closing.enter_context(bound_socket(HERE, 0, socket.SOCK_STREAM))
-        door = bound_socket(HERE, 0, socket.SOCK_STREAM)
-        address = door.getsockname()
+        listening = bound_socket(HERE, 0, socket.SOCK_STREAM)
+        address = listening.getsockname()
         balancing, backend = balancer(policies, server)
         listener = TcpListener(balancing, connect)
         closing.callback(listener.abort)
-        await listener.start(door)
-        async with asyncio.timeout(PATIENCE_S):
+        await listener.start(listening)
+        async with asyncio.timeout(TIMEOUT_S):
             client = closing.enter_context(await connect(Backend(*address), socket.SOCK_STREAM))
             reached, _ = await loop.sock_accept(server)
             closing.enter_context(reached)
@@ -87,14 +87,14 @@ async def test_connections(policies: Policies) -> None:
 async def test_datagrams(policies: Policies) -> None:
     with ExitStack() as closing:
         server = closing.enter_context(bound_socket(HERE, 0, socket.SOCK_DGRAM))
-        door = bound_socket(HERE, 0, socket.SOCK_DGRAM)
-        address = door.getsockname()
+        listening = bound_socket(HERE, 0, socket.SOCK_DGRAM)
+        address = listening.getsockname()
         listener = UdpListener(balancer(policies, server)[0], connect)
         closing.callback(listener.abort)
-        await listener.start(door)
+        await listener.start(listening)
         client = closing.enter_context(await connect(Backend(*address), socket.SOCK_DGRAM))
-        server.settimeout(PATIENCE_S)
-        async with asyncio.timeout(PATIENCE_S):
+        server.settimeout(TIMEOUT_S)
+        async with asyncio.timeout(TIMEOUT_S):
             client.send(b"1")
             data, proxy = await asyncio.to_thread(server.recvfrom, 9)
             assert data == b"1"

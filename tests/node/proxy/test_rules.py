@@ -237,7 +237,7 @@ def test_a_load_balancer_is_served_on_the_host(port: dict[str, Any], at: int) ->
 
 
 @pytest.mark.parametrize("ip", ["127.0.0.1", "127.0.0.53", "10.0.0.1"])
-def test_no_door_opens_at_an_address_of_the_hosts_own(ip: str) -> None:
+def test_no_listener_opens_at_an_address_of_the_hosts_own(ip: str) -> None:
     other = balanced({"port": 80, "protocol": "TCP"})
     other["status"]["loadBalancer"]["ingress"][0]["ip"] = ip
     assert [listener for listener in for_service(other, BOTH, HERE) if listener.on_host] == []

@@ -176,7 +176,7 @@ async def test_a_taken_port_of_the_host_is_reported_for_as_long_as_it_is_taken(w
 
 
 async def test_a_load_balancer_of_this_machine(world: World) -> None:
-    """Its door follows the status of the service; a health check port says whether the node has an endpoint."""
+    """Its listener follows the status of the service; a health check port says whether the node has an endpoint."""
     address, health_port = f"{NETWORK}.200", 30099
     await world.start_proxy("node-1", NODE_1)
     balanced = service(type="LoadBalancer", healthCheckNodePort=health_port)

@@ -20,7 +20,7 @@ from node.proxy.userspace import Userspace
 
 T = TypeVar("T")
 PORT = 8080
-PATIENCE_S = 5.0
+TIMEOUT_S = 5.0
 SILENCE_S = 0.3
 OUTSIDE = "192.0.2.7"
 REFUSED = "refused"
@@ -171,7 +171,7 @@ class Town:
 
 def ask_tcp(address: str, port: int) -> str:
     try:
-        with socket.create_connection((address, port), timeout=PATIENCE_S) as connection:
+        with socket.create_connection((address, port), timeout=TIMEOUT_S) as connection:
             return connection.recv(100).decode() or REFUSED
     except (ConnectionRefusedError, ConnectionResetError):
         return REFUSED
@@ -186,7 +186,7 @@ def ask_from(client: socket.socket, address: str, port: int) -> str:
     """Once more where nothing comes: datagrams may be lost while a proxy changes."""
     client.connect((address, port))
     client.settimeout(SILENCE_S)
-    for _ in range(int(PATIENCE_S / SILENCE_S)):
+    for _ in range(int(TIMEOUT_S / SILENCE_S)):
         try:
             client.send(b"?")
             return client.recv(100).decode()

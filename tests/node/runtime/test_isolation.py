@@ -114,10 +114,10 @@ async def test_files_of_the_kernel(pods: Pods) -> None:
     assert lines[3:5] == ["/proc/sysrq-trigger", "/proc/sys/kernel/domainname"]
     assert lines[5].split()[1] == "64"
     has_core = Path("/proc/kcore").exists()
-    assert lines[6] == "/proc/kcore" * has_core
+    assert lines[6] == ("/proc/kcore" if has_core else "")
     devices = (
-        "core " * has_core + "fd full mqueue null ptmx pts random shm stderr stdin stdout tty urandom zero"
-    )
+        "core " if has_core else ""
+    ) + "fd full mqueue null ptmx pts random shm stderr stdin stdout tty urandom zero"
     assert lines[7].strip() == devices
 
 

@@ -53,10 +53,10 @@ async def test_its_root_is_nobody_outside(pods: Pods, runtime: ProcessRuntime, i
     container = await pods.start("echo here > /dev/stdout; sleep 60", sandbox, image=image)
     await pods.logged(container, "here")
     assert outside((await runtime.container_status(container)).pid) != 0
-    said = await runtime.exec_sync(
+    output = await runtime.exec_sync(
         container, ["sh", "-c", "id -u; echo x > /dev/stdout; echo y > /file && cat /file"], 10
     )
-    assert (said.stdout, said.stderr) == (b"0\nx\ny\n", b"")
+    assert (output.stdout, output.stderr) == (b"0\nx\ny\n", b"")
 
 
 async def test_other_users_and_memory(pods: Pods, image: str, tmp_path: Path) -> None:

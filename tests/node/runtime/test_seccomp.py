@@ -58,7 +58,7 @@ DEFAULT = {
 @pytest.mark.parametrize("no_new_privs", [False, True], ids=["as-root", "no-new-privileges"])
 async def test_the_default_profile(pods: Pods, no_new_privs: bool) -> None:
     found = await answers(pods, list(DEFAULT), seccomp=RUNTIME_DEFAULT, no_new_privs=no_new_privs)
-    wrong = {call: said for call, said in zip(DEFAULT, found, strict=True) if said not in DEFAULT[call]}
+    wrong = {call: output for call, output in zip(DEFAULT, found, strict=True) if output not in DEFAULT[call]}
     assert not wrong
 
 

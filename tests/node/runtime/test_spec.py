@@ -1,4 +1,4 @@
-"""From a container's configuration to what the shim is told; and from resources to control groups."""
+"""From a container's configuration to what the shim is told; and from resources to cgroups."""
 
 from __future__ import annotations
 
@@ -164,7 +164,7 @@ LIMITED = Resources(cpu_shares=512, cpu_quota_us=50_000, memory_limit_bytes=64 *
         ),
     ],
 )
-def test_control_groups(version: int, expected: dict[str, str]) -> None:
+def test_cgroups(version: int, expected: dict[str, str]) -> None:
     names = ("memory", "cpu") if version == 1 else ("all", "all")
     limiter = Limiter(version, *map(Path, names))
     assert dict(limiter.plan("c", LIMITED)["settings"]) == expected
@@ -257,7 +257,7 @@ def test_the_groups_of_a_pod_that_has_limits(
     assert alone["directories"], "a container without limits of its own has those of its pod"
 
 
-def test_without_control_groups() -> None:
+def test_without_cgroups() -> None:
     assert Limiter(0).plan("c", LIMITED) == NO_PLAN | {"watch": [64 * MIB, 0]}
     assert "RLIMIT_DATA" not in Limiter(0).rlimits(LIMITED)
 

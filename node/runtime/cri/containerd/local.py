@@ -124,8 +124,8 @@ class Containerd:
 
 async def load_image(directory: Path, archive: Path) -> None:
     """From a file as `docker save` writes it, or an OCI layout. Raises RuntimeError_."""
-    door = directory / keeper.DOOR
-    if not (door / keeper.SOCKET).exists():
+    socket_directory = directory / keeper.DOOR
+    if not (socket_directory / keeper.SOCKET).exists():
         raise RuntimeError_(f"containerd has no socket; see {directory / keeper.LOG}")
     client = ("ctr", "--address", keeper.SOCKET, "--namespace", NAMESPACE)
     made = await asyncio.create_subprocess_exec(
@@ -133,14 +133,14 @@ async def load_image(directory: Path, archive: Path) -> None:
         "images",
         "import",
         str(archive),
-        cwd=door,
+        cwd=socket_directory,
         stdout=subprocess.DEVNULL,
         stderr=subprocess.PIPE,
     )
-    _, said = await made.communicate()
+    _, output = await made.communicate()
     if made.returncode:
         raise RuntimeError_(
-            f"containerd does not take {archive.name}: {said.decode(errors='replace').strip()}"
+            f"containerd does not take {archive.name}: {output.decode(errors='replace').strip()}"
         )
 
 
@@ -159,8 +159,8 @@ def obstacle() -> str:
 
 def version() -> str:
     """Of the program, as it says it: 1.6.20."""
-    said = subprocess.run(["containerd", "--version"], capture_output=True, text=True, check=False).stdout
-    found = re.search(r"\b\d+\.\d+\.\d+\S*", said)
+    output = subprocess.run(["containerd", "--version"], capture_output=True, text=True, check=False).stdout
+    found = re.search(r"\b\d+\.\d+\.\d+\S*", output)
     return found[0] if found else "unknown"
 
 

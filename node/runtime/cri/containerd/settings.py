@@ -140,7 +140,9 @@ def allow_offline(directory: Path, domain: str, path: str, endpoints: Sequence[E
 def _host(endpoint: Endpoint, path: str) -> tuple[str, str]:
     """Its URL and its settings in `hosts.toml`."""
     settings = {
-        "capabilities": ["pull"] * endpoint.pulls + ["resolve"] * endpoint.resolves,
+        "capabilities": [
+            name for name, can in (("pull", endpoint.pulls), ("resolve", endpoint.resolves)) if can
+        ],
         "override_path": True,
         "skip_verify": not endpoint.verifies,
         "ca": endpoint.authorities,

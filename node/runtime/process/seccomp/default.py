@@ -41,7 +41,7 @@ FOR_NOBODY = (
     "_sysctl afs_syscall bdflush break create_module ftime get_kernel_syms getpmsg gtty idle lock mpx nice "
     "oldfstat oldlstat oldolduname oldstat olduname prof profil putpmsg query_module readdir security sgetmask "
     "sigaction signal sigpending sigsuspend ssetmask stty sysfs tuxcall ulimit uselib ustat vm86 vm86old vserver "
-    # not judged yet
+    # not classified yet
     "file_getattr file_setattr open_tree_attr"
 )
 NEW_NAMESPACES = 0x7E020000  # all of clone's CLONE_NEW…
@@ -53,8 +53,8 @@ def profile(known: Collection[str], capabilities: Collection[str]) -> dict[str, 
     """`known`: the names of all system calls; `capabilities`: of the container's bounding set, without CAP_."""
     granted = {name for each in capabilities for name in WITH_CAPABILITY.get(each, "").split()}
     needing = {name for names in WITH_CAPABILITY.values() for name in names.split()}
-    judged = {"clone", "personality", "socket"}
-    allowed = set(known) - (needing - granted) - set(FOR_NOBODY.split()) - judged
+    conditional = {"clone", "personality", "socket"}
+    allowed = set(known) - (needing - granted) - set(FOR_NOBODY.split()) - conditional
     rules: list[dict[str, Any]] = [{"names": sorted(allowed), "action": "SCMP_ACT_ALLOW"}]
     if "SYS_ADMIN" in capabilities:
         rules.append({"names": ["clone"], "action": "SCMP_ACT_ALLOW"})

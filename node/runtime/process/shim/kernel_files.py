@@ -74,7 +74,7 @@ def _mount_kernel(spec: dict[str, Any], root: str, name: str, flags: int) -> Non
 
 
 def _mount_groups(spec: dict[str, Any], target: str) -> None:
-    """The container's own control groups, where runtimes look for their limits."""
+    """The container's own cgroups, where runtimes look for their limits."""
     groups = spec["cgroups"]["directories"]
     if not groups or not os.path.isdir(target):
         return

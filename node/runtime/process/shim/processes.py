@@ -34,14 +34,14 @@ def start_container(container: Container, shm: str, pid_owner: int, users: int) 
     console = Console() if spec["tty"] else None
     stdio = NO_STDIO if console else container.open_pipes()
     reader, status = os.pipe()
-    doors = socket.socketpair() if spec["one_user"] else None
+    pair = socket.socketpair() if spec["one_user"] else None
     mounts = socket.socketpair() if spec["isolated"] and not container.has_own_pids else None
 
     def steps() -> None:
         if mounts:
             socket.send_fds(mounts[1], [b"0"], [os.open("/proc/self/ns/mnt", os.O_RDONLY)])
         inside = console.inside if console else None
-        launch.container_steps(spec, container.directory, shm, stdio, inside, doors and doors[1], users)
+        launch.container_steps(spec, container.directory, shm, stdio, inside, pair and pair[1], users)
 
     def child() -> None:
         launch.run_child(status, steps)
@@ -65,15 +65,15 @@ def start_container(container: Container, shm: str, pid_owner: int, users: int) 
         _await_exec(reader, pid)
         if console:
             container.take_terminal(console.master())
-        if doors:
-            container.change_of_user = one_user.take(doors[0])
+        if pair:
+            container.change_of_user = one_user.take(pair[0])
         if mounts:
             container.keep_mounts(mounts[0])
     finally:
         if console:
             console.outside.close()
-        for door in (*(doors or ()), *(mounts or ())):
-            door.close()
+        for end in (*(pair or ()), *(mounts or ())):
+            end.close()
     return pid
 
 

@@ -41,7 +41,7 @@ def signal_or_default(container: Container, number: int) -> bool:
 
 
 def recheck(container: Container, number: int) -> bool:
-    """Look after a signal that was blocked when it was sent. Still pending: True. Taken by sigwait, or by a handler
+    """Check on a signal that was blocked when it was sent. Still pending: True. Taken by sigwait, or by a handler
     set meanwhile: nothing to do. Unblocked without a handler: the kernel has dropped it."""
     masks, bit = _signal_masks(container.pid), 1 << (number - 1)
     if not bit & (masks["SigBlk"] | masks["SigCgt"] | masks["SigIgn"]):

@@ -64,9 +64,9 @@ def _shim(directory: str, listener: int, ready: int) -> int:
         os.setsid()
         with open(directory + "/shim.log", "ab") as log:
             os.dup2(log.fileno(), 2)
-        door = socket.socket(fileno=listener)
-        shim = _prepare(directory, door)
-        door.listen(LISTEN_BACKLOG)  # here, so that SO_PEERCRED names the shim
+        listening = socket.socket(fileno=listener)
+        shim = _prepare(directory, listening)
+        listening.listen(LISTEN_BACKLOG)  # here, so that SO_PEERCRED names the shim
         os.write(ready, b"ready")
     except BaseException as error:
         os.write(ready, f"{type(error).__name__}: {error}".encode()[:2048])

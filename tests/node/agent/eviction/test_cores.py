@@ -121,7 +121,7 @@ def test_without_a_transition_period_it_follows_at_once() -> None:
     assert node.at(2, 200) == Verdict()
 
 
-def test_a_soft_threshold_has_patience() -> None:
+def test_a_soft_threshold_has_a_grace_period() -> None:
     node = Course("", soft="memory.available<100", soft_grace="memory.available=30s")
     assert (short_of(node.at(0, 50)), node.at(0, 50).conditions) == ([], {"MemoryPressure"})
     assert short_of(node.at(29, 50)) == []

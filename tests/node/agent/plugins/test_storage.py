@@ -76,9 +76,9 @@ async def test_an_unknown_type_is_refused(node: Node) -> None:
     registrar = Registrar(registry / "x.sock", "ToasterPlugin", "x.example.com", "", ("1.0.0",))
     await registrar.server.start()
     try:
-        told = await registrar.told.get()
-        assert not told["plugin_registered"]
-        assert told["error"].startswith("no handler registered for plugin type: ToasterPlugin at socket")
+        reported = await registrar.told.get()
+        assert not reported["plugin_registered"]
+        assert reported["error"].startswith("no handler registered for plugin type: ToasterPlugin at socket")
     finally:
         await registrar.server.stop(None)
 

@@ -1,4 +1,4 @@
-"""The way out by IPv6, where the machine has one."""
+"""Egress by IPv6, where the machine has it."""
 
 from __future__ import annotations
 

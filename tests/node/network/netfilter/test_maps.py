@@ -39,15 +39,15 @@ def leading(server: socket.socket) -> Batch:
     """What is sent to WANTED goes to a server."""
     batch = Batch()
     batch.renew_table(TABLE)
-    batch.add_map(TABLE, "doors", (NUMBER,), CHAINS)
+    batch.add_map(TABLE, "chains", (NUMBER,), CHAINS)
     batch.add_map(TABLE, "servers", (NUMBER, NUMBER), (NUMBER, NUMBER))
     batch.add_chain(TABLE, "led")
-    batch.add_entries(TABLE, "doors", {socket.inet_aton(WANTED[0]): "led"})
+    batch.add_entries(TABLE, "chains", {socket.inet_aton(WANTED[0]): "led"})
     batch.add_entries(TABLE, "servers", {packed(*WANTED): packed(*server.getsockname())})
     asked = destination(register=WORDS), destination_port(WORDS + 1)
     batch.add_rule(TABLE, "led", *asked, follow("servers", WORDS, WORDS), lead_to(WORDS, WORDS + 1))
     batch.add_chain(TABLE, "out", Hook.OUTPUT, -100, "nat")
-    batch.add_rule(TABLE, "out", destination(), follow("doors", WORDS))
+    batch.add_rule(TABLE, "out", destination(), follow("chains", WORDS))
     return batch
 
 

@@ -1,4 +1,4 @@
-"""What the kernel makes of walls, between two pods of one node."""
+"""What the kernel makes of NetworkPolicy rules, between two pods of one node."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from tests.node.network.egress.conftest import connect, datagram_client
 from tests.node.network.test_ipv6 import needs_ipv6, node_of, second_of
 
 PORT = 80
-PATIENCE_S = 10.0
+TIMEOUT_S = 10.0
 SILENCE_S = 0.2
 ANYWHERE_AND_NEAR = {4: ("0.0.0.0", ip_network("10.244.1.0/24")), 6: ("::", ip_network("fd00:10:244:1::/64"))}
 
@@ -37,12 +37,12 @@ class Pair:
         self.listening = socket_in(self.server_path, everywhere, PORT, socket.SOCK_STREAM)
         self.datagrams = socket_in(self.server_path, everywhere, PORT, socket.SOCK_DGRAM)
 
-    def wall(self, walls: Walls, path: str = "") -> None:
+    def isolate(self, isolation: Walls, path: str = "") -> None:
         """Around the one that answers, or another."""
 
         def work() -> None:
             connections.remember(connections.existing())
-            rules.table(walls, self.version).commit()
+            rules.table(isolation, self.version).commit()
 
         run_in(path or self.server_path, work)
 
@@ -95,7 +95,7 @@ async def pair(fabric: Fabric, request: pytest.FixtureRequest) -> AsyncIterator[
 
 
 async def test_who_may_come_in(pair: Pair) -> None:
-    for walls, expected in (
+    for isolation, expected in (
         (Walls(ingress=()), False),
         (Walls(ingress=(opening(pair.client),)), True),
         (Walls(ingress=(opening(pair.stranger),)), False),
@@ -106,26 +106,26 @@ async def test_who_may_come_in(pair: Pair) -> None:
         (Walls(egress=()), True),  # answers are no requests
         (OPEN, True),
     ):
-        pair.wall(walls)
-        assert await pair.is_open() == expected, walls
+        pair.isolate(isolation)
+        assert await pair.is_open() == expected, isolation
 
 
 async def test_who_may_go_out(pair: Pair) -> None:
-    for walls, expected in (
+    for isolation, expected in (
         (Walls(egress=()), False),
         (Walls(egress=(opening(pair.server, ports=[Ports("TCP", PORT, PORT)]),)), True),
         (Walls(ingress=()), True),
         (Walls(ingress=(), egress=(opening(pair.stranger),)), False),
     ):
-        pair.wall(walls, pair.client_path)
-        assert await pair.is_open() == expected, walls
+        pair.isolate(isolation, pair.client_path)
+        assert await pair.is_open() == expected, isolation
 
 
 async def test_datagrams(pair: Pair) -> None:
     assert await pair.hears(b"1")
-    pair.wall(Walls(ingress=(), egress=()))
+    pair.isolate(Walls(ingress=(), egress=()))
     assert not await pair.hears(b"2")
-    pair.wall(Walls(ingress=(opening(pair.client, ports=[Ports("UDP", PORT, PORT)]),), egress=()))
+    pair.isolate(Walls(ingress=(opening(pair.client, ports=[Ports("UDP", PORT, PORT)]),), egress=()))
     assert await pair.hears(b"3")
 
 
@@ -134,12 +134,12 @@ async def test_existing_connections(pair: Pair, first: int) -> None:
     ends = await pair.connection()
     speaker, listener = ends[first], ends[1 - first]
     loop = asyncio.get_running_loop()
-    pair.wall(Walls(ingress=(opening(pair.client),), egress=()))
-    async with asyncio.timeout(PATIENCE_S):
+    pair.isolate(Walls(ingress=(opening(pair.client),), egress=()))
+    async with asyncio.timeout(TIMEOUT_S):
         for sender, receiver in ((speaker, listener), (listener, speaker)):
             await loop.sock_sendall(sender, b"x")
             assert await loop.sock_recv(receiver, 1) == b"x"
-        pair.wall(Walls(ingress=()))
+        pair.isolate(Walls(ingress=()))
         await loop.sock_sendall(speaker, b"x")
         with pytest.raises(ConnectionResetError):
             await loop.sock_recv(speaker, 1)
@@ -166,11 +166,11 @@ def test_who_has_connected_is_read_from_what_listens() -> None:
     ]
 
 
-async def test_walls_around_many_addresses(pair: Pair) -> None:
+async def test_rules_with_many_addresses(pair: Pair) -> None:
     """More than one message takes; the client's address comes in the last one."""
     client = ip_address(pair.client)
     before = [str(client - 2 * number) for number in range(1, 3000)]
-    pair.wall(Walls(ingress=(opening(*before),)))
+    pair.isolate(Walls(ingress=(opening(*before),)))
     assert not await pair.is_open()
-    pair.wall(Walls(ingress=(opening(*before, pair.client),)))
+    pair.isolate(Walls(ingress=(opening(*before, pair.client),)))
     assert await pair.is_open()

@@ -153,8 +153,8 @@ async def test_images_are_pulled_from_the_mirror_in_the_nodes_network(
     asked: list[str] = []
     server = web.AppRunner(_registry(asked))
     await server.setup()
-    door = await runtime._network.listen("127.0.0.1", 5000, socket.SOCK_STREAM)
-    await web.SockSite(server, door).start()
+    listener = await runtime._network.listen("127.0.0.1", 5000, socket.SOCK_STREAM)
+    await web.SockSite(server, listener).start()
     try:
         if is_there:
             await runtime.pull_image("registry.example/pause:2", False, PullRequest(secrets=secrets))
