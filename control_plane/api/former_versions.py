@@ -55,8 +55,8 @@ def _definition(obj: Object) -> Object:
     name = spec.pop("version", "")
     versions = [dict(each) for each in spec.get("versions") or ()]
     spec["versions"] = versions or [{"name": name, "served": True, "storage": True}]
-    for former, field in _PER_VERSION.items():
-        common = spec.pop(former, None)
+    for legacy, field in _PER_VERSION.items():
+        common = spec.pop(legacy, None)
         if common is not None:
             spec["versions"] = [{**each, field: common} for each in spec["versions"]]
     columns = spec.pop("additionalPrinterColumns", None)
@@ -76,12 +76,12 @@ def _with_columns(version: Object, common: list[Object] | None) -> Object:
     return {**version, "additionalPrinterColumns": renamed}
 
 
-def _conversion(former: Object) -> Object:
-    if "webhookClientConfig" not in former:
-        return {"strategy": former.get("strategy", "None")}
-    reviews = former.get("conversionReviewVersions") or ["v1beta1"]
-    webhook = {"clientConfig": former["webhookClientConfig"], "conversionReviewVersions": reviews}
-    return {"strategy": former["strategy"], "webhook": webhook}
+def _conversion(legacy: Object) -> Object:
+    if "webhookClientConfig" not in legacy:
+        return {"strategy": legacy.get("strategy", "None")}
+    reviews = legacy.get("conversionReviewVersions") or ["v1beta1"]
+    webhook = {"clientConfig": legacy["webhookClientConfig"], "conversionReviewVersions": reviews}
+    return {"strategy": legacy["strategy"], "webhook": webhook}
 
 
 def _requests(claim_spec: Object) -> Object:
@@ -92,9 +92,9 @@ def _requests(claim_spec: Object) -> Object:
     return {**claim_spec, "devices": devices} if devices else claim_spec
 
 
-def _request(former: Object) -> Object:
-    outside: Object = {key: former[key] for key in ("name", "firstAvailable") if key in former}
-    exactly: Object = {key: value for key, value in former.items() if key not in outside}
+def _request(legacy: Object) -> Object:
+    outside: Object = {key: legacy[key] for key in ("name", "firstAvailable") if key in legacy}
+    exactly: Object = {key: value for key, value in legacy.items() if key not in outside}
     return {**outside, "exactly": exactly} if exactly else outside
 
 

@@ -1,6 +1,6 @@
 """What evaluations may cost. One unit is about one step of the evaluation, counted as Kubernetes counts it.
 
-What is one step there may be many here: adding two lists copies them. Such labour is bounded by itself, far above
+What is one step there may be many here: adding two lists copies them. Such work is bounded by itself, far above
 what any expression needs.
 """
 

@@ -22,7 +22,7 @@ _PATTERN_AT = {"matches": 1, "find": 1, "findAll": 1}
 _TOLD_BY_NAME = ("size", "sort", "@sortByAssociatedKeys")  # without what they were given
 _UNTOLD = ("contains", "startsWith", "endsWith", "matches")
 _FAILED = object()  # what an argument is that could not be computed
-_LABOUR = ("_==_", "_!=_", "_+_", "@in")  # what may take long though it costs little
+_EXPENSIVE = ("_==_", "_!=_", "_+_", "@in")  # what may take long though it costs little
 
 
 def calling(call: Resolved, codes: Sequence[Code], types: Sequence[Type], has_pattern: bool) -> Code:
@@ -31,9 +31,9 @@ def calling(call: Resolved, codes: Sequence[Code], types: Sequence[Type], has_pa
     if not isinstance(cost, int) and not all(map(_is_certain, types)):
         cost = _tolerant(cost)
     function = _function(call, types)
-    laborious = call.name in _LABOUR and not all(_is_plain(each) for each in types)
+    is_expensive = call.name in _EXPENSIVE and not all(_is_plain(each) for each in types)
     if len(codes) == 2 and not has_pattern:
-        return _binary(codes, function, cost, laborious)
+        return _binary(codes, function, cost, is_expensive)
     return _any(codes, function, cost)
 
 
@@ -88,7 +88,7 @@ def _dispatch(name: str, overloads: Sequence[Overload]) -> Callable[..., Any]:
 
 
 def _binary(
-    codes: Sequence[Code], function: Callable[..., Any], cost: call_costs.Cost | int, laborious: bool
+    codes: Sequence[Code], function: Callable[..., Any], cost: call_costs.Cost | int, is_expensive: bool
 ) -> Code:
     left, right = codes
     fixed = cost if isinstance(cost, int) else 0
@@ -106,8 +106,8 @@ def _binary(
             frame.budget.left -= fixed
         else:
             frame.budget.charge(cost(one, other))  # type: ignore[operator]
-        if laborious:
-            frame.budget.labour(_labour(one) + _labour(other))
+        if is_expensive:
+            frame.budget.labour(_elements(one) + _elements(other))
         return function(one, other)
 
     return code
@@ -131,7 +131,7 @@ def _any(codes: Sequence[Code], function: Callable[..., Any], cost: call_costs.C
     return code
 
 
-def _labour(value: Any) -> int:
+def _elements(value: Any) -> int:
     return operators.weight(value) if isinstance(value, list | dict) else 0
 
 

@@ -36,8 +36,8 @@ def _includes(attribute: Any, value: Any) -> bool:
     if any(operators.equal(each, value) for each in values[:MAX_ATTRIBUTE_VALUES]):
         return True
     if len(values) > MAX_ATTRIBUTE_VALUES:
-        told = f"'includes' function cannot be applied to lists longer than {MAX_ATTRIBUTE_VALUES} values"
-        raise cel.EvaluationError(told)
+        message = f"'includes' function cannot be applied to lists longer than {MAX_ATTRIBUTE_VALUES} values"
+        raise cel.EvaluationError(message)
     return False
 
 

@@ -1,9 +1,9 @@
-"""How long this process has been looking: its time for judging others by theirs.
+"""How long this process has been looking: the clock by which others' deadlines are checked.
 
 Who was frozen (a stopped process, a laptop that slept, a machine too busy to run it) has seen nothing meanwhile,
 and wakes up to a clock that has moved on and to a world that it does not know yet. So silence of others is measured
 in `awake_s`, which leaves such pauses out, as it does the time in which this process does not hold its lease. And
-before `unsure_s` has come down to 0 nobody is judged by a deadline that passed: what happened meanwhile is still
+before `unsure_s` has come down to 0 no deadline counts as missed: what happened meanwhile is still
 on its way.
 """
 
@@ -40,7 +40,7 @@ class Attention:
         return self._awake_s
 
     def unsure_s(self) -> float:
-        """How long to wait before judging by elapsed time; 0 when that may be done now."""
+        """How long to wait before acting on elapsed time; 0 when that may be done now."""
         self._look()
         return max(0.0, self._since_s + SETTLING_S - self._looked_at_s)
 

@@ -150,14 +150,14 @@ class EventRecorder:
             queued = await queue.get()
             try:
                 if queue.qsize() < queue.maxsize // 2:
-                    await self._calm(queued.at_s)
+                    await self._wait_for_quiet(queued.at_s)
                 await self._record(queued.verdict)
             except Exception:
                 log.exception("event not written")
             finally:
                 queue.task_done()
 
-    async def _calm(self, since_s: float) -> None:
+    async def _wait_for_quiet(self, since_s: float) -> None:
         clock = self._client.clock
         while self._is_busy() and not self._closed and clock.monotonic() < since_s + MAX_DEFERRED_S:
             await clock.sleep(LOOK_AGAIN_S)

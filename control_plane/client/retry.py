@@ -1,7 +1,7 @@
 """Which failed requests may be sent again, and when. Pure.
 
 A write is repeated only when it certainly was not carried out: the connection was never made, or the server
-refused it unread (429). Everything else about a write is the caller's to judge, who knows its
+refused it unread (429). Everything else about a write is for the caller to decide, who knows its
 preconditions. Reads are repeated after any broken connection and after any "come back later".
 """
 

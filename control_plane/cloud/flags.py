@@ -91,10 +91,10 @@ def _add_network_flags(parser: Parser) -> None:
         "--cluster-network-namespace",
         default="",
         metavar="FILE",
-        help="network namespace that connects the nodes; without it, there are no routes to look after",
+        help="network namespace that connects the nodes; without it, there are no routes to manage",
     )
     parser.add_bool(
-        "--configure-cloud-routes", True, "look after the routes between the nodes' ranges of pod addresses"
+        "--configure-cloud-routes", True, "manage the routes between the nodes' ranges of pod addresses"
     )
 
 
@@ -137,7 +137,7 @@ def _zones(text: str) -> tuple[str, ...]:
 
 def _controllers(text: str) -> frozenset[str]:
     """Those that run, by their present names."""
-    present = {former: name for name, former in CONTROLLERS.items()}
+    present = {legacy: name for name, legacy in CONTROLLERS.items()}
     chosen, excluded = set[str](), set[str]()
     for each in filter(None, (part.strip() for part in text.split(","))):
         name = each.removeprefix("-")

@@ -32,10 +32,10 @@ def initialized(node: Object, instance: Instance) -> Object:
     spec, before = node["spec"], meta.labels(node)
     if not is_tainted(node) and INSTANCE_TYPE in before:
         return node
-    told = {INSTANCE_TYPE: instance.type, ZONE: instance.zone, REGION: instance.region}
-    told = {key: value for key, value in told.items() if value}
+    provided = {INSTANCE_TYPE: instance.type, ZONE: instance.zone, REGION: instance.region}
+    provided = {key: value for key, value in provided.items() if value}
     others = {key: value for key, value in instance.labels.items() if not _RESERVED.search(key)}
-    labels = {**others, **before, **told} if is_tainted(node) else {**others, **told, **before}
+    labels = {**others, **before, **provided} if is_tainted(node) else {**others, **provided, **before}
     taints = [each for each in spec.get("taints") or () if each["key"] != UNINITIALIZED]
     wanted = {key: value for key, value in spec.items() if key != "taints"}
     wanted["providerID"] = spec.get("providerID") or instance.provider_id

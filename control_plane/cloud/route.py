@@ -103,8 +103,8 @@ class RouteController(Controller):
         return True
 
     async def _report(self, node: Object, is_routed: bool) -> None:
-        if said := condition(node, is_routed, self.context.now()):
-            patch = {"metadata": {"uid": meta.uid_of(node)}, "status": {"conditions": [said]}}
+        if reported := condition(node, is_routed, self.context.now()):
+            patch = {"metadata": {"uid": meta.uid_of(node)}, "status": {"conditions": [reported]}}
             await self.client.patch(NODES, meta.name_of(node), patch, "", "strategic", "status")
 
     async def _clear(self, strays: Sequence[Route]) -> None:

@@ -25,7 +25,7 @@ RETRY_S = 10.0
 class _Ensured:
     """What a service asked for, and what it has."""
 
-    wish: tuple[Any, ...]
+    desired: tuple[Any, ...]
     balancer: Balancer
 
 
@@ -40,7 +40,7 @@ class ServiceController(Controller):
         self._ensured: dict[str, _Ensured] = {}  # by key; spares the cloud needless questions
         self._under_way: dict[
             str, tuple[Any, ...]
-        ] = {}  # by key: wishes that take their time, of which is told once
+        ] = {}  # by key: slow changes, for which one event has been sent
         self.services = self.informer(SERVICES)
         self.reconcile_each(self.services)
 
@@ -63,12 +63,12 @@ class ServiceController(Controller):
             return RETRY_S
 
     async def _ensure(self, key: str, service: Object) -> float | None:
-        before, wish = self._ensured.get(key), _wish(service)
-        is_new = before is None or before.wish != wish
+        before, desired = self._ensured.get(key), _desired_state(service)
+        is_new = before is None or before.desired != desired
         has = load_balancers.ingress(service)
         if before and not is_new and before.balancer.look_again_s is None and has == before.balancer.ingress:
             return None
-        is_told = self._under_way.get(key) == wish
+        is_told = self._under_way.get(key) == desired
         if is_new and not is_told:
             self.record(service, NORMAL, "EnsuringLoadBalancer", "Ensuring load balancer")
         if FINALIZER not in meta.finalizers(service):
@@ -80,7 +80,7 @@ class ServiceController(Controller):
                 self.record(
                     service, WARNING, "SyncLoadBalancerFailed", f"Error syncing load balancer: {error}"
                 )
-                self._under_way[key] = wish
+                self._under_way[key] = desired
             raise
         self._under_way.pop(key, None)
         if balancer.ingress != has:
@@ -89,7 +89,7 @@ class ServiceController(Controller):
             for remark in balancer.remarks:
                 self.record(service, WARNING, "LoadBalancerPort", remark)
             self.record(service, NORMAL, "EnsuredLoadBalancer", "Ensured load balancer")
-        self._ensured[key] = _Ensured(wish, balancer)
+        self._ensured[key] = _Ensured(desired, balancer)
         return balancer.look_again_s
 
     async def _remove(self, key: str, service: Object) -> None:
@@ -111,5 +111,5 @@ class ServiceController(Controller):
         await self.client.patch(SERVICES, name, patch, namespace, subresource="status")
 
 
-def _wish(service: Object) -> tuple[Any, ...]:
+def _desired_state(service: Object) -> tuple[Any, ...]:
     return meta.uid_of(service), service["spec"], meta.annotations(service)

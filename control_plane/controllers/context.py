@@ -53,5 +53,5 @@ class Context:
     informers: InformerFactory
     recorder: Callable[[Client, str], RecordEvent]  # by component, as `kubectl describe` shows under From
     now: Callable[[], float]  # seconds since the epoch: for time stamps, and times that users have set
-    attention: Attention  # for judging others by how long ago something was
+    attention: Attention  # for checking others' deadlines
     options: Options = field(default_factory=Options)

@@ -89,7 +89,7 @@ class LegacyTokenCleaner(Controller):
         return PERIOD_S
 
     async def _try(self, write: Awaitable[object]) -> None:
-        """What has changed or gone meanwhile is judged again the next time."""
+        """What has changed or gone meanwhile is checked again the next time."""
         try:
             await write
         except StatusError as error:

@@ -44,9 +44,9 @@ async def serve(
     apart = client.apart()
     elector = elector_from(args, apart) if args.leader_elect and needs_lease else None
     manager = make(elector.may_write if elector else always)
-    door = health_server(args, ready={"leader-election": lambda: None})
-    if door is not None:
-        await door.start()
+    health = health_server(args, ready={"leader-election": lambda: None})
+    if health is not None:
+        await health.start()
     renewal = asyncio.create_task(keep_renewed(client, args.kubeconfig))
     try:
         await lifecycle.until_stopped(asyncio.create_task(_lead(manager, elector, lifecycle)))
@@ -54,8 +54,8 @@ async def serve(
         renewal.cancel()
         await manager.stop()
         await apart.close()
-        if door is not None:
-            await door.stop()
+        if health is not None:
+            await health.stop()
 
 
 async def _lead(manager: Manager, elector: LeaderElector | None, lifecycle: Lifecycle) -> None:

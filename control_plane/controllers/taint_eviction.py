@@ -50,11 +50,11 @@ def evict_at(
         if not matching:
             return now
         added = meta.parse_time(taint.get("timeAdded")) or (seen or {}).get(identity(taint), now)
-        deadline = min(deadline, added + _patience_s(matching))
+        deadline = min(deadline, added + _tolerated_s(matching))
     return None if deadline == math.inf else max(deadline, now)
 
 
-def _patience_s(tolerations: Iterable[Object]) -> float:
+def _tolerated_s(tolerations: Iterable[Object]) -> float:
     limits = [
         max(float(each["tolerationSeconds"]), 0.0)
         for each in tolerations

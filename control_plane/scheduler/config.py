@@ -129,7 +129,7 @@ def _profile(each: Obj, percentage: int) -> ProfileConfig:
 
 
 def _without(profile: ProfileConfig, resources: Sequence[str]) -> ProfileConfig:
-    """Resources that an extender looks after alone are none of NodeResourcesFit's business."""
+    """Resources that an extender manages alone are ignored by NodeResourcesFit."""
     if not resources:
         return profile
     fit = profile.args.get(FIT) or {}

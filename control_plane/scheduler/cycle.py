@@ -216,7 +216,9 @@ class Scheduling:
                 block = enumerate(table.rows[at:end], at)
                 fit = [position for position, row in block if row is not None and row.status is None]
                 if single:
-                    fit = [each for each in fit if self._judge(profile, others, state, pod, each) is None]
+                    fit = [
+                        each for each in fit if self._run_filters(profile, others, state, pod, each) is None
+                    ]
                 search.found += fit
                 search.evaluated += end - at
                 at = end
@@ -233,7 +235,7 @@ class Scheduling:
                 if status is not None and status.code is Code.ERROR:
                     raise PluginError(status)
 
-    def _judge(
+    def _run_filters(
         self, profile: Profile, others: Sequence[FilterPlugin], state: CycleState, pod: PodInfo, position: int
     ) -> Status | None:
         """What is not in the table: filters that look further than the node, and promised places."""
@@ -263,7 +265,7 @@ class Scheduling:
         nodes = self._cache.all()
         for position in positions:
             status = table.fill(position, pod, nodes[position], state).status
-            status = status or self._judge(profile, others, state, pod, position)
+            status = status or self._run_filters(profile, others, state, pod, position)
             assert status is not None, "it was found unfit a moment ago"
             diagnosis.add(nodes[position].name, status)
 

@@ -155,15 +155,15 @@ class Extender:
         asked = {each.node_name: each for each in candidates}
         found: list[Candidate] = []
         for node_name, fields in named.items():
-            said = _lower(fields or {})
-            uids = {_lower(each).get("uid") for each in said.get("pods") or ()}
+            lowered = _lower(fields or {})
+            uids = {_lower(each).get("uid") for each in lowered.get("pods") or ()}
             proposed = asked[node_name].victims if node_name in asked else ()
             victims = [victim for victim in proposed if victim.uid in uids]
             if len(victims) < len(uids) or not victims:
                 if self.config.ignorable and not uids:
                     continue
                 raise ExtenderError(f"{self.config.url}: victims on node {node_name!r} that are none")
-            found.append(Candidate(node_name, tuple(victims), int(said.get("numpdbviolations") or 0)))
+            found.append(Candidate(node_name, tuple(victims), int(lowered.get("numpdbviolations") or 0)))
         return found
 
     async def bind(self, pod: PodInfo, node_name: str) -> None:

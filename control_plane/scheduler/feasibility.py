@@ -1,4 +1,4 @@
-"""Judging a node once for all pods that are alike: the reason why a cycle's cost does not grow with the
+"""Filtering a node once for all pods that are alike: the reason why a cycle's cost does not grow with the
 cluster.
 
 Pods are alike when every *local* plugin signs them alike (see `interface`): replicas of one template,
@@ -37,7 +37,7 @@ class Row:
 
 @dataclass(slots=True)
 class LocalPlugins:
-    """The part of a profile that can be judged node by node."""
+    """The part of a profile that can be evaluated node by node."""
 
     filters: tuple[FilterPlugin, ...]
     flat: tuple[tuple[ScorePlugin, int], ...]  # with their weights
@@ -100,7 +100,7 @@ class Table:
         self._generation = cache.generation
 
     def fill(self, position: int, pod: PodInfo, node: NodeInfo, state: CycleState) -> Row:
-        """Judge the node, if it is not judged yet. An error is not remembered."""
+        """Run the filters on the node, unless its result is known. An error is not remembered."""
         row = self.rows[position]
         if row is None:
             row = Row(self._filtered(pod, node, state))

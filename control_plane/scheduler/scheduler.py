@@ -112,7 +112,7 @@ class Scheduler:
         self._algorithm = Scheduling(self.cache, self.nominator, self._draw)
         self._events = EventRecorder(client, first.scheduler_name, busy=self._is_busy)
         self._reporter = Reporter(client, self._events)
-        self._setbacks = Setbacks(
+        self._failures = Setbacks(
             self._algorithm,
             self.cache,
             self.nominator,
@@ -260,10 +260,10 @@ class Scheduler:
                 profile, queued.pod
             )
         except Exception as failure:
-            self._setbacks.broken(profile, queued, failure)
+            self._failures.broken(profile, queued, failure)
             return None
         if consulted.refusal is not None:
-            self._setbacks.no_fit(profile, queued, consulted.refusal, consulted.reviewed)
+            self._failures.no_fit(profile, queued, consulted.refusal, consulted.reviewed)
             return None
         return self.schedule_one(queued, consulted.among, consulted.scores)
 
@@ -276,17 +276,17 @@ class Scheduler:
         """A scheduling cycle; the task of the binding that follows, if any."""
         pod = queued.pod
         profile = self.profile_of(pod)
-        if self._setbacks.is_settled(pod):
+        if self._failures.is_settled(pod):
             self.queue.done(pod.uid)
             return None
         started_s = self.clock.monotonic()
         try:
             placement = self._algorithm.place(profile, pod, among, bonus)
         except FitError as failure:
-            self._setbacks.no_fit(profile, queued, failure)
+            self._failures.no_fit(profile, queued, failure)
             return None
         except Exception as failure:
-            self._setbacks.broken(profile, queued, failure)
+            self._failures.broken(profile, queued, failure)
             return None
         self.metrics.algorithm_s.observe(self.clock.monotonic() - started_s)
         assumed = pod.on(placement.node_name)
@@ -308,8 +308,8 @@ class Scheduler:
             if status is None:
                 self.waiting.add(pod.uid, waits)
                 return True
-        self._setbacks.undo(profile, pod, placement)
-        self._setbacks.rejected(profile, queued, placement.node_name, status)
+        self._failures.undo(profile, pod, placement)
+        self._failures.rejected(profile, queued, placement.node_name, status)
         return False
 
     async def _bind(
@@ -322,15 +322,15 @@ class Scheduler:
                 await self._reporter.announce(queued.pod, node_name)
             status = await self._unslotted(self.waiting.wait(pod.uid), self.waiting.holds(pod.uid))
             if status is not None and status.rejected:
-                self._setbacks.undo(profile, pod, placement)
-                self._setbacks.rejected(profile, queued, node_name, status)
+                self._failures.undo(profile, pod, placement)
+                self._failures.rejected(profile, queued, node_name, status)
                 return
             before = profile.run_pre_bind(state, pod, node_name)
             spec = pod.pod["spec"]
             status = await self._unslotted(before, bool(spec.get("volumes") or spec.get("resourceClaims")))
             status = status or await self._bound(profile, state, pod, node_name)
         except asyncio.CancelledError:
-            self._setbacks.undo(profile, pod, placement)
+            self._failures.undo(profile, pod, placement)
             raise
         except Exception as failure:
             if is_passing(failure) or is_refusal(failure):
@@ -339,7 +339,7 @@ class Scheduler:
                 log.exception("binding failed", pod=pod.key)
             status = error(repr(failure))
         if status is not None:
-            self._setbacks.binding_failed(profile, queued, pod, placement, status)
+            self._failures.binding_failed(profile, queued, pod, placement, status)
             return
         self.queue.done(pod.uid)
         profile.run_post_bind(state, pod, node_name)

@@ -90,22 +90,22 @@ def of_custom_resource(resource: Resource) -> Iterator[Path]:
         yield Path(f"{item}/{name}", named, [_operation(resource, each, name) for each in _CHANGES])
 
 
-def _operation(resource: Resource, said: _Said, sub: str = "", id_: str = "") -> Operation:
+def _operation(resource: Resource, description: _Said, sub: str = "", id_: str = "") -> Operation:
     """An operation of a subresource is one of the resource's kind, whatever it replies with."""
     own = definition_name(*resource.subresource_gvk(sub)) if sub else resource.definition
     known = {"own": own, "list": definition_name(resource.group, resource.version, resource.list_kind)}
     scope = "Namespaced" if resource.namespaced else ""
     sub_words = f" {sub} of" if sub else ""
     return Operation(
-        said.method,
-        said.action,
-        id_ or operation_id(said.id, resource, f"{scope}{resource.kind}{sub.title()}"),
-        said.words.format(sub=sub_words, kind=resource.kind, a=article(resource.kind)),
+        description.method,
+        description.action,
+        id_ or operation_id(description.id, resource, f"{scope}{resource.kind}{sub.title()}"),
+        description.words.format(sub=sub_words, kind=resource.kind, a=article(resource.kind)),
         resource.gvk,
-        known.get(said.reply, said.reply),
-        said.codes,
-        said.query,
-        known.get(said.body, said.body),
+        known.get(description.reply, description.reply),
+        description.codes,
+        description.query,
+        known.get(description.body, description.body),
         MEDIA,
-        said.consumes,
+        description.consumes,
     )

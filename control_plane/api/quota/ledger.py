@@ -75,8 +75,8 @@ def charge(quota: Object, delta: Resources, enforce: bool = True) -> Object | No
     over = sorted(name for name in more if enforce and total[name] > limits[name] and more[name].nanos > 0)
     if over:
         columns = (("requested", more), ("used", present), ("limited", limits))
-        told = ", ".join(f"{word}: {_listed(values, over)}" for word, values in columns)
-        raise Exceeded(f"exceeded quota: {quota['metadata']['name']}, {told}")
+        message = ", ".join(f"{word}: {_listed(values, over)}" for word, values in columns)
+        raise Exceeded(f"exceeded quota: {quota['metadata']['name']}, {message}")
     return with_used(quota, {**present, **total})
 
 

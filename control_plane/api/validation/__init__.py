@@ -3,7 +3,7 @@
 `validate_create(resource, obj)` and `validate_update(resource, new, old)` return every finding, in the
 order of the object's fields, metadata first. They run after decoding, defaulting and the strategy's
 preparation, so that required structs are there and times and quantities are well formed. ObjectMeta is
-judged for every kind; the spec for the kinds that have rules here. A status update is judged by metadata
+validated for every kind; the spec for the kinds that have rules here. A status update is validated by metadata
 and by the rules of `status.py`.
 """
 
@@ -85,7 +85,7 @@ def validate_update(resource: Resource, new: Object, old: Object, subresource: s
         return found + list(rule(new, old))
     if subresource:
         return found
-    if _wish(new) == _wish(old):
+    if _desired_state(new) == _desired_state(old):
         return found  # what it asks for was accepted before
     create, update = CREATE.get(resource.group_resource), UPDATE.get(resource.group_resource)
     if create:
@@ -95,7 +95,7 @@ def validate_update(resource: Resource, new: Object, old: Object, subresource: s
     return found
 
 
-def _wish(obj: Object) -> Object:
+def _desired_state(obj: Object) -> Object:
     return {
         key: value for key, value in obj.items() if key not in ("metadata", "status", "apiVersion", "kind")
     }

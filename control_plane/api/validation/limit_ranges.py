@@ -67,12 +67,12 @@ def _limits(path: str, kind: str, item: Mapping[str, Any]) -> Errors:
 
 
 def _in_order(path: str, name: str, values: Mapping[str, Any]) -> Errors:
-    for low, high, told, shown in _ORDER:
+    for low, high, message, shown in _ORDER:
         less, more = values[low], values[high]
         if less is not None and more is not None and parse_or_zero(less) > parse_or_zero(more):
             words = _SIDES[high] if (low, high) != ("defaultRequest", "default") else "default limit value"
             yield errors.invalid_value(
-                f"{path}.{told}[{name}]",
+                f"{path}.{message}[{name}]",
                 str(values[shown]),
                 f"{_SIDES[low]} {less} is greater than {words} {more}",
             )

@@ -83,7 +83,7 @@ def spread(path: str, constraints: list[Mapping[str, Any]]) -> Errors:
 
 
 def _label_keys(path: str, owner: Mapping[str, Any]) -> Errors:
-    """`matchLabelKeys` and `mismatchLabelKeys`. When a pod is judged its selector has them merged in, at the end: what
+    """`matchLabelKeys` and `mismatchLabelKeys`. When a pod is validated its selector has them merged in, at the end: what
     it selected by before is there twice."""
     selector = owner.get("labelSelector")
     match, mismatch = (owner.get(field) or [] for field in ("matchLabelKeys", "mismatchLabelKeys"))

@@ -62,8 +62,8 @@ def contradictions(root: str, given: Annotations, spec: Spec) -> Errors:
     yield from _contradiction(root, _field(spec, seccomp), "seccomp", given.get(SECCOMP_POD))
     for path, container in each_container(root, spec):
         name = container.get("name", "")
-        said = given.get(SECCOMP_PREFIX + name)
-        yield from _contradiction(path, _field(container, seccomp), "seccomp", said)
+        annotated = given.get(SECCOMP_PREFIX + name)
+        yield from _contradiction(path, _field(container, seccomp), "seccomp", annotated)
         field = _field(container, apparmor) or _field(spec, apparmor)
         if (spec.get("os") or {}).get("name") != "windows":
             yield from _contradiction(path, field, "apparmor", given.get(APPARMOR_PREFIX + name))
@@ -78,9 +78,9 @@ def _contradiction(path: str, field: Spec | None, what: str, annotation: str | N
     key = {"seccomp": "seccompProfile", "apparmor": "appArmorProfile"}[what]
     if annotation is None or field is None:
         return
-    said, where = seccomp_profile(annotation) or {}, f"{path}.securityContext.{key}"
-    if said.get("type") != field.get("type"):
+    annotated, where = seccomp_profile(annotation) or {}, f"{path}.securityContext.{key}"
+    if annotated.get("type") != field.get("type"):
         yield errors.forbidden_field(f"{where}.type", f"{what} type in annotation and field must match")
-    elif said.get("localhostProfile") != field.get("localhostProfile"):
+    elif annotated.get("localhostProfile") != field.get("localhostProfile"):
         why = f"{what} profile in annotation and field must match"
         yield errors.forbidden_field(f"{where}.localhostProfile", why)

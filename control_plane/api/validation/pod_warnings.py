@@ -90,10 +90,10 @@ def _old_profiles(
         if key in annotations and own.get("seccompProfile") is None:
             yield f"{path}[{key}]: {_SECCOMP_WORDS}"
         key, of_pod = APPARMOR_PREFIX + name, context.get("appArmorProfile")
-        said = annotations.get(key)
-        if not in_template or said is None or own.get("appArmorProfile") is not None:
+        annotated = annotations.get(key)
+        if not in_template or annotated is None or own.get("appArmorProfile") is not None:
             continue
-        if of_pod is None or of_pod != apparmor_profile(said):
+        if of_pod is None or of_pod != apparmor_profile(annotated):
             yield f"{path}[{key}]: {_APPARMOR_WORDS}"
 
 

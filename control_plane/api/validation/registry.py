@@ -1,8 +1,8 @@
-"""Which rules judge which resource, and the vocabulary they are written in.
+"""Which rules validate which resource, and the vocabulary they are written in.
 
-A rule is a generator of FieldErrors. `@on_create` rules judge an object as such, on create and after every
-update; `@only_on_create` rules judge it when it is new and never again; `@on_update` rules compare it with what it
-was; `@on_status` rules judge a write of the status.
+A rule is a generator of FieldErrors. `@on_create` rules validate an object as such, on create and after every
+update; `@only_on_create` rules validate it when it is new and never again; `@on_update` rules compare it with what it
+was; `@on_status` rules validate a write of the status.
 """
 
 from __future__ import annotations

@@ -50,7 +50,7 @@ def pod_level_name(path: str, name: str) -> Errors:
 
 
 def requirements(path: str, resources: Mapping[str, Any], known: NameRule = container_name) -> Errors:
-    """`known` judges the name of a resource."""
+    """`known` validates the name of a resource."""
     limits, requests = resources.get("limits") or {}, resources.get("requests") or {}
     for name, amount in limits.items():
         yield from known(f"{path}.limits[{name}]", name)

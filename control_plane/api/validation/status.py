@@ -83,13 +83,13 @@ def _counts(resource: str, obj: Object) -> Errors:
 
 
 def _rule(resource: str) -> UpdateRule:
-    def judge(new: Object, old: Object) -> Errors:
+    def validate(new: Object, old: Object) -> Errors:
         yield from _counts(resource, new)
         count, had = ((each.get("status") or {}).get("collisionCount") for each in (new, old))
         if had is not None and (count is None or count < had):
             yield errors.invalid_value("status.collisionCount", count, "cannot be decremented")
 
-    return judge
+    return validate
 
 
 STATUS.update({name: _rule(name) for name in _COUNTS})

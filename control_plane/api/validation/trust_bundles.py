@@ -1,6 +1,6 @@
 """Bundles of trust anchors: each once, of authorities only, in a bundle that is named after its signer.
 
-A bundle that an update leaves alone is not judged again.
+A bundle that an update leaves alone is not validated again.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """`authorizer` in CEL: `authorizer.group('apps').resource('deployments').check('create').allowed()`.
 
-Who answers is given with the value: an Asker, who speaks for one user.
+Who answers is given with the value: an `Asker`, which speaks for one user.
 """
 
 from __future__ import annotations

@@ -207,13 +207,13 @@ def unsupported(capabilities: Any) -> str:
 
 
 def _registration(endpoint: Path) -> dict[str, Method]:
-    async def told(_: Fields) -> Fields:
+    async def respond(_: Fields) -> Fields:
         return {}
 
     info = {"type": "CSIPlugin", "name": NAME, "endpoint": str(endpoint), "supported_versions": ["1.0.0"]}
     return {
         "GetInfo": _answer("PluginInfo", info),
-        "NotifyRegistrationStatus": Method("RegistrationStatus", "Nothing", told),
+        "NotifyRegistrationStatus": Method("RegistrationStatus", "Nothing", respond),
     }
 
 

@@ -42,8 +42,8 @@ class VolumeAttachmentController(Controller):
         try:
             await (self._detach(found) if is_deleting else self._attach(found))
         except CallFailed as error:
-            told = {"time": meta.rfc3339(self.context.now()), "message": str(error)}
-            await self._report(found, "detachError" if is_deleting else "attachError", told)
+            reported = {"time": meta.rfc3339(self.context.now()), "message": str(error)}
+            await self._report(found, "detachError" if is_deleting else "attachError", reported)
             return BUSY_RETRY_S
         return None
 
@@ -83,10 +83,10 @@ class VolumeAttachmentController(Controller):
             VOLUME_ATTACHMENTS, plan.with_finalizer(found, self._finalizer, present=False)
         )
 
-    async def _report(self, found: Object, field: str, told: Object) -> None:
-        if meta.nested(found, "status", field, "message") != told["message"]:
+    async def _report(self, found: Object, field: str, reported: Object) -> None:
+        if meta.nested(found, "status", field, "message") != reported["message"]:
             attached = bool(meta.nested(found, "status", "attached"))
-            await self._write(found, {"attached": attached, field: told})
+            await self._write(found, {"attached": attached, field: reported})
 
     async def _write(self, found: Object, status: Object) -> None:
         patch = {"metadata": {"uid": meta.uid_of(found)}, "status": status}

@@ -37,7 +37,7 @@ class VolumeController(Controller):
     def __init__(self, context: Context, driver: DriverClient) -> None:
         super().__init__(context)
         self._driver = driver
-        self._told: set[str] = set()  # uids of claims whose volume takes its time
+        self._reported: set[str] = set()  # uids of claims whose volume takes its time
         self.claims = self.informer(PERSISTENT_VOLUME_CLAIMS)
         self.volumes = self.informer(PERSISTENT_VOLUMES)
         self.attachments = self.informer(VOLUME_ATTACHMENTS)
@@ -83,7 +83,7 @@ class VolumeController(Controller):
     # ---- a claim that needs a volume
 
     async def _provision(self, claim: Object, storage_class: Object) -> float | None:
-        uid, is_told = meta.uid_of(claim), meta.uid_of(claim) in self._told
+        uid, is_told = meta.uid_of(claim), meta.uid_of(claim) in self._reported
         try:
             if await self._is_coming(meta.annotations(claim).get(claims.SELECTED_NODE, "")):
                 return COMING_RETRY_S
@@ -99,9 +99,9 @@ class VolumeController(Controller):
                     f'failed to provision volume with StorageClass "{meta.name_of(storage_class)}": {error}'
                 )
                 self.record(claim, WARNING, "ProvisioningFailed", text)
-            self._told.add(uid)
+            self._reported.add(uid)
             return BUSY_RETRY_S if is_under_way else RETRY_S
-        self._told.discard(uid)
+        self._reported.discard(uid)
         volume = plan.volume(claim, storage_class, self._driver.name, made["volume"])
         if await self._create(PERSISTENT_VOLUMES, volume):
             text = f"Successfully provisioned volume {meta.name_of(volume)}"

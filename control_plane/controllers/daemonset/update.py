@@ -13,7 +13,7 @@ from control_plane.controllers.deployment.rolling import resolve
 
 HASH_LABEL = revisions.HASH_LABEL
 
-_Judge = Callable[[Object], bool]
+_Predicate = Callable[[Object], bool]
 Pair = tuple[Object | None, Object | None]  # of an old revision, of the newest
 
 
@@ -51,10 +51,10 @@ def plan(
 ) -> tuple[list[str], list[Object]]:
     """(nodes for a new pod, pods to delete). `nodes`: that should run a daemon; `staying`: their pods."""
     pairs = {node: _pair(staying.get(node, ()), digest) for node in nodes}
-    patience_s = min_ready_s(daemon_set)
+    ready_s = min_ready_s(daemon_set)
 
     def available(pod: Object) -> bool:
-        return pods.is_available(pod, patience_s, now)
+        return pods.is_available(pod, ready_s, now)
 
     rolling = _rolling(daemon_set)
     if surges(daemon_set):
@@ -77,7 +77,7 @@ def _pair(on_node: Sequence[Object], digest: str) -> Pair | None:
     return (old[0] if old else None), (new[0] if new else None)
 
 
-def _replace(pairs: Mapping[str, Pair | None], available: _Judge, max_unavailable: int) -> list[Object]:
+def _replace(pairs: Mapping[str, Pair | None], available: _Predicate, max_unavailable: int) -> list[Object]:
     unavailable = 0
     broken: list[Object] = []
     candidates: list[Object] = []
@@ -91,7 +91,7 @@ def _replace(pairs: Mapping[str, Pair | None], available: _Judge, max_unavailabl
 
 
 def _surge(
-    pairs: Mapping[str, Pair | None], available: _Judge, max_surge: int
+    pairs: Mapping[str, Pair | None], available: _Predicate, max_surge: int
 ) -> tuple[list[str], list[Object]]:
     surging = 0
     broken: list[str] = []

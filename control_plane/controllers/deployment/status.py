@@ -73,8 +73,8 @@ def _set_failure(conditions: list[Object], sets: Sequence[Object], now: float) -
 def progress(
     deployment: Object, status: dict[str, Any], new: Object | None, now: float, *, may_time_out: bool = True
 ) -> None:
-    """Judge the rollout's progress in `status`: complete, moving, or past its deadline. `may_time_out`: no progress
-    can have been overlooked."""
+    """Evaluate the rollout's progress in `status`: complete, moving, or past its deadline. `may_time_out`: no
+    progress can have been overlooked."""
     old = deployment.get("status") or {}
     current = meta.condition(deployment, "Progressing")
     if deadline_s(deployment) is None:

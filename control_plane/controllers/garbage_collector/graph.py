@@ -159,7 +159,7 @@ class Graph:
 
 
 def _compare(dependent: Node, owner: Node, changed: Changed) -> None:
-    """Whoever names an owner wrongly is to be judged: by what it says, not by the uid."""
+    """Whoever names an owner wrongly is to be checked: by what it says, not by the uid."""
     if dependent.misnames(owner.identity):
         changed.look.add(dependent.identity.uid)
         if owner.identity.namespace not in ("", dependent.identity.namespace):

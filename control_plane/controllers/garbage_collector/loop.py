@@ -52,7 +52,7 @@ log = logs.get("garbage-collector")
 
 
 class GarbageCollector(Controller):
-    """Keys are uids: of an object to judge, or with the prefix `orphan:` of an owner whose dependents are to be let
+    """Keys are uids: of an object to check, or with the prefix `orphan:` of an owner whose dependents are to be let
     go. The key `sync` looks for kinds that have come or gone."""
 
     name = "garbage-collector"
@@ -81,7 +81,7 @@ class GarbageCollector(Controller):
         if key.startswith(ORPHAN_WORK):
             await self._orphan_dependents(key.removeprefix(ORPHAN_WORK))
         else:
-            return await self._judge(key)
+            return await self._check(key)
         return None
 
     # Monitors
@@ -153,9 +153,9 @@ class GarbageCollector(Controller):
                 text = f'ownerRef [{who}, uid: {owner_uid}] does not exist in namespace "{about.namespace}"'
                 self.record(obj, WARNING, "OwnerRefInvalidNamespace", text)
 
-    # Judging
+    # Checking
 
-    async def _judge(self, uid: str) -> float | None:
+    async def _check(self, uid: str) -> float | None:
         """When to look again, if no event is sure to come."""
         node = self.graph.nodes.get(uid)
         if node is None:
@@ -165,10 +165,10 @@ class GarbageCollector(Controller):
         if node.foreground:
             await self._finish_foreground(node)
         elif node.owners and not node.deleting:
-            return await self._judge_owned(node)
+            return await self._check_owned(node)
         return None
 
-    async def _judge_owned(self, node: Node) -> float | None:
+    async def _check_owned(self, node: Node) -> float | None:
         uid = node.identity.uid
         obj = await self._live(node.identity)
         if obj is None:
@@ -220,8 +220,8 @@ class GarbageCollector(Controller):
         return OwnerState.WAITING if waiting else OwnerState.SOLID
 
     async def _verify_virtual(self, node: Node) -> float | None:
-        """An owner that no monitor has shown: if it does not exist, its dependents are to be judged. It may also go
-        before a monitor shows it, when that lists again in between."""
+        """An owner that no monitor has shown: if it does not exist, its dependents are to be checked. It may also
+        go before a monitor shows it, when that lists again in between."""
         if await self._live(node.identity) is not None:
             return UNSEEN_OWNER_PERIOD_S
         self._enqueue(self.graph.remove(node.identity.uid))
@@ -326,7 +326,7 @@ class GarbageCollector(Controller):
         )
 
     async def _tolerant(self, call: Coroutine[None, None, Object]) -> None:
-        """What is gone already needs nothing; a conflict means another state, which is judged anew."""
+        """What is gone already needs nothing; a conflict means another state, which is checked again."""
         try:
             await call
         except StatusError as error:

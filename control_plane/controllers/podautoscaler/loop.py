@@ -66,8 +66,8 @@ class HorizontalPodAutoscalerController(Controller):
         except (StatusError, MetricError) as error:
             text = f"the HPA controller was unable to get the target's current scale: {error}"
             self.record(autoscaler, WARNING, "FailedGetScale", str(error))
-            said = conditions.put(old, "AbleToScale", False, "FailedGetScale", text, now)
-            await self._write(autoscaler, {**(autoscaler.get("status") or {}), "conditions": said})
+            reported = conditions.put(old, "AbleToScale", False, "FailedGetScale", text, now)
+            await self._write(autoscaler, {**(autoscaler.get("status") or {}), "conditions": reported})
             return period_s
         text = "the HPA controller was able to get the target's current scale"
         old = conditions.put(old, "AbleToScale", True, "SucceededGetScale", text, now)
@@ -103,20 +103,22 @@ class HorizontalPodAutoscalerController(Controller):
 
     # ---- how many
 
-    async def _decide(self, autoscaler: Object, scale: Object, said: list[Object], now: float) -> Decision:
+    async def _decide(
+        self, autoscaler: Object, scale: Object, reported: list[Object], now: float
+    ) -> Decision:
         current = int(meta.nested(scale, "spec", "replicas", default=0))
         lowest, highest = behavior.bounds(autoscaler)
         if current == 0 and lowest != 0:
             text = "scaling is disabled since the replica count of the target is zero"
-            return Decision(0, conditions.put(said, "ScalingActive", False, "ScalingDisabled", text, now))
+            return Decision(0, conditions.put(reported, "ScalingActive", False, "ScalingDisabled", text, now))
         if current > highest:
-            return Decision(highest, said, reason="Current number of replicas above Spec.MaxReplicas")
+            return Decision(highest, reported, reason="Current number of replicas above Spec.MaxReplicas")
         if current < lowest:
-            return Decision(lowest, said, reason="Current number of replicas below Spec.MinReplicas")
-        return await self._measure(autoscaler, scale, current, said, now)
+            return Decision(lowest, reported, reason="Current number of replicas below Spec.MinReplicas")
+        return await self._measure(autoscaler, scale, current, reported, now)
 
     async def _measure(
-        self, autoscaler: Object, scale: Object, current: int, said: list[Object], now: float
+        self, autoscaler: Object, scale: Object, current: int, reported: list[Object], now: float
     ) -> Decision:
         target = self._target(autoscaler, scale, current, now)
         found: list[Found] = []
@@ -133,17 +135,17 @@ class HorizontalPodAutoscalerController(Controller):
             first = failures[0] if failures else MetricError("NoMetrics", "no metrics are given")
             text = f"the HPA was unable to compute the replica count: {first}"
             return Decision(
-                current, conditions.put(said, "ScalingActive", False, first.reason, text, now), shown
+                current, conditions.put(reported, "ScalingActive", False, first.reason, text, now), shown
             )
         text = f"the HPA was able to successfully calculate a replica count from {best.name}"
-        said = conditions.put(said, "ScalingActive", True, "ValidMetricFound", text, now)
+        reported = conditions.put(reported, "ScalingActive", True, "ValidMetricFound", text, now)
         history = self._histories.setdefault(meta.uid_of(autoscaler), History())
         awake_s = self.context.attention.awake_s()  # what was not looked at is no part of a window
         limited = behavior.limit(autoscaler, current, best.replicas, history, awake_s)
-        said = _say_limits(said, limited, now)
+        reported = _say_limits(reported, limited, now)
         above = limited.replicas > current
         reason = f"{best.name} above target" if above else "All metrics below target"
-        return Decision(limited.replicas, said, shown, reason)
+        return Decision(limited.replicas, reported, shown, reason)
 
     def _target(self, autoscaler: Object, scale: Object, current: int, now: float) -> Target:
         namespace = meta.namespace_of(autoscaler)
@@ -159,33 +161,37 @@ class HorizontalPodAutoscalerController(Controller):
         self, autoscaler: Object, gvr: GVR, scale: Object, decision: Decision, now: float
     ) -> None:
         current = int(meta.nested(scale, "spec", "replicas", default=0))
-        said = decision.conditions
+        reported = decision.conditions
         if decision.desired != current:
             try:
                 wanted = {**scale, "spec": {**scale["spec"], "replicas": decision.desired}}
                 await self.client.update(gvr, wanted, "scale")
             except StatusError as error:
                 text = f"the HPA controller was unable to update the target scale: {error}"
-                said = conditions.put(said, "AbleToScale", False, "FailedUpdateScale", text, now)
+                reported = conditions.put(reported, "AbleToScale", False, "FailedUpdateScale", text, now)
                 self.record(
                     autoscaler, WARNING, "FailedRescale", f"New size: {decision.desired}; error: {error}"
                 )
-                await self._write(autoscaler, self._status(autoscaler, scale, decision, said, current, now))
+                await self._write(
+                    autoscaler, self._status(autoscaler, scale, decision, reported, current, now)
+                )
                 raise
             text = f"the HPA controller was able to update the target scale to {decision.desired}"
-            said = conditions.put(said, "AbleToScale", True, "SucceededRescale", text, now)
+            reported = conditions.put(reported, "AbleToScale", True, "SucceededRescale", text, now)
             text = f"New size: {decision.desired}; reason: {decision.reason}"
             self.record(autoscaler, NORMAL, "SuccessfulRescale", text)
             history = self._histories.setdefault(meta.uid_of(autoscaler), History())
             history.scaled(current, decision.desired, self.context.attention.awake_s())
-        await self._write(autoscaler, self._status(autoscaler, scale, decision, said, decision.desired, now))
+        await self._write(
+            autoscaler, self._status(autoscaler, scale, decision, reported, decision.desired, now)
+        )
 
     def _status(
         self,
         autoscaler: Object,
         scale: Object,
         decision: Decision,
-        said: list[Object],
+        reported: list[Object],
         desired: int,
         now: float,
     ) -> dict[str, Any]:
@@ -194,7 +200,7 @@ class HorizontalPodAutoscalerController(Controller):
             "currentReplicas": int(meta.nested(scale, "status", "replicas", default=0)),
             "desiredReplicas": desired,
             "currentMetrics": decision.metrics,
-            "conditions": said,
+            "conditions": reported,
             "lastScaleTime": old.get("lastScaleTime"),
         }
         if desired != int(meta.nested(scale, "spec", "replicas", default=0)):
@@ -206,7 +212,7 @@ class HorizontalPodAutoscalerController(Controller):
             await self.client.update(HORIZONTAL_POD_AUTOSCALERS, {**autoscaler, "status": status}, "status")
 
 
-def _say_limits(said: list[Object], limited: Limited, now: float) -> list[Object]:
+def _say_limits(reported: list[Object], limited: Limited, now: float) -> list[Object]:
     able = ("ReadyForNewScale", "recommended size matches current size")
     if limited.stabilized:
         side, end = (
@@ -216,6 +222,6 @@ def _say_limits(said: list[Object], limited: Limited, now: float) -> list[Object
             f"recent recommendations were {side} than current one, applying the {end} recent recommendation"
         )
         able = (limited.stabilized, text)
-    said = conditions.put(said, "AbleToScale", True, *able, now)
+    reported = conditions.put(reported, "AbleToScale", True, *able, now)
     reason = limited.reason or "DesiredWithinRange"
-    return conditions.put(said, "ScalingLimited", bool(limited.reason), reason, limited.message, now)
+    return conditions.put(reported, "ScalingLimited", bool(limited.reason), reason, limited.message, now)

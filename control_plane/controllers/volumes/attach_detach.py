@@ -147,8 +147,8 @@ class AttachDetachController(Controller):
             if attachments.is_attached(each) and not self._is_going(each)
             if (volume := self.volumes.get("", _volume_of(each))) is not None and "csi" in volume["spec"]
         )
-        told = [each["name"] for each in meta.nested(node, "status", "volumesAttached", default=())]
-        if attached == sorted(told):
+        reported = [each["name"] for each in meta.nested(node, "status", "volumesAttached", default=())]
+        if attached == sorted(reported):
             return
         listed = [{"name": each, "devicePath": ""} for each in attached]
         patch = {"metadata": {"uid": meta.uid_of(node)}, "status": {"volumesAttached": listed}}

@@ -18,7 +18,7 @@ everything is synchronous and pure: functions of the pod, the nodes and the cycl
 success.
 
 `sign` makes a filter or score *local*: its answer depends on the node and on what `sign` returns for the
-pod, on nothing else. Pods of one signature are judged once per node until that node changes (see
+pod, on nothing else. Pods of one signature are evaluated once per node until that node changes (see
 `feasibility`).
 """
 

@@ -241,7 +241,7 @@ class DynamicResources(
         return [name for name, amount in scalars.items() if amount and name in by]
 
     def _is_left_over(self, pod: PodInfo) -> bool:
-        """A claim for its extended resources, from a try that failed. It is on its way out."""
+        """A claim for its extended resources, from a try that failed. It is being deleted."""
         devices = self.handle.devices
         if devices.is_pending(extended.stand_in(pod.uid)):
             return True

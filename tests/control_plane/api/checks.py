@@ -1,4 +1,4 @@
-"""How tables of validation are judged."""
+"""How tables of validation are checked."""
 
 from __future__ import annotations
 
@@ -36,9 +36,9 @@ def refused_update(name: str, obj: Object, path: tuple[str, ...], value: Any) ->
     return [str(e) for e in validate_update(kind, new, old)]
 
 
-def check(kind: str, obj: Object, told: list[str]) -> None:
-    """As many problems as `told`, each beginning as it says."""
+def check(kind: str, obj: Object, expected: list[str]) -> None:
+    """As many problems as `expected`, each beginning as it says."""
     found = sorted(str(each) for each in validate_create(*stored(kind, obj)))
-    assert len(found) == len(told), found
-    for problem, start in zip(found, sorted(told), strict=True):
+    assert len(found) == len(expected), found
+    for problem, start in zip(found, sorted(expected), strict=True):
         assert problem.startswith(start)

@@ -91,8 +91,8 @@ REFUSED: list[Any] = [
         id="the legacy signer",
     ),
     *(
-        pytest.param(REQUESTS, request(signerName=signer), told, id=f"signer {signer[:30]}")
-        for signer, told in [
+        pytest.param(REQUESTS, request(signerName=signer), reported, id=f"signer {signer[:30]}")
+        for signer, reported in [
             ("", ["spec.signerName: Required value"]),
             ("example.com", [FULL_NAME]),
             ("example.com/a/b", [FULL_NAME]),
@@ -148,11 +148,11 @@ REFUSED: list[Any] = [
 ]
 
 
-@pytest.mark.parametrize(("kind", "obj", "told"), REFUSED)
-def test_creates(kind: str, obj: Object, told: list[str]) -> None:
+@pytest.mark.parametrize(("kind", "obj", "expected"), REFUSED)
+def test_creates(kind: str, obj: Object, expected: list[str]) -> None:
     found = [str(each) for each in validate_create(*stored(kind, obj))]
-    assert len(found) == len(told), found
-    for problem, part in zip(found, told, strict=True):
+    assert len(found) == len(expected), found
+    for problem, part in zip(found, expected, strict=True):
         assert part in problem
 
 
@@ -222,13 +222,13 @@ WRITES: list[Any] = [
 ]  # fmt: skip
 
 
-@pytest.mark.parametrize(("subresource", "old", "new", "told"), WRITES)
-def test_subresources(subresource: str, old: Object, new: Object, told: list[str]) -> None:
+@pytest.mark.parametrize(("subresource", "old", "new", "expected"), WRITES)
+def test_subresources(subresource: str, old: Object, new: Object, expected: list[str]) -> None:
     kind, made = resource(REQUESTS), deepcopy(new)
     strategy_for(kind).prepare_for_subresource_update(subresource, made, old)
     found = [str(each) for each in validate_update(kind, made, old, subresource)]
-    assert len(found) == len(told), found
-    for problem, part in zip(found, told, strict=True):
+    assert len(found) == len(expected), found
+    for problem, part in zip(found, expected, strict=True):
         assert part in problem
 
 

@@ -32,7 +32,7 @@ def _versions(**each: Any) -> list[Object]:
 
 
 @pytest.mark.parametrize(
-    ("former", "kept"),
+    ("previous", "kept"),
     [
         (
             {
@@ -79,8 +79,8 @@ def _versions(**each: Any) -> list[Object]:
     ],
     ids=["what all versions share", "each version its own, a webhook", "one version of long ago"],
 )
-def test_a_definition_of_custom_resources(former: Object, kept: Object) -> None:
-    assert former_versions.current(_definition("v1beta1", **former)) == _definition("v1", **kept)
+def test_a_definition_of_custom_resources(previous: Object, kept: Object) -> None:
+    assert former_versions.current(_definition("v1beta1", **previous)) == _definition("v1", **kept)
 
 
 def test_devices_have_moved_inside_their_objects() -> None:

@@ -122,8 +122,10 @@ IN_USE: list[Any] = [
 ]  # fmt: skip
 
 
-@pytest.mark.parametrize(("before", "after", "told"), IN_USE)
-def test_what_is_in_use_is_judged_when_it_changes(before: Object, after: Object, told: list[str]) -> None:
+@pytest.mark.parametrize(("before", "after", "expected"), IN_USE)
+def test_what_is_in_use_is_validated_when_it_changes(
+    before: Object, after: Object, expected: list[str]
+) -> None:
     """By the template of a deployment, which may change as a whole."""
     kind = resource("deployments.apps")
     _, old = stored("deployments.apps", _deployment(before))
@@ -135,8 +137,8 @@ def test_what_is_in_use_is_judged_when_it_changes(before: Object, after: Object,
                 made["spec"]["template"]["spec"][key] = _filled(spec)[key]
     strategy_for(kind).prepare_for_update(new, old)
     found = [str(each).removeprefix("spec.template.") for each in validate_update(kind, new, old)]
-    assert len(found) == len(told), found
-    assert all(problem.startswith(start) for problem, start in zip(found, told, strict=True)), found
+    assert len(found) == len(expected), found
+    assert all(problem.startswith(start) for problem, start in zip(found, expected, strict=True)), found
 
 
 def _deployment(of: Object) -> Object:

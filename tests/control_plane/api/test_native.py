@@ -180,18 +180,18 @@ def test_it_compiles_without_a_warning_and_a_missing_compiler_is_no_error(tmp_pa
 
 
 @pytest.mark.parametrize(
-    ("variables", "change", "said"),
+    ("variables", "change", "expected"),
     [
         ({native.SWITCH: "1"}, "", "is set"),
         ({}, "/* changed */", "compiled from other sources"),
         ({}, "", ""),
     ],
 )
-def test_it_is_left_out_on_request_and_when_it_is_stale(tmp_path: Path, variables, change, said):
+def test_it_is_left_out_on_request_and_when_it_is_stale(tmp_path: Path, variables, change, expected):
     (copy := tmp_path / "native").mkdir()
     for each in filter(Path.is_file, native.FOLDER.iterdir()):
         (copy / each.name).write_bytes(each.read_bytes() + (change.encode() if each.suffix == ".h" else b""))
     command = [sys.executable, "-c", "import native; print(native.extension is None, native.why_not)"]
     printed = subprocess.check_output(command, cwd=tmp_path, env={**os.environ, **variables}, text=True)
-    assert printed.startswith(str(bool(said)))
-    assert said in printed
+    assert printed.startswith(str(bool(expected)))
+    assert expected in printed

@@ -71,7 +71,9 @@ def test_status_and_spec_are_written_apart() -> None:
         ("replicasets.apps", ("metadata", "annotations"), False),
     ],
 )
-def test_generation_counts_changes_of_the_wish(name: str, change: tuple[str, str], bumps: bool) -> None:
+def test_generation_counts_changes_of_the_desired_state(
+    name: str, change: tuple[str, str], bumps: bool
+) -> None:
     kind, old = stored(name, samples.workload())
     new = deepcopy(old)
     new[change[0]][change[1]] = 7 if change[0] == "spec" else {"a": "b"}

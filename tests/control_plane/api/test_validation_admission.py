@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from tests.control_plane.api.judging import Object, check, named, with_spec
+from tests.control_plane.api.checks import Object, check, named, with_spec
 
 VALIDATING, MUTATING = (
     f"{each}webhookconfigurations.admissionregistration.k8s.io" for each in ("validating", "mutating")
@@ -209,6 +209,6 @@ def test_accepted(kind: str, obj: Object) -> None:
     check(kind, obj, [])
 
 
-@pytest.mark.parametrize(("kind", "obj", "told"), REFUSED)
-def test_refused(kind: str, obj: Object, told: list[str]) -> None:
-    check(kind, obj, told)
+@pytest.mark.parametrize(("kind", "obj", "expected"), REFUSED)
+def test_refused(kind: str, obj: Object, expected: list[str]) -> None:
+    check(kind, obj, expected)

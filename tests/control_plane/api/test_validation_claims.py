@@ -9,7 +9,7 @@ import pytest
 
 from control_plane.api.strategy import strategy_for
 from control_plane.api.validation import validate_create, validate_update
-from tests.control_plane.api.judging import check, refused, with_spec
+from tests.control_plane.api.checks import check, refused, with_spec
 from tests.control_plane.api.pods import claim_template
 from tests.control_plane.api.samples import container, stored
 
@@ -33,19 +33,19 @@ SPECS: list[Any] = [
 ]  # fmt: skip
 
 
-@pytest.mark.parametrize(("changes", "told"), SPECS)
-def test_claims_and_templates_of_claims(changes: Object, told: list[str]) -> None:
+@pytest.mark.parametrize(("changes", "expected"), SPECS)
+def test_claims_and_templates_of_claims(changes: Object, expected: list[str]) -> None:
     spec = {**ENOUGH, **changes}
     if "dataSourceRef" not in changes:
         template = {"metadata": {"name": "data"}, "spec": spec}
         check(
             "statefulsets.apps",
             stateful(volumeClaimTemplates=[template]),
-            [f"spec.volumeClaimTemplates[0].spec.{each}" for each in told],
+            [f"spec.volumeClaimTemplates[0].spec.{each}" for each in expected],
         )
         where = "spec.volumes[0].ephemeral.volumeClaimTemplate.spec."
-        check("pods", claim_template(**spec), [where + each for each in told])
-        check("persistentvolumeclaims", with_spec(**spec), [f"spec.{each}" for each in told])
+        check("pods", claim_template(**spec), [where + each for each in expected])
+        check("persistentvolumeclaims", with_spec(**spec), [f"spec.{each}" for each in expected])
     else:
         assert refused("persistentvolumeclaims", with_spec(**spec))
 
@@ -76,9 +76,9 @@ STATEFUL: list[Any] = [
 ]  # fmt: skip
 
 
-@pytest.mark.parametrize(("obj", "told"), STATEFUL)
-def test_stateful_sets(obj: Object, told: list[str]) -> None:
-    check("statefulsets.apps", obj, told)
+@pytest.mark.parametrize(("obj", "expected"), STATEFUL)
+def test_stateful_sets(obj: Object, expected: list[str]) -> None:
+    check("statefulsets.apps", obj, expected)
 
 
 def test_a_set_that_was_accepted_once_can_be_scaled() -> None:
@@ -130,7 +130,7 @@ def bound(size: str, **spec: Any) -> Object:
 
 
 @pytest.mark.parametrize(
-    ("old", "new", "told"),
+    ("old", "new", "expected"),
     [
         pytest.param(bound("1Gi"), bound("2Gi"), [], id="grows"),
         pytest.param(bound("3Gi"), bound("2Gi"), [], id="recovers from growth that failed"),
@@ -140,8 +140,8 @@ def bound(size: str, **spec: Any) -> Object:
         pytest.param(bound("1Gi"), bound("1Gi", volumeMode="Block"), ["spec: Forbidden: spec is immutable", "volumeMode: Invalid value"], id="other mode"),
     ],
 )  # fmt: skip
-def test_a_bound_claim_changes(old: Object, new: Object, told: list[str]) -> None:
+def test_a_bound_claim_changes(old: Object, new: Object, expected: list[str]) -> None:
     kind, _ = stored("persistentvolumeclaims", with_spec(**ENOUGH))
     found = sorted(str(each) for each in validate_update(kind, new, old))
-    assert len(found) == len(told), found
-    assert all(problem.startswith(start) for problem, start in zip(found, told, strict=True)), found
+    assert len(found) == len(expected), found
+    assert all(problem.startswith(start) for problem, start in zip(found, expected, strict=True)), found

@@ -9,7 +9,7 @@ import pytest
 
 from control_plane.api.validation import validate_update
 from tests.control_plane.api import samples
-from tests.control_plane.api.judging import Object, check, named, refused_update, with_spec
+from tests.control_plane.api.checks import Object, check, named, refused_update, with_spec
 from tests.control_plane.api.samples import container, cron, service, stored
 
 SLICES, SCALERS = "endpointslices.discovery.k8s.io", "horizontalpodautoscalers.autoscaling"
@@ -139,9 +139,9 @@ CASES: list[Any] = [
 ]  # fmt: skip
 
 
-@pytest.mark.parametrize(("kind", "obj", "told"), CASES)
-def test_kinds(kind: str, obj: Object, told: list[str]) -> None:
-    check(kind, obj, told)
+@pytest.mark.parametrize(("kind", "obj", "expected"), CASES)
+def test_kinds(kind: str, obj: Object, expected: list[str]) -> None:
+    check(kind, obj, expected)
 
 
 def test_what_was_accepted_once_stands_in_nobodys_way() -> None:
@@ -152,16 +152,16 @@ def test_what_was_accepted_once_stands_in_nobodys_way() -> None:
 
 
 @pytest.mark.parametrize(
-    ("policy", "told"),
+    ("policy", "expected"),
     [
         pytest.param("SingleStack", [], id="said so"),
         pytest.param("PreferDualStack", ["spec.ipFamilyPolicy: Invalid value"], id="by accident"),
     ],
 )
-def test_a_service_may_give_up_its_second_address(policy: str, told: list[str]) -> None:
+def test_a_service_may_give_up_its_second_address(policy: str, expected: list[str]) -> None:
     both = {"clusterIP": "10.96.0.1", "clusterIPs": ["10.96.0.1", "fd00::1"], "ipFamilyPolicy": policy}
     found = refused_update("services", service(**both), ("spec", "clusterIPs"), ["10.96.0.1"])
-    assert [each.split(": must")[0].rpartition(":")[0] for each in found] == told
+    assert [each.split(": must")[0].rpartition(":")[0] for each in found] == expected
 
 
 @pytest.mark.parametrize(

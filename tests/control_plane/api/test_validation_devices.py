@@ -39,7 +39,7 @@ def rule(taint: Object | None = None, **selector: str) -> Object:
     return {"metadata": {"name": "r"}, "spec": spec}
 
 
-def judge(resource: str, obj: Object) -> list[str]:
+def validate(resource: str, obj: Object) -> list[str]:
     found, made = stored(f"{resource}.resource.k8s.io", deepcopy(obj))
     return [str(each) for each in validate_create(found, made)]
 
@@ -62,7 +62,7 @@ GOOD = [
 
 @pytest.mark.parametrize(("resource", "obj"), GOOD)
 def test_what_is_right_is_taken(resource: str, obj: Object) -> None:
-    assert judge(resource, obj) == []
+    assert validate(resource, obj) == []
 
 
 ONE_OF = "exactly one of `exactly`, `firstAvailable` is required"
@@ -80,7 +80,7 @@ AT = "spec.devices.requests[0]"
             "deviceclasses",
             device_class("device.attributes['a'].links.exists(e, e.matches('a'))"),
             "spec.selectors[0].cel.expression: Forbidden: too complex, exceeds cost limit",
-            id="dear expression",
+            id="costly expression",
         ),
         pytest.param("resourceclaims", claim({"name": "r"}), f"{AT}: Required value: {ONE_OF}", id="nothing asked"),
         pytest.param(
@@ -154,7 +154,7 @@ AT = "spec.devices.requests[0]"
     ],
 )  # fmt: skip
 def test_what_is_wrong_is_said(resource: str, obj: Object, expected: str) -> None:
-    assert expected in "\n".join(judge(resource, obj))
+    assert expected in "\n".join(validate(resource, obj))
 
 
 def test_what_was_asked_stays() -> None:
@@ -177,9 +177,9 @@ def test_a_taint_keeps_the_time_when_it_came() -> None:
     kept, added = taint_times(new)
     assert kept == "2024-01-01T00:00:00Z"
     assert added > kept
-    said = slice_({"name": "d", "taints": [{**plain, "timeAdded": "2020-01-01T00:00:00Z"}]})
-    devices.create_slice(said)
-    assert taint_times(said) == ["2020-01-01T00:00:00Z"]
+    dated = slice_({"name": "d", "taints": [{**plain, "timeAdded": "2020-01-01T00:00:00Z"}]})
+    devices.create_slice(dated)
+    assert taint_times(dated) == ["2020-01-01T00:00:00Z"]
 
 
 @pytest.mark.parametrize(
@@ -203,8 +203,8 @@ def test_a_rule_counts_from_when_its_effect_came(new: Object, bumped: bool) -> N
 
 
 def test_a_rule_gets_a_time_unless_it_has_one() -> None:
-    _, said = stored("devicetaintrules.resource.k8s.io", rule({"timeAdded": "2020-01-01T00:00:00Z"}))
-    assert said["spec"]["taint"]["timeAdded"] == "2020-01-01T00:00:00Z"
+    _, dated = stored("devicetaintrules.resource.k8s.io", rule({"timeAdded": "2020-01-01T00:00:00Z"}))
+    assert dated["spec"]["taint"]["timeAdded"] == "2020-01-01T00:00:00Z"
     _, made = stored("devicetaintrules.resource.k8s.io", rule())
     assert made["spec"]["taint"]["timeAdded"] > "2026"
     assert made["metadata"]["generation"] == 1

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from tests.control_plane.api import samples
-from tests.control_plane.api.judging import check
+from tests.control_plane.api.checks import check
 
 Object = dict[str, Any]
 REQUIRED, PREFERRED = (f"{each}DuringSchedulingIgnoredDuringExecution" for each in ("required", "preferred"))
@@ -123,6 +123,6 @@ CASES: list[Any] = [
 ]  # fmt: skip
 
 
-@pytest.mark.parametrize(("kind", "obj", "told"), CASES)
-def test_placement(kind: str, obj: Object, told: list[str]) -> None:
-    check(kind, obj, told)
+@pytest.mark.parametrize(("kind", "obj", "expected"), CASES)
+def test_placement(kind: str, obj: Object, expected: list[str]) -> None:
+    check(kind, obj, expected)

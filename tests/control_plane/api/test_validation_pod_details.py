@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from tests.control_plane.api import samples
-from tests.control_plane.api.judging import refused
+from tests.control_plane.api.checks import refused
 from tests.control_plane.api.samples import container
 
 Object = dict[str, Any]

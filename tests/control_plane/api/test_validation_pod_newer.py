@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from control_plane.api.validation import validate_update
-from tests.control_plane.api.judging import check
+from tests.control_plane.api.checks import check
 from tests.control_plane.api.pods import C, env, mounted, node_affinity, on, one, pod, secured, volume
 from tests.control_plane.api.samples import container, stored
 
@@ -79,9 +79,9 @@ CASES: list[Any] = [
 ]  # fmt: skip
 
 
-@pytest.mark.parametrize(("obj", "told"), CASES)
-def test_pods(obj: Object, told: list[str]) -> None:
-    check("pods", obj, told)
+@pytest.mark.parametrize(("obj", "expected"), CASES)
+def test_pods(obj: Object, expected: list[str]) -> None:
+    check("pods", obj, expected)
 
 
 COST = "controller.kubernetes.io/pod-deletion-cost"
@@ -98,11 +98,11 @@ ANNOTATIONS: list[Any] = [
 ]  # fmt: skip
 
 
-@pytest.mark.parametrize(("annotations", "spec", "told"), ANNOTATIONS)
-def test_annotations(annotations: Object, spec: Object, told: list[str]) -> None:
+@pytest.mark.parametrize(("annotations", "spec", "expected"), ANNOTATIONS)
+def test_annotations(annotations: Object, spec: Object, expected: list[str]) -> None:
     obj = pod(**spec)
     obj["metadata"]["annotations"] = annotations
-    check("pods", obj, told)
+    check("pods", obj, expected)
 
 
 def gated(**spec: Any) -> Object:
@@ -115,7 +115,7 @@ def near(**labels: str) -> Object:
 
 
 @pytest.mark.parametrize(
-    ("before", "after", "told"),
+    ("before", "after", "expected"),
     [
         pytest.param({}, {"nodeSelector": {"a": "b"}, "affinity": near(a="b")}, [], id="steered"),
         pytest.param({"nodeSelector": {"a": "b"}}, {"nodeSelector": {"a": "b", "c": "d"}}, [], id="narrower"),
@@ -125,9 +125,9 @@ def near(**labels: str) -> Object:
         pytest.param({}, {"affinity": {"podAffinity": {}}}, ["spec: Forbidden: pod updates may not change"], id="other pods"),
     ],
 )  # fmt: skip
-def test_a_gated_pod_may_be_steered(before: Object, after: Object, told: list[str]) -> None:
+def test_a_gated_pod_may_be_steered(before: Object, after: Object, expected: list[str]) -> None:
     kind, _ = stored("pods", pod())
     old, new = gated(**deepcopy(before)), gated(**deepcopy(after))
     found = [str(each) for each in validate_update(kind, new, old)]
-    assert len(found) == len(told), found
-    assert all(problem.startswith(start) for problem, start in zip(found, told, strict=True)), found
+    assert len(found) == len(expected), found
+    assert all(problem.startswith(start) for problem, start in zip(found, expected, strict=True)), found

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from tests.control_plane.api.judging import check
+from tests.control_plane.api.checks import check
 from tests.control_plane.api.pods import (
     C,
     V,
@@ -196,12 +196,12 @@ REST: list[Any] = [
 
 
 @pytest.mark.parametrize(
-    ("obj", "told"),
+    ("obj", "expected"),
     [
         pytest.param(*each.values, id=f"{area}: {each.id}")
         for area, cases in {"volumes": VOLUMES, "security": SECURITY, "rest": REST}.items()
         for each in cases
     ],
 )
-def test_pods(obj: Object, told: list[str]) -> None:
-    check("pods", obj, told)
+def test_pods(obj: Object, expected: list[str]) -> None:
+    check("pods", obj, expected)

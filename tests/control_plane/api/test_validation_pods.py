@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from tests.control_plane.api import samples
-from tests.control_plane.api.judging import check
+from tests.control_plane.api.checks import check
 from tests.control_plane.api.pods import C, env, one, pod, ports, probed
 from tests.control_plane.api.samples import container
 
@@ -127,15 +127,15 @@ ENVIRONMENT: list[Any] = [
 
 
 @pytest.mark.parametrize(
-    ("obj", "told"),
+    ("obj", "expected"),
     [
         pytest.param(*each.values, id=f"{area}: {each.id}")
         for area, cases in {"containers": CONTAINERS, "probes": PROBES, "environment": ENVIRONMENT}.items()
         for each in cases
     ],
 )
-def test_pods(obj: Object, told: list[str]) -> None:
-    check("pods", obj, told)
+def test_pods(obj: Object, expected: list[str]) -> None:
+    check("pods", obj, expected)
 
 
 def test_a_template_may_have_an_image_in_spaces() -> None:

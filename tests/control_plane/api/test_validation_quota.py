@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from tests.control_plane.api.judging import refused, with_spec
+from tests.control_plane.api.checks import refused, with_spec
 
 Object = dict[str, Any]
 QUOTA = "resourcequotas"

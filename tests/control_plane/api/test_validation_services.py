@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from tests.control_plane.api import samples
-from tests.control_plane.api.judging import check
+from tests.control_plane.api.checks import check
 
 Object = dict[str, Any]
 SERVICES, INGRESSES, POLICIES = "services", "ingresses.networking.k8s.io", "networkpolicies.networking.k8s.io"
@@ -152,6 +152,6 @@ CASES: list[Any] = [
 ]  # fmt: skip
 
 
-@pytest.mark.parametrize(("kind", "obj", "told"), CASES)
-def test_kinds(kind: str, obj: Object, told: list[str]) -> None:
-    check(kind, obj, told)
+@pytest.mark.parametrize(("kind", "obj", "expected"), CASES)
+def test_kinds(kind: str, obj: Object, expected: list[str]) -> None:
+    check(kind, obj, expected)

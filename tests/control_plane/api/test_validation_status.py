@@ -9,7 +9,7 @@ import pytest
 
 from control_plane.api.validation import validate_update
 from tests.control_plane.api import samples
-from tests.control_plane.api.judging import named
+from tests.control_plane.api.checks import named
 from tests.control_plane.api.samples import stored
 
 Object = dict[str, Any]

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from tests.control_plane.api.judging import FIXED, named, refused, refused_update, with_spec
+from tests.control_plane.api.checks import FIXED, named, refused, refused_update, with_spec
 
 Object = dict[str, Any]
 CSI = "storage.k8s.io"

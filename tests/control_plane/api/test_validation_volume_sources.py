@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from tests.control_plane.api.judging import check, with_spec
+from tests.control_plane.api.checks import check, with_spec
 from tests.control_plane.api.pods import volume
 
 IQN = "iqn.2026-11.io.example:disk"
@@ -62,18 +62,18 @@ PERSISTENT: list[Any] = [
 ]  # fmt: skip
 
 
-def located(where: str, told: list[str]) -> list[str]:
-    return [f"{where}{'' if each.startswith(':') else '.'}{each}" for each in told]
+def located(where: str, expected: list[str]) -> list[str]:
+    return [f"{where}{'' if each.startswith(':') else '.'}{each}" for each in expected]
 
 
-@pytest.mark.parametrize(("kind", "source", "told"), SAME + IN_PODS)
-def test_in_a_pod(kind: str, source: dict[str, Any], told: list[str]) -> None:
+@pytest.mark.parametrize(("kind", "source", "expected"), SAME + IN_PODS)
+def test_in_a_pod(kind: str, source: dict[str, Any], expected: list[str]) -> None:
     if kind == "csi":
         source = {key: value for key, value in source.items() if key != "volumeHandle"}
-    check("pods", volume(**{kind: source}), located(f"spec.volumes[0].{kind}", told))
+    check("pods", volume(**{kind: source}), located(f"spec.volumes[0].{kind}", expected))
 
 
-@pytest.mark.parametrize(("kind", "source", "told"), SAME + PERSISTENT)
-def test_of_a_persistent_volume(kind: str, source: dict[str, Any], told: list[str]) -> None:
+@pytest.mark.parametrize(("kind", "source", "expected"), SAME + PERSISTENT)
+def test_of_a_persistent_volume(kind: str, source: dict[str, Any], expected: list[str]) -> None:
     spec = {"capacity": {"storage": "1Gi"}, "accessModes": ["ReadWriteOnce"], kind: source}
-    check("persistentvolumes", with_spec(**spec), located(f"spec.{kind}", told))
+    check("persistentvolumes", with_spec(**spec), located(f"spec.{kind}", expected))

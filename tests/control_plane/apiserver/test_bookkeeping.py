@@ -17,7 +17,7 @@ POD = {"metadata": {"labels": LABELS}, "spec": {"containers": [{"name": "c", "im
 def patch(api: Harness, path: str, body: Any, kind: str = "merge") -> dict[str, Any]:
     answer = api.request(
         "PATCH",
-        f"{path}?fieldManager={kind}&" + "force=true" * (kind == "apply"),
+        f"{path}?fieldManager={kind}&" + ("force=true" if kind == "apply" else ""),
         body,
         {"Content-Type": TYPES[kind]},
     )

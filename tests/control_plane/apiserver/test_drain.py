@@ -170,11 +170,11 @@ def test_kubectl_hears_of_no_error(shared: Shared, binary: Path) -> None:
         until(lambda: "seen" in watching.stdout.readline())
         shared.start_api()
         assert stop(first) == 0
-        _, said = watching.communicate(timeout=DEADLINE_S)
+        _, output = watching.communicate(timeout=DEADLINE_S)
     finally:
         watching.kill()
         watching.wait()
-    assert (watching.returncode, said) == (0, "")
+    assert (watching.returncode, output) == (0, "")
 
 
 def metric_of_watches(api: Harness) -> bool:

@@ -50,11 +50,11 @@ def test_what_was_there_stays_as_it_is(grown: Harness) -> None:
     assert grown.get("/apis/networking.k8s.io/v1/servicecidrs/kubernetes")["spec"]["cidrs"] == RANGES
     kubernetes = grown.get(f"{PATH}/kubernetes")["spec"]
     assert (kubernetes["clusterIPs"], kubernetes["ipFamilies"]) == (["10.96.0.1"], ["IPv4"])
-    former = grown.get(f"{PATH}/former")["spec"]
-    assert former["ipFamilies"] == ["IPv4"]
-    assert patched(grown, "former", externalIPs=["192.0.2.1"])["clusterIPs"] == former["clusterIPs"]
+    previous = grown.get(f"{PATH}/former")["spec"]
+    assert previous["ipFamilies"] == ["IPv4"]
+    assert patched(grown, "former", externalIPs=["192.0.2.1"])["clusterIPs"] == previous["clusterIPs"]
     both = patched(grown, "former", ipFamilyPolicy="RequireDualStack")
-    assert (both["clusterIPs"][0], both["ipFamilies"]) == (former["clusterIP"], ["IPv4", "IPv6"])
+    assert (both["clusterIPs"][0], both["ipFamilies"]) == (previous["clusterIP"], ["IPv4", "IPv6"])
 
 
 def test_from_one_to_two_and_back(grown: Harness) -> None:

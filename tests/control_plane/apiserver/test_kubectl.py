@@ -77,7 +77,7 @@ def test_create_get_edit_delete(kubectl: Kubectl) -> None:
 
 
 @pytest.mark.parametrize(
-    ("arguments", "said"),
+    ("arguments", "expected"),
     [
         (["secret", "generic", "s", "--from-literal=a=b"], "secret/s created"),
         (["namespace", "made-NAMESPACE"], "namespace/made-NAMESPACE created"),
@@ -97,11 +97,11 @@ def test_create_get_edit_delete(kubectl: Kubectl) -> None:
     ],
     ids=lambda value: value[0] if isinstance(value, list) else "",
 )
-def test_typed_creates(kubectl: Kubectl, arguments: list[str], said: str) -> None:
+def test_typed_creates(kubectl: Kubectl, arguments: list[str], expected: str) -> None:
     """From 1.32 on these send protobuf."""
     unique = kubectl.namespace[-5:]
     done = kubectl("create", *(each.replace("NAMESPACE", unique) for each in arguments))
-    assert done.strip() == said.replace("NAMESPACE", unique)
+    assert done.strip() == expected.replace("NAMESPACE", unique)
 
 
 def test_a_typo_is_refused_with_its_field(kubectl: Kubectl) -> None:

@@ -96,10 +96,10 @@ async def test_a_pod_gets_only_addresses_of_its_node(name, address, is_allowed):
     old = obj("p", "ns", spec={"nodeName": name})
     for field in ("podIP", "hostIP", "podIPs", "hostIPs"):
         status = {field: [{"ip": address}] if field.endswith("s") else address}
-        said = await refusal(
+        message = await refusal(
             request("pods/status", {**old, "status": status}, UPDATE, old=old, user=user(name))
         )
-        assert said == "" if is_allowed else f"cannot give a pod the address {address}" in said
+        assert message == "" if is_allowed else f"cannot give a pod the address {address}" in message
 
 
 @pytest.mark.parametrize(
@@ -131,8 +131,8 @@ async def test_a_pod_gets_only_addresses_of_its_node(name, address, is_allowed):
 )
 async def test_a_node_says_only_what_is_its_own(name, path, value, what):
     new = changed(name, path, value)
-    said = await refusal(request("nodes", new, UPDATE, old=NODES[name], user=user(name)))
-    assert f"is not allowed to set {what}" in said if what else said == ""
+    message = await refusal(request("nodes", new, UPDATE, old=NODES[name], user=user(name)))
+    assert f"is not allowed to set {what}" in message if what else message == ""
 
 
 async def test_a_kubelet_cannot_register_as_a_joined_machine():

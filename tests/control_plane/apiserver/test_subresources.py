@@ -318,7 +318,7 @@ def test_logs_come_from_the_pods_node(api: Harness, pods: str, namespace: str, k
 
 
 @pytest.mark.parametrize(
-    ("path", "status", "said"),
+    ("path", "status", "expected"),
     [
         pytest.param("/p/exec?command=ls", 400, "pod p does not have a host assigned", id="not on a node"),
         pytest.param("/p/exec", 400, "at least one command", id="no command"),
@@ -332,11 +332,11 @@ def test_logs_come_from_the_pods_node(api: Harness, pods: str, namespace: str, k
         pytest.param("/p/proxy/x", 400, "address not allowed", id="proxy to a pod without address"),
     ],
 )
-def test_tunnels_say_what_is_wrong(api: Harness, pods: str, path: str, status: int, said: str) -> None:
+def test_tunnels_say_what_is_wrong(api: Harness, pods: str, path: str, status: int, expected: str) -> None:
     make_pod(api, pods, "p")
     answer = api.request("GET", pods + path)
     assert (answer.status, answer.body["kind"]) == (status, "Status")
-    assert said in answer.body["message"]
+    assert expected in answer.body["message"]
 
 
 def test_a_tunnel_is_asked_for_by_an_upgrade(api: Harness, pods: str) -> None:

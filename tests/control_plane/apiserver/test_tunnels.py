@@ -77,11 +77,14 @@ async def test_two_connections_are_joined() -> None:
 
 
 async def test_a_refusal_is_handed_on_in_the_backend_s_words() -> None:
-    said = b'container not found ("c")'
-    answer = b"HTTP/1.1 500 X\r\nContent-Type: text/plain\r\nContent-Length: %d\r\n\r\n%s" % (len(said), said)
+    expected = b'container not found ("c")'
+    answer = b"HTTP/1.1 500 X\r\nContent-Type: text/plain\r\nContent-Length: %d\r\n\r\n%s" % (
+        len(expected),
+        expected,
+    )
     tunnel = Opened(answer)
     response = await tunnel.open()
-    assert (response.status, response.body, response.content_type) == (500, said, "text/plain")
+    assert (response.status, response.body, response.content_type) == (500, expected, "text/plain")
     assert tunnel.ours.closed
 
 

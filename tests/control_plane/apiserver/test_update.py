@@ -76,7 +76,7 @@ def test_status_and_spec_are_apart(api: Harness, namespace: str) -> None:
     assert after.body["spec"]["containers"][0]["image"] == "busybox"
 
 
-def test_generation_counts_changes_of_the_wish(api: Harness, namespace: str) -> None:
+def test_generation_counts_changes_of_the_desired_state(api: Harness, namespace: str) -> None:
     path = f"/apis/apps/v1/namespaces/{namespace}/deployments"
     template = {"metadata": {"labels": {"a": "b"}}, "spec": pod("p")["spec"]}
     spec = {"selector": {"matchLabels": {"a": "b"}}, "template": template}

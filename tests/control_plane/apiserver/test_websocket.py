@@ -64,7 +64,7 @@ async def _produce(write: websocket.Write) -> None:
 
 
 @pytest.mark.parametrize(
-    ("protocol", "said", "message"),
+    ("protocol", "expected", "message"),
     [
         ("", b"", b"\x82\x05hello"),
         ("binary.k8s.io", b"Sec-WebSocket-Protocol: binary.k8s.io\r\n", b"\x82\x05hello"),
@@ -72,7 +72,7 @@ async def _produce(write: websocket.Write) -> None:
         ("base64url.bearer.authorization.k8s.io.abc", b"", b"\x82\x05hello"),
     ],
 )
-async def test_an_answer(protocol: str, said: bytes, message: bytes) -> None:
+async def test_an_answer(protocol: str, expected: bytes, message: bytes) -> None:
     client = Client()
     response = websocket.answer(request(Sec_WebSocket_Protocol=protocol), _produce)
     assert response.upgrade is not None
@@ -80,8 +80,8 @@ async def test_an_answer(protocol: str, said: bytes, message: bytes) -> None:
     head, _, rest = bytes(client.got).partition(b"\r\n\r\n")
     assert head.startswith(b"HTTP/1.1 101 ")
     assert b"Sec-WebSocket-Accept: s3pPLMBiTxaQ9kYGzzhZRbK+xOo=" in head
-    assert said in head + b"\r\n"
-    assert (b"Sec-WebSocket-Protocol" in head) == bool(said)
+    assert expected in head + b"\r\n"
+    assert (b"Sec-WebSocket-Protocol" in head) == bool(expected)
     assert rest == message + b"\x88\x02\x03\xe8"
 
 

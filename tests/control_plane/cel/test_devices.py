@@ -1,4 +1,4 @@
-"""Selectors of devices: how dear they may be."""
+"""Selectors of devices: how costly they may be."""
 
 from __future__ import annotations
 

@@ -27,7 +27,7 @@ async def test_a_pause_does_not_count_however_long() -> None:
     looking.cancel()
 
 
-async def test_nobody_is_judged_just_after_a_start_or_a_pause() -> None:
+async def test_no_deadline_is_missed_just_after_a_start_or_a_pause() -> None:
     clock = VirtualClock()
     attention = Attention(clock)
     looking = asyncio.ensure_future(attention.run())

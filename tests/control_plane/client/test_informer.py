@@ -168,12 +168,12 @@ async def test_indexes_follow(world: World) -> None:
 async def test_resync_tells_everything_again() -> None:
     api, clock = FakeApi(), VirtualClock()
     factory = InformerFactory(api.client(clock=clock), resync_period_s=60)
-    told = Told(factory.informer(CONFIGMAPS))
+    reported = Told(factory.informer(CONFIGMAPS))
     api.create(CONFIGMAPS, configmap("a", "1"))
     await factory.start()
     await clock.advance(121)
     await factory.stop()
-    assert told.events == ["+a=1", "~a=1>1", "~a=1>1"]
+    assert reported.events == ["+a=1", "~a=1>1", "~a=1>1"]
 
 
 @pytest.mark.parametrize("seed", range(20))
@@ -223,18 +223,18 @@ async def test_a_kind_that_need_not_be_served() -> None:
     api, clock = FakeApi(), VirtualClock()
     factory = InformerFactory(api.client(clock=clock))
     informer = factory.informer(CONFIGMAPS, optional=True)
-    told = Told(informer)
+    reported = Told(informer)
     api.create(CONFIGMAPS, configmap("a", "1"))
     api.fail_next(lambda method, target: "configmaps" in target, errors.path_not_found, 2)
     await factory.start()
     await factory.wait_synced()
-    assert told.events == []
+    assert reported.events == []
     await clock.advance(LOOK_FOR_API_S - 1)
     await settle()
     assert len(api.requests("GET", "configmaps")) == 1, "it is looked for from time to time"
     await clock.advance(LOOK_FOR_API_S + 2)
     await settle()
-    assert told.events == ["+a=1"]
+    assert reported.events == ["+a=1"]
     await factory.stop()
 
 

@@ -19,7 +19,7 @@ TRIES = 4
 
 
 @pytest.mark.parametrize(
-    ("error", "said"),
+    ("error", "expected"),
     [
         pytest.param(FORBIDDEN, ["INFO"], id="a quota"),
         pytest.param(errors.service_unavailable("not now"), ["INFO"], id="an overload"),
@@ -31,7 +31,7 @@ TRIES = 4
     ],
 )
 async def test_a_refusal_is_said_once_and_a_bug_with_its_traceback(
-    error: Exception, said: list[str], caplog: pytest.LogCaptureFixture
+    error: Exception, expected: list[str], caplog: pytest.LogCaptureFixture
 ) -> None:
     clock, left = VirtualClock(), TRIES
     queue = WorkQueue[str](clock)
@@ -48,7 +48,7 @@ async def test_a_refusal_is_said_once_and_a_bug_with_its_traceback(
         await clock.advance(10)
         working.cancel()
     assert left == -1
-    assert [each.levelname for each in caplog.records] == said
+    assert [each.levelname for each in caplog.records] == expected
     assert all((each.exc_info is not None) == (each.levelname == "ERROR") for each in caplog.records)
 
 

@@ -40,8 +40,8 @@ async def test_a_tainted_node_is_told_and_opened(sky: Any, instances: LocalInsta
         await sky.passed()
         node = sky.node("node-2")
     assert node["spec"]["taints"] == [OTHER]
-    told = {INSTANCE_TYPE: "balsa.process", ZONE: "b", REGION: "local"}
-    assert told.items() <= node["metadata"]["labels"].items()
+    reported = {INSTANCE_TYPE: "balsa.process", ZONE: "b", REGION: "local"}
+    assert reported.items() <= node["metadata"]["labels"].items()
     assert sky.reasons() == ["Synced"]
     assert [each["type"] for each in node["status"]["addresses"]] == ["InternalIP", "Hostname"]
 

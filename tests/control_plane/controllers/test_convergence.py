@@ -24,7 +24,7 @@ from tests.control_plane.virtual_clock import VirtualClock, settle
 
 TURN_S = 1.0
 TURNS = 200
-TROUBLED_TURNS = 20  # then the world calms down, and must converge
+FAULTY_TURNS = 20  # then the faults end, and the world must converge
 
 
 def deployment(replicas: int, kind: str = "RollingUpdate") -> Obj:
@@ -70,7 +70,7 @@ async def until_done(
     api: FakeApi, clock: VirtualClock, image: str, replicas: int, chaos: random.Random | None
 ) -> None:
     for turn in range(TURNS):
-        if chaos is not None and turn < TROUBLED_TURNS:
+        if chaos is not None and turn < FAULTY_TURNS:
             disturb(api, chaos)
         if chaos is None or chaos.random() < 0.7:
             play_node(api)

@@ -195,20 +195,20 @@ def test_status(owned: list[Obj], expected: Obj) -> None:
 # ---- pods that fail again and again
 
 
-def test_patience_grows_and_is_regained() -> None:
-    patience, key, now = Patience(), ("uid", "n1"), 1000.0
+def test_backoff_grows_and_is_reset() -> None:
+    backoff, key, now = Patience(), ("uid", "n1"), 1000.0
     waits = []
     for _ in range(12):
-        assert patience.left_s(key, now) == 0
-        waits.append(patience.left_s(key, now))
+        assert backoff.left_s(key, now) == 0
+        waits.append(backoff.left_s(key, now))
         now += waits[-1]
     assert waits[:4] == [1, 2, 4, 8]
     assert waits[-1] == 900
-    assert patience.left_s(("uid", "n2"), now) == 0, "of another node"
-    assert patience.left_s(key, now + 5000) == 0
-    assert patience.left_s(key, now + 5000) == 1, "a long time ago"
-    patience.forget("uid")
-    assert patience.left_s(key, now + 5000) == 0
+    assert backoff.left_s(("uid", "n2"), now) == 0, "of another node"
+    assert backoff.left_s(key, now + 5000) == 0
+    assert backoff.left_s(key, now + 5000) == 1, "a long time ago"
+    backoff.forget("uid")
+    assert backoff.left_s(key, now + 5000) == 0
 
 
 async def test_a_daemon_that_fails_at_once_is_not_made_in_a_loop() -> None:

@@ -43,9 +43,9 @@ def claim(*tolerations: Obj, name: str = "c") -> Obj:
 
 
 def rule(
-    effect: str = "NoExecute", said: Obj | None = None, selector: Obj | None = None, name: str = "r"
+    effect: str = "NoExecute", given: Obj | None = None, selector: Obj | None = None, name: str = "r"
 ) -> Obj:
-    conditions = [{"type": plans.IN_PROGRESS, "observedGeneration": 2, **said}] if said else []
+    conditions = [{"type": plans.IN_PROGRESS, "observedGeneration": 2, **given}] if given else []
     return {
         "metadata": {"name": name, "uid": f"uid-{name}", "generation": 2},
         "spec": {"deviceSelector": selector or {}, "taint": {**TAINT, "effect": effect}},
@@ -128,7 +128,7 @@ def test_what_a_rule_says(effect: str, counts: Counts, expected: tuple[str, str,
     assert made is not None
     assert (made["status"], made["reason"], made["message"]) == expected
     assert made["observedGeneration"] == 2
-    assert plans.condition(rule(effect, said=made), counts, NOW + 99) is None, "it says so already"
+    assert plans.condition(rule(effect, given=made), counts, NOW + 99) is None, "it says so already"
 
 
 def test_a_restart_does_not_undo_what_was_said() -> None:
@@ -137,18 +137,18 @@ def test_a_restart_does_not_undo_what_was_said() -> None:
         "reason": "Completed",
         "message": "3 pods evicted since starting the controller.",
     }
-    assert plans.condition(rule(said=done), Counts(), NOW) is None
-    assert plans.condition(rule(said={**done, "observedGeneration": 1}), Counts(), NOW) is not None
+    assert plans.condition(rule(given=done), Counts(), NOW) is None
+    assert plans.condition(rule(given={**done, "observedGeneration": 1}), Counts(), NOW) is not None
 
 
 @pytest.mark.parametrize(
     ("obj", "expected"),
     [
         (rule(), 0.0),
-        (rule(said={"lastTransitionTime": meta.rfc3339(NOW - 4)}), 6.0),
-        (rule(said={"lastTransitionTime": meta.rfc3339(NOW - 40)}), 0.0),
-        (rule(said={"lastTransitionTime": meta.rfc3339(NOW - 4), "observedGeneration": 1}), 0.0),
-        (rule("None", said={"lastTransitionTime": meta.rfc3339(NOW - 40)}), None),
+        (rule(given={"lastTransitionTime": meta.rfc3339(NOW - 4)}), 6.0),
+        (rule(given={"lastTransitionTime": meta.rfc3339(NOW - 40)}), 0.0),
+        (rule(given={"lastTransitionTime": meta.rfc3339(NOW - 4), "observedGeneration": 1}), 0.0),
+        (rule("None", given={"lastTransitionTime": meta.rfc3339(NOW - 40)}), None),
     ],
     ids=["nothing said yet", "said just now", "said long ago", "said of another spec", "said once for all"],
 )
@@ -212,7 +212,7 @@ class World:
 @pytest.fixture
 async def world() -> AsyncIterator[World]:
     world = World()
-    await world.turn(SETTLING_S)  # a loop that has just begun judges nobody
+    await world.turn(SETTLING_S)  # a loop that has just begun evicts nobody
     yield world
     await world.stop()
 
@@ -250,9 +250,9 @@ async def test_pods_leave_a_device_that_a_rule_taints(world: World, published: b
     assert world.evicted
     assert world.said()["reason"] == "PodsPendingEviction"
     await world.turn(11)
-    said = world.said()
-    assert (said["status"], said["reason"]) == ("False", "Completed")
-    assert said["message"] == "1 pod evicted since starting the controller."
+    given = world.said()
+    assert (given["status"], given["reason"]) == ("False", "Completed")
+    assert given["message"] == "1 pod evicted since starting the controller."
 
 
 async def test_a_rule_for_other_devices_evicts_nobody(world: World) -> None:
@@ -293,7 +293,7 @@ async def test_a_rule_that_goes_calls_the_eviction_off(world: World) -> None:
     assert not world.evicted
 
 
-async def test_pods_go_when_their_patience_ends(world: World) -> None:
+async def test_pods_go_when_their_toleration_ends(world: World) -> None:
     world.use({**EXISTS, "tolerationSeconds": 30})
     world.taint()
     await world.turn(28)
@@ -347,7 +347,7 @@ def test_rules_through_kubectl(tmp_path: Path) -> None:
         assert "deviceSelector" in api.kubectl("explain", "devicetaintrule.spec").stdout
         request = {"name": "r", "exactly": {"deviceClassName": "gpu"}}
         made = {"metadata": {"name": "c"}, "spec": {"devices": {"requests": [request]}}}
-        former = api.create(f"{API}/namespaces/default/resourceclaims", made)
-        assert former["apiVersion"] == "resource.k8s.io/v1beta2"
+        previous = api.create(f"{API}/namespaces/default/resourceclaims", made)
+        assert previous["apiVersion"] == "resource.k8s.io/v1beta2"
         now = api.get("/apis/resource.k8s.io/v1/namespaces/default/resourceclaims/c")
         assert now["spec"]["devices"]["requests"][0]["exactly"]["allocationMode"] == "ExactCount"

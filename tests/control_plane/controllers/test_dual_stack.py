@@ -58,7 +58,7 @@ async def test_endpoints_of_each_family_that_the_service_has() -> None:
     api = FakeApi(now=clock.wall)
     both = pod("both", ready=True, ip=FOUR)
     both["status"]["podIPs"].append({"ip": SIX})
-    former = pod("former", ready=True, ip="10.244.1.1")
+    previous = pod("former", ready=True, ip="10.244.1.1")
     service: Obj = {
         "metadata": {"name": "web", "namespace": "default", "uid": "uid-svc"},
         "spec": {"selector": {"app": "web"}, "clusterIP": "fd00:10:96::7", "ports": [{"port": 80}]},
@@ -78,7 +78,7 @@ async def test_endpoints_of_each_family_that_the_service_has() -> None:
         return slices, [each["ip"] for each in subsets[0]["addresses"]]
 
     api.create(NODES, node("n1"))
-    for each in (both, former):
+    for each in (both, previous):
         api.create(PODS, each)
     four = ["10.244.1.1", FOUR]
     async with running(clock, api, Options(), EndpointSliceController, EndpointsController):

@@ -1,4 +1,4 @@
-"""The graph of owners, and what is judged of an object."""
+"""The graph of owners, and the verdict on an object."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def test_an_owner_that_was_never_seen_is_looked_up() -> None:
     assert Graph().observe(identity("child"), thing("child", ("owner",))).look == {"owner"}
 
 
-def test_a_dependent_that_is_seen_after_its_owner_went_is_judged_too() -> None:
+def test_a_dependent_that_is_seen_after_its_owner_went_is_checked_too() -> None:
     graph = observed(thing("owner"), thing("first", ("owner",)))
     assert graph.remove("owner").look == {"first"}
     assert graph.observe(identity("late"), thing("late", ("owner",))).look == {"owner"}
@@ -87,7 +87,7 @@ def test_orphaning_is_work_of_its_own() -> None:
     ],
     ids=["name", "kind", "group", "another version", "nothing wrong"],
 )
-def test_who_names_an_owner_wrongly_is_judged(
+def test_who_names_an_owner_wrongly_is_checked(
     owner_first: bool, wrong: Obj, is_stranger: bool | None
 ) -> None:
     child = thing("child", ("owner",))

@@ -91,9 +91,9 @@ async def test_owners_that_cannot_be(monkeypatch: pytest.MonkeyPatch, finalizers
     try:
         await clock.advance(10)
         assert {each["metadata"]["name"] for each in api.list(CONFIGMAPS)} == {"owner", "child"}
-        told = [each for each in api.list(EVENTS) if each["reason"] == "OwnerRefInvalidNamespace"]
-        assert {each["involvedObject"]["name"] for each in told} == {"stray", "role"}
-        assert {each["type"] for each in told} == {"Warning"}
+        reported = [each for each in api.list(EVENTS) if each["reason"] == "OwnerRefInvalidNamespace"]
+        assert {each["involvedObject"]["name"] for each in reported} == {"stray", "role"}
+        assert {each["type"] for each in reported} == {"Warning"}
         api.update(CONFIGMAPS, {**owner, "metadata": {**owner["metadata"], "finalizers": finalizers}})
         await api.client(clock=clock).delete(CONFIGMAPS, "owner", "default")
         await clock.advance(20)

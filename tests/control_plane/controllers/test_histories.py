@@ -1,7 +1,7 @@
 """Whatever happens to the loops and to their pods, the world ends up as the workload says.
 
 Random histories of lost watches, compactions, conflicts, broken connections, restarts of the loops, deleted and
-failing pods, and changes of mind; then the world calms down and must converge.
+failing pods, and changes of mind; then the faults end, and the world must converge.
 """
 
 from __future__ import annotations
@@ -34,8 +34,8 @@ from tests.control_plane.fakeapi import FakeApi
 from tests.control_plane.virtual_clock import VirtualClock
 
 TURN_S = 2.0
-CALM_TURN_S = 61.0
-CALM_TURNS = 40
+QUIET_TURN_S = 61.0
+QUIET_TURNS = 40
 EXAMPLES = 15
 
 TROUBLE = ["nothing", "break watches", "compact", "conflict", "reset", "restart", "kill", "fail", "lag"]
@@ -138,11 +138,11 @@ def run(
                 play(world)
                 await world.clock.advance(TURN_S)
             world.api.let_go()
-            for _ in range(CALM_TURNS):
+            for _ in range(QUIET_TURNS):
                 if is_done(world):
                     return
                 play(world)
-                await world.clock.advance(CALM_TURN_S)
+                await world.clock.advance(QUIET_TURN_S)
             raise AssertionError((history, [each.get("status") for each in world.api.list(PODS)]))
         finally:
             await world.stop()

@@ -18,7 +18,7 @@ from control_plane.controllers.manager import Manager
 from tests.control_plane.fakeapi import FakeApi
 from tests.waiting import eventually
 
-PATIENCE_S = 10.0
+TIMEOUT_S = 10.0
 
 
 class World:
@@ -35,7 +35,7 @@ class World:
         writer.close()
 
     async def next(self) -> Any:
-        return await asyncio.wait_for(self.asked.get(), PATIENCE_S)
+        return await asyncio.wait_for(self.asked.get(), TIMEOUT_S)
 
     def ingress(self, name: str, of_class: str) -> None:
         metadata = {"namespace": "default", "name": name}

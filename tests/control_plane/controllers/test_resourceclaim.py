@@ -199,8 +199,8 @@ async def test_a_template_that_comes_late_is_waited_for(world: World) -> None:
     world.api.create(PODS, pod("p", FROM_TEMPLATE))
     await world.turn()
     assert world.claims() == []
-    said = [each["message"] for each in world.api.list(EVENTS)]
-    assert any("PodResourceClaim gpu" in each and "not found" in each for each in said)
+    messages = [each["message"] for each in world.api.list(EVENTS)]
+    assert any("PodResourceClaim gpu" in each and "not found" in each for each in messages)
     world.api.create(RESOURCE_CLAIM_TEMPLATES, TEMPLATE)
     await world.turn(35)
     assert len(world.claims()) == 1

@@ -95,8 +95,8 @@ def test_a_volume_is_attached_and_detached(api: Harness) -> None:
         assert found["spec"]["nodeName"] == "n1"
         assert found["spec"]["source"] == {"persistentVolumeName": "v"}
         status(api, f"volumeattachment/{meta.name_of(found)}", {"attached": True})
-        told = until(lambda: get(api, "node", "n1")["status"].get("volumesAttached"), "the node is told")
-        assert [each["name"] for each in told] == ["kubernetes.io/csi/d.io^h"]
+        reported = until(lambda: get(api, "node", "n1")["status"].get("volumesAttached"), "the node is told")
+        assert [each["name"] for each in reported] == ["kubernetes.io/csi/d.io^h"]
         assert "SuccessfulAttachVolume" in until(
             lambda: api.kubectl("describe", "pod", "p").stdout, "an event"
         )

@@ -51,11 +51,11 @@ def test_a_stateful_set_tells_of_its_claims_and_pods(api: Harness) -> None:
     claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1"}}}
     spec = SPEC | {"volumeClaimTemplates": [{"metadata": {"name": "data"}, "spec": claim}]}
     api.create("/apis/apps/v1/namespaces/default/statefulsets", {"metadata": {"name": "s"}, "spec": spec})
-    told = {
+    reported = {
         "Create Claim data-s-0 Pod s-0 in StatefulSet s success",
         "Create Pod s-0 in StatefulSet s successful",
     }
-    until(lambda: {each["message"] for each in api.get("/api/v1/events")["items"]}, wanted=told.issubset)
+    until(lambda: {each["message"] for each in api.get("/api/v1/events")["items"]}, wanted=reported.issubset)
     assert api.get("/api/v1/namespaces/default/pods/s-0")["metadata"]["generateName"] == "s-"
 
 

@@ -116,10 +116,10 @@ def test_history_shows_the_rest(
     overwrite(file, 2, 30, b"XXXX")
     next_file(file.parent, change(A, 13))
     assert history(file, monkeypatch, "a") == 0
-    said = capsys.readouterr()
-    assert [each in said.out for each in ("rev 11", "rev 13", "rev 51", "13 → 51")] == [True] * 4
-    assert "11 → 13" not in said.out, "a change in between may be lost"
-    assert said.err.count("warning") == said.err.count("is damaged at byte") == 1
+    output = capsys.readouterr()
+    assert [each in output.out for each in ("rev 11", "rev 13", "rev 51", "13 → 51")] == [True] * 4
+    assert "11 → 13" not in output.out, "a change in between may be lost"
+    assert output.err.count("warning") == output.err.count("is damaged at byte") == 1
 
 
 def test_a_damaged_head(

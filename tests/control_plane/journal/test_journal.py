@@ -192,8 +192,10 @@ def test_format_1_stays_readable(journal: Journal, tmp_path: Path) -> None:
     """The file has the changes of the fixture, under a key of zeros. It is never written again."""
     (tmp_path / "zeros").write_bytes(bytes(32))
     kept = Journal(Path(__file__).with_name("format-1"), tmp_path / "zeros")
-    told = [[(repr(each), each.before(), each.after()) for each in one.changes()] for one in (kept, journal)]
-    assert told[0] == told[1]
+    reported = [
+        [(repr(each), each.before(), each.after()) for each in one.changes()] for one in (kept, journal)
+    ]
+    assert reported[0] == reported[1]
 
 
 def test_what_a_machine_that_stopped_has_left_is_ignored(journal: Journal, tmp_path: Path) -> None:

@@ -18,7 +18,7 @@ SPREAD, NEAR = "PodTopologySpread", "InterPodAffinity"
 Scores = dict[str, int]
 
 
-def judge(world: World, pod: PodInfo) -> Scores:
+def evaluate(world: World, pod: PodInfo) -> Scores:
     """The feasible nodes with their final scores."""
     nodes = [node for node in world.cache.all() if _fits(world, pod, node)]
     totals = dict.fromkeys((node.name for node in nodes), 0)
@@ -191,13 +191,13 @@ def _near_scores(world: World, pod: PodInfo, nodes: Sequence[NodeInfo]) -> Score
     for node in nodes:
         total = 0
         for other, at in _pairs(world):
-            wishes = [(weight, term, other) for weight, term in pod.preferred_affinity]
-            wishes += [(-weight, term, other) for weight, term in pod.preferred_anti_affinity]
-            wishes += [(1, term, pod) for term in other.required_affinity]
-            wishes += [(weight, term, pod) for weight, term in other.preferred_affinity]
-            wishes += [(-weight, term, pod) for weight, term in other.preferred_anti_affinity]
+            preferences = [(weight, term, other) for weight, term in pod.preferred_affinity]
+            preferences += [(-weight, term, other) for weight, term in pod.preferred_anti_affinity]
+            preferences += [(1, term, pod) for term in other.required_affinity]
+            preferences += [(weight, term, pod) for weight, term in other.preferred_affinity]
+            preferences += [(-weight, term, pod) for weight, term in other.preferred_anti_affinity]
             total += sum(
-                w for w, term, who in wishes if _means(world, term, who) and _together(term, node, at)
+                w for w, term, who in preferences if _means(world, term, who) and _together(term, node, at)
             )
         raw[node.name] = total
     least, most = min(raw.values(), default=0), max(raw.values(), default=0)

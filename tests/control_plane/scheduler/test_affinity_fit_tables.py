@@ -132,7 +132,7 @@ FIT_CASES = [
         [RULES],
     ),
     (
-        "unwanted, without wishes of its own",
+        "unwanted, without preferences of its own",
         pod_of(f" {SCAN}"),
         ONE,
         [pod_of(f"1 {SCAN}", far_from(among("zone", *SCANNER)))],
@@ -290,8 +290,8 @@ FIT_CASES = [
 
 
 @pytest.mark.parametrize(
-    ("obj", "nodes", "there", "said"), [pytest.param(*case[1:], id=case[0]) for case in FIT_CASES]
+    ("obj", "nodes", "there", "expected"), [pytest.param(*case[1:], id=case[0]) for case in FIT_CASES]
 )
-def test_fit(obj: Obj, nodes: list[str], there: list[Obj], said: list[str]) -> None:
+def test_fit(obj: Obj, nodes: list[str], there: list[Obj], expected: list[str]) -> None:
     answers = World(nodes_of(nodes), there).feasible("InterPodAffinity", obj)
-    assert [answers[text.split()[0]] for text in nodes] == said
+    assert [answers[text.split()[0]] for text in nodes] == expected

@@ -23,8 +23,10 @@ from tests.control_plane.virtual_clock import VirtualClock
 CREATED = "2023-11-14T22:13:20Z"  # when the virtual clocks begin
 
 
-def saying(obj: Obj, **said: str) -> Obj:
-    obj["metadata"]["annotations"] = {PREFIX + key.replace("_", "-"): text for key, text in said.items()}
+def saying(obj: Obj, **annotations: str) -> Obj:
+    obj["metadata"]["annotations"] = {
+        PREFIX + key.replace("_", "-"): text for key, text in annotations.items()
+    }
     obj["metadata"]["creationTimestamp"] = CREATED
     return obj
 
@@ -48,10 +50,10 @@ def test_durations(text: str, expected: float | None) -> None:
 
 
 @pytest.mark.parametrize(
-    "said", [{"group": "g"}, {"group": "g", "min_member": "x"}, {"group": "g", "min_member": "1"}]
+    "annotations", [{"group": "g"}, {"group": "g", "min_member": "x"}, {"group": "g", "min_member": "1"}]
 )
-def test_no_group(said: dict[str, str]) -> None:
-    assert group_of(saying(pod("p"), **said)) is None
+def test_no_group(annotations: dict[str, str]) -> None:
+    assert group_of(saying(pod("p"), **annotations)) is None
 
 
 NODES = [saying(node("full"), data="genome=40,index=10"), saying(node("half"), data="index=10"), node("none")]
@@ -88,7 +90,7 @@ def test_interference_is_avoided() -> None:
 
 
 @pytest.mark.parametrize(
-    ("said", "expected"),
+    ("annotations", "expected"),
     [
         pytest.param(
             {"sensitive": "disk", "interference": "forbid"},
@@ -99,8 +101,8 @@ def test_interference_is_avoided() -> None:
         pytest.param({"sensitive": "cpu", "interference": "forbid"}, "", id="nothing in common"),
     ],
 )
-def test_interference_can_be_forbidden(said: dict[str, str], expected: str) -> None:
-    assert neighbours().feasible("Interference", saying(pod("p"), **said))["loud"] == expected
+def test_interference_can_be_forbidden(annotations: dict[str, str], expected: str) -> None:
+    assert neighbours().feasible("Interference", saying(pod("p"), **annotations))["loud"] == expected
 
 
 def test_who_came_first_and_forbids_keeps_noise_out() -> None:

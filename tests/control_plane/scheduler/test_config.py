@@ -102,7 +102,7 @@ def test_arguments_reach_the_plugin() -> None:
 
 
 @pytest.mark.parametrize(
-    ("document", "said"),
+    ("document", "expected"),
     [
         pytest.param({}, "apiVersion and kind", id="empty"),
         pytest.param(
@@ -123,13 +123,13 @@ def test_arguments_reach_the_plugin() -> None:
         ),
     ],
 )
-def test_mistakes_in_the_file(document: Obj, said: str) -> None:
-    with pytest.raises(ConfigError, match=said):
+def test_mistakes_in_the_file(document: Obj, expected: str) -> None:
+    with pytest.raises(ConfigError, match=expected):
         config.parse(document)
 
 
 @pytest.mark.parametrize(
-    ("plugins", "args", "said"),
+    ("plugins", "args", "expected"),
     [
         pytest.param(
             {"filter": {"enabled": [{"name": "Nope"}]}}, [], "no plugin 'Nope'", id="unknown plugin"
@@ -150,8 +150,8 @@ def test_mistakes_in_the_file(document: Obj, said: str) -> None:
         ),
     ],
 )
-def test_mistakes_in_a_profile(plugins: Obj, args: list[Obj], said: str) -> None:
-    with pytest.raises(ConfigError, match=said):
+def test_mistakes_in_a_profile(plugins: Obj, args: list[Obj], expected: str) -> None:
+    with pytest.raises(ConfigError, match=expected):
         profile(plugins, args)
 
 

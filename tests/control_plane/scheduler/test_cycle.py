@@ -48,8 +48,8 @@ def test_daemon_pods_name_the_node_they_want() -> None:
 
 def test_conflicting_terms() -> None:
     fields = [expression("metadata.name", "In", "a"), expression("metadata.name", "In", "b")]
-    said = World([node("a"), node("b")]).why_not(pod(affinity=node_terms(fields=fields)))
-    assert said == "0/2 nodes are available: pod affinity terms conflict."
+    message = World([node("a"), node("b")]).why_not(pod(affinity=node_terms(fields=fields)))
+    assert message == "0/2 nodes are available: pod affinity terms conflict."
 
 
 def test_the_best_score_wins() -> None:

@@ -187,19 +187,19 @@ async def test_a_conflict_is_read_again(cluster: Cluster) -> None:
 
 
 @pytest.mark.parametrize(
-    ("claims", "said"),
+    ("claims", "expected"),
     [
         ([], ""),
         ([claim(ask(klass="nope"), name="c")], "request r: device class nope does not exist"),
     ],
     ids=["no claim", "no class"],
 )
-async def test_why_not(cluster: Cluster, claims: list[Obj], said: str) -> None:
+async def test_why_not(cluster: Cluster, claims: list[Obj], expected: str) -> None:
     create(cluster, *claims)
     cluster.add(with_claims("p", "c"))
     await settle()
     assert cluster.node_of("p") == ""
-    assert said in (cluster.condition("p")["message"] or "")
+    assert expected in (cluster.condition("p")["message"] or "")
 
 
 async def test_devices_are_never_given_twice(cluster: Cluster) -> None:
@@ -289,7 +289,7 @@ async def test_a_device_that_cannot_be_made_ready_is_given_back(cluster: Cluster
     assert cluster.node_of("p") == "n2", "one that is ready at once comes first"
 
 
-async def test_patience_ends(cluster: Cluster) -> None:
+async def test_the_wait_times_out(cluster: Cluster) -> None:
     await slow_pod(cluster)
     await cluster.clock.advance(599)
     message = cluster.condition("p")["message"] or ""

@@ -177,7 +177,7 @@ async def test_it_has_a_say_in_preemption(node_cache_capable: bool) -> None:
 
 
 @pytest.mark.parametrize(
-    ("answer", "ignorable", "said"),
+    ("answer", "ignorable", "expected"),
     [
         pytest.param({}, False, "no candidate node for preemption", id="nobody may go"),
         pytest.param(
@@ -189,12 +189,12 @@ async def test_it_has_a_say_in_preemption(node_cache_capable: bool) -> None:
         pytest.param({"n9": {"Pods": [{"UID": "x"}]}}, False, "that are none", id="another node"),
     ],
 )
-async def test_what_it_says_of_preemption(answer: Obj, ignorable: bool, said: str) -> None:
+async def test_what_it_says_of_preemption(answer: Obj, ignorable: bool, expected: str) -> None:
     server = Server({"preempt": lambda _: {"NodeNameToMetaVictims": answer}})
     fields = {"preemptVerb": "preempt", "ignorable": ignorable}
     async with server.running(), cluster(server, **fields) as made:
         made.add(*(low(f"low-{name}", name) for name in ("n1", "n2", "n3")), pod("vip", cpu="4", priority=10))
-        await settled(lambda: said in str(made.condition("vip")["message"]))
+        await settled(lambda: expected in str(made.condition("vip")["message"]))
         assert not any(each["metadata"].get("deletionTimestamp") for each in made.api.list(PODS))
 
 
@@ -272,7 +272,7 @@ async def test_over_tls(tmp_path: Path, fields: Obj) -> None:
 
 
 @pytest.mark.parametrize(
-    ("extender", "said"),
+    ("extender", "expected"),
     [
         pytest.param({}, "urlPrefix is needed", id="no address"),
         pytest.param({"urlPrefix": "x", "colour": 1}, "unknown field 'colour'", id="unknown field"),
@@ -280,8 +280,8 @@ async def test_over_tls(tmp_path: Path, fields: Obj) -> None:
         pytest.param({"urlPrefix": "x", "httpTimeout": "soon"}, "not a duration", id="timeout"),
     ],
 )
-def test_what_is_wrong_in_its_configuration(extender: Obj, said: str) -> None:
-    with pytest.raises(ConfigError, match=said):
+def test_what_is_wrong_in_its_configuration(extender: Obj, expected: str) -> None:
+    with pytest.raises(ConfigError, match=expected):
         config.parse(document(extender))
 
 

@@ -29,7 +29,7 @@ def tolerate(**fields: str) -> Obj:
 
 
 @pytest.mark.parametrize(
-    ("obj", "said"),
+    ("obj", "expected"),
     [
         pytest.param(pod(), TAINTED, id="no toleration"),
         pytest.param(tolerate(key="k", operator="Equal", value="v", effect="NoSchedule"), "", id="equal"),
@@ -40,23 +40,23 @@ def tolerate(**fields: str) -> Obj:
         pytest.param(tolerate(operator="Exists"), "", id="everything"),
     ],
 )
-def test_taint_toleration(obj: Obj, said: str) -> None:
+def test_taint_toleration(obj: Obj, expected: str) -> None:
     world = World([node("n", taints=["soft=x:PreferNoSchedule", "k=v:NoSchedule", "z=z:NoExecute"])])
-    if not said:
+    if not expected:
         world = World([node("n", taints=["k=v:NoSchedule"])])
-    assert world.feasible("TaintToleration", obj) == {"n": said}
+    assert world.feasible("TaintToleration", obj) == {"n": expected}
 
 
 @pytest.mark.parametrize(
-    ("tolerations", "said"),
+    ("tolerations", "expected"),
     [
         pytest.param([], "node(s) were unschedulable", id="cordoned"),
         pytest.param([{"key": "node.kubernetes.io/unschedulable", "operator": "Exists"}], "", id="tolerated"),
     ],
 )
-def test_node_unschedulable(tolerations: list[Obj], said: str) -> None:
+def test_node_unschedulable(tolerations: list[Obj], expected: str) -> None:
     world = World([node("n", unschedulable=True)])
-    assert world.feasible("NodeUnschedulable", pod(tolerations=tolerations)) == {"n": said}
+    assert world.feasible("NodeUnschedulable", pod(tolerations=tolerations)) == {"n": expected}
 
 
 def test_node_name() -> None:
@@ -120,7 +120,7 @@ def with_port(port: int, address: str = "", protocol: str = "TCP", on: str = "")
 
 
 @pytest.mark.parametrize(
-    ("wanted", "held", "said"),
+    ("wanted", "held", "expected"),
     [
         pytest.param(with_port(80), with_port(8080, on="n"), "", id="another port"),
         pytest.param(with_port(80), with_port(80, on="n"), NO_PORTS, id="the same"),
@@ -130,12 +130,12 @@ def with_port(port: int, address: str = "", protocol: str = "TCP", on: str = "")
         pytest.param(with_port(80, "0.0.0.0"), with_port(80, "127.0.0.1", on="n"), NO_PORTS, id="wanted"),
     ],
 )
-def test_node_ports(wanted: Obj, held: Obj, said: str) -> None:
-    assert World([node("n")], [held]).feasible("NodePorts", wanted) == {"n": said}
+def test_node_ports(wanted: Obj, held: Obj, expected: str) -> None:
+    assert World([node("n")], [held]).feasible("NodePorts", wanted) == {"n": expected}
 
 
 @pytest.mark.parametrize(
-    ("obj", "said"),
+    ("obj", "expected"),
     [
         pytest.param(pod(), "", id="asks for nothing"),
         pytest.param(pod(cpu="1", memory="1Gi"), "", id="fits exactly"),
@@ -166,10 +166,10 @@ def test_node_ports(wanted: Obj, held: Obj, said: str) -> None:
         pytest.param(pod(cpu="9", resources={"requests": {"cpu": "1"}}), "", id="pod level wins"),
     ],
 )
-def test_node_resources_fit(obj: Obj, said: str) -> None:
+def test_node_resources_fit(obj: Obj, expected: str) -> None:
     full = node("n", cpu="4", memory="4Gi", **{"example.com/gpu": "1"})
     world = World([full], [pod(on="n", cpu="3", memory="3Gi")])
-    assert world.feasible("NodeResourcesFit", obj) == {"n": said}
+    assert world.feasible("NodeResourcesFit", obj) == {"n": expected}
 
 
 def test_too_many_pods() -> None:
@@ -178,15 +178,15 @@ def test_too_many_pods() -> None:
 
 
 @pytest.mark.parametrize(
-    ("args", "said"),
+    ("args", "expected"),
     [
         pytest.param({"ignoredResources": ["example.com/a"]}, "Insufficient other.com/b", id="by name"),
         pytest.param({"ignoredResourceGroups": ["other.com"]}, "Insufficient example.com/a", id="by group"),
     ],
 )
-def test_ignored_resources(args: Obj, said: str) -> None:
+def test_ignored_resources(args: Obj, expected: str) -> None:
     wanted = pod(requests={"example.com/a": "1", "other.com/b": "1"})
-    assert World([node("n")]).feasible("NodeResourcesFit", wanted, args) == {"n": said}
+    assert World([node("n")]).feasible("NodeResourcesFit", wanted, args) == {"n": expected}
 
 
 # ---- inter-pod affinity
@@ -210,7 +210,7 @@ ZONED = [
 
 
 @pytest.mark.parametrize(
-    ("existing", "obj", "said"),
+    ("existing", "obj", "expected"),
     [
         pytest.param(
             [pod(on="a", labels={"app": "db"})],
@@ -268,10 +268,10 @@ ZONED = [
         ),
     ],
 )
-def test_inter_pod_affinity(existing: list[Obj], obj: Obj, said: dict[str, str]) -> None:
+def test_inter_pod_affinity(existing: list[Obj], obj: Obj, expected: dict[str, str]) -> None:
     world = World(ZONED, existing)
     world.namespaces["other"] = {"team": "x"}
-    assert world.feasible("InterPodAffinity", obj) == said
+    assert world.feasible("InterPodAffinity", obj) == expected
 
 
 # ---- topology spread
@@ -307,7 +307,7 @@ FOUR = [
             [web("a", metadata={"deletionTimestamp": "2026-01-01T00:00:00Z"})],
             [spread(ZONE, 1, APP)],
             "abxy",
-            id="pods on their way out do not count",
+            id="terminating pods do not count",
         ),
         pytest.param([web("a"), web("x")], [spread(ZONE, 1, APP, minDomains=3)], "", id="too few domains"),
         pytest.param([], [spread("none", 1, APP)], "", id="no node has the label"),
@@ -322,9 +322,9 @@ FOUR = [
 )
 def test_topology_spread(existing: list[Obj], obj: list[Obj], fit: str) -> None:
     wanted = pod(labels={**APP, "rev": "2"}, topologySpreadConstraints=obj)
-    said = World(FOUR, existing).feasible("PodTopologySpread", wanted)
-    assert "".join(name for name, reason in sorted(said.items()) if not reason) == fit
-    assert set(said.values()) <= {"", NO_LABEL if obj[0]["topologyKey"] == "none" else SKEWED}
+    reasons = World(FOUR, existing).feasible("PodTopologySpread", wanted)
+    assert "".join(name for name, reason in sorted(reasons.items()) if not reason) == fit
+    assert set(reasons.values()) <= {"", NO_LABEL if obj[0]["topologyKey"] == "none" else SKEWED}
 
 
 @pytest.mark.parametrize(

@@ -22,8 +22,8 @@ async def cluster() -> AsyncIterator[Cluster]:
 
 
 def member(name: str, cpu: str = "1", group: str = "g", least: int = 3, timeout: str = "20s") -> Obj:
-    said = {"group": group, "min-member": str(least), "group-timeout": timeout}
-    annotations = {f"scheduling.balsa.dev/{key}": text for key, text in said.items()}
+    expected = {"group": group, "min-member": str(least), "group-timeout": timeout}
+    annotations = {f"scheduling.balsa.dev/{key}": text for key, text in expected.items()}
     return pod(name, cpu=cpu, metadata={"annotations": annotations})
 
 

@@ -127,7 +127,7 @@ def _replay(seed: int) -> None:
     world, placed = World(nodes), []
     for number in range(PODS):
         obj = pod(f"p{number}", **copy.deepcopy(rng.choice(templates)))
-        expected = oracle.judge(World(nodes, placed), pod_info(obj))
+        expected = oracle.evaluate(World(nodes, placed), pod_info(obj))
         try:
             found = world.place(obj)
         except FitError:

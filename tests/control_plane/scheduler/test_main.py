@@ -59,15 +59,15 @@ def test_flags_from_a_file(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("flags", "said"),
+    ("flags", "expected"),
     [
         pytest.param([], "--kubeconfig is required", id="no kubeconfig"),
         pytest.param(["--kubeconfig=/none"], "/none", id="kubeconfig missing"),
         pytest.param(["--config=/none.yaml"], "cannot read /none.yaml", id="configuration missing"),
     ],
 )
-async def test_what_it_says_when_it_cannot_start(flags: list[str], said: str) -> None:
-    with pytest.raises(FatalError, match=said):
+async def test_what_it_says_when_it_cannot_start(flags: list[str], expected: str) -> None:
+    with pytest.raises(FatalError, match=expected):
         await run(parser().parse([*LAUNCHED, *flags]), Lifecycle())
 
 

@@ -195,8 +195,8 @@ def restarts_all() -> Obj:
 def test_declared_features(obj: Obj, declared: list[str], missing: str) -> None:
     machine = node("n")
     machine["status"]["declaredFeatures"] = declared
-    said = UNSATISFIED + missing if missing else ""
-    assert World([machine]).feasible("NodeDeclaredFeatures", obj).get("n", "") == said
+    expected = UNSATISFIED + missing if missing else ""
+    assert World([machine]).feasible("NodeDeclaredFeatures", obj).get("n", "") == expected
 
 
 # ---- the cycle
@@ -251,5 +251,5 @@ def test_disks(source: str, there: Obj, wanted: Obj, fits: bool) -> None:
         return pod(on=on, volumes=[{"name": "v", source: disk}])
 
     world = World([node("n")], [using(there, "n")])
-    said = "" if fits else "node(s) had no available disk"
-    assert world.feasible("VolumeRestrictions", using(wanted)) == {"n": said}
+    expected = "" if fits else "node(s) had no available disk"
+    assert world.feasible("VolumeRestrictions", using(wanted)) == {"n": expected}

@@ -90,7 +90,7 @@ def test_budgets_are_respected_while_there_is_a_choice(allowed: int, victim: str
 
 
 @pytest.mark.parametrize(
-    ("wanted", "said"),
+    ("wanted", "expected"),
     [
         pytest.param(
             pod(cpu="2"),
@@ -111,9 +111,9 @@ def test_budgets_are_respected_while_there_is_a_choice(allowed: int, victim: str
         ),
     ],
 )
-def test_no_preemption(wanted: Obj, said: str) -> None:
+def test_no_preemption(wanted: Obj, expected: str) -> None:
     world = World([node("x"), node("t", taints=["k=v:NoSchedule"])], [low("a", "x", "4")])
-    assert preempt(world, wanted) == (None, said)
+    assert preempt(world, wanted) == (None, expected)
     assert world.preempted == []
 
 

@@ -91,17 +91,17 @@ async def test_a_pod_gets_a_node_and_an_event(cluster: Cluster) -> None:
 async def test_a_pod_that_fits_nowhere_says_why_and_waits_for_a_reason(cluster: Cluster) -> None:
     cluster.add(node("n1", cpu="1"), node("n2", taints=["a=b:NoSchedule"]), pod("big", cpu="2"))
     await settle()
-    said = (
+    expected = (
         "0/2 nodes are available: 1 Insufficient cpu, 1 node(s) had untolerated taint(s). "
         "no new claims to deallocate, preemption: "
         "0/2 nodes are available: 2 Preemption is not helpful for scheduling."
     )
-    assert cluster.events("FailedScheduling") == [said]
+    assert cluster.events("FailedScheduling") == [expected]
     assert cluster.condition("big") == {
         "type": "PodScheduled",
         "status": "False",
         "reason": "Unschedulable",
-        "message": said,
+        "message": expected,
     }
     before = len(cluster.api.log)
     await cluster.clock.advance(60)
@@ -347,7 +347,7 @@ def gated() -> Cluster:
 
 
 @pytest.mark.parametrize(
-    ("name", "decide", "node_name", "told"),
+    ("name", "decide", "node_name", "expected"),
     [
         pytest.param("a", "allow", "n1", ["reserve a n1"], id="allowed"),
         pytest.param("a", "reject", "", ["reserve a n1", "unreserve a"], id="rejected"),
@@ -355,7 +355,7 @@ def gated() -> Cluster:
         pytest.param("unwanted", "", "", ["reserve unwanted n1", "unreserve unwanted"], id="not reserved"),
     ],
 )
-async def test_reserve_and_permit(name: str, decide: str, node_name: str, told: list[str]) -> None:
+async def test_reserve_and_permit(name: str, decide: str, node_name: str, expected: list[str]) -> None:
     cluster = gated()
     await cluster.start()
     cluster.add(node("n1", cpu="1"), pod(name, cpu="1"))
@@ -370,7 +370,7 @@ async def test_reserve_and_permit(name: str, decide: str, node_name: str, told: 
     if not decide:
         await cluster.clock.advance(30)
     assert cluster.node_of(name) == node_name
-    assert Gatekeeper.latest.told[: len(told)] == told  # type: ignore[attr-defined]
+    assert Gatekeeper.latest.told[: len(expected)] == expected  # type: ignore[attr-defined]
     await cluster.stop()
 
 
@@ -405,18 +405,18 @@ async def test_promises_follow_the_status(cluster: Cluster) -> None:
     await settle()
     uid = cluster.pod("vip")["metadata"]["uid"]
 
-    async def told(**status: Any) -> str:
+    async def reported(**status: Any) -> str:
         obj = cluster.pod("vip")
         cluster.api.update(PODS, {**obj, "status": {**obj["status"], **status}})
         await settle()
         return nominator.node_of(uid)
 
-    assert await told(nominatedNodeName="n1") == "n1"
-    assert await told(message="something else") == "n1"
-    assert await told(nominatedNodeName="n2") == "n2"
-    assert await told(nominatedNodeName="") == ""
+    assert await reported(nominatedNodeName="n1") == "n1"
+    assert await reported(message="something else") == "n1"
+    assert await reported(nominatedNodeName="n2") == "n2"
+    assert await reported(nominatedNodeName="") == ""
     nominator.nominate(pod_info(cluster.pod("vip")), "n1")
-    assert await told(message="yet something else") == "n1"
+    assert await reported(message="yet something else") == "n1"
 
 
 @pytest.mark.parametrize("decide", ["allow", "reject"])

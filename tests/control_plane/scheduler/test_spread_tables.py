@@ -306,8 +306,8 @@ def test_fit(wanted: str, constraints: list[Obj], nodes: list[str], there: list[
     labels = dict.fromkeys((word for word in words if word[0] != "="), "")
     asked = {"nodeSelector": dict.fromkeys((word[1:] for word in words if word[0] == "="), "")}
     obj = pod(labels=labels, topologySpreadConstraints=constraints, **asked)
-    said = World(nodes_of(nodes), pods_of(there)).feasible("PodTopologySpread", obj)
-    assert "".join(name for name, reason in said.items() if not reason) == fit
+    reasons = World(nodes_of(nodes), pods_of(there)).feasible("PodTopologySpread", obj)
+    assert "".join(name for name, reason in reasons.items() if not reason) == fit
 
 
 @pytest.mark.parametrize(
@@ -322,5 +322,5 @@ def test_fit(wanted: str, constraints: list[Obj], nodes: list[str], there: list[
 def test_fit_among_the_nodes_of_an_affinity(required: Obj, key: str, there: list[str], fit: str) -> None:
     """This filter alone: nodes that the affinity rules out pass it."""
     obj = pod(labels=FOO, affinity=node_terms(required), topologySpreadConstraints=[hard(key)])
-    said = World(nodes_of(NODES), pods_of(there)).feasible("PodTopologySpread", obj)
-    assert "".join(name for name, reason in said.items() if not reason) == fit
+    reasons = World(nodes_of(NODES), pods_of(there)).feasible("PodTopologySpread", obj)
+    assert "".join(name for name, reason in reasons.items() if not reason) == fit

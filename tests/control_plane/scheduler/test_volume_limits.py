@@ -70,7 +70,7 @@ def storage_for(words: set[str], limit: int | None, attached: Sequence[str]) -> 
 
 
 @pytest.mark.parametrize(
-    ("wanted", "there", "limit", "attached", "said"),
+    ("wanted", "there", "limit", "attached", "expected"),
     [
         pytest.param("e1", [], 2, ["e8", "e9"], FULL, id="attached, though nobody runs there"),
         pytest.param("e1", [], 2, ["e9"], "", id="attached, and one more is allowed"),
@@ -95,13 +95,13 @@ def storage_for(words: set[str], limit: int | None, attached: Sequence[str]) -> 
         pytest.param("x1", ["e2 e3"], 2, [], "", id="nothing to attach"),
     ],
 )
-def test_limits(wanted: str, there: list[str], limit: int | None, attached: list[str], said: str) -> None:
+def test_limits(wanted: str, there: list[str], limit: int | None, attached: list[str], expected: str) -> None:
     words = {word for text in [wanted, *there, *attached] for word in text.split()}
     storage = storage_for(words, limit, attached)
     world = World([node("n")], [pod_with(text) for text in there], storage=storage)
     obj = pod_with(wanted)
     del obj["spec"]["nodeName"]
-    assert world.feasible("NodeVolumeLimits", obj) == {"n": said}
+    assert world.feasible("NodeVolumeLimits", obj) == {"n": expected}
 
 
 @pytest.mark.parametrize(

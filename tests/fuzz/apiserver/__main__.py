@@ -1,6 +1,6 @@
 """python -m tests.fuzz.apiserver [--requests N] [--seed N]
 
-Sends requests that are wrong in every layer to an apiserver of its own and judges the answers: each is a 4xx with a
+Sends requests that are wrong in every layer to an apiserver of its own and checks the answers: each is a 4xx with a
 Status, none is a 5xx, nothing hangs, nothing is written, the server's memory stays bounded.
 """
 

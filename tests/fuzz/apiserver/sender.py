@@ -65,7 +65,7 @@ class Sender:
             "bad method",
         ):
             self.close()  # how the rest of the bytes is read is then the server's
-        return _judge(mutant, status, body)
+        return _verify(mutant, status, body)
 
     async def _connect(self) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
         there, self._before = self._address, ""
@@ -99,7 +99,7 @@ async def _body(reader: asyncio.StreamReader, head: bytes) -> bytes:
     return body
 
 
-def _judge(mutant: Mutant, status: int, body: bytes) -> str:
+def _verify(mutant: Mutant, status: int, body: bytes) -> str:
     if status >= 500:
         return f"{status}: {body[:300]!r}"
     if status < 400:

@@ -1,7 +1,7 @@
 """python -m tests.fuzz.openapi [--examples N] [--seed N] [--program PATH] [GROUP …]
 
 Asks an apiserver of its own for its OpenAPI documents and has Schemathesis send requests that follow them and
-requests that do not. Judged: no 5xx, and no answer that the document does not describe. GROUP is a part of a
+requests that do not. Checked: no 5xx, and no answer that the document does not describe. GROUP is a part of a
 document's path, such as `apps/v1`. Schemathesis is no dependency of the project: `pip install schemathesis`.
 """
 

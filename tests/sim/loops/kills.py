@@ -1,8 +1,9 @@
 """Killing the active controller-manager or scheduler at any write of a workload's life changes nothing in the end.
 
-A deployment, a stateful set, a job and a deployment with devices come up, and are then scaled and changed; in
-calm weather, with one process killed at one of its writes: just before it is applied, or just after, so that nobody
-has heard of it. Another takes its place two seconds later. In the end everything is as in the run without a kill.
+A deployment, a stateful set, a job and a deployment with devices come up, and are then scaled and changed, with
+no other fault than one process killed at one of its writes: just before it is applied, or just after, so that
+nobody has heard of it. Another takes its place two seconds later. In the end everything is as in the run without a
+kill.
 
     python -m tests.sim.loops --kills            at every write of both processes
 """

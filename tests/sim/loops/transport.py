@@ -26,7 +26,7 @@ MAX_WATCH_LAG_S = 1.5
 
 @dataclass(slots=True)
 class Weather:
-    """Probabilities, per request or piece of a watch; all 0 when it is calm."""
+    """Probabilities, per request or piece of a watch; all 0 without faults."""
 
     late: float = 0.0
     refused: float = 0.0  # 409: somebody else was quicker
@@ -76,14 +76,14 @@ class SimTransport:
         self, method: str, target: str, headers: Mapping[str, str], body: bytes | None, timeout_s: float
     ) -> Response:
         self._live()
-        if "/events" not in target and (refusal := await self._trouble(method, target)) is not None:
+        if "/events" not in target and (refusal := await self._inject(method, target)) is not None:
             return refusal
         fuse = self._fuse if self._fuse is not None and self._fuse.burns(method, target) else None
         if fuse is not None and not fuse.after:
-            self._blow(fuse)
+            self._trip(fuse)
         response = await self._real.request(method, target, headers, body, timeout_s)
         if fuse is not None:
-            self._blow(fuse)
+            self._trip(fuse)
         self._live()
         if method != "GET" and "/events" not in target and self._hit(self._weather.unknown):
             raise ConnectionFailed(f"{method} {target}: the answer was lost")
@@ -99,7 +99,7 @@ class SimTransport:
 
     async def close(self) -> None: ...
 
-    async def _trouble(self, method: str, target: str) -> Response | None:
+    async def _inject(self, method: str, target: str) -> Response | None:
         if self._hit(self._weather.late):
             await self._clock.sleep(self._chance.random() * MAX_LATENCY_S)
             self._live()
@@ -110,7 +110,7 @@ class SimTransport:
             return Response(error.code, {}, orjson.dumps(error.status()))
         return None
 
-    def _blow(self, fuse: Fuse) -> None:
+    def _trip(self, fuse: Fuse) -> None:
         self.dead = True
         fuse.blown()
         self._live()

@@ -1,6 +1,6 @@
 """A cluster in one event loop: control loops, scheduler and hollow nodes, each as its own process, on an API in
 memory and under virtual time. Processes are killed and started again, users change their minds, the network
-does what the seed's weather says; then it is calm, and the world must become what the specifications say.
+does what the seed's weather says; then the faults end, and the world must become what the specifications say.
 
     python -m tests.sim.loops --seed 42         one seed again
     python -m tests.sim.loops --seeds 0:5000    many
@@ -46,8 +46,8 @@ from tests.control_plane.virtual_clock import VirtualClock, settle
 from tests.sim.loops import workloads
 from tests.sim.loops.transport import Fuse, SimTransport, Weather
 
-TROUBLED_TURNS = 30
-CALM_TURNS = 600
+FAULTY_TURNS = 30
+QUIET_TURNS = 600
 TURN_S = 1.0
 NODE_COUNT = 3
 LOOPS = [
@@ -119,7 +119,7 @@ class World:
         async with self.started():
             workloads.create(self.api, self.chance)
             await self._troubled()
-            self._calm_down()
+            self._end_faults()
             await self.until_done()
 
     @asynccontextmanager
@@ -139,7 +139,7 @@ class World:
         drawn = Weather.drawn(self.chance)
         for field_name in Weather.__slots__:
             setattr(self.weather, field_name, getattr(drawn, field_name))
-        for _ in range(TROUBLED_TURNS):
+        for _ in range(FAULTY_TURNS):
             if self.chance.random() < 0.7:
                 workloads.meddle(self.api, self.chance)
             if self.chance.random() < 0.15:
@@ -148,18 +148,18 @@ class World:
                 await process.start()
             await self.turn()
 
-    def _calm_down(self) -> None:
+    def _end_faults(self) -> None:
         for field_name in Weather.__slots__:
             setattr(self.weather, field_name, 0.0)
 
     async def until_done(self) -> None:
         problems: list[str] = []
-        for _ in range(CALM_TURNS):
+        for _ in range(QUIET_TURNS):
             problems = workloads.unfinished(self.api)
             if not problems:
                 return
             await self.turn()
-        raise Wrong(f"not after {CALM_TURNS} s of calm: {'; '.join(problems)}")
+        raise Wrong(f"not after {QUIET_TURNS} s without faults: {'; '.join(problems)}")
 
     async def turn(self) -> None:
         await self.clock.advance(TURN_S)

@@ -116,7 +116,7 @@ class Session:
         self._streams: dict[int, Stream] = {}
         self._writing = asyncio.Lock()
         self._unread = 0
-        self._roomy = asyncio.Event()
+        self._has_room = asyncio.Event()
 
     async def run(self) -> None:
         """Until the peer ends, or breaks the protocol, or the connection is lost. Never raises for these."""
@@ -155,7 +155,7 @@ class Session:
     async def consumed(self, stream_id: int, size_bytes: int) -> None:
         self._unread -= size_bytes
         if self._unread < MAX_UNREAD_BYTES:
-            self._roomy.set()
+            self._has_room.set()
         self._connection.consumed(stream_id, size_bytes)
         with contextlib.suppress(ConnectionError):  # what was received is good all the same
             await self._flush()
@@ -174,8 +174,8 @@ class Session:
                 self._forget_if_over(event.stream_id)
             await self._flush()
             while self._unread >= MAX_UNREAD_BYTES:
-                self._roomy.clear()
-                await self._roomy.wait()
+                self._has_room.clear()
+                await self._has_room.wait()
 
     def _handle(self, event: Event) -> None:
         if isinstance(event, StreamOpened):

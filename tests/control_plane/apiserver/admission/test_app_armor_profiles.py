@@ -35,5 +35,5 @@ async def test_profiles(annotation: str, field: Any, of_pod: Any, made: Any, war
     asked = request("pods", pod)
     await AppArmorProfiles(dependencies(FakeReader())).mutate(asked)
     assert container.get("securityContext", {}).get("appArmorProfile") == made
-    told = f'metadata.annotations[{KEY}]: deprecated since v1.30; use the "appArmorProfile" field instead'
-    assert asked.warnings == ([told] if warned else [])
+    reported = f'metadata.annotations[{KEY}]: deprecated since v1.30; use the "appArmorProfile" field instead'
+    assert asked.warnings == ([reported] if warned else [])

@@ -30,7 +30,7 @@ CLAIMS, TEMPLATES = "resourceclaims.resource.k8s.io", "resourceclaimtemplates.re
 STATUS = "resourceclaims/status.resource.k8s.io"
 
 
-async def judge(
+async def refusal_of(
     label: str | None, resource: str, new: Object | None, operation: Operation, old: Object | None = None
 ) -> str:
     labels = {} if label is None else {LABEL: label}
@@ -72,5 +72,5 @@ async def test_who_may_have_it(
     resource: str, operation: Operation, new: Object | None, old: Object | None, refusal: str
 ) -> None:
     for label in (None, "false"):
-        assert await judge(label, resource, new, operation, old) == refusal
-    assert await judge("true", resource, new, operation, old) == ""
+        assert await refusal_of(label, resource, new, operation, old) == refusal
+    assert await refusal_of("true", resource, new, operation, old) == ""

@@ -40,8 +40,8 @@ async def refusal(node, **change):
     ],
 )
 async def test_a_resize_needs_the_feature_of_the_node(change, feature):
-    said = f'pod update requires features {feature} which are not available on node "old"'
-    assert await refusal("old", **change) == said
+    expected = f'pod update requires features {feature} which are not available on node "old"'
+    assert await refusal("old", **change) == expected
     assert await refusal("gone", **change) == 'node "gone" not found'
     assert await refusal("ours", **change) == await refusal("", **change) == ""
 

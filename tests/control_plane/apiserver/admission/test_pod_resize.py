@@ -28,7 +28,7 @@ async def resize(new, old=None, resource="pods/resize"):
 
 
 @pytest.mark.parametrize(
-    ("new", "said", "causes"),
+    ("new", "expected", "causes"),
     [
         (
             pod("linux", cpu="3"),
@@ -44,10 +44,10 @@ async def resize(new, old=None, resource="pods/resize"):
         (pod("gone", cpu="1"), 'node "gone" not found', None),
     ],
 )
-async def test_what_the_node_can_never_grant_is_forbidden(new, said, causes):
+async def test_what_the_node_can_never_grant_is_forbidden(new, expected, causes):
     status = await resize(new)
     assert (status["code"], status["details"].get("causes")) == (403, causes)
-    assert status["message"].endswith(said)
+    assert status["message"].endswith(expected)
 
 
 async def test_all_else_is_left_to_the_node():

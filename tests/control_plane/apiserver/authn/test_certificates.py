@@ -61,9 +61,9 @@ async def test_authorities_in_a_hierarchy() -> None:
         assert found is not None
         assert (found.name, found.groups) == ("ann", ("dev",))
         front = FrontProxyAuthenticator([known.certificate], ["proxy"])
-        told = await front.authenticate(request(HEADERS, proxy.der, middle.der))
-        assert told is not None
-        assert told.name == "ann"
+        reported = await front.authenticate(request(HEADERS, proxy.der, middle.der))
+        assert reported is not None
+        assert reported.name == "ann"
     with pytest.raises(Unauthenticated, match="unknown authority"):
         await X509Authenticator([root.certificate]).authenticate(request((), user.der))
 

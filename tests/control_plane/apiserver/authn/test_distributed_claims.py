@@ -128,8 +128,8 @@ async def test_a_source_of_another_issuer(
 async def test_what_a_source_may_not_say(
     answer: Callable[[Issuer], str | None], why: str, issuer: Issuer, server: WebhookServer, ca_file: Path
 ) -> None:
-    said = answer(issuer)
-    if said is not None:
-        server.documents["/groups"] = said
+    response = answer(issuer)
+    if response is not None:
+        server.documents["/groups"] = response
     with pytest.raises(Unauthenticated, match=why):
         await flags(issuer, ca_file).authenticate_token(pointing(issuer, server), ())

@@ -175,8 +175,8 @@ def test_over_http(server: WebhookServer, tmp_path: Path) -> None:
     write("jwt:", "/livez")
     with Harness(tmp_path, f"--authentication-config={path}") as api:
 
-        def me(**said: Any) -> Answer:
-            headers = {"Authorization": f"Bearer {outside.token(**said)}"}
+        def me(**claims: Any) -> Answer:
+            headers = {"Authorization": f"Bearer {outside.token(**claims)}"}
             review = "/apis/authentication.k8s.io/v1/selfsubjectreviews"
             return api.request("POST", review, {}, headers=headers, user="")
 

@@ -94,9 +94,14 @@ async def test_the_claims_are_those_of_kubernetes(world: World) -> None:
 
 async def test_a_pods_token_tells_pod_and_node(world: World) -> None:
     result = await world.authenticate((await world.token(boundObjectRef=pod_reference()))["status"]["token"])
-    told = {key.rpartition("/")[2]: value for key, value in result.user.extra.items()}
-    del told["credential-id"]
-    assert told == {"pod-name": ("web",), "pod-uid": ("p1",), "node-name": ("n1",), "node-uid": ("n-uid",)}
+    reported = {key.rpartition("/")[2]: value for key, value in result.user.extra.items()}
+    del reported["credential-id"]
+    assert reported == {
+        "pod-name": ("web",),
+        "pod-uid": ("p1",),
+        "node-name": ("n1",),
+        "node-uid": ("n-uid",),
+    }
 
 
 async def test_a_pods_odd_lifetime_is_extended_and_not_told(world: World) -> None:

@@ -76,8 +76,8 @@ async def test_authorize(
     reader: FakeReader, user: UserInfo, verb: str, resource: str, namespace: str, reason: str | None
 ) -> None:
     asked = Attributes(user, verb, "", "v1", resource, namespace=namespace)
-    decision, said = await RBACAuthorizer(reader).authorize(asked)
-    assert (decision, said) == ((Decision.NO_OPINION, "") if reason is None else (Decision.ALLOW, reason))
+    decision, message = await RBACAuthorizer(reader).authorize(asked)
+    assert (decision, message) == ((Decision.NO_OPINION, "") if reason is None else (Decision.ALLOW, reason))
 
 
 async def test_a_missing_role_is_told(reader: FakeReader) -> None:

@@ -52,7 +52,7 @@ def test_conditions(expressions: list[str], asked: Attributes, holds: bool) -> N
 
 
 @pytest.mark.parametrize(
-    ("labels", "fields", "said"),
+    ("labels", "fields", "expected"),
     [
         ("", "", {}),
         (
@@ -75,11 +75,11 @@ def test_conditions(expressions: list[str], asked: Attributes, holds: bool) -> N
     ],
     ids=["none", "all operators", "broken"],
 )
-def test_selectors_are_told_parsed(labels: str, fields: str, said: Object) -> None:
+def test_selectors_are_told_parsed(labels: str, fields: str, expected: Object) -> None:
     asked = Attributes(JANE, "list", resource="pods", label_selector=labels, field_selector=fields)
     about = review_of(asked, "v1")["spec"]["resourceAttributes"]
     found = {key: about[key]["requirements"] for key in ("labelSelector", "fieldSelector") if key in about}
-    assert found == said
+    assert found == expected
 
 
 def test_a_condition_that_fails() -> None:

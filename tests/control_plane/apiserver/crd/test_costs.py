@@ -149,7 +149,7 @@ FACTORS = [(1200, "1.008720x"), (2000, "2.8x"), (20000, "more than 100x")]
 
 
 @pytest.mark.parametrize(("size", "factor"), FACTORS)
-def test_how_much_too_dear(size: int, factor: str) -> None:
+def test_how_much_too_costly(size: int, factor: str) -> None:
     found = str(cel_checks.check(nested(size), "s")[0])
     assert found == (
         f"s.x-kubernetes-validations[0].rule: Forbidden: estimated rule cost {LIMIT}{factor} (try simplifying the "

@@ -52,9 +52,9 @@ CONVERSIONS: list[tuple[str, Object, list[str]]] = [
 
 @pytest.mark.parametrize(("what", "conversion", "found"), CONVERSIONS, ids=[each[0] for each in CONVERSIONS])
 def test_conversion(what: str, conversion: Object, found: list[str]) -> None:
-    told = [str(each) for each in rules.definition(named(definition(conversion=conversion)))]
-    assert len(told) == len(found)
-    assert all(one.startswith(start) for one, start in zip(told, found, strict=True))
+    reported = [str(each) for each in rules.definition(named(definition(conversion=conversion)))]
+    assert len(reported) == len(found)
+    assert all(one.startswith(start) for one, start in zip(reported, found, strict=True))
 
 
 def test_a_bundle_without_certificates_may_stay_and_may_not_come() -> None:
@@ -107,5 +107,5 @@ def test_a_column_whose_path_is_none_is_let_be() -> None:
 )
 def test_defaults(schema: Object, found: list[str]) -> None:
     where = "spec.versions[0].schema.openAPIV3Schema.properties[spec].properties[a]."
-    told = rules.definition(named(with_schema(spec_schema({"a": schema}))))
-    assert [each.field for each in told] == [where + each for each in found]
+    reported = rules.definition(named(with_schema(spec_schema({"a": schema}))))
+    assert [each.field for each in reported] == [where + each for each in found]

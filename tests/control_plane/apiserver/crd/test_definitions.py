@@ -292,7 +292,7 @@ def ruled(rule: Object, schema: Object | None = None) -> Object:
     return field({**(schema or {"type": "integer"}), "x-kubernetes-validations": [rule]})
 
 
-DEAR = (
+COSTLY = (
     "exceeds budget by factor of more than 100x (try simplifying the rule, or adding maxItems, maxProperties, and "
     "maxLength where arrays, maps, and strings are declared)"
 )
@@ -364,11 +364,11 @@ RULE_CASES = [
             {"type": "array", "items": {"type": "string"}},
         ),
         [
-            f"{RULE}.rule: Forbidden: estimated rule cost {DEAR}",
+            f"{RULE}.rule: Forbidden: estimated rule cost {COSTLY}",
             f"{RULE}.rule: Forbidden: contributed to estimated rule cost total exceeding cost limit for entire "
             "OpenAPIv3 schema",
             f"{ROOT}: Forbidden: x-kubernetes-validations estimated rule cost total for entire OpenAPIv3 schema "
-            f"{DEAR}",
+            f"{COSTLY}",
         ],
     ),
     (
@@ -394,8 +394,8 @@ def test_what_cannot_be_changed() -> None:
     new = deepcopy(old)
     new["spec"]["scope"] = "Cluster"
     new["spec"]["names"]["kind"] = "Other"
-    told = [str(each) for each in validate_update(RESOURCE, new, old)]
-    assert told == [
+    reported = [str(each) for each in validate_update(RESOURCE, new, old)]
+    assert reported == [
         'spec.scope: Invalid value: "Cluster": field is immutable',
         'spec.names.kind: Invalid value: "Other": field is immutable',
     ]

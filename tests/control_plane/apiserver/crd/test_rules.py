@@ -17,7 +17,7 @@ LAST = "no further validation rules will be run"
 INTS: Object = {"min": {"type": "integer"}, "max": {"type": "integer"}, "name": {"type": "string"}}
 
 
-def judged(schema: Object, new: Object, old: Object | None = None) -> list[str]:
+def validated(schema: Object, new: Object, old: Object | None = None) -> list[str]:
     """What refuses the object."""
     return [str(each) for each in Rules(schema).validate(new, old) if not each.may_stay]
 
@@ -81,7 +81,7 @@ CASES = [
 
 @pytest.mark.parametrize(("rule", "obj", "found"), CASES, ids=lambda each: str(each)[:60])
 def test_rule(rule: Object, obj: Object, found: list[str]) -> None:
-    assert judged(on_spec(rule), obj) == found
+    assert validated(on_spec(rule), obj) == found
 
 
 def test_rules_of_scalars_and_elements_name_their_place() -> None:
@@ -93,7 +93,7 @@ def test_rules_of_scalars_and_elements_name_their_place() -> None:
             "one": positive,
         }
     )
-    found = judged(schema, spec(many=[1, -1], named={"a": 0}, one=-5))
+    found = validated(schema, spec(many=[1, -1], named={"a": 0}, one=-5))
     assert found == [
         "spec.many[1]: Invalid value: -1: failed rule: self > 0",
         "spec.named[a]: Invalid value: 0: failed rule: self > 0",
@@ -106,7 +106,9 @@ def test_the_root_sees_name_kind_and_version() -> None:
         **spec_schema(INTS),
         "x-kubernetes-validations": [{"rule": "self.metadata.name.startsWith('y')"}],
     }
-    assert judged(schema, spec()) == ["<nil>: Invalid value: failed rule: self.metadata.name.startsWith('y')"]
+    assert validated(schema, spec()) == [
+        "<nil>: Invalid value: failed rule: self.metadata.name.startsWith('y')"
+    ]
 
 
 TRANSITIONS = [
@@ -134,7 +136,7 @@ TRANSITIONS = [
     ("what", "rule", "new", "old", "count"), TRANSITIONS, ids=[each[0] for each in TRANSITIONS]
 )
 def test_transition(what: str, rule: Object, new: Object, old: Object | None, count: int) -> None:
-    assert len(judged(on_spec(rule), new, old)) == count
+    assert len(validated(on_spec(rule), new, old)) == count
 
 
 def test_elements_of_keyed_lists_have_a_past() -> None:
@@ -151,7 +153,7 @@ def test_elements_of_keyed_lists_have_a_past() -> None:
     }
     old = spec(list=[{"key": "a", "value": 2}, {"key": "b", "value": 2}])
     new = spec(list=[{"key": "b", "value": 1}, {"key": "a", "value": 3}, {"key": "c", "value": 0}])
-    found = judged(spec_schema({"list": keyed}), new, old)
+    found = validated(spec_schema({"list": keyed}), new, old)
     assert found == ["spec.list[0]: Invalid value: failed rule: self.value >= oldSelf.value"]
 
 
@@ -159,9 +161,9 @@ def test_what_was_wrong_before_and_stays_is_let_be() -> None:
     schema = on_spec({"rule": "self.min <= self.max"})
     wrong = spec(min=3, max=2)
     relabelled = {**wrong, "metadata": {"name": "x", "labels": {"a": "b"}}}
-    assert judged(schema, relabelled, wrong) == []
+    assert validated(schema, relabelled, wrong) == []
     assert let_be(schema, relabelled, wrong) == ["spec: Invalid value: failed rule: self.min <= self.max"]
-    assert len(judged(schema, spec(min=4, max=2), wrong)) == 1
+    assert len(validated(schema, spec(min=4, max=2), wrong)) == 1
 
 
 def test_an_element_stays_with_its_list() -> None:
@@ -169,24 +171,24 @@ def test_an_element_stays_with_its_list() -> None:
     item = {"type": "integer", "x-kubernetes-validations": [{"rule": "self > 0"}]}
     schema = on_spec(properties={**INTS, "many": {"type": "array", "items": item}})
     old = spec(many=[0, 1], min=1)
-    assert judged(schema, spec(many=[0, 1], min=2), old) == []
+    assert validated(schema, spec(many=[0, 1], min=2), old) == []
     assert let_be(schema, spec(many=[0, 1], min=2), old) == [
         "spec.many[0]: Invalid value: 0: failed rule: self > 0"
     ]
-    assert len(judged(schema, spec(many=[0, 2], min=1), old)) == 1
+    assert len(validated(schema, spec(many=[0, 2], min=1), old)) == 1
 
 
 def test_what_cannot_be_evaluated_may_not_stay() -> None:
     schema = on_spec({"rule": "self.min > 0"})
     old = spec(name="a")
-    assert judged(schema, old, old) == [
+    assert validated(schema, old, old) == [
         'spec: Invalid value: "object": no such key: min evaluating rule: self.min > 0'
     ]
 
 
 def test_null_is_nothing_to_compare_with() -> None:
     number = {"type": "integer", "nullable": True, "x-kubernetes-validations": [{"rule": "self == oldSelf"}]}
-    assert judged(spec_schema({"min": number}), spec(min=1), spec(min=None)) == []
+    assert validated(spec_schema({"min": number}), spec(min=1), spec(min=None)) == []
 
 
 def test_formats_are_typed() -> None:
@@ -202,21 +204,21 @@ def test_formats_are_typed() -> None:
         "&& self.ratio == 1.0 && (type(self.either) == int ? self.either == 5 : self.either == '5')"
     )
     fields = {"when": "2024-01-01T00:00:00Z", "long": "60m", "raw": "aGk=", "ratio": 1, "either": 5}
-    assert judged(on_spec({"rule": rule}, properties=properties), spec(**fields)) == []
+    assert validated(on_spec({"rule": rule}, properties=properties), spec(**fields)) == []
 
 
 def test_sets_have_no_order() -> None:
     tags = {"type": "array", "items": {"type": "string"}, "x-kubernetes-list-type": "set"}
     rule = {"rule": "self.one == self.other && (self.one + self.other + ['c', 'c']).size() == 3"}
     schema = on_spec(rule, properties={"one": tags, "other": tags})
-    assert judged(schema, spec(one=["a", "b"], other=["b", "a"])) == []
+    assert validated(schema, spec(one=["a", "b"], other=["b", "a"])) == []
 
 
 def test_one_rule_that_costs_too_much_stops_all() -> None:
     many = {"type": "array", "items": {"type": "integer"}}
-    dear = {"rule": "self.many.all(a, self.many.all(b, self.many.all(c, a + b + c >= 0)))"}
-    schema = on_spec(dear, {"rule": "false"}, properties={"many": many})
-    found = judged(schema, spec(many=list(range(200))))
+    costly = {"rule": "self.many.all(a, self.many.all(b, self.many.all(c, a + b + c >= 0)))"}
+    schema = on_spec(costly, {"rule": "false"}, properties={"many": many})
+    found = validated(schema, spec(many=list(range(200))))
     assert len(found) == 1
     assert "no further validation rules will be run due to call cost exceeds limit for rule" in found[0]
 
@@ -225,20 +227,20 @@ def test_all_rules_share_a_budget(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(rules, "RUNTIME_COST_BUDGET", 5000)
     item = {"type": "integer", "x-kubernetes-validations": [{"rule": "[1, 2, 3].all(x, x + self > 0)"}]}
     schema = spec_schema({"many": {"type": "array", "items": item}})
-    found = judged(schema, spec(many=[1] * 1000))
+    found = validated(schema, spec(many=[1] * 1000))
     assert len(found) == 1
     assert OUT_OF_BUDGET in found[0]
 
 
 def test_a_message_that_costs_too_much_stops_all(monkeypatch: pytest.MonkeyPatch) -> None:
     many = {"type": "array", "items": {"type": "integer"}}
-    dear = "string(self.many.all(a, self.many.all(b, self.many.all(c, a + b + c >= 0))))"
+    costly = "string(self.many.all(a, self.many.all(b, self.many.all(c, a + b + c >= 0))))"
     schema = on_spec(
-        {"rule": "false", "messageExpression": dear}, {"rule": "false"}, properties={"many": many}
+        {"rule": "false", "messageExpression": costly}, {"rule": "false"}, properties={"many": many}
     )
     new = spec(many=list(range(200)))
-    call = f'{LAST} due to call cost exceeds limit for messageExpression: "{dear}"'
-    assert judged(schema, new) == [f'spec: Invalid value: "object": {call}']
+    call = f'{LAST} due to call cost exceeds limit for messageExpression: "{costly}"'
+    assert validated(schema, new) == [f'spec: Invalid value: "object": {call}']
     monkeypatch.setattr(rules, "RUNTIME_COST_BUDGET", 5000)
     whole = f"messageExpression evaluation failed due to running out of cost budget, {LAST}"
-    assert judged(schema, new) == [f'spec: Invalid value: "object": {whole}']
+    assert validated(schema, new) == [f'spec: Invalid value: "object": {whole}']

@@ -77,8 +77,8 @@ def test_a_watch_sees_what_enters_and_leaves(api: Harness, hosts: tuple[str, str
     for name, host_port in (("b", "x:5"), ("a", "z:1"), ("c", "y:3"), ("b", "x:6")):
         api.request("PATCH", f"{v1}/{name}", json.dumps({"spec": {"hostPort": host_port}}), MERGE)
     events = [json.loads(stream.readline()) for _ in range(3)]
-    told = [(each["type"], each["object"]["metadata"]["name"], each["object"]["spec"]) for each in events]
-    assert told == [
+    reported = [(each["type"], each["object"]["metadata"]["name"], each["object"]["spec"]) for each in events]
+    assert reported == [
         ("ADDED", "b", {"host": "x", "port": "5"}),
         ("DELETED", "a", {"host": "x", "port": "1"}),
         ("MODIFIED", "b", {"host": "x", "port": "6"}),

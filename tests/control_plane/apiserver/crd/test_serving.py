@@ -51,21 +51,23 @@ def test_conditions_and_names(custom: Custom, crd: dict[str, Any]) -> None:
 
 
 @pytest.mark.parametrize(
-    ("said", "status", "reason"),
+    ("expected", "status", "reason"),
     [
         ("https://example.com/approved", "True", "ApprovedAnnotation"),
         ("unapproved, for a test", "False", "UnapprovedAnnotation"),
     ],
     ids=["approved", "bypassed"],
 )
-def test_a_protected_group_tells_of_its_approval(custom: Custom, said: str, status: str, reason: str) -> None:
+def test_a_protected_group_tells_of_its_approval(
+    custom: Custom, expected: str, status: str, reason: str
+) -> None:
     crd = definition(group=f"{reason.lower()}.k8s.io")
-    crd["metadata"]["annotations"] = {"api-approved.kubernetes.io": said}
+    crd["metadata"]["annotations"] = {"api-approved.kubernetes.io": expected}
     custom.establish(crd)
     found = custom.api.get(f"{DEFINITIONS}/{crd['metadata']['name']}")["status"]["conditions"]
-    told = next(each for each in found if each["type"] == "KubernetesAPIApprovalPolicyConformant")
-    assert (told["status"], told["reason"]) == (status, reason)
-    assert said in told["message"]
+    reported = next(each for each in found if each["type"] == "KubernetesAPIApprovalPolicyConformant")
+    assert (reported["status"], reported["reason"]) == (status, reason)
+    assert expected in reported["message"]
 
 
 def test_a_name_that_is_taken_waits_until_it_is_free(custom: Custom, crd: dict[str, Any]) -> None:
@@ -78,9 +80,9 @@ def test_a_name_that_is_taken_waits_until_it_is_free(custom: Custom, crd: dict[s
     name = other["metadata"]["name"]
     until(lambda: custom.condition(name, "NamesAccepted") == "False", "refused")
     found = custom.api.get(f"{DEFINITIONS}/{name}")["status"]["conditions"]
-    told = {each["type"]: (each["reason"], each["message"]) for each in found}
-    assert told["NamesAccepted"] == ("ListKindConflict", '"CronTabList" is already in use')
-    assert told["Established"] == ("NotAccepted", "not all names are accepted")
+    reported = {each["type"]: (each["reason"], each["message"]) for each in found}
+    assert reported["NamesAccepted"] == ("ListKindConflict", '"CronTabList" is already in use')
+    assert reported["Established"] == ("NotAccepted", "not all names are accepted")
     assert custom.api.request("GET", f"/apis/{group}/v1/tabs").status == 404
     custom.api.request("DELETE", f"{DEFINITIONS}/{crd['metadata']['name']}")
     until(lambda: custom.condition(name, "Established") == "True", "accepted")

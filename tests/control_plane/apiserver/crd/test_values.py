@@ -120,7 +120,7 @@ def test_value(value: Any, schema: Object, found: list[str]) -> None:
 
 
 def test_what_no_schema_knows_has_always_changed() -> None:
-    """It has nothing to be compared with, and so its holder is judged again."""
+    """It has nothing to be compared with, and so its holder is validated again."""
     schema: Object = {"type": "object", "maxProperties": 1, "x-kubernetes-preserve-unknown-fields": True}
     value = {"a": 1, "b": 2}
     assert len(validate.findings(value, schema, "x", value)) == 1

@@ -139,7 +139,7 @@ BROKEN: list[tuple[str, Callable[[Object], Object], str]] = [
 ]
 
 
-@pytest.mark.parametrize(("what", "answer", "told"), BROKEN, ids=[each[0] for each in BROKEN])
+@pytest.mark.parametrize(("what", "answer", "expected"), BROKEN, ids=[each[0] for each in BROKEN])
 def test_a_webhook_that_fails_is_told_of(
     api: Harness,
     converted: Object,
@@ -147,7 +147,7 @@ def test_a_webhook_that_fails_is_told_of(
     namespace: str,
     what: str,
     answer: Callable[[Object], Object],
-    told: str,
+    expected: str,
 ) -> None:
     v1, v2 = paths(converted, namespace)
     api.create(v1, obj(converted, "v1", {"hostPort": "x:1"}))
@@ -157,5 +157,5 @@ def test_a_webhook_that_fails_is_told_of(
     assert failed.body["message"].startswith(
         f"conversion webhook for {converted['spec']['group']}/v1, Kind=CronTab"
     )
-    assert told in failed.body["message"]
+    assert expected in failed.body["message"]
     assert api.request("GET", f"{v1}/a").status == 200  # what needs no conversion is served

@@ -166,7 +166,7 @@ def test_what_describes_no_level_is_left_out(spec: Object) -> None:
 
 
 @pytest.mark.parametrize(
-    ("total", "wishes", "shares"),
+    ("total", "demands", "shares"),
     [
         (10, [Wish(0, 100, 1), Wish(0, 100, 4)], [2, 8]),
         (10, [Wish(0, 3, 1), Wish(0, 100, 1)], [3, 7]),
@@ -175,10 +175,10 @@ def test_what_describes_no_level_is_left_out(spec: Object) -> None:
         (30, [Wish(0, 9, 1), Wish(0, 9, 1)], [9, 9]),
         (6, [Wish(0, 10, 0), Wish(1, 10, 0)], [3, 3]),
     ],
-    ids=["in proportion", "bounded above", "bounded below", "too little", "too much", "no wishes"],
+    ids=["in proportion", "bounded above", "bounded below", "too little", "too much", "no demand"],
 )
-def test_division(total: float, wishes: list[Wish], shares: list[float]) -> None:
-    assert allocate(total, wishes)[0] == pytest.approx(shares)
+def test_division(total: float, demands: list[Wish], shares: list[float]) -> None:
+    assert allocate(total, demands)[0] == pytest.approx(shares)
 
 
 def test_demand_follows_a_rise_at_once_and_forgets_slowly() -> None:

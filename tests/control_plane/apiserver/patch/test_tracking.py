@@ -266,7 +266,7 @@ def test_sets_of_fields(first: Object, second: Object) -> None:
 
 
 @pytest.mark.parametrize(
-    ("unknown", "told"),
+    ("unknown", "expected"),
     [
         (["foo"], ".foo: field not declared in schema"),
         (
@@ -277,7 +277,7 @@ def test_sets_of_fields(first: Object, second: Object) -> None:
     ],
     ids=["one", "several, in lists with and without keys"],
 )
-def test_fields_that_are_not_declared(unknown: list[str], told: str) -> None:
+def test_fields_that_are_not_declared(unknown: list[str], expected: str) -> None:
     config = {
         "apiVersion": "v1",
         "kind": "Pod",
@@ -285,7 +285,7 @@ def test_fields_that_are_not_declared(unknown: list[str], told: str) -> None:
         "spec": {"containers": [{"name": "c", "foo": 1}], "tolerations": [{"bar": 1}]},
     }
     head = "failed to create typed patch object (n/p; v1, Kind=Pod): "
-    assert declared.message(config, declared.undeclared(config, POD, unknown), "n") == head + told
+    assert declared.message(config, declared.undeclared(config, POD, unknown), "n") == head + expected
 
 
 def test_what_an_applied_configuration_says_twice() -> None:

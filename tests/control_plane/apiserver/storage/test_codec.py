@@ -63,8 +63,8 @@ def test_metadata_that_is_somebody_elses() -> None:
 def test_protobuf_and_former_versions_are_read_like_our_own() -> None:
     budget = {"metadata": {"name": "a"}, "spec": {"minAvailable": 1}}
     for api_version in ("policy/v1", "policy/v1beta1"):
-        former = {"apiVersion": api_version, "kind": "PodDisruptionBudget", **budget}
-        for stored in (protobuf.encode(former | {"apiVersion": "policy/v1"}), orjson.dumps(former)):
+        previous = {"apiVersion": api_version, "kind": "PodDisruptionBudget", **budget}
+        for stored in (protobuf.encode(previous | {"apiVersion": "policy/v1"}), orjson.dumps(previous)):
             raw = codec.with_revision(stored, 5)
             assert raw.startswith(b'{"apiVersion":"policy/v1","kind":"PodDisruptionBudget","metadata":{')
             assert codec.decode_stored(stored, 5) == orjson.loads(raw)

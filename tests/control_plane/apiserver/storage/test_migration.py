@@ -166,8 +166,8 @@ async def test_revisions_get_the_bytes_by_which_others_find_them(store: BalsaClu
     template = b'{"spec":{"a":"x && y"},"metadata":{},"$patch":"replace"}'
     head = b'{"apiVersion":"apps/v1","kind":"ControllerRevision","metadata":{"name":"a"},'
     async with client_of(store) as client:
-        former = head + b'"data":{"spec":{"template":' + template + b'}},"revision":1}'
-        await client.put(b"/registry/apps/controllerrevisions/shop/a", former)
+        previous = head + b'"data":{"spec":{"template":' + template + b'}},"revision":1}'
+        await client.put(b"/registry/apps/controllerrevisions/shop/a", previous)
         await migration.migrate(client)
         now = (await contents(client))["/registry/controllerrevisions/shop/a"]
     template = b'{"$patch":"replace","metadata":{},"spec":{"a":"x \\u0026\\u0026 y"}}'

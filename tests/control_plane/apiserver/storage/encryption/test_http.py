@@ -121,13 +121,13 @@ def test_a_lost_key_makes_the_server_unready(encrypted: Harness) -> None:
     stop(encrypted.api_process)
     encrypted.start_api()
 
-    def said() -> str:
+    def output() -> str:
         try:
             return encrypted.request("GET", "/readyz?verbose").raw.decode()
         except OSError:
             return ""
 
-    until(lambda: "[-]encryption-provider-config failed" in said())
+    until(lambda: "[-]encryption-provider-config failed" in output())
     write_config(encrypted.directory, {"aesgcm": {"keys": [key("two", 2), key("one", 1)]}})
     encrypted.wait_ready()
     until(lambda: encrypted.request("GET", SECRETS + "/a").status == 200)
