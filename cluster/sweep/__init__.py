@@ -1,10 +1,11 @@
-"""`balsa test-operator`: a scenario is run calmly, then repeatedly with one fault at one of the operator's writes.
+"""`balsa test-operator`: a scenario runs without faults (the baseline), then repeatedly with one fault at one of
+the operator's writes.
 
 The operator and the scenario reach a temporary cluster through a proxy in this process, which injects the faults.
 So no API server has a hook for them.
 
 pure        settings; names (which are random), writes, faults (what is tried, in which order), fields and baseline
-            (what differs from the calm runs), outcome
+            (what differs from the baseline runs), outcome
 one run     run; injection (the fault), watches, older_view, proxy, observer (the store's changes), operators,
             scenarios, programs
 all runs    sweep, stage (what they share)

@@ -1,4 +1,5 @@
-"""What the calm runs have in common at one moment of the scenario, and how another run differs from it. Pure."""
+"""What the baseline runs have in common at one moment of the scenario, and how another run differs from it.
+Pure."""
 
 from __future__ import annotations
 
@@ -70,22 +71,22 @@ _Field = tuple[Place, Path]
 class Baseline:
     def __init__(self, calm: Sequence[State], known: Names, scope: Scope) -> None:
         self._known, self._scope = known, scope
-        self._calm = [self._groups(each) for each in calm]
+        self._runs = [self._groups(each) for each in calm]
 
     def stuck(self) -> list[Difference]:
-        """Name the finalizers that stay in every calm run."""
+        """Name the finalizers that stay in every baseline run."""
         return [
             _stuck(names.shown(group.kind, place), group)
-            for place, group in self._calm[0].items()
-            if all(place in run and run[place].finalizers for run in self._calm)
+            for place, group in self._runs[0].items()
+            if all(place in run and run[place].finalizers for run in self._runs)
         ]
 
     def differences(self, state: State) -> list[Difference]:
         groups = self._groups(state)
         found = [
             each
-            for place in sorted({*groups, *self._calm[0]})
-            for each in self._of_group(place, groups.get(place), [run.get(place) for run in self._calm])
+            for place in sorted({*groups, *self._runs[0]})
+            for each in self._of_group(place, groups.get(place), [run.get(place) for run in self._runs])
         ]
         return found or list(self._uncoupled(groups))
 
@@ -114,14 +115,14 @@ class Baseline:
         return any(each.covers(kind, name, path) for each in self._scope.ignored)
 
     def _of_group(
-        self, place: Place, group: _Group | None, calm: Sequence[_Group | None]
+        self, place: Place, group: _Group | None, runs: Sequence[_Group | None]
     ) -> Iterator[Difference]:
-        there = [each for each in calm if each is not None]
-        counts = {each.count if each else 0 for each in calm}
+        there = [each for each in runs if each is not None]
+        counts = {each.count if each else 0 for each in runs}
         subject = names.shown((group or there[0]).kind, place)
         if group is not None and group.finalizers and not any(each.finalizers for each in there):
             yield _stuck(subject, group)
-        elif len(counts) > 1:  # the calm runs disagree
+        elif len(counts) > 1:  # the baseline runs disagree
             return
         elif (count := group.count if group else 0) != (usual := counts.pop()):
             yield _miscounted(subject, count, usual)
@@ -131,7 +132,8 @@ class Baseline:
             yield from _of_fields(subject, group, there)
 
     def _uncoupled(self, groups: _Groups) -> Iterator[Difference]:
-        """A random value that stands in two places in every calm run, as a password does, has to be one value."""
+        """A random value that stands in two places in every baseline run, as a password does, has to be one
+        value."""
         for coupled in self._coupled():
             present = [
                 (place, path) for place, path in coupled if place in groups and path in groups[place].values
@@ -146,15 +148,15 @@ class Baseline:
 
     def _coupled(self) -> Iterable[list[_Field]]:
         by_values: defaultdict[tuple[str, ...], list[_Field]] = defaultdict(list)
-        for place, group in self._calm[0].items():
+        for place, group in self._runs[0].items():
             for path in group.values if group.count == 1 else ():
                 values = [
-                    each for run in self._calm if place in run for each in run[place].values.get(path, ())
+                    each for run in self._runs if place in run for each in run[place].values.get(path, ())
                 ]
                 texts = tuple(
                     each for each in values if isinstance(each, str) and len(each) >= SHORTEST_RANDOM_CHARS
                 )
-                if len(set(texts)) == len(texts) == len(self._calm):
+                if len(set(texts)) == len(texts) == len(self._runs):
                     by_values[texts].append((place, path))
         return (sorted(each) for each in by_values.values() if len(each) > 1)
 
@@ -167,26 +169,31 @@ def _stuck(subject: str, group: _Group) -> Difference:
 def _miscounted(subject: str, count: int, usual: int) -> Difference:
     kind = MISSING if count < usual else LEFT_OVER
     if count and usual:
-        return Difference(kind, subject, text=f"there are {count} of {subject}, and {usual} in the calm run")
+        return Difference(
+            kind, subject, text=f"there are {count} of {subject}, and {usual} in the baseline run"
+        )
     return Difference(kind, subject, text=f"{subject} {'never appears' if usual else 'is left over'}")
 
 
-def _of_fields(subject: str, group: _Group, calm: Sequence[_Group]) -> Iterator[Difference]:
+def _of_fields(subject: str, group: _Group, runs: Sequence[_Group]) -> Iterator[Difference]:
     """A field whose value varies by nature only has to be there. Where fields come and go, any may."""
-    counts = Counter(path for each in calm for path in each.values)
-    always = {path for path, count in counts.items() if count == len(calm)}
+    counts = Counter(path for each in runs for path in each.values)
+    always = {path for path, count in counts.items() if count == len(runs)}
     above = {path[:end] for path in always for end in range(len(path))} | {()}
     open_ended = {_last_known(path, above) for path in counts.keys() - always}
     for path in sorted(always | group.values.keys()):
-        found, usual = group.values.get(path), calm[0].values.get(path)
+        found, usual = group.values.get(path), runs[0].values.get(path)
         if path not in always:
             is_fine = _last_known(path, above) in open_ended
         else:
-            is_fine = found == usual or (bool(found) and any(each.values[path] != usual for each in calm))
+            is_fine = found == usual or (bool(found) and any(each.values[path] != usual for each in runs))
         if not is_fine:
-            told = f"{_shown(found, group.kind)}, and {_shown(usual, group.kind)} in the calm run"
+            message = f"{_shown(found, group.kind)}, and {_shown(usual, group.kind)} in the baseline run"
             yield Difference(
-                DIFFERENT, subject, fields.dotted(path), f"{subject} differs: {fields.dotted(path)} is {told}"
+                DIFFERENT,
+                subject,
+                fields.dotted(path),
+                f"{subject} differs: {fields.dotted(path)} is {message}",
             )
 
 

@@ -1,4 +1,4 @@
-"""Which names of objects are the same in every calm run, and which are random. Pure."""
+"""Which names of objects are the same in every baseline run, and which are random. Pure."""
 
 from __future__ import annotations
 

@@ -20,7 +20,7 @@ SAME, LATE, DIFFERS, UNREPEATED, UNCONFIRMED, NOT_REACHED, NOT_RUN = (
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    fault: str  # as --only takes it; empty for a calm run
+    fault: str  # as --only takes it; empty for a baseline run
     cause: str
     step: str
     differences: list[Difference]
@@ -47,7 +47,7 @@ class Trial:
 class Outcome:
     began: float  # in seconds since the epoch
     operator: str
-    writes: list[str] = field(default_factory=list)  # of the calm runs
+    writes: list[str] = field(default_factory=list)  # of the baseline runs
     trials: list[Trial] = field(default_factory=list)
     findings: list[Finding] = field(default_factory=list)
     slowest_recovery_s: float = 0.0
@@ -73,12 +73,12 @@ class Outcome:
         if self.findings and not self.trials:
             return "The operator fails without any fault"
         differing = self.count(DIFFERS)
-        told = f"{differing or 'none'} differ{'s' * (differing < 2)} from the calm run"
-        return f"{_counted(len(self.writes), 'write')}, {_counted(self.runs, 'run')}: {told}"
+        message = f"{differing or 'none'} differ{'s' if differing < 2 else ''} from the baseline run"
+        return f"{_counted(len(self.writes), 'write')}, {_counted(self.runs, 'run')}: {message}"
 
     def remarks(self) -> list[str]:
-        late = f"reached the calm state only after up to {self.slowest_recovery_s:.0f} s"
-        said = {
+        late = f"reached the baseline state only after up to {self.slowest_recovery_s:.0f} s"
+        remarks = {
             LATE: f"{late}; a shorter retry delay speeds the sweep up",
             UNREPEATED: "differed once, and not when repeated",
             UNCONFIRMED: "differed, and the budget left no time to wait for a late retry",
@@ -87,7 +87,7 @@ class Outcome:
         }
         return [
             f"{_counted(self.count(verdict), 'run')} {text}"
-            for verdict, text in said.items()
+            for verdict, text in remarks.items()
             if self.count(verdict)
         ]
 

@@ -35,7 +35,11 @@ def page(outcome: Outcome) -> str:
         [outcome.operator],
         verdict,
         *map(_finding, outcome.findings),
-        *[parts.card("Writes of the calm run", writes), parts.card("Runs", trials)] * bool(outcome.trials),
+        *(
+            [parts.card("Writes of the baseline run", writes), parts.card("Runs", trials)]
+            if outcome.trials
+            else []
+        ),
     )
 
 
@@ -62,7 +66,7 @@ def _trial(trial: Trial) -> list[object]:
 
 
 def junit(outcome: Outcome) -> str:
-    """Each fault is a test case, and so is the calm run."""
+    """Each fault is a test case, and so is the baseline run."""
     findings = {each.fault: each for each in outcome.findings}
     trials = [
         Trial("", "without any fault", verdicts.DIFFERS if "" in findings else verdicts.SAME),
@@ -77,7 +81,7 @@ def junit(outcome: Outcome) -> str:
         time=f"{outcome.seconds:.1f}",
     )
     for trial in trials:
-        name = f"{trial.fault or 'calm'}: {trial.cause}"
+        name = f"{trial.fault or 'baseline'}: {trial.cause}"
         case = SubElement(suite, "testcase", classname=f"balsa.{COMMAND}", name=name, time=str(trial.seconds))
         if finding := findings.get(trial.fault):
             failure = SubElement(case, "failure", message=text.printable(finding.differences[0].text))

@@ -1,4 +1,5 @@
-"""One run: from the restored cluster through the scenario's steps, each of which has to settle as when calm."""
+"""One run: from the restored cluster through the scenario's steps, each of which has to settle as in the
+baseline."""
 
 from __future__ import annotations
 
@@ -38,7 +39,7 @@ class Result:
     states: list[State] = field(default_factory=list)  # after each step
     differences: list[Difference] = field(default_factory=list)
     step: str = ""  # the last one that was begun
-    waited_s: float = 0.0  # the longest, for a state to become the calm one
+    waited_s: float = 0.0  # the longest, for a state to equal the baseline
     log: str = ""
 
 
@@ -49,7 +50,7 @@ class _Ended(Exception):
 
 @dataclass(slots=True)
 class Run:
-    """Without `compare` it is a calm one."""
+    """Without `compare` it is a baseline run."""
 
     settings: Settings
     steps: Sequence[Step]
@@ -133,7 +134,7 @@ class Run:
             self.injection.note_activity()
 
     async def _settle(self, number: int, result: Result) -> None:
-        """Wait until nothing is written, and then for a while for the calm state. Raises _Ended."""
+        """Wait until nothing is written, and then for a while for the baseline state. Raises _Ended."""
         if self.compare is None:
             await self._quiet(stretched(self.settings.settle_s))
             return

@@ -39,5 +39,5 @@ class Settings:
 
     @property
     def pause_s(self) -> float:
-        """The time without a write after which a state that equals the calm one counts."""
+        """The time without a write after which a state that equals the baseline counts."""
         return self.settle_s / 4

@@ -41,10 +41,10 @@ class Stage:
         assert spec is not None, "the cluster runs"
         self.restore_s: list[float] = []
         self._home, self._settings, self._steps, self._stack = home, settings, steps, stack
-        self._ask = ClusterClient(home, spec)
-        self._states = States(home, self._ask)
+        self._cluster = ClusterClient(home, spec)
+        self._states = States(home, self._cluster)
         self._proxy = Proxy(home)
-        store = self._ask.store_access.client()
+        store = self._cluster.store_access.client()
         self.observer = Observer(store)
         self._injection: Injection | None = None
         for close in (store.close, self._states.close, self._proxy.close):
@@ -55,7 +55,7 @@ class Stage:
         self._stack.callback(asyncio.create_task(self.observer.follow()).cancel)
         port = await self._proxy.listen(self._of_scenario)
         replace(self._proxy.admin, server=f"https://{LOOPBACK}:{port}").write(self._home.kubeconfig)
-        through_proxy = replace(self._ask.spec, ports={**self._ask.spec.ports, "apiserver": port})
+        through_proxy = replace(self._cluster.spec, ports={**self._cluster.spec.ports, "apiserver": port})
         client = ClusterClient(self._home, through_proxy)
         self._tools = Tools(client, environment, self._home.log_of("scenario"), self._settings.timeout_s)
         self.operator = await self._operator(await self._proxy.listen(self._of_operator), environment, setup)
@@ -98,7 +98,7 @@ class Stage:
             else each
             for each in setup
         ]
-        await asyncio.to_thread(manifests.apply, self._ask, pointed, lambda _: None)
+        await asyncio.to_thread(manifests.apply, self._cluster, pointed, lambda _: None)
         if name:
             client = await self._stack.enter_async_context(Client(self._proxy.admin, "balsa-test-operator"))
             return await operators.Deployment.find(client, name, log)

@@ -1,4 +1,4 @@
-"""All runs: the calm ones, then each fault, then again whatever differed.
+"""All runs: the baseline runs, then each fault, then again whatever differed.
 
 A run that differs may only be slow: many operators retry after a minute. So its repetition waits that long, unless
 such waits have been in vain. Once an operator has recovered late, such repetitions come last.
@@ -33,7 +33,7 @@ Replay = Callable[[str], str]
 
 
 class Calm:
-    """What the calm runs have taught."""
+    """What the baseline runs have taught."""
 
     def __init__(self, runs: Sequence[Result], ignored: Sequence[Ignored]) -> None:
         self._runs, self._ignored = runs, tuple(ignored)
@@ -86,30 +86,30 @@ class Sweep:
 
     async def run(self, ignored: Sequence[Ignored]) -> None:
         """Fill in the outcome. Raises Unproven, BadPlan."""
-        runs = await self._calm_runs()
+        runs = await self._baseline_runs()
         if not runs:
             return
-        calm = self._calm = Calm(runs, ignored)
-        if not calm.writes:
+        baseline = self._baseline = Calm(runs, ignored)
+        if not baseline.writes:
             raise Unproven("the operator writes nothing in this scenario, or never the same twice")
-        self._found.writes = [point.target.shown(self._stage.observer.kinds) for point in calm.writes]
-        if stuck := calm.stuck():
+        self._found.writes = [point.target.shown(self._stage.observer.kinds) for point in baseline.writes]
+        if stuck := baseline.stuck():
             runs[0].differences, runs[0].log = stuck, await self._stage.operator.log()
             self._keep(runs[0], "")
         trials = {
             each: Trial(self._name(each), self._cause(each))
-            for each in faults.chosen(calm.faults(), self._settings.only)
+            for each in faults.chosen(baseline.faults(), self._settings.only)
         }
         self._found.trials = list(trials.values())
         await self._try_all(trials)
         self._found.restore_s = round(statistics.median(self._stage.restore_s), 3)
 
-    async def _calm_runs(self) -> list[Result]:
+    async def _baseline_runs(self) -> list[Result]:
         """Return none if the operator never settles, which is a finding. Raises Unproven."""
         runs: list[Result] = []
         failed = None
         while len(runs) < CALM_RUNS:
-            self._tell(f"calm run {len(runs) + 1} of {CALM_RUNS}")
+            self._tell(f"baseline run {len(runs) + 1} of {CALM_RUNS}")
             result = await self._stage.run(None, Names())
             if not result.differences:
                 runs.append(result)
@@ -164,8 +164,8 @@ class Sweep:
         self._found.slowest_recovery_s = max(self._found.slowest_recovery_s, round(again.waited_s, 1))
         return outcome.LATE
 
-    async def _run(self, fault: Fault, patience_s: float) -> Result:
-        return await self._stage.run(fault, self._calm.names, self._calm.compare, patience_s)
+    async def _run(self, fault: Fault, retry_timeout_s: float) -> Result:
+        return await self._stage.run(fault, self._baseline.names, self._baseline.compare, retry_timeout_s)
 
     def _keep(self, result: Result, name: str) -> None:
         cause = self._cause(result.fault) if result.fault else "without any fault"
@@ -177,7 +177,7 @@ class Sweep:
         )
 
     def _name(self, fault: Fault) -> str:
-        return str(fault) if self._calm.is_in_order else fault.lasting_name()
+        return str(fault) if self._baseline.is_in_order else fault.lasting_name()
 
     def _cause(self, fault: Fault) -> str:
         return fault.shown(self._stage.observer.kinds)

@@ -115,7 +115,7 @@ def lines(done: Iterable[Write], kinds: Mapping[Resource, str]) -> Iterator[str]
     """Describe writes. Refused ones that are repeated would hide those that did the harm, and are counted."""
     for is_refused, some in groupby(done, lambda each: each.status >= 300):
         texts = [
-            f"{each.target.shown(kinds)}: {each.status}{f' ({each.remark})' * bool(each.remark)}"
+            f"{each.target.shown(kinds)}: {each.status}" + (f" ({each.remark})" if each.remark else "")
             for each in some
         ]
         counted = Counter(texts).items() if is_refused else ((each, 1) for each in texts)

@@ -1,4 +1,4 @@
-"""What differs from the calm runs, and what differs by nature."""
+"""What differs from the baseline runs, and what differs by nature."""
 
 from __future__ import annotations
 
@@ -21,9 +21,9 @@ def shop(name="a", metadata=None, **content):
     return {"kind": "Shop", "metadata": {"name": name, **(metadata or {})}, **content}
 
 
-def told(calm, other, *ignored):
+def told(runs, other, *ignored):
     scope = Scope(frozenset({SHOPS}), ignored=tuple(map(Ignored.parse, ignored)))
-    baseline = Baseline(calm, Names([each.objects for each in calm]), scope)
+    baseline = Baseline(runs, Names([each.objects for each in runs]), scope)
     return [each.text for each in baseline.differences(other)]
 
 
@@ -35,8 +35,8 @@ ENDING = {"deletionTimestamp": "2026-01-01T00:00:00Z", "finalizers": ["x/y"]}
     [
         (state(), "Shop/a never appears"),
         (state(shop(spec={"n": 1}), shop("b")), "Shop/b is left over"),
-        (state(shop(spec={"n": 2})), "Shop/a differs: spec.n is 2, and 1 in the calm run"),
-        (state(shop()), "Shop/a differs: spec.n is missing, and 1 in the calm run"),
+        (state(shop(spec={"n": 2})), "Shop/a differs: spec.n is 2, and 1 in the baseline run"),
+        (state(shop()), "Shop/a differs: spec.n is missing, and 1 in the baseline run"),
         (state(shop(spec={"n": 1}), creations=2), "Shop/a is deleted and made again"),
         (state(shop(metadata=ENDING, spec={"n": 1})), "Shop/a is never deleted: the finalizer x/y stays"),
     ],
@@ -46,10 +46,10 @@ def test_each_kind_of_difference_is_named(other, text):
 
 
 def test_random_names_are_counted():
-    calm = [state(shop("db-x1")), state(shop("db-y2"))]
-    assert told(calm, state(shop("db-z3"))) == []
-    assert told(calm, state(shop("db-z3"), shop("db-z4"))) == [
-        "there are 2 of Shop/db-*, and 1 in the calm run"
+    runs = [state(shop("db-x1")), state(shop("db-y2"))]
+    assert told(runs, state(shop("db-z3"))) == []
+    assert told(runs, state(shop("db-z3"), shop("db-z4"))) == [
+        "there are 2 of Shop/db-*, and 1 in the baseline run"
     ]
 
 
@@ -66,9 +66,9 @@ def test_a_random_value_may_be_any_but_has_to_be_the_same_in_both_its_places():
     def passwords(server, client):
         return state(shop("server", spec={"key": server}), shop("client", spec={"key": client}))
 
-    calm = [passwords(each, each) for each in ("aaaaaaaa", "bbbbbbbb")]
-    assert told(calm, passwords("cccccccc", "cccccccc")) == []
-    assert told(calm, passwords("cccccccc", "dddddddd")) == [
+    runs = [passwords(each, each) for each in ("aaaaaaaa", "bbbbbbbb")]
+    assert told(runs, passwords("cccccccc", "cccccccc")) == []
+    assert told(runs, passwords("cccccccc", "dddddddd")) == [
         "Shop/server differs: spec.key is not the same as spec.key of Shop/client"
     ]
 
@@ -78,7 +78,7 @@ def test_values_of_secrets_are_not_shown():
         return state({"kind": "Secret", "metadata": {"name": "a"}, "data": {"key": value}})
 
     assert told([secret("aHVudGVyMg==")] * 2, secret("eA==")) == [
-        "Secret/a differs: data.key is a value of 1 characters, and a value of 7 characters in the calm run"
+        "Secret/a differs: data.key is a value of 1 characters, and a value of 7 characters in the baseline run"
     ]
 
 

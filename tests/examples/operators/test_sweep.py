@@ -25,7 +25,7 @@ def running(mark: str) -> list[str]:
     found = []
     for path in Path("/proc").glob("[0-9]*/environ"):
         try:
-            found += [path.parent.name] * (mark.encode() in path.read_bytes())
+            found += [path.parent.name] if mark.encode() in path.read_bytes() else []
         except OSError:
             continue
     return found
