@@ -30,7 +30,7 @@ class Budget:
     def remarks(self, has_journal: bool) -> list[str]:
         if self.spent_bytes < MIB:
             return []
-        journal = " The journal keeps the changes of objects." * has_journal
+        journal = " The journal keeps the changes of objects." if has_journal else ""
         return [
             f"About {self.spent_bytes / MIB:,.0f} MiB stay in the store's history until it is compacted.{journal}"
         ]

@@ -1,4 +1,5 @@
-"""The faults of `balsa chaos` during a measurement: one after another, with calm before, between and after them."""
+"""The faults of `balsa chaos` during a measurement: one after another, with a pause before, between and after
+them."""
 
 from __future__ import annotations
 
@@ -32,7 +33,7 @@ class Faults:
 
     def __init__(self, ask: ClusterClient, planned: Sequence[Entry]) -> None:
         """Draw the victims. Raises BadPlan if the cluster has none."""
-        self._ask = ask
+        self._cluster = ask
         processes = strikes.victims(ask.home)
         self._strikes = [_drawn(each, processes) for each in planned]
         self._landings: list[asyncio.Future[tuple[int, list[str]]]] = []
@@ -55,12 +56,12 @@ class Faults:
             f"The fault {self._strikes[at].fault} was not injected: {why}."
             for at, why in self._refusals.items()
         ]
-        return refused + ["The measurement ended before a fault was injected."] * bool(late)
+        return [*refused, "The measurement ended before a fault was injected."] if late else refused
 
     async def _land(self, strike: schedule.Strike, zero_s: float) -> None:
         began: list[float] = []
         landing = asyncio.to_thread(
-            strikes.land, self._ask, strike, os.getpid(), begins=lambda: began.append(monotonic())
+            strikes.land, self._cluster, strike, os.getpid(), begins=lambda: began.append(monotonic())
         )
         self._landings.append(asyncio.ensure_future(landing))
         _, struck = await asyncio.shield(
@@ -73,13 +74,13 @@ class Faults:
         landed = await asyncio.gather(*self._landings, return_exceptions=True)
         if leases := [each[0] for each in landed if isinstance(each, tuple)]:
             with suppress(ClusterError):  # the leases end with this process anyway
-                control.call(self._ask.home, {"op": "heal", "ids": leases})
+                control.call(self._cluster.home, {"op": "heal", "ids": leases})
 
     async def until_well(self) -> str:
         """Wait until all that was struck is back; return what is still wrong after the time for that."""
         struck, deadline = {name for each in self.blows for name in each.struck}, Deadline(RECOVERY_TIMEOUT_S)
         while True:
-            why = await asyncio.to_thread(steady.unwell, self._ask, struck)
+            why = await asyncio.to_thread(steady.unwell, self._cluster, struck)
             if not why or deadline.has_passed():
                 return why
             await asyncio.sleep(RECOVERY_INTERVAL_S)

@@ -100,7 +100,7 @@ class GrpcConnection(Connection):
             self._window -= size
             self._stream_window -= size
             is_last = not self._unsent and self._on_message is None
-            frames.append(frame(DATA, END_STREAM * is_last, self._stream, part))
+            frames.append(frame(DATA, END_STREAM if is_last else 0, self._stream, part))
         return b"".join(frames)
 
     def data_received(self, data: bytes) -> None:

@@ -40,7 +40,7 @@ async def reach(target: Target, sides: Collection[str], remarks: list[str]) -> l
 async def _reach_store(target: Target, store: Server, timeout_s: float, remarks: list[str]) -> list[KeySpace]:
     """Ask all members at once, and leave out those that do not answer: their clients would only count timeouts."""
 
-    async def ask(url: str) -> list[KeySpace] | Failed:
+    async def query(url: str) -> list[KeySpace] | Failed:
         member = replace(store, urls=[url])
         try:
             if target.login:
@@ -49,7 +49,7 @@ async def _reach_store(target: Target, store: Server, timeout_s: float, remarks:
         except Failed as error:
             return error
 
-    answers = dict(zip(store.urls, await asyncio.gather(*map(ask, store.urls)), strict=True))
+    answers = dict(zip(store.urls, await asyncio.gather(*map(query, store.urls)), strict=True))
     causes = [f"{url}: {each}" for url, each in answers.items() if isinstance(each, Failed)]
     good = {url: each for url, each in answers.items() if not isinstance(each, Failed)}
     if not good:

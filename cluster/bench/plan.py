@@ -79,24 +79,29 @@ class Step:
         is_store = WORKLOADS[self.workload].side == STORE
         words = (
             self.workload,
-            self.kind * (self.kind != usual.kind),
-            self.encoding * (not is_store or self.encoding != usual.encoding),
-            f"{self.size_bytes:,} B" * (self.size_bytes != usual.size_bytes),
-            f"{self.objects:,} object{'s' * (self.objects != 1)}" * (self.objects != usual.objects),
-            f"{self.watchers:,} watcher{'s' * (self.watchers != 1)}" * bool(self.watchers),
-            f"at {self.rate:g}/s" * bool(self.rate),
+            self.kind if self.kind != usual.kind else "",
+            self.encoding if not is_store or self.encoding != usual.encoding else "",
+            f"{self.size_bytes:,} B" if self.size_bytes != usual.size_bytes else "",
+            _counted(self.objects, "object") if self.objects != usual.objects else "",
+            _counted(self.watchers, "watcher") if self.watchers else "",
+            f"at {self.rate:g}/s" if self.rate else "",
         )
         return ", ".join(filter(None, words))
 
     def __str__(self) -> str:
-        return f"{self.title}, {self.clients} client{'s' * (self.clients != 1)}"
+        return f"{self.title}, {self.clients} client{'' if self.clients == 1 else 's'}"
+
+
+def _counted(number: int, noun: str) -> str:
+    return f"{number:,} {noun}{'' if number == 1 else 's'}"
 
 
 def step(name: str) -> Step:
     """Make a workload's step with all defaults."""
     it = WORKLOADS[name]
     encoding, kind = (next(iter(each), "") for each in (it.encodings, it.kinds))
-    return Step(name, it.clients, encoding, kind, VALUE_BYTES * (it.side == STORE), it.objects, it.watchers)
+    size_bytes = VALUE_BYTES if it.side == STORE else 0
+    return Step(name, it.clients, encoding, kind, size_bytes, it.objects, it.watchers)
 
 
 @dataclass(frozen=True, slots=True)
@@ -147,7 +152,7 @@ def _combinations(name: str, choices: Choices, is_tour: bool) -> list[Step]:
         raise BadUsage(f"{name} has no encoding {min(others)}; it has {', '.join(it.encodings)}")
     same = replace(
         usual,
-        size_bytes=(choices.size or usual.size_bytes) * it.has_size,
+        size_bytes=(choices.size or usual.size_bytes) if it.has_size else 0,
         objects=it.objects and (choices.objects or it.objects),
         rate=choices.rate,
     )

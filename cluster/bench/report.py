@@ -40,7 +40,7 @@ def _overview(outcome: Outcome, baseline: Outcome | None) -> Markup:
         for at, each in enumerate(outcome.results, 1)
     )
     return parts.card(
-        "Overview", parts.table(header + ["Baseline", "Ratio", "p99 ratio"] * bool(baseline), rows)
+        "Overview", parts.table([*header, "Baseline", "Ratio", "p99 ratio"] if baseline else header, rows)
     )
 
 
@@ -124,7 +124,7 @@ def _charts(result: Result, other: Result | None) -> Markup:
         *([axis.lane("stalled", map(axis.band, pauses))] if pauses else []),
         axis.chart(f"{result.unit.capitalize()} per second", throughput, shades),
         axis.labels(),
-        axis.chart("Latency" + ", logarithmic" * is_log, latencies, shades, duration_tick, is_log),
+        axis.chart("Latency, logarithmic" if is_log else "Latency", latencies, shades, duration_tick, is_log),
         axis.labels(),
         class_="charts",
     )

@@ -149,23 +149,23 @@ def _points(tally: Tally, succeeded: int) -> Iterator[Point]:
         )
 
 
-def _impacts(tally: Tally, blows: Sequence[Blow]) -> Iterator[Impact]:
-    calm_from_s = 0.0
-    for blow, following in pairwise([*blows, None]):
-        if blow is None or blow.from_s >= tally.seconds:
+def _impacts(tally: Tally, faults: Sequence[Blow]) -> Iterator[Impact]:
+    healthy_from_s = 0.0
+    for fault, following in pairwise([*faults, None]):
+        if fault is None or fault.from_s >= tally.seconds:
             return
-        to_s, next_s = min(blow.to_s, tally.seconds), following.from_s if following else tally.seconds
-        rates = (tally.per_s(*each) for each in pairwise((calm_from_s, blow.from_s, to_s, next_s)))
-        pause_from_s, pause_to_s = tally.longest_pause(blow.from_s, next_s)
+        to_s, next_s = min(fault.to_s, tally.seconds), following.from_s if following else tally.seconds
+        rates = (tally.per_s(*each) for each in pairwise((healthy_from_s, fault.from_s, to_s, next_s)))
+        pause_from_s, pause_to_s = tally.longest_pause(fault.from_s, next_s)
         yield Impact(
-            f"{blow.fault} {', '.join(blow.struck)}{' (the leader)' * blow.leader}",
-            round(blow.from_s, 3),
+            f"{fault.fault} {', '.join(fault.struck)}{' (the leader)' if fault.leader else ''}",
+            round(fault.from_s, 3),
             round(to_s, 3),
             round(pause_from_s, 3),
             round(pause_to_s - pause_from_s, 3),
             *(None if each is None else round(each, 2) for each in rates),
         )
-        calm_from_s = to_s
+        healthy_from_s = to_s
 
 
 def encode(outcome: Outcome) -> bytes:

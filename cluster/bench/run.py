@@ -77,7 +77,11 @@ class Run:
         is_late = (
             self._doing == "connecting" and monotonic() - self._began_s > places.ANSWER_TIMEOUT_S + GRACE_S
         )
-        return f"{self._target.name} has not answered yet; waiting on, since this machine is busy" * is_late
+        return (
+            f"{self._target.name} has not answered yet; still waiting, since this machine is busy"
+            if is_late
+            else ""
+        )
 
     async def run(self) -> None:
         """Raises ClusterError if the target cannot be measured at all."""
@@ -156,9 +160,9 @@ class Run:
         self._outcome.results.append(found)
         self._measured(found)
         if measured.sent >= most:
-            said = self._outcome.remarks if found.seconds else self._outcome.failures
+            lines = self._outcome.remarks if found.seconds else self._outcome.failures
             ended = f"{step} ended after {found.seconds:.1f} s"
-            said.append(f"{ended}, or it would have written {budget.exceeded(allowance_bytes)}.")
+            lines.append(f"{ended}, or it would have written {budget.exceeded(allowance_bytes)}.")
 
     async def _measure(self, load: Load[Any], pace: Pace, faults: Faults | None) -> Measured:
         generator = Generator(load, pace, self._stop)

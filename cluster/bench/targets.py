@@ -49,13 +49,16 @@ def own() -> Target:
     """Find the cluster that every other command means. Raises ClusterError."""
     home, spec = spec_file.existing()
     api = replace(KubeConfig.load(home.admin), server=spec.server())
-    ask = ClusterClient(home, spec)
-    store, login = Server(spec.store_endpoints(), ask.store_access.context), ask.store_access.login()
-    members = (
-        f"{len(store.urls)} {'etcd' if spec.etcd_servers else 'store'} member{'s' * (len(store.urls) != 1)}"
-    )
+    client = ClusterClient(home, spec)
+    store, login = Server(spec.store_endpoints(), client.store_access.context), client.store_access.login()
+    count, kind = len(store.urls), "etcd" if spec.etcd_servers else "store"
+    members = f"{count} {kind} member{'' if count == 1 else 's'}"
     return Target(
-        f"Balsa with {members}", api_server(api), store, ask, (login.user, login.password) if login else None
+        f"Balsa with {members}",
+        api_server(api),
+        store,
+        client,
+        (login.user, login.password) if login else None,
     )
 
 

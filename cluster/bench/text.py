@@ -63,5 +63,6 @@ def _impact(impact: Impact) -> str:
 
 
 def ending(outcome: Outcome) -> list[str]:
-    judged = verdict.of(outcome)
-    return [*[""] * bool(outcome.results), f"{judged.headline}.", *judged.findings, *outcome.remarks]
+    decided = verdict.of(outcome)
+    lines = [f"{decided.headline}.", *decided.findings, *outcome.remarks]
+    return ["", *lines] if outcome.results else lines

@@ -97,10 +97,9 @@ def _doubts(result: Result) -> Iterator[str]:
 def _summary(outcome: Outcome) -> str:
     results = outcome.results
     failed = sum(each.failed for each in results)
-    count = f"{failed:,} error{'s' * (failed != 1)}" if failed else "no errors"
-    count += " after the fault began" * bool(
-        failed and all(each.faults and not _failure(each) for each in results)
-    )
+    count = f"{failed:,} error{'' if failed == 1 else 's'}" if failed else "no errors"
+    if failed and all(each.faults and not _failure(each) for each in results):
+        count += " after the fault began"
     if len(results) != 1:
         return f"{len(results)} measurements, {count}." if results else "Nothing was measured."
     (only,) = results

@@ -1,7 +1,7 @@
-"""A history of the store under faults, and its judgement.
+"""A history of the store under faults, and its verification.
 
-Judged: the history is linearizable; every watcher was shown every change once and in order; each acknowledged write
-is among them at its revision; all members have the same hash.
+Verified: the history is linearizable; every watcher was shown every change once and in order; each acknowledged
+write is among them at its revision; all members have the same hash.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ class Violation(ClusterError):
 
 
 class Undecided(ClusterError):
-    """The text says why the history could not be judged."""
+    """The text says why the history could not be verified."""
 
 
 @dataclass(frozen=True, slots=True)

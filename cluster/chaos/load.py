@@ -39,13 +39,13 @@ class Worker:
         self.longest_s = 0.0
         self._client = client
         self._rng = rng
-        self._asker = Asker(name, rng)
+        self._chooser = Asker(name, rng)
         self._load = load
 
     async def run(self, stop: asyncio.Event) -> None:
         loop = asyncio.get_running_loop()
         while not stop.is_set():
-            operation = self._asker.choose(self._keys(loop.time()), loop.time())
+            operation = self._chooser.choose(self._keys(loop.time()), loop.time())
             self.history.append(operation)
             began = loop.time()
             try:
@@ -57,8 +57,8 @@ class Worker:
                 self.history.pop()
                 await asyncio.sleep(0.01)
             else:
-                self._asker.told(operation, response, loop.time())
-                self._asker.forget(10 * GROUPS * GROUP_KEYS)
+                self._chooser.told(operation, response, loop.time())
+                self._chooser.forget(10 * GROUPS * GROUP_KEYS)
             self.longest_s = max(self.longest_s, loop.time() - began)
             if pause_s := self._load.pause_s:  # all clients wake together, so that their operations overlap
                 await asyncio.sleep(pause_s - loop.time() % pause_s)

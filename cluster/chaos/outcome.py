@@ -69,7 +69,8 @@ class Record:
         return Felt(self.name, failed_s, inside[0].reason, self.tolerate_s) if inside else None
 
     def usual_s(self) -> float:
-        """Return the slowest answer of a calm second: the lower quartile, as faults may fill most of a run."""
+        """Return the slowest answer of a second without faults: the lower quartile, as faults may fill most of a
+        run."""
         ordered = sorted(self.slowest_s.values())
         return ordered[len(ordered) // 4] if ordered else 0.0
 
@@ -126,7 +127,7 @@ class Blow:
 
     def __str__(self) -> str:
         lasted = f" for {self.to_s - self.from_s:.1f} s" if self.to_s > self.from_s else ""
-        return f"{self.fault} {', '.join(self.struck)}{' (the leader)' * self.leader}{lasted}"
+        return f"{self.fault} {', '.join(self.struck)}{' (the leader)' if self.leader else ''}{lasted}"
 
 
 @dataclass(slots=True)
@@ -174,13 +175,13 @@ class Outcome:
     @property
     def headline(self) -> str:
         is_tolerated = self.status == EXIT_HELD and self._failures()
-        return HEADLINES[self.status] + ", with outages within the tolerance" * bool(is_tolerated)
+        return HEADLINES[self.status] + (", with outages within the tolerance" if is_tolerated else "")
 
     def close(self, round_: Round, now_s: float) -> None:
-        """End a round, and judge it."""
+        """End a round, and evaluate it."""
         round_.to_s = now_s
-        for blow in round_.blows:
-            blow.to_s = min(blow.to_s, now_s)
+        for fault in round_.blows:
+            fault.to_s = min(fault.to_s, now_s)
         for record in self.checks:
             for outage in record.outages:
                 outage.from_s = _beginning_s(outage, round_)
@@ -202,11 +203,11 @@ class Outcome:
 
     def summary(self) -> str:
         faults = sum(len(each.blows) for each in self.rounds)
-        text = f"The run had {faults} fault{'s' * (faults != 1)} in {self.seconds:.0f} s."
+        text = f"The run had {faults} fault{'' if faults == 1 else 's'} in {self.seconds:.0f} s."
         if self.rounds and any(each.tolerate_s is not None for each in self.checks):
             text += f" {self._about_checks()}"
         if slow := sum(any(not one.is_about_api for one in each.slow) for each in self.rounds):
-            text += f" Your application was slow in {slow} round{'s' * (slow != 1)}."
+            text += f" Your application was slow in {slow} round{'' if slow == 1 else 's'}."
         if self.linearizable_operations:
             text += f" {self.linearizable_operations:,} operations of the store were found linearizable."
         return text

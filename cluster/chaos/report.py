@@ -48,8 +48,10 @@ def page(outcome: Outcome) -> str:
         outcome.began,
         [f"seed {outcome.seed}"],
         verdict,
-        parts.card("Timeline", legend(KEYS + MARK_KEYS * bool(outcome.marks)), Timeline(outcome).drawn()),
-        *[parts.card("Rounds", rounds)] * bool(outcome.rounds),
+        parts.card(
+            "Timeline", legend(KEYS + MARK_KEYS if outcome.marks else KEYS), Timeline(outcome).drawn()
+        ),
+        *([parts.card("Rounds", rounds)] if outcome.rounds else []),
         parts.card("Checks", parts.table(CHECKS, (_check(each, outcome) for each in outcome.checks))),
         parts.card("Replay", parts.note(REPLAY), tag("pre", outcome.replay)),
     )

@@ -34,7 +34,7 @@ PATIENCE_S = 3.0  # then the user is told what is waited for
 
 class Run:
     def __init__(self, ask: ClusterClient, plan: Plan, say: Callable[[str], None]) -> None:
-        self._ask, self._plan, self._say = ask, plan, say
+        self._cluster, self._plan, self._say = ask, plan, say
         self._began = time.monotonic()
         self._outcome = Outcome(plan.seed, time.time())
         self._store = StoreCheck(ask, plan, self._outcome)
@@ -70,7 +70,7 @@ class Run:
             for entry in self._plan.entries:
                 if entry.kind == POD_KILL:
                     self._pods[entry] = sum(
-                        (await asyncio.to_thread(strikes.pods, self._ask, entry)).values()
+                        (await asyncio.to_thread(strikes.pods, self._cluster, entry)).values()
                     )
             end_s = self._clock() + self._plan.seconds
             for planned in rounds:
@@ -82,7 +82,7 @@ class Run:
                 self._outcome.doubts.append("No fault could be injected.")
 
     async def _watch(self, opened: AsyncExitStack) -> None:
-        home = self._ask.home
+        home = self._cluster.home
         client = await opened.enter_async_context(Client(KubeConfig.load(home.admin), "balsa-chaos"))
         for check in (*self._plan.checks, steady.API):
             probe = await opened.enter_async_context(probes.opened(check, home, client))
@@ -98,9 +98,9 @@ class Run:
         try:
             before = await self._restarts()
             nodes = [name for each in planned for name in each.processes if name.startswith("node-")]
-            self._before = steady.Before(nodes, await asyncio.to_thread(steady.pods_on, self._ask, nodes))
+            self._before = steady.Before(nodes, await asyncio.to_thread(steady.pods_on, self._cluster, nodes))
             await asyncio.gather(*(self._strike(each, round_) for each in planned))
-            struck = {name for blow in round_.blows for name in blow.struck}
+            struck = {name for fault in round_.blows for name in fault.struck}
             if why := await self._recover(round_, struck):
                 waited = f"{self._plan.recover_s:g} s after round {round_.number}"
                 self._outcome.violations.append(f"The cluster had not recovered {waited}: {why}.")
@@ -120,7 +120,7 @@ class Run:
         try:
             lease, struck = await asyncio.to_thread(
                 strikes.land,
-                self._ask,
+                self._cluster,
                 strike,
                 os.getpid(),
                 self._plan.spare,
@@ -155,9 +155,9 @@ class Run:
             await asyncio.sleep(LOOK_INTERVAL_S)
             for task in filter(asyncio.Task.done, self._watching):
                 raise ClusterError(f"a check has crashed: {task.exception()!r}")
-            why = await asyncio.to_thread(steady.unwell, self._ask, struck)
-            why = why or await asyncio.to_thread(steady.unreplaced, self._ask, self._pods)
-            why = why or await asyncio.to_thread(self._before.missed, self._ask)
+            why = await asyncio.to_thread(steady.unwell, self._cluster, struck)
+            why = why or await asyncio.to_thread(steady.unreplaced, self._cluster, self._pods)
+            why = why or await asyncio.to_thread(self._before.missed, self._cluster)
             why = why or steady.failing(self._outcome.checks, since_s)
             if not why or self._clock() - since_s > self._plan.recover_s:
                 return why
@@ -166,12 +166,12 @@ class Run:
                 self._say(f"{'':>10}waiting: {why}")
 
     async def _restarts(self) -> dict[str, int]:
-        rows = await asyncio.to_thread(strikes.processes, self._ask.home)
+        rows = await asyncio.to_thread(strikes.processes, self._cluster.home)
         return {name: row["restarts"] for name, row in rows.items()}
 
     def _heal(self) -> None:
         with suppress(ClusterError):  # the leases end with this process anyway
-            control.call(self._ask.home, {"op": "heal", "ids": self._leases})
+            control.call(self._cluster.home, {"op": "heal", "ids": self._leases})
         self._leases.clear()
 
     def _clock(self) -> float:

@@ -8,7 +8,7 @@ SINGLE = {  # name of the flag and of the key in a file: what it takes, its defa
     "seed": ("N", "", "the same seed draws the same faults again (default: a new one)"),
     "order": ("random|listed", "random", "in which order the faults come"),
     "at-once": ("N", "1", "how many faults a round may have"),
-    "rest": ("DURATION", "3s", "calm time after each round"),
+    "rest": ("DURATION", "3s", "time without faults after each round"),
     "tolerate": ("DURATION", "5s", "how long a check may fail in one round"),
     "recover": ("DURATION", "60s", "how soon after a round everything has to be well again"),
     "store-clients": ("N", "4", "clients whose history is checked for linearizability; 0: none"),

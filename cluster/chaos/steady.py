@@ -26,14 +26,15 @@ async def watch(check: Check, probe: probes.Probe, record: Record, clock: Callab
         began_s = clock()
         try:
             async with asyncio.timeout(check.timeout_s):
-                trouble = await probe()
+                problem = await probe()
         except TimeoutError:
-            trouble = f"{UNREADABLE} gave " * _reads_object(check) + f"no answer within {check.timeout_s:g} s"
+            problem = f"{UNREADABLE} gave " if _reads_object(check) else ""
+            problem += f"no answer within {check.timeout_s:g} s"
         except probes.FAILURES as error:
             is_answer = isinstance(error, StatusError) and error.code == 404
-            trouble = f"{UNREADABLE} failed: " * (_reads_object(check) and not is_answer)
-            trouble += str(error) or type(error).__name__
-        record.note(began_s, clock(), "".join(each if each.isprintable() else " " for each in trouble))
+            problem = f"{UNREADABLE} failed: " if _reads_object(check) and not is_answer else ""
+            problem += str(error) or type(error).__name__
+        record.note(began_s, clock(), "".join(each if each.isprintable() else " " for each in problem))
         await asyncio.sleep(began_s + check.every_s - clock())
 
 

@@ -18,14 +18,14 @@ from store.client import StoreClient, StoreError
 
 PREFIX = b"/balsa-chaos/"
 PAUSE_S = 0.05
-FULL_OPERATIONS = 20_000  # a history is judged after the round in which it has grown beyond this
+FULL_OPERATIONS = 20_000  # a history is verified after the round in which it has grown beyond this
 SPARE_TTL_S = 60
 REVOKE_TIMEOUT_S = 2.0
 
 
 class StoreCheck:
     def __init__(self, ask: ClusterClient, plan: Plan, outcome: Outcome) -> None:
-        self._ask, self._plan, self._outcome = ask, plan, outcome
+        self._cluster, self._plan, self._outcome = ask, plan, outcome
         self._members = list(ask.spec.store_endpoints())
         self._opened = AsyncExitStack()
         self._history: History | None = None
@@ -35,7 +35,7 @@ class StoreCheck:
         """Before each round. Raises StoreError."""
         if self._history is not None and self._history.length >= FULL_OPERATIONS:
             await self.judge()
-        if self._history is None and self._plan.store_clients and not self._ask.spec.etcd_servers:
+        if self._history is None and self._plan.store_clients and not self._cluster.spec.etcd_servers:
             await self._begin()
 
     async def judge(self) -> None:
@@ -75,7 +75,7 @@ class StoreCheck:
         """Each knows one member only, and so goes on asking one that is cut off: that is where stale answers
         would come from. The first one, which also keeps the lease, knows all."""
         members = [self._members[(turn - 1) % len(self._members)]] if turn else self._members
-        return await self._opened.enter_async_context(StoreClient(members, self._ask.store_context))
+        return await self._opened.enter_async_context(StoreClient(members, self._cluster.store_context))
 
 
 async def _revoke(client: StoreClient, lease: int) -> None:

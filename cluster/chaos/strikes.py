@@ -65,11 +65,11 @@ def land(
     return control.call(ask.home, request)["id"], names
 
 
-def _leader(ask: ClusterClient, component: str, spare: Collection[str]) -> str:
+def _leader(client: ClusterClient, component: str, spare: Collection[str]) -> str:
     find = COMPONENTS[component].leader
     assert find is not None
     deadline = time.monotonic() + ELECTION_TIMEOUT_S
-    while not (name := find(ask)):
+    while not (name := find(client)):
         if time.monotonic() > deadline:
             raise ClusterError(f"no leader of {component} was found within {ELECTION_TIMEOUT_S:g} s")
         time.sleep(ELECTION_INTERVAL_S)
@@ -99,11 +99,11 @@ def pods(ask: ClusterClient, entry: Entry) -> dict[str, bool]:
     return {name: name in ready for name in names}
 
 
-def _kill_pods(ask: ClusterClient, strike: Strike, names: list[str]) -> list[str]:
+def _kill_pods(client: ClusterClient, strike: Strike, names: list[str]) -> list[str]:
     killed, why = [], ""
     for name in random.Random(strike.lot).sample(names, min(strike.entry.count or 1, len(names))):
         try:
-            _, why = ask.change(
+            _, why = client.change(
                 "DELETE", gvr.PODS.path(strike.entry.namespace, name), {"gracePeriodSeconds": 0}
             )
         except FAILURES as error:

@@ -17,7 +17,7 @@ BAR_S = 0.85  # of the second that a bar stands for
 class Timeline:
     def __init__(self, outcome: Outcome) -> None:
         self._outcome = outcome
-        self._blows = [blow for each in outcome.rounds for blow in each.blows]
+        self._injected = [fault for each in outcome.rounds for fault in each.blows]
         length_s = max(outcome.seconds, 5.0)
         self._pixels = min(max(length_s * PIXELS_PER_S, MIN_PIXELS), MAX_PIXELS)
         self._axis = TimeAxis(length_s, int(self._pixels / TICK_PIXELS))
@@ -35,13 +35,13 @@ class Timeline:
     def _check(self, record: Record) -> Markup:
         usual_s, bars = record.usual_s(), defaultdict(list)
         # A bar that a fault has made tall must not begin before that fault.
-        faults_s = {int(each.from_s): each.from_s for each in reversed(self._blows)}
+        faults_s = {int(each.from_s): each.from_s for each in reversed(self._injected)}
         for second, took_s in record.slowest_s.items():
             slow = is_slow(took_s, usual_s)
             from_s = faults_s.get(second, second) if slow else second
             bars[slow].append((from_s, max(second + BAR_S, from_s + 1 - BAR_S), took_s * 1e3))
         series = [Series("", "series-2", bars[False], BARS), Series("", "slow", bars[True], BARS)]
-        bands = [Band("shade", each.from_s, each.to_s, str(each)) for each in self._blows]
+        bands = [Band("shade", each.from_s, each.to_s, str(each)) for each in self._injected]
         bands += [
             Band("outage", each.from_s, each.to_s, f"{each.to_s - each.from_s:.1f} s: {each.reason}")
             for each in record.outages
@@ -51,11 +51,16 @@ class Timeline:
     def _faults(self) -> Iterator[Markup]:
         lanes = defaultdict(list)
         for round_ in self._outcome.rounds:
-            for blow in round_.blows:
+            for fault in round_.blows:
                 band = Band(
-                    "fault", blow.from_s, blow.to_s, str(blow), str(round_.number), f"#round-{round_.number}"
+                    "fault",
+                    fault.from_s,
+                    fault.to_s,
+                    str(fault),
+                    str(round_.number),
+                    f"#round-{round_.number}",
                 )
-                for name in {"killed pods" if "/" in each else each for each in blow.struck}:
+                for name in {"killed pods" if "/" in each else each for each in fault.struck}:
                     lanes[name].append(self._axis.band(band))
         return (self._axis.lane(name, bands) for name, bands in sorted(lanes.items()))
 

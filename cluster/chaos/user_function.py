@@ -28,11 +28,11 @@ def serve(subject: str) -> None:
     for line in sys.stdin:
         try:
             function = _load(subject)
-            trouble = _call(function) if line == "call\n" else ""
+            problem = _call(function) if line == "call\n" else ""
         except (Exception, SystemExit) as error:
-            trouble = f"{type(error).__name__}: {error}".removesuffix(": ")
+            problem = f"{type(error).__name__}: {error}".removesuffix(": ")
         sys.stdout.flush()
-        print(json.dumps(trouble[:MAX_ANSWER_CHARS]), file=answers, flush=True)
+        print(json.dumps(problem[:MAX_ANSWER_CHARS]), file=answers, flush=True)
 
 
 @cache

@@ -84,7 +84,7 @@ def _nodes(listed: Entry, found: Description) -> None:
             shapes.append(NodeShape(labels))
         else:
             shapes.append(
-                NodeShape(labels | {ROLE_LABEL: ""}, [f"{ROLE_LABEL}:NoSchedule"] * (len(items) > 1))
+                NodeShape(labels | {ROLE_LABEL: ""}, [f"{ROLE_LABEL}:NoSchedule"] if len(items) > 1 else [])
             )
     if shapes:
         found.chosen |= {"nodes": len(shapes), "node_shapes": shapes}

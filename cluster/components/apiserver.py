@@ -70,14 +70,14 @@ def _leaves(spec: ClusterSpec) -> list[Leaf]:
     ]
 
 
-def _not_back(ask: ClusterClient, process: str) -> str:
+def _not_back(client: ClusterClient, process: str) -> str:
     """They share a port, so that any of them may answer. One connection is answered by one process, and that is the
     one meant if it is no older."""
-    rows = control.call(ask.home, {"op": "status"})["processes"]
+    rows = control.call(client.home, {"op": "status"})["processes"]
     uptime_s = next(row["uptime_s"] for row in rows if row["name"] == process)
-    port = ask.spec.ports["apiserver"]
+    port = client.spec.ports["apiserver"]
     connection = http.client.HTTPSConnection(
-        "127.0.0.1", port, timeout=stretched(REQUEST_TIMEOUT_S), context=ask.api_context
+        "127.0.0.1", port, timeout=stretched(REQUEST_TIMEOUT_S), context=client.api_context
     )
     try:
         connection.request("GET", "/statusz")
@@ -102,7 +102,7 @@ COMPONENT = Component(
     ports=lambda _: ("apiserver",),
     listen=("apiserver", "fabric", "outside"),
     leaves=_leaves,
-    ready=lambda ask: Stage("apiserver ready", lambda: ask.not_ready(ask.spec.ports["apiserver"])),
+    ready=lambda client: Stage("apiserver ready", lambda: client.not_ready(client.spec.ports["apiserver"])),
     not_back=_not_back,
     parting_s=PARTING_S,
     uses_network=True,

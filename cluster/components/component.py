@@ -101,8 +101,8 @@ class Component:
     first_flags: frozenset[str] = frozenset()
     leaves: Callable[[ClusterSpec], list[Leaf]] = lambda _: []
     ready: Callable[[ClusterClient], Stage] | None = None
-    not_back: Callable[[ClusterClient, str], str] = lambda ask, process: ask.not_ready(
-        ask.spec.ports[process], "/healthz"
+    not_back: Callable[[ClusterClient, str], str] = lambda client, process: client.not_ready(
+        client.spec.ports[process], "/healthz"
     )
     leader: Callable[[ClusterClient], str] | None = None
     follower: str = "standby"

@@ -21,10 +21,10 @@ def _flags(place: Place) -> tuple[str, ...]:
     )
 
 
-def _ready(ask: ClusterClient) -> Stage:
+def _ready(client: ClusterClient) -> Stage:
     """Without this account no pod can be created."""
     path = "/api/v1/namespaces/default/serviceaccounts/default"
-    return Stage("default service account", lambda: ask.api(path)[1])
+    return Stage("default service account", lambda: client.api(path)[1])
 
 
 COMPONENT = Component(

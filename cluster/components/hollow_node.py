@@ -27,12 +27,12 @@ def _leaves(spec: ClusterSpec) -> list[Leaf]:
     return [Leaf(PROCESS, "ca", "balsa:hollow-nodes", sans=LOCAL, kubeconfig=True)]
 
 
-def _ready(ask: ClusterClient) -> Stage:
+def _ready(client: ClusterClient) -> Stage:
     """The process that plays them knows; to list thousands of nodes again and again would slow it down."""
-    count = ask.spec.counts["hollow_nodes"]
+    count = client.spec.counts["hollow_nodes"]
     return Stage(
         f"{count} hollow node{'' if count == 1 else 's'} Ready",
-        lambda: ask.not_ready(ask.spec.ports[PROCESS]),
+        lambda: client.not_ready(client.spec.ports[PROCESS]),
     )
 
 

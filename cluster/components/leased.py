@@ -30,8 +30,8 @@ def leaf(component: str) -> Leaf:
 def holder(lease: str) -> Callable[[ClusterClient], str]:
     """The process that holds this Lease of kube-system."""
 
-    def ask_for_it(ask: ClusterClient) -> str:
-        answer, _ = ask.api(f"/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/{lease}")
+    def ask_for_it(client: ClusterClient) -> str:
+        answer, _ = client.api(f"/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/{lease}")
         return str((answer or {}).get("spec", {}).get("holderIdentity") or "")
 
     return ask_for_it

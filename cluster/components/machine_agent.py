@@ -37,9 +37,8 @@ def _flags(place: Place) -> tuple[str, ...]:
 def _leaves(spec: ClusterSpec) -> list[Leaf]:
     """It has the CA's key, so no lesser role would hold it back."""
     names = (*LOCAL, addresses.of_api_server(1))
-    return [Leaf(NAME, "ca", f"balsa:{NAME}", ("system:masters",), names, kubeconfig=True)] * bool(
-        spec.listen
-    )
+    leaf = Leaf(NAME, "ca", f"balsa:{NAME}", ("system:masters",), names, kubeconfig=True)
+    return [leaf] if spec.listen else []
 
 
 COMPONENT = Component(

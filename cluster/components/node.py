@@ -116,20 +116,22 @@ def _leaves(spec: ClusterSpec) -> list[Leaf]:
     ]
 
 
-def _ready(ask: ClusterClient) -> Stage:
+def _ready(client: ClusterClient) -> Stage:
     """After a restart the nodes are still Ready from before, so their agents are asked too."""
-    names = _names(ask.spec)
+    names = _names(client.spec)
     starting = list(names)
 
     def missing() -> str:
-        answer, reason = ask.api("/api/v1/nodes?labelSelector=balsa.dev/hollow!=true")
+        answer, reason = client.api("/api/v1/nodes?labelSelector=balsa.dev/hollow!=true")
         if answer is None:
             return reason
         ready = {each["metadata"]["name"] for each in answer["items"] if _is_ready(each)}
         others = [name for name in names if name not in ready]
         if others:
             return f"not Ready: {', '.join(others)}"
-        starting[:] = [name for name in starting if ask.not_ready(ask.spec.ports[name], "/healthz/started")]
+        starting[:] = [
+            name for name in starting if client.not_ready(client.spec.ports[name], "/healthz/started")
+        ]
         return f"still starting: {', '.join(starting)}" if starting else ""
 
     return Stage(f"{len(names)} node{'' if len(names) == 1 else 's'} Ready", missing)

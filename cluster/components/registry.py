@@ -17,8 +17,8 @@ def port(spec: ClusterSpec) -> int:
     return spec.ports.get(PROCESS, 0)
 
 
-def _not_ready(ask: ClusterClient, _process: str = PROCESS) -> str:
-    connection = http.client.HTTPConnection("127.0.0.1", port(ask.spec), timeout=REQUEST_TIMEOUT_S)
+def _not_ready(client: ClusterClient, _process: str = PROCESS) -> str:
+    connection = http.client.HTTPConnection("127.0.0.1", port(client.spec), timeout=REQUEST_TIMEOUT_S)
     try:
         connection.request("GET", "/v2/")
         return "" if (status := connection.getresponse().status) == 200 else f"HTTP {status}"
@@ -33,6 +33,6 @@ COMPONENT = Component(
     module="node.registry.main",
     count=Count(COUNT, default=0, most=1, is_implied=True),
     flags=lambda place: (f"--port={place.port}",),
-    ready=lambda ask: Stage(f"registry at localhost:{port(ask.spec)}", lambda: _not_ready(ask)),
+    ready=lambda client: Stage(f"registry at localhost:{port(client.spec)}", lambda: _not_ready(client)),
     not_back=_not_ready,
 )

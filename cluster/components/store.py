@@ -48,11 +48,11 @@ def _leaves(spec: ClusterSpec) -> list[Leaf]:
     return [*members, Leaf("store-client", "store-ca", "root")]
 
 
-def _ready(ask: ClusterClient) -> Stage:
+def _ready(client: ClusterClient) -> Stage:
     def missing() -> str:
         reason = ""
-        for endpoint in ask.spec.store_endpoints():
-            answer, reason = ask.store(f"{endpoint}/health")
+        for endpoint in client.spec.store_endpoints():
+            answer, reason = client.store(f"{endpoint}/health")
             if answer and str(answer.get("health")) == "true":
                 return ""
         return reason or "no leader is elected yet"
@@ -60,17 +60,19 @@ def _ready(ask: ClusterClient) -> Stage:
     return Stage("store has a leader", missing)
 
 
-def _not_back(ask: ClusterClient, process: str) -> str:
+def _not_back(client: ClusterClient, process: str) -> str:
     """Until then no other member may be stopped: most have to run."""
-    answer, reason = ask.store(f"https://127.0.0.1:{ask.spec.ports[f'{process}/client']}/health")
+    answer, reason = client.store(f"https://127.0.0.1:{client.spec.ports[f'{process}/client']}/health")
     return "" if answer and str(answer.get("health")) == "true" else reason or "it does not know a leader yet"
 
 
-def _leader(ask: ClusterClient) -> str:
+def _leader(client: ClusterClient) -> str:
     """Return the member that leads a majority, or "". Members that are paused or cut off are not waited for."""
     with suppress(ClusterError):
-        rows = health.processes(ask.home)
-        for name, status in () if health.diagnose(rows, api=False) else health.store_statuses(ask.home, rows):
+        rows = health.processes(client.home)
+        for name, status in (
+            () if health.diagnose(rows, api=False) else health.store_statuses(client.home, rows)
+        ):
             if status.get("leader") == status.get("header", {}).get("member_id"):
                 return name
     return ""

@@ -107,9 +107,9 @@ class Board:
             page.woken.set()
 
     def say(self, kind: str, state: str, message: str = "") -> None:
-        said = {"state": state, "message": message}
-        if self.states.get(kind) != said:
-            self.states[kind] = said
+        status = {"state": state, "message": message}
+        if self.states.get(kind) != status:
+            self.states[kind] = status
             if all(each["state"] != "loading" for each in self.states.values()):
                 self.loaded.set()
             for page in self._pages:

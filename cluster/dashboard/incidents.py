@@ -33,57 +33,57 @@ class Incidents:
     def __init__(self, pulse: Pulse) -> None:
         self._pulse = pulse
         self._rows: Rows = {}
-        self._reign: Reign | None = None
+        self._tenure: Reign | None = None
         self._unsettled: tuple[Reign, Row, int] | None = (
             None  # over at that time, but the gap may last longer
         )
 
     def observe(self, now_ms: int, rows: Rows, leader: str, term: int) -> dict[str, Row]:
         """Return the incidents that are new or have changed, by id. `leader` is the store's, or empty."""
-        reign = self._reign
+        tenure = self._tenure
         causes = {name: cause(before, rows.get(name)) for name, before in self._rows.items()}
-        if reign:
-            reign.cause = causes.pop(reign.row["name"], "") or reign.cause
-            leader = "" if leader and _is_stale(reign, rows[leader], term) else leader
+        if tenure:
+            tenure.cause = causes.pop(tenure.row["name"], "") or tenure.cause
+            leader = "" if leader and _is_stale(tenure, rows[leader], term) else leader
         found = {
             f"{name} {now_ms}": _incident(now_ms, rows[name], what)
             for name, what in causes.items()
             if what and name in rows
         }
-        found |= self._settle(now_ms) | (self._follow(now_ms, reign, leader, term) if reign else {})
+        found |= self._settle(now_ms) | (self._follow(now_ms, tenure, leader, term) if tenure else {})
         self._rows = rows
         if leader:
-            self._reign = Reign(rows[leader], term, now_ms)
+            self._tenure = Reign(rows[leader], term, now_ms)
         return found
 
-    def _follow(self, now_ms: int, reign: Reign, leader: str, term: int) -> dict[str, Row]:
+    def _follow(self, now_ms: int, tenure: Reign, leader: str, term: int) -> dict[str, Row]:
         """Tell what has become of the leader, if anything has."""
-        is_elected = bool(leader) and term > reign.term
+        is_elected = bool(leader) and term > tenure.term
         is_out = not leader and now_ms - self._pulse.answered_ms > OUTAGE_MS
-        reign.is_interrupted |= is_elected or is_out or bool(reign.cause)
-        if not reign.is_interrupted:
+        tenure.is_interrupted |= is_elected or is_out or bool(tenure.cause)
+        if not tenure.is_interrupted:
             return {}
-        incident = _incident(now_ms, reign.row, reign.cause)
+        incident = _incident(now_ms, tenure.row, tenure.cause)
         if is_elected or not leader:
-            incident |= {"terms": [reign.term, term if leader else reign.term], "successor": leader}
+            incident |= {"terms": [tenure.term, term if leader else tenure.term], "successor": leader}
         else:
-            incident["cause"] = reign.cause or "did not answer"
+            incident["cause"] = tenure.cause or "did not answer"
         if leader:
-            self._unsettled = (reign, incident, now_ms)
-        return self._measured(now_ms, reign, incident)
+            self._unsettled = (tenure, incident, now_ms)
+        return self._measured(now_ms, tenure, incident)
 
     def _settle(self, now_ms: int) -> dict[str, Row]:
         if self._unsettled is None:
             return {}
-        reign, incident, over_ms = self._unsettled
+        tenure, incident, over_ms = self._unsettled
         if self._pulse.answered_ms >= over_ms:
             self._unsettled = None
-        return self._measured(now_ms, reign, incident)
+        return self._measured(now_ms, tenure, incident)
 
-    def _measured(self, now_ms: int, reign: Reign, incident: Row) -> dict[str, Row]:
-        gap = self._pulse.longest_gap(reign.seen_ms, now_ms)
-        at_ms = gap.from_ms if gap else reign.seen_ms
-        return {f"leader {reign.seen_ms}": incident | {"at": at_ms, "gap": gap}}
+    def _measured(self, now_ms: int, tenure: Reign, incident: Row) -> dict[str, Row]:
+        gap = self._pulse.longest_gap(tenure.seen_ms, now_ms)
+        at_ms = gap.from_ms if gap else tenure.seen_ms
+        return {f"leader {tenure.seen_ms}": incident | {"at": at_ms, "gap": gap}}
 
 
 def cause(before: Row, after: Row | None) -> str:
@@ -99,9 +99,9 @@ def cause(before: Row, after: Row | None) -> str:
     return f"has the fault {after['faults']}" if after["faults"] not in ("", before["faults"]) else ""
 
 
-def _is_stale(reign: Reign, row: Row, term: int) -> bool:
+def _is_stale(tenure: Reign, row: Row, term: int) -> bool:
     """Report whether a member's claim to lead is outdated: it was deposed, or has died since it answered."""
-    return term < reign.term or (term == reign.term and row["pid"] != reign.row["pid"])
+    return term < tenure.term or (term == tenure.term and row["pid"] != tenure.row["pid"])
 
 
 def _incident(now_ms: int, row: Row, what: str) -> Row:

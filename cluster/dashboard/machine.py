@@ -148,7 +148,7 @@ class Machine:
         endpoints = self._endpoints()
         names = [each["name"] for each in found if each["name"] in endpoints]
 
-        async def ask(name: str) -> Row | None:
+        async def query(name: str) -> Row | None:
             try:
                 status = await store.status(endpoints[name], timeout_s=MEMBER_TIMEOUT_S)
             except StoreError:
@@ -163,16 +163,16 @@ class Machine:
                 "learner": status.is_learner,
             }
 
-        answers = await asyncio.gather(*map(ask, names))
+        answers = await asyncio.gather(*map(query, names))
         return {name: answer for name, answer in zip(names, answers, strict=True) if answer}
 
     def _row(self, found: dict[str, Any], logs: dict[str, Row]) -> Row:
         """What stays the same for a while, so that a change of it is an event."""
         name, component = found["name"], COMPONENTS[found["component"]]
-        former = self.board.rows["processes"].get(name, {})
+        previous = self.board.rows["processes"].get(name, {})
         started_s = round(time.time() - found["uptime_s"], 1) if found["pid"] else 0
-        if former.get("pid") == found["pid"] and abs(former["started"] - started_s) < CLOCK_SLACK_S:
-            started_s = former["started"]
+        if previous.get("pid") == found["pid"] and abs(previous["started"] - started_s) < CLOCK_SLACK_S:
+            started_s = previous["started"]
         if component.name == STORE:
             leads = bool(logs.get(name, {}).get("leads"))
         else:
@@ -215,6 +215,6 @@ class Machine:
         return round(max(used_s - before[2], 0) / max(now_s - before[1], 0.001), 3)
 
     def _ask_leaders(self) -> None:
-        ask = ClusterClient(self.home, self.spec)
+        client = ClusterClient(self.home, self.spec)
         asked = [each for each in COMPONENTS.values() if each.leader and each.name != STORE]
-        self.leaders = {each.name: each.leader(ask) for each in asked if each.leader}
+        self.leaders = {each.name: each.leader(client) for each in asked if each.leader}

@@ -48,14 +48,14 @@ def former(journal: Journal, since_ms: int, versions: Mapping[str, int]) -> list
 
 def authored(journal: Journal, since: Moment, until: Moment) -> list[Object]:
     """For the timeline: the latest changes of that time, without heartbeats. Raises BadJournal, OSError."""
-    told = (each for each in journal.changes(since, until) if each.object.resource not in UNTOLD)
-    return list(filter(None, map(_told, deque(told, maxlen=MAX_AUTHORED))))
+    reported = (each for each in journal.changes(since, until) if each.object.resource not in UNTOLD)
+    return list(filter(None, map(_told, deque(reported, maxlen=MAX_AUTHORED))))
 
 
 def _told(noted: Noted) -> Object | None:
     """None for what changes nothing that can be seen, as a heartbeat."""
     kind = _KINDS.get(noted.object[:2])
-    told: Object = {
+    reported: Object = {
         "revision": noted.revision,
         "at": noted.time_ms,
         "kind": _kind_of(noted.object),
@@ -65,21 +65,21 @@ def _told(noted: Noted) -> Object | None:
     }
     fields = (each for each in noted.differences() if not each.path.endswith(HEARTBEAT))
     what = [history_text.difference(each) for each in islice(fields, MAX_DIFFERENCES)]
-    told["what"] = what
+    reported["what"] = what
     if kind is None:
         row = {"name": noted.object.name, "ns": noted.object.namespace}
         is_new, is_gone = noted.kind == Kind.ADDED, noted.kind == Kind.DELETED
-        told |= {
+        reported |= {
             "id": str(noted.object),
             "before": None if is_new else row,
             "after": None if is_gone else row,
         }
-        return told if what or is_new or is_gone else None
+        return reported if what or is_new or is_gone else None
     before, after = noted.before(), noted.after()
     shown = [rows.row(kind, each) if each else None for each in (before, after)]
     if shown[0] == shown[1] and not what:
         return None
-    return told | {"id": meta.uid_of(after or before or {}), "before": shown[0], "after": shown[1]}
+    return reported | {"id": meta.uid_of(after or before or {}), "before": shown[0], "after": shown[1]}
 
 
 def rows_at(journal: Journal, moment: Moment) -> dict[str, dict[str, Object]]:

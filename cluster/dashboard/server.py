@@ -93,13 +93,13 @@ class Server:
             self._check(request)
             response = await handler(request)
         except web.HTTPException as error:
-            response = _said(error.status, error.text or error.reason)
+            response = _message(error.status, error.text or error.reason)
         except StatusError as error:
-            response = _said(error.code, error.message)
+            response = _message(error.code, error.message)
         except ConnectionFailed as error:
-            response = _said(503, f"no API server answers: {error}")
+            response = _message(503, f"no API server answers: {error}")
         except (ClusterError, BadJournal, NoKey) as error:
-            response = _said(409, str(error))
+            response = _message(409, str(error))
         return response
 
     async def _protect(self, request: web.Request, response: web.StreamResponse) -> None:
@@ -126,7 +126,7 @@ class Server:
         code = str((await _document(request)).get("code"))
         session = self.sessions.redeem(code, lambda: peers.is_own(*_peer(request)))
         if session is None:
-            return _said(401, "this link was used already, or is too old")
+            return _message(401, "this link was used already, or is too old")
         response = web.json_response({"key": session.key})
         response.set_cookie(
             _cookie(request), session.cookie, httponly=True, samesite="Strict", secure=self.scheme == "https"
@@ -290,5 +290,5 @@ def _json(document: Any) -> web.Response:
     return web.Response(body=orjson.dumps(document), content_type="application/json")
 
 
-def _said(status: int, text: str) -> web.Response:
+def _message(status: int, text: str) -> web.Response:
     return web.json_response({"message": text}, status=status)

@@ -51,8 +51,8 @@ def last_words(home: Home, process: str) -> str:
     for line in reversed(lines):
         if " ERROR " in line and (found := _REASON.search(line)):
             return _unquoted(found[1])[:MAX_WORDS]
-    said = [line.strip() for line in reversed(lines) if line.strip()] or [SILENT]
-    return next((line for line in said if not _REPORT.match(line)), said[0])[:MAX_WORDS]
+    printed = [line.strip() for line in reversed(lines) if line.strip()] or [SILENT]
+    return next((line for line in printed if not _REPORT.match(line)), printed[0])[:MAX_WORDS]
 
 
 def _unquoted(text: str) -> str:

@@ -28,26 +28,26 @@ Object = dict[str, Any]
 
 def publish(home: Home, before: ClusterSpec | None, spec: ClusterSpec) -> None:
     """Write the objects into a cluster that is ready. Raises ClusterError."""
-    ask, specs = ClusterClient(home, spec), (spec, before or spec)
+    client, specs = ClusterClient(home, spec), (spec, before or spec)
     try:
         if any(each.node_shapes for each in specs):
             for number, name in enumerate(numbered("node", spec.counts["nodes"]), 1):
-                _shape_node(ask, name, spec.node_shape(number))
+                _shape_node(client, name, spec.node_shape(number))
         if any(map(registry.port, specs)):
-            _announce(ask, registry.port(spec))
+            _announce(client, registry.port(spec))
     except FAILURES as error:
         raise ClusterError(f"the API server does not answer: {error}") from error
 
 
-def _shape_node(ask: ClusterClient, name: str, shape: NodeShape) -> None:
+def _shape_node(client: ClusterClient, name: str, shape: NodeShape) -> None:
     path = f"/api/v1/nodes/{name}"
     for _ in range(TRIES):
-        node, why = ask.api(path)
+        node, why = client.api(path)
         if node is None:
             break
         if (patch := node_patch(node, shape)) is None:
             return
-        status, why = ask.change("PATCH", path, patch)
+        status, why = client.change("PATCH", path, patch)
         if status != CONFLICT:
             break
     if why:
@@ -58,16 +58,16 @@ def node_patch(node: Object, shape: NodeShape) -> Object | None:
     """Return the merge patch that gives a node this shape, or None if it was declared so already. Pure."""
     try:
         text = (node["metadata"].get("annotations") or {}).get(ANNOTATION, "{}")
-        former = msgspec.json.decode(text, type=NodeShape)
+        previous = msgspec.json.decode(text, type=NodeShape)
     except msgspec.MsgspecError:
-        former = NodeShape()
-    if former == shape:
+        previous = NodeShape()
+    if previous == shape:
         return None
-    replaced = {_identity(taint(each)) for each in (*former.taints, *shape.taints)}
+    replaced = {_identity(taint(each)) for each in (*previous.taints, *shape.taints)}
     others = [each for each in node["spec"].get("taints") or () if _identity(each) not in replaced]
     metadata = {
         "resourceVersion": node["metadata"]["resourceVersion"],
-        "labels": {**dict.fromkeys(former.labels), **shape.labels},
+        "labels": {**dict.fromkeys(previous.labels), **shape.labels},
         "annotations": {ANNOTATION: msgspec.json.encode(shape).decode()},
     }
     return {"metadata": metadata, "spec": {"taints": [*others, *map(taint, shape.taints)]}}
@@ -84,15 +84,15 @@ def _identity(of: Object) -> tuple[str, str]:
     return of["key"], of["effect"]
 
 
-def _announce(ask: ClusterClient, port: int) -> None:
+def _announce(client: ClusterClient, port: int) -> None:
     path = f"{PUBLIC_CONFIG_MAPS}/{HOSTING}"
     if not port:
-        ask.change("DELETE", path)
+        client.change("DELETE", path)
         return
     text = f'host: "localhost:{port}"\nhostFromClusterNetwork: "{HOST_NAME}:{port}"\n'
     config_map = {"metadata": {"name": HOSTING}, "data": {"localRegistryHosting.v1": text}}
-    status, why = ask.change("PATCH", path, config_map)
+    status, why = client.change("PATCH", path, config_map)
     if status == NOT_FOUND:
-        _, why = ask.change("POST", PUBLIC_CONFIG_MAPS, config_map)
+        _, why = client.change("POST", PUBLIC_CONFIG_MAPS, config_map)
     if why:
         raise ClusterError(f"cannot announce the registry: {why}")

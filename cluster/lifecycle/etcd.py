@@ -59,7 +59,7 @@ def ask(access: StoreAccess, work: Callable[[StoreClient], Awaitable[T]]) -> T:
 
 def explained(access: StoreAccess, error: StoreError) -> str:
     if isinstance(error, PermissionDenied) and "permission denied" in error.message:
-        own = f" and {FORMAT_KEY.decode()}" * (access.prefix == ETCD_PREFIX)
+        own = f" and {FORMAT_KEY.decode()}" if access.prefix == ETCD_PREFIX else ""
         return f"its user needs readwrite on the prefix {access.prefix}, and on {compactor.KEY.decode()}{own}"
     cause = next((meaning for part, meaning in CAUSES.items() if part in error.message), "")
     return f"{error.message}; {cause}" if cause else error.message

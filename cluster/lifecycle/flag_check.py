@@ -26,11 +26,11 @@ def _complaint(process: Process) -> str:
     if not hasattr(module, "parser"):  # a component needs only `main`
         return ""
     parser = module.parser()
-    said = io.StringIO()
+    output = io.StringIO()
     try:
-        with contextlib.redirect_stderr(said), contextlib.redirect_stdout(io.StringIO()):
+        with contextlib.redirect_stderr(output), contextlib.redirect_stdout(io.StringIO()):
             parser.parse_args(process.argv)
     except SystemExit:
-        lines = said.getvalue().strip().splitlines() or ["they ask for help"]
+        lines = output.getvalue().strip().splitlines() or ["they ask for help"]
         return lines[-1].partition("error: ")[2] or lines[-1]
     return ""

@@ -91,14 +91,14 @@ def delete(ask: ClusterClient, manifests: Sequence[Manifest], waiting: Callable[
 
 
 def _send_all(
-    ask: ClusterClient, method: str, manifests: Iterable[Manifest], waiting: Callable[[str], None]
+    client: ClusterClient, method: str, manifests: Iterable[Manifest], waiting: Callable[[str], None]
 ) -> None:
     discovery: dict[str, dict[str, Any]] = {}
     for manifest in manifests:
         deadline = Deadline(WAIT_S)
         while True:
             waiting(f"{manifest.content['kind']} {manifest.content['metadata']['name']}")
-            status, why = _send(ask, method, manifest.content, discovery)
+            status, why = _send(client, method, manifest.content, discovery)
             if not why:
                 break
             if not (status in PASSING or "service account" in why) or deadline.has_passed():
@@ -107,24 +107,24 @@ def _send_all(
 
 
 def _send(
-    ask: ClusterClient, method: str, content: dict[str, Any], discovery: dict[str, dict[str, Any]]
+    api: ClusterClient, method: str, content: dict[str, Any], discovery: dict[str, dict[str, Any]]
 ) -> tuple[int, str]:
     """Return the status and, of a refusal, the message. `discovery` caches resources by version and kind."""
     version, kind, metadata = content["apiVersion"], content["kind"], content["metadata"]
     base = f"/{'apis' if '/' in version else 'api'}/{quote(version)}"
     if kind not in discovery.get(version, ()):
-        resources = (ask.api(base)[0] or {}).get("resources", ())
+        resources = (api.api(base)[0] or {}).get("resources", ())
         discovery[version] = {each["kind"]: each for each in resources if "/" not in each["name"]}
     if (resource := discovery[version].get(kind)) is None:
         status = HOPELESS if _is_never_served(version, discovery[version]) else 404
         return status, f'no matches for kind "{kind}" in version "{version}"'
     if resource["namespaced"]:
         base += f"/namespaces/{quote(str(metadata.get('namespace') or 'default'), safe='')}"
-    url = f"{ask.spec.server()}{base}/{resource['name']}/{quote(metadata['name'], safe='')}"
+    url = f"{api.spec.server()}{base}/{resource['name']}/{quote(metadata['name'], safe='')}"
     headers = {"Content-Type": "application/apply-patch+yaml"}
     url, body = (f"{url}?{QUERY}", orjson.dumps(content)) if method == "PATCH" else (url, None)
     try:
-        status, answer = client.request(method, url, ask.api_context, body, headers)
+        status, answer = client.request(method, url, api.api_context, body, headers)
         is_done = status < 400 or (method, status) == ("DELETE", 404)
         why = "" if is_done else str(orjson.loads(answer).get("message") or status)
     except (*client.FAILURES, orjson.JSONDecodeError) as error:

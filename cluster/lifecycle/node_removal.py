@@ -38,15 +38,15 @@ def remove(
     """Remove nodes in the order given, and return the specification without them. Raises ClusterError."""
     try:
         for name in names:
-            ask = ClusterClient(home, spec)
-            if _drain(ask, name, progress) and delete_volumes:
-                _delete_volumes(ask, name)
+            client = ClusterClient(home, spec)
+            if _drain(client, name, progress) and delete_volumes:
+                _delete_volumes(client, name)
             number = int(name.rpartition("-")[2])
             if number <= spec.counts["nodes"]:
                 spec = dataclasses.replace(spec, counts={**spec.counts, "nodes": number - 1})
                 spec_file.write(home, spec)
                 rollout.roll(home, spec, began, progress)
-            _forget(home, ask, name)
+            _forget(home, client, name)
             progress.reached(f"{name} removed", time.monotonic() - began)
     except (OSError, VolumeError, http.client.HTTPException) as error:
         raise ClusterError(f"{name} was not removed: {error}; repeat the command to continue") from error
@@ -55,25 +55,25 @@ def remove(
 
 def remove_hollow(home: Home, spec: ClusterSpec) -> None:
     """Delete the hollow Nodes that are no longer simulated. Raises ClusterError."""
-    ask = ClusterClient(home, spec)
-    for node in _items(ask, "/api/v1/nodes?labelSelector=balsa.dev/hollow%3Dtrue"):
+    client = ClusterClient(home, spec)
+    for node in _items(client, "/api/v1/nodes?labelSelector=balsa.dev/hollow%3Dtrue"):
         name = node["metadata"]["name"]
         if int(name.rpartition("-")[2]) > spec.counts["hollow_nodes"]:
-            ask.change("DELETE", f"/api/v1/nodes/{name}")
+            client.change("DELETE", f"/api/v1/nodes/{name}")
 
 
-def _drain(ask: ClusterClient, name: str, progress: Progress) -> bool:
+def _drain(client: ClusterClient, name: str, progress: Progress) -> bool:
     """Cordon and drain a node; return False if there is no such Node. Raises ClusterError when pods cannot be
     evicted, and then uncordons it."""
-    status, message = ask.change("PATCH", f"/api/v1/nodes/{name}", {"spec": {"unschedulable": True}})
+    status, message = client.change("PATCH", f"/api/v1/nodes/{name}", {"spec": {"unschedulable": True}})
     if status == http.HTTPStatus.NOT_FOUND:
         return False
     deadline = Deadline(DRAIN_TIMEOUT_S)
-    while pods := list(_movable(ask, name)):
+    while pods := list(_movable(client, name)):
         for pod in pods:
-            message = _evict(ask, pod) or message
+            message = _evict(client, pod) or message
         if deadline.has_passed():
-            ask.change("PATCH", f"/api/v1/nodes/{name}", {"spec": {"unschedulable": None}})
+            client.change("PATCH", f"/api/v1/nodes/{name}", {"spec": {"unschedulable": None}})
             named = ", ".join(f"{each['metadata']['namespace']}/{each['metadata']['name']}" for each in pods)
             raise ClusterError(
                 f"{name} was not removed: its pods {named} do not end{f': {message}' if message else ''}"
@@ -83,9 +83,9 @@ def _drain(ask: ClusterClient, name: str, progress: Progress) -> bool:
     return True
 
 
-def _movable(ask: ClusterClient, node: str) -> Iterator[Object]:
+def _movable(client: ClusterClient, node: str) -> Iterator[Object]:
     """Yield the pods that must end before the node: a DaemonSet's would come again."""
-    for pod in _items(ask, f"/api/v1/pods?fieldSelector=spec.nodeName%3D{node}"):
+    for pod in _items(client, f"/api/v1/pods?fieldSelector=spec.nodeName%3D{node}"):
         owners = {each["kind"] for each in pod["metadata"].get("ownerReferences", [])}
         if "DaemonSet" not in owners and "kubernetes.io/config.mirror" not in pod["metadata"].get(
             "annotations", {}
@@ -93,13 +93,13 @@ def _movable(ask: ClusterClient, node: str) -> Iterator[Object]:
             yield pod
 
 
-def _evict(ask: ClusterClient, pod: Object) -> str:
+def _evict(client: ClusterClient, pod: Object) -> str:
     """Evict a pod, and return why that was refused, or ""."""
     meta = pod["metadata"]
     if meta.get("deletionTimestamp"):
         return ""
     who = {"name": meta["name"], "namespace": meta["namespace"]}
-    status, message = ask.change(
+    status, message = client.change(
         "POST",
         f"/api/v1/namespaces/{meta['namespace']}/pods/{meta['name']}/eviction",
         {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": who},
@@ -107,18 +107,18 @@ def _evict(ask: ClusterClient, pod: Object) -> str:
     return message if status == TOO_MANY_REQUESTS else ""
 
 
-def _delete_volumes(ask: ClusterClient, node: str) -> None:
+def _delete_volumes(client: ClusterClient, node: str) -> None:
     """Delete the node's local volumes while its agent still runs, which removes their data."""
-    volumes = [each for each in _items(ask, "/api/v1/persistentvolumes") if _hostname(each) == node]
+    volumes = [each for each in _items(client, "/api/v1/persistentvolumes") if _hostname(each) == node]
     for volume in volumes:
         if claim := volume["spec"].get("claimRef"):
-            ask.change(
+            client.change(
                 "DELETE", f"/api/v1/namespaces/{claim['namespace']}/persistentvolumeclaims/{claim['name']}"
             )
-        ask.change("DELETE", f"/api/v1/persistentvolumes/{volume['metadata']['name']}")
+        client.change("DELETE", f"/api/v1/persistentvolumes/{volume['metadata']['name']}")
     deadline = Deadline(VOLUME_TIMEOUT_S)
     while not deadline.has_passed():
-        if not any(_hostname(each) == node for each in _items(ask, "/api/v1/persistentvolumes")):
+        if not any(_hostname(each) == node for each in _items(client, "/api/v1/persistentvolumes")):
             return
         time.sleep(POLL_INTERVAL_S)
 
@@ -129,23 +129,23 @@ def _hostname(volume: Object) -> str:
     return str(found[0]["values"][0]) if found else ""
 
 
-def _forget(home: Home, ask: ClusterClient, name: str) -> None:
+def _forget(home: Home, client: ClusterClient, name: str) -> None:
     """Remove the pods, objects and files of a node whose agent has ended. The Node goes first, or a DaemonSet would
     replace its pod."""
     end_pods(home.nodes / name)
-    ask.change("DELETE", f"/api/v1/nodes/{name}")
-    for pod in _items(ask, f"/api/v1/pods?fieldSelector=spec.nodeName%3D{name}"):
+    client.change("DELETE", f"/api/v1/nodes/{name}")
+    for pod in _items(client, f"/api/v1/pods?fieldSelector=spec.nodeName%3D{name}"):
         path = f"/api/v1/namespaces/{pod['metadata']['namespace']}/pods/{pod['metadata']['name']}"
-        ask.change("DELETE", f"{path}?gracePeriodSeconds=0")
+        client.change("DELETE", f"{path}?gracePeriodSeconds=0")
     cleanup.remove(home.nodes / name)
     for ending in ("crt", "key", "kubeconfig"):
         with contextlib.suppress(FileNotFoundError):
             (home.pki / f"{name}.{ending}").unlink()
 
 
-def _items(ask: ClusterClient, path: str) -> list[Object]:
+def _items(client: ClusterClient, path: str) -> list[Object]:
     """List a collection. Raises ClusterError."""
-    answer, reason = ask.api(path)
+    answer, reason = client.api(path)
     if answer is None:
         raise ClusterError(f"the apiserver does not list what is on the node: {reason}")
     found: list[Object] = answer["items"]

@@ -47,9 +47,9 @@ def delete(home: Home, spec: ClusterSpec, name: str) -> bool:
     ClusterError."""
     stop(home, name)
     save(home, load(home).with_instance(name, states.DELETED))
-    ask, deadline = ClusterClient(home, spec), Deadline(DELETION_TIMEOUT_S)
+    client, deadline = ClusterClient(home, spec), Deadline(DELETION_TIMEOUT_S)
     while not deadline.has_passed():
-        nodes, _ = ask.api(f"/api/v1/nodes?fieldSelector=metadata.name%3D{name}")
+        nodes, _ = client.api(f"/api/v1/nodes?fieldSelector=metadata.name%3D{name}")
         if nodes is not None and not nodes["items"]:
             return True
         time.sleep(POLL_INTERVAL_S)

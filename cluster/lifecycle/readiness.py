@@ -32,11 +32,11 @@ def stages(
     Raises TimeoutError with what was missing last, ConnectionError when `waiting`, called again and again, says
     that there is nothing to wait for."""
     began = time.monotonic()
-    ask = ClusterClient(home, spec)
+    client = ClusterClient(home, spec)
     for component in COMPONENTS.values():
         if component.ready is None or not component.processes(spec):
             continue
-        stage, deadline = component.ready(ask), Deadline(timeout_s)
+        stage, deadline = component.ready(client), Deadline(timeout_s)
         while missing := stage.missing():
             if not waiting(stage.name):
                 raise ConnectionError(missing)

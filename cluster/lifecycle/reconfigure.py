@@ -70,11 +70,11 @@ def settle(
     spec_file.keep_copy(home, node_removal.remove(home, spec, names, wish.delete_volumes, began, progress))
 
 
-def _leaving(home: Home, spec: ClusterSpec, wish: ChangeRequest) -> list[str]:
+def _leaving(home: Home, spec: ClusterSpec, request: ChangeRequest) -> list[str]:
     """List the nodes that go, the last first; also those whose removal was interrupted."""
-    if "nodes" not in (*wish.chosen, *wish.reset):
+    if "nodes" not in (*request.chosen, *request.reset):
         return []
-    count = changes.apply(spec, wish).counts["nodes"]
+    count = changes.apply(spec, request).counts["nodes"]
     there = {int(each.name[5:]) for each in home.nodes.glob("node-*") if each.name[5:].isdigit()}
     there |= set(range(1, spec.counts["nodes"] + 1))
     return [f"node-{number}" for number in sorted(there, reverse=True) if number > count]

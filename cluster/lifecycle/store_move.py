@@ -98,8 +98,8 @@ def _set_aside(home: Home, spec: ClusterSpec) -> None:
     """Keep what the members had when the cluster left them, until the next move."""
     for directory in (home.stores / name for name in spec.store_names()):
         if directory.exists():
-            shutil.rmtree(former := directory.with_suffix(".former"), ignore_errors=True)
-            directory.rename(former)
+            shutil.rmtree(previous := directory.with_suffix(".former"), ignore_errors=True)
+            directory.rename(previous)
 
 
 def _found_store(home: Home, spec: ClusterSpec, revision: int) -> None:

@@ -79,8 +79,8 @@ def _add(home: Home, spec: ClusterSpec, began: float, progress: Progress) -> Clu
 
 def _join(home: Home, spec: ClusterSpec, name: str, began: float, progress: Progress) -> ClusterSpec:
     """Start a new member, and wait until it votes."""
-    ask, deadline = ClusterClient(home, spec), Deadline(TIMEOUT_S)
-    while missing := _not_joined(ask, name):
+    client, deadline = ClusterClient(home, spec), Deadline(TIMEOUT_S)
+    while missing := _not_joined(client, name):
         if deadline.has_passed():
             raise ClusterError(f"{name} does not join the store: {missing}; its log is {home.log_of(name)}")
         progress.waiting(f"{name} joins the store")
@@ -91,9 +91,9 @@ def _join(home: Home, spec: ClusterSpec, name: str, began: float, progress: Prog
     return joined
 
 
-def _not_joined(ask: ClusterClient, name: str) -> str:
+def _not_joined(client: ClusterClient, name: str) -> str:
     try:
-        member = next((each for each in _members(ask, name) if each.get("name") == name), None)
+        member = next((each for each in _members(client, name) if each.get("name") == name), None)
     except ClusterError as error:
         return str(error)
     if member is None:
@@ -105,12 +105,12 @@ def _remove(home: Home, spec: ClusterSpec, began: float, progress: Progress) -> 
     """Remove the last member."""
     number = spec.counts["stores"]
     name = f"store-{number}"
-    ask = ClusterClient(home, spec)
+    client = ClusterClient(home, spec)
     _delete(home, f"store-{number + 1}")  # if its removal was interrupted
     peer_url = f"https://127.0.0.1:{spec.ports[f'{name}/peer']}"
-    for member in _members(ask, name):
+    for member in _members(client, name):
         if peer_url in member.get("peerURLs", []):
-            _ask(ask, name, "member/remove", {"ID": member["ID"]})
+            _ask(client, name, "member/remove", {"ID": member["ID"]})
     smaller = dataclasses.replace(
         spec,
         counts={**spec.counts, "stores": number - 1},
@@ -133,20 +133,20 @@ def _delete(home: Home, name: str) -> None:
         (home.pki / f"{name}.{ending}").unlink(missing_ok=True)
 
 
-def _members(ask: ClusterClient, besides: str) -> list[dict[str, Any]]:
-    found: list[dict[str, Any]] = _ask(ask, besides, "member/list", {"linearizable": True})["members"]
+def _members(client: ClusterClient, besides: str) -> list[dict[str, Any]]:
+    found: list[dict[str, Any]] = _ask(client, besides, "member/list", {"linearizable": True})["members"]
     return found
 
 
-def _ask(ask: ClusterClient, besides: str, path: str, body: dict[str, Any]) -> dict[str, Any]:
+def _ask(api: ClusterClient, besides: str, path: str, body: dict[str, Any]) -> dict[str, Any]:
     """Send a request to any member but the one that joins or leaves. Raises ClusterError."""
     why = "it has no other member"
-    for name, endpoint in zip(ask.spec.store_names(), ask.spec.store_endpoints(), strict=True):
+    for name, endpoint in zip(api.spec.store_names(), api.spec.store_endpoints(), strict=True):
         if name == besides:
             continue
         try:
             status, data = client.request(
-                "POST", f"{endpoint}/v3/cluster/{path}", ask.store_context, orjson.dumps(body)
+                "POST", f"{endpoint}/v3/cluster/{path}", api.store_context, orjson.dumps(body)
             )
             answer: dict[str, Any] = orjson.loads(data)
         except (OSError, http.client.HTTPException, orjson.JSONDecodeError) as error:

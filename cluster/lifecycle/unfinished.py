@@ -29,7 +29,7 @@ def clear(home: Home, progress: Progress, *, from_saved: bool) -> None:
 
 
 def check(home: Home) -> None:
-    """Raise ClusterError, with the way out, if the directory holds only a part of a cluster."""
+    """Raise ClusterError, with the remedy, if the directory holds only a part of a cluster."""
     if (fill := intents.Fill.read(home)) is not None:
         if home.is_running():
             raise AlreadyRunning(f"another command is unpacking a cluster in {home.root}")

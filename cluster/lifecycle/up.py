@@ -106,18 +106,20 @@ def _check_directory(home: Home) -> None:
     catalog.remember(home)
 
 
-def _choose_store(home: Home, wish: ChangeRequest, progress: Progress) -> None:
+def _choose_store(home: Home, request: ChangeRequest, progress: Progress) -> None:
     """Move the cluster to another store if that is asked for, or else check that its etcd holds it."""
-    if not wish.move_data and not any(each.startswith("etcd_") for each in (*wish.chosen, *wish.reset)):
+    if not request.move_data and not any(
+        each.startswith("etcd_") for each in (*request.chosen, *request.reset)
+    ):
         return
     if (stored := spec_file.load(home)) is None:
-        if wish.move_data:
+        if request.move_data:
             raise ClusterError(f"--move-data: there is no cluster in {home.root}")
         return
     from cluster.lifecycle import etcd, store_move  # most clusters need neither
 
-    wanted = reconfigure.wanted(home, stored, wish)
-    if wish.move_data:
+    wanted = reconfigure.wanted(home, stored, request)
+    if request.move_data:
         store_move.move(home, stored, wanted, progress)
     elif bool(stored.etcd_servers) != bool(wanted.etcd_servers):
         raise ClusterError(
@@ -158,12 +160,12 @@ def _remove_filling(home: Home) -> None:
             layout.remove(home)
 
 
-def _join(home: Home, wish: ChangeRequest, began: float, progress: Progress) -> dict[str, float]:
+def _join(home: Home, request: ChangeRequest, began: float, progress: Progress) -> dict[str, float]:
     """Change and wait for a cluster that is running already, or that another command is starting."""
     spec = spec_file.load(home)
     if spec is None:
         raise AlreadyRunning(f"another command is starting a cluster in {home.root}; try again in a moment")
-    wanted = reconfigure.wanted(home, spec, wish)
+    wanted = reconfigure.wanted(home, spec, request)
     progress.say(f"the cluster in {home.root} is running already")
     grown = reconfigure.grown(spec, wanted)
     _tell(spec, wanted, progress)
@@ -174,7 +176,7 @@ def _join(home: Home, wish: ChangeRequest, began: float, progress: Progress) -> 
             rollout.roll(home, spec, began, progress)
     health.require_unless_starting(home)
     reached = _wait(home, grown, home.is_running, began, progress)
-    _finish(home, spec, grown, wish, began, progress)
+    _finish(home, spec, grown, request, began, progress)
     return reached
 
 
@@ -206,7 +208,7 @@ def _tell(before: ClusterSpec, after: ClusterSpec, progress: Progress) -> None:
 
 def _start(
     home: Home,
-    wish: ChangeRequest,
+    request: ChangeRequest,
     lock: int,
     exec_: bool,
     began: float,
@@ -219,16 +221,16 @@ def _start(
         home.note_pid(lock)
         progress.say(f"starting the cluster in {home.root}")
         network.clean_leftovers(home)
-        wanted = specification(home, wish)
+        wanted = specification(home, request)
         if stored is not None:
             _tell(stored, wanted, progress)
         spec = wanted if stored is None else reconfigure.grown(stored, wanted)
-        if wish.fill is not None:
-            intents.Fill(source=wish.source).write(home)
+        if request.fill is not None:
+            intents.Fill(source=request.source).write(home)
         with _kept_unless_started(home, stored):
             _prepare(home, spec)
-        if wish.fill is not None:
-            wish.fill(spec, progress)
+        if request.fill is not None:
+            request.fill(spec, progress)
             intents.Fill.clear(home)
         # until there is somebody who stops the supervisor
         signal.pthread_sigmask(signal.SIG_BLOCK, launch.ENDINGS)
@@ -261,7 +263,7 @@ def _finish(
     home: Home,
     stored: ClusterSpec | None,
     spec: ClusterSpec,
-    wish: ChangeRequest,
+    request: ChangeRequest,
     began: float,
     progress: Progress,
 ) -> None:
@@ -275,8 +277,8 @@ def _finish(
         progress.warn(mixture)
     declared.publish(home, stored, spec)
     if stored is not None:
-        spec = unfinished.finish_resize(home, spec, wish, began, progress)
-        reconfigure.settle(home, stored, spec, wish, began, progress)
+        spec = unfinished.finish_resize(home, spec, request, began, progress)
+        reconfigure.settle(home, stored, spec, request, began, progress)
 
 
 def _prepare(home: Home, spec: ClusterSpec) -> None:

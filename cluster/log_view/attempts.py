@@ -34,8 +34,8 @@ def ended(home: Home, pod: Obj, container: Obj, *, previous: bool, tail: int | N
     attempt = container.get("restartCount", 0) - (previous and "waiting" not in state)
     source, found = f"{meta.name_of(pod)}/{name}", []
     here = list(sources.pods(home, f"*_*_{meta.uid_of(pod)}*"))
-    if not here and (ask := remote.client_of(home)):
-        found = remote.ended(ask, pod, container, previous)
+    if not here and (client := remote.client_of(home)):
+        found = remote.ended(client, pod, container, previous)
     for each in here:
         for path in (
             each.directory / name / f"{attempt}.log",

@@ -66,7 +66,7 @@ class Log:
     def __init__(self, source: str, path: Path, former: Sequence[Path], parse: Parse) -> None:
         self.source = source
         self.path = path
-        self._former = former
+        self._rotated = former
         self._parse = parse
         self._file: BinaryIO | None = None
         self._time = ""
@@ -81,7 +81,7 @@ class Log:
         end = self._file.seek(0, os.SEEK_END)
         wanted = _Enough(tail, since, self._parse)
         if not self._read_backwards(self._file, end, blocks, wanted):
-            for path in reversed(self._former):
+            for path in reversed(self._rotated):
                 with path.open("rb") as file:
                     if self._read_backwards(file, file.seek(0, os.SEEK_END), blocks, wanted):
                         break

@@ -41,11 +41,11 @@ class Span:
 
 def show(home: Home, selection: Selection, span: Span, find: Find, args: Namespace) -> None:
     """Print the chosen logs as the flags `previous`, `follow`, `grep` and `timestamps` say. Raises ClusterError."""
-    if (ask := remote.client_of(home)) is None:
+    if (client := remote.client_of(home)) is None:
         _show(home, selection, span, find, args, lambda wanted: wanted)
         return
     with tempfile.TemporaryDirectory(prefix="balsa-logs-", ignore_cleanup_errors=True) as directory:
-        mirror = remote.Mirror(ask, Path(directory), args.follow, _note)
+        mirror = remote.Mirror(client, Path(directory), args.follow, _note)
 
         def mirrored(wanted: Wanted) -> Wanted:
             mirror.fill(wanted.takes)

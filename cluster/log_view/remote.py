@@ -60,13 +60,13 @@ class Mirror:
     def __init__(
         self, ask: ClusterClient, directory: Path, follows: bool, warn: Callable[[str], None]
     ) -> None:
-        self._ask, self._directory, self._follows, self._warn = ask, directory, follows, warn
+        self._cluster, self._directory, self._follows, self._warn = ask, directory, follows, warn
 
     def fill(self, takes: Callable[[Pod], bool]) -> None:
         """Fetch the runs that are not here yet."""
-        nodes, _ = self._ask.api(f"/api/v1/nodes?labelSelector={machines.JOINED}")
+        nodes, _ = self._cluster.api(f"/api/v1/nodes?labelSelector={machines.JOINED}")
         joined = {meta.name_of(each): each for each in (nodes or {}).get("items", ())}
-        pods, _ = self._ask.api(gvr.PODS.path()) if joined else (None, "")
+        pods, _ = self._cluster.api(gvr.PODS.path()) if joined else (None, "")
         for pod in (each for each in (pods or {}).get("items", ()) if each["spec"].get("nodeName") in joined):
             names = meta.namespace_of(pod), meta.name_of(pod), meta.uid_of(pod)
             place = self._directory / "_".join(names)
@@ -92,7 +92,7 @@ class Mirror:
         time = after
         try:
             with path.open("ab", buffering=0) as file:
-                for time, text in _records(self._ask, pod, {"container": path.parent.name, **options}):
+                for time, text in _records(self._cluster, pod, {"container": path.parent.name, **options}):
                     if time > after:
                         file.write(b"%s stdout F %s\n" % (time, text))
         except FAILURES as error:
@@ -105,13 +105,13 @@ def _containers(pod: Obj) -> list[Obj]:
     return [each for key in ("initContainerStatuses", "containerStatuses") for each in status.get(key) or ()]
 
 
-def _records(ask: ClusterClient, pod: Obj, options: Mapping[str, str]) -> Iterator[tuple[bytes, bytes]]:
+def _records(client: ClusterClient, pod: Obj, options: Mapping[str, str]) -> Iterator[tuple[bytes, bytes]]:
     """Yield the time and text of each line. Raises FAILURES."""
     path = gvr.PODS.path(meta.namespace_of(pod), meta.name_of(pod), "log")
     timeout_s = None if "follow" in options else ANSWER_TIMEOUT_S
-    port = ask.spec.ports["apiserver"]
+    port = client.spec.ports["apiserver"]
     with closing(
-        http.client.HTTPSConnection("127.0.0.1", port, timeout=timeout_s, context=ask.api_context)
+        http.client.HTTPSConnection("127.0.0.1", port, timeout=timeout_s, context=client.api_context)
     ) as connection:
         connection.request(
             "GET", gvr.target(path, {"timestamps": "true", "tailLines": str(MAX_LINES), **options})

@@ -52,8 +52,8 @@ class Wanted:
 def find(home: Home, wanted: Wanted) -> Iterator[Log]:
     for path in processes(home).values():
         if wanted.names & {path.stem, component_of(path.stem)} or wanted.processes:
-            former = [each for each in (path.with_suffix(".log.1"),) if each.exists()]
-            yield Log(path.stem, path, former, lines.of_process)
+            rotated = [each for each in (path.with_suffix(".log.1"),) if each.exists()]
+            yield Log(path.stem, path, rotated, lines.of_process)
     for pod in pods(home, mirror=wanted.mirror):
         if wanted.takes(pod):
             yield from _of_pod(pod, wanted)

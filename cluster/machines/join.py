@@ -77,7 +77,7 @@ def join(
             _note_intent(home, own_config, wanted.name)
             own, pair = _admission(wanted, requester, own_config, _whereabouts(way, allowed))
             progress.done(f"admitted as {own.name}")
-            _try_way(way, own)
+            _probe_path(way, own)
             progress.done("VXLAN passes")
         _store(home, own, own_config, pair)
         _check_flags(home, own)
@@ -111,7 +111,7 @@ def rejoin(
         requester = own_config if is_known else bootstrap
         own, pair = _admission(wanted, requester, own_config, _whereabouts(way, allowed))
         progress.done(f"admitted as {own.name}")
-        _try_way(way, own)
+        _probe_path(way, own)
         progress.done("VXLAN passes")
         _store(home, own, own_config, pair)
         undo.pop_all()
@@ -200,32 +200,32 @@ def _admission(
     wanted: Request, requester: KubeConfig, own: KubeConfig, whereabouts: dict[str, str]
 ) -> tuple[Membership, KeyPair]:
     """Get a certificate with a bootstrap token, or with the machine's own credential. Raises ClusterError."""
-    said = {
+    annotations = {
         machines.REQUESTED_PROTOCOL: machines.PROTOCOL,
         machines.TOKEN_HASH: machines.hash_of(own.token),
         **whereabouts,
     }
 
-    async def ask() -> tuple[Membership, KeyPair]:
+    async def enrol() -> tuple[Membership, KeyPair]:
         async with (
             asyncio.timeout(stretched(ADMISSION_TIMEOUT_S)),
             Client(requester, "balsa") as guest,
             Client(own, "balsa") as known,
         ):
-            pair, node = await membership.certificate(guest, wanted.name, said), None
+            pair, node = await membership.certificate(guest, wanted.name, annotations), None
             while node is None:
                 with suppress(StatusError):  # of an API server that has not heard of the admission yet
                     node = await known.get(NODES, wanted.name)
                 await asyncio.sleep(KNOWN_RETRY_S)
             if not whereabouts.items() <= meta.annotations(node).items():
                 await known.patch(NODES, wanted.name, {"metadata": {"annotations": whereabouts}})
-        place = (wanted.first, wanted.port, said[machines.ADDRESS], node["spec"]["podCIDR"])
+        place = (wanted.first, wanted.port, annotations[machines.ADDRESS], node["spec"]["podCIDR"])
         return Membership(
             membership.FORMAT, wanted.name, *place, Settings.of(node), tuple(wanted.node_flags)
         ), pair
 
     try:
-        return asyncio.run(ask())
+        return asyncio.run(enrol())
     except Denied as error:
         raise ClusterError(f"the cluster refuses this machine: {error}") from error
     except TimeoutError:
@@ -236,7 +236,7 @@ def _admission(
         raise ClusterError(f"the cluster does not take the token: {error}; {discovery.NEW_TOKEN}") from error
 
 
-def _try_way(way: Probe, own: Membership) -> None:
+def _probe_path(way: Probe, own: Membership) -> None:
     """Raises ClusterError."""
     between, mtu = f"between {own.address} and {own.first}", own.settings.mtu
     if not way.passes(own.node_ip, probe.SMALL_BYTES, stretched(SMALL_TIMEOUT_S)):

@@ -43,15 +43,15 @@ def up_to_date(home: Home) -> Journal:
 
 
 def warn_not_recording(home: Home) -> None:
-    warn(f"{server.NOT_RECORDING}. {_trouble(home)}".removesuffix(". "))
+    warn(f"{server.NOT_RECORDING}. {_problem(home)}".removesuffix(". "))
 
 
 def _catch_up(home: Home) -> bool:
     """Ask the recorder for its latest changes, unless it is known that it cannot answer."""
-    return not _trouble(home) and catch_up(home.journal) is not None
+    return not _problem(home) and catch_up(home.journal) is not None
 
 
-def _trouble(home: Home) -> str:
+def _problem(home: Home) -> str:
     try:
         return health.trouble(home)
     except ClusterError:
@@ -74,8 +74,8 @@ def copy(home: Home, directory: Path) -> None:
         return
     size = 0
     with suppress(BadJournal):
-        for former in Journal(directory).segments():
-            former.path.unlink()
+        for segment in Journal(directory).segments():
+            segment.path.unlink()
         for each in reversed(Journal(home.journal).segments()):
             size += Path(shutil.copy(each.path, directory)).stat().st_size
             if size > MAX_COPY_BYTES:

@@ -127,7 +127,7 @@ def _of_24(hour: int, half: str | None) -> int:
     """Raises ValueError."""
     if half and not 1 <= hour <= 12:
         raise ValueError(f"{hour}{half}")
-    return hour % 12 + 12 * (half == "pm") if half else hour
+    return hour % 12 + (12 if half == "pm" else 0) if half else hour
 
 
 def _wrong(text: str) -> ClusterError:

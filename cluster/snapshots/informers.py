@@ -51,7 +51,7 @@ class News:
 class Informers:
     def __init__(self, home: Home, ask: ClusterClient) -> None:
         self._home = home
-        self._ask = ask
+        self._cluster = ask
         self._session: aiohttp.ClientSession | None = None
 
     async def close(self) -> None:
@@ -63,7 +63,7 @@ class Informers:
         if self._session is None:
             self._session = aiohttp.ClientSession(
                 cookie_jar=aiohttp.DummyCookieJar(),
-                connector=aiohttp.TCPConnector(ssl=self._ask.api_context),
+                connector=aiohttp.TCPConnector(ssl=self._cluster.api_context),
                 timeout=aiohttp.ClientTimeout(total=stretched(TIMEOUT_S)),
             )
         await asyncio.gather(
@@ -90,9 +90,9 @@ class Informers:
         leaves."""
         begun = float("inf")
         while time.monotonic() < deadline:
-            said = dict(_RECONCILES.findall(await self._metrics(port, reconcile_metrics.NAME)))
-            begun = min(begun, float(said.get("begun", 0)))
-            if float(said.get("ended", 0)) >= begun:
+            counts = dict(_RECONCILES.findall(await self._metrics(port, reconcile_metrics.NAME)))
+            begun = min(begun, float(counts.get("begun", 0)))
+            if float(counts.get("ended", 0)) >= begun:
                 return
             await asyncio.sleep(PAUSE_S)
 

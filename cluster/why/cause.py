@@ -50,6 +50,6 @@ def grouped(causes: Sequence[Cause]) -> tuple[Cause, ...]:
         first.setdefault(key, cause)
     shown = []
     for key, cause in first.items():
-        told = (f"and {more[key]} more like it",) if key in more else ()
-        shown.append(replace(cause, facts=cause.facts + told))
+        suffix = (f"and {more[key]} more like it",) if key in more else ()
+        shown.append(replace(cause, facts=cause.facts + suffix))
     return tuple(shown[:MAX_SHOWN])

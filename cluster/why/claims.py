@@ -141,8 +141,8 @@ def _unfit(world: World, claim: Obj) -> tuple[str, ...]:
     volumes = world.all("persistentvolumes")
     if not volumes:
         return ("there are no volumes",)
-    told = [f"persistentvolume/{meta.name_of(each)}: {_mismatch(claim, each)}" for each in volumes]
-    return tuple(told[:MAX_VOLUMES_SHOWN])
+    mismatches = [f"persistentvolume/{meta.name_of(each)}: {_mismatch(claim, each)}" for each in volumes]
+    return tuple(mismatches[:MAX_VOLUMES_SHOWN])
 
 
 def _mismatch(claim: Obj, volume: Obj) -> str:

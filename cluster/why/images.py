@@ -33,21 +33,21 @@ ADVICE = (  # by what the registry, or whoever asked it, has said; the first tha
 
 
 def explain(world: World, pod: Obj, container: Obj, reason: str, message: str) -> Cause:
-    said = message or world.last_message(pod, "Failed")
+    text = message or world.last_message(pod, "Failed")
     image = str(container.get("image"))
     says = f"cannot start: image {image!r} is not available on this node ({reason})"
-    facts = tuple(each for each in (said,) if each)
-    return Cause(f"pod/{meta.name_of(pod)}", says, facts, do=_steps(image, reason, said))
+    facts = tuple(each for each in (text,) if each)
+    return Cause(f"pod/{meta.name_of(pod)}", says, facts, do=_steps(image, reason, text))
 
 
-def _steps(image: str, reason: str, said: str) -> tuple[str, ...]:
+def _steps(image: str, reason: str, message: str) -> tuple[str, ...]:
     if reason == "InvalidImageName":
         return ("correct the image's name",)
     name = shlex.quote(image)
-    first = next((advice for words, advice in ADVICE if words in said), "correct the image's name")
+    first = next((advice for words, advice in ADVICE if words in message), "correct the image's name")
     if reason == "ErrImageNeverPull":
         first = f"pull it by hand, since the pod's policy is Never: balsa image pull {name}"
-    elif "failed to do request" in said and first == "correct the image's name":
+    elif "failed to do request" in message and first == "correct the image's name":
         first = "check that the registry can be reached from this machine"
     return (
         first,

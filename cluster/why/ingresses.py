@@ -21,7 +21,7 @@ def explain(world: World, ingress: Obj) -> Cause:
     if without := _not_served(world, about, ingress):
         return without
     where = ", ".join(ingress_status.urls(ingress))
-    because = tuple(_troubles(world, ingress))
+    because = tuple(_problems(world, ingress))
     facts = tuple(
         str(each.get("message")) for each in world.events(ingress, "CertificateNotUsed", "UnsupportedBackend")
     )
@@ -62,7 +62,7 @@ def _not_served(world: World, about: str, ingress: Obj) -> Cause | None:
     return None
 
 
-def _troubles(world: World, ingress: Obj) -> Iterator[Cause]:
+def _problems(world: World, ingress: Obj) -> Iterator[Cause]:
     """Of the ports of its services, each once."""
     for name, port in dict.fromkeys(_backends(ingress)):
         service = world.get("services", name)

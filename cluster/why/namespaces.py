@@ -21,10 +21,10 @@ def explain(world: World, namespace: Obj) -> Cause:
     about = f"namespace/{meta.name_of(namespace)}"
     if meta.is_deleting(namespace):
         return _deleting(world, namespace, about)
-    troubles = _troubles(world)
-    if not troubles:
+    problems = _problems(world)
+    if not problems:
         return Cause(about, "is active, and all objects in it work", healthy=True)
-    return Cause(about, "is active, and some objects in it have problems", because=grouped(troubles))
+    return Cause(about, "is active, and some objects in it have problems", because=grouped(problems))
 
 
 def _deleting(world: World, namespace: Obj, about: str) -> Cause:
@@ -56,7 +56,7 @@ def _deleting(world: World, namespace: Obj, about: str) -> Cause:
     return Cause(about, says, tuple(facts), grouped(because), tuple(steps))
 
 
-def _troubles(world: World) -> list[Cause]:
+def _problems(world: World) -> list[Cause]:
     """Of what nobody else owns: what is below follows from it."""
     found = [workloads.explain(world, kind, each) for kind, each in workloads.roots(world)]
     found += [pods.explain(world, pod) for pod in world.all("pods") if meta.controller_of(pod) is None]

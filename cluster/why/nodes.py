@@ -57,16 +57,16 @@ def trouble(world: World, node: Obj) -> Cause | None:
         agent, step = _agent(world, node)
         return Cause(about, "does not answer", because=(*agent, silent), do=(step,))
     if ready.get("status") != "True":
-        said = str(ready.get("message") or "its agent has never reported")
+        message = str(ready.get("message") or "its agent has never reported")
         agent, step = _agent(world, node)
-        return Cause(about, f"is not ready ({ready.get('reason') or 'unknown'})", (said,), agent, (step,))
+        return Cause(about, f"is not ready ({ready.get('reason') or 'unknown'})", (message,), agent, (step,))
     agent, step = _agent(world, node)
-    if any(each.says == PAUSED for each in agent):  # which the API learns only when its patience ends
+    if any(each.says == PAUSED for each in agent):  # which the API learns only after the node's grace period
         return Cause(about, "does not answer", because=agent, do=(step,))
     for kind in PRESSURES:
         if meta.condition_is_true(node, kind):
-            said = str((meta.condition(node, kind) or {}).get("message", ""))
-            return Cause(about, f"has the condition {kind}", (said,), do=(_relief(kind),))
+            message = str((meta.condition(node, kind) or {}).get("message", ""))
+            return Cause(about, f"has the condition {kind}", (message,), do=(_relief(kind),))
     if node["spec"].get("unschedulable"):
         return Cause(about, "is cordoned: it takes no new pods", do=(f"kubectl uncordon {name}",))
     return None

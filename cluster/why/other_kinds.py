@@ -15,7 +15,7 @@ from control_plane.api import meta
 from control_plane.client.types import Obj
 
 MAX_STATUS_CHARS = 200
-# Conditions have no declared polarity. Only these are judged; all are shown.
+# Conditions have no declared polarity. Only these are evaluated; all are shown.
 GOOD = re.compile(
     r"(?<!Not)(Ready|Available|Established|Accepted|Programmed|Synced|Healthy|Succeeded|Reconciled)$"
 )
@@ -28,8 +28,8 @@ def explain(world: World, obj: Obj, missing_owners: Sequence[Obj] = ()) -> Cause
     about = f"{obj['kind'].lower()}/{meta.name_of(obj)}"
     because = grouped([each for each in _owned(world, obj) if not each.healthy])
     facts = (*_status(obj), *_metadata(obj, missing_owners), *_failed_handlers(obj), *_events(world, obj))
-    if trouble := _trouble(world, obj, missing_owners):
-        return Cause(about, trouble[0], facts, because, (trouble[1],))
+    if problem := _problem(world, obj, missing_owners):
+        return Cause(about, problem[0], facts, because, (problem[1],))
     if because:
         return Cause(about, "owns objects that have problems", facts, because)
     if good := [each["type"] for each in _conditions(obj) if GOOD.search(each["type"])]:
@@ -40,7 +40,7 @@ def explain(world: World, obj: Obj, missing_owners: Sequence[Obj] = ()) -> Cause
     return Cause(about, "exists, and reports no problem", facts, healthy=True)
 
 
-def _trouble(world: World, obj: Obj, missing_owners: Sequence[Obj]) -> tuple[str, str] | None:
+def _problem(world: World, obj: Obj, missing_owners: Sequence[Obj]) -> tuple[str, str] | None:
     """Return what is wrong, and what to do."""
     metadata, in_the_log = obj["metadata"], "look into the log of its controller"
     if meta.is_deleting(obj):
@@ -91,7 +91,8 @@ def _status(obj: Obj) -> Iterator[str]:
         message = f": {' '.join(str(each['message']).split())}" if each.get("message") else ""
         yield f"condition {each['type']}={each['status']}{reason}{message}"
     if not obj.get("status"):
-        yield from ["it has no status"] * ("spec" in obj)
+        if "spec" in obj:
+            yield "it has no status"
     elif not _conditions(obj):
         yield f"its status is {str(obj['status'])[:MAX_STATUS_CHARS]}"
 

@@ -55,8 +55,8 @@ def _explain(world: World, pod: Obj) -> Cause:
         return _ended(pod)
     if not pod["spec"].get("nodeName"):
         return scheduling.explain(world, pod)
-    trouble = _of_node(world, pod) or next(_of_containers(world, pod), None)
-    return trouble or _starting_or_ready(world, pod)
+    problem = _of_node(world, pod) or next(_of_containers(world, pod), None)
+    return problem or _starting_or_ready(world, pod)
 
 
 def is_well(pod: Obj) -> bool:
@@ -149,9 +149,9 @@ def _machine_step(pod: Obj) -> str:
 
 def _exit(ended: Obj) -> str:
     reason = ended.get("reason") or ""
-    told = f" ({reason})" if reason and reason != "Error" else ""
+    text = f" ({reason})" if reason and reason != "Error" else ""
     message = f": {ended['message'].strip()}" if ended.get("message") else ""
-    return f"exit code {ended.get('exitCode')}{told}{message}"
+    return f"exit code {ended.get('exitCode')}{text}{message}"
 
 
 def _of_node(world: World, pod: Obj) -> Cause | None:
@@ -267,8 +267,8 @@ def _unready(world: World, pod: Obj) -> Iterator[Cause]:
         spec: Obj = next((each for each in pod["spec"]["containers"] if each["name"] == name), {})
         if f"{kind}Probe" not in spec:
             continue
-        said = world.last_message(pod, "Unhealthy")
-        facts = (said,) if said else (f"the {kind} probe has not succeeded yet",)
+        message = world.last_message(pod, "Unhealthy")
+        facts = (message,) if message else (f"the {kind} probe has not succeeded yet",)
         step = (
             f"look for the reason in the log: kubectl -n {meta.namespace_of(pod)} logs "
             f"{meta.name_of(pod)} -c {name}"
@@ -320,11 +320,11 @@ def _setting_up(world: World, pod: Obj) -> Cause:
     )
     if because:
         return Cause(about, "waits for its volumes", because=because)
-    if said := world.last_message(pod, *SETUP_EVENTS):
+    if message := world.last_message(pod, *SETUP_EVENTS):
         step = "create the object that the message names, or correct the pod's volumes"
-        if said == world.last_message(pod, *SANDBOX_EVENTS) and not OF_A_RUNTIME_CLASS.search(said):
+        if message == world.last_message(pod, *SANDBOX_EVENTS) and not OF_A_RUNTIME_CLASS.search(message):
             step = _machine_step(pod)
-        return Cause(about, f"cannot be set up on {node}", (said,), do=(step,))
+        return Cause(about, f"cannot be set up on {node}", (message,), do=(step,))
     if not (pod.get("status") or {}).get("startTime"):
         return Cause(
             about,

@@ -90,20 +90,20 @@ def _unseen(world: World, obj: Obj, about: str) -> Cause | None:
 def _refusal(world: World, obj: Obj, about: str, missing: int) -> Cause | None:
     """Its pods cannot be made."""
     condition = meta.condition(obj, "ReplicaFailure") or {}
-    said = str(condition.get("message", "")) if condition.get("status") == "True" else ""
-    said = said or world.last_message(obj, *REFUSALS)
-    if not said:
+    message = str(condition.get("message", "")) if condition.get("status") == "True" else ""
+    message = message or world.last_message(obj, *REFUSALS)
+    if not message:
         return None
-    quota = quotas.named_in(world, said)
-    step = () if quota else (_refusal_step(said),)
+    quota = quotas.named_in(world, message)
+    step = () if quota else (_refusal_step(message),)
     because = (quota,) if quota else ()
-    return Cause(about, f"cannot create {plural(missing, 'missing pod')}", (said,), because, step)
+    return Cause(about, f"cannot create {plural(missing, 'missing pod')}", (message,), because, step)
 
 
-def _refusal_step(said: str) -> str:
-    if "serviceaccount" in said and "not found" in said:
+def _refusal_step(message: str) -> str:
+    if "serviceaccount" in message and "not found" in message:
         return "create the service account that it names"
-    if "PodSecurity" in said:
+    if "PodSecurity" in message:
         return "change the pod template so that it meets the namespace's pod-security.kubernetes.io level"
     return "correct the field that the message names"
 
@@ -233,8 +233,8 @@ def _job(world: World, obj: Obj, about: str) -> Cause:
     if failed.get("status") == "True":
         because = grouped([pods.explain(world, pod) for pod in owned if _failed(pod)])
         steps = () if because else (f"kubectl -n {world.namespace} describe {about}",)
-        said = (str(failed.get("message")),) if failed.get("message") else ()
-        return Cause(about, f"has failed: {failed.get('reason')}", said, because, steps)
+        message = (str(failed.get("message")),) if failed.get("message") else ()
+        return Cause(about, f"has failed: {failed.get('reason')}", message, because, steps)
     if spec.get("suspend"):
         step = f"""kubectl -n {world.namespace} patch {about} -p '{{"spec":{{"suspend":false}}}}'"""
         return Cause(about, "is suspended", do=(step,))

@@ -45,7 +45,9 @@ COMPONENT = Component(
     count=Count("clocks", default=1),
     flags=_flags,
     leaves=lambda _: [Leaf("clock", "ca", "clock", sans=LOCAL)],
-    ready=lambda ask: Stage("clocks tell the time", lambda: ask.not_ready(ask.spec.ports["clock-1"])),
+    ready=lambda client: Stage(
+        "clocks tell the time", lambda: client.not_ready(client.spec.ports["clock-1"])
+    ),
     leader=lambda _: "clock-1",
 )
 

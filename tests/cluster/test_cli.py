@@ -30,7 +30,7 @@ def nowhere(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 
 @pytest.mark.parametrize(
-    ("words", "said"),
+    ("words", "expected"),
     [
         ("up --port 99999", "balsa up: error: argument --port: '99999' is not a number from 1 to 65535"),
         ("up --port 0", "is not a number from 1 to 65535"),
@@ -46,11 +46,11 @@ def nowhere(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
         ("upp", "invalid choice: 'upp'"),
     ],
 )
-def test_wrong_usage(words: str, said: str, nowhere: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_wrong_usage(words: str, expected: str, nowhere: Path, capsys: pytest.CaptureFixture[str]) -> None:
     with pytest.raises(SystemExit) as ended:
         cli.main(words.split())
     assert ended.value.code == 2
-    assert said in capsys.readouterr().err
+    assert expected in capsys.readouterr().err
     assert list(nowhere.iterdir()) == []
 
 
@@ -59,12 +59,14 @@ def test_help_and_version(capsys: pytest.CaptureFixture[str]) -> None:
         with pytest.raises(SystemExit) as ended:
             cli.main(words)
         assert not ended.value.code
-    said = capsys.readouterr().out
-    assert re.search(rf"^balsa {re.escape(parser.version())}( \([0-9a-f]+(-dirty)?\))?$", said, re.MULTILINE)
-    assert said.count("start the cluster, with the data that it has") == 2
-    assert "number of nodes (default: 3)" in said
-    assert "  test-operator  " in said, "the longest name stands apart from its text"
-    assert "$BALSA_HOME" in said
+    output = capsys.readouterr().out
+    assert re.search(
+        rf"^balsa {re.escape(parser.version())}( \([0-9a-f]+(-dirty)?\))?$", output, re.MULTILINE
+    )
+    assert output.count("start the cluster, with the data that it has") == 2
+    assert "number of nodes (default: 3)" in output
+    assert "  test-operator  " in output, "the longest name stands apart from its text"
+    assert "$BALSA_HOME" in output
 
 
 def test_every_command_says_that_there_is_no_cluster(

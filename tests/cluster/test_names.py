@@ -41,8 +41,8 @@ def made(home: Home) -> Home:
 
 def balsa(capsys, line: str) -> str:
     status = cli.main(line.split())
-    said = capsys.readouterr()
-    return said.out if status == 0 else f"{status}: {said.err}"
+    output = capsys.readouterr()
+    return output.out if status == 0 else f"{status}: {output.err}"
 
 
 @pytest.mark.parametrize(
@@ -88,9 +88,9 @@ def test_after_env_balsa_means_the_cluster_that_kubectl_does(
 )
 def test_a_name_that_does_not_exist_never_means_another_cluster(user, capsys, line):
     made(Home(user / ".balsa"))
-    said = balsa(capsys, line)
-    assert said.startswith("1: ")
-    assert f"{user}/named/shop" in said
+    output = balsa(capsys, line)
+    assert output.startswith("1: ")
+    assert f"{user}/named/shop" in output
 
 
 @pytest.mark.parametrize("command", commands.COMMANDS, ids=lambda each: each.name)
@@ -157,7 +157,7 @@ def test_a_context_with_a_longer_name_is_another_clusters(user):
 
 
 @pytest.mark.parametrize(
-    ("line", "said"),
+    ("line", "expected"),
     [
         ("stauts", "did you mean `balsa status`?"),
         ("create cluster", "did you mean `balsa up`?"),
@@ -169,10 +169,10 @@ def test_a_context_with_a_longer_name_is_another_clusters(user):
         ("help", "Break and measure:\n  kill"),
     ],
 )
-def test_a_wrong_word_gets_a_suggestion(capsys, line, said):
+def test_a_wrong_word_gets_a_suggestion(capsys, line, expected):
     with pytest.raises(SystemExit):
         cli.main(line.split())
-    assert said in "".join(capsys.readouterr())
+    assert expected in "".join(capsys.readouterr())
 
 
 @pytest.mark.parametrize(

@@ -33,8 +33,8 @@ def home(tmp_path, monkeypatch):
 
 def dry_run(capsys, *words):
     status = cli.main(["up", "--dry-run", *words])
-    said = capsys.readouterr()
-    return status, said.out.splitlines(), said.err
+    output = capsys.readouterr()
+    return status, output.out.splitlines(), output.err
 
 
 @pytest.mark.parametrize(("key", "text"), CHANGED.items())
@@ -71,23 +71,23 @@ def test_a_flag_of_the_component_is_the_same_setting(home, capsys):
 
 def test_a_reset_that_a_cluster_cannot_make_is_refused(home, capsys):
     spec_file.write(home, spec_file.create(ip_family="dual"))
-    status, _, said = dry_run(capsys, "--reset", "ip-family")
+    status, _, output = dry_run(capsys, "--reset", "ip-family")
     assert status == 1
-    assert "keeps both" in said
+    assert "keeps both" in output
 
 
 @pytest.mark.parametrize(
-    ("words", "said"),
+    ("words", "expected"),
     [
         (["--reset", "egres"], "nor one of the settings stores, "),
         (["--egress", "of"], "invalid choice: 'of' (choose from "),
         (["--apiservers", "4..2"], "try 2..4"),
     ],
 )
-def test_what_is_no_value_is_wrong_usage(home, capsys, words, said):
+def test_what_is_no_value_is_wrong_usage(home, capsys, words, expected):
     with pytest.raises(SystemExit, match="2"):
         cli.main(["up", *words])
-    assert said in capsys.readouterr().err
+    assert expected in capsys.readouterr().err
 
 
 def test_the_empty_text_of_earlier_releases_is_the_default(home):

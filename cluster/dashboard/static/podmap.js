@@ -10,7 +10,7 @@ const FLIGHT_MS = 350;
 const FLASH_MS = 600;
 const MAX_EFFECTS = 200;
 const WAITING = "waiting for a node";
-const calm = matchMedia("(prefers-reduced-motion: reduce)");
+const reducedMotion = matchMedia("(prefers-reduced-motion: reduce)");
 
 export class PodMap {
   /** `open(kind, id)`: something was clicked. `matches(row)`: what is not dimmed. */
@@ -66,7 +66,7 @@ export class PodMap {
     const from = this.places.isStale ? null : this.places.spotOf(id);
     const touched = after ? this.places.put(id, after.node) : [this.places.remove(id)];
     for (const box of touched) if (box) boxes.add(box);
-    if (this.effects.length >= MAX_EFFECTS || calm.matches || !after) return;
+    if (this.effects.length >= MAX_EFFECTS || reducedMotion.matches || !after) return;
     const moved = before && before.node !== after.node;
     if (moved && from) this.effects.push({ id, from, began: performance.now(), lasts: FLIGHT_MS });
     else if (before?.tone !== after.tone) this.effects.push({ id, began: performance.now(), lasts: FLASH_MS });

@@ -40,7 +40,7 @@ class Scripted(Load[Unconnected]):
 
 async def test_at_a_fixed_rate_latency_counts_from_when_a_request_was_due() -> None:
     """The first answer takes as long as 20 requests are apart, so all of these are sent late."""
-    load = Scripted(lambda number: asyncio.sleep(0.03 * (number == 0)))
+    load = Scripted(lambda number: asyncio.sleep(0.03 if number == 0 else 0))
     await Generator(load, Pace(1, HOUR_S, rate=1000, max_requests=20)).run()
     assert [later - earlier for earlier, later in pairwise(load.began_s)] == pytest.approx(
         [0.001] * 19, abs=1e-6

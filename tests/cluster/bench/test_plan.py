@@ -51,7 +51,7 @@ def test_every_workload_has_a_load_in_each_of_its_encodings(name: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("line", "said"),
+    ("line", "expected"),
     [
         ("api-craete", "Did you mean api-create?"),
         ("api-create --encoding table", "api-create has no encoding table"),
@@ -68,10 +68,10 @@ def test_every_workload_has_a_load_in_each_of_its_encodings(name: str) -> None:
     ],
 )
 def test_wrong_usage_is_refused_before_anything_is_asked(
-    line: str, said: str, capsys: pytest.CaptureFixture
+    line: str, expected: str, capsys: pytest.CaptureFixture
 ) -> None:
     assert run(line) == 2
-    assert said in capsys.readouterr().err
+    assert expected in capsys.readouterr().err
 
 
 def test_no_variable_chooses_the_target(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

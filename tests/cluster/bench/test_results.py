@@ -18,7 +18,7 @@ KILL = Blow("kill", ["store-1"], True, 3, 6)
 
 
 def outcome_of(
-    seconds: str, *blows: Blow, busy: float = 0.1, unsent: int = 0, error: str = "timeout"
+    seconds: str, *faults: Blow, busy: float = 0.1, unsent: int = 0, error: str = "timeout"
 ) -> Outcome:
     """Make a run of one letter for each second: `.` has 100 successes, `-` has 10, and `x` an error."""
     tally = Tally(0, len(seconds))
@@ -28,7 +28,7 @@ def outcome_of(
             tally.succeed(second + (each + 0.5) / count - 0.004, second + (each + 0.5) / count)
         if not count:
             tally.fail(error, second)
-    found = result.of(STEP, "requests", Measured(tally, 0, unsent, busy, busy), blows=blows)
+    found = result.of(STEP, "requests", Measured(tally, 0, unsent, busy, busy), blows=faults)
     return Outcome(command="balsa bench", target="Balsa", began=0, cores=2, load_average=0, results=[found])
 
 
@@ -57,9 +57,9 @@ def outcome_of(
     ],
 )
 def test_one_verdict(outcome: Outcome, status: int, headline: str, finding: str) -> None:
-    judged = verdict.of(outcome)
-    assert (verdict.status(outcome), judged.headline[: len(headline)]) == (status, headline)
-    assert [finding in each for each in judged.findings] == [True] * bool(finding)
+    decided = verdict.of(outcome)
+    assert (verdict.status(outcome), decided.headline[: len(headline)]) == (status, headline)
+    assert [finding in each for each in decided.findings] == ([True] if finding else [])
     assert report.page(outcome).count("<h1>") == 1
 
 

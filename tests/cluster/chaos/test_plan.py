@@ -66,7 +66,7 @@ def test_the_plan_of_the_guide_is_replayed_without_its_file(tmp_path: Path) -> N
 
 
 @pytest.mark.parametrize(
-    ("line", "said"),
+    ("line", "expected"),
     [
         ("--fault burn", "must be one of kill, pause"),
         ("--fault ''", "is empty"),
@@ -92,8 +92,8 @@ def test_the_plan_of_the_guide_is_replayed_without_its_file(tmp_path: Path) -> N
         ("--spare nobody", "what is spared"),
     ],
 )
-def test_nonsense_is_refused(line: str, said: str) -> None:
-    with pytest.raises(BadPlan, match=re.escape(said)):
+def test_nonsense_is_refused(line: str, expected: str) -> None:
+    with pytest.raises(BadPlan, match=re.escape(expected)):
         rounds(line)
 
 

@@ -21,7 +21,7 @@ def check():
 
 
 @pytest.mark.parametrize(
-    ("wanted", "said"),
+    ("wanted", "expected"),
     [
         ("condition=ready=false", ""),
         ("condition=Ready", "Ready is False: why"),
@@ -32,8 +32,8 @@ def check():
         ("jsonpath={.spec}", ".spec is missing"),
     ],
 )
-def test_objects(wanted: str, said: str) -> None:
-    assert checks.unmet(checks.parse(f"pod/a {wanted}", 0), POD) == said
+def test_objects(wanted: str, expected: str) -> None:
+    assert checks.unmet(checks.parse(f"pod/a {wanted}", 0), POD) == expected
 
 
 async def test_each_http_request_counts(tmp_path: Path) -> None:

@@ -21,7 +21,7 @@ def outcome_of(tries: str, tolerate_s: float | None, text: str = "web") -> Outco
     """One try a second; x fails."""
     record = Record(text, tolerate_s)
     for at_s, letter in enumerate(tries):
-        record.note(at_s, at_s + 0.1, text * (letter == "x"))
+        record.note(at_s, at_s + 0.1, text if letter == "x" else "")
     round_ = Round(1, 0, blows=[Blow(text, [text], False, 1, 2)], remarks=[text])
     outcome = Outcome(1, 0, len(tries), text, [round_], [record], [Mark(1, "pods", text, True)])
     outcome.close(round_, len(tries))
@@ -48,7 +48,7 @@ def test_a_good_history_passes() -> None:
 
 
 @pytest.mark.parametrize(
-    ("history", "shown", "said"),
+    ("history", "shown", "expected"),
     [
         ([PUT, STALE], [[SHOWN]], "not linearizable"),
         ([PUT], [[]], "never shown"),
@@ -57,8 +57,8 @@ def test_a_good_history_passes() -> None:
         ([PUT], [[LATER, SHOWN]], "after revision 6"),
     ],
 )
-def test_a_broken_promise_is_named(history: list[Operation], shown: list[list], said: str) -> None:
-    with pytest.raises(Violation, match=said):
+def test_a_broken_promise_is_named(history: list[Operation], shown: list[list], expected: str) -> None:
+    with pytest.raises(Violation, match=expected):
         judged(history, shown)
 
 

@@ -89,7 +89,7 @@ def test_values_stay_as_they_were_typed(read, text, chosen):
 
 
 @pytest.mark.parametrize(
-    ("text", "said"),
+    ("text", "expected"),
     [
         ("name: a\nstores: many", "line 2: stores: 'many' is not a number from 1 to 100"),
         ("\n\nipFamily: dual", "line 3: ipFamily: unknown key; did you mean ip-family?"),
@@ -115,28 +115,28 @@ def test_values_stay_as_they_were_typed(read, text, chosen):
     ],
     ids=lambda text: text[:30],
 )
-def test_an_error_names_line_and_key(read, text, said):
+def test_an_error_names_line_and_key(read, text, expected):
     with pytest.raises(BadFile) as refused:
         read(text)
-    assert said in str(refused.value)
+    assert expected in str(refused.value)
     assert "balsa.yaml" in str(refused.value)
 
 
 @pytest.mark.parametrize(
-    ("text", "said"),
+    ("text", "expected"),
     [
         ("manifests: [/dev/null]", "/dev/null has no objects to apply"),
         ("manifests: [bad.yaml]", "bad.yaml: an object needs apiVersion"),
         ("cluster-cidr: 10.96.0.0/12", "overlaps that of services"),
     ],
 )
-def test_a_bad_file_starts_nothing(tmp_path, monkeypatch, capsys, text, said):
+def test_a_bad_file_starts_nothing(tmp_path, monkeypatch, capsys, text, expected):
     monkeypatch.setenv("BALSA_HOME", str(tmp_path / "home"))
     monkeypatch.setattr("cluster.supervisor.network.ranges", lambda _: {})
     (tmp_path / "bad.yaml").write_text("kind: Pod")
     (tmp_path / "balsa.yaml").write_text(text)
     assert cli.main(["up", "-f", str(tmp_path / "balsa.yaml")]) == 1
-    assert said in capsys.readouterr().err
+    assert expected in capsys.readouterr().err
     assert not (tmp_path / "home/cluster.json").exists()
 
 
@@ -151,7 +151,7 @@ def test_an_api_of_kinds_file_that_balsa_lacks_is_a_warning(read):
 
 
 @pytest.mark.parametrize(
-    ("text", "status", "said"),
+    ("text", "status", "expected"),
     [
         ("manifests: [a.yaml]\nimages: [redis]", 0, "redis:latest\n# would apply Namespace a of "),
         ("manifests: [b.yaml]", 1, "b.yaml: an object needs apiVersion"),
@@ -160,7 +160,7 @@ def test_an_api_of_kinds_file_that_balsa_lacks_is_a_warning(read):
     ],
 )
 def test_a_dry_run_of_a_new_cluster_finds_what_the_start_would(
-    tmp_path, monkeypatch, capsys, text, status, said
+    tmp_path, monkeypatch, capsys, text, status, expected
 ):
     monkeypatch.setattr(os, "environ", os.environ | {"BALSA_HOME": "", "BALSA_CLUSTERS": str(tmp_path)})
     monkeypatch.setattr(selection, "typed_name", "")
@@ -169,7 +169,7 @@ def test_a_dry_run_of_a_new_cluster_finds_what_the_start_would(
     Path("b.yaml").write_text("{kind: Namespace}")
     Path("balsa.yaml").write_text(text)
     assert cli.main(["up", "-f", "balsa.yaml", "--dry-run"]) == status
-    assert said in "".join(capsys.readouterr())
+    assert expected in "".join(capsys.readouterr())
 
 
 def test_typed_flags_win():
@@ -232,12 +232,12 @@ def test_the_only_node_of_kind_takes_pods(read, nodes):
 
 def test_a_node_loses_what_is_no_longer_declared_and_keeps_the_rest():
     by_hand = {"key": "mine", "effect": "NoSchedule"}
-    former = {"labels": {"a": "1", "b": "2"}, "taints": ["old:NoExecute"]}
+    previous = {"labels": {"a": "1", "b": "2"}, "taints": ["old:NoExecute"]}
     node = {
-        "metadata": {"resourceVersion": "7", "annotations": {declared.ANNOTATION: json.dumps(former)}},
+        "metadata": {"resourceVersion": "7", "annotations": {declared.ANNOTATION: json.dumps(previous)}},
         "spec": {"taints": [by_hand, {"key": "old", "effect": "NoExecute"}]},
     }
-    assert declared.node_patch(node, NodeShape(**former)) is None
+    assert declared.node_patch(node, NodeShape(**previous)) is None
     patch = declared.node_patch(node, NodeShape({"b": "3"}, ["new=x:NoSchedule"]))
     assert patch["metadata"]["labels"] == {"a": None, "b": "3"}
     assert patch["spec"]["taints"] == [by_hand, {"key": "new", "value": "x", "effect": "NoSchedule"}]

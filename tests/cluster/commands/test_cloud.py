@@ -59,7 +59,7 @@ def test_faults_are_kept_until_they_are_cleared(home: Home, capsys: pytest.Captu
     assert instances.load(home) == State()
 
 
-def test_a_damaged_file_names_the_way_out(home: Home) -> None:
+def test_a_damaged_file_names_the_remedy(home: Home) -> None:
     instances.save(home, State(instances={"node-1": STOPPED}))
     (file,) = (home.root / "cloud").iterdir()
     file.write_text("{")

@@ -109,7 +109,7 @@ def test_a_user_outside_the_docker_group(sockets: list[Path], monkeypatch: pytes
     assert "sudo usermod -aG docker" in doctor._images().but[1]
 
 
-def test_without_a_way_out(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_without_egress(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(doctor.fabric, "capabilities", lambda: Capabilities(Mode.ROOT))
     monkeypatch.setattr(doctor.fabric, "without_way_out", lambda _: "no nf_tables")
     assert doctor._network().but[0] == "pods reach nothing outside the cluster: no nf_tables"
@@ -128,7 +128,7 @@ def test_without_low_ports(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> N
     assert "sudo sysctl net.ipv4.ip_unprivileged_port_start=0" in found.but[1]
 
 
-def test_without_control_groups(monkeypatch: pytest.MonkeyPatch, home: Home) -> None:
+def test_without_cgroups(monkeypatch: pytest.MonkeyPatch, home: Home) -> None:
     monkeypatch.setattr(cgroups.limits, "detect", lambda _: Limiter(0))
     assert "limits of CPU are not enforced" in next(cgroups.examine(home.nodes)).but
 

@@ -37,7 +37,7 @@ def test_what_is_set_is_found_until_it_is_removed(home: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("words", "said"),
+    ("words", "expected"),
     [
         (["set", "nginx"], "no command is given"),
         (["set", "nginx", "--"], "no command is given"),
@@ -47,10 +47,10 @@ def test_what_is_set_is_found_until_it_is_removed(home: Path) -> None:
     ],
 )
 def test_what_cannot_be_done_is_said_in_a_line(
-    home: Path, capsys: pytest.CaptureFixture[str], words: list[str], said: str
+    home: Path, capsys: pytest.CaptureFixture[str], words: list[str], expected: str
 ) -> None:
     assert cli.main(["image", *words]) == 1
-    assert said in capsys.readouterr().err
+    assert expected in capsys.readouterr().err
     assert not (home / "images").exists()
 
 
@@ -93,7 +93,7 @@ def test_an_archive_from_its_arrival_to_its_end(image: Callable[..., tuple[int, 
 
 
 @pytest.mark.parametrize(
-    ("words", "said"),
+    ("words", "expected"),
     [
         (["pull", "registry.invalid/shop"], "BALSA_OFFLINE is set"),
         (["pull", "A"], "'A' is not a valid image name"),
@@ -103,8 +103,8 @@ def test_an_archive_from_its_arrival_to_its_end(image: Callable[..., tuple[int, 
     ],
 )
 def test_what_cannot_be_done_with_images(
-    image: Callable[..., tuple[int, str]], words: list[str], said: str
+    image: Callable[..., tuple[int, str]], words: list[str], expected: str
 ) -> None:
     status, text = image(*words)
     assert (status, text.count("\n")) == (1, 1)
-    assert said in text
+    assert expected in text

@@ -182,7 +182,7 @@ async def test_the_first_page_shows_an_election_also_on_a_narrow_screen(tmp_path
         page.press("2")
         page.until("document.querySelectorAll('.processes [data-verb=kill]').length === 3")
         assert page.run(cut) == []
-        assert page.said == []
+        assert page.console == []
 
     loop = asyncio.get_running_loop()
     await show(tmp_path, board, use, view="")

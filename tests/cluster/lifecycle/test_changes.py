@@ -27,7 +27,7 @@ def stored(**chosen: object) -> ClusterSpec:
 
 
 @pytest.mark.parametrize(
-    ("wish", "said"),
+    ("request", "expected"),
     [
         pytest.param(ChangeRequest({}), [], id="nothing"),
         pytest.param(
@@ -65,11 +65,11 @@ def stored(**chosen: object) -> ClusterSpec:
         ),
     ],
 )
-def test_what_is_typed_counts_and_all_else_stays(wish: ChangeRequest, said: list[str]) -> None:
+def test_what_is_typed_counts_and_all_else_stays(request: ChangeRequest, expected: list[str]) -> None:
     before = stored()
-    after = changes.apply(before, wish)
-    assert list(changes.differences(before, after)) == said
-    if not said:
+    after = changes.apply(before, request)
+    assert list(changes.differences(before, after)) == expected
+    if not expected:
         assert after == before
 
 
@@ -95,12 +95,12 @@ def test_a_second_ip_family_stays(home: Home) -> None:
         changes.apply(spec, ChangeRequest({"ip_family": "ipv4"}))
 
 
-@pytest.mark.parametrize("wish", [ChangeRequest({"network": "loopback"})], ids=str)
-def test_what_a_cluster_keeps(wish: ChangeRequest) -> None:
+@pytest.mark.parametrize("request", [ChangeRequest({"network": "loopback"})], ids=str)
+def test_what_a_cluster_keeps(request: ChangeRequest) -> None:
     with pytest.raises(
         ClusterError, match=r"of an existing cluster cannot be changed: it is .*; nothing was changed"
     ):
-        changes.apply(stored(stores=1), wish)
+        changes.apply(stored(stores=1), request)
 
 
 @pytest.fixture
@@ -113,7 +113,7 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Home:
 
 
 @pytest.mark.parametrize(
-    ("flag", "said"),
+    ("flag", "expected"),
     [
         (
             "apiserver=--event-tl=1h",
@@ -126,13 +126,13 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Home:
     ],
 )
 def test_a_wrong_flag_is_refused_before_anything_is_written(
-    home: Home, flag: str, said: str, capsys: pytest.CaptureFixture[str]
+    home: Home, flag: str, expected: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     before = home.spec.read_bytes()
     for words in (["up", "--flag", flag], ["up", "--dry-run", "--flag", flag]):
         assert cli.main(words) == 1
         (line,) = capsys.readouterr().err.splitlines()
-        assert said in line
+        assert expected in line
         assert line.endswith("; nothing was changed")
     assert home.spec.read_bytes() == before
 

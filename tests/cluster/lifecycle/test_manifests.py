@@ -36,7 +36,7 @@ def test_an_exported_object_loses_what_belongs_to_its_former_cluster(tmp_path):
 def test_only_what_may_still_come_is_waited_for(monkeypatch, version, kind, is_tried_again):
     refusal = b'{"message": "namespaces \\"shop\\" not found"}'
     monkeypatch.setattr(manifests.client, "request", lambda *_: (404, refusal))
-    ask = SimpleNamespace(
+    client = SimpleNamespace(
         api=lambda path: (CORE if path == "/api/v1" else None, ""),
         spec=SimpleNamespace(server=lambda: ""),
         api_context=None,
@@ -44,4 +44,4 @@ def test_only_what_may_still_come_is_waited_for(monkeypatch, version, kind, is_t
     content = {"apiVersion": version, "kind": kind, "metadata": {"name": "a", "namespace": "shop"}}
     tries = iter([None])
     with pytest.raises(StopIteration if is_tried_again else ClusterError):
-        manifests.apply(ask, [manifests.Manifest(Path("a.yaml"), content)], lambda _: next(tries))
+        manifests.apply(client, [manifests.Manifest(Path("a.yaml"), content)], lambda _: next(tries))

@@ -55,7 +55,7 @@ def test_under_balsa_at_later_lines_are_left_out(
 
 
 @pytest.mark.parametrize(
-    ("words", "said"),
+    ("words", "expected"),
     [
         ("pod/a", "there is one in another namespace: -n shop"),
         ("d -c x", "no container 'x' has a log; these have: c"),
@@ -63,9 +63,9 @@ def test_under_balsa_at_later_lines_are_left_out(
         ("deployment/web", "there is no cluster"),
     ],
 )
-def test_what_cannot_be_shown(words: str, said: str, capsys: pytest.CaptureFixture[str]) -> None:
+def test_what_cannot_be_shown(words: str, expected: str, capsys: pytest.CaptureFixture[str]) -> None:
     assert cli.main(["logs", *words.split()]) == 1
-    assert said in capsys.readouterr().err
+    assert expected in capsys.readouterr().err
 
 
 @pytest.mark.parametrize(

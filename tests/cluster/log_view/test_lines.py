@@ -44,10 +44,10 @@ def test_no_lines(pod: Log) -> None:
 
 def test_the_end_of_a_long_log_is_read_backwards(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(lines, "BLOCK_BYTES", 100)
-    path, former = tmp_path / "0.log", tmp_path / "0.log.1"
-    former.write_text("".join(f"2026-12-21T07:00:{n:02}Z stdout F line {n}\n" for n in range(50)))
+    path, previous = tmp_path / "0.log", tmp_path / "0.log.1"
+    previous.write_text("".join(f"2026-12-21T07:00:{n:02}Z stdout F line {n}\n" for n in range(50)))
     path.write_text("".join(f"2026-12-21T07:01:{n:02}Z stdout F line {n + 50}\n" for n in range(10)))
-    log = Log("web", path, [former], lines.of_container)
+    log = Log("web", path, [previous], lines.of_container)
     assert texts(log.recent(20, "")) == [f"line {n}" for n in range(40, 60)]
     assert texts(log.recent(None, "2026-12-21T07:00:45")) == [f"line {n}" for n in range(45, 60)]
     log.close()

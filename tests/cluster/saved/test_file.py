@@ -38,10 +38,10 @@ def home(tmp_path, monkeypatch):
 
 
 def fill(path, home):
-    wish = load.request(file.read(path), home, ChangeRequest({}))
+    request = load.request(file.read(path), home, ChangeRequest({}))
     home.create()
-    spec = spec_file.create(**wish.preferred_ranges, **wish.chosen)
-    wish.fill(spec, Progress(io.StringIO(), time.monotonic()))
+    spec = spec_file.create(**request.preferred_ranges, **request.chosen)
+    request.fill(spec, Progress(io.StringIO(), time.monotonic()))
     return spec
 
 
@@ -179,26 +179,26 @@ def test_an_existing_cluster_is_not_touched(home, capsys):
 
 
 @pytest.mark.parametrize(
-    ("flag", "said"),
+    ("flag", "expected"),
     [("--hollow-nodes=1", "has 3 hollow nodes; start it with these"), ("--ip-family=ipv4", "keeps both")],
 )
-def test_settings_that_contradict_the_objects_are_refused(home, tmp_path, capsys, flag, said):
+def test_settings_that_contradict_the_objects_are_refused(home, tmp_path, capsys, flag, expected):
     path = forged(
         tmp_path, lambda index, _: index["settings"].update({"hollow-nodes": "3", "ip-family": "dual"})
     )
     assert cli.main(["up", "--from", str(path), flag]) == 1
-    assert said in capsys.readouterr().err
+    assert expected in capsys.readouterr().err
     assert not home.root.exists()
 
 
 @pytest.mark.parametrize(
-    ("words", "said"),
+    ("words", "expected"),
     [
         (["up", "-f", FIXTURE], "use --from"),
         (["open", FIXTURE, "true"], "run --from"),
         (["up", "--from", __file__], "use -f"),
     ],
 )
-def test_a_file_given_to_the_wrong_flag_gets_the_right_one(home, capsys, words, said):
+def test_a_file_given_to_the_wrong_flag_gets_the_right_one(home, capsys, words, expected):
     assert cli.main(list(map(str, words))) == 1
-    assert said in capsys.readouterr().err
+    assert expected in capsys.readouterr().err

@@ -77,8 +77,11 @@ def test_a_project_is_no_cluster(
     before = project(folder)
     monkeypatch.chdir(folder if where == "." else tmp_path)
     monkeypatch.setenv("BALSA_HOME", where)
-    said = {"down --delete": "there is no cluster in", "up": "is not empty and does not contain a cluster"}
-    for command, words in said.items():
+    expected = {
+        "down --delete": "there is no cluster in",
+        "up": "is not empty and does not contain a cluster",
+    }
+    for command, words in expected.items():
         assert cli.main(command.split()) == 1
         (line,) = capsys.readouterr().err.splitlines()
         assert words in line

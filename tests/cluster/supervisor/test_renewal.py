@@ -67,7 +67,7 @@ def restart(outdated: list[Child]) -> list[str]:
 def test_all_certificates_are_valid_after_a_jump(
     home: Home, spec: spec_file.ClusterSpec, jump: Jump, days: float
 ) -> None:
-    former = x509.load_pem_x509_certificate((home.pki / "admin.crt").read_bytes())
+    previous = x509.load_pem_x509_certificate((home.pki / "admin.crt").read_bytes())
     now = jump(days)
     pki.ensure(home, spec)
     assert [
@@ -76,7 +76,7 @@ def test_all_certificates_are_valid_after_a_jump(
     for path in (home.kubeconfig, *home.pki.glob("*.kubeconfig")):
         config = KubeConfig.load(path)
         assert now in ca.Validity.of(config.ca_data) & ca.Validity.of(config.cert_data)
-    former.verify_directly_issued_by(x509.load_pem_x509_certificate((home.pki / "ca.crt").read_bytes()))
+    previous.verify_directly_issued_by(x509.load_pem_x509_certificate((home.pki / "ca.crt").read_bytes()))
 
 
 @pytest.mark.parametrize("days", [8, -8])

@@ -16,7 +16,7 @@ LOOKS_TO_START = 3
 
 
 class Cluster:
-    """A supervisor whose processes are all outdated, and ready at the third look after a restart."""
+    """A supervisor whose processes are all outdated, and ready at the third poll after a restart."""
 
     def __init__(self, home):
         self.client = types.SimpleNamespace(home=home)

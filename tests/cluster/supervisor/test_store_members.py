@@ -56,10 +56,10 @@ def test_the_store_begins_only_where_most_of_its_data_is(
     tmp_path: Path, stores: int, there: set[int], lost: str
 ) -> None:
     home, spec = cluster(tmp_path, stores, there)
-    said = store_members.loss(home, spec)
-    assert bool(said) == bool(lost)
-    assert said.startswith(f"the data of {lost} is missing" if lost else "")
-    assert ("down --delete" in said) == (bool(lost) and not there)
+    output = store_members.loss(home, spec)
+    assert bool(output) == bool(lost)
+    assert output.startswith(f"the data of {lost} is missing" if lost else "")
+    assert ("down --delete" in output) == (bool(lost) and not there)
 
 
 def test_a_cluster_that_has_never_been_up_has_nothing_to_lose(tmp_path: Path) -> None:
@@ -118,7 +118,7 @@ def members(home: Path) -> dict[str, tuple[int, bool]]:
     return asyncio.run(ask())
 
 
-def test_a_lost_directory_is_mended_and_the_loss_of_most_is_said(tmp_path: Path) -> None:
+def test_a_lost_directory_is_repaired_and_the_loss_of_most_is_said(tmp_path: Path) -> None:
     running = Cluster(tmp_path / "home")
     stores = running.home / "store"
     running.balsa("up", *SMALL)
@@ -136,8 +136,8 @@ def test_a_lost_directory_is_mended_and_the_loss_of_most_is_said(tmp_path: Path)
 
         for name in ("store-1", "store-3"):
             (stores / name).rename(tmp_path / name)
-        said = running.balsa("up", check=False)
-        assert "the data of store-1 and store-3 is missing" in said
+        output = running.balsa("up", check=False)
+        assert "the data of store-1 and store-3 is missing" in output
         assert not (stores / "store-1").exists()
         for name in ("store-1", "store-3"):
             (tmp_path / name).rename(stores / name)

@@ -79,10 +79,10 @@ def test_another_program_than_the_images_is_named(state: Obj, tmp_path: Path) ->
         world = World(
             "default", {"nodes": [node()], "pods": pods}, NOW_S, (), {}, images.host_files_check(home)
         )
-        said = f"runs the programs of this machine, not those of image {image!r}"
-        assert (said in told(why("pod/p", world))) is expected
+        message = f"runs the programs of this machine, not those of image {image!r}"
+        assert (message in told(why("pod/p", world))) is expected
         pods[0]["status"]["containerStatuses"][0]["imageID"] = f"{image}@sha256:0"
-        assert said not in told(why("pod/p", world)), "the container has files of its own"
+        assert message not in told(why("pod/p", world)), "the container has files of its own"
 
 
 JOINED = {"labels": {machines.JOINED: "true"}, "annotations": {machines.ADDRESS: "192.0.2.12"}}
