@@ -45,7 +45,7 @@ class Page:
     def __init__(self, address: str) -> None:
         self._socket = websocket.create_connection(address, timeout=WAIT_TIMEOUT_S)
         self._numbers = itertools.count(1)
-        self.said: list[str] = []  # errors and warnings of the page
+        self.console: list[str] = []  # errors and warnings of the page
         for domain in ("Page", "Runtime", "Log"):
             self.call(f"{domain}.enable")
 
@@ -67,10 +67,10 @@ class Page:
         match message.get("method"):
             case "Runtime.exceptionThrown":
                 details = message["params"]["exceptionDetails"]
-                self.said.append(str(details.get("exception", {}).get("description") or details["text"]))
+                self.console.append(str(details.get("exception", {}).get("description") or details["text"]))
             case "Log.entryAdded" if message["params"]["entry"]["level"] == "error":
                 entry = message["params"]["entry"]
-                self.said.append(f"{entry['text']} {entry.get('url', '')}")
+                self.console.append(f"{entry['text']} {entry.get('url', '')}")
 
     def open(self, url: str) -> None:
         self.call("Page.navigate", url=url)
@@ -88,7 +88,7 @@ class Page:
             value = self.run(script)
             if value:
                 return value
-            assert time.monotonic() < deadline, f"never true: {script}\n{self.said}\n{self.text()[:3000]}"
+            assert time.monotonic() < deadline, f"never true: {script}\n{self.console}\n{self.text()[:3000]}"
             time.sleep(POLL_S)
 
     def text(self) -> str:

@@ -34,7 +34,7 @@ class Namespace:
             "nsenter",
             f"--target={self.pid}",
             "--net",
-            *["--user", "--preserve-credentials"] * bool(os.geteuid()),
+            *(["--user", "--preserve-credentials"] if os.geteuid() else []),
         ]
 
     def sh(self, script: str) -> str:
@@ -83,11 +83,11 @@ class Host(Namespace):
         """Return all that a command prints."""
         process = self.start(*words, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
         try:
-            said, _ = process.communicate(stdin, timeout=240)
+            output, _ = process.communicate(stdin, timeout=240)
         finally:
             process.kill()
-        assert process.returncode == 0 or not check, f"{self.name}: {shlex.join(words)}: {said}"
-        return said
+        assert process.returncode == 0 or not check, f"{self.name}: {shlex.join(words)}: {output}"
+        return output
 
     def balsa(self, *words: str, check: bool = True) -> str:
         return self.run(sys.executable, "-P", str(COMMAND), *words, check=check)
@@ -113,7 +113,9 @@ class Lan:
         if not all(map(shutil.which, ("ip", "nft", "nsenter", "unshare", "kubectl"))):
             pytest.skip("ip, nft, nsenter, unshare and kubectl are needed")
         self._directory, self.hosts = directory, []
-        self.switch = Namespace(["unshare", "--net", *["--user", "--map-root-user"] * bool(os.geteuid())])
+        self.switch = Namespace(
+            ["unshare", "--net", *(["--user", "--map-root-user"] if os.geteuid() else [])]
+        )
         self.switch.sh("ip link add br0 up type bridge")
 
     def __enter__(self) -> Lan:
@@ -131,5 +133,5 @@ class Lan:
         return self.hosts[-1]
 
     def plug(self, host: Host, is_in: bool) -> None:
-        """Cut or mend a host's link. It notices nothing but silence."""
+        """Cut or restore a host's link. It notices nothing but silence."""
         self.switch.sh(f"ip link set {host.port} {'master br0' if is_in else 'nomaster'}")

@@ -38,12 +38,12 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 @pytest.hookimpl(wrapper=True, tryfirst=True)
 def pytest_runtest_makereport(item: pytest.Item) -> Iterator[None]:
-    return _judged((yield), item.config)
+    return _checked((yield), item.config)
 
 
 @pytest.hookimpl(wrapper=True)
 def pytest_make_collect_report(collector: pytest.Collector) -> Iterator[None]:
-    return _judged((yield), collector.config)
+    return _checked((yield), collector.config)
 
 
 def pytest_unconfigure(config: pytest.Config) -> None:
@@ -63,14 +63,14 @@ def not_run(tier: str | None, reasons: Counter[str]) -> str:
     if reasons:
         named = [f"{count} × {reason}" for reason, count in reasons.most_common(MOST_REASONS)]
         parts.append(
-            f"{reasons.total()} skipped ({'; '.join(named + ['…'] * (len(reasons) > MOST_REASONS))})"
+            f"{reasons.total()} skipped ({'; '.join([*named, '…'] if len(reasons) > MOST_REASONS else named)})"
         )
     if tier == tiers.QUICK:
         parts.append(f"the tiers {', '.join(tiers.TIERS[1:])}: `make test-all` runs them")
     return f"Not run: {' and '.join(parts)}" if parts else ""
 
 
-def _judged(report: pytest.TestReport, config: pytest.Config) -> pytest.TestReport:
+def _checked(report: pytest.TestReport, config: pytest.Config) -> pytest.TestReport:
     is_skip = report.skipped and not hasattr(report, "wasxfail")
     if is_skip and config.getoption("fail_on_skip") and not _is_allowed(reason := _reason(report)):
         report.outcome, report.longrepr = "failed", f"a skip that tests/skips.py does not allow: {reason}"

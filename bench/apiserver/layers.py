@@ -155,8 +155,8 @@ def _functions(profile: str) -> tuple[dict[str, float], dict[str, int]]:
     """Seconds in each, with what it calls; and how often it was called."""
     spent_s, calls = {}, {}
     for number, seconds, path, name in _LINE.findall(profile):
-        door = f"{'/'.join(path.split('/')[-2:])}:{name}"
-        spent_s[door], calls[door] = float(seconds), int(number)
+        function = f"{'/'.join(path.split('/')[-2:])}:{name}"
+        spent_s[function], calls[function] = float(seconds), int(number)
     return spent_s, calls
 
 
@@ -170,8 +170,8 @@ def divided(profile: str, profiled_s: float, plain_us: float) -> dict[str, int]:
     def of(seconds: float) -> int:
         return round(python_us * seconds / total_s)
 
-    steps = {name: of(spent_s[door]) for name, door in STEPS.items()}
-    within_s = sum(spent_s[door] for door in STEPS.values())
+    steps = {name: of(spent_s[function]) for name, function in STEPS.items()}
+    within_s = sum(spent_s[function] for function in STEPS.values())
     return {
         "all": round(plain_us),
         "event loop, TLS, sockets (compiled)": round(compiled_us),

@@ -47,7 +47,7 @@ def run() -> dict[str, Any]:
     for stores in STORES:
         with fresh_home() as home:
             start(home, stores=stores, nodes=0, schedulers=0, controller_managers=0)
-            figures[f"{stores} store member{'s' * (stores > 1)}"] = uvloop.run(_measure(Target(home)))
+            figures[f"{stores} store member{'' if stores == 1 else 's'}"] = uvloop.run(_measure(Target(home)))
     return figures
 
 

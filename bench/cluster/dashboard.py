@@ -18,7 +18,7 @@ from tests.cluster.dashboard import crowd
 NODES, PODS, CHANGES = 1000, 10_000, 100
 VIEWS = 5
 WATCHED_S = 10
-BARS = {"first view (ms)": 1000, "frame's work, slowest 1 % (ms)": 16}
+BARS = {"first view (ms)": 1000, "frame's work, p99 (ms)": 16}
 
 # From the navigation until the list has rows and the map its pods.
 SHOWN = f"""new Promise((done) => {{
@@ -70,13 +70,13 @@ def _measure(link: str, profile: Path) -> dict[str, Any]:
         before_s = _used_s(page)
         frames = sorted(page.run(FRAMES))
         used_s = _used_s(page) - before_s
-        assert not page.said, page.said
+        assert not page.console, page.console
     return {
         "first view (ms)": round(statistics.median(views)),
         "frames in each second": round(len(frames) / WATCHED_S),
         "processor time of the page for a frame (ms)": round(used_s * 1000 / len(frames), 1),
         "frame's work, median (ms)": round(statistics.median(frames), 1),
-        "frame's work, slowest 1 % (ms)": round(frames[int(len(frames) * 0.99)], 1),
+        "frame's work, p99 (ms)": round(frames[int(len(frames) * 0.99)], 1),
         "bars": BARS,
     }
 

@@ -133,4 +133,4 @@ def _plain_vxlan(sender: Host, receiver: Host, stack: ExitStack) -> Callable[[],
 
 
 def _stream(send: Callable[[], str]) -> Figures:
-    return {"one stream (MB/s)": float(until(send, "a stream", wanted=lambda said: "Error" not in said))}
+    return {"one stream (MB/s)": float(until(send, "a stream", wanted=lambda output: "Error" not in output))}

@@ -46,13 +46,13 @@ def _prepare(home: Home) -> float:
     _balsa(home, "up")
     spec = spec_file.load(home)
     assert spec is not None
-    ask, base = ClusterClient(home, spec), "/api/v1/namespaces/default"
+    client, base = ClusterClient(home, spec), "/api/v1/namespaces/default"
     for number in range(CONFIG_MAPS):
-        ask.change(
+        client.change(
             "POST", f"{base}/configmaps", {"metadata": {"name": f"c{number}"}, "data": {"a": "x" * 1024}}
         )
     template = {"spec": {"containers": [{"name": "c", "image": IMAGE}]}}
-    ask.change("POST", f"{base}/podtemplates", {"metadata": {"name": "t"}, "template": template})
+    client.change("POST", f"{base}/podtemplates", {"metadata": {"name": "t"}, "template": template})
     volume = home.nodes / "node-1/local-volumes/data"
     volume.mkdir(parents=True)
     (volume / "data").write_bytes(os.urandom(HALF_BYTES))

@@ -50,8 +50,8 @@ def compare(rounds: int, **ways: Ask) -> dict[str, Any]:
     for name, measure in measures.items():
         taken: dict[str, list[float]] = {way: [] for way in ways}
         for _ in range(rounds):
-            for way, ask in ways.items():
-                taken[way] += ask(measure)
+            for way, send in ways.items():
+                taken[way] += send(measure)
         found = {way.replace("_", " "): spread(values) for way, values in taken.items()}
         first, second = (each["p50"] for each in found.values())
         figures[name] = {**found, "ratio of the medians": round(second / first, 2)}

@@ -1,4 +1,4 @@
-"""From a pod to a server on this machine's loopback, through the way out, beside a direct connection.
+"""From a pod to a server on this machine's loopback, through egress, beside a direct connection.
 
 Server, agent and client are a process each. Nothing leaves the machine.
 """
@@ -43,7 +43,7 @@ def run() -> dict[str, Any]:
             return traffic.compare(
                 ROUNDS,
                 direct=lambda measure: measure(LOOPBACK, port),
-                through_the_way_out=lambda measure: run_in(pod, lambda: measure(HOST_ADDRESS, port)),
+                through_egress=lambda measure: run_in(pod, lambda: measure(HOST_ADDRESS, port)),
             )
         finally:
             for process in processes:

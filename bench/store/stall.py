@@ -33,7 +33,7 @@ OVERWRITES_PER_S = 75
 PROBE_INTERVAL_S = 0.025  # so that no stall of 50 ms is missed
 LOOK_INTERVAL_S = 0.02
 TIMEOUT_S = 300.0
-CALM_S = 2.0
+QUIET_S = 2.0
 STALL_MS = 50.0
 TICK_S = 0.001
 LATE_S = 0.01  # of the measuring loop itself; what it measures then is its own
@@ -80,7 +80,7 @@ async def measure(cluster: Cluster) -> dict[str, Any]:
 async def measure_filled(cluster: Cluster) -> dict[str, Any]:
     """Overwrite and probe until every member has taken one more snapshot."""
     snapshots = [_Snapshots(directory) for directory in cluster.directories]
-    await _until_calm(snapshots)
+    await _until_quiet(snapshots)
     before = [len(each.finished) for each in snapshots]
     waits: dict[tuple[str, bool], list[float]] = {}
     stop = asyncio.Event()
@@ -133,15 +133,15 @@ async def measure_filled(cluster: Cluster) -> dict[str, Any]:
     }
 
 
-async def _until_calm(snapshots: list[_Snapshots]) -> None:
+async def _until_quiet(snapshots: list[_Snapshots]) -> None:
     """What filling the state began has been written, for a while."""
-    calm_since = began = time.monotonic()
-    while (now := time.monotonic()) - calm_since < CALM_S:
+    quiet_since = began = time.monotonic()
+    while (now := time.monotonic()) - quiet_since < QUIET_S:
         if now - began > TIMEOUT_S:
             raise TimeoutError("snapshots are written without end")
         await _look(snapshots)
         if any(each.is_written for each in snapshots):
-            calm_since = now
+            quiet_since = now
 
 
 async def _look(snapshots: list[_Snapshots]) -> None:

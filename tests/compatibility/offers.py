@@ -72,7 +72,7 @@ def broken(offered: Offers, by_name_from: dict[str, str]) -> Iterator[tuple[str,
             if first := by_name_from.get(f"{module}:{name}"):
                 at = [each[0] for each in then].index(first)
                 then[at:] = [(each[0], Parameter.KEYWORD_ONLY, each[2]) for each in then[at:]]
-            if why := _trouble(module, name, then):
+            if why := _problem(module, name, then):
                 yield f"{module}:{name}", why
 
 
@@ -85,7 +85,7 @@ def _import_both_ways(module: str) -> None:
         raise ImportError(f"`from {package} import {name}` gives {found}")
 
 
-def _trouble(module: str, name: str, then: Parameters | None) -> str:
+def _problem(module: str, name: str, then: Parameters | None) -> str:
     owner, _, member = name.rpartition(".")
     holder = sys.modules[module]
     if owner and (holder := getattr(holder, owner, None)) is None:
@@ -113,7 +113,7 @@ def _ways_to_call(found: Any) -> list[Parameters | None]:
 
 
 def _takes_anything(function: Any) -> bool:
-    """Recognise a method that passes `*args, **kwargs` on. An adapted function is judged by its two ways."""
+    """Recognise a method that passes `*args, **kwargs` on. An adapted function is checked by its two ways."""
     both = inspect.CO_VARARGS | inspect.CO_VARKEYWORDS
     return (
         inspect.isfunction(function)
@@ -143,7 +143,7 @@ def _is_set_on_instances(owner: type, name: str) -> bool:
 
 
 def _shown(parameters: Parameters) -> str:
-    return "(" + ", ".join(name + "=" * has_default for name, _, has_default in parameters) + ")"
+    return "(" + ", ".join(f"{name}=" if has_default else name for name, _, has_default in parameters) + ")"
 
 
 if __name__ == "__main__":

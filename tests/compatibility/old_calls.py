@@ -247,10 +247,10 @@ def of_expressions(directory):
         ordering.cost(["a"]),
         ordering.sorts(types.list_of(cel.INT), cel.INT),
     )
-    x, one, told = ast.Ident(0, "x"), ast.Literal(1, 1), []
-    literals.common([x, one], [cel.INT, cel.STRING], False, lambda *why: told.append(why))
-    literals.check_argument("duration", [ast.Literal(3, "soon")], lambda *why: told.append(why))
-    yield told
+    x, one, reported = ast.Ident(0, "x"), ast.Literal(1, 1), []
+    literals.common([x, one], [cel.INT, cel.STRING], False, lambda *why: reported.append(why))
+    literals.check_argument("duration", [ast.Literal(3, "soon")], lambda *why: reported.append(why))
+    yield reported
     more = ast.Call(0, "_+_", (x, one))
     mapped = ast.Comprehension(0, "map", ast.Ident(0, "all"), ("x",), more, ast.Call(0, "_>_", (x, one)))
     maybe = ast.Select(0, ast.MapOf(0, [(ast.Literal(0, "a"), one, False)]), "b", optional=True)

@@ -18,7 +18,7 @@ format adds a commit that writes the new one."""
 PACKAGES = ("certs", "store", "control_plane", "node", "cluster")
 TIMEOUT_S = 240
 # The first releases gave up a start after 60 s, which is too soon on a machine that runs other tests.
-PATIENT = (
+SLOW_START = (
     "import sys, cluster.up, cluster.cli; cluster.up.START_TIMEOUT_S = 180.0; sys.exit(cluster.cli.main())"
 )
 
@@ -34,7 +34,7 @@ class Release:
         """One command of that release. Its processes import nothing of today's code."""
         environment = {**os.environ, "BALSA_HOME": str(home), "PYTHONPATH": str(self.source)}
         done = subprocess.run(
-            [sys.executable, "-c", PATIENT, *words],
+            [sys.executable, "-c", SLOW_START, *words],
             cwd=self.source,
             env=environment,
             stdin=subprocess.DEVNULL,

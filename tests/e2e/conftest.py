@@ -50,10 +50,10 @@ class Cluster:
         return "".join(texts)
 
     def status(self) -> dict[str, Any]:
-        said = self.balsa(
+        output = self.balsa(
             "status", "-o", "json", check=False
         )  # with warnings, if a file was edited meanwhile
-        found: dict[str, Any] = json.JSONDecoder().raw_decode(said)[0]
+        found: dict[str, Any] = json.JSONDecoder().raw_decode(output)[0]
         return found
 
     def process(self, name: str) -> dict[str, Any]:
@@ -128,6 +128,6 @@ def namespace_for(cluster: Cluster, tmp_path: Path, binary: Path) -> Iterator[Ku
         made.run("delete", "namespace", namespace, "--wait=false")
 
 
-def skip_without_control_groups(cluster: Cluster) -> None:
+def skip_without_cgroups(cluster: Cluster) -> None:
     if "✓ cgroup" not in cluster.balsa("doctor"):
         pytest.skip("cgroups are not writable")

@@ -27,7 +27,7 @@ def expire(pki: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     authority.issue_client("kubernetes-admin").write(pki / "admin.crt", pki / "admin.key")
 
 
-def test_up_mends_certificates_and_tells_of_a_restore(
+def test_up_repairs_certificates_and_tells_of_a_restore(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     cluster = Cluster(tmp_path / "home")

@@ -28,7 +28,7 @@ OUR_KEYS = b'{"key": "L2JhbHNhLWJlbmNoLw==", "range_end": "L2JhbHNhLWJlbmNoMA=="
 class Bench:
     def __init__(self, cluster: Cluster) -> None:
         self.cluster, self.home = cluster, Home(cluster.home)
-        self.ask = ClusterClient(self.home, spec_file.load(self.home))
+        self.api = ClusterClient(self.home, spec_file.load(self.home))
 
     def start(self, line: str) -> subprocess.Popen[bytes]:
         words = [sys.executable, "-m", "cluster.cli", "bench", "-o", "json", *shlex.split(line)]
@@ -45,7 +45,7 @@ class Bench:
     def made(self) -> list[str]:
         """List the kinds of things that runs have in the cluster."""
         found = {
-            each: self.ask.api(f"/api/v1/{each}?labelSelector=balsa.dev/bench")[0]
+            each: self.api.api(f"/api/v1/{each}?labelSelector=balsa.dev/bench")[0]
             for each in ("namespaces", "pods")
         }
         counts = {name: listed["items"] for name, listed in found.items()}
@@ -53,8 +53,8 @@ class Bench:
         return [name for name, count in counts.items() if count]
 
     def store(self, path: str, body: bytes = b"{}") -> dict[str, Any]:
-        url = self.ask.spec.store_endpoints()[0] + path
-        return json.loads(client.request("POST", url, self.ask.store_context, body)[1])
+        url = self.api.spec.store_endpoints()[0] + path
+        return json.loads(client.request("POST", url, self.api.store_context, body)[1])
 
 
 @pytest.fixture
@@ -77,7 +77,7 @@ def test_a_kubeconfig_and_endpoints_with_json_and_large_objects(bench: Bench) ->
     pki, names = bench.home.pki, ["store-put", "store-range", "api-watch"]
     line = (
         f"{' '.join(names)} {BRIEF} --encoding json --kind configmap --size 100KiB --objects 2 --watchers 2 "
-        f"--kubeconfig {bench.home.kubeconfig} --endpoints {','.join(bench.ask.spec.store_endpoints())} "
+        f"--kubeconfig {bench.home.kubeconfig} --endpoints {','.join(bench.api.spec.store_endpoints())} "
         f"--cacert {pki}/store-ca.crt --cert {pki}/store-client.crt --key {pki}/store-client.key"
     )
     assert measured(bench.run(line)) == names

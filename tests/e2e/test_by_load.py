@@ -105,7 +105,7 @@ def apiservers(cluster: Cluster) -> list[str]:
 
 
 @pytest.mark.parametrize(
-    ("text", "said"),
+    ("text", "expected"),
     [
         ("6..2", "'6..2' begins with the larger number; try 2..6"),
         ("0..3", "'0..3' is not two numbers from 1 to 100, such as 2..4"),
@@ -113,7 +113,7 @@ def apiservers(cluster: Cluster) -> list[str]:
         ("2..", "'2..' is not two numbers"),
     ],
 )
-def test_bad_bounds(text: str, said: str, tmp_path: Path) -> None:
+def test_bad_bounds(text: str, expected: str, tmp_path: Path) -> None:
     cluster = Cluster(tmp_path / "home")
-    assert said in cluster.balsa("up", "--apiservers", text, check=False)
+    assert expected in cluster.balsa("up", "--apiservers", text, check=False)
     assert not cluster.home.exists()

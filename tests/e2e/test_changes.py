@@ -93,7 +93,7 @@ class Client:
     def __init__(self, home: Path) -> None:
         spec = spec_file.load(Home(home))
         assert spec is not None
-        self._ask = ClusterClient(Home(home), spec)
+        self._cluster = ClusterClient(Home(home), spec)
         self.answers: Counter[str] = Counter()
         self._ended = threading.Event()
         self._thread = threading.Thread(target=self._run)
@@ -109,7 +109,9 @@ class Client:
     def _run(self) -> None:
         while not self._ended.wait(0.01):
             try:
-                answer = get(f"{self._ask.spec.server()}/api/v1/namespaces/default", self._ask.api_context)
+                answer = get(
+                    f"{self._cluster.spec.server()}/api/v1/namespaces/default", self._cluster.api_context
+                )
                 self.answers[str(answer[0])] += 1
             except ConnectionResetError:
                 continue
@@ -120,9 +122,9 @@ class Client:
 def test_a_running_cluster_takes_another_shape(small: Cluster, tmp_path: Path) -> None:
     kubectl = Kubectl(kubectls.found()[-1], small.kubeconfig, tmp_path / "cache", "default")
     with Client(small.home) as client:
-        said = small.balsa("up", "--nodes=2", "--schedulers=2", "--flag", "apiserver=--event-ttl=2h")
-        assert "nodes: 1 → 2" in said
-        assert "2 nodes Ready" in said
+        output = small.balsa("up", "--nodes=2", "--schedulers=2", "--flag", "apiserver=--event-ttl=2h")
+        assert "nodes: 1 → 2" in output
+        assert "2 nodes Ready" in output
         assert "--event-ttl=2h" in flags_of(small, "apiserver-1")
         small.balsa("up", "--apiservers=2", "--schedulers=0", "--reset", "apiserver=--event-ttl")
     assert set(client.answers) == {"200"}
@@ -162,8 +164,8 @@ def test_what_does_not_work_is_undone(small: Cluster) -> None:
     before = (small.home / "cluster.json").read_bytes()
     wrong = ("--nodes=2", "--flag", "apiserver=--service-cluster-ip-range=10.0.0.0/99")
     for state in ("running", "stopped"):
-        said = small.balsa("up", *wrong, check=False)
-        assert "apiserver-1 cannot start: " in said, state
+        output = small.balsa("up", *wrong, check=False)
+        assert "apiserver-1 cannot start: " in output, state
         assert (small.home / "cluster.json").read_bytes() == before
         assert "1 node Ready" in small.balsa("up")
         small.balsa("down")
@@ -173,10 +175,10 @@ def test_a_stopped_cluster_starts_in_its_new_shape(small: Cluster) -> None:
     small.balsa("up", "--nodes=2")
     port = small.process("apiserver-1")["port"]
     small.balsa("down")
-    said = small.balsa(
+    output = small.balsa(
         "up", "--nodes=1", "--reset", "port", "--controller-managers=0", "--cloud-controller-managers=0"
     )
-    assert "nodes: 2 → 1" in said
+    assert "nodes: 2 → 1" in output
     assert names(small) == {"store-1", "apiserver-1", "node-1", "scheduler-1"}
     assert small.process("apiserver-1")["port"] != port
     assert not (small.home / "nodes" / "node-2").exists()

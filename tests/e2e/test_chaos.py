@@ -67,7 +67,7 @@ class Site:
     def __init__(self, cluster: Cluster) -> None:
         self.cluster = cluster
         self.home = Home(cluster.kubeconfig.parent)
-        self.ask = ClusterClient(self.home, spec_file.load(self.home))
+        self.api = ClusterClient(self.home, spec_file.load(self.home))
         self.url = f"http://127.0.0.1:{cluster.get('service/web')['spec']['ports'][0]['nodePort']}/"
 
     @contextmanager
@@ -75,17 +75,17 @@ class Site:
         """As `Cluster.fault`, without the time that two commands take."""
         entry = plan.entry(text.split(), default_for="5m")
         lease, struck = strikes.land(
-            self.ask, schedule.drawn(entry, [entry.target], random.Random()), os.getpid()
+            self.api, schedule.drawn(entry, [entry.target], random.Random()), os.getpid()
         )
         try:
             yield
         finally:
             control.call(self.home, {"op": "heal", "ids": [lease]})
-        until(lambda: not steady.unwell(self.ask, struck), "all is well")
+        until(lambda: not steady.unwell(self.api, struck), "all is well")
 
     def answer(self, url: str, body: bytes | None = None, timeout_s: float = 20.0) -> bytes:
         """Empty when there is no good one."""
-        context = self.ask.store_context if body else self.ask.api_context
+        context = self.api.store_context if body else self.api.api_context
         with pytest.MonkeyPatch.context() as patch:
             patch.setattr(client, "REQUEST_TIMEOUT_S", timeout_s)
             try:
@@ -96,12 +96,12 @@ class Site:
 
     def pod_says(self, path: str = "", timeout_s: float = 20.0) -> bytes:
         """The API server's way to a pod leads through the cable of its node."""
-        proxy = f"{self.ask.spec.server()}/api/v1/namespaces/default/services/web:8080/proxy/"
+        proxy = f"{self.api.spec.server()}/api/v1/namespaces/default/services/web:8080/proxy/"
         return self.answer(proxy + path, timeout_s=timeout_s)
 
     def writes(self, timeout_s: float = 20.0) -> bytes:
         """Through store-3."""
-        return self.answer(f"{self.ask.spec.store_endpoints()[2]}/v3/kv/put", b'{"key":"eA=="}', timeout_s)
+        return self.answer(f"{self.api.spec.store_endpoints()[2]}/v3/kv/put", b'{"key":"eA=="}', timeout_s)
 
     def process(self, name: str) -> dict[str, Any]:
         return strikes.processes(self.home)[name]
@@ -137,10 +137,10 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
     assert leftovers.of_cluster(made.home.root) == []
 
 
-def seconds_for(ask: Any) -> float:
+def seconds_for(send: Any) -> float:
     """0 when there is no answer."""
     began = time.monotonic()
-    return time.monotonic() - began if ask() else 0.0
+    return time.monotonic() - began if send() else 0.0
 
 
 @pytest.mark.parametrize("direction", ["both", "out"])
@@ -173,7 +173,7 @@ def test_a_member_that_is_cut_off_takes_no_write(site: Site) -> None:
 
 
 def test_an_apiserver_that_is_cut_off_reads_nothing(site: Site) -> None:
-    url = f"{site.ask.spec.server()}/api/v1/namespaces/default"
+    url = f"{site.api.spec.server()}/api/v1/namespaces/default"
     with site.fault("partition apiserver-1"):
         until(lambda: not site.answer(url, timeout_s=SILENCE_S), "reads fail")
     assert site.answer(url)
@@ -182,8 +182,8 @@ def test_an_apiserver_that_is_cut_off_reads_nothing(site: Site) -> None:
 def test_an_apiserver_that_is_cut_off_lets_its_watchers_go(site: Site) -> None:
     """The watch ends instead of staying silent. This server is the only one, so it keeps its connections."""
     with (
-        socket.create_connection(("127.0.0.1", site.ask.spec.ports["apiserver"]), timeout=90) as plain,
-        site.ask.api_context.wrap_socket(plain, server_hostname="localhost") as watch,
+        socket.create_connection(("127.0.0.1", site.api.spec.ports["apiserver"]), timeout=90) as plain,
+        site.api.api_context.wrap_socket(plain, server_hostname="localhost") as watch,
         watch.makefile("rb") as answer,
     ):
         watch.sendall(
@@ -270,4 +270,4 @@ def test_faults_end_with_their_run(site: Site, tmp_path: Path, how: signal.Signa
             process.communicate()
     assert process.returncode == status
     assert (tmp_path / "report.html").exists() == (how is signal.SIGINT)
-    until(lambda: not steady.unwell(site.ask, ["scheduler-1"]), "all is well")
+    until(lambda: not steady.unwell(site.api, ["scheduler-1"]), "all is well")

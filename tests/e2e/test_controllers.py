@@ -311,6 +311,9 @@ def test_a_deployment_grows_with_what_its_pods_use(newest: Kubectl) -> None:
     newest("apply", "-f", "-", input=AUTOSCALER)
     until(lambda: newest.json("get", "deployment", "busy")["spec"]["replicas"] == 3, "three replicas", 60)
     until(lambda: newest.json("get", "hpa", "busy")["status"].get("desiredReplicas") == 3, "its status")
-    said = {each["type"]: each for each in newest.json("get", "hpa", "busy")["status"]["conditions"]}
-    assert (said["ScalingActive"]["status"], said["ScalingLimited"]["reason"]) == ("True", "TooManyReplicas")
+    conditions = {each["type"]: each for each in newest.json("get", "hpa", "busy")["status"]["conditions"]}
+    assert (conditions["ScalingActive"]["status"], conditions["ScalingLimited"]["reason"]) == (
+        "True",
+        "TooManyReplicas",
+    )
     assert "SuccessfulRescale" in newest("describe", "hpa", "busy")

@@ -75,9 +75,11 @@ def test_what_is_refused(kubectl: Kubectl, crd: Object) -> None:
 def test_explain(kubectl: Kubectl, crd: Object) -> None:
     kubectl("apply", "-f", "-", input=text(crd))
     kubectl("wait", "--for=condition=established", f"crd/{crd['metadata']['name']}", "--timeout=10s")
-    told = until(lambda: kubectl.run("explain", f"crontabs.{crd['spec']['group']}.spec").stdout, "explained")
-    assert "What is run." in told
-    assert "cronSpec\t<string>" in told
+    reported = until(
+        lambda: kubectl.run("explain", f"crontabs.{crd['spec']['group']}.spec").stdout, "explained"
+    )
+    assert "What is run." in reported
+    assert "cronSpec\t<string>" in reported
     kubectl("delete", "crd", crd["metadata"]["name"])
 
 

@@ -54,19 +54,19 @@ def dual(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Kubectl]:
 
 def reaches(kubectl: Kubectl, *urls: str) -> list[bool]:
     """Each of them, from the pod `client`."""
-    ask = "; ".join(f"curl -gs -m 5 -o /dev/null {each}; echo $?" for each in urls)
-    return [code == "0" for code in kubectl("exec", "client", "--", "sh", "-c", ask).split()]
+    script = "; ".join(f"curl -gs -m 5 -o /dev/null {each}; echo $?" for each in urls)
+    return [code == "0" for code in kubectl("exec", "client", "--", "sh", "-c", script).split()]
 
 
 def test_nodes_and_pods_have_both(dual: Kubectl) -> None:
     node = dual.json("get", "node", "node-1")
     internal = [each["address"] for each in node["status"]["addresses"] if each["type"] == "InternalIP"]
     assert internal == ["172.30.0.11", "fd00:172:30::11"]
-    former = dual("get", "pod", "former", "-o", ADDRESSES).split()
+    previous = dual("get", "pod", "former", "-o", ADDRESSES).split()
     four, six = dual("get", "pod", "web", "-o", ADDRESSES).split()
-    assert (len(former), six.startswith("fd00:10:244:1::")) == (1, True)
+    assert (len(previous), six.startswith("fd00:10:244:1::")) == (1, True)
     assert f"{six}\tweb" in dual("exec", "web", "--", "cat", "/etc/hosts")
-    assert reaches(dual, f"http://{four}/", f"http://[{six}]/", f"http://{former[0]}/") == [True] * 3
+    assert reaches(dual, f"http://{four}/", f"http://[{six}]/", f"http://{previous[0]}/") == [True] * 3
 
 
 def test_a_service_gets_a_second_address_and_loses_it(dual: Kubectl) -> None:

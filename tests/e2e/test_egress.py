@@ -1,4 +1,4 @@
-"""Pods reach the servers of the user's machine by name. All else of the way out is tested in a machine of its own:
+"""Pods reach the servers of the user's machine by name. All else of egress is tested in a machine of its own:
 see tests/node/network/egress."""
 
 from __future__ import annotations

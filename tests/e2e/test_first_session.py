@@ -18,8 +18,8 @@ SESSION = "".join(re.findall(r"^```\n(.*?)^```", FIRST_SESSION, re.MULTILINE | r
 def project(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Project]:
     needs_a_shell()
     made = Project(tmp_path_factory.mktemp("first"))
-    said = made.type(f".venv/bin/balsa up {SIZE}")
-    assert "export KUBECONFIG=" in said
+    output = made.type(f".venv/bin/balsa up {SIZE}")
+    assert "export KUBECONFIG=" in output
     try:
         yield made
     finally:
@@ -28,10 +28,10 @@ def project(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Project]:
 
 
 def test_the_session(project: Project) -> None:
-    said = project.type(SESSION)
-    assert "Directory listing for /" in said
-    assert "killed store-" in said
-    assert "deployment/web has all its 6 pods available" in said
+    output = project.type(SESSION)
+    assert "Directory listing for /" in output
+    assert "killed store-" in output
+    assert "deployment/web has all its 6 pods available" in output
     address = "$(kubectl get service web -o jsonpath='{.spec.clusterIP}')"
     script = f'export KUBECONFIG="$PWD/.balsa/kubeconfig"; .venv/bin/balsa net curl "http://{address}/"'
     assert "Directory listing for /" in project.type(script)
@@ -40,20 +40,20 @@ def test_the_session(project: Project) -> None:
 def test_below_the_project(project: Project) -> None:
     (project.directory / "src" / "deep").mkdir(parents=True)
     balsa = "../../.venv/bin/balsa"
-    said = project.type(
+    output = project.type(
         f"{balsa} status; {balsa} why node/node-1; {balsa} logs node-1; {balsa} store status", "src/deep"
     )
-    assert "controller-manager-1" in said
-    assert "node/node-1 has been ready" in said
-    assert said.count("https://127.0.0.1:") >= 3
+    assert "controller-manager-1" in output
+    assert "node/node-1 has been ready" in output
+    assert output.count("https://127.0.0.1:") >= 3
     refused = project.run(f"{balsa} down --delete", "src/deep")
     assert refused.returncode == 1
     assert project.home.is_running()
 
 
 def test_what_was_printed_can_be_pasted(project: Project) -> None:
-    said = project.type(".venv/bin/balsa up")
-    export = next(line.strip() for line in said.splitlines() if "export KUBECONFIG" in line)
+    output = project.type(".venv/bin/balsa up")
+    export = next(line.strip() for line in output.splitlines() if "export KUBECONFIG" in line)
     assert "node-1" in project.type(f"{export}\nkubectl get nodes")
     assert "node-1" in project.type('eval "$(.venv/bin/balsa env)"; kubectl get nodes')
 
@@ -61,10 +61,10 @@ def test_what_was_printed_can_be_pasted(project: Project) -> None:
 def test_a_lost_kubeconfig(project: Project) -> None:
     project.home.kubeconfig.unlink()
     assert "leader" in project.type(".venv/bin/balsa status; .venv/bin/balsa why node/node-1")
-    said = project.type(
+    output = project.type(
         'export KUBECONFIG="$(.venv/bin/balsa kubeconfig)"; kubectl --context balsa get nodes'
     )
-    assert "node-1" in said
+    assert "node-1" in output
 
 
 USERS_OWN = """# written by hand
@@ -84,9 +84,9 @@ def test_merged_into_the_users_own(project: Project) -> None:
     real = project.user / "dotfiles"
     real.write_text(USERS_OWN)
     config.symlink_to(real)
-    said = project.type(".venv/bin/balsa kubeconfig --merge; kubectl get nodes")
-    assert "to switch back: kubectl config use-context prod" in said
-    assert "node-1" in said
+    output = project.type(".venv/bin/balsa kubeconfig --merge; kubectl get nodes")
+    assert "to switch back: kubectl config use-context prod" in output
+    assert "node-1" in output
     assert config.is_symlink()
     assert real.with_name("dotfiles.before-balsa").read_text() == USERS_OWN
     path = "{.users[?(@.name=='me')].user.token}"
@@ -105,8 +105,8 @@ def test_the_end(project: Project) -> None:
     """The context goes with its cluster, and nothing of it is left."""
     (project.user / ".kube" / "config").write_text(USERS_OWN)
     project.type(".venv/bin/balsa kubeconfig --merge")
-    said = project.type(".venv/bin/balsa down --delete")
-    assert "deleted the cluster" in said
-    assert "still there" not in said
+    output = project.type(".venv/bin/balsa down --delete")
+    assert "deleted the cluster" in output
+    assert "still there" not in output
     assert not project.home.root.exists()
     assert project.type("kubectl config get-contexts -o name") == "prod\n"

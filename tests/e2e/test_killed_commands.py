@@ -1,4 +1,4 @@
-"""After a command was killed, the next one gives the old state or the new one, whole, or names the way out."""
+"""After a command was killed, the next one gives the old state or the new one, whole, or names the remedy."""
 
 from __future__ import annotations
 
@@ -137,8 +137,8 @@ def test_up_from_a_saved_cluster(own: Victim, tmp_path: Path) -> None:
             copy.dies(step, "up", "--from", file)
             if not layout.holds_cluster(Home(copy.home)):
                 copy.balsa("up", "--from", file)
-            elif READY not in (said := copy.balsa("up", check=False)):
-                assert f"--from {file}" in said
+            elif READY not in (output := copy.balsa("up", check=False)):
+                assert f"--from {file}" in output
                 copy.balsa("up", "--from", file)
             assert (copy.maps(), copy.volume()) == (objects, FILES)
             copy.assert_settled()
@@ -263,8 +263,8 @@ def test_rm_that_stopped_half_way(seed: int, own: Victim) -> None:
     for path in sorted(own.home.rglob("*")):
         if not path.is_dir() and (rng.random() < share or any(map(path.is_relative_to, gone))):
             path.unlink()
-    said = own.balsa("up", *SMALL, check=False)
-    assert READY in said or "balsa down --delete" in said, said
+    output = own.balsa("up", *SMALL, check=False)
+    assert READY in output or "balsa down --delete" in output, output
     own.balsa("down", "--delete", "--now")
     assert not own.home.exists()
 
@@ -279,15 +279,15 @@ def test_join_and_leave(tmp_path: Path) -> None:
             return other.name in first.kubectl("get", "nodes", "-o=name")
 
         def leave() -> None:
-            said = other.balsa("leave", check=False)
-            assert "has left" in said or "has joined no cluster" in said, said
+            output = other.balsa("leave", check=False)
+            assert "has left" in output or "has joined no cluster" in output, output
             assert not is_member()
             assert not other.home.exists() or not any(other.home.iterdir())
 
         def of_join(step: Step) -> None:
             other.run(*step.command(*joining), check=False)
-            if "is the node" not in (said := other.balsa(*joining, check=False)):
-                assert "`balsa up` starts it" in said, said
+            if "is the node" not in (output := other.balsa(*joining, check=False)):
+                assert "`balsa up` starts it" in output, output
                 other.balsa("up")
             first.kubectl("wait", "--for=condition=Ready", f"node/{other.name}")
             leave()
@@ -299,8 +299,8 @@ def test_join_and_leave(tmp_path: Path) -> None:
 
         def of_rejoin(step: Step) -> None:
             other.run(*step.command(*joining, "--rejoin"), check=False)
-            said = other.balsa("up", check=False)
-            assert "Ready" in said or "repeat `balsa join`" in said, said
+            output = other.balsa("up", check=False)
+            assert "Ready" in output or "repeat `balsa join`" in output, output
             other.balsa(*joining, "--rejoin")
 
         sweep(of_join, "rename .*/node.key$")

@@ -87,8 +87,10 @@ def ips(first: Host) -> dict[str, str]:
 
 
 def answers(first: Host, node: str, *urls: str, timeout_s: float = 10) -> list[str]:
-    said = first.kubectl("exec", f"on-{node}", "--", "python3", "-c", GET, str(timeout_s), *urls, check=False)
-    return said.splitlines()
+    output = first.kubectl(
+        "exec", f"on-{node}", "--", "python3", "-c", GET, str(timeout_s), *urls, check=False
+    )
+    return output.splitlines()
 
 
 def from_host(host: Host, url: str) -> str:
@@ -98,8 +100,8 @@ def from_host(host: Host, url: str) -> str:
 def wait_until_all_are_reached(first: Host, *sources: str) -> None:
     def wrong(node: str) -> object:
         there = ips(first)
-        said = answers(first, node, *(f"http://{there[each]}:8080" for each in NODES), timeout_s=3)
-        return said != [f"on-{each} {there[node]} 200000" for each in NODES] and said
+        output = answers(first, node, *(f"http://{there[each]}:8080" for each in NODES), timeout_s=3)
+        return output != [f"on-{each} {there[node]} 200000" for each in NODES] and output
 
     for node in sources:
         until(
@@ -130,8 +132,8 @@ def test_another_machine_reaches_node_ports_the_ingress_and_with_a_role_the_api(
     first, other, _ = lan.hosts[:3]
     for url in (f"http://{first.address}:30080", f"http://{other.address}:30080", f"http://{first.address}"):
         until(lambda url=url: from_host(other, url).startswith("on-m12"), url)
-    said = first.balsa("kubeconfig", "--user=alice", "--role=edit", "--namespace=default", "--valid-for=1h")
-    (other.directory / "alice").write_text(said)
+    output = first.balsa("kubeconfig", "--user=alice", "--role=edit", "--namespace=default", "--valid-for=1h")
+    (other.directory / "alice").write_text(output)
     assert "Forbidden" in other.kubectl("--kubeconfig=alice", "get", "nodes", check=False)
     assert "on-m11" in other.kubectl("--kubeconfig=alice", "get", "pods")
     until(lambda: "on-m11" in other.kubectl("--kubeconfig=alice", "top", "pods", check=False), "its figures")
@@ -142,7 +144,7 @@ def test_another_machine_reaches_node_ports_the_ingress_and_with_a_role_the_api(
             assert from_host(other, "http://127.0.0.1:9000").startswith("on-m12")
         finally:
             forwarding.kill()
-    first.run(*said.partition("sooner: ")[2].splitlines()[0].split())
+    first.run(*output.partition("sooner: ")[2].splitlines()[0].split())
     until(lambda: "Forbidden" in other.kubectl("--kubeconfig=alice", "get", "pods", check=False), "the end")
 
 
@@ -196,7 +198,9 @@ def test_only_the_addresses_of_joined_machines_are_heard(lan: Lan, vni: int) -> 
         )
         stranger.run(sys.executable, "-c", SEND, str(size), there["node-1"])
         stranger.sh(f"ip link delete vx; ip address delete {source.address}/32 dev lo")
-    heard = until(lambda: first.kubectl("logs", "on-node-1"), wanted=lambda said: f"of {sizes[2]}\n" in said)
+    heard = until(
+        lambda: first.kubectl("logs", "on-node-1"), wanted=lambda output: f"of {sizes[2]}\n" in output
+    )
     assert [each for each in sizes if f"of {each}\n" in heard] == sizes[2:]
 
 

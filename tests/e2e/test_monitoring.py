@@ -16,10 +16,10 @@ def test_a_pod_with_the_nodes_network_finds_the_usual_ports(newest: Kubectl) -> 
     )
     command = f"curl -sk {urls}; echo; exec sleep 3600"
     newest("run", "look", "--image=busybox", f"--overrides={spec}", "--command", "--", "sh", "-c", command)
-    said = until(
+    output = until(
         lambda: newest.run("logs", "look").stdout, "answers", wanted=lambda text: "Unauthorized" in text
     )
-    assert '"healthy": true}nftables' in said
+    assert '"healthy": true}nftables' in output
     path = "/api/v1/nodes/node-1:10250/proxy/metrics/cadvisor"
     until(lambda: 'container_memory_rss{container="look"' in newest("get", "--raw", path), "its usage")
 

@@ -52,8 +52,8 @@ class Town:
 
     def reaches(self, client: str, *places: str) -> list[bool]:
         """Each place, in one go."""
-        ask = "; ".join(f"curl -s -m 5 -o /dev/null http://{place}/; echo $?" for place in places)
-        return [code == "0" for code in self.kubectl("exec", client, "--", "sh", "-c", ask).split()]
+        script = "; ".join(f"curl -s -m 5 -o /dev/null http://{place}/; echo $?" for place in places)
+        return [code == "0" for code in self.kubectl("exec", client, "--", "sh", "-c", script).split()]
 
     def soon(self, client: str, places: tuple[str, ...], expected: list[bool]) -> None:
         until(lambda: self.reaches(client, *places) == expected, f"{client} reaches {places}: {expected}")
@@ -94,11 +94,11 @@ def test_deny_all_then_open_what_is_needed(town: Town) -> None:
     town.soon("stranger", direct, [True, True, True])
 
 
-def test_a_new_pod_has_its_walls_from_the_start(town: Town) -> None:
+def test_a_new_pod_is_isolated_from_the_start(town: Town) -> None:
     town.policy("deny-all", egress=[])
     town.soon("stranger", (town.service,), [False])
-    ask = f"curl -s -m 5 http://{town.pod}:8080/ || curl -s -m 5 http://{town.service}/ || echo closed"
-    town.kubectl("run", "new", "--image=python:3", "--restart=Never", "--", "sh", "-c", ask)
+    script = f"curl -s -m 5 http://{town.pod}:8080/ || curl -s -m 5 http://{town.service}/ || echo closed"
+    town.kubectl("run", "new", "--image=python:3", "--restart=Never", "--", "sh", "-c", script)
     town.kubectl("wait", "pod/new", "--for=jsonpath={.status.phase}=Succeeded", "--timeout=30s")
     assert town.kubectl("logs", "new").strip() == "closed"
 

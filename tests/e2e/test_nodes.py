@@ -128,8 +128,8 @@ def test_a_scraper_reads_a_nodes_metrics_with_its_token(newest: Kubectl) -> None
     newest("create", "clusterrolebinding", role, f"--clusterrole={role}", account)
     try:
         token = "/var/run/secrets/kubernetes.io/serviceaccount/token"
-        ask = f'curl -sk -H "Authorization: Bearer $(cat {token})" {url}'
-        containers = [{"name": "main", "image": "busybox", "command": ["sh", "-c", ask]}]
+        script = f'curl -sk -H "Authorization: Bearer $(cat {token})" {url}'
+        containers = [{"name": "main", "image": "busybox", "command": ["sh", "-c", script]}]
         for name in ("scraper", "default"):
             body = pod(name, containers, serviceAccountName=name, restartPolicy="Never")
             newest("apply", "-f", "-", input=body)
@@ -182,8 +182,8 @@ def test_a_node_whose_agent_hangs_is_called_unknown_and_comes_back(
 
 def test_down_stops_containers_gracefully_unless_it_is_now(tmp_path: Path) -> None:
     """A job that exits with 0 when it is told to stop is not done, and runs again."""
-    one, said = Cluster(tmp_path / "cluster"), tmp_path / "said"
-    said.touch()
+    one, output = Cluster(tmp_path / "cluster"), tmp_path / "said"
+    output.touch()
     script = "trap 'echo saved >>/said; exit 0' TERM; echo up >>/said; while :; do sleep 0.1; done"
     container = {
         "name": "main",
@@ -192,18 +192,18 @@ def test_down_stops_containers_gracefully_unless_it_is_now(tmp_path: Path) -> No
         "lifecycle": {"preStop": {"exec": {"command": ["sh", "-c", "echo hook >>/said"]}}},
         "volumeMounts": [{"name": "said", "mountPath": "/said"}],
     }
-    volumes = [{"name": "said", "hostPath": {"path": str(said)}}]
+    volumes = [{"name": "said", "hostPath": {"path": str(output)}}]
     job = pod(
         "job", [container], restartPolicy="OnFailure", terminationGracePeriodSeconds=30, volumes=volumes
     )
     one.balsa("up", "--nodes=1", "--stores=1", "--apiservers=1", "--schedulers=1", "--controller-managers=1")
     try:
         Kubectl(kubectls.found()[-1], one.kubeconfig, one.home / "cache")("apply", "-f", "-", input=job)
-        until(lambda: said.read_text() == "up\n", "it runs")
+        until(lambda: output.read_text() == "up\n", "it runs")
         one.balsa("down")
         one.balsa("up")
-        until(lambda: said.read_text().count("up") == 2, "it runs again")
+        until(lambda: output.read_text().count("up") == 2, "it runs again")
     finally:
         one.balsa("down", "--now", check=False)
-    assert said.read_text().split() == ["up", "hook", "saved", "up"]
+    assert output.read_text().split() == ["up", "hook", "saved", "up"]
     assert leftovers.of_cluster(one.home) == []

@@ -80,7 +80,7 @@ def test_a_prepared_cluster_is_copied(project):
     project.type("balsa up -f balsa.yaml")
     layers = [layer(*files_of_shell(), ("gone", b"")), layer(("greeting", b"hello\n"), (".wh.gone", b""))]
     push(Image(layers, {"Cmd": [SHELL, "-c", WRITES]}), port)
-    said = project.type(f"""
+    output = project.type(f"""
         eval "$(balsa env --name shop)"
         kubectl -n kube-public get configmap local-registry-hosting -o yaml
         kubectl apply -f pod.json
@@ -89,9 +89,9 @@ def test_a_prepared_cluster_is_copied(project):
         kubectl -n shop get pod db -o 'jsonpath=uid={{.metadata.uid}}'
         balsa down --now >/dev/null
     """)
-    assert f'host: "localhost:{port}"' in said
-    assert "1 volume, 1 image in shop.balsa" in said
-    assert "the file holds 0 Secrets" in said
+    assert f'host: "localhost:{port}"' in output
+    assert "1 volume, 1 image in shop.balsa" in output
+    assert "the file holds 0 Secrets" in output
 
     copied = project.type(f"""
         export BALSA_IMAGES=$PWD/other-images
@@ -105,7 +105,7 @@ def test_a_prepared_cluster_is_copied(project):
         cmp -s ~/.local/share/balsa/clusters/{{shop,copy}}/pki/ca.key || echo other keys
         kubectl -n shop get pod db -o 'jsonpath=uid={{.metadata.uid}}'
     """)
-    uid = said[said.rindex("uid=") :]
+    uid = output[output.rindex("uid=") :]
     assert copied.splitlines() == [
         "balsa-copy",
         "hello",

@@ -30,7 +30,7 @@ PEER = ("python3", "-S", "-c", Path(peer.__file__).read_text())
 PODS = {"ann": "node-1", "bob": "node-1", "cem": "node-2", "dan": "node-2"}
 NODE_1, NODE_2 = ("172.30.0.11", "fd00:172:30::11"), ("172.30.0.12", "fd00:172:30::12")
 PORT, TARGET_PORT, HOST_PORT = 8086, 8080, 8090
-OUTSIDE = "192.0.2.7"  # the cluster has no way out, so that nothing is ever sent there
+OUTSIDE = "192.0.2.7"  # the cluster has no egress, so that nothing is ever sent there
 
 
 def urls(port: int, *hosts: str, schemes: tuple[str, ...] = ("tcp", "udp")) -> list[str]:
@@ -120,7 +120,7 @@ def town(in_mode: Town) -> Iterator[Town]:
 
 
 @pytest.mark.parametrize("server", ["ann", "dan"])
-def test_everybody_reaches_a_service_at_every_door(town: Town, server: str) -> None:
+def test_everybody_reaches_a_service_at_every_address(town: Town, server: str) -> None:
     addresses, node_port = town.serve(server)
     places = urls(PORT, *addresses, "web") + urls(node_port, *NODE_1, *NODE_2)
     for client in PODS:

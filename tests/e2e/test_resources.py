@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from tests.e2e.conftest import Cluster, skip_without_control_groups
+from tests.e2e.conftest import Cluster, skip_without_cgroups
 from tests.kubectl import Kubectl
 from tests.waiting import until
 
@@ -29,7 +29,7 @@ def pod(name: str, command: list[str], resources: dict[str, Any], **more: Any) -
 
 
 def test_one_that_takes_too_much_memory_is_killed(cluster: Cluster, newest: Kubectl) -> None:
-    skip_without_control_groups(cluster)
+    skip_without_cgroups(cluster)
     command = ["python3", "-c", TAKES_400_MIB]
     newest("apply", "-f", "-", input=pod("greedy", command, {"limits": {"memory": "32Mi"}}))
     until(lambda: "OOMKilled" in newest("get", "pod", "greedy"), "it is killed")
@@ -38,7 +38,7 @@ def test_one_that_takes_too_much_memory_is_killed(cluster: Cluster, newest: Kube
 
 
 def test_a_pod_grows_in_place(cluster: Cluster, newest: Kubectl) -> None:
-    skip_without_control_groups(cluster)
+    skip_without_cgroups(cluster)
     amounts = {"cpu": "100m", "memory": "64Mi"}
     policy = [{"resourceName": "memory", "restartPolicy": "NotRequired"}]
     command = ["python3", "-c", HOLDS_40_MIB]
@@ -83,7 +83,7 @@ def test_a_volume_beyond_its_limit_ends_the_pod(newest: Kubectl) -> None:
 
 def test_a_pod_is_resized_as_a_whole(cluster: Cluster, newest: Kubectl) -> None:
     """Its containers have no limits: they share the pod's."""
-    skip_without_control_groups(cluster)
+    skip_without_cgroups(cluster)
     container = {"image": "python:3", "command": ["python3", "-c", HOLDS_40_MIB]}
     whole = {"requests": {"cpu": "100m", "memory": "128Mi"}, "limits": {"memory": "128Mi"}}
     spec = {"containers": [{"name": name, **container} for name in ("a", "b")], "resources": whole}

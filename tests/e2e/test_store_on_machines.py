@@ -22,8 +22,8 @@ ROOT = Path(__file__).parents[2]
 def test_the_history_is_linearizable_under_partitions_and_a_cluster_runs_on_top(tmp_path: Path) -> None:
     with Lan(tmp_path) as lan, ExitStack() as running:
         members, user = [lan.add() for _ in range(3)], lan.add()
-        said = user.balsa("store", "certs", *(f"{each.name}={each.address}" for each in members))
-        *starts, on_top = (line.split()[1:] for line in said.splitlines() if line.startswith("balsa "))
+        output = user.balsa("store", "certs", *(f"{each.name}={each.address}" for each in members))
+        *starts, on_top = (line.split()[1:] for line in output.splitlines() if line.startswith("balsa "))
         for host, words in zip(members, starts, strict=True):
             for file in (user.directory / "store-certs" / host.name).iterdir():
                 (host.directory / file.name).write_bytes(file.read_bytes())
@@ -61,7 +61,7 @@ def test_the_history_is_linearizable_under_partitions_and_a_cluster_runs_on_top(
 
 
 def record(*addresses: str) -> None:
-    """Run on the clients' machine: name each leader, wait for its successor, and judge the history."""
+    """Run on the clients' machine: name each leader, wait for its successor, and verify the history."""
 
     async def leader_after(client: StoreClient, term: int) -> tuple[str, int] | None:
         for url, address in zip(client.endpoints, addresses, strict=True):

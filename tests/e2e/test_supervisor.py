@@ -105,14 +105,14 @@ def test_a_fault_after_a_pull(own: Checkout) -> None:
 
 
 def test_an_upgrade_fails_no_request_and_restarts_no_container(own: Checkout) -> None:
-    before, containers, said = own.pids(), own.containers(), []
+    before, containers, output = own.pids(), own.containers(), []
 
     def upgrade(begins) -> None:
         begins()
-        said.append(own.balsa("up"))
+        output.append(own.balsa("up"))
 
     assert own.felt(upgrade) == {}
-    assert "runs other code than this command" in said[0]
+    assert "runs other code than this command" in output[0]
     assert not before & own.pids()
     assert own.containers() == containers != []
     assert "another version" not in own.balsa("status")

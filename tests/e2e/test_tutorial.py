@@ -39,11 +39,11 @@ def test_the_tutorial(project: Project) -> None:
     for commands, shown in STEPS:
         step = partial(typed, project, commands)
         if commands.startswith(ONLY_LOOKS):
-            said = until(step, commands, wanted=lambda said, shown=shown: not missing(shown, said))
+            output = until(step, commands, wanted=lambda output, shown=shown: not missing(shown, output))
         else:
-            said = step()
-        assert missing(shown, said) == [], f"{commands}\n{said}"
-        printed += said
+            output = step()
+        assert missing(shown, output) == [], f"{commands}\n{output}"
+        printed += output
     killed = re.findall(r"killed (store-\d)", printed)[0]
     assert re.search(rf"{killed} +follower +running .* 1 +SIGKILL", printed)
     assert "spec.replicas: 3 → 5" in printed
@@ -62,9 +62,9 @@ def typed(project: Project, commands: str) -> str:
     return project.type(script)
 
 
-def missing(shown: str, said: str) -> list[str]:
+def missing(shown: str, output: str) -> list[str]:
     """Return the lines of the page's output that are not in the real one."""
-    lines = [shape(line) for line in said.splitlines()]
+    lines = [shape(line) for line in output.splitlines()]
 
     def is_printed(line: str) -> bool:
         pattern = ".*".join(map(re.escape, shape(line).split("…")))

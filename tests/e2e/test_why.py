@@ -40,7 +40,8 @@ def test_the_chain_of_causes(cluster: Cluster, newest: Kubectl) -> None:
         return cluster.balsa("why", target, "-n", newest.namespace, check=False)
 
     text = until(
-        lambda: said if "it requests" in (said := why("deployment/large")) else "", "the scheduler's answer"
+        lambda: output if "it requests" in (output := why("deployment/large")) else "",
+        "the scheduler's answer",
     )
     assert "deployment/large has 0 of 1 pod available" in text
     assert "fits on no node of 3" in text

@@ -161,14 +161,14 @@ def test_with_a_schema(client: Client, kubectl: Kubectl) -> None:
         accepts(kubectl, made, "test-foo", spec={"bars": [{"name": "test-bar"}]})
         plural, kind = made["spec"]["names"]["plural"], made["spec"]["names"]["kind"]
         head = {"kind": kind, "apiVersion": f"{made['spec']['group']}/v1", "metadata": {"name": "test-foo"}}
-        for bar, told in (
+        for bar, reported in (
             ({"name": "test-bar", "feeling": "NonExistentValue"}, 'Unsupported value: "NonExistentValue"'),
             ({"age": "10"}, "spec.bars[0].name: Required value"),
         ):
             for verb in ("create", "apply"):
                 done = kubectl.run(verb, "-f", "-", input=json.dumps({**head, "spec": {"bars": [bar]}}))
                 assert done.returncode == 1
-                assert told in done.stderr or 'missing required field "name"' in done.stderr
+                assert reported in done.stderr or 'missing required field "name"' in done.stderr
         for verb in ("create", "apply"):
             done = kubectl.run(verb, "-f", "-", input=json.dumps({**head, "spec": {"foo": True}}))
             assert 'unknown field "spec.foo"' in done.stderr

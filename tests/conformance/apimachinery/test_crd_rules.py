@@ -48,7 +48,7 @@ def test_what_satisfies_the_rules(client: Client, dynamic: Client, namespace: st
 
 
 @pytest.mark.parametrize(
-    ("spec", "rule", "told"),
+    ("spec", "rule", "expected"),
     [
         pytest.param(
             NUMBERS, "self.x + self.y > self.z", "undefined field 'z'", id="a property that is not there"
@@ -62,13 +62,13 @@ def test_what_satisfies_the_rules(client: Client, dynamic: Client, namespace: st
         ),
     ],
 )
-def test_rules_that_are_refused(client: Client, spec: Object, rule: str, told: str) -> None:
+def test_rules_that_are_refused(client: Client, spec: Object, rule: str, expected: str) -> None:
     """[sig-api-machinery] CustomResourceValidationRules MUST fail create of a custom resource definition that
     contains an x-kubernetes-validations rule that refers to a property that do not exist; … syntax error; …
     exceeds the estimated cost limit"""
     with pytest.raises(ApiError) as refused:
         crds.definitions(client).create(crds.definition(schema=schema(spec, rule)))
-    assert told in str(refused.value)
+    assert expected in str(refused.value)
 
 
 def test_transition_rules(client: Client, dynamic: Client, namespace: str) -> None:

@@ -76,8 +76,8 @@ def test_deny_attaching(hooks: Hooks, cluster: Cluster, tmp_path: Path) -> None:
     pods.create({"metadata": {"name": "to-be-attached-pod"}, "spec": pod_spec()})
     until(lambda: pods.get("to-be-attached-pod")["status"].get("phase") == "Running", "it runs")
     kubectl = Kubectl(found()[-1], cluster.kubeconfig, tmp_path / "cache", hooks.namespace)
-    told = kubectl.run("attach", "to-be-attached-pod", "-i", "-c=main", input="").stderr
-    assert "attaching to pod 'to-be-attached-pod' is not allowed" in told
+    reported = kubectl.run("attach", "to-be-attached-pod", "-i", "-c=main", input="").stderr
+    assert "attaching to pod 'to-be-attached-pod' is not allowed" in reported
 
 
 def test_deny_custom_resources(hooks: Hooks, dynamic: Client) -> None:

@@ -54,7 +54,7 @@ def break_probe(client: Client, cluster: Cluster, namespace: str, *names: str) -
     settled(sets, "ss", lambda obj: not obj["status"].get("readyReplicas"))  # its loop knows as well
 
 
-def mend_probe(cluster: Cluster, namespace: str, *names: str) -> None:
+def repair_probe(cluster: Cluster, namespace: str, *names: str) -> None:
     for name in names:
         execute(cluster, namespace, name, "touch", READY_IF)
 
@@ -149,7 +149,7 @@ def test_ordered_scaling_halts(client: Client, cluster: Cluster, namespace: str)
     of.change("ss", lambda obj: obj["spec"].update(replicas=3))
     settled(of, "ss", lambda obj: obj["status"].get("observedGeneration") == obj["metadata"]["generation"])
     assert [pod["metadata"]["name"] for pod in pods_of(client, namespace, SELECTOR)] == ["ss-0"]
-    mend_probe(cluster, namespace, "ss-0")
+    repair_probe(cluster, namespace, "ss-0")
     up(client, namespace, 3)
     with pods.watch(resourceVersion=version, labelSelector=SELECTOR) as events:
         for number in range(3):
@@ -160,7 +160,7 @@ def test_ordered_scaling_halts(client: Client, cluster: Cluster, namespace: str)
     settled(of, "ss", lambda obj: obj["status"].get("observedGeneration") == obj["metadata"]["generation"])
     assert len(pods_of(client, namespace, SELECTOR)) == 3
     # The last first: the lowest that is unhealthy need not become healthy to be taken away.
-    mend_probe(cluster, namespace, "ss-2", "ss-1", "ss-0")
+    repair_probe(cluster, namespace, "ss-2", "ss-1", "ss-0")
     until(lambda: pods.list(labelSelector=SELECTOR) == [], "none")
     with pods.watch(resourceVersion=version, labelSelector=SELECTOR) as events:
         for number in (2, 1, 0):
@@ -174,7 +174,7 @@ def test_burst_scaling(client: Client, cluster: Cluster, namespace: str) -> None
     break_probe(client, cluster, namespace, "ss-0")
     of.change("ss", lambda obj: obj["spec"].update(replicas=3))
     until(lambda: len(pods_of(client, namespace, SELECTOR)) == 3, "three pods")
-    mend_probe(cluster, namespace, "ss-0")
+    repair_probe(cluster, namespace, "ss-0")
     up(client, namespace, 3)
     break_probe(client, cluster, namespace, "ss-0", "ss-1", "ss-2")
     of.change("ss", lambda obj: obj["spec"].update(replicas=0))

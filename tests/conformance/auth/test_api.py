@@ -143,7 +143,7 @@ def test_root_certificates(client: Client, namespace: str) -> None:
     of.delete(name, gracePeriodSeconds=0)
     until(lambda: of.exists(name), "it is made again")
     of.update({"metadata": {"name": name}, "data": {"ca.crt": ""}})
-    until(lambda: of.get(name)["data"]["ca.crt"], "it is mended")
+    until(lambda: of.get(name)["data"]["ca.crt"], "it is repaired")
 
 
 @pytest.mark.parametrize("account", [None, True, False], ids=lambda value: f"account-{value}")

@@ -104,7 +104,7 @@ def test_describe(kubectl: Kubectl) -> None:
         input=document("v1", "Service", "agnhost-primary", {"selector": LABELS, "ports": ports}, LABELS),
     )
     [pod] = runs(kubectl, "app=agnhost")
-    told = kubectl("describe", "pod", pod["metadata"]["name"])
+    reported = kubectl("describe", "pod", pod["metadata"]["name"])
     for line in (
         r"Name:\s+agnhost-primary-",
         rf"Namespace:\s+{kubectl.namespace}",
@@ -119,8 +119,8 @@ def test_describe(kubectl: Kubectl) -> None:
         r"State:\s+Running",
         r"QoS Class:\s+BestEffort",
     ):
-        assert re.search(line, told), told
-    told = kubectl("describe", "rc", "agnhost-primary")
+        assert re.search(line, reported), reported
+    reported = kubectl("describe", "rc", "agnhost-primary")
     for line in (
         r"Name:\s+agnhost-primary",
         r"Selector:\s+app=agnhost,role=primary",
@@ -130,12 +130,12 @@ def test_describe(kubectl: Kubectl) -> None:
         r"Image:",
         r"Events:",
     ):
-        assert re.search(line, told), told
+        assert re.search(line, reported), reported
     until(
         lambda: re.search(r"Endpoints:\s+\S+:8080", kubectl("describe", "service", "agnhost-primary")),
         "the service has its endpoint",
     )
-    told = kubectl("describe", "service", "agnhost-primary")
+    reported = kubectl("describe", "service", "agnhost-primary")
     for line in (
         r"Type:\s+ClusterIP",
         r"IP:\s+\S+",
@@ -143,9 +143,9 @@ def test_describe(kubectl: Kubectl) -> None:
         r"Endpoints:\s+\S+:8080",
         r"Session Affinity:\s+None",
     ):
-        assert re.search(line, told), told
+        assert re.search(line, reported), reported
     node = pod["spec"]["nodeName"]
-    told = kubectl("describe", "node", node)
+    reported = kubectl("describe", "node", node)
     for line in (
         rf"Name:\s+{node}",
         "Labels:",
@@ -158,7 +158,7 @@ def test_describe(kubectl: Kubectl) -> None:
         "Version:",
         "Pods:",
     ):
-        assert re.search(line, told), told
+        assert re.search(line, reported), reported
     assert re.search(
         rf"Name:\s+{kubectl.namespace}\n.*Status:\s+Active",
         kubectl("describe", "namespace", kubectl.namespace),
@@ -177,7 +177,7 @@ def test_describe_a_cron_job(kubectl: Kubectl) -> None:
         "jobTemplate": {"spec": {"template": {"spec": {**pod_spec(), "restartPolicy": "OnFailure"}}}},
     }
     kubectl("create", "-f", "-", input=document("batch/v1", "CronJob", "cronjob-test", spec))
-    told = kubectl("describe", "cronjob", "cronjob-test")
+    reported = kubectl("describe", "cronjob", "cronjob-test")
     for line in (
         r"Name:\s+cronjob-test",
         r"Schedule:\s+\*/1 \* \* \* \*",
@@ -185,7 +185,7 @@ def test_describe_a_cron_job(kubectl: Kubectl) -> None:
         r"Suspend:\s+True",
         r"Starting Deadline Seconds:\s+30s",
     ):
-        assert re.search(line, told), told
+        assert re.search(line, reported), reported
 
 
 def test_expose(kubectl: Kubectl, client: Client) -> None:

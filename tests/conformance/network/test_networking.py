@@ -50,11 +50,11 @@ def test_pods_talk(client: Client, cluster: Cluster, namespace: str, protocol: s
         of.create({"metadata": {"name": f"netserver-{node}"}, "spec": spec})
     addresses = {node: settled(of, f"netserver-{node}", is_ready)["status"]["podIP"] for node in nodes}
 
-    def answered(asker: str, asked: str) -> bool:
+    def answered(source: str, asked: str) -> bool:
         command = ("python3", "-c", ASK[protocol], addresses[asked])
         quiet = ("sh", "-c", '"$@" 2>/dev/null || true', "sh", *command)
-        return execute(cluster, namespace, f"netserver-{asker}", *quiet).strip() == f"netserver-{asked}"
+        return execute(cluster, namespace, f"netserver-{source}", *quiet).strip() == f"netserver-{asked}"
 
-    for asker in nodes:
+    for source in nodes:
         for asked in nodes:
-            until(lambda asker=asker, asked=asked: answered(asker, asked), f"{asked} answers {asker}")
+            until(lambda source=source, asked=asked: answered(source, asked), f"{asked} answers {source}")

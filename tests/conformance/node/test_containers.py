@@ -354,11 +354,11 @@ def test_invalid_sysctls(client: Client, namespace: str) -> None:
     of = client.of("v1", "pods", "Pod", namespace)
     with pytest.raises(Exception, match="Invalid value: ") as refused:
         of.create({"metadata": {"name": "sysctl"}, "spec": made})
-    said = str(refused.value)
-    assert 'Invalid value: "foo-"' in said
-    assert 'Invalid value: "bar.."' in said
-    assert "safe-and-unsafe" not in said
-    assert "kernel.shmmax" not in said
+    output = str(refused.value)
+    assert 'Invalid value: "foo-"' in output
+    assert 'Invalid value: "bar.."' in output
+    assert "safe-and-unsafe" not in output
+    assert "kernel.shmmax" not in output
 
 
 def test_sysctls(client: Client, namespace: str) -> None:

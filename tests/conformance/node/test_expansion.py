@@ -1,5 +1,5 @@
 """test/e2e/common/node: names of variables with any prefix (configmap.go, secrets.go), subpaths that are written to
-and that are mended (expansion.go)
+and that are repaired (expansion.go)
 """
 
 from __future__ import annotations
@@ -74,7 +74,7 @@ def test_written_subpath(client: Client, cluster: Cluster, namespace: str) -> No
     until(lambda: not of.exists("expands"), "it is gone")
 
 
-def test_mended_subpath(client: Client, namespace: str) -> None:
+def test_repaired_subpath(client: Client, namespace: str) -> None:
     """[sig-node] Variable Expansion should verify that a failing subpath expansion can be modified during the
     lifecycle of a container
     """

@@ -9,7 +9,7 @@ import pytest
 from tests.conformance.client import Client, Resource
 from tests.conformance.node.test_pods import Object, pods_in
 from tests.conformance.workload import SLEEP, is_ready, settled
-from tests.e2e.conftest import Cluster, skip_without_control_groups
+from tests.e2e.conftest import Cluster, skip_without_cgroups
 from tests.waiting import until
 
 Amounts = dict[str, str]
@@ -88,7 +88,7 @@ def test_patch_and_back(
     client: Client, cluster: Cluster, namespace: str, before: list[Amounts], after: list[Amounts]
 ) -> None:
     """[sig-node] Pod InPlace Resize Container …"""
-    skip_without_control_groups(cluster)
+    skip_without_cgroups(cluster)
     of = pods_in(client, namespace)
     made(of, before)
     patch: list[dict[str, Any]] = [

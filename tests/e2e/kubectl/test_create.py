@@ -141,11 +141,11 @@ headless    ClusterIP      None         <none>        <none>            <age>
 inside      ClusterIP      <ip>         <none>        80/TCP            <age>
 outside     NodePort       <ip>         <none>        80:<number>/TCP   <age>
 shared      LoadBalancer   <ip>         <ip>          443:<number>/TCP  <age>
-$ create ingress door --class=none --rule=example.com/*=inside:80,tls=pair
-ingress.networking.k8s.io/door created
+$ create ingress edge --class=none --rule=example.com/*=inside:80,tls=pair
+ingress.networking.k8s.io/edge created
 $ get ingress
 NAME   CLASS   HOSTS         ADDRESS   PORTS     AGE
-door   none    example.com             80, 443   <age>
+edge   none    example.com             80, 443   <age>
 """,
     )
 

@@ -128,7 +128,7 @@ spec: {limits: [{type: Container, default: {cpu: 100m}}]}
 def test_more_kinds(kubectl: Kubectl) -> None:
     kubectl("apply", "-f", "-", input=MORE)
     kubectl("create", "poddisruptionbudget", "keep", "--selector=app=web", "--max-unavailable=1")
-    kubectl("create", "ingress", "door", "--class=none", "--rule=example.com/a=web:80")
+    kubectl("create", "ingress", "edge", "--class=none", "--rule=example.com/a=web:80")
     check(
         kubectl,
         """
@@ -206,8 +206,8 @@ Status:
     Desired:              0
     Total:                0
 ...
-$ describe ingress door
-Name:             door
+$ describe ingress edge
+Name:             edge
 Labels:           <none>
 Namespace:        {namespace}
 Address:

@@ -65,8 +65,8 @@ def check(kubectl: Kubectl, transcript: str, documents: Mapping[str, str] | None
     for step in parse(transcript.replace("{namespace}", kubectl.namespace)):
         shown = _type(kubectl, step, (documents or {}).get(step.stdin))
         if not matches(step.expected, shown):
-            told, wanted = "\n  ".join(shown), "\n  ".join(step.expected)
-            wrong.append(f"kubectl {shlex.join(step.words)} printed\n  {told}\nwanted\n  {wanted}")
+            reported, wanted = "\n  ".join(shown), "\n  ".join(step.expected)
+            wrong.append(f"kubectl {shlex.join(step.words)} printed\n  {reported}\nwanted\n  {wanted}")
     if wrong:
         pytest.fail("\n\n".join(wrong), pytrace=False)
 

@@ -43,13 +43,13 @@ print(answer.decode().splitlines()[-1], forward.error(8080))
 
 
 @pytest.mark.parametrize(
-    ("script", "said"),
+    ("script", "expected"),
     [
         pytest.param(PYTHON_EXEC, "one two\n3\n", id="exec"),
         pytest.param(PYTHON_PORT_FORWARD, "page /py None\n", id="port-forward"),
     ],
 )
-def test_the_python_client(box: Kubectl, script: str, said: str) -> None:
+def test_the_python_client(box: Kubectl, script: str, expected: str) -> None:
     """In a process of its own: it leaves sockets and threads behind."""
     head = (
         "import sys; from kubernetes import client, config; from kubernetes.stream import portforward, stream\n"
@@ -63,4 +63,4 @@ def test_the_python_client(box: Kubectl, script: str, said: str) -> None:
         timeout=DEADLINE_S,
         check=False,
     )
-    assert done.stdout == said, done.stderr
+    assert done.stdout == expected, done.stderr

@@ -55,7 +55,7 @@ def test_exec_without_stdin_reads_nothing(box: Kubectl) -> None:
 
 
 @pytest.mark.parametrize(
-    ("words", "said"),
+    ("words", "expected"),
     [
         pytest.param(
             ("box", "--", "nonesuch"), 'exec: "nonesuch": executable file not found', id="no program"
@@ -64,10 +64,10 @@ def test_exec_without_stdin_reads_nothing(box: Kubectl) -> None:
         pytest.param(("gone", "--", "ls"), 'pods "gone" not found', id="no pod"),
     ],
 )
-def test_exec_says_what_is_wrong(box: Kubectl, words: tuple[str, ...], said: str) -> None:
+def test_exec_says_what_is_wrong(box: Kubectl, words: tuple[str, ...], expected: str) -> None:
     done = box.run("exec", *words)
     assert done.returncode != 0
-    assert said in done.stderr
+    assert expected in done.stderr
 
 
 def on_terminal(
