@@ -59,7 +59,7 @@ class Validity:
 
     @classmethod
     def of(cls, cert_pem: bytes) -> Validity:
-        """Raises ValueError."""
+        """Read the validity of a PEM certificate. Raises ValueError."""
         certificate = x509.load_pem_x509_certificate(cert_pem)
         return cls(certificate.not_valid_before_utc, certificate.not_valid_after_utc)
 
@@ -96,7 +96,7 @@ class CertificateAuthority:
 
     @classmethod
     def load(cls, cert_path: Path, key_path: Path) -> CertificateAuthority:
-        """Raises Unreadable."""
+        """Read a CA from its two files. Raises Unreadable."""
         try:
             certificate = x509.load_pem_x509_certificate(cert_path.read_bytes())
             key = serialization.load_pem_private_key(key_path.read_bytes(), None)
@@ -199,7 +199,6 @@ def key_hash(cert_pem: bytes) -> str:
 
 
 def _checked(request_pem: bytes) -> x509.CertificateSigningRequest:
-    """Raises BadRequest."""
     try:
         request = x509.load_pem_x509_csr(request_pem)
     except ValueError as error:

@@ -64,7 +64,7 @@ def remove(text: str, name: str) -> str:
 
 
 def current_context(text: str) -> str:
-    """Raises Unreadable."""
+    """Return the name of the current context. Raises Unreadable."""
     return _scalar(_root(text), "current-context")
 
 

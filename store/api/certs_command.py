@@ -56,7 +56,7 @@ def _member(text: str) -> tuple[str, str]:
 
 
 def _write(directory: Path, members: dict[str, str], lifetime: datetime.timedelta) -> None:
-    """Raises CertsError, OSError."""
+    """Write a CA, unless there is one, and each member's certificate. Raises CertsError, OSError."""
     directory.mkdir(mode=0o700, parents=True, exist_ok=True)
     own = directory / "ca.crt", directory / "ca.key"
     if not any(each.exists() for each in own):

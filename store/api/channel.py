@@ -95,7 +95,7 @@ class ChannelConnection(asyncio.Protocol):
         self._writer.send(number, kind, payload)
 
     def _admitted(self, kind: int, payload: bytes) -> kv.Operation:
-        """Raises RequestError."""
+        """Decode and check a call. Raises RequestError."""
         try:
             request = codec.decode_call(payload).request
         except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:

@@ -39,7 +39,7 @@ def endpoints(args: argparse.Namespace) -> list[str]:
 
 
 def context(args: argparse.Namespace) -> ssl.SSLContext:
-    """Raises FatalError, CertsError."""
+    """Build a client's TLS context from the flags. Raises FatalError, CertsError."""
     if not args.cacert:
         raise FatalError(
             "--cacert is required, because members accept only TLS connections with certificates "

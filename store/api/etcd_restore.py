@@ -61,7 +61,7 @@ declare(_Alarm, "member_id:1 alarm:2")
 
 
 def restore(reader: Reader) -> StoreMachine:
-    """Raises Damaged, BadFile."""
+    """Build the state machine from an etcd snapshot. Raises Damaged, BadFile."""
     if b"key" not in reader.buckets:
         raise Damaged("the file does not contain keys, so it is not a snapshot of an etcd")
     try:

@@ -191,7 +191,7 @@ class ListenAddress:
 
 
 def listen_addresses(urls: str, flag: str) -> list[ListenAddress]:
-    """Raises FatalError."""
+    """Parse a flag's list of URLs. Raises FatalError."""
     return [_address(url, flag) for url in split(urls)]
 
 
@@ -261,7 +261,7 @@ def _check_files(args: argparse.Namespace, prefix: str, who: str) -> None:
 
 
 def has_tls_clients(args: argparse.Namespace) -> bool:
-    """Raises FatalError."""
+    """Say whether any client listener uses TLS. Raises FatalError."""
     addresses = listen_addresses(args.listen_client_urls, "--listen-client-urls")
     return args.listen_client_fd is not None or any(address.has_tls for address in addresses)
 

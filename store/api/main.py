@@ -86,7 +86,7 @@ async def serve(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
 
 
 async def _serve(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
-    """Raises Forgotten, FatalError."""
+    """Run the member until it is stopped. Raises Forgotten, FatalError."""
     client_tls, reloaders = _contexts(args)
     loop = asyncio.get_running_loop()
     leases = LeaseKeeper(loop.time)
@@ -143,7 +143,7 @@ def _protocol_factory(
 
 
 async def _start(engine: RaftNode, args: argparse.Namespace) -> None:
-    """Raises Forgotten, FatalError."""
+    """Start the engine, and explain a failure. Raises Forgotten, FatalError."""
     try:
         await engine.start()
     except Forgotten:
@@ -187,7 +187,7 @@ async def _forever(work: Coroutine[Any, Any, None]) -> None:
 
 
 async def _until_failed(engine: RaftNode, args: argparse.Namespace) -> None:
-    """Raises Forgotten, FatalError."""
+    """Wait until the engine fails, and explain why. Raises Forgotten, FatalError."""
     failure = await engine.wait_stopped()
     if isinstance(failure, Forgotten):
         raise failure

@@ -79,7 +79,7 @@ async def _is_switched_on(service: StoreService) -> bool:
 
 
 async def _switch_on(service: StoreService) -> None:
-    """Raises RequestError."""
+    """Enable named writes in the whole cluster. Raises RequestError."""
     if service.engine.common_version() < SESSIONS_VERSION:
         raise Unimplemented("balsa: named writes begin when all members can read them")
     await service.propose(c.SetVersion(SESSIONS_VERSION))

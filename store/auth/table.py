@@ -102,7 +102,7 @@ class AuthTable:
     # -- changing --
 
     def apply(self, command: m.AuthCommand) -> None:
-        """Raises AuthError; nothing is then changed."""
+        """Apply a change of users or roles. Raises AuthError; nothing is then changed."""
         changed = _CHANGES[type(command)](self, command)
         if changed:
             self.revision += 1

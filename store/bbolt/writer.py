@@ -64,7 +64,7 @@ class Writer:
 
     @property
     def size_bytes(self) -> int:
-        """Of the whole file, once it is planned."""
+        """The size of the whole file, once it is planned."""
         return self._end * PAGE_BYTES
 
     def plan(self) -> Iterator[None]:

@@ -24,7 +24,7 @@ class Login:
 
     @classmethod
     def read(cls, user: str, password_file: Path) -> Login:
-        """Raises OSError."""
+        """Read the user's password from a file. Raises OSError."""
         return cls(user, password_file.read_text(errors="surrogateescape").rstrip("\r\n"))
 
 

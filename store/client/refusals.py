@@ -13,7 +13,7 @@ from store.client.errors import Code, PermissionDenied, StoreError, from_status
 
 
 class ErrorBody(msgspec.Struct):
-    """Of a unary call; a stream that is refused before it has begun nests its error."""
+    """The error of a unary call; a stream that is refused before it has begun nests its error."""
 
     code: int = int(Code.UNKNOWN)
     message: str = ""

@@ -225,7 +225,7 @@ class BodyStream:
         return self._connection.last_heard
 
     async def begun(self) -> Head:
-        """Raises ConnectionLost."""
+        """Wait for the response's head. Raises ConnectionLost."""
         while self.head is None:
             if self._ended:
                 raise ConnectionLost("the server closed the connection")

@@ -48,7 +48,7 @@ class ResponseParser:
         self._whole = _WholeResponses()
 
     def feed(self, data: bytes) -> list[HttpEvent]:
-        """Raises ProtocolError."""
+        """Parse more bytes into events. Raises ProtocolError."""
         body = self._body
         if isinstance(body, Chunks) and body.is_between_chunks and (payload := _one_chunk(data)):
             return [Data(payload)]

@@ -23,7 +23,7 @@ def data(environment: Mapping[str, str] = os.environ) -> Path:
 
 
 def _find(variable: str, usual: str, environment: Mapping[str, str]) -> Path:
-    """Raises PermissionError."""
+    """Find a writable directory by its XDG variable, or else a temporary one. Raises PermissionError."""
     with contextlib.suppress(RuntimeError):  # the user has no home
         parent = environment.get(variable) or Path(environment.get("HOME") or Path.home(), usual)
         wanted = Path(parent).absolute() / "balsa"

@@ -176,7 +176,7 @@ class KeyIndex:
         self._live.update(keys)
 
     def drop_some(self, count: int) -> bool:
-        """Of an index that is no longer in use; False at the end."""
+        """Free part of an index that is no longer in use; False at the end."""
         for shard in self._shards:
             while shard and count > 0:
                 shard.popitem()

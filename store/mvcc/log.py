@@ -59,7 +59,7 @@ class RevisionLog:
         return self._hashes[position - 1] if position else self._base_hash
 
     def drop_last(self, count: int) -> None:
-        """Of a log that is no longer in use."""
+        """Free the last records of a log that is no longer in use."""
         del self._records[-count:], self._hashes[-count:]
 
     def drop_first(self, count: int) -> None:
