@@ -342,7 +342,7 @@ def mapped_ids() -> int:
 
 
 def _mapped(name: str) -> int:
-    """Of lines `first here, first outside, count`."""
+    """Count the IDs that are mapped from 0 on, in lines `first here, first outside, count`."""
     end = 0
     with open(f"/proc/self/{name}") as file:
         for first, _, count in sorted(tuple(map(int, line.split())) for line in file):

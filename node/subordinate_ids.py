@@ -55,7 +55,7 @@ def find() -> Ranges:
 
 
 def _read(path: Path) -> list[tuple[str, Range]]:
-    """Of lines `user:first:count`."""
+    """Parse lines `user:first:count`."""
     try:
         lines = [line.split(":") for line in path.read_text().splitlines()]
     except OSError:

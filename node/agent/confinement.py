@@ -24,7 +24,7 @@ NO_DEFAULT_PROFILE = (
 
 @dataclass(frozen=True, slots=True)
 class SeccompProfiles:
-    """Of a node."""
+    """The seccomp profiles of a node."""
 
     directory: Path
     is_default: bool = False  # RuntimeDefault is for pods that ask for none

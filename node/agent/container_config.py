@@ -65,7 +65,7 @@ def container(
     security: SecurityContext,
     target_container_id: str = "",
 ) -> ContainerConfig:
-    """Raises ConfigError."""
+    """Build the runtime's configuration of a container. Raises ConfigError."""
     env = environment.make(pod, spec, sources)
     known = dict(env)
     return ContainerConfig(

@@ -70,7 +70,7 @@ def _add_collection(flags: Parser) -> None:
 
 
 def collection(args: argparse.Namespace) -> CollectionPolicy:
-    """Raises FatalError."""
+    """Read the flags of image garbage collection. Raises FatalError."""
     high, low = args.image_gc_high_threshold, args.image_gc_low_threshold
     if not 0 <= low <= high <= 100:
         raise FatalError(

@@ -497,7 +497,6 @@ def _taints(text: str) -> list[dict[str, str]]:
 
 
 def _check_pod_cidr(text: str) -> None:
-    """Raises FatalError."""
     if not text:
         raise FatalError(
             "--pod-cidr is missing: the range of addresses for the pods of this node, such as 10.244.1.0/24, which "

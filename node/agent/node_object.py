@@ -173,7 +173,7 @@ def status(settings: Settings, machine: Machine, health: Health, now_s: float, o
 
 
 def _abilities(handlers: Sequence[str]) -> Obj:
-    """Of the runtime. One that does not say what it can do is left out, as by kubelet."""
+    """Describe the runtime's features; nothing, like kubelet, if it does not report any."""
     if not handlers:
         return {}
     each_can = {"recursiveReadOnlyMounts": True, "userNamespaces": True}

@@ -54,7 +54,7 @@ class Volumes(Protocol):
     async def usage(self, pod: Obj) -> list[Obj]: ...
 
     def path(self, pod_uid: str, volume: str) -> Path | None:
-        """Of a volume that is set up."""
+        """Return the path of a volume that is set up."""
 
     def pod_directory(self, pod_uid: str) -> Path: ...
 

@@ -80,7 +80,7 @@ class PodGround:
             self.sandbox.is_busy = False
 
     async def _handler(self, pod: Obj) -> str:
-        """Of the pod's RuntimeClass. Raises ConfigError."""
+        """Return the handler of the pod's RuntimeClass. Raises ConfigError."""
         wanted = pod["spec"].get("runtimeClassName")
         if not wanted:
             return ""
@@ -93,7 +93,7 @@ class PodGround:
         return str(found["handler"])
 
     def _sandbox_config(self, pod: Obj, attempt: int, log_directory: str, handler: str) -> SandboxConfig:
-        """Raises ConfigError."""
+        """Build the runtime's configuration of a sandbox. Raises ConfigError."""
         parts = self._parts
         settings = parts.dns()
         names = hostnames.of_pod(pod, settings.domain, parts.host.name, parts.host.ips)

@@ -40,7 +40,7 @@ def pod_requests(pod: Obj) -> Resources:
 
 
 def pod_limits(pod: Obj) -> Resources:
-    """Of what the pod may have as a whole; containers that have no limit of their own have this one."""
+    """Return the limits of the pod as a whole, which also hold for containers without their own."""
     return of_pod_level(pod["spec"], "limits")
 
 

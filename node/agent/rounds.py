@@ -48,7 +48,7 @@ def ends_round(container: Obj, status: ContainerStatus) -> bool:
 
 
 def current(pod: Obj, containers: Iterable[ContainerStatus]) -> int:
-    """Of the containers in one sandbox."""
+    """Return the current restart round of the containers in one sandbox."""
     if not are_possible(pod):
         return 0
     return max((of(each) + _ends_round(pod, each) for each in containers), default=0)

@@ -52,7 +52,7 @@ def _question(data: bytes) -> tuple[Name, bytes]:
 
 
 def records(data: bytes) -> Iterator[Found]:
-    """Raises Malformed."""
+    """Yield the records of a DNS response. Raises Malformed."""
     try:
         counts = struct.unpack_from("!3H", data, 6)
         _, end = wire.read_name(data, wire.HEADER_BYTES, follow=False)

@@ -17,8 +17,8 @@ class ResolvConf:
 
 
 def parse(text: str) -> ResolvConf:
-    """Of several `search` and `options` lines the last one counts, as for the resolver itself. The root
-    is no search domain: systemd-resolved writes `search .` for none, and musl before 1.2.4 fails on it."""
+    """Parse resolv.conf. The last `search` and `options` lines count, as for the resolver itself. The root is no
+    search domain: systemd-resolved writes `search .` for none, and musl before 1.2.4 fails on it."""
     servers: list[str] = []
     searches: list[str] = []
     options: list[str] = []

@@ -36,7 +36,7 @@ _SILENT = ("echo", ":", "date", "printf", "set")
 
 @dataclass(frozen=True, slots=True)
 class Defaults:
-    """Of the process: its flags."""
+    """The defaults that the process's flags set."""
 
     start_delay_s: float = 0.0
     run_duration_s: float = 0.5  # of a one-shot pod whose command says nothing

@@ -108,7 +108,7 @@ async def _run(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
 
 
 def _shape(args: argparse.Namespace) -> Shape:
-    """Raises ValueError."""
+    """Read the nodes' shape from the flags. Raises ValueError."""
     return Shape(
         cpus=args.cpus,
         memory_bytes=parse_quantity(args.memory).value(),

@@ -33,7 +33,7 @@ def pod(obj: Obj) -> Obj:
 
 
 def node(obj: Obj) -> Obj:
-    """Of its status only whether it is Ready, and why."""
+    """Strip a node down to its metadata and its Ready condition."""
     conditions = (obj.get("status") or {}).get("conditions") or ()
     ready = [_picked(each, ("type", "status", "message")) for each in conditions if each["type"] == "Ready"]
     return {"metadata": _metadata(obj), "status": {"conditions": ready}}

@@ -33,7 +33,7 @@ class Credentials:
 
 
 def lookup(documents: Iterable[Document], repository: str) -> list[Credentials]:
-    """Of `config.json` files: the entries for an image (`registry/path`), the most particular first."""
+    """Find the entries of `config.json` files for an image (`registry/path`), the most specific first."""
     found: list[tuple[int, Credentials]] = []
     for document in documents:
         for key, entry in _table(document, "auths").items():

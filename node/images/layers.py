@@ -40,7 +40,7 @@ class Layers:
         return (self.directory / hex_of(diff_id)).is_dir()
 
     def paths(self, names: Sequence[str]) -> tuple[str, ...] | None:
-        """Of an image's layers, by what `arrange` has returned; None when one is missing."""
+        """Return the paths of an image's layers, by what `arrange` has returned; None when one is missing."""
         places = [self.directory / each for each in names]
         return tuple(map(str, places)) if all(each.is_dir() for each in places) else None
 

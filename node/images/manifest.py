@@ -53,7 +53,7 @@ class _Config(TypedDict, total=False):
 
 
 def architecture() -> str:
-    """Of this machine, as images name it."""
+    """Return the architecture of this machine, as images name it."""
     machine = platform.machine()
     return _ARCHITECTURES.get(machine, machine)
 

@@ -24,7 +24,7 @@ FAST = 1  # zstd's level: a third of the size, at the speed of a disk
 
 
 def keep(store: Store, part: Part, diff_id: str) -> None:
-    """Raises OSError."""
+    """Keep a layer's compressed form in the store. Raises OSError."""
     place = store.packed_layer(diff_id)
     if place.exists():
         return

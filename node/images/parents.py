@@ -39,7 +39,7 @@ def found_below(layers: Sequence[Path], implied: Sequence[Sequence[str]], index:
 
 
 def _states(layers: Sequence[Path], implied: Sequence[Sequence[str]], path: str) -> Iterator[os.stat_result]:
-    """Of the path in the layers that say what it is like, the topmost first."""
+    """Yield the path's status in each layer that has an entry for it, the topmost first."""
     for index in reversed(range(len(layers))):
         if path not in implied[index]:
             with contextlib.suppress(FileNotFoundError, NotADirectoryError):
@@ -53,7 +53,7 @@ def _is_special(directory: Directory) -> bool:
 
 
 def name_of(directories: Sequence[Directory]) -> str:
-    """Of the layer that has them: by its content, as for all layers."""
+    """Name the layer that has these directories: by its content, as all layers are."""
     content = [(each.path, each.mode, each.uid, each.gid, each.at_ns) for each in directories]
     return DIRECTORIES + hashlib.sha256(json.dumps(content).encode()).hexdigest()
 

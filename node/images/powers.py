@@ -27,7 +27,7 @@ class Powers:
 
 
 def current() -> Powers:
-    """Of this process."""
+    """Return the privileges of this process."""
     with open("/proc/self/uid_map") as file:  # noqa: PTH123 pathlib is not loaded where layers are unpacked
         ranges = [tuple(map(int, line.split())) for line in file]
     is_host = ranges == [(0, 0, 0xFFFFFFFF)]

@@ -37,13 +37,13 @@ def normalise(image: str) -> str:
 
 
 def repository(reference: str) -> str:
-    """Of a normalised reference: without its tag or digest."""
+    """Return a normalised reference without its tag or digest."""
     name, at, _ = reference.partition("@")
     return name if at else name.rpartition(":")[0]
 
 
 def split(reference: str) -> tuple[str, str, str]:
-    """Of a normalised reference: the registry, the path there, and the tag or digest."""
+    """Split a normalised reference into the registry, the path there, and the tag or digest."""
     whole = repository(reference)
     domain, _, path = whole.partition("/")
     return domain, path, reference[len(whole) + 1 :]

@@ -78,7 +78,7 @@ class Store:
         self.layers = Layers(root / "layers" / powers.current().kind)
 
     def create(self) -> None:
-        """Raises StoreError."""
+        """Create the store's directories. Raises StoreError."""
         try:
             self.root.mkdir(mode=0o700, parents=True, exist_ok=True)
             for each in (self.blobs, self._packed, self._names, self._images, self.root / "locks"):
@@ -109,7 +109,7 @@ class Store:
         return _read(self._images / f"{hex_of(image_id)}.json")
 
     def diff_ids(self, image_id: str) -> list[str]:
-        """Of the layers that make the image, the lowest first; none for one that is not here."""
+        """Return the IDs of the layers that make the image, the lowest first; none for one that is not here."""
         names = (self.document(image_id) or {}).get("layers") or []
         return [f"sha256:{each}" for each in names if each != EMPTY and not each.startswith(DIRECTORIES)]
 

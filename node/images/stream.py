@@ -95,7 +95,7 @@ class LayerStream:
         return piece
 
     def digest(self) -> str:
-        """Of everything, the padding behind the last file too."""
+        """Return the digest of everything, the padding behind the last file too."""
         while self.piece(CHUNK_BYTES):
             pass
         return f"sha256:{self._hash.hexdigest()}"

@@ -45,7 +45,7 @@ class Tree:
         self.size_bytes = 0
 
     def add(self, entry: tarfile.TarInfo, data: LayerStream) -> None:
-        """Raises Damaged, OSError."""
+        """Unpack one entry of a layer. Raises Damaged, OSError."""
         self._entries += 1
         if self._entries > MAX_ENTRIES:
             raise Damaged(f"the layer has more than {MAX_ENTRIES} files")
@@ -258,7 +258,7 @@ class Tree:
 
 
 def _parts(name: str) -> list[str]:
-    """Of a path in the layer; `..` ends at its top."""
+    """Split a path in the layer; `..` ends at its top."""
     parts: list[str] = []
     for part in name.split("/"):
         if part == "..":

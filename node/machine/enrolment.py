@@ -65,7 +65,7 @@ class Enrolment:
                 await self.client.patch(NODES, name, patch)
 
     async def _certify(self, request: Object) -> bytes:
-        """Raises Denied, BadRequest, ValueError."""
+        """Issue the certificate that a machine requests. Raises Denied, BadRequest, ValueError."""
         spec, annotations = request["spec"], meta.annotations(request)
         name, groups = annotations.get(machines.REQUESTED_NAME, ""), spec.get("groups") or ()
         if machines.GROUP in groups and spec["username"] == machines.NODE_USER + name:
@@ -85,7 +85,7 @@ class Enrolment:
         )
 
     async def _admit(self, request: Object, name: str) -> Object:
-        """Raises Denied, ValueError."""
+        """Return the Node of a machine that joins. Raises Denied, ValueError."""
         annotations, there = meta.annotations(request), (await self.client.list(NODES)).items
         if (theirs := annotations.get(machines.REQUESTED_PROTOCOL)) != machines.PROTOCOL:
             raise Denied(
@@ -109,7 +109,7 @@ class Enrolment:
         return node
 
     def _node(self, request: Object, name: str, there: list[Object]) -> Object:
-        """Raises Denied, ValueError."""
+        """Build the Node for a new machine. Raises Denied, ValueError."""
         given = meta.annotations(request)
         address = nodes.usable_address(given.get(machines.ADDRESS, ""))
         _check_unique(name, address, there)
@@ -148,7 +148,7 @@ class Enrolment:
 
 
 def _check_unique(name: str, address: str, there: list[Object]) -> None:
-    """Raises Denied."""
+    """Refuse a name or an address that is taken. Raises Denied."""
     if OF_FIRST_MACHINE.fullmatch(name):
         raise Denied(
             f"names such as {name} are those of the first machine's nodes; choose another with --node-name"

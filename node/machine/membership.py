@@ -40,7 +40,7 @@ class Membership(msgspec.Struct, frozen=True):
 
     @classmethod
     def read(cls, path: Path) -> Membership:
-        """Raises OSError, ValueError."""
+        """Read the membership file. Raises OSError, ValueError."""
         data = path.read_bytes()
         if (written := msgspec.json.decode(data, type=_Numbered).format) != FORMAT:
             raise ValueError(f"it has format {written}, and this version of Balsa reads {FORMAT}")

@@ -29,7 +29,7 @@ class Settings(msgspec.Struct, frozen=True):
 
     @classmethod
     def of(cls, node: Object) -> Settings:
-        """Raises ValueError."""
+        """Read the settings from a Node's annotation. Raises ValueError."""
         return msgspec.json.decode(meta.annotations(node).get(machines.SETTINGS, ""), type=cls)
 
 

@@ -22,7 +22,7 @@ FABRIC_ADDRESS = IPv6Interface("fd00:172:30::1/64")  # nodes are in this range
 
 @dataclass(frozen=True, slots=True)
 class SecondFamily:
-    """Of one node. `reached`: what pods know a way to, besides nodes: the ranges of all pods and of services."""
+    """A node's second IP family. `reached`: the ranges of all pods and of services, to which pods have routes."""
 
     node: IPv6Interface
     pods: IPv6Network

@@ -68,7 +68,7 @@ def set_up_fabric(address: ipaddress.IPv4Interface) -> None:
 
 
 def _lead_out(ip: Rtnetlink, address: ipaddress.IPv4Interface, gateway: str) -> None:
-    """Of a node or a pod: its address on the uplink, and the way to everything else."""
+    """Give a node or a pod its address on the uplink, and its default route."""
     ip.set_up("lo")
     ip.set_up(UPLINK)
     ip.add_address(UPLINK, address)

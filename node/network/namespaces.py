@@ -138,7 +138,7 @@ class HolderClient:
 
     @property
     def pid(self) -> int:
-        """Raises HolderGone."""
+        """Return the holder's PID. Raises HolderGone."""
         with self._connect() as connection:
             return _peer_pid(connection)
 

@@ -37,7 +37,7 @@ T = TypeVar("T")
 
 @dataclass(frozen=True, slots=True)
 class Change:
-    """Of the listeners of one family: as they were, and as they are now."""
+    """A change of the listeners of one family: as they were, and as they are now."""
 
     gone: dict[Listener, Rule]
     come: dict[Listener, Rule]
@@ -116,7 +116,7 @@ class Nftables:
         return any(parsed in each for each in self._inside)
 
     def _sockets(self, family: str) -> set[Listener]:
-        """Of programs of this node, at addresses of services."""
+        """Return the listeners of this node's programs at addresses of services."""
         served = (*self._own(), *(each for each in self._rest if not each.on_host))
         return {each for each in served if each.family == family and each.protocol in FORWARDED}
 

@@ -23,7 +23,7 @@ TIMEOUT_S = 120.0  # of one call; the next attempt asks again
 
 class CsiDriver:
     def __init__(self, name: str, endpoint: str, places: Places) -> None:
-        """Raises ImportError, OSError."""
+        """Open a connection to the driver's socket. Raises ImportError, OSError."""
         self.name = name
         self._places = places
         self._sees_kubelet = Path(endpoint).is_relative_to(KUBELET)

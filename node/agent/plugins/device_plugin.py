@@ -23,7 +23,7 @@ class DevicePlugin:
     def __init__(
         self, resource: str, path: Path, options: Fields | None, changed: Callable[[], None]
     ) -> None:
-        """Raises ImportError, OSError."""
+        """Connect to the plugin and follow its devices. Raises ImportError, OSError."""
         self.resource = resource
         self.devices: dict[str, bool] = {}  # whether it is healthy, by id
         self.ended_at_s: float | None = None
@@ -39,7 +39,7 @@ class DevicePlugin:
         await self._connection.close()
 
     async def prefer(self, available: Sequence[str], needed: Sequence[str], count: int) -> list[str]:
-        """Raises CallFailed."""
+        """Ask the plugin which devices it prefers. Raises CallFailed."""
         wanted = {
             "available_deviceIDs": available, "must_include_deviceIDs": needed, "allocation_size": count
         }  # fmt: skip
@@ -49,7 +49,7 @@ class DevicePlugin:
         return [each for one in answer.get("container_responses", ()) for each in one.get("deviceIDs", ())]
 
     async def allocate(self, devices: Sequence[str]) -> Fields:
-        """Raises CallFailed."""
+        """Ask the plugin to allocate devices for a container. Raises CallFailed."""
         answer = await self._ask("Allocate", "Allocate", {"container_requests": [{"devices_ids": devices}]})
         answers: list[Fields] = answer.get("container_responses", [])
         if len(answers) != 1:
@@ -57,7 +57,7 @@ class DevicePlugin:
         return answers[0]
 
     async def pre_start(self, devices: Sequence[str]) -> None:
-        """Raises CallFailed."""
+        """Tell the plugin that a container is about to start. Raises CallFailed."""
         await self._ask("PreStartContainer", "PreStartContainer", {"devices_ids": devices})
 
     async def _ask(self, method: str, message: str, request: Fields) -> Fields:

@@ -58,7 +58,7 @@ class Devices:
     async def register(
         self, name: str, endpoint: str, versions: list[str], options: Fields | None = None
     ) -> None:
-        """Raises ConfigError, OSError."""
+        """Register a device plugin. Raises ConfigError, OSError."""
         if VERSION not in versions:
             raise ConfigError(
                 f"requested API version {', '.join(versions)!r} is not supported by kubelet. Supported version is "

@@ -34,7 +34,7 @@ class Places:
 
     @property
     def pods(self) -> Path:
-        """Of volumes that drivers mount, and of nothing else."""
+        """The directory of volumes that drivers mount, and of nothing else."""
         return self.kubelet / "pods"
 
     @property

@@ -30,10 +30,10 @@ log = logs.get("node.plugins")
 
 
 class Handler(Protocol):
-    """Of one type of driver."""
+    """Handles the registrations of one type of driver."""
 
     async def register(self, name: str, endpoint: str, versions: list[str]) -> None:
-        """Raises AgentError, OSError and the client's errors."""
+        """Register a driver. Raises AgentError, OSError and the client's errors."""
 
     async def deregister(self, name: str) -> None: ...
 

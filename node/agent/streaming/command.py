@@ -32,7 +32,7 @@ class Options:
 
     @classmethod
     def parse(cls, query: Mapping[str, str], command: Sequence[str]) -> Options:
-        """Raises BadOptions."""
+        """Parse the query of exec or attach. Raises BadOptions."""
         tty = query.get("tty") == "1"
         options = cls(
             stdin=query.get("input") == "1",

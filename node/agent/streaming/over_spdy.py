@@ -27,7 +27,7 @@ LINGER_S = 5.0  # for the client to take the outcome and hang up
 
 
 async def serve(request: web.Request, options: Options, run: Run, what: str) -> web.StreamResponse:
-    """Raises NotAnUpgrade."""
+    """Serve exec or attach over SPDY. Raises NotAnUpgrade."""
     offers = handshake.offered(request.headers.getall(handshake.STREAM_PROTOCOL, []))
     protocol = handshake.chosen(offers, VERSIONS)
     connection = TakenConnection(request)

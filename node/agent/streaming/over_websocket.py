@@ -23,7 +23,7 @@ CLIENT_READY_TIMEOUT_S = 0.02
 
 
 async def serve(request: web.Request, options: Options, run: Run, what: str) -> web.StreamResponse:
-    """Raises NotAnUpgrade."""
+    """Serve exec or attach over a WebSocket. Raises NotAnUpgrade."""
     channels = await Channels.accept(request)
     stdin = channels.input(Channel.STDIN)
     resize = channels.input(Channel.RESIZE)
@@ -73,7 +73,7 @@ class Channels:
 
     @classmethod
     async def accept(cls, request: web.Request, known: Collection[str] = CODECS) -> Channels:
-        """Raises NotAnUpgrade."""
+        """Negotiate a channel protocol and accept the WebSocket. Raises NotAnUpgrade."""
         offers = handshake.offered(request.headers.getall(handshake.WEBSOCKET_PROTOCOL, []))
         name = handshake.chosen(offers, known) if offers else ""
         response = await accept(request, name)
@@ -172,7 +172,7 @@ class Pipe:
 
 
 async def accept(request: web.Request, protocol: str) -> web.WebSocketResponse:
-    """Raises NotAnUpgrade."""
+    """Complete a WebSocket handshake. Raises NotAnUpgrade."""
     response = web.WebSocketResponse(
         protocols=[protocol] if protocol else (), max_msg_size=MAX_MESSAGE_BYTES, compress=False,
         timeout=CLOSE_TIMEOUT_S,

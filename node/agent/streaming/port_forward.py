@@ -55,7 +55,7 @@ class Local(Protocol):
 
 
 async def serve(request: web.Request, pod: str, dial: Dial) -> web.StreamResponse:
-    """Raises NotAnUpgrade, BadOptions."""
+    """Serve port forwarding in the protocol that the client offers. Raises NotAnUpgrade, BadOptions."""
     if handshake.upgrade_of(request.headers) != "websocket":
         return await _over_spdy(request, pod, dial)
     offers = handshake.offered(request.headers.getall(handshake.WEBSOCKET_PROTOCOL, []))

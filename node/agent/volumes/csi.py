@@ -73,7 +73,7 @@ class CsiVolume:
         return await publish(request, _inline(request))
 
     async def tear_down(self, directory: Path, services: Services) -> None:
-        """Of claims' volumes too."""
+        """Tear down a CSI volume, inline or of a claim."""
         record = _read(directory / RECORD)
         assert services.storage is not None
         assert services.places is not None
@@ -201,7 +201,7 @@ async def _attached(services: Services, source: Source, described: Obj) -> dict[
 
 
 def _check_mode(described: Obj, source: Source) -> None:
-    """Raises VolumeError."""
+    """Check that the driver supports the volume's lifecycle mode. Raises VolumeError."""
     wanted = "Ephemeral" if source.is_inline else "Persistent"
     modes = described["spec"].get("volumeLifecycleModes") or ["Persistent"]
     if wanted not in modes:

@@ -47,7 +47,7 @@ def of_source(source: Obj, services: Services) -> Volume:
 
 
 def find(path: str, services: Services) -> Volume:
-    """Raises VolumeError, OSError."""
+    """Resolve a hostPath on this node. Raises VolumeError, OSError."""
     if services.places is None:
         return Volume(Path(path))
     return NodePaths(services.places, services.netns_path()).find(path)

@@ -85,17 +85,17 @@ class VolumeManager:
         return [*mounts, *(inner for each in made for inner in each[1:] if inner.container_path not in taken)]
 
     def devices(self, pod: Obj, container: Obj) -> list[Device]:
-        """Of its volumes without a file system."""
+        """Return a container's block volumes as devices."""
         ready = self._volumes.get(uid(pod), {})
         found = [(each["devicePath"], ready[each["name"]]) for each in container.get("volumeDevices") or []]
         return [Device(path, str(each.path), "r" if each.read_only else "rwm") for path, each in found]
 
     async def usage(self, pod: Obj) -> list[Obj]:
-        """Of its claims, as /stats/summary has it."""
+        """Return the usage of a pod's claims, as /stats/summary has it."""
         return await self._usage.of_pod(pod, self._volumes.get(uid(pod), {}))
 
     def path(self, pod_uid: str, volume: str) -> Path | None:
-        """Of a volume that is set up."""
+        """Return the path of a volume that is set up."""
         found = self._volumes.get(pod_uid, {}).get(volume)
         return found.path if found else None
 

@@ -23,7 +23,7 @@ RENEW_AFTER_S = 60.0
 
 
 async def files(services: Services, source: Obj, mode: int) -> Payload:
-    """Raises VolumeError."""
+    """Build the file of a ClusterTrustBundle projection. Raises VolumeError."""
     try:
         bundles = await _bundles(services, source)
     except (StatusError, ClientError) as error:

@@ -44,7 +44,7 @@ class VolumeUsage:
         self._known: dict[str, tuple[float, Obj]] = {}  # by path: when it was asked, and the answer
 
     async def of_pod(self, pod: Obj, ready: Mapping[str, Volume]) -> list[Obj]:
-        """Of its claims. What cannot be told now is left out."""
+        """Return the usage of a pod's claims. What cannot be told now is left out."""
         found = []
         for volume in pod["spec"].get("volumes") or ():
             claim = _claim(pod, volume)

@@ -79,7 +79,7 @@ class TcpWayOut:
             del self._dialing[key]
 
     def _forget(self, key: Key, only: socket.socket | None = None) -> None:
-        """Of a pod that does not want its connection any more."""
+        """Close a connection that its pod no longer wants."""
         if only is None or self._ready.get(key) is only:
             self._ready.pop(key).close()
 

@@ -54,8 +54,8 @@ class WayOut:
 
     @classmethod
     async def open(cls, inside: Inside, outside: Outside, version: int = 4) -> WayOut:
-        """Of one IP version. Replaces what an agent before has left. Raises NoWayOut, which says why there is
-        none."""
+        """Open egress for one IP version. Replaces what an agent before has left. Raises NoWayOut, which says why
+        there is none."""
         try:
             sockets = await inside(partial(open_doors, outside.policy, version))
         except (OSError, FilterError) as error:

@@ -13,7 +13,7 @@ REQUEST_BYTES = 40  # of struct ifreq
 
 
 def switch(interface: str, offload: int, is_on: bool) -> None:
-    """Raises OSError."""
+    """Switch an offload of an interface on or off. Raises OSError."""
     value = ctypes.create_string_buffer(struct.pack("=II", offload, is_on))
     request = struct.pack("16sP", interface.encode(), ctypes.addressof(value)).ljust(REQUEST_BYTES, b"\0")
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as any_socket:

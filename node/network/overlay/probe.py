@@ -76,7 +76,7 @@ class Pings:
     """Pings from the network namespace in which it was made. No method blocks."""
 
     def __init__(self) -> None:
-        """Raises OSError."""
+        """Open a raw ICMP socket. Raises OSError."""
         self._socket = socket.socket(socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_ICMP)
         self._socket.setblocking(False)
 

@@ -36,7 +36,7 @@ class Relay:
     """It runs until the process ends."""
 
     def __init__(self, holder: HolderClient, address: str, port: int) -> None:
-        """Raises OSError, NetworkError."""
+        """Open the relay's namespaces and start copying. Raises OSError, NetworkError."""
         self.underlay, self._namespace = (
             holder.open("overlay/underlay").path,
             holder.open("overlay/relay").path,

@@ -238,7 +238,7 @@ def _commit(batches: Sequence[Batch], is_first: bool) -> None:
 
 
 def _what_counts(pod: Object) -> Object:
-    """Of all pods of the cluster, only this is kept."""
+    """Strip a pod down to what policies need, since all pods of the cluster are cached."""
     metadata, spec, status = pod["metadata"], pod["spec"], pod.get("status") or {}
     keys = ("namespace", "name", "uid", "resourceVersion", "labels")
     groups = {

@@ -105,7 +105,7 @@ class Family:
         return isolated, frozenset((*self._pods, self.nodes, self.services) if isolated else ())
 
     def walls(self, addresses: Iterable[str]) -> Walls:
-        """Of the pod that has these, with an opening for nodes: they ask before they speak for somebody."""
+        """Return the rules of the pod with these addresses. Nodes may enter: they check before they forward."""
         address = self.own(addresses)
         isolation = self.table.walls(address) if address is not None else OPEN
         if isolation.ingress is not None:

@@ -95,7 +95,7 @@ Openings = tuple[Opening, ...]
 
 @dataclass(frozen=True, slots=True)
 class Walls:
-    """Of one pod; None: there is no wall on that side."""
+    """What may enter and leave one pod; None: it is not isolated in that direction."""
 
     ingress: Openings | None = None
     egress: Openings | None = None

@@ -26,14 +26,14 @@ class PodGroups:
         return f"{self._parent}/pod{pod_uid}"
 
     def limit(self, pod_uid: str, amounts: PodResources) -> None:
-        """Raises OSError."""
+        """Write a pod's limits to its cgroup. Raises OSError."""
         for path, value in self._limiter.of_pod(pod_uid, amounts):
             path.parent.mkdir(parents=True, exist_ok=True)
             with contextlib.suppress(FileNotFoundError):  # a controller or a file that this kernel lacks
                 cgroups.write(str(path), str(value))
 
     def first_process(self, pod_uid: str, container_id: str) -> int:
-        """Of a running container, as it is numbered here; 0 when there is none."""
+        """Return the PID of a running container's first process, in this namespace; 0 when there is none."""
         try:
             procs = self._limiter.memory / f"pod{pod_uid}" / container_id / "cgroup.procs"
             return min(map(int, procs.read_text().split()), key=_started_at, default=0)

@@ -193,7 +193,7 @@ def _security(wanted: SecurityContext) -> Fields:
 
 
 def _profile(name: str) -> Fields:
-    """Of seccomp or AppArmor."""
+    """Build CRI's form of a seccomp or AppArmor profile."""
     if name and name != RUNTIME_DEFAULT:
         return {"profile_type": OWN, "localhost_ref": name}
     return {"profile_type": DEFAULT if name else UNCONFINED}

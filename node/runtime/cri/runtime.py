@@ -261,7 +261,6 @@ class CriRuntime:
         return str(made["container_id"])
 
     def _limit_pod(self, pod: SandboxConfig, resources: Resources) -> None:
-        """Raises OSError."""
         if resources.pod is not None and self._groups is not None:
             self._groups.limit(pod.uid, resources.pod)
 

@@ -150,7 +150,7 @@ async def _resize(stream: Stream, sizes: AsyncIterator[TerminalSize]) -> None:
 
 
 def _exit_code(output: bytes) -> int:
-    """Of a Status; nothing said is success. Raises StartError."""
+    """Read the exit code from a Status; none at all means success. Raises StartError."""
     status = json.loads(output) if output else {}
     if status.get("status") != "Failure":
         return 0

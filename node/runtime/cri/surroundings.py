@@ -32,7 +32,7 @@ def owner_of(path: Path) -> int:
 
 
 async def mount_memory(endpoint: Path, volumes: Iterable[MemoryVolume]) -> None:
-    """Raises OSError."""
+    """Mount the volumes in memory where the runtime sees them. Raises OSError."""
 
     def mount() -> None:
         flags = linux.MS_NOSUID | linux.MS_NODEV

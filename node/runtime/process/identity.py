@@ -34,7 +34,7 @@ class _User:
 
 
 def identity_of(config: ContainerConfig, image: UnpackedImage) -> Identity:
-    """Raises CreateError."""
+    """Resolve a container's user and groups. Raises CreateError."""
     layers, security = image.layers or HOST_LAYERS, config.security
     wanted, group, *_ = f"{image.config.get('User') or ''}:".split(":")
     if security.run_as_user is not None:

@@ -62,7 +62,7 @@ class ImageStore:
     # ---- what is here
 
     def find(self, image: str) -> Image | None:
-        """Raises ImageError."""
+        """Find an image without pulling it. Raises ImageError."""
         reference = normalise(image)
         if (own := self._own(reference)) is not None:
             return own

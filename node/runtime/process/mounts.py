@@ -61,8 +61,8 @@ def _device(device: Device) -> dict[str, Any]:
 
 
 def source_of(mount: Mount, pod_uid: str, hidden: Sequence[str]) -> str:
-    """Of the state directory a pod may mount only what is its own, which the agent keeps below `pods/<uid>/`; a
-    hostPath volume does not lead to the cluster's keys."""
+    """Resolve a mount's source. In the state directory a pod may mount only its own files, below `pods/<uid>/`, so
+    a hostPath volume does not lead to the cluster's keys."""
     if not Path(mount.host_path).exists():
         raise CreateError(f"failed to mount {mount.host_path!r}: no such file or directory")
     source = str(Path(mount.host_path).resolve())

@@ -119,7 +119,7 @@ class Records:
         self._trash.throw(self.container_directory(sandbox_id, container_id))
 
     def remove_files(self, sandbox_id: str, container_id: str) -> None:
-        """Of a container that has ended: nobody can see them any more, nor will."""
+        """Remove the files of a container that has ended, since nobody can see them any more."""
         directory = self.container_directory(sandbox_id, container_id)
         self._trash.throw(directory / WRITABLE, directory / VOLUMES)
 

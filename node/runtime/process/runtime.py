@@ -139,7 +139,7 @@ class ProcessRuntime:
         return record.id
 
     def _first_user(self, config: SandboxConfig) -> int:
-        """Of those that are the pod's own; 0 where it needs none."""
+        """Choose the first UID of a pod's own range; 0 where it needs none."""
         isolation = self._host.isolation
         if not config.own_users or not isolation.isolated or isolation.user_namespace:
             return 0

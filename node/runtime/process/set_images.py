@@ -55,7 +55,7 @@ def on_host_files(reference: str, config: dict[str, Any], is_stand_in: bool, ins
 
 
 def find(directory: Path, reference: str) -> Image | None:
-    """Raises ImageError."""
+    """Find the image that is set for a reference or its repository. Raises ImageError."""
     for name in (reference, repository(reference)):
         root = directory / quote(name, safe="")
         if root.is_dir():

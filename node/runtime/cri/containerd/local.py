@@ -158,7 +158,7 @@ def obstacle() -> str:
 
 
 def version() -> str:
-    """Of the program, as it says it: 1.6.20."""
+    """Return containerd's version, such as 1.6.20."""
     output = subprocess.run(["containerd", "--version"], capture_output=True, text=True, check=False).stdout
     found = re.search(r"\b\d+\.\d+\.\d+\S*", output)
     return found[0] if found else "unknown"

@@ -129,7 +129,7 @@ def is_usual_device(path: str) -> bool:
 
 
 def _all_devices() -> Iterator[str]:
-    """Of the host, by path below /dev."""
+    """Yield the devices of the host, by path below /dev."""
     for folder, folders, names in os.walk("/dev"):
         folders[:] = [each for each in folders if f"{folder}/{each}" not in OWN_OF_DEV]
         for path in (f"{folder}/{each}" for each in names):
