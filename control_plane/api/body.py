@@ -48,7 +48,7 @@ _ESCAPE = re.compile(
 
 
 def load_json(raw: bytes) -> Any:
-    """Raises orjson.JSONDecodeError."""
+    """Parse JSON, replacing invalid UTF-8 as Go does. Raises orjson.JSONDecodeError."""
     try:
         return orjson.loads(raw)
     except orjson.JSONDecodeError:

@@ -85,7 +85,7 @@ def _conversion(legacy: Object) -> Object:
 
 
 def _requests(claim_spec: Object) -> Object:
-    """Of a ResourceClaim: what one request asks for has a field of its own since v1beta2."""
+    """Convert a ResourceClaim's requests: since v1beta2, what one asks for has a field of its own."""
     devices = dict(claim_spec.get("devices") or {})
     if "requests" in devices:
         devices["requests"] = [_request(each) for each in devices["requests"]]

@@ -95,7 +95,7 @@ def node_affinity(spec: Object) -> NodeAffinity:
 
 
 def node_terms(selector: Object) -> tuple[NodeTerm, ...]:
-    """Of a NodeSelector, which any of them satisfies."""
+    """Return the terms of a NodeSelector; a node has to match any one."""
     return tuple(map(_node_term, selector.get("nodeSelectorTerms") or ()))
 
 

@@ -66,7 +66,7 @@ def of_container(container: Mapping[str, Any], kind: str) -> Resources:
 
 
 def of_pod_level(spec: Mapping[str, Any], kind: str) -> Resources:
-    """Of what the pod asks for as a whole, what can be asked for so."""
+    """Return the pod-level requests or limits, for the resources that support them."""
     found = parse((spec.get("resources") or {}).get(kind))
     return {name: value for name, value in found.items() if is_pod_level(name)}
 

@@ -36,7 +36,7 @@ class Select(Node):
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Call(Node):
-    """Of a function, an operator (`_+_`, `_[_]`), or a method when there is a target."""
+    """A call of a function, an operator (`_+_`, `_[_]`), or a method when there is a target."""
 
     function: str
     arguments: Sequence[Node]

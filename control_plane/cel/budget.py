@@ -23,13 +23,13 @@ class Budget:
         self.labour_left = LABOUR_LIMIT
 
     def charge(self, cost: int) -> None:
-        """Raises BudgetExceeded."""
+        """Spend part of the budget. Raises BudgetExceeded."""
         self.left -= cost
         if self.left < 0:
             raise BudgetExceeded
 
     def labour(self, elements: int) -> None:
-        """Raises BudgetExceeded."""
+        """Count elements that were copied or compared. Raises BudgetExceeded."""
         self.labour_left -= elements
         if self.labour_left < 0:
             raise BudgetExceeded

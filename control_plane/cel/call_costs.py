@@ -46,7 +46,7 @@ def _traversing(times: int = 1, argument: int = 0) -> Cost:
 
 
 def _weight(value: Any) -> int:
-    """Of all there is in a list or a map; short texts count nothing."""
+    """Return the weight of all there is in a list or a map; short texts count nothing."""
     if isinstance(value, str | bytes):
         return int(len(value.encode() if isinstance(value, str) else value) * TEXT_FACTOR)
     if isinstance(value, list):

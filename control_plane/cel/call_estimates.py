@@ -58,7 +58,7 @@ Estimator = Callable[[Arguments], Estimate]
 
 
 def estimate(overload: Overload, arguments: Arguments) -> Estimate | None:
-    """Of a method the target is the first argument. None for what costs one."""
+    """Estimate a call's cost; a method's target is the first argument. None for what costs one."""
     found = _BY_OVERLOAD.get(overload.id) or _BY_NAME.get(overload.name)
     return found(arguments) if found is not None else None
 

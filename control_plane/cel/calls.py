@@ -206,7 +206,7 @@ def or_else(left: Code, right: Code, unwrap: bool) -> Code:
 
 
 def member_of(item: Code, values: Sequence[Any]) -> Code:
-    """Of values that are written out."""
+    """Compile a test for membership in a list of literals."""
     known = list(values)
     return lambda frame: operators.contains(item(frame), known)
 

@@ -256,7 +256,7 @@ class _Checker:
         return map_of(keys or self._fresh(), values or self._fresh())
 
     def _held(self, node: Node, type_: Type, is_optional: bool) -> Type:
-        """Of what was written `?x` the type that x holds."""
+        """Return the type that x holds if it was written `?x`, and else its own."""
         if not is_optional:
             return type_
         if type_.is_optional:

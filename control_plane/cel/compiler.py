@@ -68,7 +68,7 @@ class Program:
         return with_room(lambda: estimates.estimate(self.checked, size_at).high)
 
     def evaluate(self, values: Mapping[str, Any], budget: Budget | None = None) -> Any:
-        """Raises EvaluationError, BudgetExceeded."""
+        """Run the program with these variables. Raises EvaluationError, BudgetExceeded."""
         budget = budget or Budget()
         before = budget.left
         try:
@@ -233,7 +233,7 @@ class _Compiler:
         return Attribute(code, own=0)
 
     def _membership(self, call: Resolved) -> Part:
-        """Of a constant list of plain values is known beforehand, as far as it goes."""
+        """Compile `in`, with a fast path for a constant list of plain values."""
         item, holder = (self.part(each) for each in call.arguments)
         if call.only is not None and isinstance(holder, Constant) and isinstance(holder.value, list):
             if not holder.value:

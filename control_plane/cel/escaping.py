@@ -17,7 +17,7 @@ _BACK = {"underscores": "__", "dot": ".", "dash": "-", "slash": "/"}
 
 
 def escape_word(name: str) -> str:
-    """Of the language's own words only, which may stand after a dot as they are."""
+    """Escape only the language's reserved words, which may stand unescaped after a dot."""
     return f"__{name}__" if name in _RESERVED else name
 
 

@@ -252,7 +252,7 @@ def _united(one: Entries | None, other: Entries | None) -> Entries | None:
 
 
 def _written(node: Node) -> Range | None:
-    """Of what is written out."""
+    """Return the size of a literal, or None for another node."""
     match node:
         case Literal():
             return Range.exactly(len(node.value) if isinstance(node.value, str | bytes) else 1)

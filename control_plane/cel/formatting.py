@@ -70,7 +70,7 @@ def _places(digits: str, template: str, end: int) -> int:
 
 
 def formatted(template: str, values: Sequence[Any]) -> str:
-    """Raises EvaluationError."""
+    """Fill a template, as `format` does. Raises EvaluationError."""
     used = _Used(len(values))
     out = []
     for piece in pieces(template, used.one_more):

@@ -64,7 +64,7 @@ class Overload:
 
 
 def _is(value: Any, type_: Type) -> bool:
-    """Of lists and maps the first element tells."""
+    """Say whether a value has a type. For lists and maps, the first element decides."""
     if type_ == DYN or types.is_variable(type_):
         return True
     if operators.type_of(value).name != type_.name:

@@ -21,7 +21,7 @@ class BadLiteral(Exception):
 
 
 def value_of(token: Token, sign: str = "") -> Any:
-    """Raises BadLiteral."""
+    """Return the value of a literal token. Raises BadLiteral."""
     match token.kind:
         case "int":
             return _whole(sign, token.text, INT_MIN, INT_MAX, "int")

@@ -178,7 +178,7 @@ def _sort_by(at: int, target: Node, arguments: Sequence[Node]) -> Node:
 
 
 def _copy(node: Any) -> Any:
-    """Of a tree, since each node may have a type of its own."""
+    """Copy a tree, since each node may have a type of its own."""
     if isinstance(node, tuple):
         return tuple(_copy(each) for each in node)
     if not isinstance(node, Node) or not is_dataclass(node):

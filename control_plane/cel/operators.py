@@ -166,7 +166,7 @@ def contains(item: Any, holder: Any) -> bool:
 
 
 def element(holder: Any, key: Any) -> Any:
-    """Of a list or a map; ABSENT where there is none."""
+    """Return an element of a list or a map; ABSENT where there is none."""
     if isinstance(holder, dict):
         try:
             return holder[key]

@@ -119,7 +119,7 @@ class _Parser(Reader):
         return node
 
     def _level(self, least: int) -> int | None:
-        """Of the operator that comes next, if it binds as much as that."""
+        """Return the precedence of the next operator, if it is at least `least`."""
         token = self.peek()
         if token.kind != "op":
             return None
@@ -332,7 +332,7 @@ class _Parser(Reader):
 
 
 def _longer(length: int) -> int:
-    """Of a chain of operands or steps, each of which holds all before it."""
+    """Count one more link in a chain of operands or steps, each of which nests all before it."""
     if length > MAX_DEPTH:
         raise _TooDeep("max recursion depth exceeded")
     return length + 1

@@ -94,7 +94,7 @@ class Bindings:
 
 
 def most_general(one: Type, other: Type) -> Type:
-    """Of two that go together."""
+    """Return the more general of two compatible types."""
     return one if _is_as_general(one, other) else other
 
 

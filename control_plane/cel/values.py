@@ -69,7 +69,7 @@ class Timestamp:
         return cls((since.days * 86400 + since.seconds) * NANOS + nanos)
 
     def moment(self) -> datetime:
-        """Raises EvaluationError."""
+        """Convert to a datetime. Raises EvaluationError."""
         try:
             return _EPOCH + timedelta(seconds=self.nanos // NANOS)
         except OverflowError:
@@ -110,7 +110,7 @@ class Lazy:
         self._value: Any = None
 
     def get(self) -> Any:
-        """Raises EvaluationError."""
+        """Compute the value once, and return it. Raises EvaluationError."""
         if self._compute is not None:
             compute, self._compute = self._compute, None
             try:

@@ -24,7 +24,7 @@ class FencedTransport:
     async def request(
         self, method: str, target: str, headers: Mapping[str, str], body: bytes | None, timeout_s: float
     ) -> Response:
-        """Raises NotLeading."""
+        """Send a request; a write only while the lease is held. Raises NotLeading."""
         if method not in _READS and not self._may_write():
             raise NotLeading(f"{method} {target}: not sent, since this process does not hold its lease")
         return await self._inner.request(method, target, headers, body, timeout_s)

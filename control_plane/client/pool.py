@@ -72,7 +72,7 @@ class Pool:
     async def request(
         self, method: str, target: str, headers: Mapping[str, str], body: bytes | None, timeout_s: float
     ) -> Response:
-        """Raises NotSent, ConnectionFailed."""
+        """Send a request on a pooled connection. Raises NotSent, ConnectionFailed."""
         try:
             async with self._slots, asyncio.timeout(timeout_s):
                 connection = await self._acquire()

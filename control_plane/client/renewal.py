@@ -41,7 +41,7 @@ async def keep_renewed(client: Client, path: str) -> None:
 
 
 def reload(client: Client, path: str) -> None:
-    """Raises CertsError."""
+    """Load the renewed client certificate from a kubeconfig. Raises CertsError."""
     config = KubeConfig.load(path)
     transport = client.transport
     if isinstance(transport, HttpTransport) and transport.ssl_context is not None and config.cert_data:

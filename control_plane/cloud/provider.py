@@ -101,4 +101,4 @@ class LoadBalancers(Protocol):
         """Make it, or bring it up to date. Raises CloudError."""
 
     async def delete(self, service: Object) -> None:
-        """Raises CloudError."""
+        """Delete a service's load balancer. Raises CloudError."""

@@ -24,7 +24,7 @@ Network = IPv4Network | IPv6Network
 
 
 def wanted(node: Object) -> list[Route]:
-    """Of each IP family one."""
+    """Return a node's routes, one for each IP family."""
     addresses = meta.nested(node, "status", "addresses", default=())
     internal = tuple(each["address"] for each in addresses if each["type"] == "InternalIP")
     spec = node["spec"]

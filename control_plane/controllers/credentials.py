@@ -34,7 +34,7 @@ class AccountToken:
         self._asking = asyncio.Lock()
 
     async def get(self) -> str:
-        """Raises StatusError, ConnectionFailed."""
+        """Return the token, renewed when it is due. Raises StatusError, ConnectionFailed."""
         async with self._asking:
             if not self._token or self._client.clock.wall() >= self._renew_at_s:
                 await self._ask()

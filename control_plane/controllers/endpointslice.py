@@ -291,7 +291,7 @@ def _is_somewhere(backend: Backend, nodes: Container[str]) -> bool:
 
 
 def _service_key(slice_: Object) -> list[str]:
-    """Of the slices that this controller keeps; others are none of its business."""
+    """Index a slice by its service, if this controller manages it."""
     labels = meta.labels(slice_)
     if labels.get(MANAGED_BY_LABEL) != MANAGER or SERVICE_LABEL not in labels:
         return []

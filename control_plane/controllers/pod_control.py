@@ -43,7 +43,7 @@ class PodControl:
         self.expectations = Expectations(pods)
 
     async def create(self, key: str, owner: Object, pod: Object) -> None:
-        """Raises StatusError."""
+        """Create a pod, and record an event on its owner. Raises StatusError."""
         try:
             made = await self._controller.client.create(PODS, pod)
         except StatusError as error:
@@ -65,7 +65,7 @@ class PodControl:
         return None if error is None or namespace_is_going(error) else error
 
     async def delete(self, key: str, owner: Object, pod: Object) -> None:
-        """Raises StatusError."""
+        """Delete a pod, and record an event on its owner. Raises StatusError."""
         name, namespace, uid = meta.name_of(pod), meta.namespace_of(pod), meta.uid_of(pod)
         try:
             await self._controller.client.delete(PODS, name, namespace, uid=uid)

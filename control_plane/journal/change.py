@@ -22,7 +22,7 @@ Decrypt = Callable[[str, bytes], bytes]  # an object's name and its value in the
 
 
 class Reference(NamedTuple):
-    """Of an object: `group` is "" for the core group, `namespace` for what has none."""
+    """Names an object: `group` is "" for the core group, `namespace` for what has none."""
 
     group: str
     resource: str  # plural

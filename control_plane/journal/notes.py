@@ -39,7 +39,7 @@ _decode = msgspec.json.Decoder(Note).decode
 
 
 class NoteWriter:
-    """Of one process. What cannot be written is lost, and costs the request nothing."""
+    """Writes the notes of one process. What cannot be written is lost, and costs the request nothing."""
 
     def __init__(self, journal: Path, now_s: Callable[[], float] = time.monotonic) -> None:
         self._directory = journal / NOTES
@@ -72,7 +72,7 @@ class NoteWriter:
 
 
 class NoteReader:
-    """Of all processes."""
+    """Reads the notes of all processes."""
 
     def __init__(self, journal: Path) -> None:
         self._directory = journal / NOTES

@@ -32,8 +32,8 @@ class Bounds:
 
 
 class JournalWriter:
-    """Of the process that has the lock. Every method raises OSError when the disk is full, and then the current
-    file is to be left: `begin` another one."""
+    """Writes the journal, in the process that has the lock. Every method raises OSError when the disk is full, and
+    then the current file is to be left: `begin` another one."""
 
     def __init__(self, directory: Path, bounds: Bounds, seal: Seal | None) -> None:
         self._directory = directory

@@ -88,7 +88,7 @@ class Cache:
 
     @property
     def generation(self) -> int:
-        """Of the last change."""
+        """The generation of the last change."""
         if not self._recent:
             return 0
         return self._nodes[next(reversed(self._recent))].generation

@@ -138,7 +138,7 @@ def _without(profile: ProfileConfig, resources: Sequence[str]) -> ProfileConfig:
 
 
 def build(config: ProfileConfig, handle: Handle, plugins: Mapping[str, type[Plugin]] = PLUGINS) -> Profile:
-    """Raises ConfigError."""
+    """Build a profile's plugins from its configuration. Raises ConfigError."""
     defaults = [(plugin.name, weight) for plugin, weight in DEFAULT_PLUGINS]
     everywhere = _enabled(config.plugins.get("multiPoint") or {}, defaults)
     made: dict[str, Plugin] = {}

@@ -42,7 +42,7 @@ class Consultation:
     extenders: Extenders
 
     async def about(self, profile: Profile, pod: PodInfo) -> Consulted:
-        """Raises PluginError, ExtenderError."""
+        """Filter the nodes with plugins, then with extenders. Raises PluginError, ExtenderError."""
         try:
             names = self.algorithm.feasible(profile, pod)
         except FitError as failure:

@@ -140,7 +140,7 @@ class Extender:
         advice.names = [name for name in advice.names if name not in gone]
 
     async def prioritize(self, pod: PodInfo, nodes: Sequence[NodeInfo]) -> dict[str, int]:
-        """Raises ExtenderError."""
+        """Ask the extender for the nodes' scores. Raises ExtenderError."""
         answer = await self._ask(self.config.prioritize_verb, self._arguments(pod, nodes))
         scale = self.config.weight * (MAX_NODE_SCORE // MAX_PRIORITY)
         return {
@@ -167,7 +167,7 @@ class Extender:
         return found
 
     async def bind(self, pod: PodInfo, node_name: str) -> None:
-        """Raises ExtenderError."""
+        """Ask the extender to bind a pod. Raises ExtenderError."""
         body = {"PodName": pod.name, "PodNamespace": pod.namespace, "PodUID": pod.uid, "Node": node_name}
         answer = await self._ask(self.config.bind_verb, body)
         if answer.get("error"):
@@ -239,7 +239,7 @@ class Extenders:
         return [each for each in self._extenders if each.is_interested(pod)]
 
     async def advise(self, pod: PodInfo, nodes: Mapping[str, NodeInfo]) -> Advice:
-        """Of nodes that are feasible otherwise. Raises ExtenderError."""
+        """Ask the extenders about nodes that are feasible otherwise. Raises ExtenderError."""
         advice = Advice(list(nodes))
         interested = self.interested(pod)
         for extender in interested:

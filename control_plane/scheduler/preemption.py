@@ -120,7 +120,7 @@ def is_preempted(pod: PodInfo) -> bool:
 
 
 def _earliest_start(victims: Sequence[PodInfo]) -> float:
-    """Of the victims with the highest priority."""
+    """Return the earliest start among the victims with the highest priority."""
     return min(started_s(victim) for victim in victims if victim.priority == victims[0].priority)
 
 

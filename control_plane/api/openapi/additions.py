@@ -63,7 +63,7 @@ class Additions(Protocol):
     """What is served besides the built-in kinds."""
 
     def v3_hashes(self) -> Mapping[str, str]:
-        """Of each document by its key: another one when the document is another."""
+        """Return the hash of each document by its key; it changes when the document does."""
 
     def v3(self, key: str) -> Rendered | None: ...
 

@@ -29,7 +29,7 @@ PATCH_MEDIA = ("application/json-patch+json", "application/merge-patch+json", "a
 
 @dataclass(frozen=True, slots=True)
 class _Said:
-    """Of one operation: method, action, the words of its id and of its description, the codes of success."""
+    """Describes one operation: method, action, the words of its id and description, and the codes of success."""
 
     method: str
     action: str

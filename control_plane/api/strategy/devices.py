@@ -32,7 +32,7 @@ def update_rule(new: Object, old: Object) -> None:
 
 
 def update_claim_status(new: Object, old: Object) -> None:
-    """Of devices that are no longer allocated nobody needs to know how they are."""
+    """Drop the status of devices that are no longer allocated."""
     status = new.get("status") or {}
     if not status.get("devices"):
         return

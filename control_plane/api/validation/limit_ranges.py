@@ -25,7 +25,7 @@ _ORDER = (
     ("min", "default", "default", "min"),
     ("default", "max", "default", "max"),
 )
-"""Of each pair the first may not be greater; the third is told to be wrong, and shown is the value of the fourth."""
+"""In each row the first may not exceed the second; the error names the third and shows the value of the fourth."""
 
 
 @on_create("limitranges")

@@ -27,7 +27,7 @@ Spec = Mapping[str, Any]
 
 
 def meanings(path: str, given: Annotations, spec: Spec) -> Errors:
-    """Of pods and of their templates."""
+    """Validate the annotations that have a meaning, on pods and their templates."""
     if MIRROR in given and not spec.get("nodeName"):
         why = "must set spec.nodeName if mirror pod annotation is set"
         yield errors.invalid_value(f"{path}[{MIRROR}]", given[MIRROR], why)

@@ -22,7 +22,7 @@ NameRule = Callable[[str, str], Errors]
 
 
 def resource_name(path: str, name: str) -> Errors:
-    """Of anything: one that Kubernetes knows, or one with a domain."""
+    """Validate a resource's name: Kubernetes knows it, or it has a domain."""
     found = names.label_key(name)
     yield from problems(path, name, found)
     if not found and "/" not in name and name not in _KNOWN and not is_huge_pages(name):

@@ -24,7 +24,7 @@ _OF_SYSTEMS = {
 
 
 def stop_signals(path: str, spec: Mapping[str, Any]) -> Errors:
-    """Of all containers of a pod."""
+    """Validate the stop signals of all containers of a pod."""
     known = _OF_SYSTEMS.get((spec.get("os") or {}).get("name", ""))
     for path_of_one, container in each_container(path, spec):
         signal = (container.get("lifecycle") or {}).get("stopSignal")

@@ -135,7 +135,7 @@ def _url_path(path: str, text: str) -> Errors:
 
 
 def rule_with_operations(path: str, rule: Mapping[str, Any]) -> Errors:
-    """Of a list that says everything by `*` nothing else may be said."""
+    """Validate a rule with operations. A list that has `*` may have nothing else."""
     operations = rule.get("operations") or []
     if not operations:
         yield errors.required(f"{path}.operations")

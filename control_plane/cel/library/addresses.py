@@ -15,7 +15,7 @@ _LENGTH = re.compile(r"0|[1-9][0-9]*")
 
 
 def address(text: str) -> Address:
-    """Raises EvaluationError."""
+    """Parse an IP address, with Go's error messages. Raises EvaluationError."""
     why = _why_no_address(text)
     if why:
         raise EvaluationError(f'ParseAddr("{text}"): {why}')
@@ -105,7 +105,7 @@ def _why_no_v6(text: str) -> str:
 
 
 def _why_no_ending(rest: str, groups: int, shortened: bool) -> str:
-    """Of an IPv4 address that is the end of an IPv6 one."""
+    """Say what is wrong with an IPv4 address at the end of an IPv6 one."""
     if not shortened and groups != 6:
         return f'embedded IPv4 address must replace the final 2 fields of the address (at "{rest}")'
     if groups > 6:

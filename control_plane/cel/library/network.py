@@ -47,7 +47,7 @@ opaque("net.CIDR", CIDR, named=True)
 
 
 def parse_ip(text: str) -> IP:
-    """Raises EvaluationError."""
+    """Parse the argument of `ip()`. Raises EvaluationError."""
     try:
         found = addresses.address(text)
     except EvaluationError as error:
@@ -62,7 +62,7 @@ def parse_ip(text: str) -> IP:
 
 
 def parse_cidr(text: str) -> CIDR:
-    """Raises EvaluationError."""
+    """Parse the argument of `cidr()`. Raises EvaluationError."""
     wrong = "network address parse error during conversion from string"
     try:
         found = CIDR(*addresses.prefix(text))

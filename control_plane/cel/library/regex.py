@@ -27,7 +27,7 @@ _GO_WORDS: Mapping[
 
 
 def compiled(pattern: str) -> Any:
-    """Raises EvaluationError."""
+    """Compile a regular expression, with Go's error messages. Raises EvaluationError."""
     try:
         return patterns.compiled(pattern)
     except ValueError as error:

@@ -35,7 +35,7 @@ opaque("kubernetes.Semver", Semver)
 
 
 def parse(text: str, normalize: bool = False) -> Semver:
-    """Raises EvaluationError."""
+    """Parse a semantic version. Raises EvaluationError."""
     if normalize:
         text = _normalized(text)
     if not text:

@@ -38,7 +38,7 @@ class Expression:
     error: str = ""
 
     def evaluate(self, values: Mapping[str, Any], budget: cel.Budget) -> Any:
-        """Raises Failed."""
+        """Evaluate the expression within the budget. Raises Failed."""
         if self.program is None:
             raise Failed(f"compilation error: {self.error}")
         limit = min(budget.left, cel.PER_CALL_LIMIT)

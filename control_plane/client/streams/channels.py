@@ -60,7 +60,7 @@ class Codec:
         return bytes([channel]) + data
 
     def decode(self, message: bytes) -> Message | Close:
-        """Raises ProtocolError."""
+        """Decode one WebSocket message. Raises ProtocolError."""
         if not message:
             raise ProtocolError("empty message")
         if self.is_text:

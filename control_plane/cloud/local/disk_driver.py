@@ -63,7 +63,7 @@ class DiskDriver:
         self._of_nodes: dict[str, list[Any]] = {}
 
     async def start(self) -> None:
-        """Raises ImportError, OSError."""
+        """Start serving CSI, unless that is done. Raises ImportError, OSError."""
         if self._server is None:
             services = {"csi.v1.Identity": self._identity(), "csi.v1.Controller": self._controller()}
             self._server = await server.serve(self.endpoint, CSI, services)

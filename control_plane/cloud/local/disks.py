@@ -55,7 +55,7 @@ class Disks:
             yield msgspec.json.decode(record.read_bytes(), type=Disk)
 
     def get(self, disk: str) -> Disk:
-        """Raises NoDisk."""
+        """Read a disk's record. Raises NoDisk."""
         try:
             return msgspec.json.decode((self._place(disk) / RECORD).read_bytes(), type=Disk)
         except FileNotFoundError:
@@ -75,7 +75,7 @@ class Disks:
             return self._write(Disk(name, size_bytes))
 
     def attach(self, disk: str, node: str) -> None:
-        """Raises NoDisk, InUse."""
+        """Attach a disk to a node. Raises NoDisk, InUse."""
         found = self.get(disk)
         if found.node not in ("", node):
             raise InUse(f"disk {disk} is attached to {found.node}")
@@ -91,7 +91,7 @@ class Disks:
             self._write(replace(found, node=""))
 
     def grow(self, disk: str, size_bytes: int) -> Disk:
-        """Raises NoDisk."""
+        """Raise a disk's size; it never shrinks. Raises NoDisk."""
         found = self.get(disk)
         return self._write(replace(found, size_bytes=max(size_bytes, found.size_bytes)))
 
@@ -110,7 +110,6 @@ class Disks:
             raise CloudError(f"cannot delete disk {disk}: {error.strerror}: {error.filename}") from error
 
     def _place(self, disk: str) -> Path:
-        """Raises ValueError."""
         if not _ID.fullmatch(disk):
             raise ValueError(f"{disk!r} cannot be the id of a disk")
         return self._directory / disk

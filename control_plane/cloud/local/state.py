@@ -43,7 +43,7 @@ class State:
 
 
 def load(path: Path) -> State:
-    """Raises ValueError, OSError."""
+    """Read the state file; a missing one is empty. Raises ValueError, OSError."""
     try:
         state = msgspec.json.decode(path.read_bytes(), type=State)
     except FileNotFoundError:
@@ -69,7 +69,7 @@ class StateFile:
         self._state = State()
 
     def now(self) -> State:
-        """Raises CloudError."""
+        """Return the state, read again if the file has changed. Raises CloudError."""
         if self._path is None:
             return self._state
         try:

@@ -23,7 +23,7 @@ class Driver(Protocol):
     objects: tuple[Object, Object]
 
     async def start(self) -> None:
-        """Raises ImportError, OSError."""
+        """Start the driver. Raises ImportError, OSError."""
 
     async def serve_node(self, name: str) -> None:
         """Again is fine. Raises ImportError, OSError."""
@@ -47,7 +47,7 @@ class DriverClient:
             self._connection = None
 
     async def call(self, method: str, request: Fields, answer: str = "Nothing") -> Fields:
-        """Of the controller service. Raises CallFailed."""
+        """Call a method of the controller service. Raises CallFailed."""
         connection = await self.start()
         asked = f"{method}Request", request
         return await connection.call(f"csi.v1.Controller/{method}", asked, answer, TIMEOUT_S, wait=True)

@@ -29,7 +29,7 @@ def volume_name(claim: Object) -> str:
 
 
 def capabilities(spec: Mapping[str, Any], fs_type: str = "") -> list[dict[str, Any]]:
-    """Of a claim's spec or a volume's: one for each access mode."""
+    """Return the CSI capabilities of a claim's or a volume's spec, one for each access mode."""
     kind: dict[str, Any] = {
         "mount": {"fs_type": fs_type, "mount_flags": list(spec.get("mountOptions") or ())}
     }

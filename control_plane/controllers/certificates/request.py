@@ -42,7 +42,7 @@ class Subject:
 
 
 def pem_of(request: Object) -> bytes:
-    """Raises ValueError."""
+    """Return the PEM of a CertificateSigningRequest. Raises ValueError."""
     try:
         return base64.b64decode(request["spec"].get("request", ""), validate=True)
     except binascii.Error as error:
@@ -50,7 +50,7 @@ def pem_of(request: Object) -> bytes:
 
 
 def subject_of(request: Object) -> Subject:
-    """Raises ValueError."""
+    """Parse the subject of a CertificateSigningRequest. Raises ValueError."""
     parsed = x509.load_pem_x509_csr(pem_of(request))
     names = parsed.subject.get_attributes_for_oid(NameOID.COMMON_NAME)
     organizations = parsed.subject.get_attributes_for_oid(NameOID.ORGANIZATION_NAME)

@@ -110,7 +110,6 @@ def parse(text: str, zone: tzinfo = UTC) -> Schedule:
 
 
 def time_zone(name: str) -> ZoneInfo:
-    """Raises ValueError."""
     try:
         return ZoneInfo(name)
     except (KeyError, ValueError, OSError) as error:

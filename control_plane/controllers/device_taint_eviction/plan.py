@@ -40,7 +40,7 @@ class Eviction:
 
 @dataclass(frozen=True, slots=True)
 class Counts:
-    """Of one rule."""
+    """The counts of one rule."""
 
     pods: int = 0  # to be evicted
     namespaces: int = 0
@@ -64,7 +64,7 @@ def device_of(result: Object) -> DeviceId:
 
 
 def eviction(claims: Sequence[Object], taints_of: Taints, now: float) -> Eviction | None:
-    """Of a pod with these claims: when it must go, now at the earliest, and which rules have a part in it."""
+    """Return when a pod with these claims must go (now at the earliest), and which rules cause that."""
     found = [
         (at, source.rule)
         for claim in claims

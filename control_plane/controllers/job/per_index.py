@@ -44,7 +44,7 @@ def is_exhausted(job: Object, pod: Object) -> bool:
 
 
 def last_of(index: int, owned: Iterable[Object]) -> Object | None:
-    """Of the pods of an index the one that knows of most failures."""
+    """Return the pod of an index that has counted the most failures."""
     own = [pod for pod in owned if index_of(pod) == index]
     return max(own, key=lambda pod: (failures(pod), meta.name_of(pod)), default=None)
 

@@ -81,7 +81,7 @@ def _restarts_in_place(job: Object) -> bool:
 
 
 def _restarts(pod: Object) -> int:
-    """Of all its containers; once it has ended, it counts as a pod."""
+    """Count the restarts of a pod's containers; 0 once it has ended, since then it counts as a pod."""
     if pods.is_finished(pod):
         return 0
     lists = ("initContainerStatuses", "containerStatuses")

@@ -42,7 +42,7 @@ Resolve = Callable[[str, str], Awaitable[str]]  # apiVersion, kind -> resource.g
 
 
 async def evaluate(metric: Object, target: Target, sources: MetricSources, resolve: Resolve) -> Found:
-    """Raises MetricError."""
+    """Evaluate one metric of an autoscaler. Raises MetricError."""
     match metric["type"]:
         case "Resource":
             return await _resource(metric["resource"], "", target, sources)

@@ -76,7 +76,7 @@ def by_average(
     tolerances: Tolerances,
     now: float,
 ) -> Proposal:
-    """Raises MetricError."""
+    """Propose replicas for a target average value. Raises MetricError."""
 
     def ratio(counted: Samples) -> tuple[float, int | None, int]:
         average = sum(each.milli for each in counted.values()) // len(counted)

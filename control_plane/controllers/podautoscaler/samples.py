@@ -72,7 +72,7 @@ def _is_starting(pod: Object, sample: Sample, now: float) -> bool:
 
 
 def requests(pods: Sequence[Object], resource: str, container: str = "") -> dict[str, int]:
-    """Of each pod in thousandths. Raises MetricError for a pod that requests nothing."""
+    """Return each pod's request in thousandths. Raises MetricError for a pod that requests nothing."""
     found: dict[str, int] = {}
     for pod in pods:
         spec = pod.get("spec") or {}

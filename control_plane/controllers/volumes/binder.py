@@ -107,7 +107,7 @@ class PersistentVolumeBinder(Controller):
         return RESYNC_S
 
     def _match(self, claim: Object, storage_class: Object | None) -> Object | None:
-        """Of a class that waits, only a volume that is meant for the claim, or one at its consumer's node."""
+        """Find a volume for a claim. If its class waits for a consumer: one reserved for it, or at that node."""
         volumes = self.volumes.list()
         if not claims.waits_for_consumer(claim, storage_class):
             return claims.find(claim, volumes)
@@ -116,7 +116,7 @@ class PersistentVolumeBinder(Controller):
         return claims.find(claim, reserved) or (claims.find(claim, volumes, node) if node else None)
 
     def _consumer_node(self, claim: Object) -> Object | None:
-        """Of a pod that is on its node already: put there by hand, or by a scheduler that knows no volumes."""
+        """Return the node of a consumer that is bound already: by hand, or by a scheduler that knows no volumes."""
         for pod in self.pods.by_index(BY_CLAIM, meta.key_of(claim)):
             name = pod["spec"].get("nodeName")
             if name and not meta.is_deleting(pod):

@@ -26,7 +26,7 @@ DEFAULT_CLASS = "storageclass.kubernetes.io/is-default-class"
 
 
 def class_of(obj: Object) -> str:
-    """Of a claim or a volume; "" for none."""
+    """Return the storage class of a claim or a volume; "" for none."""
     return meta.annotations(obj).get(BETA_CLASS) or meta.nested(obj, "spec", "storageClassName", default="")
 
 

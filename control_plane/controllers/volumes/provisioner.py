@@ -120,7 +120,7 @@ class LocalPathProvisioner(Controller):
         return None
 
     async def _let_go(self, volume: Object) -> float | None:
-        """Of a deleted volume whose data is gone, or is to stay."""
+        """Release a deleted volume whose data is gone, or is to stay."""
         hostname = local_path.hostname_of(volume)
         node = next(
             (n for n in self.nodes.list() if meta.labels(n).get(local_path.HOSTNAME) == hostname), None

@@ -43,7 +43,7 @@ def references(pod: Obj) -> list[Reference]:
 
 
 def claims_of(pod: Obj, claim_of: ClaimOf) -> list[Obj]:
-    """Raises ClaimError."""
+    """Return the ResourceClaims of a pod. Raises ClaimError."""
     found: list[Obj] = []
     namespace = meta.namespace_of(pod)
     for reference in references(pod):

@@ -26,7 +26,7 @@ Backing = Mapping[str, str]  # resource: the class that backs it
 
 
 def backing(classes: Iterable[Obj]) -> Backing:
-    """Of two classes for one resource the younger, or the first by name."""
+    """Map extended resources to device classes. Among several the youngest wins, then the first by name."""
     found: dict[str, str] = {}
     in_order = sorted(classes, key=meta.name_of, reverse=True)
     for each in sorted(in_order, key=lambda one: one["metadata"].get("creationTimestamp") or ""):

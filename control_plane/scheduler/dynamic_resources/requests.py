@@ -43,7 +43,7 @@ Request = tuple[Alternative, ...]  # the first that can be had
 
 
 def requests_of(claim: Obj) -> list[Request]:
-    """Raises RequestError."""
+    """Parse a claim's device requests. Raises RequestError."""
     found: list[Request] = []
     for request in claim["spec"].get("devices", {}).get("requests") or ():
         if exactly := request.get("exactly"):
@@ -132,7 +132,7 @@ class DistinctAttribute(Constraint):
 
 
 def constraints_of(claim: Obj) -> list[Constraint]:
-    """Raises RequestError."""
+    """Parse a claim's constraints. Raises RequestError."""
     found: list[Constraint] = []
     for index, each in enumerate(claim["spec"].get("devices", {}).get("constraints") or ()):
         names = each.get("requests") or ()

@@ -25,7 +25,7 @@ class _Domains(dict[str, dict[str, Any]]):
 
 
 def matches(expression: str, device: Device) -> bool:
-    """Raises RequestError, which does not say whose expression it is."""
+    """Evaluate a selector on a device. Raises RequestError, which does not say whose expression it is."""
     from control_plane import cel  # loads a compiler: only where there are selectors
     from control_plane.cel.devices import compile_selector
 

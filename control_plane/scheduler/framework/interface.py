@@ -130,7 +130,7 @@ class Handle(Protocol):
         """Pending pods that are to be tried at once, whatever they wait for."""
 
     def allow(self, uid: str, plugin: str) -> None:
-        """Of a pod that this Permit plugin has made wait."""
+        """Release a pod that this Permit plugin has made wait."""
 
     def reject(self, uid: str, plugin: str, reason: str) -> None: ...
 
@@ -216,8 +216,8 @@ class ScorePlugin(Plugin, ABC):
         return NOT_LOCAL
 
     def stamp(self, pod: PodInfo) -> Hashable:
-        """Of a local score: what of the whole cluster it depends on all the same. Asked in every cycle, so it
-        must be quick; when it changes, the scores of the pod's class are computed again."""
+        """Return what a local score depends on beyond its node. Asked in every cycle, so it must be quick; when it
+        changes, the scores of the pod's class are computed again."""
         return None
 
 

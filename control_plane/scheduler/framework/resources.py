@@ -124,7 +124,7 @@ def _of_containers(pod: Obj, defaults: Amounts) -> Amounts:
 
 
 def _effective(asks: Obj, has: Obj | None, feasible: bool, defaults: Amounts) -> Amounts:
-    """Of a container, or of the pod as a whole, by its spec and its status."""
+    """Return the effective requests of a container, or of the pod as a whole, from spec and status."""
     needs = parse_amounts((asks.get("resources") or {}).get("requests")) if has is None or feasible else {}
     if has is not None:
         _raise_to(needs, parse_amounts((has.get("resources") or {}).get("requests")))

@@ -233,7 +233,7 @@ class DynamicResources(
         return claims_of(pod.pod, self.handle.devices.claim)
 
     def _backed(self, pod: PodInfo) -> list[str]:
-        """Of the resources that it asks for, those that a class backs."""
+        """Return those of the pod's resources that a device class backs."""
         scalars = pod.requests.scalars
         if not scalars:
             return []
@@ -266,7 +266,7 @@ class DynamicResources(
         self.handle.devices.settle(meta.uid_of(more.claim))
 
     async def _until_ready(self, mine: _State, claims: Sequence[Obj]) -> None:
-        """Raises ClaimError; then others may be chosen."""
+        """Wait until the claims' devices are ready. Raises ClaimError; then others may be chosen."""
         devices, clock = self.handle.devices, self.handle.clock
         deadline_s = clock.monotonic() + self._timeout_s
         while True:

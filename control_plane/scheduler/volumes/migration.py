@@ -52,7 +52,7 @@ PROVISIONERS = {
 
 
 def place_of(volume: Obj) -> Place | None:
-    """Of a PersistentVolume."""
+    """Return the CSI driver and handle of a PersistentVolume."""
     csi = volume["spec"].get("csi")
     if csi:
         return Place(csi["driver"], csi["volumeHandle"])
@@ -60,7 +60,7 @@ def place_of(volume: Obj) -> Place | None:
 
 
 def place_inline(sources: Obj, labels: Mapping[str, str] | None = None) -> Place | None:
-    """Of a volume that a pod names itself."""
+    """Return the CSI driver and handle of a volume that a pod names itself."""
     for field, (driver, handle) in SOURCES.items():
         source = sources.get(field)
         if source:

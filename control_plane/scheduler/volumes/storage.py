@@ -158,7 +158,7 @@ class InformedStorage:
 
 
 def class_of(obj: Obj) -> str:
-    """Of a claim or volume."""
+    """Return the storage class of a claim or a volume."""
     name: str = obj["spec"].get("storageClassName") or ""
     return name
 
