@@ -132,7 +132,7 @@ def hostname(pod: Obj) -> str:
 
 
 def security(pod: Obj, spec: Obj) -> SecurityContext:
-    """Raises ConfigError."""
+    """Build a container's security context. Raises ConfigError."""
     asked = {**(pod["spec"].get("securityContext") or {}), **(spec.get("securityContext") or {})}
     if asked.get("runAsNonRoot") and asked.get("runAsUser") == 0:
         which = f'pod: "{name(pod)}_{namespace(pod)}({uid(pod)})", container: {spec["name"]}'

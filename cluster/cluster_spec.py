@@ -27,7 +27,7 @@ CLUSTER_CIDR_6 = "fd00:10:244::/56"
 
 
 class Bounds(NamedTuple):
-    """Of a number of processes that follows the load; the same twice for one that is fixed."""
+    """The range of a number of processes that follows the load; both are equal if it is fixed."""
 
     fewest: int
     most: int

@@ -205,7 +205,7 @@ class Home:
             raise
 
     def supervisor_pid(self) -> int:
-        """Of the last that had the lock; 0 when none is known."""
+        """Return the PID of the last holder of the lock; 0 when none is known."""
         try:
             return int(self.lock.read_text() or 0)
         except (OSError, ValueError):

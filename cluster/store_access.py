@@ -56,13 +56,13 @@ class StoreAccess:
         return {f"ETCDCTL_{name}": value for name, value in given.items() if value}
 
     def context(self) -> ssl.SSLContext:
-        """Raises certs.errors.Unreadable."""
+        """Build the store client's TLS context. Raises certs.errors.Unreadable."""
         if not self.cafile:  # its URLs have no TLS
             return ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         return tls.client_context(self.cafile, self.certfile or None, self.keyfile or None)
 
     def login(self) -> Login | None:
-        """Raises ClusterError."""
+        """Read the login for the store, if there is one. Raises ClusterError."""
         if not self.user:
             return None
         from store.client.login import Login

@@ -75,7 +75,7 @@ class Result(msgspec.Struct, kw_only=True):
 
 
 class Outcome(msgspec.Struct, kw_only=True):
-    """Of a whole run. `failures`: what went wrong beside requests. `remarks`: what else the user should know."""
+    """A whole run. `failures`: what went wrong beside requests. `remarks`: what else the user should know."""
 
     balsa_bench: int = FORMAT
     command: str

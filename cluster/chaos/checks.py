@@ -39,7 +39,7 @@ class Check:
 
 
 def parse(text: str, tolerate_s: float) -> Check:
-    """Raises BadPlan."""
+    """Parse the text of one check. Raises BadPlan."""
     subject, *rest = words.split(text)
     kind = _kind(subject)
     given = words.options(subject, rest, (*OPTIONS[kind], *COMMON))

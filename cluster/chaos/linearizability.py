@@ -22,7 +22,7 @@ from dataclasses import dataclass, field
 from typing import NamedTuple, Protocol
 
 MAX_STEPS = 100_000
-"""Of the search in one group of keys; beyond it the answer is `unknown`."""
+"""The bound of the search in one group of keys; beyond it the answer is `unknown`."""
 
 Value = tuple[bytes, int] | None
 """A key's value and version; None when it is not there."""
@@ -81,7 +81,7 @@ class Verdict:
     unknown: bool = False
     steps: int = 0
     operations: Sequence[Operation] = field(default_factory=list)
-    """Of a group of keys that is not linearizable: from the first that could not be placed on, those around it."""
+    """If a group of keys is not linearizable: the first operation that could not be placed, and those near it."""
 
 
 def check(history: Sequence[Operation], max_steps: int = MAX_STEPS) -> Verdict:

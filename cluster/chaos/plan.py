@@ -83,7 +83,7 @@ class Plan:
 
 
 def of(settings: Settings) -> Plan:
-    """Raises BadPlan."""
+    """Build the plan from flags and file. Raises BadPlan."""
     given = {name: settings.single.get(name, default) for name, (_, default, _) in SINGLE.items()}
     listed = {name: settings.repeated.get(name, []) for name in REPEATED}
     if len(listed["checks"]) > MAX_CHECKS:
@@ -117,7 +117,7 @@ def _minutes(text: str) -> float:
 
 
 def entry(said: Sequence[str], default_for: str = DEFAULTS["for"]) -> Entry:
-    """Raises BadPlan."""
+    """Parse the words of one fault. Raises BadPlan."""
     kind, *rest = said
     known = ["count", *KINDS[words.choice("a fault", kind, list(KINDS))].options]
     if kind == POD_KILL:

@@ -18,7 +18,7 @@ class BadPlan(ClusterError):
 
 
 def split(text: str) -> list[str]:
-    """Raises BadPlan, as everything here does."""
+    """Split a line as a shell does. Raises BadPlan, as everything here does."""
     try:
         words = shlex.split(text)
     except ValueError as error:

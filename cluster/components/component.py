@@ -69,7 +69,7 @@ class Place:
 
 @dataclass(frozen=True, slots=True)
 class Stage:
-    """Of the start. `missing` says what it still waits for; empty: reached."""
+    """A stage of the start. `missing` says what it still waits for; empty: reached."""
 
     name: str
     missing: Callable[[], str]

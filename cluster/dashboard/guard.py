@@ -20,7 +20,7 @@ _HOST = re.compile(r"(localhost|[\d.]+|\[[\da-f:]+\])(:\d+)?")
 
 
 def headers(scheme: str, host: str) -> dict[str, str]:
-    """Of every answer. Some browsers do not count a WebSocket to the page's own server as its own."""
+    """Return every answer's headers. Some browsers do not count a WebSocket to the page's server as 'self'."""
     sockets = f" {scheme.replace('http', 'ws')}://{host}" if is_local(host) else ""
     policy = (
         f"default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'{sockets}; img-src 'self'; "

@@ -24,7 +24,7 @@ MAX_SERVERS = 20
 
 
 async def ask(client: Client, namespace: str, service: str) -> Object:
-    """Raises StatusError, ConnectionFailed."""
+    """Say which clients the NetworkPolicies admit to a service. Raises StatusError, ConnectionFailed."""
     policies = (await client.list(gvr.NETWORK_POLICIES)).items
     if not policies:
         return {"open": True, "clients": []}

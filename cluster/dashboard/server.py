@@ -106,7 +106,7 @@ class Server:
         response.headers.update(guard.headers(self.scheme, request.host))
 
     def _check(self, request: web.Request) -> None:
-        """Raises HTTPForbidden, HTTPUnauthorized."""
+        """Check a request's host, origin and key. Raises HTTPForbidden, HTTPUnauthorized."""
         if not guard.is_local(request.host):
             raise web.HTTPForbidden(text="open the dashboard by the link that `balsa dashboard` has printed")
         is_socket = request.path in ("/feed", "/terminal")

@@ -125,7 +125,7 @@ class Log:
         return False
 
     def _lines(self, data: bytes) -> Iterator[Line]:
-        """Of whole lines; the rest waits for more."""
+        """Parse the complete lines; the rest waits for more data."""
         *whole, self._rest = (self._rest + data).split(b"\n")
         for raw in whole:
             part = self._parse(raw)
@@ -137,7 +137,7 @@ class Log:
 
 
 class _Enough:
-    """Of the end of a log, read backwards."""
+    """Decides when enough of a log has been read, from its end backwards."""
 
     def __init__(self, tail: int | None, since: str, parse: Parse) -> None:
         self._tail = tail

@@ -46,7 +46,7 @@ def create(ask: ClusterClient, ttl_s: float) -> str:
 
 
 def apply(ask: ClusterClient, *objects: Object) -> None:
-    """Raises ClusterError."""
+    """Apply objects to the cluster. Raises ClusterError."""
     manifests.apply(ask, [Manifest(Path("balsa"), each) for each in objects], lambda _: None)
 
 

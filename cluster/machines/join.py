@@ -131,7 +131,6 @@ def _pending_config(home: Home, bootstrap: KubeConfig, name: str) -> KubeConfig:
 
 
 def _note_intent(home: Home, config: KubeConfig, name: str) -> None:
-    """Raises ClusterError."""
     home.create()
     try:
         home.lock.touch(0o600)
@@ -152,7 +151,7 @@ def _known_config(home: Home, bootstrap: KubeConfig, name: str) -> KubeConfig | 
 
 
 def _check_flags(home: Home, own: Membership) -> None:
-    """Raises ClusterError."""
+    """Check the node's flags with its own parser. Raises ClusterError."""
     flag_check.check(joined.processes(home, own, 0), [joined.NODE] if own.own_flags else [])
 
 
@@ -163,7 +162,7 @@ def _whereabouts(way: Probe, allowed: fabric.Capabilities) -> dict[str, str]:
 
 
 def _check_machine(home: Home) -> fabric.Capabilities:
-    """Raises ClusterError."""
+    """Check that this machine can join. Raises ClusterError."""
     if home.membership.exists():
         own = joined.load(home)
         raise ClusterError(
@@ -177,7 +176,6 @@ def _check_machine(home: Home) -> fabric.Capabilities:
 
 
 def _capabilities() -> fabric.Capabilities:
-    """Raises ClusterError."""
     if not (allowed := fabric.capabilities()).netns:
         raise ClusterError(
             f"a machine needs network namespaces to join: {'; '.join(allowed.reasons)}; see `balsa doctor`"
@@ -186,7 +184,6 @@ def _capabilities() -> fabric.Capabilities:
 
 
 def _probe(wanted: Request) -> Probe:
-    """Raises ClusterError."""
     try:
         return Probe(probe.source_towards(wanted.first), (wanted.first, wanted.port))
     except OSError as error:
@@ -237,7 +234,7 @@ def _admission(
 
 
 def _probe_path(way: Probe, own: Membership) -> None:
-    """Raises ClusterError."""
+    """Check that VXLAN packets pass between the two machines. Raises ClusterError."""
     between, mtu = f"between {own.address} and {own.first}", own.settings.mtu
     if not way.passes(own.node_ip, probe.SMALL_BYTES, stretched(SMALL_TIMEOUT_S)):
         raise ClusterError(
@@ -263,7 +260,7 @@ def _probe_path(way: Probe, own: Membership) -> None:
 
 
 def _store(home: Home, own: Membership, config: KubeConfig, pair: KeyPair) -> None:
-    """Raises ClusterError."""
+    """Write the credentials and the membership. Raises ClusterError."""
     files = joined.Files(home)
     try:
         write_atomic(files.ca, config.ca_data, PUBLIC_MODE)

@@ -112,7 +112,7 @@ def forget(home: Home) -> list[str]:
 
 
 def config_of(home: Home) -> KubeConfig:
-    """Raises StateDamaged."""
+    """Load a joined machine's kubeconfig. Raises StateDamaged."""
     try:
         return KubeConfig.load(joined.Files(home).kubeconfig)
     except CertsError as error:
@@ -120,7 +120,7 @@ def config_of(home: Home) -> KubeConfig:
 
 
 def _launch(home: Home) -> None:
-    """Raises AlreadyRunning."""
+    """Start the supervisor in the background. Raises AlreadyRunning."""
     lock = home.take_lock()
     signal.pthread_sigmask(signal.SIG_BLOCK, launch.ENDINGS)
     try:

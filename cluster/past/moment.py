@@ -109,7 +109,7 @@ def _ago(text: str) -> timedelta | None:
 
 
 def _absolute(text: str, now: datetime) -> datetime:
-    """Raises ValueError."""
+    """Parse a Unix time, a time of day or a date. Raises ValueError."""
     if unix := _UNIX.fullmatch(text):
         return datetime.fromtimestamp(float(unix[1] or int(unix[2]) / 1000), now.tzinfo)
     if clock := _CLOCK.fullmatch(text.lower()):
@@ -124,7 +124,6 @@ def _absolute(text: str, now: datetime) -> datetime:
 
 
 def _of_24(hour: int, half: str | None) -> int:
-    """Raises ValueError."""
     if half and not 1 <= hour <= 12:
         raise ValueError(f"{hour}{half}")
     return hour % 12 + (12 if half == "pm" else 0) if half else hour

@@ -31,7 +31,7 @@ class Source:
 
 
 def find() -> Source:
-    """Raises ClusterError, CertsError."""
+    """Find the cluster, or the past state, that this command reads. Raises ClusterError, CertsError."""
     home = Home.find()
     if then := moment.inherited():
         return Source(home, KubeConfig.load(os.environ.get("KUBECONFIG", "")), then["time_ms"])

@@ -38,7 +38,7 @@ def checked(key: bytes, obj: Object) -> Object:
 
 
 def _typed(group: str, resource: str, obj: Object) -> Object:
-    """Raises DecodeError, ValueError."""
+    """Check an object against its resource. Raises DecodeError, ValueError."""
     its_group, _, version = obj["apiVersion"].rpartition("/")
     built_in = _built_in().find(group, resource)
     if its_group != group or (built_in is not None and built_in.kind != obj["kind"]):

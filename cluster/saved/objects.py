@@ -128,7 +128,7 @@ def _portable(key: bytes, obj: Object) -> Object | None:
 
 
 def decoded(key: bytes, value: bytes) -> Object:
-    """Raises Unreadable."""
+    """Decode a stored object. Raises Unreadable."""
     try:
         if key.startswith(plan.ROOT) and len(value) <= MAX_OBJECT_BYTES:
             return codec.decode_stored(value, 0)

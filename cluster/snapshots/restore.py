@@ -43,7 +43,7 @@ class State:
 
 
 class States:
-    """Of one cluster."""
+    """Takes and restores the states of one cluster."""
 
     def __init__(self, home: Home, ask: ClusterClient) -> None:
         self._home = home

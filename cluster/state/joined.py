@@ -20,7 +20,7 @@ class Files:
 
 
 def load(home: Home) -> Membership:
-    """Raises ClusterError."""
+    """Read this machine's membership. Raises ClusterError."""
     try:
         return Membership.read(home.membership)
     except FileNotFoundError:

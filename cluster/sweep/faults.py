@@ -100,7 +100,7 @@ def _rank(fault: Fault) -> int:
 
 
 def check(only: Sequence[str]) -> None:
-    """Raises BadPlan."""
+    """Check the names given to --only. Raises BadPlan."""
     for each in only:
         if each.partition("@")[0] not in WORDS:
             raise BadPlan(

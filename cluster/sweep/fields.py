@@ -37,7 +37,7 @@ class Ignored:
 
     @classmethod
     def parse(cls, text: str) -> Ignored:
-        """Raises BadPlan."""
+        """Parse KIND[/NAME][:PATH]. Raises BadPlan."""
         what, _, path = text.partition(":")
         kind, _, name = what.partition("/")
         if not re.fullmatch(r"[\w*]+", kind):

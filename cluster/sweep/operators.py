@@ -104,7 +104,7 @@ class Deployment(Operator):
 
     @classmethod
     async def find(cls, client: Client, name: str, log: Path) -> Deployment:
-        """Raises BadPlan."""
+        """Find the operator's Deployment by name. Raises BadPlan."""
         found = (await client.list(DEPLOYMENTS, field_selector=f"metadata.name={name}")).items
         if len(found) != 1:
             raise BadPlan(

@@ -85,7 +85,7 @@ class Run:
         return result
 
     async def _go_through(self, result: Result) -> None:
-        """Raises _Ended."""
+        """Run each step, then the checks. Raises _Ended."""
         await self._quiet(self.settings.pause_s)
         for number, step in enumerate(self.steps):
             result.step = step.name

@@ -74,7 +74,7 @@ def read(words: Sequence[str]) -> tuple[list[Manifest], list[Step]]:
 
 
 def read_manifests(paths: Sequence[Path]) -> list[Manifest]:
-    """Raises BadPlan."""
+    """Read the manifests in files and directories. Raises BadPlan."""
     try:
         return manifests.read(paths)
     except OSError as error:

@@ -51,7 +51,7 @@ class Stage:
             stack.push_async_callback(close)
 
     async def prepare(self, environment: Mapping[str, str], setup: Sequence[Manifest]) -> None:
-        """Raises ClusterError."""
+        """Start the proxy, apply the setup and save the state that all runs begin with. Raises ClusterError."""
         self._stack.callback(asyncio.create_task(self.observer.follow()).cancel)
         port = await self._proxy.listen(self._of_scenario)
         replace(self._proxy.admin, server=f"https://{LOOPBACK}:{port}").write(self._home.kubeconfig)
@@ -69,7 +69,7 @@ class Stage:
     async def run(
         self, fault: Fault | None, known: Names, compare: Compare | None = None, patience_s: float = 0.0
     ) -> Result:
-        """Raises ClusterError, StoreError."""
+        """Restore the start state and run the scenario once. Raises ClusterError, StoreError."""
         began_s = time.monotonic()
         await self._states.restore(self._start)
         await self.observer.begin_run()
@@ -137,7 +137,7 @@ def is_named(manifest: Manifest, deployment: str) -> bool:
 
 
 def check_deployment(settings: Settings, setup: Sequence[Manifest]) -> None:
-    """Raises BadPlan."""
+    """Check that the setup has the operator's Deployment. Raises BadPlan."""
     found = [each for each in setup if is_named(each, settings.deployment)]
     if settings.deployment and len(found) != 1:
         raise BadPlan(f"the manifests of --setup must have one Deployment named {settings.deployment!r}")

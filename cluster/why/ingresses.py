@@ -63,7 +63,7 @@ def _not_served(world: World, about: str, ingress: Obj) -> Cause | None:
 
 
 def _problems(world: World, ingress: Obj) -> Iterator[Cause]:
-    """Of the ports of its services, each once."""
+    """Yield the problems of the service ports that an Ingress names, each once."""
     for name, port in dict.fromkeys(_backends(ingress)):
         service = world.get("services", name)
         if service is None:

@@ -57,7 +57,7 @@ def _deleting(world: World, namespace: Obj, about: str) -> Cause:
 
 
 def _problems(world: World) -> list[Cause]:
-    """Of what nobody else owns: what is below follows from it."""
+    """Explain the unhealthy objects that have no owner; the problems of dependents follow from theirs."""
     found = [workloads.explain(world, kind, each) for kind, each in workloads.roots(world)]
     found += [pods.explain(world, pod) for pod in world.all("pods") if meta.controller_of(pod) is None]
     found += [claims.explain(world, each) for each in world.all("persistentvolumeclaims")]

@@ -222,7 +222,7 @@ def _free(world: World, node: Obj, resource: str) -> Quantity:
 
 
 def requested(pod: Obj, resource: str) -> Quantity:
-    """Of a pod: the sum of its containers or its largest init container; the overhead."""
+    """Return a pod's request: the sum of its containers or its largest init container, plus the overhead."""
 
     def of(container: Obj) -> Quantity:
         return parse_or_zero(((container.get("resources") or {}).get("requests") or {}).get(resource))

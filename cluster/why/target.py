@@ -53,7 +53,7 @@ def resource_of(kind: str) -> str:
 
 
 def explain(world: World, resource: str, name: str) -> Cause:
-    """Raises UnknownTarget, CannotSee."""
+    """Explain the state of one object. Raises UnknownTarget, CannotSee."""
     if resource in world.unseen:
         raise CannotSee(world.unseen[resource])
     obj = world.get(resource, name)

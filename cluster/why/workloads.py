@@ -109,7 +109,7 @@ def _refusal_step(message: str) -> str:
 
 
 def _pods_of(world: World, owner: Obj, about: str, wanted: int, ready: int) -> Cause:
-    """Of those that own pods directly: how many are missing, and why those that exist are not ready."""
+    """Explain how many of an owner's pods are missing, and why those that exist are not ready."""
     owned = [pod for pod in world.owned(owner, "pods") if not _ended(pod)]
     if wanted == 0 and not owned:
         return Cause(about, "has 0 replicas", healthy=True)

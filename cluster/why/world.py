@@ -41,7 +41,7 @@ class CannotSee(ClusterError):
 
 @dataclass(frozen=True, slots=True)
 class Process:
-    """Of the cluster, as its supervisor sees it."""
+    """A process of the cluster, as its supervisor sees it."""
 
     state: str  # cluster.supervisor.State
     uptime_s: float
@@ -80,12 +80,12 @@ class World:
         }
 
     def all(self, resource: str) -> Sequence[Obj]:
-        """Raises CannotSee."""
+        """List the objects of a resource. Raises CannotSee."""
         self._need(resource)
         return self._objects.get(resource, ())
 
     def get(self, resource: str, name: str) -> Obj | None:
-        """Raises CannotSee."""
+        """Look up one object. Raises CannotSee."""
         self._need(resource)
         return self._by_name.get(resource, {}).get(name)
 
