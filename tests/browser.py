@@ -136,7 +136,7 @@ def started(profile: Path) -> Iterator[Page]:
 
 
 def _address(profile: Path, process: subprocess.Popen[bytes]) -> str:
-    """Of the first page's DevTools."""
+    """Return the address of the first page's DevTools."""
     import http.client
 
     deadline = time.monotonic() + START_TIMEOUT_S

@@ -61,7 +61,7 @@ def test_create(benchmark: BenchmarkFixture, kind: str) -> None:
 
 
 def tracked(*arguments: Any) -> None:
-    """Of one version: nothing is waited for."""
+    """Track an object in one version, which awaits nothing."""
     with suppress(StopIteration):
         track(*arguments).send(None)
 

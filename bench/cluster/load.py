@@ -97,7 +97,7 @@ class Matching:
 
 @asynccontextmanager
 async def matching(client: Client, gvr: GVR, selector: str) -> AsyncIterator[Matching]:
-    """Of the objects that match the field selector from now on."""
+    """Follow the objects that match the field selector from now on."""
     version = (await client.list(gvr, NAMESPACE, limit=1)).resource_version
     query = {"watch": "true", "fieldSelector": selector, "resourceVersion": version}
     found, began = Matching(), asyncio.Event()

@@ -58,7 +58,7 @@ _Ticks = list[tuple[float, float]]  # of this process' loop: when each was due, 
 
 
 class _Snapshots:
-    """Of one member, as its directory shows them."""
+    """The snapshots of one member, as its directory shows them."""
 
     def __init__(self, directory: Path) -> None:
         self._directory = directory / "member" / "snap"

@@ -26,7 +26,7 @@ def refused(name: str, obj: Object) -> list[str]:
 
 
 def refused_update(name: str, obj: Object, path: tuple[str, ...], value: Any) -> list[str]:
-    """Of an object in which the field at the path gets another value."""
+    """Return the errors of an update that gives the field at the path another value."""
     kind, old = stored(name, deepcopy(obj))
     new = deepcopy(old)
     at = new

@@ -98,7 +98,7 @@ async def test_a_renewed_certificate_is_used_by_new_connections(server: Server, 
 async def test_connections_of_a_frozen_server_are_not_used(
     server: Server, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Of two servers on one address one has stopped: whoever accepted before is frozen, new connections are not."""
+    """One of two servers on one address has stopped: the connections it accepted are frozen, new ones are not."""
     monkeypatch.setattr(pool, "DOUBT_S", 0.2)
     frozen: set[object] = set()
     together = asyncio.Barrier(4)

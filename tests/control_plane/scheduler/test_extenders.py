@@ -151,7 +151,7 @@ def low(name: str, on: str, **fields: Any) -> Obj:
 
 
 def named(body: Obj, *nodes: str) -> Obj:
-    """Of the candidates that it was asked about, those on these nodes."""
+    """Answer with those of the candidates that are on these nodes."""
     victims = body["NodeNameToVictims"] or body["NodeNameToMetaVictims"]
     pods = {
         name: [each.get("UID") or each["metadata"]["uid"] for each in victims[name]["Pods"]] for name in nodes

@@ -301,7 +301,7 @@ FIT_CASES = [
     [pytest.param(*case[1:], id=case[0]) for case in FIT_CASES],
 )
 def test_fit(wanted: str, constraints: list[Obj], nodes: list[str], there: list[str], fit: str) -> None:
-    """Of `wanted`, `=label` asks for nodes with that label."""
+    """In `wanted`, `=label` asks for nodes with that label."""
     words = wanted.split()
     labels = dict.fromkeys((word for word in words if word[0] != "="), "")
     asked = {"nodeSelector": dict.fromkeys((word[1:] for word in words if word[0] == "="), "")}

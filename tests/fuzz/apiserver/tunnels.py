@@ -61,7 +61,7 @@ def bad_frames(source: random.Random) -> Mutant:
 
 
 def _frame(source: random.Random) -> bytes:
-    """Of either protocol: each also meets the other's."""
+    """Draw a frame of either protocol, so that each also meets the other's."""
     noise = source.randbytes(source.randint(0, 60))
     return source.choice(
         (

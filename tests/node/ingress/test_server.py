@@ -109,7 +109,7 @@ class World:
         return answer.decode()
 
     async def names(self, host: str) -> list[str]:
-        """Of the certificate that a host shows, and who has signed it."""
+        """Return the names in the certificate that a host shows, and who has signed it."""
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
         _, writer = await asyncio.open_connection(

@@ -103,7 +103,7 @@ class Town:
         self.apply(number)
 
     def path_of(self, client: str) -> str:
-        """Of a pod, or of a node such as node-1."""
+        """Return the network namespace of a pod, or of a node such as node-1."""
         if client in self.pods:
             return self.pods[client].network.netns_path or ""
         return self.networks[int(client[-1]) - 1].host_netns_path or ""

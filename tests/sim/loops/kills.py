@@ -104,7 +104,7 @@ def _outcome(world: World) -> Outcome:
 
 
 def writes() -> dict[str, int]:
-    """Of each process, when nothing is killed; and the outcome is that of the specifications."""
+    """Count each process's writes when nothing is killed, and check the outcome."""
     fuses = {name: Fuse(NEVER, False) for name in PROCESSES}
     asyncio.run(_play(fuses))
     return {name: fuse.writes for name, fuse in fuses.items()}
@@ -115,7 +115,7 @@ def undisturbed() -> Outcome:
 
 
 def kill_at(process: str, number: int, after: bool, expected: Outcome) -> None:
-    """Raises Wrong."""
+    """Kill a process at one write, and compare the outcome. Raises Wrong."""
     fuse = Fuse(number, after)
     try:
         outcome = asyncio.run(_play({process: fuse}))

@@ -115,7 +115,7 @@ class World:
         self.processes = {name: Process(self, work, made.get(name)) for name, work in works.items()}
 
     async def run(self) -> None:
-        """Raises Wrong."""
+        """Play the seed's faults, then wait for convergence. Raises Wrong."""
         async with self.started():
             workloads.create(self.api, self.chance)
             await self._troubled()

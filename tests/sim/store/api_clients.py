@@ -153,7 +153,7 @@ class ApiClient:
 
 
 def check_exactly_once(writes: Sequence[Write], events: Sequence[Record]) -> None:
-    """Raises Violation."""
+    """Check that no write was applied twice, and no acknowledged one lost. Raises Violation."""
     applied_at = defaultdict(list)
     for event in events:
         applied_at[event.value].append(event.mod_revision)

@@ -46,7 +46,7 @@ class Report:
     virtual_s: float = 0.0
     events: int = 0
     digest: int = 0
-    """Of the whole run: equal for equal seeds."""
+    """The digest of the whole run: equal for equal seeds."""
 
 
 class Simulation:

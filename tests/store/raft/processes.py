@@ -60,7 +60,7 @@ class Processes:
             process.wait()
 
     async def ask(self, name: str, op: str, timeout_s: float = ATTEMPT_TIMEOUT_S, **fields: Any) -> Any:
-        """Raises OSError, TimeoutError, EOFError, Failed."""
+        """Send one operation to a member's process. Raises OSError, TimeoutError, EOFError, Failed."""
         async with asyncio.timeout(timeout_s):
             reader, writer = await asyncio.open_connection("127.0.0.1", self.ports[name], limit=1 << 26)
             try:

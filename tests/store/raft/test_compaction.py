@@ -21,7 +21,7 @@ SIZE_BYTES = (
 
 
 def compaction(size_bytes: int, log_bytes: int) -> Compaction:
-    """Of a member whose last snapshot is of that size, and the log written since."""
+    """Build the compaction of a member whose last snapshot is of that size, and the log written since."""
     storage: Any = SimpleNamespace(
         snapshot_index=1,
         member_id=1,

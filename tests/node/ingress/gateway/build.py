@@ -82,7 +82,7 @@ def leads_to(served: Served, url: str, port: int = 80, method: str = "GET", **he
 
 
 def said(served: Served, name: str = "route", namespace: str = "apps") -> list[dict[str, str]]:
-    """Of each parent of a route: its conditions with their reasons."""
+    """Return the conditions of each parent of a route, with their reasons."""
     return [
         {each.type: each.reason for each in parent.conditions}
         for parent in served.parents[f"{namespace}/{name}"]

@@ -228,7 +228,7 @@ def test_pods_without_an_address_of_their_own(spec: Object, status: Object) -> N
 
 
 def test_the_other_ip_family_has_a_table_of_its_own() -> None:
-    """Of the same policies: the labels of pods count in both, addresses in their own."""
+    """The policies are the same: the labels of pods count in both, addresses in their own."""
 
     def known(name: str) -> Pod:
         status = {"podIP": address(name), "podIPs": [{"ip": address(name)}, {"ip": six(name)}]}

@@ -183,7 +183,7 @@ async def test_events_share_a_lease(store: Store) -> None:
 
 
 async def test_the_compactor(store: Store) -> None:
-    """Of several apiservers the one whose turn it is compacts to what was current a turn ago."""
+    """Among several apiservers, the one whose turn it is compacts to what was current a turn ago."""
 
     async def turn(time: int, revision: int) -> tuple[bool, int, int]:
         key = b"compact_rev_key"
