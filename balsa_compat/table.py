@@ -72,6 +72,7 @@ MODULES = {
     "cluster.status": "cluster.commands.status",
     "cluster.store_members": "cluster.supervisor.store_members",
     "cluster.store_size": "cluster.lifecycle.store_size",
+    "cluster.supervisor.dataclass_cache": "balsa_compat.dataclass_cache",
     "cluster.targets": "cluster.commands.targets",
     "cluster.trouble": "cluster.lifecycle.crash_loop",
     "cluster.typed": "cluster.commands.hints",

@@ -29,10 +29,6 @@ def main(argv: Sequence[str] | None = None) -> int:
 
 
 def _run(words: list[str]) -> int:
-    if {"up", "run", "join"}.intersection(words[:3]):
-        from cluster.supervisor import dataclass_cache
-
-        dataclass_cache.begin()
     from cluster.commands import selection
 
     if not words and "_ARGCOMPLETE" in os.environ:

@@ -16,8 +16,6 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from cluster.supervisor import dataclass_cache
-
 WILDCARDS = {"0.0.0.0": "127.0.0.1", "::": "::1"}
 ALONE = ("--leader-elect=false", "--secure-port=0")
 
@@ -40,11 +38,9 @@ class Extras:
 
 def main(argv: list[str]) -> int:
     program, extras, flags = argv[0], Extras.of(argv[1:4]), argv[4:]
-    dataclass_cache.begin()
     if program == "etcd":
         from store.api.main import main as store
 
-        dataclass_cache.end()
         return store([each for each in flags if not each.startswith("--unsafe-no-fsync")])
     from cluster.supervisor import fork
 
@@ -53,7 +49,6 @@ def main(argv: list[str]) -> int:
 
     flags = ["--enable-add-ons=false", *flags]
     if extras == Extras():
-        dataclass_cache.end()
         return apiserver(flags)
     with tempfile.TemporaryDirectory(prefix="balsa-envtest-") as directory:
         tokens, children = _start_extras(extras, flags, Path(directory))
@@ -87,7 +82,6 @@ def _start_extras(extras: Extras, flags: list[str], directory: Path) -> tuple[Pa
     wanted = dict(_extra_flags(extras, args, certificate))
     for name in wanted:
         components.load(name)
-    dataclass_cache.end()
     return tokens, [
         fork.start(name, [f"--kubeconfig={kubeconfig}", *more], fork.INHERITED, (), title=name)
         for name, more in wanted.items()

@@ -22,7 +22,7 @@ from typing import Any, NoReturn
 from certs import tls
 from cluster import components, source
 from cluster.errors import ClusterError
-from cluster.supervisor import dataclass_cache, heap
+from cluster.supervisor import heap
 from node import linux
 
 PR_SET_PDEATHSIG = 1
@@ -63,7 +63,6 @@ def share(*names: str) -> None:
     gc.disable()  # hardly anything of it is garbage
     for name in names:
         components.preload(name)
-    dataclass_cache.end()
     gc.freeze()
     gc.enable()
     heap.empty_caches()
