@@ -23,6 +23,7 @@ if TYPE_CHECKING:
 
 __all__ = ["BalsaError", "Cluster", "CommandFailed", "Namespace", "NotReached", "Refused"]
 
+IN_A_SWEEP = "BALSA_SWEEP"  # set by `balsa test-operator`, whose cluster runs already
 _HOMES = {"Cluster": "cluster", "Namespace": "objects"}
 
 

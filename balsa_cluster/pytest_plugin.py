@@ -14,6 +14,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from balsa_cluster import IN_A_SWEEP
+
 if TYPE_CHECKING:
     from balsa_cluster.cluster import Cluster
     from balsa_cluster.objects import Namespace
@@ -26,7 +28,6 @@ OPERATOR_MARKER = (
     "balsa_operator(command, **flags): repeat the test with one fault at each of this operator's writes, "
     'as `balsa test-operator` does, with its flags, such as setup="crd.yaml"'
 )
-IN_A_SWEEP = "BALSA_SWEEP"  # set by `balsa test-operator`, whose cluster runs already
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:

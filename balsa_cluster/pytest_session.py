@@ -21,11 +21,10 @@ from typing import Any
 
 import pytest
 
-from balsa_cluster import ambient
+from balsa_cluster import IN_A_SWEEP, ambient
 from balsa_cluster.cluster import Cluster
 from balsa_cluster.errors import BalsaError
 from balsa_cluster.objects import Namespace
-from balsa_cluster.pytest_plugin import IN_A_SWEEP
 
 FIXTURE = "balsa_cluster"
 OWNER = "balsa_owner"  # what xdist's workers are told: the process that a shared cluster belongs to

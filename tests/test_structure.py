@@ -16,11 +16,6 @@ from control_plane.api import version
 
 ROOT = Path(__file__).parents[1]
 PACKAGES = ("certs", "store", "control_plane", "node", "cluster")
-# Each pair is two halves of one connection, which call each other.
-TYPE_ONLY_BACK_REFERENCES = (
-    ("store.api.grpc.call", "store.api.grpc.server"),
-    ("node.ingress.http2.relay", "node.ingress.proxy.client_side"),
-)
 MAPPED = (
     "node/agent",
     "control_plane/api",
@@ -32,10 +27,7 @@ MAPPED = (
 
 def test_no_modules_import_one_another_in_a_circle() -> None:
     """Imports inside functions and for types count too."""
-    graph = grimp.build_graph(*PACKAGES, cache_dir=None)
-    for importer, imported in TYPE_ONLY_BACK_REFERENCES:
-        assert graph.direct_import_exists(importer=importer, imported=imported)
-        graph.remove_import(importer=importer, imported=imported)
+    graph = grimp.build_graph(*PACKAGES, "balsa_cluster", cache_dir=None)
     imports = {module: graph.find_modules_directly_imported_by(module) for module in graph.modules}
     circle: list[str] = []
     try:

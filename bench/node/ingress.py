@@ -23,7 +23,8 @@ import uvloop
 
 from cluster.state.ports import free_ports
 from node.ingress.inside import Inside
-from node.ingress.proxy.client_side import Entrance, Proxy
+from node.ingress.proxy.client_side import Proxy
+from node.ingress.proxy.interface import Entrance
 from node.ingress.proxy.server_side import Pool
 from node.ingress.router import Router
 from node.ingress.routes import Destination, Route, Table

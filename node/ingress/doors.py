@@ -17,7 +17,8 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 
 from node.ingress.inside import Inside
-from node.ingress.proxy.client_side import Entrance, Proxy
+from node.ingress.proxy.client_side import Proxy
+from node.ingress.proxy.interface import Entrance
 from node.network.errors import NetworkError
 from node.network.held_sockets import HeldSockets
 from node.network.namespaces import LISTEN_BACKLOG, bound_socket

@@ -8,8 +8,8 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from urllib.parse import quote
 
-from node.ingress.proxy.client_side import Answer, Entrance
 from node.ingress.proxy.exchange import Forward
+from node.ingress.proxy.interface import Answer, Entrance
 from node.ingress.proxy.message import Request
 from node.ingress.routes import (
     NO_CHANGES,

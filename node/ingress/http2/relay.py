@@ -5,19 +5,17 @@ from __future__ import annotations
 
 import asyncio
 from collections import defaultdict
-from typing import TYPE_CHECKING
+from typing import Protocol
 
 from node.ingress.http2.connection import Headers, Http2Connection, Stream
 from node.ingress.http2.one_request import OverHttp1
 from node.ingress.proxy.exchange import MAX_ATTEMPTS, Forward
+from node.ingress.proxy.interface import Connection, Decide, Entrance
 from node.ingress.proxy.message import Request, read_request
-from node.ingress.proxy.server_side import CONNECT_TIMEOUT_S, Dial
+from node.ingress.proxy.server_side import CONNECT_TIMEOUT_S, Dial, Pool
 from node.proxy.rules import Backend
 from store.component.http2_frames import ErrorCode
 from store.component.http_syntax import CHUNKED, BadMessage
-
-if TYPE_CHECKING:
-    from node.ingress.proxy.client_side import Entrance, Proxy
 
 MAX_WAITING_BYTES = 1024 * 1024
 OF_A_CONNECTION = frozenset(
@@ -61,10 +59,19 @@ class Http2Servers:
             connection.abort()
 
 
+class _Proxy(Protocol):
+    decide: Decide
+    pool: Pool
+    connections: set[Connection]
+
+    def http2_servers(self) -> Http2Servers: ...
+    def closed(self, connection: Connection) -> None: ...
+
+
 class Http2Client:
     """The connection of a client, as the proxy counts and ends it."""
 
-    def __init__(self, proxy: Proxy, entrance: Entrance, address: str, told: bytes) -> None:
+    def __init__(self, proxy: _Proxy, entrance: Entrance, address: str, told: bytes) -> None:
         self.proxy = proxy
         self.entrance = entrance
         self.address = address

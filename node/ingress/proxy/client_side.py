@@ -13,14 +13,14 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import time
-from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
+from collections.abc import Callable
 from email.utils import formatdate
 from functools import lru_cache
 from http import HTTPStatus
-from typing import TYPE_CHECKING, Protocol, cast
+from typing import TYPE_CHECKING, cast
 
 from node.ingress.proxy.exchange import Exchange, Forward
+from node.ingress.proxy.interface import Answer, Connection, Decide, Entrance
 from node.ingress.proxy.message import MAX_HEAD_BYTES, Request, read_request
 from node.ingress.proxy.mirror import Mirrors
 from node.ingress.proxy.server_side import BUFFER_BYTES, Pool
@@ -43,44 +43,6 @@ MAX_SURPLUS_BYTES = 1024 * 1024
 HTTP2 = b"PRI * HTTP/2.0"
 
 log = logs.get("proxy")
-
-
-@dataclass(frozen=True, slots=True)
-class Answer:
-    """What the proxy says itself. `lines`: headers, each with its line end."""
-
-    status: int
-    text: str = ""
-    lines: bytes = b""
-
-
-@dataclass(frozen=True, slots=True, eq=False)
-class Entrance:
-    """Where a client came in: the port that it asked, and the one that routes name. `ports`: where its address has
-    the ports of routes."""
-
-    scheme: str
-    port: int
-    listener: int
-    ports: Mapping[int, int] = field(default_factory=dict)
-
-    def at(self, listener: int) -> int:
-        return self.ports.get(listener, listener)
-
-
-Decide = Callable[[Request, Entrance, bytes], Forward | Answer]  # the last: headers that tell of the client
-
-
-class Connection(Protocol):
-    """Of a client, in whatever version of HTTP."""
-
-    def check(self, now_s: float) -> None: ...
-
-    def end_when_idle(self) -> None: ...
-
-    def end_forbidden(self) -> None: ...
-
-    def abort(self) -> None: ...
 
 
 class Proxy:

@@ -7,14 +7,11 @@ from __future__ import annotations
 
 import asyncio
 from struct import Struct
-from typing import TYPE_CHECKING
+from typing import Protocol
 
 from store.api.errors import MessageTooLarge, TextError
 from store.api.grpc.header_block import RESPONSE, TRAILERS_OK, Head, trailers
 from store.mvcc.errors import Code, RequestError
-
-if TYPE_CHECKING:
-    from store.api.grpc.server import GrpcConnection
 
 _PREFIX = Struct(">BI")
 PREFIX_BYTES = _PREFIX.size
@@ -45,8 +42,18 @@ class MessageError(TextError):
     code = Code.INTERNAL
 
 
+class _Connection(Protocol):
+    peer_name: str
+
+    def consumed(self, stream_id: int, size_bytes: int) -> None: ...
+    def send_headers(self, stream_id: int, block: bytes) -> None: ...
+    def send(self, stream_id: int, data: bytes) -> int: ...
+    def end(self, stream_id: int, trailers: bytes) -> None: ...
+    def answer(self, stream_id: int, start: bytes, message: bytes, trailers: bytes) -> None: ...
+
+
 class Call:
-    def __init__(self, connection: GrpcConnection, stream_id: int, head: Head) -> None:
+    def __init__(self, connection: _Connection, stream_id: int, head: Head) -> None:
         self.head = head
         self.stream_id = stream_id
         self.task: asyncio.Task[None] | None = None

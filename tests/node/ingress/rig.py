@@ -8,7 +8,8 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 
 from node.ingress.inside import Inside
-from node.ingress.proxy.client_side import Entrance, Proxy
+from node.ingress.proxy.client_side import Proxy
+from node.ingress.proxy.interface import Entrance
 from node.ingress.proxy.server_side import Pool
 from node.ingress.router import Router
 from node.ingress.routes import Destination, Route, Table

@@ -6,8 +6,8 @@ from collections import Counter
 
 import pytest
 
-from node.ingress.proxy.client_side import Answer, Entrance
 from node.ingress.proxy.exchange import Forward
+from node.ingress.proxy.interface import Answer, Entrance
 from node.ingress.proxy.message import read_request
 from node.ingress.router import Router, header_of, renamed
 from node.ingress.routes import Changes, Destination, NewPath, Redirect, Route, Table

@@ -1,0 +1,45 @@
+"""What the router and both versions of HTTP know of the proxy."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from typing import Protocol
+
+from node.ingress.proxy.exchange import Forward
+from node.ingress.proxy.message import Request
+
+
+@dataclass(frozen=True, slots=True)
+class Answer:
+    """What the proxy says itself. `lines`: headers, each with its line end."""
+
+    status: int
+    text: str = ""
+    lines: bytes = b""
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class Entrance:
+    """Where a client came in: the port that it asked, and the one that routes name. `ports`: where its address has
+    the ports of routes."""
+
+    scheme: str
+    port: int
+    listener: int
+    ports: Mapping[int, int] = field(default_factory=dict)
+
+    def at(self, listener: int) -> int:
+        return self.ports.get(listener, listener)
+
+
+Decide = Callable[[Request, Entrance, bytes], Forward | Answer]  # the last: headers that tell of the client
+
+
+class Connection(Protocol):
+    """A client's connection, in any version of HTTP."""
+
+    def check(self, now_s: float) -> None: ...
+    def end_when_idle(self) -> None: ...
+    def end_forbidden(self) -> None: ...
+    def abort(self) -> None: ...
