@@ -7,12 +7,11 @@ import dataclasses
 import random
 import secrets
 import sys
-from argparse import SUPPRESS, ArgumentParser, Namespace, RawDescriptionHelpFormatter
+from argparse import ArgumentParser, Namespace, RawDescriptionHelpFormatter
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-import orjson
 import yaml
 
 from certs import yaml_text
@@ -31,6 +30,7 @@ from cluster.faults.kinds import KINDS, OPTIONS, POD_KILL
 from cluster.lifecycle.progress import error_line
 from cluster.report import files
 from cluster.state import spec_file
+from store.component import output
 
 SEEDS = 1_000_000  # that are drawn: short enough to be typed
 _KINDS = "\n".join(
@@ -72,7 +72,7 @@ def arguments(parser: ArgumentParser) -> None:
         help="the report; a file of yours is never replaced (default: report.html)",
     )
     parser.add_argument("--dry-run", action="store_true", help="print the rounds, and break nothing")
-    parser.add_argument("-o", "--output", choices=["text", "json"], default="text", help="form of the output")
+    output.add_flag(parser, "text")
     actions = parser.add_subparsers(
         dest="action", metavar="[ACTION]", title="single faults, instead of a run"
     )
@@ -85,9 +85,7 @@ def arguments(parser: ArgumentParser) -> None:
     heal = actions.add_parser("heal", help="end faults now")
     heal.add_argument("ids", nargs="*", type=int, metavar="ID", help="as ls shows it (default: all)")
     for each in (inject, listing, heal):
-        each.add_argument(
-            "-o", "--output", choices=["text", "json"], default=SUPPRESS, help="form of the output"
-        )
+        output.add_flag(each, "text", is_inherited=True)
 
 
 def run(args: Namespace) -> int:
@@ -136,7 +134,7 @@ def _carry_out(args: Namespace, ask: ClusterClient, plan: Plan, rounds: Schedule
 
     def say(line: str) -> None:
         with suppress(BrokenPipeError):  # the report is still worth writing
-            print(line, file=sys.stderr if args.output == "json" else sys.stdout, flush=True)
+            print(line, file=sys.stderr if args.output in output.FOR_PROGRAMS else sys.stdout, flush=True)
 
     say(f"The seed is {plan.seed}. Ctrl-C ends the run and heals the cluster.")
     outcome = asyncio.run(Run(ask, plan, say).run(rounds))
@@ -217,6 +215,7 @@ def _named(lease: dict[str, Any]) -> str:
 
 
 def _print(args: Namespace, document: dict[str, Any], lines: list[str]) -> None:
-    if args.output == "json":
-        lines = [orjson.dumps(document, option=orjson.OPT_INDENT_2 | orjson.OPT_NON_STR_KEYS).decode()]
-    print(*lines, sep="\n")
+    if args.output in output.FOR_PROGRAMS:
+        output.print_document(document, args.output)
+    else:
+        print(*lines, sep="\n")

@@ -9,8 +9,6 @@ from argparse import SUPPRESS, ArgumentParser, Namespace, RawDescriptionHelpForm
 from functools import partial
 from typing import Any
 
-import orjson
-
 from certs.kubeconfig import KubeConfig
 from cluster import control, health
 from cluster.client import ApiClient
@@ -26,6 +24,7 @@ from control_plane.cloud.local import state as states
 from control_plane.cloud.local.instances import provider_id
 from control_plane.cloud.local.state import Fault
 from control_plane.cloud.names import ZONE
+from store.component import output
 from store.component.flags import parse_duration
 
 EXAMPLES = """\
@@ -46,9 +45,7 @@ def arguments(parser: ArgumentParser) -> None:
     listing = actions.add_parser(
         "ls", help="list the instances, which are the machines of the nodes, and the faults"
     )
-    listing.add_argument(
-        "-o", "--output", choices=["table", "json"], default="table", help="form of the output"
-    )
+    output.add_flag(listing, "table")
     listing.set_defaults(act=_list)
     for name, act, text in (
         (
@@ -105,13 +102,11 @@ def _print_instances(home: Home, spec: ClusterSpec, args: Namespace, nodes: dict
     state = instances.load(home)
     rows = [_row(name, state.instances.get(name, "running"), nodes) for name in _names(spec)]
     faults = {part: dataclasses.asdict(fault) for part, fault in state.faults.items()}
-    if args.output == "json":
-        print(orjson.dumps({"instances": rows, "faults": faults}, option=orjson.OPT_INDENT_2).decode())
+    if args.output in output.FOR_PROGRAMS:
+        output.print_document({"instances": rows, "faults": faults}, args.output)
         return
-    table = [("NAME", "PROVIDER ID", "STATE", "ZONE", "NODE"), *(tuple(row.values()) for row in rows)]
-    widths = [max(len(row[column]) for row in table) for column in range(len(table[0]))]
-    for row in table:
-        print("   ".join(cell.ljust(width) for cell, width in zip(row, widths, strict=True)).rstrip())
+    header = ("NAME", "PROVIDER ID", "STATE", "ZONE", "NODE")
+    output.print_table([header, *(tuple(row.values()) for row in rows)])
     for part, fault in state.faults.items():
         print(f"fault: {_told(part, fault)}")
 

@@ -8,14 +8,13 @@ from argparse import ArgumentParser, Namespace
 from collections.abc import Sequence
 from typing import Any
 
-import orjson
-
 from cluster.errors import ClusterError
 from cluster.home import Home
 from cluster.past import history_text, journals, kinds, moment, source
 from cluster.past.change_filter import ChangeFilter
 from control_plane.journal import BadJournal, Change, Journal, Moment, Reference
 from control_plane.journal.journal import NOW, START
+from store.component import output
 
 FOLLOW_INTERVAL_S = 0.5
 
@@ -40,7 +39,7 @@ def arguments(parser: ArgumentParser) -> None:
         help=f"only later changes; TIME is like {moment.FORMS.lstrip('-')}",
     )
     parser.add_argument("--no-status", action="store_true", help="hide changes of nothing but the status")
-    parser.add_argument("-o", "--output", choices=["text", "json"], default="text", help="form of the output")
+    output.add_flag(parser, "text")
     parser.add_argument("-f", "--follow", action="store_true", help="go on with changes as they happen")
 
 
@@ -76,17 +75,17 @@ def _show(journal: Journal, wanted: ChangeFilter, args: Namespace) -> int:
     return 0
 
 
-def _print(journal: Journal, changes: Sequence[Change], output: str, names_objects: bool) -> None:
+def _print(journal: Journal, changes: Sequence[Change], form: str, names_objects: bool) -> None:
     for change, cause in journal.with_causes(changes):
-        if output == "json":
-            print(orjson.dumps(document(change, cause), default=str).decode())
+        if form in output.FOR_PROGRAMS:
+            output.print_document(document(change, cause), form, is_record=True)
         else:
             print(history_text.lines(change, cause, with_object=names_objects))
     sys.stdout.flush()
 
 
 def document(change: Change, cause: Change | None) -> dict[str, Any]:
-    """Build one line of `-o json`."""
+    """Build one record of `-o json` and `-o yaml`."""
     found: dict[str, Any] = {
         "time": history_text.rfc3339(change.time_ms),
         "resourceVersion": str(change.revision),

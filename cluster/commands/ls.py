@@ -6,28 +6,25 @@ import sys
 from argparse import ArgumentParser, Namespace
 from typing import Any
 
-import orjson
-
 from cluster import health
 from cluster.commands.hints import as_typed
 from cluster.errors import ClusterError, NotRunning
 from cluster.home import Home
 from cluster.state import catalog, kubeconfigs, spec_file
+from store.component import output
 
 COLUMNS = ("name", "state", "nodes", "context", "server", "directory")
 
 
 def arguments(parser: ArgumentParser) -> None:
-    parser.add_argument(
-        "-o", "--output", choices=["table", "json", "name"], default="table", help="form of the output"
-    )
+    output.add_flag(parser, "table", "name")
 
 
 def run(args: Namespace) -> int:
     meant = Home.find()
     rows = [_row(each, meant) for each in catalog.homes(meant)]
-    if args.output == "json":
-        print(orjson.dumps(rows, option=orjson.OPT_INDENT_2).decode())
+    if args.output in output.FOR_PROGRAMS:
+        output.print_document(rows, args.output)
     elif args.output == "name":
         print("".join(f"{row['name']}\n" for row in rows if row["name"]), end="")
     elif rows:
@@ -58,9 +55,7 @@ def _print_table(rows: list[dict[str, Any]]) -> None:
     for row in rows:
         cells = ("-" if row[each] in (None, "") else str(row[each]) for each in COLUMNS)
         lines.append(["*" if row["current"] else "", *cells])
-    widths = [max(map(len, column)) for column in zip(*lines, strict=True)]
-    for line in lines:
-        print("  ".join(cell.ljust(width) for cell, width in zip(line, widths, strict=True)).rstrip())
+    output.print_table(lines, gap="  ")
     for row in rows:
         if row["problem"]:
             print(f"{row['name'] or row['directory']}: {row['problem']}", file=sys.stderr)

@@ -6,8 +6,6 @@ import sys
 from argparse import ArgumentParser, Namespace
 from typing import Any
 
-import orjson
-
 from cluster import control, health
 from cluster.client import ClusterClient
 from cluster.cluster_spec import ClusterSpec, IpFamily
@@ -20,12 +18,11 @@ from cluster.state import images, instances, spec_file, unfinished_restore
 from cluster.supervisor import process_table
 from control_plane.api import load_balancers, machines, meta
 from node.proxy import host_ports
+from store.component import output
 
 
 def arguments(parser: ArgumentParser) -> None:
-    parser.add_argument(
-        "-o", "--output", choices=["table", "json"], default="table", help="form of the output"
-    )
+    output.add_flag(parser, "table")
 
 
 def run(args: Namespace) -> int:
@@ -53,8 +50,8 @@ def run(args: Namespace) -> int:
     answer["taken_ports"] = [each._asdict() for each in taken]
     answer["trouble"] = trouble
     answer["etcd"], of_etcd = _etcd(home, spec)
-    if args.output == "json":
-        print(orjson.dumps(answer, option=orjson.OPT_INDENT_2).decode())
+    if args.output in output.FOR_PROGRAMS:
+        output.print_document(answer, args.output)
         return 1 if trouble else 0
     remarks = [
         *of_etcd,
@@ -154,9 +151,7 @@ def _print_status(answer: dict[str, Any], remarks: list[str]) -> None:
                 f"{row['uptime_s']:.0f}s", str(row["restarts"]), row["last_exit"] or "-", _mib(row["memory_bytes"]),
             )
         )  # fmt: skip
-    widths = [max(len(row[column]) for row in rows) for column in range(len(header))]
-    for row in rows:
-        print("   ".join(cell.ljust(width) for cell, width in zip(row, widths, strict=True)).rstrip())
+    output.print_table(rows)
     total = answer["supervisor_memory_bytes"] + sum(row["memory_bytes"] for row in answer["processes"])
     print(f"\nnetwork: {answer['network']}{_because(answer['network_reason'])}{_families(answer)}")
     for each in answer.get("by_load", ()):

@@ -13,7 +13,6 @@ from argparse import ArgumentParser, ArgumentTypeError, Namespace, RawDescriptio
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 
-import orjson
 import uvloop
 
 from cluster.chaos.outcome import EXIT_BAD_PLAN, EXIT_UNPROVEN
@@ -34,6 +33,7 @@ from cluster.sweep.scenarios import Step
 from cluster.sweep.settings import BadPlan, Settings
 from cluster.sweep.sweep import Sweep
 from store.client.errors import StoreError
+from store.component import output
 from store.component.flags import parse_duration
 
 ONE_OF_EACH = {"stores": 1, "apiservers": 1, "schedulers": 1, "controller_managers": 1}
@@ -110,7 +110,7 @@ def arguments(parser: ArgumentParser) -> None:
             metavar="DURATION",
             help=f"{meaning} (default: {default_s:g}s)",
         )
-    add("-o", "--output", choices=["text", "json"], default="text", help="form of the output")
+    output.add_flag(parser, "text")
     add("--report", type=Path, metavar="FILE", help="write an HTML report; a file of yours is never replaced")
     add("--junit", type=Path, metavar="FILE", help="write JUnit's XML, likewise")
     up_command.settings_arguments(parser)
@@ -226,9 +226,9 @@ def _replay(fault: str) -> str:
 
 
 def _print(args: Namespace, outcome: Outcome, written: Sequence[Path]) -> None:
-    if args.output == "json":
+    if args.output in output.FOR_PROGRAMS:
         whole = {"status": outcome.status, "runs": outcome.runs, **dataclasses.asdict(outcome)}
-        print(orjson.dumps(whole, option=orjson.OPT_INDENT_2).decode())
+        output.print_document(whole, args.output)
         return
     print(*text.lines(outcome), *(f"wrote {each}" for each in written), sep="\n")
 

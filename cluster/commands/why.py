@@ -10,8 +10,6 @@ import sys
 from argparse import ArgumentParser, Namespace
 from functools import partial
 
-import orjson
-
 from cluster import object_names
 from cluster.client import ApiClient
 from cluster.commands.hints import as_typed
@@ -22,6 +20,7 @@ from cluster.why import fetch, lookup, other_kinds, render, target
 from cluster.why.cause import Cause
 from cluster.why.world import World
 from node.network import listening
+from store.component import output
 
 
 def arguments(parser: ArgumentParser) -> None:
@@ -34,7 +33,7 @@ def arguments(parser: ArgumentParser) -> None:
     parser.add_argument(
         "-n", "--namespace", help="namespace of the object (default: that of your kubeconfig)"
     )
-    parser.add_argument("-o", "--output", choices=["text", "json"], default="text", help="form of the output")
+    output.add_flag(parser, "text")
 
 
 def run(args: Namespace) -> int:
@@ -47,8 +46,8 @@ def run(args: Namespace) -> int:
         print(f"as of {history_text.local(state.time_ms)}:", file=sys.stderr)
     explain = _of_known_kind if target.resource_of(kind) else _of_other_kind
     cause, world = state.ask(partial(explain, state, kind, name, namespace))
-    if args.output == "json":
-        print(orjson.dumps(render.document(cause, world.complaints), option=orjson.OPT_INDENT_2).decode())
+    if args.output in output.FOR_PROGRAMS:
+        output.print_document(render.document(cause, world.complaints), args.output)
     else:
         lines = as_typed(render.text(cause, world.complaints)).split("\n")
         print(*map(history_text.printable, lines), sep="\n")

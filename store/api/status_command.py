@@ -11,11 +11,10 @@ import sys
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-import orjson
-
 from certs.errors import CertsError
 from store.api import credentials
 from store.client import StatusResponse, StoreClient, StoreError
+from store.component import output
 from store.component.process import FatalError
 
 COLUMNS = (
@@ -42,9 +41,7 @@ def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(prog="balsa store status", description=_TEXT)
     credentials.add_flags(parser)
     parser.add_argument("--no-cluster", action="store_true", help="ask only the members in --endpoints")
-    parser.add_argument(
-        "-o", "--output", choices=["table", "json"], default="table", help="form of the output"
-    )
+    output.add_flag(parser, "table")
     return parser
 
 
@@ -64,7 +61,10 @@ async def _run(args: argparse.Namespace) -> int:
         if each.status is None:
             print(f"{each.url} does not answer: {each.failure}", file=sys.stderr)
     answered = [(each.url, each.status) for each in found if each.status is not None]
-    print(_json(answered) if args.output == "json" else table(COLUMNS, [_row(*each) for each in answered]))
+    if args.output in output.FOR_PROGRAMS:
+        output.print_document([_document(*each) for each in answered], args.output, is_record=True)
+    else:
+        print(table(COLUMNS, [_row(*each) for each in answered]))
     return int(len(answered) < len(found))
 
 
@@ -90,33 +90,28 @@ def _row(url: str, status: StatusResponse) -> list[str]:
     ]
 
 
-def _json(answered: Sequence[tuple[str, StatusResponse]]) -> str:
-    """With etcdctl's names."""
-    return orjson.dumps(
-        [
-            {
-                "Endpoint": url,
-                "Status": {
-                    "header": {
-                        "cluster_id": status.cluster_id,
-                        "member_id": status.member_id,
-                        "revision": status.revision,
-                        "raft_term": status.raft_term,
-                    },
-                    "version": status.version,
-                    "dbSize": status.db_size_bytes,
-                    "leader": status.leader,
-                    "raftIndex": status.raft_index,
-                    "raftTerm": status.raft_term,
-                    "raftAppliedIndex": status.raft_applied_index,
-                    "dbSizeInUse": status.db_size_in_use_bytes,
-                    **({"isLearner": True} if status.is_learner else {}),
-                    **({"errors": status.errors} if status.errors else {}),
-                },
-            }
-            for url, status in answered
-        ]
-    ).decode()
+def _document(url: str, status: StatusResponse) -> dict[str, object]:
+    """Describe a member with etcdctl's names."""
+    return {
+        "Endpoint": url,
+        "Status": {
+            "header": {
+                "cluster_id": status.cluster_id,
+                "member_id": status.member_id,
+                "revision": status.revision,
+                "raft_term": status.raft_term,
+            },
+            "version": status.version,
+            "dbSize": status.db_size_bytes,
+            "leader": status.leader,
+            "raftIndex": status.raft_index,
+            "raftTerm": status.raft_term,
+            "raftAppliedIndex": status.raft_applied_index,
+            "dbSizeInUse": status.db_size_in_use_bytes,
+            **({"isLearner": True} if status.is_learner else {}),
+            **({"errors": status.errors} if status.errors else {}),
+        },
+    }
 
 
 def size(size_bytes: int) -> str:

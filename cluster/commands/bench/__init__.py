@@ -14,6 +14,7 @@ from cluster.bench.plan import BadUsage
 from cluster.chaos.words import BadPlan
 from cluster.commands.hints import as_typed
 from cluster.lifecycle.progress import error_line
+from store.component import output
 
 T = TypeVar("T")
 
@@ -47,8 +48,8 @@ def arguments(parser: ArgumentParser) -> None:
             "the load; a list such as 1,16,64 gives a measurement for each"
         ).add_argument
     )
-    add = parser.add_argument_group("the results").add_argument
-    add("-o", "--output", choices=["text", "json"], default="text", help="form of the output")
+    output.add_flag(results := parser.add_argument_group("the results"), "text")
+    add = results.add_argument
     add("--report", metavar="FILE", help="write an HTML report with charts")
     add("--save", metavar="FILE", help="write the results as JSON, for --compare")
     add("--compare", metavar="FILE", help="show the results beside saved ones")

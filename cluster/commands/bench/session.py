@@ -15,6 +15,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 
+import msgspec
 import uvloop
 
 from cluster.bench import faults, objects, places, plan, report, result, targets, text, verdict
@@ -27,6 +28,7 @@ from cluster.commands.hints import as_typed
 from cluster.errors import ClusterError
 from cluster.lifecycle.progress import Progress
 from cluster.report import files
+from store.component import output
 
 WARM_UP_SHARE, MAX_WARM_UP_S = 0.2, 2.0
 PROGRESS_INTERVAL_S, LOG_INTERVAL_S = 0.2, 20.0  # on a terminal, and elsewhere
@@ -60,7 +62,7 @@ def measure(args: Namespace) -> int:
         outcome.remarks.append(
             f"This machine was busy at the start: a load of {outcome.load_average:.1f} on {outcome.cores} cores."
         )
-    screen = _Screen(args.output == "json", text.Table(settings.steps, baseline), target.name)
+    screen = _Screen(args.output in output.FOR_PROGRAMS, text.Table(settings.steps, baseline), target.name)
 
     def show(measured: Result) -> None:
         measured.compared = result.compare(measured, baseline) if baseline else None
@@ -68,8 +70,8 @@ def measure(args: Namespace) -> int:
 
     uvloop.run(screen.follow(Run(target, settings, outcome, show)))
     screen.say(*text.ending(outcome))
-    if args.output == "json":
-        sys.stdout.buffer.write(result.encode(outcome))
+    if args.output in output.FOR_PROGRAMS:
+        output.print_document(msgspec.to_builtins(outcome), args.output)
     if save_path and outcome.results:
         save_path.write_bytes(result.encode(outcome))
         screen.say(f"saved: {save_path}")
@@ -96,10 +98,10 @@ def clean(args: Namespace) -> int:
 
 
 class _Screen:
-    """The table goes to stdout, unless that is for JSON; the progress goes to stderr."""
+    """The table goes to stdout, unless that is for JSON or YAML; the progress goes to stderr."""
 
-    def __init__(self, is_json: bool, table: text.Table, target: str) -> None:
-        self._out, self._table = sys.stderr if is_json else sys.stdout, table
+    def __init__(self, is_for_programs: bool, table: text.Table, target: str) -> None:
+        self._out, self._table = sys.stderr if is_for_programs else sys.stdout, table
         self._head = table.head(target)
         self._progress = Progress(sys.stderr, time.monotonic())
         self._said_s = time.monotonic()

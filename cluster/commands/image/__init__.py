@@ -24,6 +24,7 @@ from node.images.errors import ImagesError, InvalidName
 from node.images.reference import repository
 from node.runtime.interface import ImageError
 from node.runtime.process.set_images import normalise
+from store.component import output
 
 EXAMPLE = "balsa image set nginx -- python3 -m http.server 80"
 
@@ -35,9 +36,7 @@ def arguments(parser: ArgumentParser) -> None:
         aliases=["list"],
         help="list the images that were pulled or loaded, and the commands that were set",
     )
-    listing.add_argument(
-        "-o", "--output", choices=["table", "json"], default="table", help="form of the output"
-    )
+    output.add_flag(listing, "table")
     listing.set_defaults(act=_list)
     pulling = actions.add_parser("pull", help="pull images from their registries")
     pulling.add_argument("names", nargs="+", metavar="NAME", help="name of an image")

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import json
 import sys
 import time
 from argparse import Namespace
@@ -22,6 +21,7 @@ from node.images.reference import normalise
 from node.images.store import LOADED, Store, directory
 from node.offline import is_offline
 from node.runtime.process import decisions
+from store.component import output
 
 HEADER = ("IMAGE", "ID", "SIZE", "USED")
 ID_LENGTH = 12
@@ -49,8 +49,9 @@ def ls(home: Home, args: Namespace, commands: Mapping[str, str] | None = None) -
     ]
     rows.sort(key=lambda row: str(row["name"]))
     on_host = decided_for_host(home)
-    if args.output == "json":
-        print(json.dumps({"images": rows, "onThisMachinesPrograms": on_host, "commands": commands}, indent=2))
+    if args.output in output.FOR_PROGRAMS:
+        document = {"images": rows, "onThisMachinesPrograms": on_host, "commands": commands}
+        output.print_document(document, args.output)
         return 0
     if rows or not commands:
         _print_table(rows)
@@ -74,10 +75,7 @@ def _print_table(rows: list[dict[str, object]]) -> None:
         hint = "there are no images; `balsa image pull` and `balsa image load` add some"
         print(as_typed(hint), file=sys.stderr)
         return
-    lines = [HEADER, *_lines(rows)]
-    widths = [max(len(line[column]) for line in lines) for column in range(len(HEADER))]
-    for line in lines:
-        print("   ".join(cell.ljust(width) for cell, width in zip(line, widths, strict=True)).rstrip())
+    output.print_table([HEADER, *_lines(rows)])
 
 
 def _lines(rows: list[dict[str, object]]) -> Iterator[tuple[str, str, str, str]]:
