@@ -17,6 +17,7 @@ import os
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, replace
+from enum import StrEnum
 from ipaddress import IPv4Address, IPv4Network
 from typing import Any
 from urllib.parse import urlsplit
@@ -38,6 +39,17 @@ ON, OFF = "on", "off"
 RESERVED_RANGES = ("0.0.0.0/8", "127.0.0.0/8", "169.254.0.0/16", "172.30.0.0/24", "224.0.0.0/3")
 
 
+class Group(StrEnum):
+    """The headings of `balsa up --help`, in their order."""
+
+    NODES = "nodes"
+    CONTROL_PLANE = "control plane"
+    NETWORKING = "networking"
+    CONTAINERS = "container runtime and images"
+    MACHINES = "several machines"
+    ETCD = "external etcd"
+
+
 @dataclass(frozen=True, kw_only=True)
 class Setting(ABC):
     """`name` is its flag without the leading dashes. `default` is as the help text shows it.
@@ -54,6 +66,7 @@ class Setting(ABC):
     bare: str = ""
     unavailable: Callable[[Any], str] = lambda _: ""
     refusal: Callable[[Any, Any], str] = lambda _old, _new: ""
+    group: Group = Group.CONTROL_PLANE
 
     @property
     def key(self) -> str:
@@ -245,12 +258,21 @@ def _runtime_unavailable(runtime: str) -> str:
 
 
 def _etcd_file(name: str, meaning: str) -> Parsed:
-    return Parsed(name=f"etcd-{name}", metavar="FILE", default="none", help=meaning, convert=os.path.abspath)
+    return Parsed(
+        name=f"etcd-{name}",
+        group=Group.ETCD,
+        metavar="FILE",
+        default="none",
+        help=meaning,
+        convert=os.path.abspath,
+    )
 
 
+_COUNT_GROUPS = {"nodes": Group.NODES, "hollow-nodes": Group.NODES, "ingress-controllers": Group.NETWORKING}
 OF_ETCD: list[Setting] = [
     EtcdServers(
         name="etcd-servers",
+        group=Group.ETCD,
         metavar="URL,...",
         default="Balsa's own store",
         help="keep the objects in this existing etcd, 3.4 or newer",
@@ -258,10 +280,11 @@ OF_ETCD: list[Setting] = [
     _etcd_file("cafile", "CA of that etcd's certificates"),
     _etcd_file("certfile", "client certificate for that etcd"),
     _etcd_file("keyfile", "private key of that certificate"),
-    Field(name="etcd-user", metavar="NAME", default="none", help="user of that etcd"),
+    Field(name="etcd-user", group=Group.ETCD, metavar="NAME", default="none", help="user of that etcd"),
     _etcd_file("password-file", "file with the password of that user"),
     Parsed(
         name="etcd-prefix",
+        group=Group.ETCD,
         metavar="PREFIX",
         default=prefix.USUAL,
         help="what this cluster's keys in that etcd begin with",
@@ -272,6 +295,7 @@ SETTINGS: list[Setting] = [
     ApiPort(name="port", metavar="PORT", default="a free port", help="port of the API server on 127.0.0.1"),
     Field(
         name="network",
+        group=Group.NETWORKING,
         choices=NetworkMode,
         default=NetworkMode.AUTO,
         help="how pods get addresses: in network namespaces (netns), on the loopback interface, or netns "
@@ -280,6 +304,7 @@ SETTINGS: list[Setting] = [
     ),
     Field(
         name="ip-family",
+        group=Group.NETWORKING,
         choices=IpFamily,
         default=IpFamily.IPV4,
         help="addresses of nodes, pods and services: IPv4 only, or dual-stack, which a cluster can also get later",
@@ -287,6 +312,7 @@ SETTINGS: list[Setting] = [
     ),
     AddressRange(
         name="cluster-cidr",
+        group=Group.NETWORKING,
         metavar="CIDR",
         prefixes=range(8, 23),
         default=ClusterSpec().cluster_cidr,
@@ -295,6 +321,7 @@ SETTINGS: list[Setting] = [
     ),
     AddressRange(
         name="service-cidr",
+        group=Group.NETWORKING,
         metavar="CIDR",
         prefixes=range(12, 28),
         default=ClusterSpec().service_cidr,
@@ -303,6 +330,7 @@ SETTINGS: list[Setting] = [
     ),
     RegistryPort(
         name="registry",
+        group=Group.CONTAINERS,
         metavar="PORT",
         bare=str(registry.DEFAULT_PORT),
         default=OFF,
@@ -310,6 +338,7 @@ SETTINGS: list[Setting] = [
     ),
     ComponentFlag(
         name="runtime",
+        group=Group.CONTAINERS,
         components=("node",),
         flag="--container-runtime",
         choices=("process", "containerd"),
@@ -319,6 +348,7 @@ SETTINGS: list[Setting] = [
     ),
     ComponentFlag(
         name="pull",
+        group=Group.CONTAINERS,
         components=("node",),
         choices=PullMode,
         default=PullMode.AUTO,
@@ -327,6 +357,7 @@ SETTINGS: list[Setting] = [
     ),
     ComponentFlag(
         name="egress",
+        group=Group.NETWORKING,
         components=("node",),
         choices=Egress,
         default=Egress.ON,
@@ -335,6 +366,7 @@ SETTINGS: list[Setting] = [
     ),
     ComponentFlag(
         name="proxy-mode",
+        group=Group.NETWORKING,
         components=("node",),
         choices=("nftables", "userspace"),
         default="nftables, where the kernel has it",
@@ -343,6 +375,7 @@ SETTINGS: list[Setting] = [
     ),
     ComponentFlag(
         name="zones",
+        group=Group.NODES,
         components=("cloud-controller-manager",),
         metavar="ZONE,...",
         default=",".join(ZONES),
@@ -357,12 +390,14 @@ SETTINGS: list[Setting] = [
     ),
     Listen(
         name="listen",
+        group=Group.MACHINES,
         metavar="ADDRESS[:PORT]",
         default="127.0.0.1 alone",
         help=f"serve the API (port {USUAL_API_PORT}), NodePorts and ingress there too, and let machines join",
     ),
     Parsed(
         name="mtu",
+        group=Group.MACHINES,
         metavar="BYTES",
         default=str(ClusterSpec().mtu),
         help="largest packet between pods of two machines: 50 bytes less than the network between them takes",
@@ -382,7 +417,8 @@ def _processes(count: Count) -> Processes:
     text = count.help or f"number of {count.setting.replace('_', ' ')}"
     text += ", or two bounds such as 2..4 between which it follows the load" if count.by_load else ""
     name = count.setting.replace("_", "-")
-    return Processes(name=name, help=text, default=str(count.default), metavar="N", count=count)
+    group = _COUNT_GROUPS.get(name, Group.CONTROL_PLANE)
+    return Processes(name=name, group=group, help=text, default=str(count.default), metavar="N", count=count)
 
 
 def _number(text: str, fewest: int, most: int) -> int:

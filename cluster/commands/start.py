@@ -6,8 +6,9 @@ from __future__ import annotations
 import dataclasses
 import sys
 import time
-from argparse import ArgumentParser, Namespace
+from argparse import Namespace, _ActionsContainer
 from collections.abc import Callable, Mapping
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -21,22 +22,12 @@ from cluster.lifecycle.progress import Progress
 from cluster.state import spec_file
 
 
-def arguments(parser: ArgumentParser) -> None:
-    parser.add_argument(
-        "-f",
-        "--file",
-        "--config",
-        type=Path,
-        metavar="FILE",
-        help="a cluster file with settings, nodes, images and manifests, or a configuration file of kind",
-    )
-    parser.add_argument(
-        "--from",
-        dest="saved",
-        type=Path,
-        metavar="FILE",
-        help="start a new cluster with the objects, volumes and images of a file of `balsa save`",
-    )
+def arguments(parser: _ActionsContainer) -> None:
+    add = partial(parser.add_argument, type=Path, metavar="FILE")
+    text = "a cluster file with settings, nodes, images and manifests, or a configuration file of kind"
+    add("-f", "--file", "--config", help=text)
+    text = "start a new cluster with the objects, volumes and images of a file of `balsa save`"
+    add("--from", dest="saved", help=text)
 
 
 def description(args: Namespace) -> Description:

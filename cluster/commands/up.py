@@ -35,47 +35,40 @@ _kubectl = cache(kubectl_version.kubectl)
 
 
 def arguments(parser: ArgumentParser) -> None:
-    parser.epilog = PLACE
+    parser.usage, parser.epilog = "balsa up [--name NAME] [-f FILE] [flags]", PLACE
     settings_arguments(parser)
-    parser.add_argument(
-        "--reset",
-        action="append",
-        type=_resettable,
-        metavar="SETTING",
-        help="reset a setting to its default, such as nodes, egress or apiserver=--event-ttl; can be repeated",
-    )
-    parser.add_argument(
-        "--delete-volumes",
-        action="store_true",
-        help="when nodes are removed, delete their local volumes with all data",
-    )
-    parser.add_argument(
-        "--move-data",
-        action="store_true",
-        help="with other --etcd-servers, or with --reset etcd-servers: stop the cluster and copy its objects there",
-    )
+    switch = partial(parser.add_argument, action="store_true")
+    switch("--dry-run", help="only print what would change, and the processes with their flags")
+    switch("--schema", help="print the JSON schema of cluster files, and exit")
     parser.add_argument(
         "--delete-after",
         type=int,
         metavar="PID",
         help="stop and delete this new cluster when the process PID has ended, such as $$ in a script",
     )
-    parser.add_argument(
-        "--dry-run",
-        action="store_true",
-        help="print what would change, and the processes with their flags, without starting or changing anything",
+    changing = parser.add_argument_group("changing an existing cluster")
+    changing.add_argument(
+        "--reset",
+        action="append",
+        type=_resettable,
+        metavar="SETTING",
+        help="reset a setting to its default, such as nodes, egress or apiserver=--event-ttl; can be repeated",
     )
-    parser.add_argument(
-        "--schema", action="store_true", help="print the JSON schema of cluster files, and exit"
+    switch = partial(changing.add_argument, action="store_true")
+    switch("--delete-volumes", help="when nodes are removed, delete their local volumes with all data")
+    switch(
+        "--move-data",
+        help="with other --etcd-servers, or with --reset etcd-servers: stop the cluster and copy its objects there",
     )
 
 
 def settings_arguments(parser: ArgumentParser) -> None:
     """Add the flags that say what a cluster is made of."""
-    start.arguments(parser)
+    start.arguments(parser.add_argument_group("cluster files"))
+    groups = {each: parser.add_argument_group(each) for each in settings.Group}
     for setting in settings.by_key().values():
         optional: dict[str, Any] = {"nargs": "?", "const": setting.bare} if setting.bare else {}
-        parser.add_argument(
+        groups[setting.group].add_argument(
             f"--{setting.name}",
             **optional,
             type=partial(_parse, setting),
@@ -83,7 +76,8 @@ def settings_arguments(parser: ArgumentParser) -> None:
             metavar=None if setting.choices else setting.metavar,
             help=f"{setting.help} (default: {setting.default})",
         )
-    parser.add_argument(
+    add = parser.add_argument_group("components").add_argument
+    add(
         "--flag",
         dest="flags",
         action="append",
@@ -91,11 +85,8 @@ def settings_arguments(parser: ArgumentParser) -> None:
         metavar="COMPONENT=--FLAG[=VALUE]",
         help="add a flag to a component's own, as in apiserver=--audit-log-path=/tmp/audit.log; can be repeated",
     )
-    parser.add_argument(
-        "--exec",
-        action="store_true",
-        help="start each process as a separate program, which takes longer and uses more memory",
-    )
+    text = "start each process as a separate program, which takes longer and uses more memory"
+    add("--exec", action="store_true", help=text)
 
 
 def chosen(args: Namespace) -> dict[str, Any]:

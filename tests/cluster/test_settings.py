@@ -1,6 +1,7 @@
 """Everything about a setting of `balsa up` follows from its one declaration."""
 
 import json
+import re
 
 import pytest
 
@@ -63,6 +64,27 @@ def test_a_new_setting_needs_nothing_but_its_declaration(home, capsys, monkeypat
     pairs = zip(plan.preview(before, home), plan.preview(spec_file.load(home), home), strict=True)
     assert {new.component for old, new in pairs if old != new} == {"scheduler", "node"}
     assert dry_run(capsys, "--reset", "verbosity")[1][0] == "# verbosity: 5 → 2"
+
+
+def test_the_help_shows_the_flags_in_groups(capsys):
+    with pytest.raises(SystemExit):
+        cli.main(["up", "--help"])
+    sections = (each.partition(":\n") for each in capsys.readouterr().out.split("\n\n"))
+    groups = {title: re.findall(r"^  (-[\w-]+)", text, re.MULTILINE) for title, _, text in sections if text}
+    assert {title: flags[0] for title, flags in groups.items()} == {
+        "options": "-h",
+        "cluster files": "-f",
+        "nodes": "--nodes",
+        "control plane": "--stores",
+        "networking": "--ingress-controllers",
+        "container runtime and images": "--registry",
+        "several machines": "--listen",
+        "external etcd": "--etcd-servers",
+        "components": "--flag",
+        "changing an existing cluster": "--reset",
+    }
+    assert groups["options"] == ["-h", "--dry-run", "--schema", "--delete-after", "--name"]
+    assert groups["external etcd"] == [f"--{each.name}" for each in settings.OF_ETCD]
 
 
 def test_a_flag_of_the_component_is_the_same_setting(home, capsys):
