@@ -263,12 +263,19 @@ NAMES = {
     },
     "control_plane.apiserver.crd.validate": {"number": "control_plane.apiserver.crd.number_rules"},
     "control_plane.apiserver.egress": {"socket_in": "control_plane.apiserver.egress:_socket_in"},
+    "control_plane.apiserver.handlers.body": {"ACCEPTED": "control_plane.apiserver.codecs:MEDIA_TYPES"},
     "control_plane.apiserver.handlers.list": {"raw_list": "balsa_compat.unused_control_plane"},
+    "control_plane.apiserver.handlers.respond": {
+        "is_plain": "balsa_compat.unused_control_plane",
+        "is_plain_protobuf": "balsa_compat.unused_control_plane",
+        "protobuf_body": "control_plane.apiserver.codecs",
+    },
     "control_plane.apiserver.handlers.write": {"to_request_version": "balsa_compat.unused_control_plane"},
     "control_plane.apiserver.messages": {
         "Connection.certificate": "balsa_compat.apiserver",
         "Connection.certificate_der": "balsa_compat.apiserver",
     },
+    "control_plane.apiserver.negotiation": {"prefers_protobuf": "balsa_compat.unused_control_plane"},
     "control_plane.apiserver.services.fields": {"set_families": "balsa_compat.apiserver"},
     "control_plane.apiserver.storage.encryption.kms_wire": {
         "Broken": "store.component.protobuf:Malformed",

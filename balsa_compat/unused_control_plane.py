@@ -8,13 +8,15 @@ from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, Any
 
 from control_plane.api import errors, meta, names, protobuf
-from control_plane.apiserver import conversion
+from control_plane.apiserver import codecs, conversion, negotiation
+from control_plane.apiserver.handlers import respond
+from control_plane.apiserver.handlers.list import Page, list_kind
+from control_plane.apiserver.messages import JSON, PROTOBUF
 
 if TYPE_CHECKING:
     from control_plane.api.pod_resources import Resources
     from control_plane.api.registry import Registry
     from control_plane.apiserver.core import Context
-    from control_plane.apiserver.handlers.list import Page
     from control_plane.client.streams.channels import Codec
     from control_plane.client.throttle import TokenBucket
 
@@ -88,9 +90,20 @@ shutting_down = property(lambda queue: queue._shut_down)
 
 
 def raw_list(ctx: Context, page: Page) -> bytes:
-    from control_plane.apiserver.handlers.list import _json_parts
+    head = {"kind": list_kind(ctx), "apiVersion": ctx.resource.api_version, "metadata": page.metadata()}
+    return b"".join(codecs.json_list(head, page.raws, ctx.resource.custom))
 
-    return b"".join(_json_parts(ctx, page))
+
+def is_plain(ctx: Context, target: negotiation.Target) -> bool:
+    return target.media_type == JSON and respond.cache_codec(ctx, target) is not None
+
+
+def is_plain_protobuf(ctx: Context, target: negotiation.Target) -> bool:
+    return target.media_type == PROTOBUF and respond.cache_codec(ctx, target) is not None
+
+
+def prefers_protobuf(header: str) -> bool:
+    return negotiation.preferred(header).media_type == PROTOBUF
 
 
 def encode_list(head: dict[str, Any], messages: Sequence[bytes]) -> bytes:

@@ -13,7 +13,8 @@ from functools import lru_cache
 from typing import Protocol
 
 from control_plane.api.errors import not_acceptable
-from control_plane.apiserver.messages import JSON, PROTOBUF, YAML
+from control_plane.apiserver import codecs
+from control_plane.apiserver.messages import JSON
 
 META_GROUP = "meta.k8s.io"
 GZIP_THRESHOLD_BYTES = 128 * 1024
@@ -25,14 +26,6 @@ _TRANSFORMS = {
     "Table": ("v1", "v1beta1"),
     "PartialObjectMetadata": ("v1", "v1beta1"),
     "PartialObjectMetadataList": ("v1", "v1beta1"),
-}
-_MEDIA_TYPES = {
-    JSON: JSON,
-    "application/*": JSON,
-    "*/*": JSON,
-    YAML: YAML,
-    "text/yaml": YAML,
-    PROTOBUF: PROTOBUF,
 }
 
 
@@ -86,26 +79,25 @@ def negotiate(header: str, offer_transforms: bool = True) -> Target:
         target = _target(clause, offer_transforms)
         if target is not None:
             return target
-    raise not_acceptable((JSON, YAML, PROTOBUF))
+    raise not_acceptable(codecs.MEDIA_TYPES)
 
 
 def _target(clause: Clause, offer_transforms: bool) -> Target | None:
-    media_type = _MEDIA_TYPES.get(clause.media_type)
-    if media_type is None:
+    if (codec := codecs.BY_ACCEPT.get(clause.media_type)) is None:
         return None
     transform, version = clause.get("as"), clause.get("v")
     if transform:
         known = offer_transforms and version in _TRANSFORMS.get(transform, ())
-        if not known or clause.get("g") != META_GROUP or (transform == "Table" and media_type == PROTOBUF):
+        if not known or clause.get("g") != META_GROUP or (transform == "Table" and not codec.has_tables):
             return None
-    return Target(media_type, transform, version if transform else "", clause.get("stream") == "watch")
+    return Target(codec.media_type, transform, version if transform else "", clause.get("stream") == "watch")
 
 
-def prefers_protobuf(header: str) -> bool:
-    """Whether it is protobuf that the client would rather have of all forms; of a Table it is JSON that it gets."""
-    known = (clause for clause in parse_accept(header) if clause.media_type in _MEDIA_TYPES)
-    best = next(known, None)
-    return best is not None and best.media_type == PROTOBUF
+@lru_cache(maxsize=256)
+def preferred(header: str) -> codecs.Codec:
+    """Return the codec of the best clause that has one, whatever that clause asks for besides."""
+    known = (codecs.BY_ACCEPT.get(clause.media_type) for clause in parse_accept(header))
+    return next(filter(None, known), codecs.DEFAULT)
 
 
 def accepts_gzip(header: str) -> bool:

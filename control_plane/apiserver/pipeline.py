@@ -14,9 +14,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import nullcontext, suppress
 from time import perf_counter
 
-import orjson
-
-from control_plane.api import errors, protobuf
+from control_plane.api import errors
 from control_plane.api.errors import StatusError
 from control_plane.api.validation.warnings import for_read
 from control_plane.apiserver import metrics
@@ -31,14 +29,12 @@ from control_plane.apiserver.authz.interface import Attributes, Authorizer, Deci
 from control_plane.apiserver.core import Context, Core
 from control_plane.apiserver.limits import Limiter
 from control_plane.apiserver.messages import (
-    JSON,
     MAX_BODY_SIZE_BYTES,
-    PROTOBUF,
     BodyTooLarge,
     Request,
     Response,
 )
-from control_plane.apiserver.negotiation import GZIP_THRESHOLD_BYTES, accepts_gzip, gzip, prefers_protobuf
+from control_plane.apiserver.negotiation import GZIP_THRESHOLD_BYTES, accepts_gzip, gzip, preferred
 from control_plane.apiserver.recording.authors import WORKING
 from control_plane.apiserver.router import resource_handler
 from control_plane.apiserver.routes import RequestInfo, group_version_of, request_info
@@ -296,10 +292,7 @@ def failure(error: Exception, request: Request) -> Response:
 
 
 def encoded_status(status: StatusError, accept: str) -> tuple[bytes, str]:
-    """In protobuf for those who ask for it, else in JSON, whatever else they would rather have."""
-    if PROTOBUF in accept and prefers_protobuf(accept):
-        return protobuf.encode(status.status()), PROTOBUF
-    return orjson.dumps(status.status()) + b"\n", JSON
+    return preferred(accept).encode_status(status.status())
 
 
 def status_error(error: Exception) -> StatusError:

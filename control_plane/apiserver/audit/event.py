@@ -12,11 +12,12 @@ from typing import Any
 
 import orjson
 
-from control_plane.api import meta, protobuf
-from control_plane.api.body import BodyError, parse_yaml
+from control_plane.api import meta
+from control_plane.api.body import BodyError
+from control_plane.apiserver import codecs
 from control_plane.apiserver.audit.policy import Level, Verdict
 from control_plane.apiserver.authn.user import UserInfo
-from control_plane.apiserver.messages import JSON, PROTOBUF, YAML, Request, Response
+from control_plane.apiserver.messages import JSON, YAML, Request, Response
 from control_plane.apiserver.routes import RequestInfo
 
 MAX_USER_AGENT_CHARS = 1024
@@ -58,7 +59,7 @@ class Event:
         self._status = {"metadata": {}, "code": response.status}
         if message:
             self._status["message"] = message
-        if response.status >= 400 and response.content_type in (JSON, PROTOBUF) and response.stream is None:
+        if response.status >= 400 and response.content_type in codecs.MEDIA_TYPES and response.stream is None:
             said = _parsed(response.body, response.content_type)
             if isinstance(said, dict) and said.get("kind") == "Status":
                 kept = ("metadata", "status", "message", "reason", "details", "code")
@@ -172,11 +173,9 @@ def _reference(info: RequestInfo) -> Object:
 def _parsed(raw: bytes, content_type: str) -> Any:
     if not raw:
         return None
-    try:
-        if content_type.startswith(PROTOBUF):
-            return protobuf.decode(raw)[2]
-        if content_type.startswith((YAML, "application/apply-patch+yaml", "text/yaml")):
-            return parse_yaml(raw)[0]
-        return orjson.loads(raw)
-    except (orjson.JSONDecodeError, BodyError, protobuf.ProtobufError):
+    media_type = content_type.partition(";")[0].strip()
+    codec = codecs.BY_CONTENT_TYPE.get(YAML if media_type.endswith("+yaml") else media_type, codecs.DEFAULT)
+    try:  # JSON is read faster without the search for duplicate fields
+        return orjson.loads(raw) if codec is codecs.DEFAULT else codec.decode(raw)[0]
+    except (orjson.JSONDecodeError, BodyError):
         return None

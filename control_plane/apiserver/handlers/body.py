@@ -12,15 +12,15 @@ from typing import Any
 
 import orjson
 
-from control_plane.api import errors, protobuf
-from control_plane.api.body import BodyError, in_order, parse_json, parse_yaml
+from control_plane.api import errors
+from control_plane.api.body import BodyError, in_order
 from control_plane.api.decode import DecodeError, decode, decode_error, strict_error
 from control_plane.api.schema import definition, lookup
+from control_plane.apiserver import codecs
 from control_plane.apiserver.core import Context
 from control_plane.apiserver.handlers.options import IGNORE, STRICT
-from control_plane.apiserver.messages import JSON, MAX_BODY_SIZE_BYTES, PROTOBUF, YAML, BodyTooLarge
+from control_plane.apiserver.messages import MAX_BODY_SIZE_BYTES, BodyTooLarge
 
-ACCEPTED = (JSON, YAML, PROTOBUF)
 SUMMARY_CHARS = 30
 
 Object = dict[str, Any]
@@ -44,15 +44,9 @@ async def read_object(ctx: Context, gvk: GVK, field_validation: str) -> Object:
 
 def parse(ctx: Context, body: bytes, gvk: GVK) -> tuple[Object, list[str]]:
     """The body as it stands, with apiVersion and kind, and the duplicate fields found."""
-    content_type = ctx.request.content_type()
-    if content_type == PROTOBUF:
-        obj, problems = _protobuf(ctx, body, gvk), list[str]()
-    elif content_type in ("", JSON, "text/json"):
-        obj, problems = _json(body, gvk[2])
-    elif content_type in (YAML, "text/yaml", "application/x-yaml"):
-        obj, problems = _yaml(body, gvk[2])
-    else:
-        raise errors.unsupported_media_type(ACCEPTED)
+    if (codec := codecs.BY_CONTENT_TYPE.get(ctx.request.content_type())) is None:
+        raise errors.unsupported_media_type(codecs.MEDIA_TYPES)
+    obj, problems = _decode(codec, body, gvk[2])
     _check_kind(obj, gvk)
     return obj, problems
 
@@ -97,34 +91,14 @@ def warn_of(ctx: Context, problems: list[str], field_validation: str) -> None:
             ctx.warn(problem)
 
 
-def _protobuf(ctx: Context, body: bytes, gvk: GVK) -> Object:
+def _decode(codec: codecs.Codec, body: bytes, kind: str) -> tuple[Object, list[str]]:
     try:
-        _, _, obj = protobuf.decode(body)
-    except protobuf.ProtobufError as error:
-        raise _unrecognized(gvk[2], str(error), body) from error
-    return obj
-
-
-def _json(body: bytes, kind: str) -> tuple[Object, list[str]]:
-    try:
-        value, problems = parse_json(body)
+        value, problems = codec.decode(body)
     except BodyError as error:
         raise _unrecognized(kind, str(error), body) from error
-    return _mapping(value, kind, body), problems
-
-
-def _yaml(body: bytes, kind: str) -> tuple[Object, list[str]]:
-    try:
-        value, problems = parse_yaml(body)
-    except BodyError as error:
-        raise _unrecognized(kind, str(error), body) from error
-    return _mapping(value, kind, body), problems
-
-
-def _mapping(value: Any, kind: str, body: bytes) -> Object:
     if not isinstance(value, dict):
         raise _unrecognized(kind, "couldn't get version/kind; json parse error: not an object", body)
-    return value
+    return value, problems
 
 
 def _unrecognized(kind: str, why: str, body: bytes) -> errors.StatusError:
@@ -166,10 +140,7 @@ def fill_kind(obj: Object, gvk: GVK) -> None:
 def parse_delete_options(ctx: Context, body: bytes) -> Object:
     """DeleteOptions, of any group version, with its fields of their types. Raises StatusError BadRequest."""
     kind = "DeleteOptions"
-    if ctx.request.content_type() == PROTOBUF:
-        return _protobuf(ctx, body, ("meta.k8s.io", "v1", kind))
-    parse_text = _yaml if ctx.request.content_type() in (YAML, "text/yaml") else _json
-    obj, _ = parse_text(body, kind)
+    obj, _ = _decode(codecs.BY_CONTENT_TYPE.get(ctx.request.content_type(), codecs.DEFAULT), body, kind)
     if obj.get("kind") not in (None, "", kind):
         raise errors.bad_request(f"decoded object cannot be converted to {kind}")
     node = definition(f"io.k8s.apimachinery.pkg.apis.meta.v1.{kind}")

@@ -19,9 +19,7 @@ from dataclasses import dataclass, field
 from itertools import islice
 from typing import Any
 
-import orjson
-
-from control_plane.api import errors, protobuf
+from control_plane.api import errors
 from control_plane.apiserver import conversion, tables
 from control_plane.apiserver.core import Context
 from control_plane.apiserver.handlers import respond
@@ -31,7 +29,7 @@ from control_plane.apiserver.handlers.options import (
     list_options,
     parse_resource_version,
 )
-from control_plane.apiserver.messages import JSON, PROTOBUF, Response
+from control_plane.apiserver.messages import JSON, Response
 from control_plane.apiserver.negotiation import Target
 from control_plane.apiserver.selection import Selection, selection
 from control_plane.apiserver.storage import codec, continuation, keys
@@ -193,10 +191,9 @@ async def _as_asked(ctx: Context, found: list[tuple[str, bytes, int]]) -> list[t
 
 
 async def _answer(ctx: Context, target: Target, page: Page, options: ListOptions) -> Response:
-    if respond.is_plain(ctx, target):
-        return _of_parts(ctx, _json_parts(ctx, page), JSON)
-    if respond.is_plain_protobuf(ctx, target):
-        return _of_parts(ctx, await _protobuf_parts(ctx, page), PROTOBUF)
+    head = {"kind": list_kind(ctx), "apiVersion": ctx.resource.api_version, "metadata": page.metadata()}
+    if cached := respond.cache_codec(ctx, target):
+        return _of_parts(ctx, await cached.cached_list(ctx, head, page.items, page.raws), cached.media_type)
     resource, version, now_s = ctx.resource, target.version, ctx.core.clock()
     is_kept_so = target.media_type == JSON and resource.is_storage_version and not resource.custom
 
@@ -215,26 +212,15 @@ async def _answer(ctx: Context, target: Target, page: Page, options: ListOptions
     items = await _in_turns(page.raws, shown)
     if target.transform == "Table":
         return respond.encoded(ctx, target, tables.of_rows(resource, items, page.metadata(), version))
-    kind, api_version = list_kind(ctx), resource.api_version
     if target.transform:
-        kind, api_version = "PartialObjectMetadataList", f"meta.k8s.io/{version}"
-    whole = {"kind": kind, "apiVersion": api_version, "metadata": page.metadata(), "items": items}
-    return respond.encoded(ctx, target, whole)
+        head |= {"kind": "PartialObjectMetadataList", "apiVersion": f"meta.k8s.io/{version}"}
+    return respond.encoded(ctx, target, {**head, "items": items})
 
 
 def _of_parts(ctx: Context, parts: Sequence[bytes | memoryview], content_type: str) -> Response:
     if sum(map(len, parts)) <= JOINED_BYTES:
         return Response(200, b"".join(parts), content_type, warnings=ctx.warnings)
     return Response(200, b"", content_type, warnings=ctx.warnings, rest=parts)
-
-
-async def _protobuf_parts(ctx: Context, page: Page) -> list[bytes]:
-    cache, messages, turns = ctx.cache, [], Turns()
-    for item, raw in zip(page.items, page.raws, strict=True):
-        messages.append(cache.message(item, raw))
-        await turns.spend(len(raw))
-    head = {"kind": list_kind(ctx), "apiVersion": ctx.resource.api_version, "metadata": page.metadata()}
-    return protobuf.list_parts(head, messages)
 
 
 async def _in_turns(raws: Sequence[bytes], make: Callable[[bytes], Object]) -> list[Object]:
@@ -256,14 +242,3 @@ def as_item(ctx: Context, obj: Object) -> Object:
 
 def list_kind(ctx: Context) -> str:
     return ctx.resource.list_kind or f"{ctx.resource.kind}List"
-
-
-def _json_parts(ctx: Context, page: Page) -> list[bytes | memoryview]:
-    """The list's JSON, made of the objects' own bytes."""
-    head = {"kind": list_kind(ctx), "apiVersion": ctx.resource.api_version, "metadata": page.metadata()}
-    opening = b"" if ctx.resource.custom else b"{"  # of an item without its kind
-    items: list[bytes | memoryview] = [b"," + opening] * (2 * len(page.raws))
-    items[1::2] = map(codec.without_kind, page.raws) if opening else page.raws
-    if items:
-        items[0] = opening
-    return [orjson.dumps(head)[:-1], b',"items":[', *items, b"]}\n"]

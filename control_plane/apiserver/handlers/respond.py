@@ -10,15 +10,11 @@ from typing import Any
 
 import orjson
 
-from certs import yaml_text
-from control_plane.api import protobuf
 from control_plane.api.errors import StatusError
-from control_plane.api.raw_json import dumps_object
-from control_plane.apiserver import conversion, tables
+from control_plane.apiserver import codecs, conversion, tables
 from control_plane.apiserver.core import Context
-from control_plane.apiserver.messages import JSON, PROTOBUF, YAML, Response
+from control_plane.apiserver.messages import Response
 from control_plane.apiserver.negotiation import Target, negotiate
-from control_plane.apiserver.storage import keys
 
 Object = dict[str, Any]
 
@@ -34,33 +30,15 @@ def target_of(ctx: Context, lists: bool = False) -> Target:
     return target
 
 
-def is_plain(ctx: Context, target: Target) -> bool:
-    """Whether stored bytes can be sent as they are."""
-    as_kept = ctx.resource.is_storage_version or ctx.resource.custom  # those are converted before
-    return target.media_type == JSON and not target.transform and as_kept
-
-
-def is_plain_protobuf(ctx: Context, target: Target) -> bool:
-    """Whether the cache's protobuf messages can be sent as they are."""
-    resource = ctx.resource
-    if target.media_type != PROTOBUF or target.transform or resource.custom:
-        return False
-    return resource.is_storage_version and protobuf.supports(resource.api_version, resource.kind)
-
-
-def protobuf_body(ctx: Context, item: str, raw: bytes) -> bytes:
-    """Encode a cached object for a client of which `is_plain_protobuf` holds."""
-    return protobuf.enveloped(ctx.resource.api_version, ctx.resource.kind, ctx.cache.message(item, raw))
+def cache_codec(ctx: Context, target: Target) -> codecs.CacheCodec | None:
+    """Return the target's codec if it can send cached objects without decoding them."""
+    return None if target.transform else codecs.BY_ACCEPT[target.media_type].for_cache(ctx.resource)
 
 
 def raw_object(ctx: Context, raw: bytes, status: int = 200) -> Response:
     """Answer with an object that is at hand as JSON of the storage version."""
-    target = target_of(ctx)
-    if is_plain(ctx, target):
-        return Response(status, raw, warnings=ctx.warnings)
-    if is_plain_protobuf(ctx, target):
-        body = protobuf_body(ctx, keys.item(ctx.namespace, ctx.info.name), raw)
-        return Response(status, body, PROTOBUF, warnings=ctx.warnings)
+    if codec := cache_codec(ctx, target_of(ctx)):
+        return Response(status, codec.cached_object(ctx, raw), codec.media_type, warnings=ctx.warnings)
     return stored_object(ctx, orjson.loads(raw), status)
 
 
@@ -90,11 +68,7 @@ def encoded(ctx: Context, target: Target, obj: Object, status: int = 200) -> Res
 
 
 def encode(ctx: Context, target: Target, obj: Object) -> tuple[bytes, str]:
-    if target.media_type == PROTOBUF and protobuf.supports(obj["apiVersion"], obj["kind"]):
-        return protobuf.encode(obj), PROTOBUF
-    if target.media_type == YAML:
-        return yaml_text.dump(obj, allow_unicode=True).encode(), YAML
-    return dumps_object(obj), JSON
+    return codecs.BY_ACCEPT[target.media_type].encode(obj)
 
 
 def transform(ctx: Context, target: Target, obj: Object) -> Object:

@@ -16,14 +16,11 @@ import random
 import re
 from collections.abc import Hashable
 from dataclasses import dataclass
-from functools import partial
 from typing import Any
 
-import orjson
-
-from control_plane.api import errors, protobuf
+from control_plane.api import errors
 from control_plane.api.errors import StatusError
-from control_plane.apiserver import conversion, metrics, tables
+from control_plane.apiserver import codecs, conversion, metrics, tables
 from control_plane.apiserver.core import Context
 from control_plane.apiserver.handlers import respond
 from control_plane.apiserver.handlers.list import selection_of
@@ -33,12 +30,12 @@ from control_plane.apiserver.handlers.options import (
     list_options,
     parse_resource_version,
 )
-from control_plane.apiserver.messages import JSON, PROTOBUF, Response, Write
+from control_plane.apiserver.messages import Response, Write
 from control_plane.apiserver.negotiation import Target
 from control_plane.apiserver.selection import Selection
 from control_plane.apiserver.storage import codec
 from control_plane.apiserver.watch_cache.cache import NODE_NAME, Lagged, TooOld
-from control_plane.apiserver.watch_cache.entry import ADDED, DELETED, MODIFIED, Change, Entry, encode_frame
+from control_plane.apiserver.watch_cache.entry import ADDED, DELETED, MODIFIED, Change, Entry
 from store.component.ticks import until_tick
 
 BATCH_CHANGES = 256
@@ -282,18 +279,14 @@ class Encoder:
         self._target = target
         self._options = options
         self._columns_sent = False
-        self._as_protobuf = target.media_type == PROTOBUF and protobuf.supports(
-            ctx.resource.api_version, ctx.resource.kind
-        )
-        self.content_type = f"{PROTOBUF};stream=watch" if self._as_protobuf else JSON
-        self.is_plain = respond.is_plain(ctx, target)
-        self.is_shared = self.is_plain or respond.is_plain_protobuf(ctx, target)
+        self._codec = codecs.BY_ACCEPT[target.media_type].for_watch(ctx.resource)
+        cached = respond.cache_codec(ctx, target)
+        self._shared_frame = cached.cached_events(ctx) if cached else None
+        self.content_type, self.is_shared = self._codec.watch_type, cached is not None
 
     def frame(self, event_type: str, change: Change) -> bytes:
-        if self.is_plain:
-            return change.frame(event_type)
-        if self.is_shared:
-            return change.protobuf_frame(event_type, partial(respond.protobuf_body, self._ctx))
+        if (shared := self._shared_frame) is not None:
+            return shared(change, event_type)
         return self._own_frame(event_type, change)
 
     def bookmark(self, revision: int, annotations: dict[str, str] | None) -> bytes:
@@ -309,19 +302,19 @@ class Encoder:
                 obj["rows"] = [row]
         elif self._target.transform:
             obj = tables.partial(obj, self._target.version)
-        return self._encode(BOOKMARK, obj)
+        return self._codec.encode_event(BOOKMARK, obj)
 
     def error(self, error: StatusError) -> bytes:
-        return self._encode(ERROR, error.status())
+        return self._codec.encode_event(ERROR, error.status())
 
     def _own_frame(self, event_type: str, change: Change) -> bytes:
         raw, transform = change.raw(event_type), self._target.transform
         if transform and transform != "Table":
-            return self._encode(event_type, tables.partial_of(raw, self._target.version))
+            return self._codec.encode_event(event_type, tables.partial_of(raw, self._target.version))
         obj = conversion.to_version(codec.decode(raw), self._ctx.resource)
         if transform:
             obj = self._table([obj], {"resourceVersion": obj["metadata"]["resourceVersion"]})
-        return self._encode(event_type, obj)
+        return self._codec.encode_event(event_type, obj)
 
     def _table(self, items: list[Object], metadata: Object) -> Object:
         """Only the first event carries the column definitions."""
@@ -332,8 +325,3 @@ class Encoder:
             whole["columnDefinitions"] = None
         self._columns_sent = True
         return whole
-
-    def _encode(self, event_type: str, obj: Object) -> bytes:
-        if self._as_protobuf:
-            return protobuf.encode_watch_event(event_type, protobuf.encode(obj))
-        return encode_frame(event_type, orjson.dumps(obj))
