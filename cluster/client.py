@@ -77,11 +77,11 @@ class ClusterClient:
 
 
 class Refused(ClusterError):
-    """An API server has answered with an error."""
+    """An API server has answered with an error. `resource` is what its details name, such as "namespaces"."""
 
-    def __init__(self, status: int, message: str) -> None:
+    def __init__(self, status: int, message: str, resource: str = "") -> None:
         super().__init__(message)
-        self.status = status
+        self.status, self.resource = status, resource
 
 
 class ApiClient:
@@ -115,7 +115,8 @@ class ApiClient:
         except orjson.JSONDecodeError:
             raise Refused(status, answer.decode(errors="replace").strip() or f"HTTP {status}") from None
         if status >= 400:
-            raise Refused(status, str(document.get("message") or f"HTTP {status}"))
+            resource = (document.get("details") or {}).get("kind", "")
+            raise Refused(status, str(document.get("message") or f"HTTP {status}"), resource)
         return document
 
 

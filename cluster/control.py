@@ -1,8 +1,9 @@
 """The supervisor's control socket: one JSON object a line, one answer a line, then the connection ends.
 
-Each request is declared below, with its answer. An error answers {"error": "..."}; no request but `stop` ends the
-supervisor. The socket is in the state directory, which only its owner can enter, and it outlives a supervisor that
-is killed. Only the standard library is used, so that a cluster can be stopped where nothing is installed any more.
+The requests and their answers are declared below, and `call` pairs them. An error answers {"error": "..."}; no
+request but `stop` ends the supervisor. The socket is in the state directory, which only its owner can enter, and it
+outlives a supervisor that is killed. Only the standard library is used, so that a cluster can be stopped where
+nothing is installed any more.
 """
 
 from __future__ import annotations
@@ -10,10 +11,12 @@ from __future__ import annotations
 import json
 import socket
 import time
-from typing import Any, Literal, NotRequired, TypedDict
+from collections.abc import Callable, Mapping
+from typing import Any, Literal, NotRequired, TypedDict, overload
 
 from cluster.errors import ClusterError, NotRunning
 from cluster.home import Home
+from cluster.source import Identity
 from store.component.overload import stretched
 
 REQUEST_SIZE_LIMIT_BYTES = 64 * 1024
@@ -25,18 +28,27 @@ BACKLOG = 1024
 SUPERVISOR = "supervisor"  # its own name, where a process is named
 
 Message = dict[str, Any]
+_Handler = Callable[[Message], Mapping[str, Any]]
 
 
-class Query(TypedDict):
-    """status   → {"processes": [...], "network": "netns", "supervisor_pid": 42, ...}
-    pending  → {"processes": [the names of those that differ from the plan, or are outdated]}
-    renew    → {"restarted": [names]}, after a look at the certificates"""
+class GetStatus(TypedDict):
+    op: Literal["status"]
 
-    op: Literal["status", "pending", "renew"]
+
+class GetPending(TypedDict):
+    """Name the processes that differ from the plan, or are outdated."""
+
+    op: Literal["pending"]
+
+
+class Renew(TypedDict):
+    """Renew the certificates that are due."""
+
+    op: Literal["renew"]
 
 
 class Signal(TypedDict):
-    """Send a signal, such as "SIGKILL" → {"pid": 42}. A paused process is resumed after `for_s`."""
+    """Send a signal, such as "SIGKILL". A paused process is resumed after `for_s`."""
 
     op: Literal["signal"]
     process: str
@@ -45,7 +57,7 @@ class Signal(TypedDict):
 
 
 class Inject(TypedDict):
-    """See cluster/faults/leases.py, as for the next."""
+    """Begin a fault, which the supervisor holds as a lease; see cluster/faults/leases.py."""
 
     op: Literal["inject"]
     fault: dict[str, Any]
@@ -55,26 +67,28 @@ class Inject(TypedDict):
 
 
 class Faults(TypedDict):
+    """End or list the leases with these `ids`, or all."""
+
     op: Literal["heal", "faults"]
     ids: NotRequired[list[int]]
 
 
 class Use(TypedDict):
-    """Start a component that is started at its first use → {}."""
+    """Start a component that is started at its first use."""
 
     op: Literal["use"]
     component: str
 
 
 class Change(TypedDict):
-    """Begin to start, replace or end a pending process → {}."""
+    """Begin to start, replace or end a pending process."""
 
     op: Literal["change"]
     process: str
 
 
 class Start(TypedDict):
-    """Start a helper of a command → {"pid": 42}."""
+    """Start a helper of a command."""
 
     op: Literal["start"]
     program: str
@@ -82,7 +96,7 @@ class Start(TypedDict):
 
 
 class Freezing(TypedDict):
-    """Take no process for hung while the process `holder` lives, which stops them on purpose → {}."""
+    """Take no process for hung while the process `holder` lives, which stops them on purpose."""
 
     op: Literal["freezing"]
     holder: int
@@ -105,26 +119,109 @@ class Handover(TypedDict):
 
 
 class Upgrade(TypedDict):
-    """Answer {}, then become this program; see cluster/supervisor/record.py."""
+    """Answer, then become this program; see cluster/supervisor/record.py."""
 
     op: Literal["upgrade"]
     argv: list[str]
 
 
 class Stop(TypedDict):
-    """Begin to stop everything → {}. With `now`, containers are killed without their stop signal."""
+    """Begin to stop everything. With `now`, containers are killed without their stop signal."""
 
     op: Literal["stop"]
     now: NotRequired[bool]
 
 
-Request = (
-    Query | Signal | Inject | Faults | Use | Change | Start | Freezing | Listener | Handover | Upgrade | Stop
-)
+_Command = Use | Change | Freezing | Upgrade | Stop  # their answer is empty
+Request = GetStatus | GetPending | Renew | Signal | Start | Inject | Faults | Listener | Handover | _Command
 
 
-def call(home: Home, request: Request) -> Message:
-    """Raises NotRunning when there is no supervisor, ClusterError with its words when it refuses."""
+class ProcessPlan(TypedDict):
+    name: str
+    component: str
+    argv: list[str]
+    port: int
+
+
+class ProcessStatus(ProcessPlan):
+    """What is not required here and in `Status` may be missing, as in the answers of earlier releases."""
+
+    state: str
+    pid: int
+    restarts: int
+    uptime_s: float
+    last_exit: str  # for display; `crashed` is for decisions
+    crashed: NotRequired[bool]
+    outdated: NotRequired[bool]
+    faults: NotRequired[list[str]]  # likewise, with `cut_off`
+    cut_off: NotRequired[bool]
+
+
+class Scaling(TypedDict):
+    component: str
+    number: int
+    fewest: int
+    most: int
+    processors_used: float | None
+
+
+class Status(TypedDict):
+    processes: list[ProcessStatus]
+    network: str
+    network_reason: str
+    supervisor_pid: int
+    standby_pid: NotRequired[int]
+    takeovers: NotRequired[int]
+    run: NotRequired[str]
+    code: NotRequired[Identity]
+    without_ipv6: NotRequired[str]
+    etcd: NotRequired[dict[str, str] | None]  # the fields of a `StoreAccess`
+    by_load: NotRequired[list[Scaling]]
+
+
+class Lease(TypedDict):
+    id: int
+    fault: str
+    processes: list[str]
+    left_s: float
+
+
+class _Pending(TypedDict):
+    processes: list[str]
+
+
+class _Renewed(TypedDict):
+    restarted: list[str]
+
+
+class _Pid(TypedDict):
+    pid: int
+
+
+class _Injected(TypedDict):
+    id: int
+
+
+class _Leases(TypedDict):
+    faults: list[Lease]
+
+
+@overload
+def call(home: Home, request: GetStatus) -> Status: ...
+@overload
+def call(home: Home, request: GetPending) -> _Pending: ...
+@overload
+def call(home: Home, request: Renew) -> _Renewed: ...
+@overload
+def call(home: Home, request: Signal | Start) -> _Pid: ...
+@overload
+def call(home: Home, request: Inject) -> _Injected: ...
+@overload
+def call(home: Home, request: Faults) -> _Leases: ...
+@overload
+def call(home: Home, request: _Command) -> object: ...
+def call(home: Home, request: Request) -> object:
+    """Send a request, and return its answer. Raises NotRunning without a supervisor, ClusterError if it refuses."""
     try:
         answer = _exchange(home, json.dumps(request).encode() + b"\n")
     except (FileNotFoundError, NotADirectoryError, ConnectionError) as error:
@@ -165,7 +262,7 @@ def listen(home: Home) -> socket.socket:
     return listener
 
 
-def serve_one(listener: socket.socket, handle: Any) -> None:
+def serve_one(listener: socket.socket, handle: _Handler) -> None:
     """Accept a connection, answer its request. A slow or silent client costs about a second.
 
     The file descriptors in an answer's "descriptors" are sent along with it."""
@@ -187,7 +284,7 @@ def serve_one(listener: socket.socket, handle: Any) -> None:
             return
 
 
-def _answer(handle: Any, line: bytes) -> Message:
+def _answer(handle: _Handler, line: bytes) -> Mapping[str, Any]:
     try:
         request = json.loads(line)
     except (ValueError, RecursionError):
@@ -195,10 +292,9 @@ def _answer(handle: Any, line: bytes) -> Message:
     if not isinstance(request, dict):
         return {"error": "the request is no JSON object"}
     try:
-        answer: Message = handle(request)
+        return handle(request)
     except ClusterError as error:
         return {"error": str(error)}
-    return answer
 
 
 def _read_line(connection: socket.socket, limit_bytes: int, timeout_s: float) -> bytes:

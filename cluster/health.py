@@ -38,7 +38,7 @@ STARTING_S = 10.0  # until then a member may still be reading its log
 RECOVERED_S = 2.0  # a process that has crashed again and again counts when it has run for so long
 PAUSED, STOPPED, CUT_OFF, DOWN = "paused", "stopped by a signal", "cut off", "down"
 
-Row = Mapping[str, Any]  # of a process, as the supervisor reports it
+Row = control.ProcessStatus
 T = TypeVar("T")
 
 
@@ -107,16 +107,15 @@ def _watch(home: Home, api: bool, ended: threading.Event) -> None:
 # ---- evidence
 
 
-def processes(home: Home) -> list[dict[str, Any]]:
+def processes(home: Home) -> list[Row]:
     """Return the supervisor's rows. Raises NotRunning, ClusterError."""
-    rows: list[dict[str, Any]] = control.call(home, {"op": "status"})["processes"]
-    return with_signals(rows)
+    return with_signals(control.call(home, {"op": "status"})["processes"])
 
 
-def with_signals(rows: Sequence[Row]) -> list[dict[str, Any]]:
+def with_signals(rows: Sequence[Row]) -> list[Row]:
     """Correct the state of the processes that were stopped past the supervisor, as by `kill -STOP`."""
     return [
-        {**row, "state": STOPPED} if row["state"] == "running" and _is_stopped(row["pid"]) else dict(row)
+        {**row, "state": STOPPED} if row["state"] == "running" and _is_stopped(row["pid"]) else row.copy()
         for row in rows
     ]
 
@@ -168,20 +167,25 @@ def _unhealthy(etcd: StoreAccess, url: str) -> str:
 def absence(row: Row) -> str:
     """Say why a process cannot answer, such as "paused", or return ""."""
     if row["state"] in (PAUSED, STOPPED):
-        return str(row["state"])
+        return row["state"]
     if not row["pid"] or _is_between_crashes(row):
         return DOWN
-    return CUT_OFF if any(each.startswith("partition") for each in row.get("faults", ())) else ""
+    return CUT_OFF if _is_cut_off(row) else ""
+
+
+def _is_cut_off(row: Row) -> bool:
+    """Report whether a fault parts it from the others. Supervisors of earlier releases only describe faults."""
+    return row.get("cut_off", any(each.startswith("partition") for each in row.get("faults", ())))
 
 
 def _is_between_crashes(row: Row) -> bool:
     """A process in a crash loop has a PID for much of the time, and answers nobody."""
-    return bool(row.get("restarts", 0) > 1 and has_crashed(row) and row["uptime_s"] < RECOVERED_S)
+    return row.get("restarts", 0) > 1 and has_crashed(row) and row["uptime_s"] < RECOVERED_S
 
 
 def has_crashed(row: Row) -> bool:
     """Report whether a process's last exit was its own doing. Supervisors of earlier releases only describe it."""
-    return bool(row.get("crashed", row.get("last_exit", "").startswith("exit")))
+    return row.get("crashed", row.get("last_exit", "").startswith("exit"))
 
 
 def diagnose(rows: Sequence[Row], *, api: bool = True) -> str:

@@ -6,7 +6,6 @@ import dataclasses
 import random
 import time
 from collections.abc import Callable, Collection
-from typing import Any
 
 from cluster import control
 from cluster.chaos.plan import Entry
@@ -23,7 +22,7 @@ ELECTION_TIMEOUT_S = 5.0
 ELECTION_INTERVAL_S = 0.2
 
 
-def processes(home: Home) -> dict[str, dict[str, Any]]:
+def processes(home: Home) -> dict[str, control.ProcessStatus]:
     """As the supervisor shows them, by name. Raises ClusterError, as everything here does."""
     return {row["name"]: row for row in control.call(home, {"op": "status"})["processes"]}
 

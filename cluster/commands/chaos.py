@@ -10,7 +10,6 @@ import sys
 from argparse import ArgumentParser, Namespace, RawDescriptionHelpFormatter
 from contextlib import suppress
 from pathlib import Path
-from typing import Any
 
 import yaml
 
@@ -210,11 +209,11 @@ def _heal(args: Namespace) -> int:
     return 0
 
 
-def _named(lease: dict[str, Any]) -> str:
+def _named(lease: control.Lease) -> str:
     return f"{lease['fault']} {', '.join(lease['processes'])}"
 
 
-def _print(args: Namespace, document: dict[str, Any], lines: list[str]) -> None:
+def _print(args: Namespace, document: object, lines: list[str]) -> None:
     if args.output in output.FOR_PROGRAMS:
         output.print_document(document, args.output)
     else:

@@ -198,7 +198,7 @@ class Reversal:
         if present is not None and any(each in str(error) for each in IMMUTABLE):
             way = f"after `kubectl delete {self._named}`, {self._again()} creates it"
             return f"; that cannot be changed in place: {way}"
-        if error.status == 404 and str(error).startswith("namespaces "):
+        if error.status == 404 and error.resource == "namespaces":
             return f"; `balsa revert namespace/{self._namespace} --to rev:{self._past.revision}` brings that back"
         if error.status == 404:
             return f"; its kind is not served in {self._past.obj['apiVersion']}: revert its definition first"

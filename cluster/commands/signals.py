@@ -45,9 +45,7 @@ def _signal_supervisor(home: Home, signal_name: str) -> int:
     """Return its PID. One that is paused cannot be asked to resume itself. Raises ClusterError."""
     if signal_name == "SIGCONT":
         stop.signal_supervisor(home, signal.SIGCONT)
-    return int(
-        control.call(home, {"op": "signal", "process": control.SUPERVISOR, "signal": signal_name})["pid"]
-    )
+    return control.call(home, {"op": "signal", "process": control.SUPERVISOR, "signal": signal_name})["pid"]
 
 
 def _leader(home: Home, spec: ClusterSpec, component: str) -> dict[str, str]:

@@ -34,33 +34,38 @@ def run(args: Namespace) -> int:
         if spec.listen:
             displaced.append(f"other machines reach the cluster at {spec.listen}")
             displaced += [] if trouble else _machines(ClusterClient(home, spec))
-    answer = control.call(home, {"op": "status"})
-    answer["processes"] = health.with_signals(answer["processes"])
-    for row in answer["processes"]:
-        row["leader"] = leading.get(row["component"]) == row["name"]
-        row["memory_bytes"] = process_table.pss_bytes(row["pid"]) if row["pid"] else 0
-        row.pop("argv")
+    status = control.call(home, {"op": "status"})
+    status["processes"] = health.with_signals(status["processes"])
+    memory, leaders = _memory_bytes(status), set(leading.values())
     taken = host_ports.taken(home.nodes / host_ports.LOCK)
-    answer["ip_family"] = spec.ip_family
-    answer["supervisor_memory_bytes"] = sum(
-        process_table.pss_bytes(answer.get(each, 0)) for each in ("supervisor_pid", "standby_pid")
-    )
-    answer["absent"] = instances.remarks(home)
-    answer["unfinished_restore"] = unfinished_restore.warning(home)
-    answer["taken_ports"] = [each._asdict() for each in taken]
-    answer["trouble"] = trouble
-    answer["etcd"], of_etcd = _etcd(home, spec)
+    absent, mixture = instances.remarks(home), unfinished_restore.warning(home)
+    members, of_etcd = _etcd(home, spec)
     if args.output in output.FOR_PROGRAMS:
-        output.print_document(answer, args.output)
+        document = {
+            **status,
+            "processes": [_document(row, leaders, memory) for row in status["processes"]],
+            "ip_family": spec.ip_family,
+            "supervisor_memory_bytes": memory[control.SUPERVISOR],
+            "absent": absent,
+            "unfinished_restore": mixture,
+            "taken_ports": [each._asdict() for each in taken],
+            "trouble": trouble,
+            "etcd": members,
+        }
+        output.print_document(document, args.output)
         return 1 if trouble else 0
+    ports = (f"service/{each.service} in {each.namespace}: {each}" for each in taken)
     remarks = [
+        *absent,
         *of_etcd,
         *displaced,
-        *(f"service/{each.service} in {each.namespace}: {each}" for each in taken),
-        *_ingress(answer, spec),
+        *ports,
+        *_ingress(status, spec),
         images.situation(home),
+        mixture,
     ]
-    _print_status(answer, [*remarks, answer["unfinished_restore"]])
+    _print_processes(status["processes"], leaders, memory)
+    _print_summary(status, spec, remarks, memory)
     if trouble:
         sys.stdout.flush()
         raise Unavailable(trouble)
@@ -130,72 +135,86 @@ def _displaced_ports(ask: ClusterClient) -> list[str]:
     ]
 
 
-def _ingress(answer: dict[str, Any], spec: ClusterSpec) -> list[str]:
+def _ingress(status: control.Status, spec: ClusterSpec) -> list[str]:
     """Say where browsers find hosts under .localhost, once the ingress controller runs."""
     return [
         f"ingress: http://HOST:{spec.ports[name + '/http']}/ and https://HOST:{spec.ports[name + '/https']}/, "
         "where HOST is a name under .localhost"
-        for name in (row["name"] for row in answer["processes"] if row["component"] == "ingress-controller")
+        for name in (row["name"] for row in status["processes"] if row["component"] == "ingress-controller")
     ]
 
 
-def _print_status(answer: dict[str, Any], remarks: list[str]) -> None:
+def _memory_bytes(status: control.Status) -> dict[str, int]:
+    """Measure each process, by name. The supervisor's figure includes its standby."""
+    pss = process_table.pss_bytes
+    own = pss(status["supervisor_pid"]) + pss(status.get("standby_pid", 0))
+    return {row["name"]: pss(row["pid"]) for row in status["processes"]} | {control.SUPERVISOR: own}
+
+
+def _document(row: health.Row, leaders: set[str], memory: dict[str, int]) -> dict[str, object]:
+    shown = {key: value for key, value in row.items() if key != "argv"}
+    return shown | {"leader": row["name"] in leaders, "memory_bytes": memory[row["name"]]}
+
+
+def _print_processes(processes: list[health.Row], leaders: set[str], memory: dict[str, int]) -> None:
     header = ("NAME", "ROLE", "STATE", "PID", "PORT", "UPTIME", "RESTARTS", "LAST EXIT", "MEMORY")
-    rows = [header]
-    led = {row["component"] for row in answer["processes"] if row["leader"]}
-    for row in answer["processes"]:
-        rows.append(
-            (
-                row["name"], _role(row, row["component"] in led), row["state"],
-                str(row["pid"] or "-"), str(row["port"]),
-                f"{row['uptime_s']:.0f}s", str(row["restarts"]), row["last_exit"] or "-", _mib(row["memory_bytes"]),
-            )
-        )  # fmt: skip
-    output.print_table(rows)
-    total = answer["supervisor_memory_bytes"] + sum(row["memory_bytes"] for row in answer["processes"])
-    print(f"\nnetwork: {answer['network']}{_because(answer['network_reason'])}{_families(answer)}")
-    for each in answer.get("by_load", ()):
+    leading = {row["component"]: row["name"] for row in processes if row["name"] in leaders}
+    rows = [
+        (
+            row["name"], _role(row, leading.get(row["component"])), row["state"], str(row["pid"] or "-"),
+            str(row["port"]), f"{row['uptime_s']:.0f}s", str(row["restarts"]), row["last_exit"] or "-",
+            _mib(memory[row["name"]]),
+        )
+        for row in processes
+    ]  # fmt: skip
+    output.print_table([header, *rows])
+
+
+def _print_summary(
+    status: control.Status, spec: ClusterSpec, remarks: list[str], memory: dict[str, int]
+) -> None:
+    reason = f" ({status['network_reason']})" if status["network_reason"] else ""
+    print(f"\nnetwork: {status['network']}{reason}{_families(status, spec)}")
+    for each in status.get("by_load", ()):
         used = each["processors_used"]
         print(
             f"{each['component']}: {each['number']} of {each['fewest']}..{each['most']}, as the load needs"
             + (f"; they use {used:.2f} CPUs" if used is not None else "")
         )
-    for row in answer["processes"]:
+    for row in status["processes"]:
         for fault in row.get("faults", ()):
             print(as_typed(f"{row['name']} has the fault {fault}; `balsa chaos heal` ends it"))
-    for remark in filter(None, (*answer["absent"], *remarks)):
+    for remark in filter(None, remarks):
         print(as_typed(remark))
-    if outdated := [row["name"] for row in answer["processes"] if row.get("outdated")]:
+    if outdated := [row["name"] for row in status["processes"] if row.get("outdated")]:
         print(f"still to be restarted, for new code or certificates: {', '.join(outdated)}")
-    print(f"supervisor: {_supervisor(answer)}, {_mib(answer['supervisor_memory_bytes'])}; all: {_mib(total)}")
+    print(
+        f"supervisor: {_supervisor(status)}, {_mib(memory[control.SUPERVISOR])}; all: {_mib(sum(memory.values()))}"
+    )
 
 
-def _supervisor(answer: dict[str, Any]) -> str:
-    text = f"pid {answer['supervisor_pid']}"
-    if standby := answer.get("standby_pid"):
+def _supervisor(status: control.Status) -> str:
+    text = f"pid {status['supervisor_pid']}"
+    if standby := status.get("standby_pid"):
         text += f", standby {standby}"
-    if takeovers := answer.get("takeovers"):
+    if takeovers := status.get("takeovers"):
         text += f", replaced {'once' if takeovers == 1 else f'{takeovers} times'}"
     return text
 
 
-def _families(answer: dict[str, Any]) -> str:
-    if answer["ip_family"] == IpFamily.IPV4:
+def _families(status: control.Status, spec: ClusterSpec) -> str:
+    if spec.ip_family == IpFamily.IPV4:
         return ""
-    why = answer.get("without_ipv6")
+    why = status.get("without_ipv6")
     return f"; IPv4 only: {why}" if why else "; IPv4 and IPv6"
 
 
-def _role(row: dict[str, Any], has_leader: bool) -> str:
+def _role(row: health.Row, leader: str | None) -> str:
     component = COMPONENTS[row["component"]]
     if component.leader:
-        return "leader" if row["leader"] else component.follower if has_leader else "-"
+        return "leader" if row["name"] == leader else component.follower if leader else "-"
     return "active" if row["state"] == "running" else "-"
 
 
 def _mib(size_bytes: int) -> str:
     return f"{size_bytes / 2**20:.1f} MiB"
-
-
-def _because(reason: str) -> str:
-    return f" ({reason})" if reason else ""

@@ -10,9 +10,8 @@ from cluster.client import ANSWER_TIMEOUT_S, ClusterClient
 from cluster.cluster_spec import ClusterSpec
 from cluster.components import COMPONENTS
 from cluster.errors import NoSuchProcess
+from cluster.health import Row
 from cluster.home import Home
-
-Row = Mapping[str, Any]
 
 
 def resolve(rows: Sequence[Row], target: str, leaders: Mapping[str, str], leader: bool) -> list[str]:
@@ -24,8 +23,8 @@ def resolve(rows: Sequence[Row], target: str, leaders: Mapping[str, str], leader
             raise NoSuchProcess(f"{target!r} has no leader{why}")
         return [leaders[target]]
     if target == "all":
-        return [str(row["name"]) for row in rows]
-    named = [str(row["name"]) for row in rows if target in (row["name"], row["component"])]
+        return [row["name"] for row in rows]
+    named = [row["name"] for row in rows if target in (row["name"], row["component"])]
     if not named:
         raise NoSuchProcess(
             f"there is no process {target!r}; there are: {_list(row['name'] for row in rows)}"
@@ -36,7 +35,7 @@ def resolve(rows: Sequence[Row], target: str, leaders: Mapping[str, str], leader
 def suspended(rows: Sequence[Row], component: str) -> list[str]:
     """Return the processes that `resume --leader` means: a paused leader has lost its leadership. Raises
     NoSuchProcess."""
-    found = [str(row["name"]) for row in rows if row["component"] == component and row["state"] == "paused"]
+    found = [row["name"] for row in rows if row["component"] == component and row["state"] == "paused"]
     if not found:
         raise NoSuchProcess(f"no process of {component!r} is suspended")
     return found

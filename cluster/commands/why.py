@@ -64,9 +64,8 @@ def _of_known_kind(state: Source, kind: str, name: str, namespace: str) -> tuple
         return target.explain(world, resource, name), world
     except target.UnknownTarget as error:
         which = (fetch.NAMESPACED | fetch.OUTSIDE)[resource]
-        absent, separator, similar = str(error).partition("; ")
         more = lookup.elsewhere(ApiClient(state.config), which, name, namespace)
-        raise target.UnknownTarget(f"{absent}{more}{separator}{similar}") from None
+        raise target.UnknownTarget(error.problem + more, error.hint) from None
 
 
 def _of_other_kind(state: Source, kind: str, name: str, namespace: str) -> tuple[Cause, World]:

@@ -5,11 +5,11 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
-from typing import Any
 
 from cluster.cluster_spec import ClusterSpec
 from cluster.components import COMPONENTS
 from cluster.components.component import Component, Place, StopPhase
+from cluster.control import ProcessPlan
 from cluster.home import Home
 
 
@@ -32,7 +32,7 @@ class Process:
     parting_s: float = 0.0
     outside: str = ""  # where the socket for other machines listens, if it inherits that
 
-    def as_json(self) -> dict[str, Any]:
+    def as_json(self) -> ProcessPlan:
         return {"name": self.name, "component": self.component, "argv": list(self.argv), "port": self.port}
 
 

@@ -11,7 +11,6 @@ import time
 from collections import defaultdict
 from dataclasses import dataclass, field
 from threading import Thread
-from typing import Any
 from urllib.parse import urlsplit
 
 from cluster import control
@@ -41,7 +40,7 @@ SIGNALS = {"kill": "SIGKILL", "pause": "SIGSTOP", "resume": "SIGCONT"}
 STORE = "store"
 
 
-def signal(home: Home, process: str, verb: str) -> dict[str, Any]:
+def signal(home: Home, process: str, verb: str) -> object:
     """What `balsa kill`, `pause` and `resume` do. Raises ClusterError."""
     return control.call(home, {"op": "signal", "process": process, "signal": SIGNALS[verb]})
 
@@ -87,9 +86,8 @@ class Machine:
     async def _look(self, store: StoreClient, turn: int, incidents: Incidents) -> None:
         try:
             # The members first: then the supervisor knows the cause of every election that they tell of.
-            logs = await self._logs(
-                store, [*self.board.rows["processes"].values()] or await self._processes()
-            )
+            names = [*self.board.rows["processes"]] or [each["name"] for each in await self._processes()]
+            logs = await self._logs(store, names)
             found = await self._processes()
         except ClusterError as error:
             self.board.say("processes", "broken", str(error))
@@ -108,23 +106,18 @@ class Machine:
         if turn:  # the first look has nothing to compare CPU times with
             self._record_load(rows, gauges)
 
-    async def _processes(self) -> list[dict[str, Any]]:
-        """Ask the supervisor. Raises ClusterError."""
-        answer = await asyncio.to_thread(control.call, self.home, {"op": "status"})
-        of_etcd = {
-            "component": STORE,
-            "state": "running",
-            "pid": 0,
-            "uptime_s": 0,
-            "restarts": 0,
-            "last_exit": "",
-        }
+    async def _processes(self) -> list[control.ProcessStatus]:
+        """Ask the supervisor, and add the members of an existing etcd. Raises ClusterError."""
+        status = await asyncio.to_thread(lambda: control.call(self.home, {"op": "status"}))
         members = [
-            {**of_etcd, "name": name, "port": urlsplit(url).port}
+            control.ProcessStatus(
+                name=name, component=STORE, argv=[], port=urlsplit(url).port or 0,
+                state="running", pid=0, restarts=0, uptime_s=0, last_exit="",
+            )
             for name, url in self._endpoints().items()
             if self.spec.etcd_servers
-        ]
-        return [*members, *answer["processes"]]
+        ]  # fmt: skip
+        return [*members, *status["processes"]]
 
     def _endpoints(self) -> dict[str, str]:
         """Return the URLs of the store's members by name. Those of an existing etcd are numbered as given."""
@@ -143,10 +136,10 @@ class Machine:
         for id_, incident in incidents.observe(self.board.now_ms(), rows, leader, term).items():
             self.board.record("incidents", id_, incident, MAX_INCIDENTS)
 
-    async def _logs(self, store: StoreClient, found: list[dict[str, Any]]) -> dict[str, Row]:
+    async def _logs(self, store: StoreClient, processes: list[str]) -> dict[str, Row]:
         """Ask the members where they are in the replicated log. One that does not answer is left out."""
         endpoints = self._endpoints()
-        names = [each["name"] for each in found if each["name"] in endpoints]
+        names = [name for name in processes if name in endpoints]
 
         async def query(name: str) -> Row | None:
             try:
@@ -166,7 +159,7 @@ class Machine:
         answers = await asyncio.gather(*map(query, names))
         return {name: answer for name, answer in zip(names, answers, strict=True) if answer}
 
-    def _row(self, found: dict[str, Any], logs: dict[str, Row]) -> Row:
+    def _row(self, found: control.ProcessStatus, logs: dict[str, Row]) -> Row:
         """What stays the same for a while, so that a change of it is an event."""
         name, component = found["name"], COMPONENTS[found["component"]]
         previous = self.board.rows["processes"].get(name, {})
@@ -194,7 +187,7 @@ class Machine:
             "lastExit": found["last_exit"],
         }
 
-    def _gauges(self, found: list[dict[str, Any]], thoroughly: bool) -> dict[str, Row]:
+    def _gauges(self, found: list[control.ProcessStatus], thoroughly: bool) -> dict[str, Row]:
         if thoroughly:
             self.memory = {
                 each["name"]: process_table.pss_bytes(each["pid"]) for each in found if each["pid"]
@@ -204,7 +197,7 @@ class Machine:
             for each in found
         }
 
-    def _cpu(self, each: dict[str, Any]) -> float:
+    def _cpu(self, each: control.ProcessStatus) -> float:
         """Processors used since the last look."""
         name, pid, now_s = each["name"], each["pid"], time.monotonic()
         used_s = process_table.cpu_s(pid) if pid else 0.0

@@ -1,10 +1,6 @@
 """Faults as the supervisor holds them. Each is a lease: it ends when its time is over, when the process that holds
 it has ended, when somebody heals it, or with the cluster. So no fault depends on a command that can be killed.
 
-    {"op": "inject", "fault": {"kind": "pause"}, "processes": ["node-2"], "for_s": 5, "holder": PID}  → {"id": 1}
-    {"op": "heal", "ids": [1]}    without ids: all                                     → {"faults": [those ended]}
-    {"op": "faults"}                                                                   → {"faults": [...]}
-
 What is wrong with a process is worked out anew from all its leases at each change, so they may end in any order. A
 process has at most one lease of each kind, which bounds their number.
 """
@@ -20,6 +16,7 @@ from typing import Any
 
 import msgspec
 
+from cluster import control
 from cluster.components.child import Child
 from cluster.errors import ClusterError, NoSuchProcess
 from cluster.faults.cable import Cable
@@ -53,12 +50,12 @@ class Lease:
     def is_over(self, now: float) -> bool:
         return now >= self.ends_at or (self.holder is not None and linux.has_ended(self.holder))
 
-    def as_json(self) -> dict[str, Any]:
+    def as_json(self) -> control.Lease:
         left_s = max(0.0, self.ends_at - time.monotonic())
         return {
             "id": self.id,
             "fault": str(self.fault),
-            "processes": self.processes,
+            "processes": list(self.processes),
             "left_s": round(left_s, 1),
         }
 
@@ -96,6 +93,9 @@ class Leases:
 
     def of(self, process: str) -> list[str]:
         return [str(lease.fault) for lease in self._on(process)]
+
+    def is_cut_off(self, process: str) -> bool:
+        return any(lease.fault.kind == "partition" for lease in self._on(process))
 
     def ids(self) -> list[int]:
         return list(self._held)

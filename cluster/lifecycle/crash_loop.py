@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import re
 from collections import defaultdict
-from typing import Any
 
 from cluster import control, health
 from cluster.errors import ClusterError
@@ -28,7 +27,7 @@ def failing(home: Home) -> dict[str, str]:
 
 def hopeless(home: Home) -> str:
     """Say why the cluster cannot become ready: all processes of a component crash. Return "" while it still can."""
-    by_component: dict[str, list[dict[str, Any]]] = defaultdict(list)
+    by_component: dict[str, list[health.Row]] = defaultdict(list)
     for row in rows(home):
         by_component[row["component"]].append(row)
     for alike in by_component.values():
@@ -62,13 +61,12 @@ def _unquoted(text: str) -> str:
         return text.strip('"')
 
 
-def _fails(row: dict[str, Any]) -> bool:
-    return bool(row["restarts"] >= RESTARTS and health.has_crashed(row))
+def _fails(row: health.Row) -> bool:
+    return row["restarts"] >= RESTARTS and health.has_crashed(row)
 
 
-def rows(home: Home) -> list[dict[str, Any]]:
+def rows(home: Home) -> list[health.Row]:
     try:
-        found: list[dict[str, Any]] = control.call(home, {"op": "status"})["processes"]
+        return control.call(home, {"op": "status"})["processes"]
     except (ClusterError, KeyError):
         return []
-    return found

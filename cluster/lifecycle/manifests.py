@@ -126,11 +126,12 @@ def _send(
     try:
         status, answer = client.request(method, url, api.api_context, body, headers)
         is_done = status < 400 or (method, status) == ("DELETE", 404)
-        why = "" if is_done else str(orjson.loads(answer).get("message") or status)
+        refusal = {} if is_done else orjson.loads(answer)
     except (*client.FAILURES, orjson.JSONDecodeError) as error:
         return 503, f"no answer ({error})"
-    lacks_namespace = status == 404 and why.startswith("namespaces ")  # those of the manifests went first
-    return HOPELESS if lacks_namespace else status, why
+    if status == 404 and (refusal.get("details") or {}).get("kind") == "namespaces":
+        status = HOPELESS  # those of the manifests went first
+    return status, "" if is_done else str(refusal.get("message") or status)
 
 
 def _is_never_served(version: str, served: dict[str, Any]) -> bool:

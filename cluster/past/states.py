@@ -68,7 +68,7 @@ def _start(home: Home) -> int:
     ]
     if home.control.exists():
         with suppress(NotRunning):
-            return int(control.call(home, {"op": "start", "program": server.PROGRAM, "argv": argv})["pid"])
+            return control.call(home, {"op": "start", "program": server.PROGRAM, "argv": argv})["pid"]
     from cluster.supervisor import fork  # with all of its code to come
 
     home.logs.mkdir(exist_ok=True)  # what `balsa export` has written has none

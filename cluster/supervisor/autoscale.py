@@ -19,6 +19,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+from cluster import control
 from cluster.cluster_spec import Bounds, ClusterSpec
 from cluster.components import COMPONENTS
 from cluster.supervisor import process_table
@@ -117,7 +118,7 @@ class Numbers:
         followed.number, followed.samples = number, []
         return True
 
-    def shown(self) -> list[dict[str, object]]:
+    def shown(self) -> list[control.Scaling]:
         """Describe the numbers for `balsa status`."""
         return [
             {

@@ -19,9 +19,9 @@ import selectors
 import signal
 import socket
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
-from typing import Any
+from typing import Any, cast
 
 from cluster import control, source
 from cluster.components import AT_FIRST_USE, COMPONENTS
@@ -324,7 +324,7 @@ class Supervisor:
         assert self.listener is not None
         control.serve_one(self.listener, self._answer)
 
-    def _answer(self, request: dict[str, Any]) -> dict[str, Any]:
+    def _answer(self, request: control.Message) -> Mapping[str, Any]:
         """Handle a request. A successor knows what it has changed before the client hears of it."""
         try:
             return self._handle(request)
@@ -336,7 +336,7 @@ class Supervisor:
         finally:
             self._checkpoint()
 
-    def _handle(self, message: dict[str, Any]) -> dict[str, Any]:
+    def _handle(self, message: control.Message) -> Mapping[str, Any]:
         request = requests.checked(message)
         match request["op"]:
             case "status":
@@ -371,16 +371,17 @@ class Supervisor:
                 self.stopping, self.is_graceful = True, not request.get("now")
         return {}
 
-    def _status(self) -> dict[str, Any]:
+    def _status(self) -> control.Status:
         return {
-            **self.facts,
+            **cast(control.Status, self.facts),
             "by_load": self.numbers.shown(),
             "processes": [self._show(each) for each in self.children.values()],
         }
 
-    def _show(self, child: Child) -> dict[str, Any]:
+    def _show(self, child: Child) -> control.ProcessStatus:
+        process, leases = child.process, self.leases
         return {
-            **child.process.as_json(),
+            **process.as_json(),
             "state": "stopping" if child.kill_at else child.state,
             "pid": child.pid,
             "restarts": child.restarts,
@@ -388,7 +389,8 @@ class Supervisor:
             "last_exit": child.last_exit,
             "crashed": child.has_crashed,
             "outdated": child.is_outdated and bool(child.pid),
-            "faults": self.leases.of(child.process.name) if self.leases is not None else [],
+            "faults": leases.of(process.name) if leases is not None else [],
+            "cut_off": leases is not None and leases.is_cut_off(process.name),
         }
 
     def _leases(self) -> Leases:

@@ -117,5 +117,5 @@ class RenewingSupervisor(ReplaceableSupervisor):
             log.error("trying again at the next look", reason=error)
         self._roll()
 
-    def _handle(self, message: dict[str, Any]) -> dict[str, Any]:
+    def _handle(self, message: dict[str, Any]) -> Mapping[str, Any]:
         return {"restarted": self.renew()} if message.get("op") == "renew" else super()._handle(message)

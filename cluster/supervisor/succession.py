@@ -116,7 +116,7 @@ class ReplaceableSupervisor(Supervisor):
         if afterwards is not None:
             afterwards()
 
-    def _status(self) -> dict[str, Any]:
+    def _status(self) -> control.Status:
         return {**super()._status(), "standby_pid": self._standby.pid}
 
     def _inject(self, request: control.Inject) -> dict[str, Any]:

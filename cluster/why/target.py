@@ -30,7 +30,11 @@ SHORT = {
 
 
 class UnknownTarget(ClusterError):
-    """No such kind, or no such object."""
+    """No such kind, or no such object. `hint` names similar objects."""
+
+    def __init__(self, problem: str = "", hint: str = "") -> None:
+        super().__init__(problem + hint)
+        self.problem, self.hint = problem, hint
 
 
 def parse(words: list[str]) -> tuple[str, str]:
@@ -58,7 +62,7 @@ def explain(world: World, resource: str, name: str) -> Cause:
         raise CannotSee(world.unseen[resource])
     obj = world.get(resource, name)
     if obj is None:
-        raise UnknownTarget(_absent(world, resource, name))
+        raise _absent(world, resource, name)
     if resource in workloads.RESOURCES:
         return workloads.explain(world, resource, obj)
     explain_one = {
@@ -72,9 +76,9 @@ def explain(world: World, resource: str, name: str) -> Cause:
     return explain_one[resource](world, obj)
 
 
-def _absent(world: World, resource: str, name: str) -> str:
+def _absent(world: World, resource: str, name: str) -> UnknownTarget:
     where = "" if resource in ("nodes", "namespaces") else f" in the namespace {world.namespace}"
     known = [meta.name_of(each) for each in world.all(resource)]
     near = difflib.get_close_matches(name, known, n=3)
     hint = f"; there is {', '.join(near)}" if near else ""
-    return f"there is no {KINDS[resource].lower()} {name!r}{where}{hint}"
+    return UnknownTarget(f"there is no {KINDS[resource].lower()} {name!r}{where}", hint)

@@ -59,6 +59,12 @@ def test_one_fault_ends_and_the_other_stays(supervisor: Supervisor) -> None:
     assert list(supervisor.home.faults.iterdir()) == []
 
 
+@pytest.mark.parametrize(("kind", "is_cut_off"), [("partition", True), ("full-disk", False)])
+def test_the_status_says_who_is_cut_off(supervisor: Supervisor, kind: str, is_cut_off: bool) -> None:
+    inject(supervisor, kind)
+    assert [row["cut_off"] for row in supervisor._status()["processes"]] == [is_cut_off]
+
+
 def test_what_was_killed_stays_away_until_it_is_healed(supervisor: Supervisor) -> None:
     child = supervisor.children["store-1"]
     inject(supervisor, "kill")

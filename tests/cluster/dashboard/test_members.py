@@ -35,4 +35,4 @@ async def test_work_begins_again_with_the_new_members(tmp_path, monkeypatch):
 
 async def test_a_member_that_has_just_joined_is_not_asked(tmp_path):
     machine = Machine(Home(tmp_path), spec_file.create(stores=3), Board(lambda: 0))
-    assert await machine._logs(None, [{"name": "store-4", "component": "store"}]) == {}
+    assert await machine._logs(None, ["store-4"]) == {}

@@ -34,7 +34,7 @@ def test_an_exported_object_loses_what_belongs_to_its_former_cluster(tmp_path):
     ],
 )
 def test_only_what_may_still_come_is_waited_for(monkeypatch, version, kind, is_tried_again):
-    refusal = b'{"message": "namespaces \\"shop\\" not found"}'
+    refusal = b'{"message": "namespaces \\"shop\\" not found", "details": {"kind": "namespaces"}}'
     monkeypatch.setattr(manifests.client, "request", lambda *_: (404, refusal))
     client = SimpleNamespace(
         api=lambda path: (CORE if path == "/api/v1" else None, ""),

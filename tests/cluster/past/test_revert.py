@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import copy
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -89,6 +90,17 @@ def test_a_concurrent_change_is_not_overwritten() -> None:
     with pytest.raises(ClusterError, match="somebody else has just changed it"):
         revert(server)
     assert server.stored["data"] == {"a": "3"}
+
+
+@pytest.mark.parametrize(
+    ("resource", "advice"), [("namespaces", "balsa revert namespace/default"), ("", "its kind is not served")]
+)
+def test_the_advice_follows_from_what_is_missing(resource: str, advice: str) -> None:
+    def send(*_: object) -> Obj:
+        raise Refused(404, "not found", resource)
+
+    with pytest.raises(ClusterError, match=advice):
+        revert(SimpleNamespace(find=lambda _: None, send=send))
 
 
 def test_a_new_status_is_no_such_change() -> None:
