@@ -101,7 +101,7 @@ class Background:
         await self._clean_up()
 
     async def _clean_up(self) -> None:
-        """Of what the newest snapshot makes superfluous."""
+        """Remove what the newest snapshot makes superfluous."""
         compaction = self._replica.compaction
         pieces = compaction.forgetting()
         while await self._turns.between(lambda: next(pieces, _NO_MORE)) is not _NO_MORE:  # noqa: ASYNC110

@@ -74,7 +74,7 @@ class Compaction:
 
     @property
     def _worth(self) -> int:
-        """Of log, in bytes, that the next snapshot is for."""
+        """Return how many bytes of log justify the next snapshot."""
         return max(self._snapshots.size_bytes - CHEAP_SNAPSHOT_BYTES, 0) // LOG_PER_SNAPSHOT
 
     @property
@@ -82,7 +82,7 @@ class Compaction:
         return self._log.appended_bytes - self._log_bytes_at_snapshot
 
     def begin(self, applied: int, membership: Membership) -> SnapshotMeta:
-        """Of a snapshot of the state machine as it is now."""
+        """Describe a snapshot of the state machine as it is now."""
         self._log_bytes_at_snapshot = self._log.appended_bytes
         term = self._log.term_at(applied)
         assert term is not None, f"applied {applied} is not in the log"

@@ -221,7 +221,7 @@ class RaftNode:
         self._leadership.append(callback)
 
     async def transfer_leadership(self, to_member_id: int) -> None:
-        """Raises NotLeader, MembershipError."""
+        """Hand leadership to another member. Raises NotLeader, MembershipError."""
         self._check_running()
         replica = self._replica
         if not replica.core.is_leader:

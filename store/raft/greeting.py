@@ -108,7 +108,7 @@ class Greeter:
             self._found()
 
     def judge(self, hello: Message) -> Verdict:
-        """Of another's greeting."""
+        """Return the verdict on another member's greeting."""
         peer, data_id, founded = hello["member_id"], hello["data_id"], hello["founded"]
         member = self._membership.members.get(peer)
         if member is None:

@@ -44,7 +44,9 @@ class Installer:
             self._send(peer, {"type": "stale", "term": self._core.term})
             return
         check_agreement(index, index_term, self._core.log)
-        if message["term"] > self._core.term:  # like every word of a later term, it ends this member's reign
+        if (
+            message["term"] > self._core.term
+        ):  # like every word of a later term, it ends this member's leadership
             self._core.step_down(message["term"])
         if self._known(index, index_term):
             self._core.acknowledge(peer, index)

@@ -1,7 +1,7 @@
 """Leadership of one member, as time goes by: taking office, losing it, handing it over, and who is told.
 
 A handover puts new entries on hold, waits until the heir has the whole log, asks it to stand for election at once,
-and ends with leadership, the heir's connection or the caller's patience. The store is told that this member leads
+and ends with leadership, the heir's connection or the caller's timeout. The store is told that this member leads
 once its first own entry is applied, for only then does it know everything that earlier leaders promised.
 """
 
@@ -69,10 +69,10 @@ class Leadership:
     def continue_transfer(self, now: float, connected: set[int]) -> None:
         if self._transfer is None:
             return
-        to, deadline, told = self._transfer
+        to, deadline, is_notified = self._transfer
         if not self._core.is_leader or now > deadline or to not in connected:
             self._end_transfer()
-        elif not told and self._core.match(to) == self._core.log.last_index:
+        elif not is_notified and self._core.match(to) == self._core.log.last_index:
             self._transfer = (to, deadline, True)
             self._core.hand_over(to)
 

@@ -43,7 +43,7 @@ class Operation(StrEnum):
     UPDATE = "update"
     PUBLISH = "publish"  # a member that started says where its clients reach it, and which data it has
     REFUSE = (
-        "refuse"  # what the leader makes of a change that is not possible now: the text goes to the asker
+        "refuse"  # what the leader makes of a change that is not possible now: the text goes to the caller
     )
 
 
@@ -80,7 +80,7 @@ class Membership:
 
     @property
     def cluster_id(self) -> int:
-        """Of a cluster whose first members these are."""
+        """The ID of a cluster whose first members these are."""
         return cluster_id(self.members)
 
     @property

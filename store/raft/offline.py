@@ -47,7 +47,7 @@ class Remains:
 
 
 def read(disk: Disk, data_dir: Path, up_to_damage: bool = False) -> Remains:
-    """Raises Corrupted."""
+    """Read a stopped member's data. Raises Corrupted."""
     directory = data_dir / "member"
     state, damage, tail = _read_log(disk, directory / "wal", up_to_damage)
     if state.metadata:

@@ -65,7 +65,7 @@ class Proposals:
         return bool(self._queued or self._to_resend)
 
     def submit(self, command: bytes, deadline: float, done: Done, change: Change | None = None) -> None:
-        """Raises ProposalDropped, TooManyRequests."""
+        """Queue a proposal. Raises ProposalDropped, TooManyRequests."""
         if len(command) > self._limits.request_bytes:
             raise ProposalDropped(
                 f"the command has {len(command)} bytes, the limit is {self._limits.request_bytes}"

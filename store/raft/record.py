@@ -8,7 +8,7 @@ The CRC covers everything after itself. A batch is what one sync made durable: i
 and how many records of it are still to come. A crash may tear the last batch anywhere, since nothing orders the
 pages of one write; it cannot touch an earlier one. So when a record does not check, the batch that it belongs to is
 known from the record before it, and a whole record of a *later* batch anywhere behind it proves that this one was
-synced once: corruption. Otherwise it is the log's tail, which `watermark` judges. What a crash did not write reads
+synced once: corruption. Otherwise it is the log's tail, which `watermark` checks. What a crash did not write reads
 as zeros; a record that does not check although no sector of it is missing is *garbled*, not torn (etcd's rule).
 """
 

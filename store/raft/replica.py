@@ -295,7 +295,7 @@ class Replica:
         return self.compaction.due(self.core.applied)
 
     def snapshot_meta(self) -> SnapshotMeta:
-        """Of a snapshot of the state machine as it is now."""
+        """Describe a snapshot of the state machine as it is now."""
         return self.compaction.begin(self.core.applied, self.membership)
 
     def snapshot_taken(self, meta: SnapshotMeta) -> None:
@@ -402,7 +402,7 @@ class Replica:
             self._replication.vouch(self.requests.rounds.number, self._log.synced_index)
 
     def _change_members(self, change: Change) -> None:
-        """Raises MembershipError, on every member alike."""
+        """Apply a change of members. Raises MembershipError, on every member alike."""
         self._adopt(self.membership.apply(change))
         _log.info("members changed", operation=change.operation.value, member=f"{change.member.id:x}")
 

@@ -4,7 +4,7 @@ On the leader, all that waits in a turn becomes one log entry (a change of membe
 it goes to the leader in one message that names the term, and the leader takes it in that term only (see `proposals`
 for why). Numbers rise along a connection; a leader that sees one again has it already and ignores it.
 
-A change of members waits at the leader while the one before is not applied, and while the leader cannot judge it
+A change of members waits at the leader while the one before is not applied, and while the leader cannot evaluate it
 yet.
 """
 

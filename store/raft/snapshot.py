@@ -7,7 +7,7 @@
 A file with the final name is complete: it was synced before it was renamed, and the directory after. A file aside
 (`.tmp`, `.part`) belongs to the process that began it and is removed at the next start; there is one writer, no
 forked child, so two cannot share one (stock defect B5). The newest file is kept, the older ones go, but for those
-that are still being read; a file that is on its way out is one aside.
+that are still being read; a file that is being deleted is moved aside first.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ MAX_FRAME_BYTES = 64 * 1024 * 1024
 MAX_META_BYTES = 1024 * 1024
 SYNC_EVERY_BYTES = 2 * 1024 * 1024
 CUT_BYTES = 32 * 1024 * 1024
-"""Of a file that goes, so much at a time: while a file system frees a gigabyte at once, every sync waits for it."""
+"""A file is deleted so much at a time: while a file system frees a gigabyte at once, every sync waits for it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,7 +79,7 @@ class SnapshotStore:
 
     @property
     def size_bytes(self) -> int:
-        """Of the newest snapshot; 0 without one."""
+        """The size of the newest snapshot; 0 without one."""
         return self._size_bytes
 
     def path(self, index: int, term: int) -> Path:
@@ -103,7 +103,7 @@ class SnapshotStore:
             del self._readers[path]
 
     def read_meta(self, path: Path) -> SnapshotMeta:
-        """Raises Corrupted."""
+        """Read a snapshot's header. Raises Corrupted."""
         reader = self._disk.reader(path)
         try:
             return _read_header(path, reader)[0]

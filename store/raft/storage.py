@@ -51,7 +51,7 @@ class Storage:
 def open_storage(
     config: RaftConfig, disk: Disk, random_bits: Callable[[int], int] = secrets.randbits
 ) -> Storage:
-    """Raises Corrupted, Forgotten, WrongMember."""
+    """Open or create a member's log, snapshots and identity. Raises Corrupted, Forgotten, WrongMember."""
     directory = config.data_dir / "member"
     identity = identities.read(disk, directory)
     data_id = random_bits(DATA_ID_BITS) | 1  # 0 stands for none
@@ -127,8 +127,8 @@ def _new_identity(config: RaftConfig, disk: Disk, directory: Path, data_id: int)
 def _identity_of_older_log(
     disk: Disk, directory: Path, data_id: int, log: RaftLog, is_first: bool
 ) -> Identity:
-    """Of a log that was written by a program without identities, or restored. An empty one may be that of a member
-    which lost its data under such a program; it has to be known to the others first."""
+    """Create the identity for a log that was restored, or written by a program without identities. An empty one may
+    be that of a member which lost its data under such a program; it has to be known to the others first."""
     is_empty = log.last_index == FIRST[1]
     made = Identity(data_id, not is_first, log.last_index, not is_empty, {}, disk, directory)
     made.write()

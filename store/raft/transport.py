@@ -102,8 +102,8 @@ class _Link(asyncio.Protocol):
         self.peer: Member | None = None
         self.hello: Message | None = None  # the peer's latest greeting
         self.version = PROTOCOL_VERSION  # the latest that the peer reads
-        self.judged: Verdict | None = None  # what this member makes of it
-        self.told: Verdict | None = None  # what the peer makes of this member's
+        self.verdict: Verdict | None = None  # what this member makes of it
+        self.peer_verdict: Verdict | None = None  # what the peer makes of this member's
         self.transport: asyncio.Transport | None = None
         self.closed = asyncio.get_running_loop().create_future()
         self.stats = PeerStats()  # its peer's, once it is known
@@ -229,7 +229,7 @@ class PeerTransport:
         self._pings = 0
         self._pinging: asyncio.TimerHandle | None = None
         self.stats: dict[int, PeerStats] = {}
-        """Of the members that are there, by id."""
+        """The statistics of the members that are there, by id."""
 
     async def start(self, receiver: Receiver) -> None:
         self._receiver = receiver
@@ -373,22 +373,22 @@ class PeerTransport:
         elif message["type"] == "hello":
             self._check_name(link, message)
             link.hello = message
-            link.judged = self._receiver.greeter.judge(message)
-            link.write({"type": "verdict", "verdict": link.judged})
-            if link.judged is Verdict.KNOWN:
+            link.verdict = self._receiver.greeter.judge(message)
+            link.write({"type": "verdict", "verdict": link.verdict})
+            if link.verdict is Verdict.KNOWN:
                 link.greeted()
                 self._settle(link)
             else:
                 self._refuse(link)
         elif message["type"] == "verdict" and link.hello is not None and message["verdict"] in set(Verdict):
-            link.told = Verdict(message["verdict"])
-            self._receiver.greeter.told(link.hello["member_id"], link.told)
+            link.peer_verdict = Verdict(message["verdict"])
+            self._receiver.greeter.told(link.hello["member_id"], link.peer_verdict)
             self._settle(link)
         else:
             raise ProtocolError(f"{message['type']} instead of a greeting")
 
     def _check_name(self, link: _Link, hello: Message) -> None:
-        """Raises ProtocolError."""
+        """Check a peer's protocol version, cluster and certificate. Raises ProtocolError."""
         if not PROTOCOL_VERSION <= hello["version"] <= LATEST_VERSION:
             raise ProtocolError(
                 f"version {hello['version']} of the protocol; this is version {LATEST_VERSION}"
@@ -403,13 +403,13 @@ class PeerTransport:
 
     def _refuse(self, link: _Link) -> None:
         assert link.hello is not None
-        assert link.judged is not None
-        tell = _log.debug if link.judged is Verdict.LATER else _log.warning
+        assert link.verdict is not None
+        tell = _log.debug if link.verdict is Verdict.LATER else _log.warning
         tell(
             "refusing a member",
             member=f"{link.hello['member_id']:x}",
             name=link.common_name(),
-            why=_REFUSALS[link.judged],
+            why=_REFUSALS[link.verdict],
         )
         link.close()
 
@@ -419,7 +419,7 @@ class PeerTransport:
         if receiver is None or hello is None or link not in self._strangers:
             return
         member = self._members.get(hello["member_id"])
-        if member is None or not (link.judged is link.told is Verdict.KNOWN):
+        if member is None or not (link.verdict is link.peer_verdict is Verdict.KNOWN):
             return
         if not (hello["takes_part"] and receiver.greeter.takes_part):
             return

@@ -76,7 +76,7 @@ def read(disk: Disk, log_directory: Path) -> Mark | None:
 
 
 def check_end(path: Path, found: Scan, mark: Mark | None, boot_id: bytes) -> Mark | None:
-    """Judge the end of the last segment by the table above. If synced records are lost, return the mark with the
+    """Check the end of the last segment by the table above. If synced records are lost, return the mark with the
     floor that follows from it. Raises Corrupted."""
     is_exact = mark is not None and mark.boot_id in (boot_id, CLOSED)
     if mark is not None and mark.batch > found.last_batch:
