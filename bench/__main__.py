@@ -80,14 +80,14 @@ DRIVERS = {  # name: module or module:function, and what it measures
     ),
     "peers-store": ("bench.former.store:run_alone", "puts by gRPC, in turns with etcd from the PATH"),
     "idle": ("bench.former.start:run_alone", "the time of `balsa up`, and the memory of an idle cluster"),
-    "former-apiserver": (
+    "baseline-apiserver": (
         "bench.former.apiserver",
-        "peers-apiserver, also with the commit that BENCH_FORMER names",
+        "peers-apiserver, also with the commit that BENCH_BASELINE names",
     ),
-    "former-store": ("bench.former.store", "peers-store, likewise"),
-    "former-stall": ("bench.store.former_stall", "store-stall with a quarter of the data, likewise"),
-    "former-start": ("bench.former.start", "idle, likewise"),
-    "former-idle": ("bench.former.start:run_idle", "CPU time and memory of an idle cluster, likewise"),
+    "baseline-store": ("bench.former.store", "peers-store, likewise"),
+    "baseline-stall": ("bench.store.former_stall", "store-stall with a quarter of the data, likewise"),
+    "baseline-start": ("bench.former.start", "idle, likewise"),
+    "baseline-idle": ("bench.former.start:run_idle", "CPU time and memory of an idle cluster, likewise"),
     "after-load": ("bench.cluster.after_load:run", "memory five minutes after an hour of `balsa bench`"),
     "envtest": (
         "bench.cluster.envtest",
@@ -117,17 +117,22 @@ def main() -> int:
         "drivers", nargs="*", metavar="DRIVER", help="which to run (default: one for each module)"
     )
     names = parser.parse_args().drivers or [name for name, (where, _) in DRIVERS.items() if ":" not in where]
-    unknown = [name for name in names if name not in DRIVERS]
+    unknown = [name for name in names if _usual(name) not in DRIVERS]
     if unknown:
         parser.error(f"no such driver: {', '.join(unknown)}")
     for name in names:
         began = time.monotonic()
         print(f"{name} …", flush=True)
-        module, _, function = DRIVERS[name][0].partition(":")
+        module, _, function = DRIVERS[_usual(name)][0].partition(":")
         figures = getattr(importlib.import_module(module), function or "run")()
         print(orjson.dumps(figures, option=orjson.OPT_INDENT_2).decode())
         print(f"{name}: {time.monotonic() - began:.0f} s, written to {report.write(name, figures)}")
     return 0
+
+
+def _usual(name: str) -> str:
+    """Translate the names that earlier releases had for the baseline drivers."""
+    return name.replace("former-", "baseline-")
 
 
 sys.exit(main())

@@ -16,7 +16,7 @@ from pathlib import Path
 from cluster.home import Home
 
 ROOT = Path(__file__).resolve().parents[2]
-FORMER_COMMIT = os.environ.get("BENCH_FORMER", "87baeba")
+BASELINE_COMMIT = os.environ.get("BENCH_BASELINE") or os.environ.get("BENCH_FORMER", "87baeba")
 PACKAGES = ("certs", "store", "control_plane", "node", "cluster")
 FORMER, TODAY = "former", "today"
 
@@ -56,7 +56,7 @@ Versions = Callable[[], AbstractContextManager[dict[str, Code]]]
 @contextmanager
 def both() -> Iterator[dict[str, Code]]:
     """Unpack the baseline beside today's code."""
-    archive = ["git", "-C", str(ROOT), "archive", FORMER_COMMIT]
+    archive = ["git", "-C", str(ROOT), "archive", BASELINE_COMMIT]
     packed = subprocess.run(archive, capture_output=True, check=True).stdout
     with tempfile.TemporaryDirectory(prefix=".bench-", dir=ROOT) as directory:
         subprocess.run(["tar", "-x", "-C", directory], input=packed, check=True)
