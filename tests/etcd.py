@@ -44,13 +44,10 @@ class Etcd:
             *(f"--name=m{number}", f"--data-dir={here}/m{number}", f"--initial-cluster={members}"),
             *(f"--listen-client-urls={url}", f"--advertise-client-urls={url}", "--bcrypt-cost=4"),
             *(f"--listen-peer-urls={peer}", f"--initial-advertise-peer-urls={peer}"),
-            *[
-                f"--cert-file={here}/etcd.crt",
-                f"--key-file={here}/etcd.key",
-                f"--trusted-ca-file={here}/ca.crt",
-            ]
-            * self._tls,
         ]
+        if self._tls:
+            flags += [f"--cert-file={here}/etcd.crt", f"--key-file={here}/etcd.key"]
+            flags.append(f"--trusted-ca-file={here}/ca.crt")
         return subprocess.Popen(["etcd", *flags], stderr=subprocess.DEVNULL)
 
     def flags(self) -> list[str]:
@@ -61,7 +58,11 @@ class Etcd:
 
     def ctl(self, *words: str, check: bool = True) -> str:
         here = self._directory
-        files = [f"--cacert={here}/ca.crt", f"--cert={here}/etcd.crt", f"--key={here}/etcd.key"] * self._tls
+        files = (
+            [f"--cacert={here}/ca.crt", f"--cert={here}/etcd.crt", f"--key={here}/etcd.key"]
+            if self._tls
+            else []
+        )
         command = ["etcdctl", f"--endpoints={','.join(self.urls)}", *files, *self._user, *words]
         environment = {"PATH": os.environ["PATH"], "ETCDCTL_API": "3"}
         return subprocess.run(command, env=environment, capture_output=True, text=True, check=check).stdout

@@ -51,7 +51,7 @@ class Server:
     def __init__(self):
         self.has_store, self.store_delay_s = False, 0.0
         self.looks = self.answered_looks = 0
-        self.stood_back, self.told = [], []
+        self.stood_back, self.reported = [], []
 
     async def ask_store(self):
         self.looks += 1
@@ -70,7 +70,7 @@ class Server:
 async def monitored(shared):
     server = Server()
     task = asyncio.create_task(
-        StoreMonitor(Siblings(shared), server, server.ask_store, server.told.append).run()
+        StoreMonitor(Siblings(shared), server, server.ask_store, server.reported.append).run()
     )
     try:
         yield server
@@ -83,7 +83,7 @@ async def test_the_only_server_does_not_stand_back(shared):
     async with monitored(shared) as server:
         await eventually(lambda: server.looks > 5 * siblings.STORE_LOOKS)
         assert server.stood_back == []
-        assert server.told == [False], "its watches end all the same: they would be silent"
+        assert server.reported == [False], "its watches end all the same: they would be silent"
 
 
 async def test_it_stands_back_until_the_store_answers(shared):

@@ -43,7 +43,7 @@ class World:
         self.clock = VirtualClock()
         self.factory = InformerFactory(self.api.client(clock=self.clock))
         self.informer = self.factory.informer(CONFIGMAPS)
-        self.told = Told(self.informer)
+        self.reported = Told(self.informer)
 
 
 @pytest.fixture
@@ -57,12 +57,12 @@ async def test_list_then_watch(world: World) -> None:
     world.api.create(CONFIGMAPS, configmap("a", "1"))
     await world.factory.start()
     await world.factory.wait_synced()
-    assert world.told.events == ["+a=1"]
+    assert world.reported.events == ["+a=1"]
     world.api.update(CONFIGMAPS, configmap("a", "2"))
     world.api.create(CONFIGMAPS, configmap("b", "1"))
     world.api.delete(CONFIGMAPS, "a", "default")
     await settle()
-    assert world.told.events[1:] == ["~a=1>2", "+b=1", "-a=2"]
+    assert world.reported.events[1:] == ["~a=1>2", "+b=1", "-a=2"]
     assert [obj["metadata"]["name"] for obj in world.informer.list()] == ["b"]
     assert world.informer.get("default", "a") is None
 
@@ -85,7 +85,7 @@ async def test_relist_tells_what_the_gap_hid(world: World) -> None:
     await world.factory.start()
     await world.factory.wait_synced()
     await settle()
-    world.told.events.clear()
+    world.reported.events.clear()
     world.api.break_watches()
     world.api.delete(CONFIGMAPS, "gone", "default")
     world.api.update(CONFIGMAPS, configmap("changed", "2"))
@@ -94,8 +94,8 @@ async def test_relist_tells_what_the_gap_hid(world: World) -> None:
     world.api.compact()
     await world.clock.advance(5)
     expected = ["-gone=1", "+replaced=2", "-replaced=1", "~changed=1>2"]
-    assert sorted(world.told.events) == sorted(expected)
-    assert world.told.events.index("-replaced=1") < world.told.events.index("+replaced=2")
+    assert sorted(world.reported.events) == sorted(expected)
+    assert world.reported.events.index("-replaced=1") < world.reported.events.index("+replaced=2")
     assert len(world.informer) == 3
 
 
@@ -115,7 +115,7 @@ async def test_a_failing_list_is_tried_again(world: World, failure: object) -> N
     await world.clock.advance(1)
     assert not world.informer.synced
     await world.clock.advance(300)
-    assert world.told.events == ["+a=1"]
+    assert world.reported.events == ["+a=1"]
 
 
 async def test_pages_of_a_long_list(world: World) -> None:
@@ -203,7 +203,7 @@ async def test_any_history_ends_in_the_servers_state(seed: int) -> None:
     await world.clock.advance(30)
     await world.factory.stop()
     model: dict[str, str] = {}
-    for event in world.told.events:
+    for event in world.reported.events:
         name, _, value = event[1:].partition("=")
         if event[0] == "+":
             assert name not in model

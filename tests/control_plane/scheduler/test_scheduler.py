@@ -323,19 +323,19 @@ class Gatekeeper(ReservePlugin, PermitPlugin):
     """Lets a pod wait; remembers what it was told."""
 
     name = "Gatekeeper"
-    told: list[str]
+    reported: list[str]
 
     def __init__(self, handle: Any, args: Mapping[str, Any]) -> None:
         super().__init__(handle, args)
-        self.told = []
+        self.reported = []
         Gatekeeper.latest = self  # type: ignore[attr-defined]
 
     def reserve(self, state: CycleState, pod: PodInfo, node_name: str) -> Status | None:
-        self.told.append(f"reserve {pod.name} {node_name}")
+        self.reported.append(f"reserve {pod.name} {node_name}")
         return unschedulable("not reserved") if pod.name == "unwanted" else None
 
     def unreserve(self, state: CycleState, pod: PodInfo, node_name: str) -> None:
-        self.told.append(f"unreserve {pod.name}")
+        self.reported.append(f"unreserve {pod.name}")
 
     def permit(self, state: CycleState, pod: PodInfo, node_name: str) -> tuple[Status | None, float]:
         return Status(Code.WAIT), 30.0
@@ -370,7 +370,7 @@ async def test_reserve_and_permit(name: str, decide: str, node_name: str, expect
     if not decide:
         await cluster.clock.advance(30)
     assert cluster.node_of(name) == node_name
-    assert Gatekeeper.latest.told[: len(expected)] == expected  # type: ignore[attr-defined]
+    assert Gatekeeper.latest.reported[: len(expected)] == expected  # type: ignore[attr-defined]
     await cluster.stop()
 
 
@@ -391,10 +391,10 @@ async def test_a_promise_ends_where_the_pod_is_assumed() -> None:
     nominator = cluster.scheduler.nominator
     cluster.add(node("n1", cpu="2"), pod("vip", cpu="1", priority=9, status={"nominatedNodeName": "n1"}))
     await settle()
-    assert Gatekeeper.latest.told == ["reserve vip n1"]  # type: ignore[attr-defined]
+    assert Gatekeeper.latest.reported == ["reserve vip n1"]  # type: ignore[attr-defined]
     assert not nominator.on("n1")
     await cluster.clock.advance(31)
-    assert Gatekeeper.latest.told[1] == "unreserve vip"  # type: ignore[attr-defined]
+    assert Gatekeeper.latest.reported[1] == "unreserve vip"  # type: ignore[attr-defined]
     await cluster.stop()
 
 

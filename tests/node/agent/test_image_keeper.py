@@ -36,10 +36,10 @@ class Machine:
     def __init__(self) -> None:
         self.runtime, self.clock = FakeRuntime(), VirtualClock()
         self.others_gib = 0
-        self.told: list[str] = []
+        self.reported: list[str] = []
         self.keeper = ImageKeeper(
-            self.runtime, self.clock, POLICY, self.disk, lambda reason, _: self.told.append(reason),
-            lambda: self.told.append("status"),
+            self.runtime, self.clock, POLICY, self.disk, lambda reason, _: self.reported.append(reason),
+            lambda: self.reported.append("status"),
         )  # fmt: skip
         self.runtime.removes_bytes = 10 * GIB
 
@@ -74,7 +74,7 @@ async def test_the_longest_unused_go_first_and_no_more_than_needed() -> None:
         task.cancel()
         await asyncio.gather(task, return_exceptions=True)
     assert machine.left() == ["used", "new"]
-    assert machine.told[0] == "status"
+    assert machine.reported[0] == "status"
 
 
 async def test_a_disk_that_is_full_of_other_things_is_told_once() -> None:
@@ -82,4 +82,4 @@ async def test_a_disk_that_is_full_of_other_things_is_told_once() -> None:
     machine.others_gib = 95
     for _ in range(2):
         await machine.keeper.collect()
-    assert machine.told == ["FreeDiskSpaceFailed"]
+    assert machine.reported == ["FreeDiskSpaceFailed"]

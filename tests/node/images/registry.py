@@ -1,6 +1,6 @@
 """A registry on the loopback interface, for one test: it speaks the distribution specification, and misbehaves.
 
-`trouble(request)` sees every request first: what it returns is the answer.
+`interceptor(request)` sees every request first: what it returns is the answer.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from aiohttp import web
 from tests.node.images.build import Image
 
 Answer = web.StreamResponse | None
-Trouble = Callable[[web.Request], Awaitable[Answer]]
+Interceptor = Callable[[web.Request], Awaitable[Answer]]
 
 
 async def _none(_: web.Request) -> Answer:
@@ -26,7 +26,7 @@ class Registry:
     def __init__(self) -> None:
         self.blobs: dict[str, bytes] = {}
         self.tags: dict[str, str] = {}  # path:tag -> digest
-        self.trouble: Trouble = _none
+        self.interceptor: Interceptor = _none
         self.asked: list[str] = []  # METHOD path, and the range that was asked for
         self.password = ""  # of user `me`; empty: everybody may pull
         self.gives_tokens = False
@@ -59,7 +59,7 @@ class Registry:
     async def _handle(self, request: web.Request) -> web.StreamResponse:
         wanted = request.headers.get("Range", "")
         self.asked.append(f"{request.method} {request.path} {wanted}".rstrip())
-        if (answer := await self.trouble(request)) is not None:
+        if (answer := await self.interceptor(request)) is not None:
             return answer
         if request.path == "/token":
             return self._token(request)

@@ -86,7 +86,7 @@ async def test_the_reason_for_a_refusal_is_told(registry: Registry, puller: Pull
         body = {"errors": [{"code": "DENIED", "message": "quarantined"}]}
         return web.json_response(body, status=403) if part in request.path else None
 
-    registry.trouble = refuse
+    registry.interceptor = refuse
     with pytest.raises(PullFailed, match="403 Forbidden - Server message: denied: quarantined"):
         await puller.pull(registry.push("a:1", IMAGE))
 
@@ -98,7 +98,7 @@ def encoded(registry: Registry, encoding: str, encode: Any) -> None:
             None if data is None else web.Response(body=encode(data), headers={"Content-Encoding": encoding})
         )
 
-    registry.trouble = answer
+    registry.interceptor = answer
 
 
 @pytest.mark.parametrize(
@@ -128,7 +128,7 @@ async def test_an_identity_token_does_not_follow_a_redirect(registry: Registry, 
         there = {"Location": f"http://{other.host}/token"}
         return web.Response(status=307, headers=there) if request.path == "/token" else None
 
-    registry.gives_tokens, registry.trouble, other.trouble = True, redirect, note
+    registry.gives_tokens, registry.interceptor, other.interceptor = True, redirect, note
     await other.start()
     try:
         with pytest.raises(PullFailed, match="failed to fetch oauth token"):

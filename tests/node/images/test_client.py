@@ -61,7 +61,7 @@ async def test_one_that_was_killed_is_replaced(client: PullClient, registry: Reg
         asked.set()
         await released.wait()
 
-    interceptor, registry.trouble = registry.trouble, hang  # type: ignore[assignment]
+    interceptor, registry.interceptor = registry.interceptor, hang  # type: ignore[assignment]
     pull = asyncio.create_task(client.pull(name))
     await asked.wait()
     (pid,) = processes(store)
@@ -69,6 +69,6 @@ async def test_one_that_was_killed_is_replaced(client: PullClient, registry: Reg
     with pytest.raises(PullFailed, match="the process that pulls images has ended"):
         await pull
     released.set()
-    registry.trouble = interceptor
+    registry.interceptor = interceptor
     await client.pull(name)
     assert store.find(name) is not None

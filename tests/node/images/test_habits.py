@@ -28,7 +28,7 @@ async def test_a_signed_redirect_is_followed_letter_by_letter(registry: Registry
             return web.Response(status=307, headers={"Location": f"{request.path}?{signature}"})
         return None if request.raw_path.endswith(signature) else web.Response(status=403)
 
-    registry.trouble = redirect
+    registry.interceptor = redirect
     assert await puller.pull(registry.push("a:1", IMAGE))
 
 
@@ -37,7 +37,7 @@ async def test_a_passing_refusal_is_asked_again(registry: Registry, puller: Pull
     async def refuse_once(_: web.Request) -> Answer:
         return web.Response(status=status) if registry.asked.count(registry.asked[-1]) == 1 else None
 
-    registry.trouble = refuse_once
+    registry.interceptor = refuse_once
     assert await puller.pull(registry.push("a:1", IMAGE))
 
 
@@ -45,7 +45,7 @@ async def test_a_registry_without_head(registry: Registry, puller: Puller) -> No
     async def refuse(request: web.Request) -> Answer:
         return web.Response(status=405) if request.method == "HEAD" else None
 
-    registry.trouble = refuse
+    registry.interceptor = refuse
     assert await puller.pull(registry.push("a:1", IMAGE))
 
 
@@ -55,7 +55,7 @@ async def test_a_token_expires_while_layers_are_fetched(registry: Registry, pull
             registry.token = "the-next"
         return None
 
-    registry.gives_tokens, registry.trouble = True, expire
+    registry.gives_tokens, registry.interceptor = True, expire
     assert await puller.pull(registry.push("a:1", IMAGE))
 
 
@@ -69,7 +69,7 @@ async def test_a_token_server_that_breaks_off(registry: Registry, puller: Puller
         answer.force_close()
         return answer
 
-    registry.gives_tokens, registry.trouble = True, cut
+    registry.gives_tokens, registry.interceptor = True, cut
     with pytest.raises(PullFailed, match="failed to fetch anonymous token: unexpected EOF"):
         await puller.pull(registry.push("a:1", IMAGE))
 
@@ -87,7 +87,7 @@ async def test_a_registry_that_has_answered_is_not_unreachable(
             status=status, headers={header: value.format(f"http://127.0.0.1:{unused_tcp_port}/")}
         )
 
-    registry.trouble = send_on
+    registry.interceptor = send_on
     with pytest.raises(PullFailed, match="connection refused") as failed:
         await puller.pull(registry.push("a:1", IMAGE))
     assert not isinstance(failed.value, Unreachable)

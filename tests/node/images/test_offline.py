@@ -112,7 +112,7 @@ async def test_no_socket_leaves_this_machine(
             return web.Response(status=401, headers={"WWW-Authenticate": challenge})
         return None
 
-    registry.trouble = lead_away
+    registry.interceptor = lead_away
     port = registry.host.partition(":")[2]
     away = ("docker.io/library/nginx:latest", f"{ELSEWHERE}/a:1", "192.0.2.1:5000/a:1")
     led_away = (f"{registry.host}/moved:1", f"{registry.host}/guarded:1")

@@ -187,7 +187,7 @@ async def test_a_layer_that_is_cut_off_goes_on_where_it_was(registry: Registry, 
         request.transport.close()
         return answer
 
-    registry.trouble = cut
+    registry.interceptor = cut
     assert await puller.pull(name)
     ranges = [each.rpartition("bytes=")[2] for each in registry.asked if "bytes=" in each]
     assert len(ranges) == 3
@@ -238,7 +238,7 @@ async def test_answers_that_are_none(
     registry: Registry, store: Store, puller: Puller, interceptor: Any, kind: type[Exception], words: str
 ) -> None:
     name = registry.push("a:1", Image([BASE]))
-    registry.trouble = interceptor
+    registry.interceptor = interceptor
     with pytest.raises(kind) as failed:
         await puller.pull(name)
     assert type(failed.value) is kind
@@ -260,7 +260,7 @@ async def test_a_registry_that_hangs(registry: Registry, store: Store) -> None:
         await released.wait()
         return answer
 
-    registry.trouble = hang
+    registry.interceptor = hang
     puller = Puller(store, is_offline=True, progress_timeout_s=0.2)
     try:
         with pytest.raises(PullFailed, match="context deadline exceeded"):

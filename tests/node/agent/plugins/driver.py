@@ -57,7 +57,7 @@ class Registrar:
 
     def __init__(self, path: Path, kind: str, name: str, endpoint: str, versions: tuple[str, ...]) -> None:
         self.path = path
-        self.told: asyncio.Queue[Fields] = asyncio.Queue()
+        self.statuses: asyncio.Queue[Fields] = asyncio.Queue()
         info = {"type": kind, "name": name, "endpoint": endpoint, "supported_versions": list(versions)}
         methods = {
             "GetInfo": ("InfoRequest", "PluginInfo", lambda _: info),
@@ -66,5 +66,5 @@ class Registrar:
         self.server = serve(path, REGISTRATION, {"pluginregistration.Registration": methods})
 
     def _hear(self, status: Fields) -> Fields:
-        self.told.put_nowait(status)
+        self.statuses.put_nowait(status)
         return {}

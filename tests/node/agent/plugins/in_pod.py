@@ -52,7 +52,7 @@ async def main(kind: str) -> None:
     if kind == "storage":
         storage = MountingDriver(KUBELET / "plugins" / NAME, places.registry)
         await storage.start()
-        print(await storage.registrar.told.get(), flush=True)
+        print(await storage.registrar.statuses.get(), flush=True)
     elif kind == "devices":
         devices = DevicePlugin(places)
         await devices.start()
@@ -60,7 +60,7 @@ async def main(kind: str) -> None:
     else:
         claims = ClaimDriver(places)
         await claims.start()
-        print(await claims.registrar.told.get(), flush=True)
+        print(await claims.registrar.statuses.get(), flush=True)
     await asyncio.Event().wait()
 
 

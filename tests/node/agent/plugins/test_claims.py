@@ -42,7 +42,7 @@ def using_claim(node: Node, name: str) -> Obj:
 
 
 async def test_a_claims_devices(node: Node, driver: ClaimDriver) -> None:
-    await driver.registrar.told.get()
+    await driver.registrar.statuses.get()
     node.api.create(gvr.PODS, using_claim(node, "web"))
     await eventually(lambda: node.phase("web") == "Running")
     config = node.runtime.running("main").config
@@ -54,7 +54,7 @@ async def test_a_claims_devices(node: Node, driver: ClaimDriver) -> None:
     assert not node.runtime.running("other").config.devices
     await node.stop()
     await node.start()
-    await eventually(lambda: driver.registrar.told.qsize())
+    await eventually(lambda: driver.registrar.statuses.qsize())
     node.api.delete(gvr.PODS, "web", "default")
     await eventually(lambda: ("unprepare", "mine") in driver.calls)
     assert driver.calls == [("prepare", "mine"), ("unprepare", "mine")]
@@ -83,7 +83,7 @@ async def test_a_claims_devices(node: Node, driver: ClaimDriver) -> None:
 async def test_what_is_wrong(
     node: Node, driver: ClaimDriver, problem: str, device: str, reason: str, message: str
 ) -> None:
-    await driver.registrar.told.get()
+    await driver.registrar.statuses.get()
     driver.problem, driver.device = problem, device
     node.api.create(gvr.PODS, using_claim(node, "web"))
     event = {"reason": reason, "message": message}

@@ -59,7 +59,7 @@ def claimed(node: Node, **more: str) -> Obj:
 
 
 async def test_a_driver_registers_and_leaves(node: Node, driver: StorageDriver) -> None:
-    assert await driver.registrar.told.get() == {"plugin_registered": True, "error": ""}
+    assert await driver.registrar.statuses.get() == {"plugin_registered": True, "error": ""}
     (entry,) = node.api.get(gvr.CSI_NODES, "node-1")["spec"]["drivers"]
     assert entry == {
         "name": NAME, "nodeID": "machine-7", "topologyKeys": ["disk.example.com/rack"], "allocatable": {"count": 3}
@@ -76,7 +76,7 @@ async def test_an_unknown_type_is_refused(node: Node) -> None:
     registrar = Registrar(registry / "x.sock", "ToasterPlugin", "x.example.com", "", ("1.0.0",))
     await registrar.server.start()
     try:
-        reported = await registrar.told.get()
+        reported = await registrar.statuses.get()
         assert not reported["plugin_registered"]
         assert reported["error"].startswith("no handler registered for plugin type: ToasterPlugin at socket")
     finally:
@@ -85,7 +85,7 @@ async def test_an_unknown_type_is_refused(node: Node) -> None:
 
 async def test_a_claims_volume_is_staged_published_and_let_go(node: Node, driver: StorageDriver) -> None:
     node.api.create(gvr.CSI_DRIVERS, described(podInfoOnMount=True))
-    await driver.registrar.told.get()
+    await driver.registrar.statuses.get()
     node.api.create(gvr.PODS, wanted("web", **claimed(node)))
     await eventually(lambda: node.phase("web") == "Running")
     (staged,), (published,) = driver.of("NodeStageVolume"), driver.of("NodePublishVolume")
@@ -107,7 +107,7 @@ async def test_a_claims_volume_is_staged_published_and_let_go(node: Node, driver
 
 async def test_a_volume_waits_until_it_is_attached(node: Node, driver: StorageDriver) -> None:
     node.api.create(gvr.CSI_DRIVERS, described(attachRequired=True))
-    await driver.registrar.told.get()
+    await driver.registrar.statuses.get()
     name = f"csi-{hashlib.sha256(f'disk-1{NAME}node-1'.encode()).hexdigest()}"
     status = {"attached": True, "attachmentMetadata": {"device": "/dev/sdx"}}
     node.api.create(gvr.VOLUME_ATTACHMENTS, {"metadata": {"name": name}, "status": status})
@@ -131,7 +131,7 @@ async def test_a_volume_waits_until_it_is_attached(node: Node, driver: StorageDr
 )
 async def test_a_driver_that_refuses(node: Node, driver: StorageDriver, method: str, message: str) -> None:
     node.api.create(gvr.CSI_DRIVERS, described())
-    await driver.registrar.told.get()
+    await driver.registrar.statuses.get()
     driver.refuses = method
     node.api.create(gvr.PODS, wanted("web", **claimed(node)))
     (event,) = await eventually(
@@ -144,7 +144,7 @@ async def test_a_driver_that_refuses(node: Node, driver: StorageDriver, method: 
 
 async def test_an_ephemeral_volume_lives_with_its_pod(node: Node, driver: StorageDriver) -> None:
     node.api.create(gvr.CSI_DRIVERS, described(podInfoOnMount=True))
-    await driver.registrar.told.get()
+    await driver.registrar.statuses.get()
     source = {"driver": NAME, "volumeAttributes": {"size": "small"}}
     pod = node.api.create(gvr.PODS, wanted("web", **using(csi=source)))
     await eventually(lambda: node.phase("web") == "Running")
@@ -159,7 +159,7 @@ async def test_an_ephemeral_volume_lives_with_its_pod(node: Node, driver: Storag
 
 async def test_a_volume_of_a_pod_that_went_meanwhile(node: Node, driver: StorageDriver) -> None:
     node.api.create(gvr.CSI_DRIVERS, described())
-    await driver.registrar.told.get()
+    await driver.registrar.statuses.get()
     node.api.create(gvr.PODS, wanted("web", **claimed(node)))
     await eventually(lambda: node.phase("web") == "Running")
     await node.stop()
@@ -172,7 +172,7 @@ async def test_a_volume_of_a_pod_that_went_meanwhile(node: Node, driver: Storage
 
 async def test_a_larger_volume(node: Node, driver: StorageDriver) -> None:
     node.api.create(gvr.CSI_DRIVERS, described())
-    await driver.registrar.told.get()
+    await driver.registrar.statuses.get()
     node.api.create(gvr.PODS, wanted("web", **claimed(node)))
     await eventually(lambda: node.phase("web") == "Running")
     volume = node.api.get(gvr.PERSISTENT_VOLUMES, "pv1")
@@ -190,7 +190,7 @@ async def test_a_larger_volume(node: Node, driver: StorageDriver) -> None:
 
 async def test_what_a_volume_holds(node: Node, driver: StorageDriver) -> None:
     node.api.create(gvr.CSI_DRIVERS, described())
-    await driver.registrar.told.get()
+    await driver.registrar.statuses.get()
     node.api.create(gvr.PODS, wanted("web", **claimed(node)))
     await eventually(lambda: node.phase("web") == "Running")
     who = node.certificates.client("admin", "system:masters")
@@ -209,14 +209,14 @@ async def test_a_driver_that_wants_to_publish_again(
 ) -> None:
     monkeypatch.setattr(csi, "REPUBLISH_S", 0.01)
     node.api.create(gvr.CSI_DRIVERS, described(requiresRepublish=True))
-    await driver.registrar.told.get()
+    await driver.registrar.statuses.get()
     node.api.create(gvr.PODS, wanted("web", **claimed(node)))
     await eventually(lambda: len(driver.of("NodePublishVolume")) > 2)
 
 
 async def test_a_volume_without_a_file_system(node: Node, driver: StorageDriver) -> None:
     node.api.create(gvr.CSI_DRIVERS, described())
-    await driver.registrar.told.get()
+    await driver.registrar.statuses.get()
     spec = claimed(node, volumeMode="Block")
     spec["containers"] = [{"name": "main", "volumeDevices": [{"name": "data", "devicePath": "/dev/xvda"}]}]
     node.api.create(gvr.PODS, wanted("web", **spec))
@@ -232,7 +232,7 @@ async def test_a_volume_without_a_file_system(node: Node, driver: StorageDriver)
 
 async def test_a_device_that_is_mounted_as_files(node: Node, driver: StorageDriver) -> None:
     node.api.create(gvr.CSI_DRIVERS, described())
-    await driver.registrar.told.get()
+    await driver.registrar.statuses.get()
     node.api.create(gvr.PODS, wanted("web", **claimed(node, volumeMode="Block")))
     (event,) = await eventually(
         lambda: [each for each in node.api.list(gvr.EVENTS) if each["reason"] == "FailedMount"]
@@ -261,7 +261,7 @@ async def test_tokens_go_where_the_driver_wants_them(
 
     monkeypatch.setattr(csi, "_tokens", tokens)
     node.api.create(gvr.CSI_DRIVERS, described(serviceAccountTokenInSecrets=in_secrets))
-    await driver.registrar.told.get()
+    await driver.registrar.statuses.get()
     node.api.create(gvr.PODS, wanted("web", **claimed(node)))
     await eventually(lambda: node.phase("web") == "Running")
     (published,) = driver.of("NodePublishVolume")
