@@ -5,6 +5,7 @@ from __future__ import annotations
 import ast
 import pkgutil
 import re
+import tomllib
 from collections.abc import Iterator
 from graphlib import CycleError, TopologicalSorter
 from pathlib import Path
@@ -13,6 +14,7 @@ import grimp
 import pytest
 
 from control_plane.api import version
+from node.runtime.process.runtime import ProcessRuntime
 
 ROOT = Path(__file__).parents[1]
 PACKAGES = ("certs", "store", "control_plane", "node", "cluster")
@@ -65,6 +67,12 @@ def test_the_release_of_kubernetes_is_named_in_one_place() -> None:
         r'"(?:kubernetes-validate|lightkube-models)==(\d+\.\d+)', (ROOT / "pyproject.toml").read_text()
     )
     assert pins == [version.RELEASE] * 2
+
+
+def test_the_built_in_runtime_has_the_version_of_balsa() -> None:
+    assert (
+        ProcessRuntime.version == tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["version"]
+    )
 
 
 def _literals(tree: ast.Module) -> list[ast.Constant]:
