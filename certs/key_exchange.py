@@ -1,6 +1,6 @@
 """Key exchange over elliptic curves alone.
 
-OpenSSL before 3.5 also offers groups of finite fields (RFC 7919) and prepares them anew for each connection, which
+OpenSSL before 3.5 also offers groups of finite fields (RFC 7919) and prepares them again for each connection, which
 is four fifths of what a handshake computes. Whoever speaks TLS knows a curve; Go's clients and servers know nothing
 else.
 """

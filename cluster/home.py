@@ -173,7 +173,7 @@ class Home:
         return WrongDirectory(f"cannot use {self.root} as the state directory: {error.strerror}")
 
     def is_still(self, lock: int) -> bool:
-        """Whether this is the directory in which `lock` was taken: it may have been removed, or made anew."""
+        """Whether this is the directory in which `lock` was taken: it may have been removed, or recreated."""
         try:
             return os.path.samestat(os.fstat(lock), self.lock.stat())
         except OSError:

@@ -1,1 +1,1 @@
-"""Today's code beside that of a former commit, in one run: only such ratios hold on another machine."""
+"""Today's code beside that of a baseline commit, in one run: only such ratios hold on another machine."""

@@ -3,7 +3,7 @@
     pytest bench/scheduler/test_cycle.py
 
 *replica*: one of many alike, after the first, with the binding of the one before it (the common case).
-*stranger*: a pod unlike any before, so that every node looked at is evaluated anew.
+*stranger*: a pod unlike any before, so that every node looked at is evaluated again.
 *spread*: a replica with the default spreading constraints of its owner.
 *even*: a replica that must spread over zones and hosts (DoNotSchedule).
 *apart*: a replica with required anti-affinity to others on its host.

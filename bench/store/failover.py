@@ -1,5 +1,5 @@
 """kill -9 of the leader to the next acknowledged write, through whichever member takes it first. A write is tried
-anew every few milliseconds: one that went to the dead leader is answered by nobody.
+again every few milliseconds: one that went to the dead leader is answered by nobody.
 
 Balsa's timeouts are etcd's defaults (heartbeat 100 ms, election 1,000 ms), so the etcd beside it has the same.
 """

@@ -41,7 +41,7 @@ def apply(spec: ClusterSpec, wish: ChangeRequest) -> ClusterSpec:
 
 
 def refusal(spec: ClusterSpec, wish: ChangeRequest) -> str:
-    """Say what is asked for in vain in a cluster with this specification, or return ""."""
+    """Say why the request cannot apply to a cluster with this specification, or return ""."""
     if spec.etcd_servers and "stores" in wish.chosen:
         return "--stores: no member of Balsa's store runs on an existing etcd; `etcdctl member` changes its members"
     return ""

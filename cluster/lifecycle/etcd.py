@@ -84,7 +84,7 @@ async def claim(
     if owner.partition(" ")[0] == spec.token:
         if found.responses[1].kvs and not for_move:  # type: ignore[union-attr]
             raise ClusterError(
-                f"a move to {where} has not finished, and nothing was changed; add --move-data to begin it anew"
+                f"a move to {where} has not finished, and nothing was changed; add --move-data to begin it again"
             )
         return
     if owner:

@@ -67,11 +67,11 @@ def move(home: Home, before: ClusterSpec, wanted: ClusterSpec, progress: Progres
     progress.done(f"{count:,} keys moved to {after.etcd_servers or 'the store in ' + str(home.stores)}")
     if behind:
         progress.warn(
-            f"the etcd's revision is {behind:,} below the former one, so resourceVersions have fallen; clients "
+            f"the etcd's revision is {behind:,} below the previous one, so resourceVersions have fallen; clients "
             "list again when they reconnect, but restart any that is suspended or cut off for long"
         )
     if before.etcd_servers:
-        progress.say(f"the former data stay in the etcd; this deletes them: {etcd.removal(before)}")
+        progress.say(f"the previous data stay in the etcd; this deletes them: {etcd.removal(before)}")
 
 
 def _check(home: Home, before: ClusterSpec, after: ClusterSpec) -> None:

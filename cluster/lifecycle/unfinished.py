@@ -35,7 +35,7 @@ def check(home: Home) -> None:
             raise AlreadyRunning(f"another command is unpacking a cluster in {home.root}")
         raise StateDamaged(
             f"the cluster in {home.root} was not unpacked whole; `balsa up --from {shlex.quote(fill.source)}` "
-            "begins it anew, and `balsa down --delete` removes it"
+            "begins it again, and `balsa down --delete` removes it"
         )
     if (join := intents.Join.read(home)) is not None:
         raise StateDamaged(

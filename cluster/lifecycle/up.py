@@ -182,7 +182,7 @@ def _join(home: Home, request: ChangeRequest, began: float, progress: Progress) 
 
 def _renew_running(home: Home, progress: Progress) -> None:
     """Have a supervisor look at the certificates now: the machine may just have woken up. Stop a cluster that is
-    left with invalid ones, so that it starts anew: it has another clock."""
+    left with invalid ones, so that it restarts: it has another clock."""
     if not home.is_running() or (spec := spec_file.load(home)) is None:
         return
     failure = None

@@ -90,7 +90,7 @@ class Log:
         return lines if tail is None else lines[max(0, len(lines) - tail) :]
 
     def more(self) -> list[Line]:
-        """What was written since the last look, also if the file was begun anew. Raises OSError."""
+        """What was written since the last look, also if the file was begun again. Raises OSError."""
         if self._file is None:  # it was gone before `recent` came
             return []
         try:
@@ -101,7 +101,7 @@ class Log:
             data = self._file.read()
             self._file.close()
             self._file = self.path.open("rb")
-        elif status.st_size < self._file.tell():  # emptied, and its former part is beside it
+        elif status.st_size < self._file.tell():  # emptied, and its previous part is beside it
             data = _from(self.path.with_suffix(".log.1"), self._file.tell())
             self._file.seek(0)
         else:

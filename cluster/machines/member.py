@@ -28,7 +28,7 @@ from store.component.overload import Deadline
 READY_TIMEOUT_S, LEAVING_TIMEOUT_S, POLL_S = 60.0, 20.0, 0.05
 REMOVED = (
     "the cluster has removed this machine; `balsa leave` tidies up here, "
-    "and `balsa join … --rejoin` adds it anew with its volumes"
+    "and `balsa join … --rejoin` adds it again with its volumes"
 )
 
 

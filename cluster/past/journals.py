@@ -67,7 +67,7 @@ def encryption_config(home: Home) -> Path | None:
 
 
 def copy(home: Home, directory: Path) -> None:
-    """Copy the newest files, in place of a former copy. Nobody can read the Secrets in them. Raises OSError."""
+    """Copy the newest files, in place of an earlier copy. Nobody can read the Secrets in them. Raises OSError."""
     _catch_up(home)
     directory.mkdir(exist_ok=True)
     if home.journal.exists() and directory.samefile(home.journal):

@@ -1,7 +1,7 @@
 """What to write so that an object is as it was. Pure.
 
 The whole object is replaced, so fields that were added since go away. Only what the cluster itself has assigned to
-the present object, and what would be refused or do harm with its old value, is kept or left to be assigned anew.
+the present object, and what would be refused or do harm with its old value, is kept or left to be assigned again.
 """
 
 from __future__ import annotations
@@ -115,6 +115,6 @@ def is_same(seen: Obj, now: Obj | None) -> bool:
 
 
 def applied_by_others(past: Obj) -> list[Obj]:
-    """Return the former managedFields if server-side apply wrote any: its next run must not meet a conflict."""
+    """Return the previous managedFields if server-side apply wrote any: its next run must not meet a conflict."""
     managers: list[Obj] = past["metadata"].get("managedFields") or []
     return managers if any(each.get("operation") == "Apply" for each in managers) else []

@@ -63,7 +63,7 @@ class ImageName(Struct):
 
 class Image(Struct):
     """`id` is the one that it had. An image that was pulled gets another from `config`, since its layers are packed
-    anew."""
+    again."""
 
     id: Digest
     names: list[ImageName]

@@ -2,7 +2,7 @@
 
 Objects keep their UIDs. Left out is what is signed by the cluster's keys, opens the cluster, or tells of processes
 that the new one does not have: its controllers make all that again. Joined machines are left out too, and their
-pods are scheduled anew. Their volumes' objects stay, so that a machine that joins the copy finds its data.
+pods are rescheduled. Their volumes' objects stay, so that a machine that joins the copy finds its data.
 """
 
 from __future__ import annotations

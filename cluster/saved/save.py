@@ -154,7 +154,7 @@ def _settings(spec: ClusterSpec) -> dict[str, str]:
 
 def _of_other_machines(state: State) -> Iterator[str]:
     if names := objects.joined_machines(state.values):
-        yield f"the joined machines {', '.join(sorted(names))}; a copy schedules their pods anew"
+        yield f"the joined machines {', '.join(sorted(names))}; a copy schedules their pods again"
     if volumes := objects.volumes_on(names, state.values):
         yield f"the data of the volumes {', '.join(volumes)}; in a copy, their pods wait for those machines"
 

@@ -2,7 +2,7 @@
 
 Each kind is one file in the state directory, which is there from before the first step until after the last:
 
-    unfinished-fill.json       `up --from` is unpacking; `up` refuses the cluster, and `up --from` begins anew
+    unfinished-fill.json       `up --from` is unpacking; `up` refuses the cluster, and `up --from` starts over
     unfinished-resize.json     `up --stores` is adding or removing members; `up` goes on with it
     unfinished-settings.json   cluster.json and components.json are being replaced; it counts in their place
     unfinished-join.json       `join` may have been admitted; `join` goes on, and `leave` undoes it

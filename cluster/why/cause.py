@@ -20,7 +20,7 @@ class Cause:
     log: tuple[str, ...] = ()  # the last lines of a container that has failed
 
     def next_steps(self) -> list[str]:
-        """From the roots of the trouble; each once."""
+        """List what to do about the root causes, each step once."""
         return list(dict.fromkeys(self._steps()))
 
     def _steps(self) -> Iterator[str]:

@@ -187,7 +187,7 @@ class EventRecorder:
                 await self._client.patch(EVENTS, event["metadata"]["name"], patch, namespace)
                 return
             except StatusError as error:
-                if not is_not_found(error):  # it has outlived its time: it is written anew
+                if not is_not_found(error):  # it has outlived its time: it is rewritten
                     raise
         await self._client.create(EVENTS, event, namespace)
 

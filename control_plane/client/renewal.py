@@ -1,6 +1,6 @@
 """Client certificates that are renewed while the process runs.
 
-Who renews them writes the kubeconfig file anew; here it is looked at from time to time and its certificate
+Who renews them writes the kubeconfig file again; here it is looked at from time to time and its certificate
 loaded into the TLS context that the client uses. Connections made from then on present it; those that exist
 live on: a server checks a certificate when a connection begins.
 """

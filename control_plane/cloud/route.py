@@ -65,7 +65,7 @@ class RouteController(Controller):
         cluster: Sequence[Network],
         period_s: float = 10.0,
     ) -> None:
-        """`cluster`: the ranges of all pods; routes to elsewhere are nobody's business here."""
+        """`cluster`: the ranges of all pods; other routes are left alone."""
         super().__init__(context)
         self._routes = routes
         self._instances = instances

@@ -41,7 +41,7 @@ class AccountToken:
         return self._token
 
     def refused(self, token: str) -> None:
-        """The server does not know it: the account was made anew, or the signing key changed."""
+        """The server does not know it: the account was recreated, or the signing key changed."""
         if token == self._token:
             self._token = ""
 

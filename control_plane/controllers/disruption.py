@@ -1,7 +1,7 @@
 """disruption: how many more pods of a PodDisruptionBudget may be evicted now.
 
 The eviction subresource takes one from `status.disruptionsAllowed` and notes the pod in `status.disruptedPods`;
-this loop counts anew whenever a pod, its owner or the budget changes.
+this loop counts again whenever a pod, its owner or the budget changes.
 """
 
 from __future__ import annotations

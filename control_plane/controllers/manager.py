@@ -75,7 +75,7 @@ async def _lead(manager: Manager, elector: LeaderElector | None, lifecycle: Life
 
 
 class Manager:
-    """The loops of one process over one set of informers. Made anew for each time it leads."""
+    """The loops of one process over one set of informers. Made again for each time it leads."""
 
     def __init__(
         self,

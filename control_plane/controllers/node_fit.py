@@ -1,5 +1,5 @@
 """Whether a daemon's pod belongs on a node: node name, selector, affinity, taints. The rules of
-kube-controller-manager's NodeShouldRunDaemonPod; resources and ports are the scheduler's business."""
+kube-controller-manager's NodeShouldRunDaemonPod; resources and ports are left to the scheduler."""
 
 from __future__ import annotations
 

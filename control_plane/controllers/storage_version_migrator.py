@@ -1,8 +1,8 @@
-"""storage-version-migrator: writes every object of a resource anew, so that the store holds it as it is written
+"""storage-version-migrator: writes every object of a resource again, so that the store holds it as it is written
 now: in the newest version, encrypted with the newest key.
 
 A StorageVersionMigration names the resource. Each object gets a patch that changes nothing, with its uid and
-resourceVersion: who has changed it meanwhile has written it anew already. What was done is not noted, since doing
+resourceVersion: who has changed it meanwhile has written it again already. What was done is not noted, since doing
 it again does no harm. The API is off by default.
 """
 

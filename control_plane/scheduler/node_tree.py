@@ -42,7 +42,7 @@ class NodeTree:
 
 
 def zone_key(labels: Mapping[str, str]) -> str:
-    """Region and zone as one word; the former labels come first, as they do for old volumes."""
+    """Region and zone as one word; the legacy labels come first, as they do for old volumes."""
     region = labels.get(FORMER_REGION, labels.get(REGION, ""))
     zone = labels.get(FORMER_ZONE, labels.get(ZONE, ""))
     return f"{region}:\x00:{zone}" if region or zone else ""

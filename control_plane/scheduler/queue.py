@@ -291,7 +291,7 @@ class SchedulingQueue:
             self._ready.set()
         elif where == BACKOFF:
             self._backoff.push(self._backoff_end_s(queued), queued, next(self._tickets))
-            self._ready.set()  # the waiter sets its timer anew
+            self._ready.set()  # the waiter sets its timer again
         else:
             self._parked[queued.pod.uid] = queued
 

@@ -51,7 +51,7 @@ class Reporter:
         self._events.event(pod.pod, NORMAL, "Scheduled", message, action="Binding")
 
     def failed(self, pod: PodInfo, reason: str, message: str, nominated: str | None) -> None:
-        """`nominated`: the node that preemption chose; "" takes a former choice back; None leaves it."""
+        """`nominated`: the node that preemption chose; "" takes an earlier choice back; None leaves it."""
         self._events.event(pod.pod, WARNING, "FailedScheduling", message, action="Scheduling")
         status = pod_status_patch(pod.pod, reason, message, nominated, self._client.clock.wall())
         if pod.uid in self._announced:

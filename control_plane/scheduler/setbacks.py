@@ -98,7 +98,7 @@ class Setbacks:
     def _post_filter(
         self, profile: Profile, pod: PodInfo, diagnosis: Diagnosis, reviewed: Reviewed | None
     ) -> tuple[str | None, Status | None]:
-        """The node it was promised; "" when none; None when a former promise stands."""
+        """The node it was promised; "" when none; None when an earlier promise stands."""
         state = self.algorithm.state_for(profile, pod)
         if reviewed is not None:
             state[REVIEWED] = reviewed

@@ -191,7 +191,7 @@ class PodManager:
             if (pod := self._returning.pop(worker.uid, None)) and not task.cancelled():
                 self.added(pod)
             return
-        log.error("pod worker failed; it begins anew", pod=full_name(worker.pod), error=repr(error))
+        log.error("pod worker failed; it starts over", pod=full_name(worker.pod), error=repr(error))
         self._tasks[worker.uid] = asyncio.create_task(self._again(worker))
 
     async def _again(self, worker: PodWorker) -> None:

@@ -1,4 +1,4 @@
-"""What a pod's containers stand on: its volumes and its sandbox, each set up anew until it succeeds."""
+"""What a pod's containers stand on: its volumes and its sandbox, each set up again until it succeeds."""
 
 from __future__ import annotations
 

@@ -176,8 +176,8 @@ def _image_backoff(step: Step, problem: Problem) -> None:
 def _may_restart(step: Step, container: Obj, role: Role, ended: ContainerStatus) -> bool:
     view = step.view
     # In a sandbox or a round that begins from the beginning.
-    anew = view.in_sandbox(container["name"]) is None
-    rerun = anew and (role is Role.INIT or view.is_of_old_round(ended))
+    is_new = view.in_sandbox(container["name"]) is None
+    rerun = is_new and (role is Role.INIT or view.is_of_old_round(ended))
     if not rerun and not restart.wanted(view, container, role, ended):
         return False
     at_s = restart.restart_at_s(view, ended)

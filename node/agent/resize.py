@@ -7,7 +7,7 @@ containers have.
                and those of its pod where that asks for any as a whole
 
 The agent works on the pod as it is allocated (`with_allocation`); a container whose actuated amounts differ is
-changed while it runs, or started anew where its resizePolicy says so. After a restart of the agent the allocation
+changed while it runs, or started again where its resizePolicy says so. After a restart of the agent the allocation
 is what the containers have, and what is still desired is checked again. Reasons and messages are kubelet's.
 """
 

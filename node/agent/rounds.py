@@ -1,4 +1,4 @@
-"""Restart rules of containers (KEP-5307), and rounds: all containers of a pod started anew together (KEP-5532).
+"""Restart rules of containers (KEP-5307), and rounds: all containers of a pod started again together (KEP-5532).
 
 A container that ends with a code for which its rule says RestartAllContainers ends its round. What still runs of
 the round is stopped, without hooks and without the pod's grace; sandbox and volumes stay; then the pod begins again

@@ -110,7 +110,7 @@ class Starter:
             raise Failed("CreateContainerError", str(error)) from error
 
     async def _pull(self, pod: Obj, spec: Obj, handler: str) -> ImageStatus:
-        """Pull a container's image and image volumes, and return the status of the former."""
+        """Pull a container's image and image volumes, and return the status of its own image."""
         for wanted in image_pulls.needed(pod, spec, handler):
             status = await self._pull_one(pod, spec, wanted)
         return status

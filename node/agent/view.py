@@ -2,7 +2,7 @@
 
     View (spec, runtime, probes, problems, what is under way, now)  ->  Plan (actions, outcome, wake_at_s)
 
-A View is built anew for each step from the runtime's own record, so that a restarted agent comes to the same
+A View is built again for each step from the runtime's own record, so that a restarted agent comes to the same
 plan as the one that died. The little that the runtime does not know (`problems`, `probes`) is only about
 attempts that have left no container, and is rebuilt by trying again.
 """
@@ -126,7 +126,7 @@ class View:
 
     @property
     def round(self) -> int:
-        """How often all containers have been started anew together in the live sandbox."""
+        """How often all containers have been started again together in the live sandbox."""
         return rounds.current(self.pod, filter(self._is_in_sandbox, self.containers))
 
     def is_of_old_round(self, status: ContainerStatus) -> bool:

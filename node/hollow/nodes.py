@@ -191,7 +191,7 @@ class HollowNodes:
     # ---- Lease
 
     async def _know_leases(self) -> None:
-        """Those that a former process left: read at once instead of one by one, which goes as well."""
+        """Those that an earlier process left: read at once instead of one by one, which goes as well."""
         token = ""
         while True:
             try:

@@ -1,7 +1,7 @@
 """Loaded images as they were packed: nobody else has them.
 
 The unpacked files of an image belong to the user numbers of their time (powers.py). When these change, because the
-user got a range of them or another one, a registry or an engine is asked again. What was loaded is unpacked anew
+user got a range of them or another one, a registry or an engine is asked again. What was loaded is unpacked again
 from what lies here, one file for each layer, by its diff id.
 """
 

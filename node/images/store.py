@@ -291,7 +291,7 @@ def _children(folder: Path) -> list[Path]:
 
 
 def _read(file: Path) -> dict[str, Any] | None:
-    """What is damaged is as good as gone: the next pull writes it anew."""
+    """What is damaged is as good as gone: the next pull writes it again."""
     try:
         document = json.loads(file.read_bytes())
     except (OSError, ValueError):

@@ -105,7 +105,7 @@ class Tree:
             if not stat.S_ISDIR(mode):
                 self._clear(place)
                 os.mkdir(place, _WRITABLE)
-                if stat.S_ISCHR(mode):  # removed and made anew: nothing of the layers below is in it
+                if stat.S_ISCHR(mode):  # removed and recreated: nothing of the layers below is in it
                     self._mark_opaque(place)
         self._defer(place, entry)
 

@@ -89,7 +89,7 @@ class Web:
         secrets: Secrets = _no_secrets,
     ) -> aiohttp.ClientResponse:
         """Follow redirects, and return the last answer. `Authorization` and `data` go to the first server only;
-        `secrets` is asked anew for each. Raises PullFailed; Unreachable when nobody answered."""
+        `secrets` is asked again for each. Raises PullFailed; Unreachable when nobody answered."""
         first, sent = url, dict(headers)
         for redirects in range(MAX_REDIRECTS + 1):
             try:

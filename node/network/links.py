@@ -47,7 +47,7 @@ def sysctl(name: str, *values: str) -> None:
 
 def _hardware_address(address: ipaddress.IPv4Interface) -> bytes:
     """One that stays: a bridge without takes the lowest of its ports', which changes as pods come and go, and those
-    that know the former one lose their way for seconds."""
+    that know the previous one lose connectivity for seconds."""
     return b"\x0a\x58" + address.ip.packed
 
 

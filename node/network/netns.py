@@ -1,7 +1,7 @@
 """`netns`: the node is a network namespace on the cluster's fabric, and each pod is one on the node's bridge.
 
 Nothing is kept on disk. The namespaces and the addresses that were given out are the holder's (a label of each
-namespace), so an agent that starts anew finds them, and all of it ends with the holder.
+namespace), so an agent that restarts finds them, and all of it ends with the holder.
 """
 
 from __future__ import annotations

@@ -70,7 +70,7 @@ class HostOwner:
             self.release()
 
     def note(self, ports: Iterable[TakenPort]) -> None:
-        """Write down the ports that cannot be had, in place of the former ones."""
+        """Write down the ports that cannot be had, in place of the previous ones."""
         if self.owns:
             with suppress(OSError):  # a full disk must not stop the proxy
                 os.ftruncate(self._fd, os.pwrite(self._fd, orjson.dumps([tuple(each) for each in ports]), 0))

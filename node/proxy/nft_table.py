@@ -53,11 +53,11 @@ from node.network.netfilter.expressions import (
 )
 from node.proxy.rules import DEFAULT_AFFINITY_TIMEOUT_S, Listener, Rule, Table
 
-PREFIX = "balsa-services-"  # of the table's name, which each agent chooses anew
+PREFIX = "balsa-services-"  # of the table's name, which each agent chooses again
 DNAT, SNAT = -100, 100  # the usual priorities
 DOOR = (ADDRESS, PROTOCOL, PORT)
 MAX_CLIENTS = 65_535  # that are remembered; others are led anywhere
-MAX_IDLE_CHAINS = 1000  # beyond what the listeners can use; then the table is made anew
+MAX_IDLE_CHAINS = 1000  # beyond what the listeners can use; then the table is recreated
 AT_ONCE = 500  # backends, after which a batch ends
 MAX_BACKENDS = 1000  # of one listener; with more, its change might not fit into a batch
 

@@ -145,7 +145,7 @@ class _Kernel:
         self._in_force: NftTable | None = None
 
     def start(self) -> None:
-        """A former table serves until the services are known. Without one, an empty table is the trial: it spares
+        """An earlier table serves until the services are known. Without one, an empty table is the trial: it spares
         the time that the kernel takes to delete one."""
         if any(name.startswith(PREFIX) for name in tables(self.place.family)):
             trial(self.place)
@@ -170,7 +170,7 @@ class _Kernel:
         _forget_flows(change, self.place)
 
     def _renew(self, sockets: set[Listener]) -> NftTable:
-        """A new table, then the step from the former one."""
+        """A new table, then the step from the previous one."""
         previous = [name for name in tables(self.place.family) if name.startswith(PREFIX)]
         name = next(name for each in count(1) if (name := f"{PREFIX}{each}") not in previous)
         made = NftTable(name, self.place)

@@ -288,7 +288,7 @@ class Streams:
 
 @dataclass(frozen=True, slots=True)
 class RuntimeEvent:
-    """Something changed; the agent looks at the sandbox anew. Events may be doubled, never lost while
+    """Something changed; the agent looks at the sandbox again. Events may be doubled, never lost while
     subscribed."""
 
     sandbox_id: str

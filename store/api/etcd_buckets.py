@@ -9,7 +9,7 @@
     meta                 consistent_index, term, scheduledCompactRev, finishedCompactRev, confState
 
 Numbers are big-endian. What etcd writes and does not need for its data (its version, members removed) is left
-out, and so are the members when a file is read: who restores names them anew.
+out, and so are the members when a file is read: who restores names them again.
 """
 
 from __future__ import annotations

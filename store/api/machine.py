@@ -103,7 +103,7 @@ class StoreMachine:
         put_in_place()
 
     def load(self, chunks: Iterable[bytes]) -> Loading:
-        """Build everything anew, then swap; a damaged snapshot leaves the old state in place. Raises Damaged."""
+        """Build everything again, then swap; a damaged snapshot leaves the old state in place. Raises Damaged."""
         head = _Head()
         keys = _split(chunks, head)
         first = next(keys, None)

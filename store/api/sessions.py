@@ -5,7 +5,7 @@ kept; every later one is answered with that result. Each write also acknowledges
 longer waits for. A name is forgotten when it is acknowledged or its session ends, and is refused from then on.
 
 A session ends when it is idle, by an entry in the log, or when a bound is exceeded; the least recently used one
-goes first. IDs are random and chosen anew for each proposal, so a session that has ended never comes back.
+goes first. IDs are random and chosen again for each proposal, so a session that has ended never comes back.
 """
 
 from __future__ import annotations

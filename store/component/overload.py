@@ -10,7 +10,7 @@ import time
 from pathlib import Path
 
 MOST_SLOWDOWN = 20.0
-SAMPLE_NS = 50_000_000  # of CPU time, from which the slowdown is measured anew
+SAMPLE_NS = 50_000_000  # of CPU time, from which the slowdown is measured again
 _SCHEDSTAT = Path("/proc/self/schedstat")
 
 

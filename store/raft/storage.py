@@ -109,7 +109,7 @@ def lock_directory(path: Path) -> int:
 
 def is_unused(data_dir: Path, disk: Disk) -> bool:
     """Whether nothing was promised with what the directory holds, as far as this member knows: whom the others know
-    by other data may then begin anew."""
+    by other data may then start over."""
     identity = identities.read(disk, data_dir / "member")
     if identity is None:
         return not disk.list(data_dir / "member")

@@ -131,7 +131,7 @@ class _Link(asyncio.Protocol):
     def connection_lost(self, exc: Exception | None) -> None:
         self.greeted()
         self._late.waiting.clear()
-        self._late = LateMessages(lambda _: None)  # the former one leads back here
+        self._late = LateMessages(lambda _: None)  # the previous one leads back here
         self.owner._lost(self)
         if not self.closed.done():
             self.closed.set_result(None)

@@ -33,7 +33,7 @@ def stores(cluster: Cluster) -> list[str]:
 
 
 def test_from_one_member_to_three_and_back(small: Cluster, tmp_path: Path) -> None:
-    """Nothing that was acknowledged is lost, be it that the leader dies or that everything is started anew."""
+    """Nothing that was acknowledged is lost, be it that the leader dies or that everything is started again."""
     kubectl = Kubectl(kubectls.found()[-1], small.kubeconfig, tmp_path / "cache")
     with Writer(kubectl) as writer:
         writer.wait_for(3)

@@ -1,4 +1,4 @@
-"""A member whose directory was emptied has forgotten what it promised. It does not count until it is added anew,
+"""A member whose directory was emptied has forgotten what it promised. It does not count until it is added again,
 and with `--rejoin` it comes back by itself."""
 
 from __future__ import annotations

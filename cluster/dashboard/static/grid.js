@@ -54,7 +54,7 @@ export class Grid {
     return this.sorted.items.length;
   }
 
-  /** All rows anew. `matches(row)` says which are shown, `nothing` what is said when none is. */
+  /** All rows again. `matches(row)` says which are shown, `nothing` what is said when none is. */
   reset(rows, matches = this.matches, nothing = null) {
     this.matches = matches;
     this.rows = rows;

@@ -67,7 +67,7 @@ export class World extends EventTarget {
     this.dispatchEvent(new Event("time"));
   }
 
-  /** Everything anew: after the first connection, and after each that was lost. */
+  /** Everything again: after the first connection, and after each that was lost. */
   replace(kinds, about) {
     this.kinds = kinds;
     this.about = about;

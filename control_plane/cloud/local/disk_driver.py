@@ -69,7 +69,7 @@ class DiskDriver:
             self._server = await server.serve(self.endpoint, CSI, services)
 
     async def serve_node(self, name: str) -> None:
-        """A node that is made anew has lost its sockets. Raises ImportError, OSError."""
+        """A node that is recreated has lost its sockets. Raises ImportError, OSError."""
         kubelet = self._nodes / name / "kubelet"
         place = kubelet / "plugins_registry" / f"{NAME}-reg.sock"
         if not kubelet.is_dir() or (name in self._of_nodes and place.exists()):

@@ -1,5 +1,5 @@
-"""A daemon that a node does not take fails at once, again and again: it is made anew after a second, then after
-twice the time, fifteen minutes at most. Kept in memory: a loop that starts anew is impatient anew."""
+"""A daemon that a node does not take fails at once, again and again: it is recreated after a second, then after
+twice the time, fifteen minutes at most. Kept in memory: a restarted loop begins with the shortest backoff."""
 
 from __future__ import annotations
 

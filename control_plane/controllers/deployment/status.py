@@ -154,7 +154,7 @@ def deadline_in_s(deployment: Object, status: dict[str, Any], now: float) -> flo
 
 
 def set_condition(conditions: list[Object], wanted: Object, now: float, *, touch: bool = False) -> None:
-    """Put `wanted` in; one that says the same already stays as it is, unless `touch` dates it anew."""
+    """Put `wanted` in; one that says the same already stays as it is, unless `touch` dates it again."""
     current = next((each for each in conditions if each["type"] == wanted["type"]), None)
     same = current is not None and (current["status"], current.get("reason")) == (
         wanted["status"],

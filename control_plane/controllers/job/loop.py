@@ -134,7 +134,7 @@ class JobController(Controller):
             self.queue.add(ORPHAN + meta.key_of(pod))
 
     def _job_changed(self, old: Object, new: Object) -> None:
-        if meta.uid_of(old) != meta.uid_of(new):  # deleted and made anew between two lists
+        if meta.uid_of(old) != meta.uid_of(new):  # deleted and recreated between two lists
             self._job_gone(old)
 
     def _job_gone(self, job: Object) -> None:

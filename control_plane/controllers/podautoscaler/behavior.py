@@ -2,7 +2,7 @@
 
 Stabilisation looks back: up only to the lowest, down only to the highest recommendation of the window. Policies say
 how many replicas may come or go within a period. Both need history, which is kept in memory: after a restart the
-windows begin anew with what is there.
+windows start over with what is there.
 """
 
 from __future__ import annotations

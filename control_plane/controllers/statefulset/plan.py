@@ -2,7 +2,7 @@
 
 Ordered (OrderedReady): pods come up one after another, each only when all before it are running, ready and
 available; they go, and are updated, one after another from the highest ordinal down. Parallel: nothing waits.
-In both a pod that is being deleted is left to go first, and one that has failed is made anew.
+In both a pod that is being deleted is left to go first, and one that has failed is recreated.
 """
 
 from __future__ import annotations
@@ -66,7 +66,7 @@ def _bring_up(
 
 
 def _is_of_newest(stateful_set: Object, number: int, newest: str, current: str) -> bool:
-    """Behind the partition pods stay at the current revision, also when they are made anew."""
+    """Behind the partition pods stay at the current revision, also when they are recreated."""
     if meta.nested(stateful_set, "spec", "updateStrategy", "type", default="RollingUpdate") == "OnDelete":
         return True
     return newest == current or number >= identity.start(stateful_set) + partition(stateful_set)

@@ -38,7 +38,7 @@ def owned(claim: Object, stateful_set: Object, pod: Object) -> Object | None:
 
 
 def is_stale(claim: Object, pod_name: str, pod_uid: str) -> bool:
-    """It belongs to a former pod of that name and will go with it: no new pod may start on it."""
+    """It belongs to an earlier pod of that name and will go with it: no new pod may start on it."""
     return any(
         each["kind"] == "Pod" and each["name"] == pod_name and each["uid"] != pod_uid
         for each in meta.owner_references(claim)

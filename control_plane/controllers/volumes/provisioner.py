@@ -88,7 +88,7 @@ class LocalPathProvisioner(Controller):
         node = self.nodes.get("", name)
         if node is not None:
             return node, ""
-        moved = claims.without_annotation(claim, claims.SELECTED_NODE)  # its pod will be scheduled anew
+        moved = claims.without_annotation(claim, claims.SELECTED_NODE)  # its pod will be rescheduled
         await self.client.update(PERSISTENT_VOLUME_CLAIMS, moved)
         return None, f'node "{name}" not found'
 

@@ -9,7 +9,7 @@ claim, PostFilter gives the devices back, so that others may be chosen.
 Devices stay promised as long as it is not certain that they were not written: an answer may be lost.
 
 Where a node does not offer an extended resource that the pod asks for, devices of a class may stand for it; the
-claim for them exists in the cycle only, until PreBind makes it. One that a former try has left is deleted first.
+claim for them exists in the cycle only, until PreBind makes it. One that an earlier try has left is deleted first.
 """
 
 from __future__ import annotations

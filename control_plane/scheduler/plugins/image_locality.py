@@ -34,7 +34,7 @@ class ImageLocality(ScorePlugin):
 
     def stamp(self, pod: PodInfo) -> Hashable:
         """On how many nodes its images are. (When the number of nodes changes, everything is computed
-        anew.)"""
+        again.)"""
         images = (*pod.images, *pod.volume_images)
         return tuple([self.handle.nodes.image_spread(normalized(image)) for image in images])
 

@@ -119,7 +119,7 @@ def _freed(pod: PodInfo, old: Obj | None, new: Obj | None) -> bool:
 
 
 def _fits(pod: PodInfo, old: Obj | None, new: Obj | None) -> bool:
-    """Whether the node could hold the pod if it were empty: what is on it is the filter's business."""
+    """Whether the node could hold the pod if it were empty: what is on it is left to the filter."""
     if new is None:
         return True
     node = NodeInfo(meta.name_of(new))

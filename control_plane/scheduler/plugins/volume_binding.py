@@ -4,7 +4,7 @@ VolumeBindingArgs: bindTimeoutSeconds (600). For a claim whose class waits for i
 either gives it a volume that exists (by the volume's claimRef) or names the node on the claim
 (`volume.kubernetes.io/selected-node`), upon which the provisioner of its class makes one; then it waits until
 the volume binder has bound them all. A provisioner that cannot takes the annotation away: then the pod is
-scheduled anew.
+rescheduled.
 """
 
 from __future__ import annotations

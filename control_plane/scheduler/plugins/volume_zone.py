@@ -30,7 +30,7 @@ class VolumeZone(PreFilterPlugin, FilterPlugin):
             volume_name = claim["spec"].get("volumeName") if claim is not None else None
             volume = self.handle.storage.volume(volume_name) if volume_name else None
             if volume is None:
-                continue  # VolumeBinding's business
+                continue  # left to VolumeBinding
             for key, value in meta.labels(volume).items():
                 places = frozenset(each.strip() for each in value.split(SEPARATOR))
                 if (key in LABELS or key in LABELS.values()) and "" not in places:

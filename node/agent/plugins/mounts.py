@@ -2,7 +2,7 @@
 
 A kubelet's drivers share their mounts with the machine (`mountPropagation: Bidirectional`). Here nothing may appear
 among the machine's mounts; so the agent has a mount namespace of its own, from which those of pods are made, and
-fetches each volume from the process that answers at the driver's socket. A driver that starts anew finds there what
+fetches each volume from the process that answers at the driver's socket. A driver that restarts finds there what
 it mounted before.
 """
 

@@ -25,7 +25,7 @@ class EmptyDirVolume:
     changes = False
 
     async def set_up(self, request: Request) -> Volume:
-        """Make it once: from then on its owners and modes are the pod's business."""
+        """Make it once: from then on its owners and modes are left to the pod."""
         if not request.directory.is_dir():
             draft = request.directory.with_name(f".{request.directory.name}")
             draft.mkdir(parents=True, exist_ok=True)

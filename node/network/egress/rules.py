@@ -4,7 +4,7 @@
                   taken: it is refused there and then, or handed to the agent's socket (TPROXY)
     processes of the node itself ─ own: marked, so that they come back through the loopback interface ─▶ held …
 
-The table is the node's for as long as its namespace; an agent that starts anew replaces it in one step.
+The table is the node's for as long as its namespace; an agent that restarts replaces it in one step.
 """
 
 from __future__ import annotations

@@ -32,7 +32,7 @@ async def run(
 async def rotate(
     service: Service, logs: Iterable[tuple[str, Path]], max_bytes: int = MAX_BYTES, max_files: int = MAX_FILES
 ) -> None:
-    """Those that are too long begin anew."""
+    """Those that are too long start over."""
     for container_id, path in logs:
         if _is_put_aside(path, max_bytes):
             with contextlib.suppress(RuntimeError_):  # it has ended meanwhile
@@ -44,7 +44,7 @@ async def rotate(
 
 
 def bound(path: Path, max_bytes: int = MAX_BYTES) -> None:
-    """Keep the last part of a log whose writer appends and never opens it anew."""
+    """Keep the last part of a log whose writer appends and never opens it again."""
     with contextlib.suppress(OSError):
         if path.stat().st_size > max_bytes:
             shutil.copyfile(path, f"{path}.1")

@@ -1,4 +1,4 @@
-"""What the runtime keeps on disk, so that an agent that starts anew finds every pod again.
+"""What the runtime keeps on disk, so that an agent that restarts finds every pod again.
 
 <root>/sandboxes/<id>/sandbox.json                   SandboxConfig, addresses, when, whether stopped (agent)
 <root>/sandboxes/<id>/shim.json, shim.sock, shim.log                                     (agent → shim)

@@ -170,7 +170,7 @@ def _one_user(isolation: Isolation, identity: Identity) -> str:
 
 
 def _no_new_privs(config: ContainerConfig, image: UnpackedImage) -> bool:
-    """Set-user-ID programs of the host are none of a pod's business; those of an image are."""
+    """Set-user-ID programs of the host have no effect in a pod; those of an image do."""
     return not config.security.privileged and (config.security.no_new_privs or not image.layers)
 
 

@@ -65,7 +65,7 @@ CASES = {
         False,
         [put(0, INFINITE, b"1"), get(2, 3, (b"1", 1)), get(4, 5, None)],
     ),
-    "a version begins anew after a delete": (
+    "a version starts over after a delete": (
         True,
         [put(0, 1, b"1"), delete(2, 3, (b"1", 1)), put(4, 5, b"2", None), get(6, 7, (b"2", 1))],
     ),

@@ -1,4 +1,4 @@
-"""`balsa logs`: the end of a log, and what follows, also when the supervisor begins the file anew."""
+"""`balsa logs`: the end of a log, and what follows, also when the supervisor begins the file again."""
 
 from __future__ import annotations
 

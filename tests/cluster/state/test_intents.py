@@ -39,7 +39,7 @@ def test_format_1_is_read(tmp_path: Path) -> None:
     assert intents.Join.read(home).authority == b"PEM"
     counts = spec_file.load(home).counts
     assert (counts["schedulers"], counts["cloud_controller_managers"]) == (2, 2)
-    with pytest.raises(StateDamaged, match=r"`balsa up --from /home/me/shop\.balsa` begins it anew"):
+    with pytest.raises(StateDamaged, match=r"`balsa up --from /home/me/shop\.balsa` begins it again"):
         unfinished.check(home)
     assert layout.remove(home) == []
 

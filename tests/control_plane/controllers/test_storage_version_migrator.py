@@ -1,4 +1,4 @@
-"""Objects are written anew: tables of the plan, the loop over an API in memory, and a key of the store changed for
+"""Objects are rewritten: tables of the plan, the loop over an API in memory, and a key of the store changed for
 good through a real apiserver and kubectl."""
 
 from __future__ import annotations

@@ -150,7 +150,7 @@ def remembered(world: World, obj: Obj) -> tuple[str, int] | str:
 
 @pytest.mark.parametrize("seed", range(15))
 def test_tables_change_nothing_but_the_time(seed: int) -> None:
-    """Two schedulers side by side through a random history: one remembers, one computes everything anew."""
+    """Two schedulers side by side through a random history: one remembers, one computes everything again."""
     rng = random.Random(seed)
     nodes = [random_node(rng, f"n{i}") for i in range(12)]
     one, other = World(nodes), World(nodes)

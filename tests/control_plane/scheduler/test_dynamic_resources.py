@@ -203,7 +203,7 @@ async def test_why_not(cluster: Cluster, claims: list[Obj], expected: str) -> No
 
 
 async def test_devices_are_never_given_twice(cluster: Cluster) -> None:
-    """Many at once, and a scheduler that starts anew in the middle."""
+    """Many at once, and a scheduler that restarts in the middle."""
     devices_on(cluster, "n1", *(f"d{n}" for n in range(8)))
     create(cluster, *(claim(ask(count=1 + n % 2), name=f"c{n}") for n in range(8)))
     cluster.add(*(with_claims(f"p{n}", f"c{n}") for n in range(8)))

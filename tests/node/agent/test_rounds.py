@@ -1,4 +1,4 @@
-"""All containers of a pod started anew together: RestartAllContainers (KEP-5532)."""
+"""All containers of a pod started again together: RestartAllContainers (KEP-5532)."""
 
 from __future__ import annotations
 

@@ -82,8 +82,8 @@ SYMLINK, HARD, DEVICE = tarfile.SYMTYPE, tarfile.LNKTYPE, tarfile.CHRTYPE
             [(".wh.a", b""), ("b/.wh.c", b"")], {"a": "deleted", "b": "/", "b/c": "deleted"}, id="whiteouts"
         ),
         pytest.param([(".wh..wh.plnk/", None), (".wh.", b"")], {}, id="whiteouts of nothing"),
-        pytest.param([("a", b"new"), (".wh.a", b"")], {"a": "new"}, id="a file made anew"),
-        pytest.param([(".wh.a", b""), ("a", b"new")], {"a": "new"}, id="a file made anew, in the other order"),
+        pytest.param([("a", b"new"), (".wh.a", b"")], {"a": "new"}, id="a file recreated"),
+        pytest.param([(".wh.a", b""), ("a", b"new")], {"a": "new"}, id="a file recreated, in the other order"),
         pytest.param([], {}, id="nothing"),
         # what an image may not do
         pytest.param([("../../up", b"x"), ("a/../../b", b"y")], {"up": "x", "b": "y"}, id="names that lead out"),
@@ -110,9 +110,9 @@ def test_files(root: Path, entries: list[Entry], expected: dict[str, str]) -> No
     "entries",
     [
         pytest.param([("a/", None), ("a/.wh..wh..opq", b"")], id="as it is written"),
-        pytest.param([(".wh.a", b""), ("a/", None)], id="deleted and made anew"),
-        pytest.param([("a/", None), (".wh.a", b"")], id="deleted and made anew, in the other order"),
-        pytest.param([(".wh.a", b""), ("a/b", b"")], id="deleted and made anew by a file in it"),
+        pytest.param([(".wh.a", b""), ("a/", None)], id="deleted and recreated"),
+        pytest.param([("a/", None), (".wh.a", b"")], id="deleted and recreated, in the other order"),
+        pytest.param([(".wh.a", b""), ("a/b", b"")], id="deleted and recreated by a file in it"),
     ],
 )
 def test_a_directory_that_hides_those_below(root: Path, entries: list[Entry]) -> None:

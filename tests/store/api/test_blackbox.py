@@ -395,7 +395,7 @@ async def test_balsa_answers_as_recorded(name: str, balsa: Gateway) -> None:
 @needs_etcd
 @pytest.mark.asyncio(loop_scope="module")
 async def test_the_recording_is_what_etcd_answers(etcd: Gateway) -> None:
-    """With BALSA_RECORD=1 it is made anew."""
+    """With BALSA_RECORD=1 it is recreated."""
     answers = {name: await etcd.run(script) for name, script in SCRIPTS.items()}
     if os.environ.get("BALSA_RECORD"):
         RECORDED.write_bytes(orjson.dumps(answers, option=orjson.OPT_INDENT_2) + b"\n")

@@ -93,7 +93,7 @@ async def test_changes_count_at_once(reader: FakeReader) -> None:
     reader.add("clusterrolebindings", binding("new", "nodes", subject("User", "eve")), group=GROUP)
     assert (await rbac.authorize(asked))[0] is Decision.ALLOW
     unchanged = rbac.policy
-    assert rbac.policy is unchanged, "nothing changed, nothing is made anew"
+    assert rbac.policy is unchanged, "nothing changed, nothing is recreated"
 
 
 @pytest.mark.parametrize(

@@ -11,7 +11,7 @@ IN_TIME_BYTES = 16 * 1024 * 1024  # what a busy store sends before its client gi
 
 
 def pages_read(sizes: list[int]) -> tuple[list[int], int]:
-    """The lengths of the pages that came, and how often all was read anew because one did not."""
+    """The lengths of the pages that came, and how often all was read again because one did not."""
     pages, failures, at = PageSize(), 0, 0
     came: list[int] = []
     while at < len(sizes):
