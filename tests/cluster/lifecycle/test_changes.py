@@ -27,7 +27,7 @@ def stored(**chosen: object) -> ClusterSpec:
 
 
 @pytest.mark.parametrize(
-    ("request", "expected"),
+    ("change", "expected"),
     [
         pytest.param(ChangeRequest({}), [], id="nothing"),
         pytest.param(
@@ -65,9 +65,9 @@ def stored(**chosen: object) -> ClusterSpec:
         ),
     ],
 )
-def test_what_is_typed_counts_and_all_else_stays(request: ChangeRequest, expected: list[str]) -> None:
+def test_what_is_typed_counts_and_all_else_stays(change: ChangeRequest, expected: list[str]) -> None:
     before = stored()
-    after = changes.apply(before, request)
+    after = changes.apply(before, change)
     assert list(changes.differences(before, after)) == expected
     if not expected:
         assert after == before
@@ -95,12 +95,12 @@ def test_a_second_ip_family_stays(home: Home) -> None:
         changes.apply(spec, ChangeRequest({"ip_family": "ipv4"}))
 
 
-@pytest.mark.parametrize("request", [ChangeRequest({"network": "loopback"})], ids=str)
-def test_what_a_cluster_keeps(request: ChangeRequest) -> None:
+@pytest.mark.parametrize("change", [ChangeRequest({"network": "loopback"})], ids=str)
+def test_what_a_cluster_keeps(change: ChangeRequest) -> None:
     with pytest.raises(
         ClusterError, match=r"of an existing cluster cannot be changed: it is .*; nothing was changed"
     ):
-        changes.apply(stored(stores=1), request)
+        changes.apply(stored(stores=1), change)
 
 
 @pytest.fixture
