@@ -24,9 +24,9 @@ from cluster.chaos.settings import REPEATED, SINGLE
 from cluster.chaos.words import BadPlan
 from cluster.client import ClusterClient
 from cluster.commands.hints import as_typed
+from cluster.commands.parser import complain
 from cluster.errors import ClusterError
 from cluster.faults.kinds import KINDS, OPTIONS, POD_KILL
-from cluster.lifecycle.progress import error_line
 from cluster.report import files
 from cluster.state import spec_file
 from store.component import output
@@ -95,7 +95,7 @@ def run(args: Namespace) -> int:
             raise BadPlan(f"{args.action} takes none of the flags of a run")
         return {None: _run, "inject": _inject, "ls": _list, "heal": _heal}[args.action](args)
     except ClusterError as error:
-        print(error_line(sys.stderr, as_typed(str(error))), file=sys.stderr)
+        complain(str(error))
         return EXIT_BAD_PLAN if isinstance(error, BadPlan) else 1 if args.action else EXIT_UNPROVEN
 
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import math
 import re
-import sys
 from argparse import ArgumentParser, ArgumentTypeError, Namespace, RawDescriptionHelpFormatter
 from collections.abc import Callable
 from typing import TypeVar
@@ -12,8 +11,7 @@ from typing import TypeVar
 from cluster.bench import plan
 from cluster.bench.plan import BadUsage
 from cluster.chaos.words import BadPlan
-from cluster.commands.hints import as_typed
-from cluster.lifecycle.progress import error_line
+from cluster.commands.parser import complain
 from store.component import output
 
 T = TypeVar("T")
@@ -43,11 +41,7 @@ def arguments(parser: ArgumentParser) -> None:
     parser.add_argument(
         "--clean", action="store_true", help="remove what killed runs have left, and measure nothing"
     )
-    _load_arguments(
-        parser.add_argument_group(
-            "the load; a list such as 1,16,64 gives a measurement for each"
-        ).add_argument
-    )
+    _load_arguments(parser)
     output.add_flag(results := parser.add_argument_group("the results"), "text")
     add = results.add_argument
     add("--report", metavar="FILE", help="write an HTML report with charts")
@@ -63,75 +57,28 @@ def arguments(parser: ArgumentParser) -> None:
     add("--user", metavar="NAME[:PASSWORD]", help="its user; without the password, that is asked for")
 
 
-def _load_arguments(add: Callable[..., object]) -> None:
-    counts = _list(_number(int, 1, MAX_CLIENTS))
-    add(
-        "--clients",
-        type=counts,
-        metavar="N,...",
-        help="connections, each with one request at a time (default: 16 or 1)",
-    )
-    add(
-        "--seconds",
-        type=_seconds(0.1),
-        metavar="N",
-        help="of each measurement (default: 10; 15 with a fault)",
-    )
-    add(
-        "--warm-up",
-        type=_seconds(0),
-        metavar="N",
-        help="seconds before it, not counted (default: a fifth, up to 2)",
-    )
-    add(
-        "--rate",
-        type=_number(float, 0.01, MAX_RATE),
-        metavar="N",
-        help="send N per second; latency counts from when due",
-    )
-    add(
-        "--encoding",
-        type=_list(_choice(plan.ENCODINGS)),
-        metavar="E,...",
-        help="protobuf (default), json or table",
-    )
-    add(
-        "--kind",
-        type=_list(_choice(plan.KINDS)),
-        metavar="K,...",
-        help="of the objects: pod (default) or configmap",
-    )
-    add(
-        "--size",
-        type=_bytes(MAX_SIZE_BYTES),
-        metavar="BYTES",
-        help="of a value (default: 256) or an object, as 16KiB",
-    )
-    add(
-        "--objects",
-        type=_number(int, 1, MAX_OBJECTS),
-        metavar="N",
-        help="how many are read, listed or changed",
-    )
-    add(
-        "--watchers",
-        type=counts,
-        metavar="N,...",
-        help="of a watch workload, whose clients write (default: 10)",
-    )
-    add("--image", metavar="IMAGE", help="of pod-start (default: Kubernetes' pause image)")
-    add(
-        "--fault",
-        action="append",
-        default=[],
-        help="a fault of balsa chaos, such as 'kill store leader'; repeatable",
-    )
-    add(
-        "--max-write",
-        type=_bytes(MAX_WRITE_BYTES),
-        metavar="BYTES",
-        help="end a measurement there (default: 256MiB)",
-    )
+def _load_arguments(parser: ArgumentParser) -> None:
+    add = parser.add_argument_group(
+        "the load; a list such as 1,16,64 gives a measurement for each"
+    ).add_argument
+    counts, rate = _list(_number(int, 1, MAX_CLIENTS)), _number(float, 0.01, MAX_RATE)
+    encodings, kinds = _list(_choice(plan.ENCODINGS)), _list(_choice(plan.KINDS))
+    for flag, parse, metavar, text in (
+        ("--clients", counts, "N,...", "connections, each with one request at a time (default: 16 or 1)"),
+        ("--seconds", _seconds(0.1), "N", "of each measurement (default: 10; 15 with a fault)"),
+        ("--warm-up", _seconds(0), "N", "seconds before it, not counted (default: a fifth, up to 2)"),
+        ("--rate", rate, "N", "send N per second; latency counts from when due"),
+        ("--encoding", encodings, "E,...", "protobuf (default), json or table"),
+        ("--kind", kinds, "K,...", "of the objects: pod (default) or configmap"),
+        ("--size", _bytes(MAX_SIZE_BYTES), "BYTES", "of a value (default: 256) or an object, as 16KiB"),
+        ("--objects", _number(int, 1, MAX_OBJECTS), "N", "how many are read, listed or changed"),
+        ("--watchers", counts, "N,...", "of a watch workload, whose clients write (default: 10)"),
+        ("--image", str, "IMAGE", "of pod-start (default: Kubernetes' pause image)"),
+        ("--max-write", _bytes(MAX_WRITE_BYTES), "BYTES", "end a measurement there (default: 256MiB)"),
+    ):
+        add(flag, type=parse, metavar=metavar, help=text)
+    text = "a fault of balsa chaos, such as 'kill store leader'; repeatable"
+    add("--fault", action="append", default=[], help=text)
 
 
 def run(args: Namespace) -> int:
@@ -143,7 +90,7 @@ def run(args: Namespace) -> int:
     try:
         return session.clean(args) if args.clean else session.measure(args)
     except (BadUsage, BadPlan) as error:
-        print(error_line(sys.stderr, as_typed(str(error))), file=sys.stderr)
+        complain(str(error))
         return 2
 
 
