@@ -1,0 +1,78 @@
+"""Users that headers name: impersonation, and a front proxy."""
+
+from __future__ import annotations
+
+import pytest
+
+from control_plane.api.errors import StatusError
+from control_plane.apiserver.authn.front_proxy import extra_headers
+from control_plane.apiserver.authn.impersonation import Impersonation, impersonate, read_headers
+from control_plane.apiserver.authn.user import UserInfo
+from control_plane.apiserver.authz.interface import Decision
+from tests.control_plane.apiserver.authn.fakes import request
+from tests.tables import outcome, parsed
+
+ANN = UserInfo("ann")
+IN, OUT = "system:authenticated", "system:unauthenticated"
+
+
+@pytest.mark.parametrize(
+    ("user", "groups", "expected"),
+    [
+        ("bob", (), (IN,)),
+        ("zoe", ("g",), ("g", IN)),
+        ("bob", (IN,), (IN,)),
+        ("bob", (OUT,), (OUT,)),
+        ("system:anonymous", (), (OUT,)),
+        ("system:anonymous", (OUT,), (OUT,)),
+        ("system:serviceaccount:ns:a", (), ("system:serviceaccounts", "system:serviceaccounts:ns", IN)),
+        ("system:serviceaccount:ns:a", ("g",), ("g", IN)),
+    ],
+)
+def test_the_groups_of_an_impersonated_user(user: str, groups: tuple, expected: tuple) -> None:
+    assert Impersonation(parsed(user), groups=groups).resulting_user().groups == expected
+
+
+def test_each_part_needs_its_own_permission() -> None:
+    wanted = Impersonation("system:serviceaccount:ns:a", "u", ("g",), {"k": ("v", "w")})
+    assert [
+        (each.resource, each.subresource, each.namespace, each.name) for each in wanted.questions(ANN)
+    ] == [
+        ("serviceaccounts", "", "ns", "a"),
+        ("groups", "", "", "g"),
+        ("userextras", "k", "", "v"),
+        ("userextras", "k", "", "w"),
+        ("uids", "", "", "u"),
+    ]
+
+
+@pytest.mark.parametrize(("name", "shown"), [("Group", "v"), ("Uid", "v"), ("Extra-k", "k")])
+def test_nothing_is_impersonated_without_a_user(name: str, shown: str) -> None:
+    found = outcome(StatusError, read_headers, request([(f"Impersonate-{name}", "v")]))
+    assert found == f"requested ['{shown}'] without impersonating a user"
+    assert read_headers(request([("Impersonate-Other", "v")])) is None
+
+
+@pytest.mark.parametrize(
+    ("groups", "values", "is_refused"), [(129, 127, False), (129, 128, True), (200, 200, True)]
+)
+def test_at_most_256_values_are_impersonated(groups: int, values: int, is_refused: bool) -> None:
+    headers = [("Impersonate-Group", "g")] * groups + [("Impersonate-Extra-k", "v")] * values
+    found = outcome(StatusError, read_headers, request([("Impersonate-User", "bob"), *headers]))
+    assert (found == "more than 256 values to impersonate") is is_refused
+
+
+@pytest.mark.parametrize("decision", [Decision.DENY, Decision.NO_OPINION])
+async def test_only_a_permission_permits(decision: Decision) -> None:
+    class Authorizer:
+        async def authorize(self, _):
+            return decision, ""
+
+    assert await impersonate(request(), ANN, Authorizer()) is ANN
+    with pytest.raises(StatusError, match='User "ann" cannot impersonate resource "users"'):
+        await impersonate(request([("Impersonate-User", "bob")]), ANN, Authorizer())
+
+
+def test_names_of_extras_are_decoded() -> None:
+    headers = [("X-Extra-A%2Fb", "1"), ("x-extra-a%2fb", "2"), ("Other", "3"), ("Y-c", "4")]
+    assert extra_headers(request(headers), ["X-Extra-", "Y-"]) == {"a/b": ("1", "2"), "c": ("4",)}

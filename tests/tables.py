@@ -1,0 +1,38 @@
+"""Helpers for tests that are tables of inputs and results."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Awaitable, Callable
+from typing import Any
+
+
+def parsed(value: Any) -> Any:
+    """Copy a value through JSON. As in real input, no string of the copy is the same object as a constant."""
+    return json.loads(json.dumps(value))
+
+
+def outcome(errors: Any, function: Callable[..., Any], *arguments: Any, **named: Any) -> Any:
+    """Return the function's result, or the message of one of `errors`."""
+    try:
+        return function(*arguments, **named)
+    except errors as error:
+        return str(error)
+
+
+async def awaited(errors: Any, call: Awaitable[Any]) -> Any:
+    """Return the call's result, or the message of one of `errors`."""
+    try:
+        return await call
+    except errors as error:
+        return str(error)
+
+
+class Clock:
+    """A clock that moves when the test sets it."""
+
+    def __init__(self, now_s: float = 1000.0) -> None:
+        self.now_s = now_s
+
+    def __call__(self) -> float:
+        return self.now_s
