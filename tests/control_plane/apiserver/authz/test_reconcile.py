@@ -1,0 +1,133 @@
+"""Default roles and bindings are extended, and nothing is taken from them."""
+
+from __future__ import annotations
+
+import pytest
+
+from control_plane.api import errors
+from control_plane.apiserver.authz.bootstrap import policy, reconcile
+from control_plane.apiserver.authz.bootstrap.policy import rule
+from tests.tables import parsed
+
+METADATA = {"name": "a", "labels": {"k": "default"}, "annotations": {policy.AUTO_UPDATE: "true"}}
+ROLE = {"metadata": METADATA, "rules": [rule("get | core | pods")]}
+BINDING = {"metadata": METADATA, "roleRef": {"name": "a"}, "subjects": [{"name": "default"}]}
+GATHERING = {"metadata": METADATA, "rules": [], "aggregationRule": {"clusterRoleSelectors": [{"a": 1}]}}
+
+
+class Storage:
+    def __init__(self, stored: dict | None, *failures: Exception) -> None:
+        self.stored, self.failures, self.writes = parsed(stored), list(failures), []
+
+    async def get(self, *_):
+        if self.failures:
+            raise self.failures.pop()
+        return self.stored
+
+    async def create(self, _group, _resource, obj) -> None:
+        self.stored = obj
+        self.writes.append("create")
+
+    async def update(self, _group, _resource, obj) -> None:
+        self.stored = obj
+        self.writes.append("update")
+
+    async def delete(self, *_) -> None:
+        self.writes.append("delete")
+
+
+def annotated(value: str) -> dict:
+    return {"metadata": METADATA | {"annotations": {policy.AUTO_UPDATE: value}}}
+
+
+@pytest.mark.parametrize(
+    ("wanted", "changes", "writes", "result"),
+    [
+        (ROLE, {}, [], {}),
+        (ROLE, {"rules": [rule("* | * | *")], "more": []}, [], None),
+        (
+            ROLE,
+            {"rules": [rule("list | core | pods")]},
+            ["update"],
+            {"rules": [rule("list | core | pods"), *ROLE["rules"]]},
+        ),
+        (ROLE, {"rules": None, **annotated("false")}, [], None),
+        *(
+            (ROLE, {"rules": None, **annotated(each)}, ["update"], annotated(each))
+            for each in ("False", "no")
+        ),
+        (ROLE, {"metadata": {"name": "a"}}, ["update"], {}),
+        (ROLE, {"metadata": METADATA | {"labels": {"k": "own"}}}, [], None),
+        (BINDING, {}, [], {}),
+        (
+            BINDING,
+            {"subjects": [{"name": "own"}]},
+            ["update"],
+            {"subjects": [{"name": "own"}, {"name": "default"}]},
+        ),
+        (BINDING, {"roleRef": {"name": "b"}}, ["delete", "create"], {}),
+        (
+            GATHERING,
+            {"aggregationRule": {"clusterRoleSelectors": [{"b": 2}]}},
+            ["update"],
+            {"aggregationRule": {"clusterRoleSelectors": [{"b": 2}, {"a": 1}]}},
+        ),
+    ],
+)
+async def test_what_becomes_of_a_changed_object(wanted: dict, changes: dict, writes: list, result) -> None:
+    storage = Storage(wanted | changes)
+    await reconcile.ensure(storage, "roles", wanted)
+    assert (storage.writes, storage.stored) == (writes, wanted | (changes if result is None else result))
+
+
+def test_what_storage_leaves_out_is_no_difference() -> None:
+    assert reconcile.extended({"metadata": {}}, {"metadata": {}, "rules": []}) is None
+    assert reconcile.extended({"metadata": METADATA}, ROLE) == ROLE
+
+
+@pytest.mark.parametrize(
+    "race",
+    [
+        errors.conflict("", "roles", "a", "m"),
+        errors.already_exists("", "roles", "a"),
+        errors.not_found("", "roles", "a"),
+    ],
+)
+async def test_a_race_with_another_server_is_tried_five_times(race: Exception) -> None:
+    await reconcile.ensure(storage := Storage(None, *[race] * 4), "roles", ROLE)
+    assert storage.writes == ["create"]
+    for failures in ([race] * 5, [errors.internal("broken")]):
+        with pytest.raises(errors.StatusError):
+            await reconcile.ensure(Storage(None, *failures), "roles", ROLE)
+
+
+@pytest.mark.parametrize(
+    ("line", "expected"),
+    [
+        ("urls get post | /a /b", {"nonResourceURLs": ["/a", "/b"], "verbs": ["get", "post"]}),
+        (
+            "watch | apps core extensions | pods",
+            {"apiGroups": ["apps", "", "extensions"], "resources": ["pods"], "verbs": ["watch"]},
+        ),
+        (
+            "get | core | pods | a b",
+            {"apiGroups": [""], "resources": ["pods"], "verbs": ["get"], "resourceNames": ["a", "b"]},
+        ),
+    ],
+)
+def test_a_line_of_the_tables(line: str, expected: dict) -> None:
+    assert rule(line) == expected
+
+
+def test_controllers_are_bound_to_their_roles_and_only_roles_have_a_namespace() -> None:
+    bindings = {each["metadata"]["name"]: each for each in policy.cluster_role_bindings()}
+    name = "system:controller:deployment-controller"
+    assert bindings[name]["roleRef"]["name"] == name
+    assert bindings[name]["subjects"] == [
+        {"kind": "ServiceAccount", "name": "deployment-controller", "namespace": "kube-system"}
+    ]
+    assert [(each["kind"], each["name"]) for each in bindings["cluster-admin"]["subjects"]] == [
+        ("Group", "system:masters")
+    ]
+    assert not any("namespace" in each["metadata"] for each in bindings.values())
+    assert all(each["metadata"]["namespace"] for part in policy.namespaced() for each in part)
