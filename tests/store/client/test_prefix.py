@@ -2,15 +2,26 @@
 
 from __future__ import annotations
 
-from store.client import Compare, KeyValue, Op, RangeResponse, TxnResponse
+from control_plane.apiserver.storage import prefix
 from store.client.prefix import Renaming
+from store.client.types import (
+    Compare,
+    DeleteRangeResponse,
+    Event,
+    KeyValue,
+    Op,
+    PutResponse,
+    RangeResponse,
+    TxnResponse,
+)
+from tests.tables import parsed
 
 RENAMING = Renaming({b"/registry": b"/shop"})
 
 
 def test_both_ends_of_every_range_get_the_prefix():
-    def txn(prefix):
-        ends = prefix + b"/pods/", prefix + b"/pods0"
+    def txn(root):
+        ends = root + b"/pods/", root + b"/pods0"
         inner = Op.txn([], [Op.put(ends[0], b"/registry")], [Op.delete(*ends)])
         return Op.txn([Compare.version(ends[0], ">", 0, ends[1])], [Op.range(*ends)], [inner])
 
@@ -27,3 +38,19 @@ def test_answers_have_the_callers_names():
         return TxnResponse(3, True, [RangeResponse(3, [KeyValue(key, b"/shop")])])
 
     assert RENAMING.response(answer(b"/shop/a")) == answer(b"/registry/a")
+
+
+def test_earlier_values_and_events_have_the_callers_names():
+    stored, known = KeyValue(b"/shop/a"), KeyValue(b"/registry/a")
+    for before, after in ((stored, known), (None, None)):
+        assert RENAMING.response(PutResponse(3, before)) == PutResponse(3, after)
+        assert RENAMING.event(Event(stored, "DELETE", before)) == Event(known, "DELETE", after)
+    assert RENAMING.response(DeleteRangeResponse(3, 1, [stored])) == DeleteRangeResponse(3, 1, [known])
+
+
+def test_a_key_beside_the_prefix_gets_its_own_name_back():
+    renaming = prefix.renaming("/shop")
+    assert renaming.stored(prefix.FORMAT_KEY) == b"/shop.balsa_format"
+    assert renaming.event(Event(KeyValue(b"/shop.balsa_format"))).kv.key == prefix.FORMAT_KEY
+    assert prefix.renaming(parsed("/registry")) is None
+    assert prefix.renaming("/a").stored(b"/registry/b") == b"/a/b"

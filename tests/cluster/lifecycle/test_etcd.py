@@ -1,0 +1,135 @@
+"""A cluster takes only a free prefix of an existing etcd, and deletes only what is its own."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from cluster.cluster_spec import ClusterSpec
+from cluster.errors import ClusterError
+from cluster.home import Home
+from cluster.lifecycle import etcd
+from cluster.store_access import StoreAccess
+from store.client import PermissionDenied, StoreError, Unavailable
+from tests.store.in_memory import MemoryStore, status
+
+SERVER = "http://127.0.0.1:1"
+SPEC = ClusterSpec(token="mm", etcd_servers=SERVER, etcd_prefix="/team/shop")
+MARK, MOVING = "/team/shop.balsa_owner", "/team/shop.balsa_moving"
+NEIGHBOURS = {"/registry/pods/a": "", "/team/shop-2/pods/a": "", "/team/shop0": "", "/team/shop.other": ""}
+
+
+@pytest.fixture
+def store(monkeypatch) -> MemoryStore:
+    return MemoryStore(monkeypatch)
+
+
+@pytest.fixture
+def home(tmp_path) -> Home:
+    return Home(tmp_path)
+
+
+def claim(home: Home, may_take: bool, **options: bool) -> None:
+    etcd.ask(StoreAccess.of(home, SPEC), lambda client: etcd.claim(client, home, SPEC, may_take, **options))
+
+
+def test_a_new_cluster_marks_a_free_prefix_and_finds_it_again(store: MemoryStore, home: Home) -> None:
+    store.put(NEIGHBOURS | {"compact_rev_key": "1", "/team/shop.balsa_format": "3"})
+    before = store.values()
+    etcd.require(home, SPEC)
+    assert store.values() == before | {MARK: f"mm {home.root}"}
+    store.put({"/team/shop/pods/a": ""})
+    claim(home, may_take=False)
+
+
+@pytest.mark.parametrize(
+    ("values", "reason"),
+    [
+        ({"/team/shop/pods/a": ""}, "has keys of somebody else"),
+        ({"/team/shop/": ""}, "has keys of somebody else"),
+        ({MARK: ""}, "has keys of somebody else"),
+        ({MARK: "aa /home/a b"}, "belongs to another cluster, made in /home/a b; choose"),
+        ({MARK: "zz /home/z"}, "etcdctl del --prefix /team/shop/; etcdctl del --prefix /team/shop.balsa_$"),
+        ({MARK: "mm /home/m", MOVING: ""}, "a move to the prefix /team/shop .* has not finished"),
+        ({"/team.balsa_owner": "aa /home/a"}, "/team/shop lies inside /team"),
+    ],
+)
+def test_a_prefix_that_is_not_free_is_left_as_it_is(store: MemoryStore, home: Home, values, reason) -> None:
+    store.put(values)
+    with pytest.raises(ClusterError, match=reason):
+        etcd.require(home, SPEC)
+    assert store.values() == values
+
+
+def test_a_cluster_that_has_been_up_takes_no_empty_prefix(store: MemoryStore, home: Home) -> None:
+    home.good_spec.parent.mkdir(parents=True, exist_ok=True)
+    home.good_spec.touch()
+    with pytest.raises(ClusterError, match="does not hold this cluster"):
+        etcd.require(home, SPEC)
+    assert store.values() == {}
+
+
+def test_a_move_is_marked_and_may_begin_anew(store: MemoryStore, home: Home) -> None:
+    for _ in range(2):
+        claim(home, may_take=True, for_move=True)
+        assert set(store.values()) == {MARK, MOVING}
+
+
+def test_outer_prefixes_are_checked_as_far_as_the_user_may_read(store: MemoryStore, home: Home) -> None:
+    store.refusals[b"/a/b.balsa_owner"] = PermissionDenied("etcdserver: permission denied")
+    store.put({"/a.balsa_owner": "aa", "/.balsa_owner": "aa"})
+    with pytest.raises(ClusterError, match="lies inside /a,"):
+        etcd.require(home, replace(SPEC, etcd_prefix="/a/b/c"))
+    etcd.require(home, SPEC)
+
+
+@pytest.mark.parametrize("owner", ["mm {}", "aa {}", "mm /elsewhere", None])
+def test_a_failed_start_deletes_only_under_its_own_mark(store: MemoryStore, home: Home, owner) -> None:
+    values = NEIGHBOURS | {"/team/shop/pods/a": ""} | ({MARK: owner.format(home.root)} if owner else {})
+    store.put(values)
+    etcd.release(home, SPEC)
+    assert store.values() == (NEIGHBOURS if owner == "mm {}" else values)
+
+
+@pytest.mark.parametrize(
+    ("version", "is_too_old"),
+    [("2.9.9", True), ("3.3.27", True), ("3", True), ("3.4", False), ("3.10.0", False)],
+)
+def test_the_oldest_etcd(store: MemoryStore, home: Home, version: str, is_too_old: bool) -> None:
+    store.statuses[""] = status(version=version)
+    if is_too_old:
+        with pytest.raises(ClusterError, match=f"is etcd {version}, and Balsa needs"):
+            etcd.require(home, SPEC)
+    else:
+        etcd.require(home, SPEC)
+    assert (store.values() == {}) is is_too_old
+
+
+@pytest.mark.parametrize(
+    ("prefix", "error", "ending"),
+    [
+        ("/a", PermissionDenied("permission denied"), "on the prefix /a, and on compact_rev_key"),
+        ("/z", PermissionDenied("permission denied"), "on the prefix /z, and on compact_rev_key"),
+        ("/registry", PermissionDenied("permission denied"), "compact_rev_key and balsa_format"),
+        ("/a", PermissionDenied("authentication failed"), "failed; it refuses this user and password"),
+        ("/a", StoreError("permission denied"), ": permission denied"),
+    ],
+)
+def test_an_error_is_explained(store: MemoryStore, home: Home, prefix: str, error, ending: str) -> None:
+    store.statuses[""] = error
+    with pytest.raises(ClusterError, match=f"^cannot use the etcd at {SERVER}.*{ending}$"):
+        etcd.require(home, replace(SPEC, etcd_prefix="/" + prefix[1:]))
+
+
+def test_each_member_describes_itself(store: MemoryStore) -> None:
+    urls = [f"http://127.0.0.1:{each}" for each in range(1, 6)]
+    answers = [status(member_id=int("500"), leader=each) for each in (500, 400, 600, 0)]
+    store.statuses = dict(zip(urls, [*answers, Unavailable(f"{urls[4]}: refused")], strict=True))
+    assert [etcd.shown(each) for each in etcd.members(StoreAccess(",".join(urls)))] == [
+        f"{urls[0]} is leader, version 3.6.0",
+        f"{urls[1]} is follower, version 3.6.0",
+        f"{urls[2]} is follower, version 3.6.0",
+        f"{urls[3]} is without a leader, version 3.6.0",
+        f"{urls[4]} does not answer: refused",
+    ]

@@ -1,0 +1,64 @@
+"""A store without members: every `StoreClient` of a test reaches one key-value store in this process."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+from msgspec.structs import astuple
+
+from store.client import StoreClient, channel_codec
+from store.client import types as t
+from store.client.transport import Transport
+from store.lease.table import LeaseTable
+from store.mvcc import messages as kv
+from store.mvcc.store import MvccStore
+
+
+class MemoryStore:
+    """`refusals` has errors by the key whose reading they refuse; `statuses` has answers or errors by endpoint."""
+
+    def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
+        self.store = MvccStore(LeaseTable())
+        self.refusals: dict[bytes, Exception] = {}
+        self.statuses: dict[str, t.StatusResponse | Exception] = {"": status()}
+        monkeypatch.setattr(Transport, "_route", lambda _, operation, needs_leader: self._operate(operation))
+        monkeypatch.setattr(StoreClient, "status", lambda _, endpoint="": self._status(endpoint))
+
+    def put(self, values: dict[str, str]) -> None:
+        for key, value in values.items():
+            self.store.put(kv.PutRequest(key.encode(), value.encode()))
+
+    def values(self) -> dict[str, str]:
+        found = self.store.range(kv.RangeRequest(b"\0", b"\0")).kvs
+        return {each.key.decode(): each.value.decode() for each in found}
+
+    async def _operate(self, operation: t.Operation) -> t.Response:
+        if refusal := self.refusals.get(getattr(operation, "key", b"")):
+            raise refusal
+        request = _request(operation).request
+        if isinstance(request, kv.TxnRequest):
+            return channel_codec.result(self.store.txn(request))
+        return channel_codec.result(self.store.txn(kv.TxnRequest([], [_request(operation)])).responses[0])
+
+    async def _status(self, endpoint: str) -> t.StatusResponse:
+        if isinstance(found := self.statuses[endpoint], Exception):
+            raise found
+        return found
+
+
+def status(**changes: Any) -> t.StatusResponse:
+    usual = dict.fromkeys(t.StatusResponse.__struct_fields__, 0)
+    return t.StatusResponse(**usual | {"endpoint": "http://127.0.0.1:1", "version": "3.6.0"} | changes)
+
+
+def _request(operation: t.Operation) -> kv.RequestOp:
+    if isinstance(operation, t.TxnOp):
+        compares = channel_codec.write_op(t.TxnOp(operation.compares)).request.compare
+        branches = ([*map(_request, each)] for each in (operation.success, operation.failure))
+        return kv.RequestOp(request_txn=kv.TxnRequest(compares, *branches))
+    if isinstance(operation, t.RangeOp):
+        return kv.RequestOp(request_range=kv.RangeRequest(*astuple(operation)))
+    if isinstance(operation, t.DeleteOp):
+        return kv.RequestOp(request_delete_range=kv.DeleteRangeRequest(*astuple(operation)))
+    return channel_codec.write_op(operation)
