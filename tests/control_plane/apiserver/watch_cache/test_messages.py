@@ -23,3 +23,16 @@ def test_a_message_is_kept_until_its_object_changes_and_only_within_the_bound(mo
     cache.apply("a", None, 3)
     assert not is_kept("a", a)
     assert is_kept("b", b)
+
+
+def test_each_revision_of_an_object_has_its_own_message():
+    old, new = (
+        b'{"apiVersion":"v1","kind":"ConfigMap","data":{"k":"%b"}}' % each for each in (b"old", b"new")
+    )
+    cache = ResourceCache()
+    for revision, raw in enumerate((old, new), 1):
+        cache.apply("a", Entry(raw, revision), revision)
+    current = cache.message("a", new)
+    assert current.endswith(b"new")
+    assert cache.message("a", old).endswith(b"old")
+    assert cache.message("a", new) is current
