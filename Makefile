@@ -104,7 +104,8 @@ interruptions: .venv/.dev ## kill each command at each of its steps, and check t
 gallery: .venv/.dev ## sweep the example operators, each with its bug (the repaired ones: ARGS="--twins 1")
 	@$(BIN)/python -m tests.examples.operators.gallery $(ARGS)
 
-fuzz: .venv/.dev ## send malformed input to every network parser (ARGS="--seconds 300 --target http2")
+fuzz: .venv/.dev ## test the C extension under AddressSanitizer, then fuzz the parsers (ARGS="--target http2")
+	@$(BIN)/python -m tests.fuzz.native
 	@$(BIN)/pip install --quiet --disable-pip-version-check atheris
 	@$(BIN)/python -m tests.fuzz $(ARGS)
 
