@@ -1,0 +1,105 @@
+"""The entries of the proxy's table follow each change of the services. No kernel is asked."""
+
+from __future__ import annotations
+
+import socket
+import sys
+import zlib
+from collections import defaultdict
+from ipaddress import ip_address, ip_network
+
+import pytest
+
+from node.network.netfilter.batch import Batch
+from node.proxy.nft_table import NftTable, Place
+from node.proxy.rules import Backend, Listener, Rule
+
+PLACES = {
+    4: Place("172.30.0.11", ip_network("10.244.1.0/24"), (ip_network("172.30.0.0/24"),)),
+    6: Place("fd00::11", ip_network("fd01::/64"), (ip_network("fd00::/64"),)),
+}
+
+
+class Kernel:
+    """Keeps the maps and chains, and refuses what the kernel would: an entry that exists, or a missing one."""
+
+    def __init__(self, monkeypatch, version: int = 4) -> None:
+        self.maps, self.chains, self.services = defaultdict(dict), [], {}
+        monkeypatch.setattr(Batch, "add_entries", lambda _, table, name, entries: self._add(name, entries))
+        monkeypatch.setattr(
+            Batch, "delete_entries", lambda _, table, name, keys: [self.maps[name].pop(each) for each in keys]
+        )
+        monkeypatch.setattr(Batch, "add_chain", lambda _, table, name, *hook: self.chains.append(name))
+        self.table, batch = NftTable("t", PLACES[version]), Batch(PLACES[version].family)
+        self.table.create(batch)
+        self.table.open(batch)
+
+    def _add(self, name: str, entries: dict) -> None:
+        assert self.maps[name].keys().isdisjoint(entries)
+        assert all(each in self.chains for each in entries.values() if isinstance(each, str))
+        self.maps[name] |= entries
+
+    def change(self, services: dict[Listener, Rule]) -> int:
+        gone, self.services = self.services, services
+        batches = list(self.table.changes(gone, services))
+        assert len(set(self.chains)) == len(self.chains)
+        return len(batches)
+
+    def entries(self) -> dict[str, dict]:
+        return {name: each for name, each in self.maps.items() if each}
+
+
+def target(address, port: int) -> bytes:
+    return ip_address(address).packed + port.to_bytes(2) + bytes(2)
+
+
+def key(address, port: int) -> bytes:
+    return ip_address(address).packed + bytes([socket.IPPROTO_TCP, 0, 0, 0]) + port.to_bytes(2) + bytes(2)
+
+
+def number(value: int) -> bytes:
+    return value.to_bytes(4, sys.byteorder)
+
+
+@pytest.mark.parametrize("version", [4, 6])
+def test_a_node_port_comes_changes_and_goes(monkeypatch, version: int) -> None:
+    kernel, place = Kernel(monkeypatch, version), PLACES[version]
+    own, other, service = place.pods[5], place.pods[-1] + 5, key(place.node_ip, 30000)
+    hairpins = {"hairpins": {own.packed * 2: b""}}
+    for pods in ([own, other], [other], [other, own]):
+        rule = Rule("ns/s", tuple(Backend(str(each), 80) for each in pods), on_every_node=True)
+        kernel.change({Listener(place.node_ip, 30000, "TCP"): rule})
+        assert kernel.entries() == hairpins | {
+            "doors": {service: f"of-{len(pods)}"},
+            "node-ports": {service[-8:]: f"node-of-{len(pods)}"},
+            "backends": {service + number(at): target(each, 80) for at, each in enumerate(pods)},
+        }
+    kernel.change({})
+    assert kernel.entries() == hairpins
+
+
+def test_affinity_and_source_ranges(monkeypatch) -> None:
+    kernel, clients = Kernel(monkeypatch), (ip_network("192.0.2.0/24"),)
+    rule = Rule("ns/s", (Backend("10.244.0.5", 80),), 60, clients, on_every_node=True)
+    kernel.change({Listener(each, 443, "TCP"): rule for each in ("10.96.0.1", "192.0.2.1")})
+    services, backend = [key(each, 443) for each in ("10.96.0.1", "192.0.2.1")], target("10.244.0.5", 80)
+    lasting = number(zlib.crc32(backend))
+    assert kernel.entries() == {
+        "doors": dict.fromkeys(services, "guard-0"),
+        "ports": dict.fromkeys(services, number(zlib.crc32(b"ns/s"))),
+        "backends": {each + number(0): backend for each in services},
+        "ids": {each + number(0): lasting for each in services},
+        "members": {each + lasting: backend for each in services},
+    }
+    assert "of-1-for-60" in kernel.chains
+
+
+@pytest.mark.parametrize(("listeners", "batches"), [(1, 1), (6, 1), (7, 2), (12, 2), (13, 3)])
+def test_a_batch_ends_after_500_backends(monkeypatch, listeners: int, batches: int) -> None:
+    kernel, rule = (
+        Kernel(monkeypatch),
+        Rule("ns/s", tuple(Backend("10.244.0.5", each) for each in range(100))),
+    )
+    assert kernel.change({Listener("10.96.0.1", each, "TCP"): rule for each in range(listeners)}) == batches
+    assert len(kernel.maps["backends"]) == 100 * listeners
+    assert not kernel.table.is_cluttered(listeners)

@@ -1,0 +1,132 @@
+"""Profiles become filters that answer as they say. A small interpreter of classic BPF stands in for the kernel."""
+
+from __future__ import annotations
+
+import errno
+import operator
+import platform
+import struct
+
+import pytest
+
+from node.runtime.process.seccomp import profile
+
+X86_64, I386, AARCH64 = 0xC000003E, 0x40000003, 0xC00000B7
+ALLOW, KILL, ERRNO = 0x7FFF0000, 0x80000000, 0x00050000
+EPERM, ENOSYS = ERRNO | errno.EPERM, ERRNO | errno.ENOSYS
+READ, WRITE, CLOSE, SOCKET, CLONE, PERSONALITY, MOUNT, KEYCTL, CLONE3 = 0, 1, 3, 41, 56, 135, 165, 250, 435
+JUMPS = {0x15: operator.eq, 0x25: operator.gt, 0x35: operator.ge}
+
+
+@pytest.fixture(autouse=True)
+def machine(monkeypatch) -> None:
+    monkeypatch.setattr(platform, "machine", lambda: "x86_64")
+
+
+def answer(program: bytes, number: int, *arguments: int, architecture: int = X86_64) -> int:
+    data = struct.pack("<IIQ6Q", number, architecture, 0, *(*arguments, 0, 0, 0, 0, 0, 0)[:6])
+    at = value = 0
+    while True:
+        code, if_true, if_false, operand = struct.unpack_from("=HBBI", program, 8 * at)
+        at += 1
+        if code == 0x06:
+            return operand
+        if code == 0x20:
+            (value,) = struct.unpack_from("<I", data, operand)
+        elif code == 0x54:
+            value &= operand
+        elif code == 0x05:
+            at += operand
+        else:
+            at += if_true if JUMPS[code](value, operand) else if_false
+
+
+def compiled(*rules: dict, default: str = "ERRNO", **fields) -> bytes:
+    return profile.compile_profile({"defaultAction": f"SCMP_ACT_{default}", "syscalls": rules} | fields)
+
+
+def rule(name: str, *conditions: tuple, action: str = "ALLOW", **fields) -> dict:
+    args = [dict(zip(("index", "op", "value", "valueTwo"), each, strict=False)) for each in conditions]
+    return {"names": [name, "no_such_call"], "action": f"SCMP_ACT_{action}", "args": args} | fields
+
+
+VALUES = [high << 32 | low for high in (0, 4, 5, 6) for low in (0, 6, 7, 8, 0xFFFFFFFF)]
+
+
+@pytest.mark.parametrize("name", ["EQ", "NE", "LT", "LE", "GT", "GE"])
+@pytest.mark.parametrize("index", [0, 3, 5])
+def test_all_64_bits_of_an_argument_are_compared(name: str, index: int) -> None:
+    bound, compare = 5 << 32 | 7, getattr(operator, name.lower())
+    conditions = (index, f"SCMP_CMP_{name}", bound), (1, "SCMP_CMP_EQ", 9)
+    program = compiled(rule("write", *conditions), rule("write", (2, "SCMP_CMP_EQ", 1), action="LOG"))
+    for value in VALUES:
+        arguments = [0, 9, 0, 0, 0, 0]
+        arguments[index] = value
+        assert answer(program, WRITE, *arguments) == (ALLOW if compare(value, bound) else EPERM)
+        arguments[1:3] = 8, 1
+        assert answer(program, WRITE, *arguments) == 0x7FFC0000
+
+
+def test_a_mask_covers_both_halves() -> None:
+    program = compiled(rule("write", (0, "SCMP_CMP_MASKED_EQ", 6 << 32 | 3, 4 << 32 | 2)))
+    assert [each for each in VALUES if answer(program, WRITE, each) == ALLOW] == [4 << 32 | 6, 5 << 32 | 6]
+
+
+def test_one_of_several_conditions_on_an_argument_is_enough() -> None:
+    program = compiled(
+        rule("write", (0, "SCMP_CMP_EQ", 1), (0, "SCMP_CMP_EQ", 3)), rule("close", (0, "SCMP_CMP_EQ", 2))
+    )
+    found = [
+        (number, each) for number in range(4) for each in range(5) if answer(program, number, each) == ALLOW
+    ]
+    assert found == [(WRITE, 1), (WRITE, 3), (CLOSE, 2)]
+
+
+@pytest.mark.parametrize(
+    ("default", "unnamed", "newer"), [("ERRNO", EPERM, ENOSYS), ("ALLOW", ALLOW, ALLOW), ("KILL", 0, ENOSYS)]
+)
+def test_calls_that_a_profile_does_not_name(default: str, unnamed: int, newer: int) -> None:
+    refused = rule("close", action="ERRNO", errnoRet=0x10005)
+    program = compiled(
+        rule("close", (0, "SCMP_CMP_EQ", 0)), refused, rule("write", action="TRAP"), default=default
+    )
+    assert [answer(program, each) for each in range(5)] == [unnamed, 0x00030000, unnamed, ERRNO | 5, newer]
+    assert [answer(program, each) for each in (0x3FFFFFFF, 0x40000000)] == [newer, ENOSYS]
+
+
+def test_another_architecture_has_its_own_numbers_or_is_killed() -> None:
+    both, one = compiled(rule("write")), compiled(rule("write"), architectures=["SCMP_ARCH_AARCH64"])
+    assert [answer(both, each, architecture=I386) for each in (1, 4)] == [EPERM, ALLOW]
+    assert answer(one, WRITE) == ALLOW
+    assert {answer(one, 4, architecture=each) for each in (I386, AARCH64)} == {KILL}
+
+
+@pytest.mark.parametrize(
+    ("rules", "reason"),
+    [
+        ([rule("read", (6, "SCMP_CMP_EQ", 0))], "has no argument 6"),
+        ([rule("read", (-1, "SCMP_CMP_EQ", 0))], "has no argument -1"),
+        ([rule("read", (0, "SCMP_CMP_IS", 0))], "unknown operator"),
+        ([rule("read", action="NOTIFY")], "is not supported"),
+        ([{"action": "SCMP_ACT_ALLOW"}], "no seccomp profile"),
+        ([1], "no seccomp profile"),
+        ([rule("read", (0, "SCMP_CMP_EQ", each)) for each in range(500)], "the kernel allows 4096"),
+    ],
+    ids=range(7),
+)
+def test_what_cannot_be_carried_out(rules: list, reason: str) -> None:
+    with pytest.raises(ValueError, match=reason):
+        compiled(*rules)
+
+
+def test_the_default_profile() -> None:
+    plain, admin = (profile.runtime_default.__wrapped__(frozenset(each)) for each in ((), ["SYS_ADMIN"]))
+    calls = [(READ,), (KEYCTL,), (MOUNT,), (CLONE3,), (CLONE, 0x11), (CLONE, 0x10000000), (CLONE, 0x20000)]
+    assert [answer(plain, *each) for each in calls] == [ALLOW, EPERM, EPERM, ENOSYS, ALLOW, EPERM, EPERM]
+    assert [answer(admin, *each) for each in calls] == [ALLOW, EPERM, *[ALLOW] * 5]
+    assert [each for each in range(45) if answer(plain, SOCKET, each) != ALLOW] == [38, 40]
+    personalities = [0, 8, 0x20000, 0x20008, 0xFFFFFFFF]
+    assert [
+        each for each in (*personalities, 1, 0x40000) if answer(plain, PERSONALITY, each) == ALLOW
+    ] == personalities
+    assert profile.names_of(0b1010, "abcd") == {"b", "d"}
