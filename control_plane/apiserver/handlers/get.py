@@ -16,8 +16,8 @@ from control_plane.apiserver.storage import codec, keys
 
 
 async def get(ctx: Context) -> Response:
-    respond.target_of(ctx)  # 406 before any work
-    return respond.raw_object(ctx, await read_raw(ctx, ctx.request.first("resourceVersion")))
+    target = respond.target_of(ctx)  # 406 before any work
+    return respond.raw_object(ctx, await read_raw(ctx, ctx.request.first("resourceVersion")), target=target)
 
 
 async def read_raw(ctx: Context, resource_version: str = "") -> bytes:

@@ -35,9 +35,9 @@ def cache_codec(ctx: Context, target: Target) -> codecs.CacheCodec | None:
     return None if target.transform else codecs.BY_ACCEPT[target.media_type].for_cache(ctx.resource)
 
 
-def raw_object(ctx: Context, raw: bytes, status: int = 200) -> Response:
+def raw_object(ctx: Context, raw: bytes, status: int = 200, target: Target | None = None) -> Response:
     """Answer with an object that is at hand as JSON of the storage version."""
-    if codec := cache_codec(ctx, target_of(ctx)):
+    if codec := cache_codec(ctx, target or target_of(ctx)):
         return Response(status, codec.cached_object(ctx, raw), codec.media_type, warnings=ctx.warnings)
     return stored_object(ctx, orjson.loads(raw), status)
 
