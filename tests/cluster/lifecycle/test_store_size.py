@@ -1,0 +1,111 @@
+"""Members come and go one at a time, and each step happens before the one that relies on it."""
+
+from __future__ import annotations
+
+import json
+from unittest.mock import Mock
+
+import pytest
+
+from cluster import client, control
+from cluster.errors import ClusterError
+from cluster.home import Home
+from cluster.lifecycle import rollout, store_size
+from cluster.state import intents, pki, ports, spec_file
+
+
+class Store:
+    """The members and the supervisor. A member that is started is missing once, and a learner once."""
+
+    def __init__(self, home: Home, count: int) -> None:
+        self.home, self.steps, self.states, self.refusal = home, [], [], ""
+        home.create()
+        spec_file.write(home, spec_file.create(stores=count))
+        self.members = [self._member(name) for name in spec_file.load(home).store_names()]
+        for each in self.members:
+            (home.stores / each["name"]).mkdir(parents=True, exist_ok=True)
+
+    def _member(self, name: str) -> dict:
+        return {
+            "name": name,
+            "ID": name,
+            "peerURLs": [f"https://127.0.0.1:{spec_file.load(self.home).ports[f'{name}/peer']}"],
+        }
+
+    def call(self, _, request: dict) -> None:
+        name = request["process"]
+        if name in spec_file.load(self.home).store_names():
+            self.steps.append(f"start {name}")
+            self.members.append(member := self._member(name))
+            self.states = [self.members[:-1], [*self.members[:-1], member | {"isLearner": True}]]
+        else:
+            self.steps.append(f"stop {name}")
+
+    def request(self, method: str, url: str, context, body: bytes) -> tuple[int, bytes]:
+        if self.refusal:
+            return 503, json.dumps({"message": self.refusal}).encode()
+        if url.endswith("/remove"):
+            self.steps.append(f"remove {json.loads(body)['ID']}")
+            self.members = [each for each in self.members if each["ID"] != json.loads(body)["ID"]]
+        elif self.states:
+            self.steps.append("wait")
+        return 200, json.dumps({"members": self.states.pop(0) if self.states else self.members}).encode()
+
+    def resize(self, count: int):
+        return store_size.resize(self.home, spec_file.load(self.home), count, 0, Mock())
+
+
+@pytest.fixture
+def make(tmp_path, monkeypatch):
+    def made(count: int) -> Store:
+        store = Store(Home(tmp_path), count)
+        monkeypatch.setattr(control, "call", store.call)
+        monkeypatch.setattr(client, "request", store.request)
+        monkeypatch.setattr(rollout, "roll", lambda *_: store.steps.append("roll"))
+        return store
+
+    for module, name in (
+        (rollout, "check_possible"),
+        (rollout, "wait"),
+        (pki, "ensure"),
+        (ports, "check_free"),
+    ):
+        monkeypatch.setattr(module, name, Mock())
+    monkeypatch.setattr(client.ClusterClient, "store_context", None)
+    monkeypatch.setattr(store_size, "POLL_INTERVAL_S", 0)
+    return made
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "steps", "data"),
+    [
+        (1, 3, "start store-2, wait, wait, start store-3, wait, wait, roll", 1),
+        (5, 3, "remove store-5, stop store-5, remove store-4, stop store-4, roll", 3),
+        (3, 3, "roll", 3),
+    ],
+)
+def test_the_steps_of_a_change(make, before: int, after: int, steps: str, data: int) -> None:
+    store = make(before)
+    (store.home.stores / f"store-{before + 1}").mkdir()  # of a removal that was interrupted
+    spec = store.resize(after)
+    assert ", ".join(store.steps) == steps
+    assert (spec == spec_file.load(store.home), spec.counts["stores"], list(spec.joining)) == (
+        True,
+        after,
+        [],
+    )
+    assert sorted(each.name for each in store.home.stores.iterdir()) == spec.store_names()[:data]
+    assert intents.Resize.read(store.home) is None
+
+
+def test_a_store_without_a_majority_loses_no_member(make) -> None:
+    store = make(3)
+    store.refusal = "no leader"
+    with pytest.raises(ClusterError, match="does not change its members: no leader"):
+        store.resize(1)
+    assert (store.steps, spec_file.load(store.home).counts["stores"], intents.Resize.read(store.home)) == (
+        [],
+        3,
+        None,
+    )
+    assert len(list(store.home.stores.iterdir())) == 3

@@ -1,0 +1,71 @@
+"""The move of objects from the keys of formats 1 and 2, on a store in memory."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+
+import pytest
+
+from control_plane.apiserver.storage import migration
+from store.client import KeyValue, StoreClient
+from tests.store.in_memory import MemoryStore
+
+OLD, NEW = "/registry/core/configmaps/ns/", "/registry/configmaps/ns/"
+MARKED = {"balsa_format": "3"}
+
+
+@pytest.fixture
+def store(monkeypatch) -> MemoryStore:
+    return MemoryStore(monkeypatch)
+
+
+@pytest.fixture
+async def client() -> AsyncIterator[StoreClient]:
+    async with StoreClient(["http://127.0.0.1:1"]) as made:
+        yield made
+
+
+async def test_forty_objects_move_at_a_time_and_the_marker_comes_last(store: MemoryStore, client) -> None:
+    store.put({f"{OLD}{each:02}": str(each) for each in range(81)})
+    before = store.store.revision
+    assert await migration.migrate(client) == store.store.revision == before + 4
+    assert store.values() == {f"{NEW}{each:02}": str(each) for each in range(81)} | MARKED
+    store.put({f"{OLD}late": ""})
+    assert await migration.migrate(client) == before + 4
+    assert f"{OLD}late" in store.values()
+
+
+async def test_an_object_at_todays_key_is_the_newer_one(store: MemoryStore, client) -> None:
+    store.put({f"{OLD}a": "old", f"{OLD}b": "only", f"{NEW}a": "new", "/registry/core/nodes/n": "node"})
+    await migration.migrate(client)
+    assert store.values() == {f"{NEW}a": "new", f"{NEW}b": "only", "/registry/minions/n": "node"} | MARKED
+
+
+async def test_what_cannot_be_decrypted_stays_and_no_marker_is_written(store: MemoryStore, client) -> None:
+    sealed = {f"{OLD}{each:02}": "k8s:enc:aesgcm:v1:lost:" for each in range(41)}
+    store.put(sealed | {f"{OLD}plain": ""})
+    assert await migration.migrate(client) == 0
+    assert store.values() == sealed | {f"{NEW}plain": ""}
+
+
+async def test_nothing_moves_while_a_former_server_is_there(store: MemoryStore, client, monkeypatch) -> None:
+    lease, seen = "/registry/ranges/masterleases/a", []
+    store.put({lease: "", f"{OLD}a": ""})
+
+    async def sleep(_: float) -> None:
+        seen.append(f"{OLD}a" in store.values())
+        if len(seen) == 2:
+            await client.delete_range(lease.encode())
+
+    monkeypatch.setattr(migration.asyncio, "sleep", sleep)
+    await migration.migrate(client)
+    monkeypatch.undo()
+    assert (seen, store.values()) == ([True, True], {f"{NEW}a": ""} | MARKED)
+
+
+@pytest.mark.parametrize(
+    ("sizes", "lengths"),
+    [([1] * 81, [40, 40, 1]), ([2**19, 2**19 - 1, 1, 1, 2**20 - 1], [3, 2]), ([2**21, 0], [1, 1]), ([], [])],
+)
+def test_a_transaction_holds_forty_objects_or_a_mebibyte(sizes: list[int], lengths: list[int]) -> None:
+    assert list(map(len, migration.batches([KeyValue(b"k", bytes(each)) for each in sizes]))) == lengths
