@@ -18,6 +18,13 @@ SUITE = {
     "node/conftest.py": "import pytest\n@pytest.fixture\ndef fabric(): ...",
     "node/test_mixed.py": "def test_pure(): ...\ndef test_with_a_fixture(fabric): ...",
     "test_page.py": "from tests.browser import page\ndef test_with_a_harness(): ...",
+    "kubectl.py": "def newest(): ...",
+    "test_used.py": (
+        "import pytest\nfrom tests.kubectl import newest\n"
+        "class World:\n    def start(self): return lambda: newest()\n"
+        "@pytest.fixture\ndef world(): return World()\n"
+        "def test_beside_a_harness(): ...\ndef test_through_a_class(world): ..."
+    ),
     "e2e/test_whole.py": "def test_in_a_folder(): ...",
     "compatibility/test_old.py": "def test_of_old_data(): ...",
     "peers/test_both.py": "from tests.browser import page\ndef test_on_both(): ...",
@@ -41,8 +48,8 @@ def run(tmp_path):
 @pytest.mark.parametrize(
     ("choice", "expected"),
     [
-        ("--tier=quick", {"test_pure"}),
-        ("--tier=integration", {"test_with_a_fixture", "test_with_a_harness"}),
+        ("--tier=quick", {"test_pure", "test_beside_a_harness"}),
+        ("--tier=integration", {"test_with_a_fixture", "test_with_a_harness", "test_through_a_class"}),
         ("--tier=e2e", {"test_in_a_folder"}),
         ("--tier=upgrade", {"test_of_old_data"}),
         ("--tier=peers", {"test_on_both"}),
@@ -75,5 +82,5 @@ def test_a_skip_is_told_in_the_last_line_and_fails_the_gate(run):
     assert done.stdout.endswith("`make test-all` runs them\n")
     done = run("--tier=quick", "--fail-on-skip", "--continue-on-collection-errors", more=more)
     assert done.returncode == 1
-    assert "1 failed, 1 passed, 1 skipped" in done.stdout
+    assert "1 failed, 2 passed, 1 skipped" in done.stdout
     assert "1 error" in done.stdout

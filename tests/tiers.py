@@ -1,25 +1,27 @@
 """The tiers of the suite, and which test belongs to which.
 
-    quick        needs only Python, and starts no server; but `tests/smoke` starts one cluster
+    quick        needs only Python; starts no server but one shared API server, and one cluster in `tests/smoke`
     integration  real stores, API servers, containers and foreign programs, without a whole cluster; long searches
     e2e          whole clusters, one at a time
     upgrade      earlier releases write, and today's code reads
     peers        the same cases on Balsa and on the real programs; run by neither CI nor `make test-all`
 
 Nobody marks a test. Its tier follows from its folder, or else from the harnesses that its file imports or that its
-fixtures come from. Hypothesis draws other examples in each run, and hundreds of them: its tests are not quick.
+fixtures come from; those of `BY_USE` count only for the tests that use them. Hypothesis draws other examples in
+each run, and hundreds of them: its tests are not quick.
 A quick test that starts a server or a foreign program all the same fails.
 """
 
 from __future__ import annotations
 
 import gc
+import inspect
 import re
 import sys
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from functools import cache
 from pathlib import Path
-from types import ModuleType
+from types import CodeType, ModuleType
 
 import pytest
 
@@ -28,8 +30,37 @@ QUICK, INTEGRATION, E2E, UPGRADE = TIERS = ("quick", "integration", "e2e", "upgr
 PEERS = "peers"
 HERE = Path(__file__).parent
 
+# These need only Python and the API server that all of them share, and reach more code per second than most others.
+ON_THE_SHARED_SERVER = """
+    test_access test_bookkeeping test_create test_delete test_documents test_list test_managed_versions test_methods
+    test_negotiation test_one_spelling test_patch test_proxied_pages test_services test_subresources test_update
+    test_watch admission/policies/test_http admission/webhooks/test_http
+    crd/test_managed_versions crd/test_selection crd/test_serving crd/test_versions
+"""
+# Single tests that take seconds, and reach little code that the quick ones beside them do not.
+TOO_SLOW_FOR_QUICK = {
+    "cluster/commands/test_image.py::test_ls_and_list_are_one_command",
+    "cluster/state/test_intents.py::test_a_deletion_that_was_killed_has_not_begun_or_is_finished",
+    "cluster/state/test_intents.py::test_an_image_whose_load_was_killed_is_the_old_one_or_the_new",
+    "cluster/state/test_intents.py::test_whatever_rm_has_left_can_be_deleted",
+    "cluster/test_names.py::test_bash_completes",
+    "balsa_compat/test_hook.py::test_our_own_processes_run_without_the_hook",
+    "control_plane/apiserver/admission/webhooks/test_http.py::test_it_takes_too_long",
+    "control_plane/apiserver/test_list.py::test_a_revision_of_the_future_times_out",
+    "control_plane/apiserver/test_proxied_pages.py::test_a_page_costs_no_more_than_its_length",
+    "control_plane/apiserver/test_watch.py::test_a_bookmark_comes_before_the_end",
+    "control_plane/apiserver/test_watch.py::test_a_watch_ends_at_its_timeout",
+    "control_plane/apiserver/test_watch.py::test_bookmarks_come_as_often_as_asked_for",
+    "control_plane/scheduler/test_gang.py::test_a_group_larger_than_the_number_of_bindings_at_once",
+    *(f"control_plane/scheduler/test_generated_clusters.py::test_decisions[{each}]" for each in (1, 2, 3)),
+    "node/agent/test_main.py::test_a_signal_while_it_starts_ends_it",
+    "sim/store/test_simulation.py::test_a_seed_replays_exactly",
+    "store/raft/test_defects.py::test_b4_power_loss_of_all_at_any_step_of_a_snapshot_loses_nothing",
+    "store/raft/test_snapshot.py::test_power_loss_of_a_follower_at_any_step_of_installing",
+}
 BY_PATH = {
     "smoke": QUICK,
+    **{f"control_plane/apiserver/{each}.py": QUICK for each in ON_THE_SHARED_SERVER.split()},
     "chaos": INTEGRATION,
     "cluster/dashboard/test_page.py": INTEGRATION,
     "cluster/commands/test_doctor.py": INTEGRATION,
@@ -68,6 +99,16 @@ BY_HARNESS = {
     "tests.leftovers": E2E,
     "tests.lan": E2E,
 }
+# One test with a server would take all the pure tests of its file out of the quick tier.
+BY_USE = {
+    "tests.control_plane.apiserver.harness",
+    "tests.kubectl",
+    "tests.node.conftest",
+    "tests.node.runtime.conftest",
+    "tests.node.runtime.pods",
+    "tests.store.conftest",
+    "tests.store.raft.cluster",
+}
 NOT_FOR_QUICK = re.compile(
     r"^\S*\b(kubectl[.\d]*|etcd|etcdctl|containerd|runc|chromium|node|nginx|docker-registry|nft|helm) "
     r"|-m store\.api |apiserver\.main import|-m cluster\.cli up"
@@ -90,7 +131,7 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
     if wanted is None or not collection_path.is_relative_to(HERE):
         return None
     if (tier := _by_path(collection_path)) is not None:
-        return tier != wanted or None
+        return wanted not in ((QUICK, INTEGRATION) if tier == QUICK else (tier,)) or None
     return (wanted in (UPGRADE, PEERS) and collection_path != HERE) or None
 
 
@@ -112,7 +153,7 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
         tier = tier_of(item)
         if tier != QUICK:
             item.add_marker(pytest.mark.slow)
-        if tier in (E2E, UPGRADE, PEERS) or _by_path(item.path) == QUICK:
+        if tier in (E2E, UPGRADE, PEERS) or item.path.is_relative_to(HERE / "smoke"):
             item.add_marker(pytest.mark.cluster)
         if wanted in (None, tier):
             kept.append(item)
@@ -142,11 +183,22 @@ def pytest_runtest_call(item: pytest.Item) -> Iterator[None]:
 
 
 def tier_of(item: pytest.Item) -> str:
+    if not TOO_SLOW_FOR_QUICK.isdisjoint(_ids(item)):
+        return INTEGRATION
     if tier := _by_path(item.path):
         return tier
-    used = _imported_modules(item.module) | _fixture_modules(item)
+    imported = _imported_modules(item.module)
+    used = (imported - BY_USE) | _fixture_modules(item)
+    if imported & BY_USE:
+        used |= _used_modules((item.function, *_fixtures(item)))
     least = INTEGRATION if getattr(item.obj, "is_hypothesis_test", False) else QUICK
     return max((BY_HARNESS.get(each, least) for each in used), key=TIERS.index, default=least)
+
+
+def _ids(item: pytest.Item) -> tuple[str, str]:
+    """Return its ID below this folder, with and without its parameters."""
+    whole = item.nodeid.removeprefix("tests/")
+    return whole, whole.partition("[")[0]
 
 
 @cache
@@ -157,14 +209,40 @@ def _by_path(path: Path) -> str | None:
 @cache
 def _imported_modules(module: ModuleType) -> frozenset[str]:
     """The modules that it imports, and those that the functions and classes that it imports come from."""
-    return frozenset(
-        each.__name__ if isinstance(each, ModuleType) else getattr(each, "__module__", "")
-        for each in vars(module).values()
-    )
+    return frozenset(map(_module_of, vars(module).values()))
+
+
+@cache
+def _used_modules(functions: tuple[Callable, ...]) -> frozenset[str]:
+    """Find the modules of all that these functions name, also through other functions and classes of tests."""
+    found, seen, rest = set(), set(), list(functions)
+    while rest:
+        found.add(module := _module_of(each := rest.pop()))
+        if id(each) in seen or not module.startswith("tests."):
+            continue
+        seen.add(id(each))
+        if isinstance(each, type):
+            rest += [*vars(each).values(), *each.__bases__]
+        elif inspect.isfunction(function := inspect.unwrap(each)):
+            known = function.__globals__
+            rest += [known[name] for name in _names(function.__code__) if name in known]
+    return frozenset(found)
+
+
+def _names(code: CodeType) -> set[str]:
+    return set(code.co_names).union(*(_names(each) for each in code.co_consts if isinstance(each, CodeType)))
+
+
+def _module_of(value: object) -> str:
+    return value.__name__ if isinstance(value, ModuleType) else getattr(value, "__module__", None) or ""
+
+
+def _fixtures(item: pytest.Item) -> list[Callable]:
+    return [definitions[-1].func for definitions in item._fixtureinfo.name2fixturedefs.values()]
 
 
 def _fixture_modules(item: pytest.Item) -> set[str]:
-    return {definitions[-1].func.__module__ for definitions in item._fixtureinfo.name2fixturedefs.values()}
+    return {each.__module__ for each in _fixtures(item)}
 
 
 def _note_programs(event: str, arguments: tuple) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import time
+from functools import cache
 from typing import Any
 
 import jwt
@@ -25,11 +26,14 @@ class Issuer:
             "issuer": self.url,
             "jwks_uri": f"{self.url}/keys",
         }
-        self.rotate("one")
+        self._use("one", _first_key())
 
     def rotate(self, key_id: str) -> None:
-        self._keys[key_id] = rsa.generate_private_key(public_exponent=65537, key_size=2048)
-        self.publish({"kid": key_id, "use": "sig", "alg": "RS256"}, self._keys[key_id])
+        self._use(key_id, rsa.generate_private_key(public_exponent=65537, key_size=2048))
+
+    def _use(self, key_id: str, key: rsa.RSAPrivateKey) -> None:
+        self._keys[key_id] = key
+        self.publish({"kid": key_id, "use": "sig", "alg": "RS256"}, key)
 
     def publish(self, fields: dict[str, str], *keys: rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey) -> None:
         """These keys alone; `fields` stand beside their numbers."""
@@ -41,6 +45,12 @@ class Issuer:
     def signed(self, key: Any, algorithm: str, headers: dict[str, str], **claims: Any) -> str:
         whole = {"iss": self.url, "aud": CLIENT, "sub": "ann", "exp": int(time.time()) + 600, **claims}
         return jwt.encode(whole, key, algorithm, headers)
+
+
+@cache
+def _first_key() -> rsa.RSAPrivateKey:
+    """Make the key with which all issuers begin: making one takes longer than most tests."""
+    return rsa.generate_private_key(public_exponent=65537, key_size=2048)
 
 
 def _numbers(key: rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey) -> dict[str, str]:

@@ -92,6 +92,7 @@ async def test_a_source_of_another_issuer(
     issuer: Issuer, server: WebhookServer, other: WebhookServer, ca_file: Path
 ) -> None:
     theirs = Issuer(other)
+    theirs.rotate("one")  # all issuers begin with the same key
     ca_file.write_bytes(server.ca_pem + other.ca_pem)
     other.documents["/groups"] = theirs.token(groups=["theirs"])
     authenticator = flags(issuer, ca_file)
