@@ -335,7 +335,6 @@ def _runtime_config(text: str) -> tuple[tuple[str, str], ...]:
 
 
 def _store_login(args: argparse.Namespace) -> Login | None:
-    """Raises FatalError."""
     if bool(args.etcd_user) != bool(args.etcd_password_file):
         raise FatalError("--etcd-user and --etcd-password-file need each other")
     try:

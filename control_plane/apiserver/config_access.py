@@ -167,7 +167,7 @@ def authentication(args: argparse.Namespace) -> AuthenticationOptions:
 
 
 def authorization_config(args: argparse.Namespace) -> Path | None:
-    """Raises FatalError."""
+    """Return the path of --authorization-config, which excludes the older flags. Raises FatalError."""
     path: Path | None = args.authorization_config
     if path is not None and (args.authorization_mode or args.authorization_webhook_config_file):
         raise FatalError(
@@ -178,7 +178,6 @@ def authorization_config(args: argparse.Namespace) -> Path | None:
 
 
 def _authentication_config(args: argparse.Namespace) -> Path | None:
-    """Raises FatalError."""
     path: Path | None = args.authentication_config
     if path is not None and (args.oidc_issuer_url or args.oidc_client_id):
         raise FatalError("authentication-config and the oidc-* flags are mutually exclusive")
@@ -186,7 +185,7 @@ def _authentication_config(args: argparse.Namespace) -> Path | None:
 
 
 def _oidc(args: argparse.Namespace) -> OIDCOptions | None:
-    """Raises FatalError."""
+    """Read the OIDC flags. Raises FatalError."""
     if not args.oidc_issuer_url and not args.oidc_client_id:
         return None
     if not args.oidc_issuer_url or not args.oidc_client_id:

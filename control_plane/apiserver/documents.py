@@ -68,7 +68,7 @@ class Documents:
         self._debug = debug or {}
 
     async def __call__(self, request: Request, info: RequestInfo, user: UserInfo) -> Response:
-        """Raises StatusError NotFound, MethodNotAllowed."""
+        """Serve a discovery or OpenAPI document. Raises StatusError NotFound, MethodNotAllowed."""
         if request.method not in ("GET", "HEAD"):
             raise errors.path_not_found() if info.is_resource else errors.method_not_allowed()
         parts = [part for part in request.path.split("/") if part]

@@ -121,7 +121,7 @@ class KubeletClient:
         return self._session
 
     async def _connect(self, host: str, port: int) -> socket.socket:
-        """Raises OSError."""
+        """Connect to the first address of the host that answers. Raises OSError."""
         loop, failure = asyncio.get_running_loop(), OSError(f"{host} has no address")
         for info in await loop.getaddrinfo(host, port, type=socket.SOCK_STREAM):
             with ExitStack() as unless_connected:

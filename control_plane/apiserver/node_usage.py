@@ -100,7 +100,7 @@ class _Known:
 
 
 class NodeUsages:
-    """Of all nodes that somebody has asked for lately; what is older than MAX_AGE_S is asked for again."""
+    """The usage of the nodes that were asked for lately; what is older than MAX_AGE_S is fetched again."""
 
     def __init__(self) -> None:
         self._known: dict[str, _Known] = {}
@@ -134,7 +134,7 @@ class NodeUsages:
                 await asyncio.sleep(FIRST_INTERVAL_S)
             before, known.reading = known.reading, await _ask(node, kubelet)
         except (StatusError, aiohttp.ClientError, TimeoutError, ValueError, KeyError, TypeError):
-            known.reading = None  # it is asked anew the next time
+            known.reading = None  # it is asked again the next time
             return
         known.usage = usage(before, known.reading)
 

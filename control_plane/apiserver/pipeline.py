@@ -1,4 +1,4 @@
-r"""Every request's way: authenticate, impersonate, find a seat, authorize, handle; every error's way out.
+r"""Every request's path: authenticate, impersonate, find a seat, authorize, handle; and errors as answers.
 
     request -> parse -> 401? -> impersonate 403? -> limits 429? -> authorize 403? -> handler -> response
                  \________________________ any exception becomes one Status ______________________/
@@ -182,7 +182,7 @@ class Pipeline:
 
     async def _start(self) -> None:
         """Who asks while the caches are empty, or the default roles are missing, waits a little instead of being
-        refused. A server whose hooks keep failing serves all the same, so that somebody can mend the cause. Raises
+        refused. A server whose hooks keep failing serves all the same, so that somebody can fix the cause. Raises
         StatusError ServiceUnavailable."""
         with suppress(TimeoutError):
             async with asyncio.timeout(START_TIMEOUT_S):

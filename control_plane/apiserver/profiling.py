@@ -33,7 +33,7 @@ class Profiling:
         self._busy = False
 
     async def serve(self, request: Request) -> Response:
-        """Raises StatusError NotFound, BadRequest, TooManyRequests."""
+        """Serve a profiling page. Raises StatusError NotFound, BadRequest, TooManyRequests."""
         match request.path.removeprefix(PREFIX).strip("/"):
             case "":
                 return _text("profile\ngoroutine\nheap\ncmdline\n")

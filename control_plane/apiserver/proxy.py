@@ -84,7 +84,7 @@ class Proxy:
 
 
 async def hand_on(session: aiohttp.ClientSession, request: Request, target: Target) -> Response:
-    """Raises StatusError ServiceUnavailable, BodyTooLarge."""
+    """Forward a request to its backend. Raises StatusError ServiceUnavailable, BodyTooLarge."""
     backend = target.backend
     body = await request.read(MAX_BODY_BYTES)
     url = URL(f"{backend.scheme}://{backend.authority}{target.path}", encoded=True)

@@ -37,7 +37,7 @@ class CacheReader:
         return self._feed.cache(group, resource).objects(namespace and keys.item_prefix(namespace))
 
     async def get_live(self, group: str, resource: str, namespace: str, name: str) -> Object | None:
-        """Raises StoreError."""
+        """Read an object from the store, past the cache. Raises StoreError."""
         stored = await self._objects.read(self._resource(group, resource), namespace, name)
         return stored.object if stored else None
 

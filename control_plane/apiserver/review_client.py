@@ -44,7 +44,7 @@ class ReviewClient:
 
     @classmethod
     def load(cls, path: Path, timeout_s: float = TIMEOUT_S) -> ReviewClient:
-        """Raises certs.errors.Unreadable."""
+        """Build a client from a kubeconfig file. Raises certs.errors.Unreadable."""
         return cls(KubeConfig.load(path), timeout_s)
 
     async def close(self) -> None:

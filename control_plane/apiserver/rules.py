@@ -48,19 +48,21 @@ def prepare_for_update(ctx: Context, new: Object, old: Object) -> None:
 
 
 async def validate_create(ctx: Context, obj: Object) -> Sequence[FieldError]:
-    return await _judged(ctx, partial(validation.validate_create, ctx.stored_resource, obj))
+    return await _validated(ctx, partial(validation.validate_create, ctx.stored_resource, obj))
 
 
 async def validate_update(ctx: Context, new: Object, old: Object) -> Sequence[FieldError]:
     subresource = "" if ctx.info.subresource == "scale" else ctx.info.subresource
-    return await _judged(ctx, partial(validation.validate_update, ctx.stored_resource, new, old, subresource))
+    return await _validated(
+        ctx, partial(validation.validate_update, ctx.stored_resource, new, old, subresource)
+    )
 
 
-async def _judged(ctx: Context, judge: Callable[[], Sequence[FieldError]]) -> Sequence[FieldError]:
+async def _validated(ctx: Context, validate: Callable[[], Sequence[FieldError]]) -> Sequence[FieldError]:
     """The schemas of a large definition take long, and in a thread nobody else waits for them."""
     if ctx.resource.group_resource == DEFINITIONS:
-        return await asyncio.to_thread(judge)
-    return judge()
+        return await asyncio.to_thread(validate)
+    return validate()
 
 
 def warnings(ctx: Context, obj: Object, old: Object | None = None) -> Sequence[str]:

@@ -90,7 +90,7 @@ class StoreMonitor:
         return not store_answers.done()
 
     async def _until_store(self, answers: bool) -> None:
-        """Each look asks anew, and a failure only counts when it lasts: this process may have been frozen."""
+        """Each look asks again, and a failure only counts when it lasts: this process may have been frozen."""
         in_a_row = 0
         while in_a_row < STORE_LOOKS:
             if not in_a_row:

@@ -215,7 +215,7 @@ def build(config: Config) -> Server:
 
 
 def _authorization(config: Config, reader: CacheReader) -> Authorization:
-    """Raises ValueError, certs.errors.Unreadable."""
+    """Build the authorizers from the file or the flags. Raises ValueError, certs.errors.Unreadable."""
     if config.authorization_config_file is not None:
         return build_structured(config.authorization_config_file, reader)
     return build_authorizer(config.authorization_modes, reader, config.authorization_webhook)
@@ -285,7 +285,7 @@ def new_uid() -> str:
 
 
 def _tls_context(config: Config) -> ssl.SSLContext:
-    """Client certificates are optional, and judged in authentication, each authority for its own purpose."""
+    """Client certificates are optional, and verified in authentication, each authority for its own purpose."""
     authentication = config.authentication
     authorities = [authentication.client_ca_file, authentication.requestheader_client_ca_file]
     known = [path for path in authorities if path is not None]

@@ -26,7 +26,7 @@ CLAIMS: Kind = ("", "persistentvolumeclaims")
 
 class Creator(Protocol):
     async def create(self, group: str, resource: str, obj: Object) -> Object:
-        """Raises StatusError AlreadyExists."""
+        """Create an object. Raises StatusError AlreadyExists."""
 
 
 @dataclass(frozen=True, slots=True)

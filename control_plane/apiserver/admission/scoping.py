@@ -13,7 +13,7 @@ Object = dict[str, Any]
 
 
 async def namespace_matches(selector: LabelSelector, request: AdmissionRequest, reader: Reader) -> bool:
-    """Cluster-scoped objects are never left out, but a Namespace is judged by its own labels. Raises StatusError
+    """Cluster-scoped objects are never left out, but a Namespace is matched by its own labels. Raises StatusError
     NotFound for a namespace that does not exist."""
     if not request.namespace and request.resource != "namespaces":
         return True

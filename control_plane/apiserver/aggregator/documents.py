@@ -107,7 +107,7 @@ def _object(body: bytes) -> Object:
 
 
 def own_part(spec: Object, remote: Remote) -> Object:
-    """Of a server's OpenAPI v2 document the paths of its group version, and all definitions."""
+    """Keep of a server's OpenAPI v2 document the paths of its group version, and all definitions."""
     paths = {
         path: item
         for path, item in (spec.get("paths") or {}).items()
@@ -229,13 +229,13 @@ class OpenAPIAdditions:
 
 def _pieces(parts: Sequence[Object]) -> Iterator[Piece]:
     """What several servers define, or this one does, is told once."""
-    told = {"paths": set[str](), "definitions": set(built_in_definitions())}
+    seen = {"paths": set[str](), "definitions": set(built_in_definitions())}
     for part in parts:
         new = {
             section: {name: value for name, value in part[section].items() if name not in names}
-            for section, names in told.items()
+            for section, names in seen.items()
         }
-        for section, names in told.items():
+        for section, names in seen.items():
             names.update(new[section])
         digest = hashlib.sha512(orjson.dumps(new)).hexdigest()
         yield Piece(digest, partial(_both, new))

@@ -47,7 +47,7 @@ _PREFIXES_NOT_HANDED_ON = ("x-remote-", "impersonate-")
 async def serve(
     core: Core, client: RemoteClient, remote: Remote, request: Request, user: UserInfo
 ) -> Response:
-    """Raises BodyTooLarge, StatusError."""
+    """Forward a request to an aggregated server. Raises BodyTooLarge, StatusError."""
     if not remote.available:
         return _unavailable()
     if upgrade_of(request.headers):

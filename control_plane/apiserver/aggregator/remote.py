@@ -93,7 +93,7 @@ class Identity:
         self._contexts: OrderedDict[tuple[str, bool, int], ssl.SSLContext] = OrderedDict()
 
     def context(self, remote: Remote) -> ssl.SSLContext:
-        """Raises Unusable."""
+        """Return the cached TLS context for an aggregated server. Raises Unusable."""
         key = (remote.ca_bundle, remote.insecure, self._changed())
         if key not in self._contexts:
             self._contexts[key] = self._make(remote)

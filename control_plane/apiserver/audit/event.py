@@ -60,10 +60,10 @@ class Event:
         if message:
             self._status["message"] = message
         if response.status >= 400 and response.content_type in codecs.MEDIA_TYPES and response.stream is None:
-            said = _parsed(response.body, response.content_type)
-            if isinstance(said, dict) and said.get("kind") == "Status":
+            status = _parsed(response.body, response.content_type)
+            if isinstance(status, dict) and status.get("kind") == "Status":
                 kept = ("metadata", "status", "message", "reason", "details", "code")
-                self._status = {key: said[key] for key in kept if key in said}
+                self._status = {key: status[key] for key in kept if key in status}
 
     def closed_early(self) -> None:
         if self._status is None:

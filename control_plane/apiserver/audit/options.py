@@ -166,7 +166,7 @@ def _add_sink(flags: Parser, name: str, mode: str, batch: BatchOptions) -> None:
 
 
 def options(args: argparse.Namespace) -> AuditOptions:
-    """Raises BadOptions."""
+    """Read the audit flags. Raises BadOptions."""
     file = None
     if args.audit_log_path:
         file = FileOptions(

@@ -114,7 +114,7 @@ def build_authenticator(
 
 
 def _structured(options: AuthenticationOptions) -> StructuredAuthentication | None:
-    """Raises BadAuthentication."""
+    """Load the authentication configuration, if there is one. Raises BadAuthentication."""
     path = options.authentication_config_file
     if path is None:
         return None

@@ -212,8 +212,8 @@ class _Reading:
         username = str(_map(mappings.get("username")).get("expression") or "")
         others = [_map(each).get("valueExpression") for each in _list(mappings.get("extra"))]
         others += [_map(each).get("expression") for each in _list(config.get("claimValidationRules"))]
-        said = " ".join(str(each or "") for each in (username, *others))
-        if re.search(r"\bclaims\.\??email\b", username) and "email_verified" not in said:
+        expressions = " ".join(str(each or "") for each in (username, *others))
+        if re.search(r"\bclaims\.\??email\b", username) and "email_verified" not in expressions:
             self._problems.append(
                 f"{path}.username.expression: Invalid value: claims.email_verified must be used in "
                 "claimMappings.username.expression or claimMappings.extra[*].valueExpression or "

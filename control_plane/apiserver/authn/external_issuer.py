@@ -53,11 +53,11 @@ class TokenIssuer:
         self._keys = RemoteKeys(self._fetch, clock)
 
     def like(self, url: str) -> TokenIssuer:
-        """Another issuer, trusted and judged as this one."""
+        """Another issuer, trusted and verified like this one."""
         return TokenIssuer(url, self._audiences, self._algorithms, self._ca_pem, "", self._clock, self._wall)
 
     async def fetch(self, url: str, bearer: str = "") -> bytes:
-        """Raises ValueError, aiohttp.ClientError, OSError, TimeoutError."""
+        """Fetch a URL of the issuer. Raises ValueError, aiohttp.ClientError, OSError, TimeoutError."""
         async with self._session() as session:
             return await _body(session, url, {"Authorization": f"Bearer {bearer}"} if bearer else {})
 
@@ -74,7 +74,7 @@ class TokenIssuer:
         return claims
 
     async def _fetch(self) -> KeySet:
-        """Raises Unauthenticated."""
+        """Fetch the issuer's keys through its discovery document. Raises Unauthenticated."""
         try:
             async with self._session() as session:
                 found = await _document(session, self._discovery_url)
@@ -85,7 +85,7 @@ class TokenIssuer:
             raise Unauthenticated(f"oidc: authenticator not initialized: {error}") from error
 
     def _session(self) -> aiohttp.ClientSession:
-        """Of this one look-up: they are rare."""
+        """Open a session for one look-up, since they are rare."""
         return aiohttp.ClientSession(
             connector=aiohttp.TCPConnector(ssl=self._context),
             timeout=aiohttp.ClientTimeout(total=FETCH_TIMEOUT_S),
@@ -116,7 +116,7 @@ def _is_time(value: Any) -> bool:
 
 
 async def _document(session: aiohttp.ClientSession, url: str) -> dict[str, Any]:
-    """Raises ValueError, aiohttp.ClientError, OSError, TimeoutError."""
+    """Fetch a JSON object. Raises ValueError, aiohttp.ClientError, OSError, TimeoutError."""
     value = orjson.loads(await _body(session, url, {}))
     if not isinstance(value, dict):
         raise ValueError(f"{url} holds no object")

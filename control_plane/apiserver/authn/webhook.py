@@ -40,12 +40,12 @@ class WebhookAuthenticator:
         key = (hashlib.sha256(token.encode()).digest(), wanted)
         known = self._known.get(key)
         if known is None:
-            known = (self._judged(await self._status(token, wanted), wanted),)
+            known = (self._result(await self._status(token, wanted), wanted),)
             self._known.put(key, known, self._ttl_s)
         return known[0]
 
-    def _judged(self, status: Object, wanted: tuple[str, ...]) -> TokenResult | None:
-        """Raises Unauthenticated."""
+    def _result(self, status: Object, wanted: tuple[str, ...]) -> TokenResult | None:
+        """Turn a TokenReview's status into a result. Raises Unauthenticated."""
         good_for = common(wanted, status.get("audiences") or self._audiences)
         if not good_for:
             return None
@@ -56,7 +56,7 @@ class WebhookAuthenticator:
         return TokenResult(user_of(status.get("user") or {}), good_for)
 
     async def _status(self, token: str, audiences: tuple[str, ...]) -> Object:
-        """Raises Unauthenticated."""
+        """Send a TokenReview and return its status. Raises Unauthenticated."""
         spec: Object = {"token": token, "audiences": list(audiences)}
         review = {"apiVersion": f"{GROUP}/{self._version}", "kind": "TokenReview", "spec": spec}
         try:

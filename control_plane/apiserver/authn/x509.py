@@ -38,7 +38,7 @@ class Peer:
 
 
 class PeerVerifier:
-    """Of one purpose; `name` tells its answers from those of others on the same connection."""
+    """Verifies client certificates for one purpose; `name` tells its results from others on the same connection."""
 
     def __init__(self, name: str, authorities: Sequence[x509.Certificate]) -> None:
         self._name = name

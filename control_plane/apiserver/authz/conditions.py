@@ -49,7 +49,7 @@ Object = dict[str, Any]
 
 
 def compiled(text: str) -> cel.Program:
-    """Raises cel.CompileError, ValueError."""
+    """Compile a match condition. Raises cel.CompileError, ValueError."""
     program = cel.compile_expression(text, REQUEST)
     if program.result_type not in (cel.DYN, cel.BOOL):
         raise ValueError("must evaluate to bool")

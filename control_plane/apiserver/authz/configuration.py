@@ -52,7 +52,7 @@ class Link:
 
 
 def load(raw: bytes) -> list[Link]:
-    """Raises BadAuthorization."""
+    """Parse an AuthorizationConfiguration. Raises BadAuthorization."""
     try:
         document = yaml_text.load(raw)
     except (yaml.YAMLError, UnicodeDecodeError) as error:

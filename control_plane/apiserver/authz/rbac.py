@@ -38,7 +38,7 @@ class Grant:
 
 @dataclass(frozen=True, slots=True)
 class Policy:
-    """All roles and bindings, indexed. Immutable; made anew when one changes."""
+    """All roles and bindings, indexed. Immutable; recreated when one changes."""
 
     cluster: Mapping[Subject, Sequence[Grant]]
     namespaces: Mapping[str, Mapping[Subject, Sequence[Grant]]]
@@ -67,8 +67,8 @@ class Policy:
                 missing.append(grant.missing)
         if not missing:
             return Decision.NO_OPINION, ""
-        told = missing[0] if len(missing) == 1 else "[" + ", ".join(missing) + "]"
-        return Decision.NO_OPINION, f"RBAC: {told}"
+        message = missing[0] if len(missing) == 1 else "[" + ", ".join(missing) + "]"
+        return Decision.NO_OPINION, f"RBAC: {message}"
 
 
 class RBACAuthorizer:

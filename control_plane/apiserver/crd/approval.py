@@ -25,12 +25,12 @@ def is_protected(group: str) -> bool:
 
 def state(definition: Mapping[str, Any]) -> tuple[str, str]:
     """The reason that the condition has, and its message."""
-    said = meta.annotations(definition).get(ANNOTATION, "")
+    annotated = meta.annotations(definition).get(ANNOTATION, "")
     needed = f"protected groups must have approval annotation {quote(ANNOTATION)}"
-    if not said:
+    if not annotated:
         return MISSING, f"{needed}, {_SEE}"
-    if said.startswith("unapproved"):
-        return BYPASSED, f"not approved: {quote(said)}"
-    if "://" in said and is_request_uri(said):
-        return APPROVED, f"approved in {said}"
+    if annotated.startswith("unapproved"):
+        return BYPASSED, f"not approved: {quote(annotated)}"
+    if "://" in annotated and is_request_uri(annotated):
+        return APPROVED, f"approved in {annotated}"
     return INVALID, f'{needed} with either a URL or a reason starting with "unapproved", {_SEE}'

@@ -63,7 +63,7 @@ def check(schema: Schema, path: str) -> list[FieldError]:
         why = "contributed to estimated rule cost total exceeding cost limit for entire OpenAPIv3 schema"
         found += [errors.forbidden_field(where, why) for _, where in total.dearest]
         name = "x-kubernetes-validations estimated rule cost total for entire OpenAPIv3 schema"
-        found.append(errors.forbidden_field(path, _too_dear(name, total.cost, TOTAL_COST_LIMIT)))
+        found.append(errors.forbidden_field(path, _cost_message(name, total.cost, TOTAL_COST_LIMIT)))
     return found
 
 
@@ -119,10 +119,10 @@ def _rule(rule: Rule, place: _Place, sizes: Sizes, total: _Total) -> Errors:
 def _cost(cost: int, name: str, path: str, total: _Total) -> Errors:
     total.add(cost, path)
     if cost > RULE_COST_LIMIT:
-        yield errors.forbidden_field(path, _too_dear(name, cost, RULE_COST_LIMIT))
+        yield errors.forbidden_field(path, _cost_message(name, cost, RULE_COST_LIMIT))
 
 
-def _too_dear(name: str, cost: int, limit: int) -> str:
+def _cost_message(name: str, cost: int, limit: int) -> str:
     factor = cost / limit
     if factor > 100:
         shown = "more than 100x"

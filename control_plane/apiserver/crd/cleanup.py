@@ -39,8 +39,8 @@ def in_progress(definition: Object, now: str) -> None:
 
 
 def failed(definition: Object, why: str, now: str) -> None:
-    told = f"could not delete instances from all namespaces: {why}"
-    terminating(definition, "True", "InstanceDeletionFailed", told, now)
+    message = f"could not delete instances from all namespaces: {why}"
+    terminating(definition, "True", "InstanceDeletionFailed", message, now)
 
 
 def finish(definition: Object, established: bool, now: str) -> None:

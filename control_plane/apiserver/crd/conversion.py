@@ -19,11 +19,11 @@ Object = dict[str, Any]
 
 class Webhook(Protocol):
     async def convert(self, objects: Sequence[Object], api_version: str) -> list[Object]:
-        """Raises StatusError."""
+        """Convert objects to another version. Raises StatusError."""
 
 
 class Converter:
-    """Of one definition. `versions` is filled by its owner before anything is converted."""
+    """Converts the objects of one definition. `versions` is filled by its owner before anything is converted."""
 
     def __init__(self, group: str, storage_version: str, webhook: Webhook | None = None) -> None:
         self._group = group

@@ -23,7 +23,7 @@ _SHORTEST = {"duration": 3, "date": 12, "date-time": 21}
 
 
 class Sizes:
-    """Of a schema and everything in it. `at` answers None where nothing is known."""
+    """Estimates the sizes of a schema and everything in it. `at` answers None where nothing is known."""
 
     def __init__(self, schema: Schema, is_root: bool = False) -> None:
         self._root = schema

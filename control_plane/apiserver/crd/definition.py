@@ -149,8 +149,8 @@ def _column(column: dict[str, Any], path: str) -> Errors:
     elif kind not in COLUMN_TYPES:
         yield errors.invalid_value(f"{path}.type", kind, why)
     if column.get("format") and column["format"] not in COLUMN_FORMATS:
-        told = f"must be one of {','.join(COLUMN_FORMATS)}"
-        yield errors.invalid_value(f"{path}.format", column["format"], told)
+        message = f"must be one of {','.join(COLUMN_FORMATS)}"
+        yield errors.invalid_value(f"{path}.format", column["format"], message)
     given = column.get("jsonPath") or ""
     if not given:
         yield errors.required(f"{path}.JSONPath")
@@ -237,8 +237,8 @@ def _approval(obj: Object) -> Errors:
     if not approval.is_protected(spec_of(obj).get("group", "")):
         return
     where = f"metadata.annotations[{approval.ANNOTATION}]"
-    reason, told = approval.state(obj)
+    reason, message = approval.state(obj)
     if reason == approval.MISSING:
-        yield errors.required(where, told)
+        yield errors.required(where, message)
     elif reason == approval.INVALID:
-        yield errors.invalid_value(where, meta.annotations(obj)[approval.ANNOTATION], told)
+        yield errors.invalid_value(where, meta.annotations(obj)[approval.ANNOTATION], message)

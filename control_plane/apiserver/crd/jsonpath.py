@@ -71,7 +71,7 @@ def simple_path(path: str) -> tuple[str, ...] | None:
 
 @lru_cache(maxsize=CACHED_PATHS)
 def compile_path(path: str) -> tuple[Step, ...]:
-    """Raises JSONPathError."""
+    """Compile a JSONPath into steps. Raises JSONPathError."""
     if len(path) > MAX_PATH_CHARS:
         raise JSONPathError(f"is longer than {MAX_PATH_CHARS} characters")
     steps: list[Step] = []

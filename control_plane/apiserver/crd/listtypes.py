@@ -60,7 +60,7 @@ def _missing_keys(item: dict[str, Any], schema: Schema, path: str) -> Errors:
 
 def _doubles(items: list[Any], shown: list[Any], path: str) -> Errors:
     seen: list[Any] = []
-    told: list[Any] = []
+    reported: list[Any] = []
     known: set[Any] = set()
     for index, item in enumerate(items):
         if isinstance(item, str | int):
@@ -69,6 +69,6 @@ def _doubles(items: list[Any], shown: list[Any], path: str) -> Errors:
         else:
             twice = any(equal(item, each) for each in seen)
             seen.append(item)
-        if twice and not any(equal(item, each) for each in told):
-            told.append(item)
+        if twice and not any(equal(item, each) for each in reported):
+            reported.append(item)
             yield errors.duplicate(f"{path}[{index}]", shown[index])

@@ -66,9 +66,9 @@ def status_of(definition: Mapping[str, Any], taken: Taken, now: str) -> Object:
     accepted = dict(status.get("acceptedNames") or {})
     problem: tuple[str, str] | None = None
     for key, reason, sort in _CHECKED:
-        told = _conflicts(definition, wanted.get(key), accepted.get(key), sort, taken)
-        if told:
-            problem = (reason, told)
+        reported = _conflicts(definition, wanted.get(key), accepted.get(key), sort, taken)
+        if reported:
+            problem = (reason, reported)
         else:
             _set(accepted, key, wanted.get(key))
     _set(accepted, "categories", wanted.get("categories"))
@@ -77,9 +77,9 @@ def status_of(definition: Mapping[str, Any], taken: Taken, now: str) -> Object:
     status["acceptedNames"] = accepted
     status["conditions"] = _conditions(list(status.get("conditions") or ()), problem, now)
     if approval.is_protected(definition["spec"].get("group", "")):
-        reason, told = approval.state(definition)
+        reason, reported = approval.state(definition)
         conforms = "True" if reason == approval.APPROVED else "False"
-        set_condition(status["conditions"], approval.CONFORMANT, conforms, reason, told, now)
+        set_condition(status["conditions"], approval.CONFORMANT, conforms, reason, reported, now)
     return status
 
 
@@ -122,8 +122,8 @@ def _conflicts(definition: Mapping[str, Any], wanted: Any, accepted: Any, sort: 
     """Why the name cannot be had; "" when it can. A name that is ours already stays ours."""
     if isinstance(wanted, list):
         ours = set(accepted or ())
-        told = [_in_use(x) for x in wanted if x not in ours and taken.by_another(definition, sort, x)]
-        return told[0] if len(told) == 1 else f"[{', '.join(told)}]" if told else ""
+        reported = [_in_use(x) for x in wanted if x not in ours and taken.by_another(definition, sort, x)]
+        return reported[0] if len(reported) == 1 else f"[{', '.join(reported)}]" if reported else ""
     in_use = wanted and wanted != accepted and taken.by_another(definition, sort, wanted)
     return _in_use(wanted) if in_use else ""
 

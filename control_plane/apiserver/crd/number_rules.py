@@ -39,8 +39,8 @@ def _range(value: float, schema: Schema, what: str, path: str) -> Errors:
     else:
         fits = kind != "number" or name != "float" or abs(value) <= MAX_FLOAT32
     if not fits:
-        told = f"with format {name}" if name else "(default format)"
-        words = f"{what} value must be of type {kind} {told} in {path}"
+        message = f"with format {name}" if name else "(default format)"
+        words = f"{what} value must be of type {kind} {message} in {path}"
         yield errors.invalid_value("<nil>", "", words)
 
 
@@ -71,8 +71,8 @@ def _minimum(value: float, schema: Schema, path: str) -> Errors:
     limit, exclusive = _limit(value, schema["minimum"], odd), schema.get("exclusiveMinimum")
     if value < limit or (exclusive and value == limit):
         words = "greater than" if exclusive else "greater than or equal to"
-        told = f"{path} in body should be {words} {number(limit, value)}"
-        yield errors.invalid_value(path, value, told)
+        message = f"{path} in body should be {words} {number(limit, value)}"
+        yield errors.invalid_value(path, value, message)
 
 
 def _maximum(value: float, schema: Schema, path: str) -> Errors:
@@ -81,8 +81,8 @@ def _maximum(value: float, schema: Schema, path: str) -> Errors:
     limit, exclusive = _limit(value, schema["maximum"], odd), schema.get("exclusiveMaximum")
     if value > limit or (exclusive and value == limit):
         words = "less than" if exclusive else "less than or equal to"
-        told = f"{path} in body should be {words} {number(limit, value)}"
-        yield errors.invalid_value(path, value, told)
+        message = f"{path} in body should be {words} {number(limit, value)}"
+        yield errors.invalid_value(path, value, message)
 
 
 def _limit(value: float, limit: float, odd: list[FieldError]) -> float:

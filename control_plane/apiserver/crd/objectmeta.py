@@ -40,8 +40,8 @@ def _coerce_one(obj: Object, path: str, dropped: list[str]) -> None:
         return
     decoded = decode(_holder(), {"metadata": obj["metadata"]})
     obj["metadata"] = decoded.object["metadata"]
-    for told in decoded.unknown:
-        field = told.removeprefix('unknown field "').removesuffix('"')
+    for message in decoded.unknown:
+        field = message.removeprefix('unknown field "').removesuffix('"')
         dropped.append(f"{path}.{field}" if path else field)
 
 

@@ -34,7 +34,7 @@ _SOURCES = ("apis/coordination.k8s.io/v1", "apis/apps/v1")  # hold what is refer
 
 @dataclass(frozen=True, slots=True)
 class _Document:
-    """Of one group version."""
+    """The OpenAPI document of one group version."""
 
     digest: str
     pieces: Mapping[Name, Piece]

@@ -27,7 +27,7 @@ class Place:
         return str(self.schema.get("type") or "")
 
     def is_unchanged(self) -> bool:
-        """Of an element that cannot be compared with one of before, the whole list tells."""
+        """Say whether the value is unchanged. For an element without an old counterpart, the whole list decides."""
         if self.old is not NEW:
             return unchanged(self.value, self.old, self.schema)
         return self.above is not None and self.above.is_unchanged()

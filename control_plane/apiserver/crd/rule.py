@@ -33,7 +33,7 @@ class Finding:
 
 
 class Case:
-    """A place that rules judge. What expressions see of it is made once."""
+    """A place that rules validate. What expressions see of it is made once."""
 
     def __init__(self, place: Place) -> None:
         self.place = place
@@ -51,7 +51,7 @@ class Case:
         return None if self.is_new else cel_types.value_of(self.place.old, self.place.schema)
 
 
-class _TooDear(Exception):
+class _CostExceeded(Exception):
     def __init__(self, is_call: bool) -> None:
         self.is_call = is_call  # rather than all calls for the object
 
@@ -125,8 +125,8 @@ class Rule:
             return None
         try:
             holds = self._evaluate(self.program, case, budget)
-        except _TooDear as why:
-            return Finding(case.invalid(self._too_dear(why)), stops=True)
+        except _CostExceeded as why:
+            return Finding(case.invalid(self._cost_message(why)), stops=True)
         except cel.EvaluationError as error:
             return Finding(case.invalid(self._explain(str(error))))
         return None if holds is True else self._refuse(case, budget)
@@ -137,7 +137,7 @@ class Rule:
         try:
             return program.evaluate(self._values(case), call)
         except cel.BudgetExceeded:
-            raise _TooDear(is_call=limit == cel.PER_CALL_LIMIT) from None
+            raise _CostExceeded(is_call=limit == cel.PER_CALL_LIMIT) from None
         finally:
             budget.left -= limit - max(call.left, 0)
 
@@ -147,7 +147,7 @@ class Rule:
             old = NONE if case.is_new else Optional(old)
         return {"self": case.seen, "oldSelf": old}
 
-    def _too_dear(self, why: _TooDear) -> str:
+    def _cost_message(self, why: _CostExceeded) -> str:
         if not why.is_call:
             return OUT_OF_BUDGET
         stopped = "no further validation rules will be run due to call cost exceeds limit for rule"
@@ -167,12 +167,12 @@ class Rule:
     def _refuse(self, case: Case, budget: cel.Budget) -> Finding:
         may_stay = not self.uses_old_self
         try:
-            told = self._told(case, budget)
-        except _TooDear as why:
+            message = self._told(case, budget)
+        except _CostExceeded as why:
             path = field_paths.joined(case.place.path, self._field_path) or "<nil>"
-            error = errors.invalid_value(path, case.place.kind, self._too_dear_to_tell(why))
+            error = errors.invalid_value(path, case.place.kind, self._message_cost_message(why))
             return Finding(error, stops=True, may_stay=may_stay)
-        detail = told or self._message or f"failed rule: {self.text.strip()}"
+        detail = message or self._message or f"failed rule: {self.text.strip()}"
         return Finding(self._error(case.place, detail), may_stay=may_stay)
 
     def _error(self, place: Place, detail: str) -> FieldError:
@@ -192,13 +192,13 @@ class Rule:
         if self.message_program is None:
             return ""
         try:
-            told = self._evaluate(self.message_program, case, budget)
+            message = self._evaluate(self.message_program, case, budget)
         except cel.EvaluationError:
             return ""
-        text = told.strip() if isinstance(told, str) else ""
+        text = message.strip() if isinstance(message, str) else ""
         return "" if "\n" in text or len(text.encode()) > MAX_MESSAGE_BYTES else text
 
-    def _too_dear_to_tell(self, why: _TooDear) -> str:
+    def _message_cost_message(self, why: _CostExceeded) -> str:
         last = "no further validation rules will be run"
         if not why.is_call:
             return f"messageExpression evaluation failed due to running out of cost budget, {last}"

@@ -1,7 +1,7 @@
 """x-kubernetes-validations: the CEL rules of a schema, and what they find in an object.
 
-Rules are compiled when an object is first judged by them, each once for all objects. `self` is the value where the
-rule stands, `oldSelf` what it was: a rule that uses it is skipped where there is nothing to compare with. All
+Rules are compiled when an object is first validated by them, each once for all objects. `self` is the value where
+the rule stands, `oldSelf` what it was: a rule that uses it is skipped where there is nothing to compare with. All
 rules share one budget per object.
 """
 
@@ -91,7 +91,7 @@ class _Walk:
     def _at(self, place: Place, is_root: bool = False) -> None:
         if place.value is None or not self._rules.reach(place.schema):
             return
-        self._judge(place, is_root)
+        self._validate(place, is_root)
         if isinstance(place.value, dict):
             self._fields(place)
         elif isinstance(place.value, list) and isinstance(place.schema.get("items"), Mapping):
@@ -109,7 +109,7 @@ class _Walk:
             elif isinstance(additional, Mapping):
                 self._at(place.below(item, before, additional, f"[{key}]"))
 
-    def _judge(self, place: Place, is_root: bool) -> None:
+    def _validate(self, place: Place, is_root: bool) -> None:
         rules = self._rules.of(place.schema, is_root)
         if not rules:
             return

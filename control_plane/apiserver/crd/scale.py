@@ -49,7 +49,7 @@ class Scale:
         }
 
     def set(self, obj: Object, scale: Object) -> Object:
-        """Raises StatusError BadRequest."""
+        """Return a copy of the object with the Scale's replicas. Raises StatusError BadRequest."""
         changed = deepcopy(obj)
         *parents, last = _steps(self._spec_path)
         holder = changed

@@ -137,8 +137,8 @@ def _list_and_map(schema: Schema, path: str) -> Errors:
         (MAP_TYPE, "object", ("atomic", "granular")),
         (LIST_TYPE, "array", ("atomic", "set", "map")),
     ):
-        said = schema.get(key)
-        if said is None:
+        declared = schema.get(key)
+        if declared is None:
             continue
         if schema.get("type") != kind:
             why = f"must be {kind} if {key} is specified"
@@ -148,8 +148,8 @@ def _list_and_map(schema: Schema, path: str) -> Errors:
                 if given
                 else errors.required(f"{path}.type", why)
             )
-        if said not in known:
-            yield errors.not_supported(f"{path}.{key}", said, known)
+        if declared not in known:
+            yield errors.not_supported(f"{path}.{key}", declared, known)
     items = schema.get("items") if isinstance(schema.get("items"), Mapping) else None
     if schema.get(LIST_TYPE) == "set" and items is not None:
         yield from _set_items(items, path)
@@ -243,8 +243,8 @@ def _defaults(schema: Schema, path: str, is_root: bool = False) -> Errors:
         pruned = deepcopy(default)
         if prune_value(pruned, schema) and not is_root:
             yield errors.invalid_value(f"{path}.default", default, "must not have unknown fields")
-        judged = {**schema, EMBEDDED: True} if is_root else schema
-        held, holder = {"default": default}, {"properties": {"default": judged}}
+        validated = {**schema, EMBEDDED: True} if is_root else schema
+        held, holder = {"default": default}, {"properties": {"default": validated}}
         if embedded := list(objectmeta.validate_embedded(held, holder)):
             yield from (replace(found, field=f"{path}.{found.field}") for found in embedded)
         else:
@@ -258,5 +258,5 @@ def _defaults(schema: Schema, path: str, is_root: bool = False) -> Errors:
 
 
 def _below(path: str, found: str) -> str:
-    """Where a finding stands: a default is judged by itself, its place comes before that."""
+    """Where a finding stands: a default is validated by itself, its place comes before that."""
     return path if found in ("", "<nil>") else f"{path}.{found}"

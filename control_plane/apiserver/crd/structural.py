@@ -123,9 +123,9 @@ def _meta_fields(schema: Schema, level: str, path: str) -> Errors:
 
 
 def _restricts_names_only(metadata: Schema) -> bool:
-    said = {key: value for key, value in metadata.items() if key not in ("type", "default") and value}
-    properties = said.pop("properties", {})
-    return not said and set(properties) <= {"name", "generateName"}
+    declared = {key: value for key, value in metadata.items() if key not in ("type", "default") and value}
+    properties = declared.pop("properties", {})
+    return not declared and set(properties) <= {"name", "generateName"}
 
 
 def _value_validation(
@@ -153,8 +153,8 @@ def _nested(nested: Schema, path: str, skip_any_of: bool = False) -> Errors:
     for name, child in (nested.get("properties") or {}).items():
         yield from _nested(child, f"{path}.properties[{name}]")
     for key, why in _FORBIDDEN_WHEN_NESTED:
-        said = nested.get(key)
-        if said if key not in ("default", "additionalProperties") else said is not None:
+        declared = nested.get(key)
+        if declared if key not in ("default", "additionalProperties") else declared is not None:
             yield errors.forbidden_field(f"{path}.{key}", why)
     if "metadata" in (nested.get("properties") or {}):
         yield errors.forbidden_field(

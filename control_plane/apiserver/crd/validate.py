@@ -227,8 +227,8 @@ def _one_of(value: Any, schemas: Sequence[Schema], schema: Schema, path: str) ->
     valid = sum(1 for each in found if not each)
     if valid == 1:
         return
-    told = f"Found {valid} valid alternatives" if valid else "Found none valid"
-    yield _composition(path, f"must validate one and only one schema (oneOf). {told}")
+    message = f"Found {valid} valid alternatives" if valid else "Found none valid"
+    yield _composition(path, f"must validate one and only one schema (oneOf). {message}")
     if not valid:
         yield from min(found, key=len)
 

@@ -65,7 +65,7 @@ class ConversionWebhook:
     new_uid: Callable[[], str]
 
     async def convert(self, objects: Sequence[Object], api_version: str) -> list[Object]:
-        """Raises StatusError."""
+        """Convert objects by calling the webhook. Raises StatusError."""
         group, version = meta.group_version(objects[0]["apiVersion"])
         kind = f"{group}/{version}, Kind={objects[0]['kind']}"
         uid = self.new_uid()
@@ -75,15 +75,15 @@ class ConversionWebhook:
         except (Unreachable, Refused) as error:
             raise _failed(f"conversion webhook for {kind} failed: {error}") from error
         if len(converted) != len(objects):
-            told = f"returned {len(converted)} objects, expected {len(objects)}"
-            raise _failed(f"conversion webhook for {kind} {told}")
+            message = f"returned {len(converted)} objects, expected {len(objects)}"
+            raise _failed(f"conversion webhook for {kind} {message}")
         made = []
         for index, (old, new) in enumerate(zip(objects, converted, strict=True)):
             try:
                 made.append(checked(old, new, api_version))
             except Refused as error:
-                told = f"returned invalid converted object at index {index}: {error}"
-                raise _failed(f"conversion webhook for {kind} {told}") from error
+                message = f"returned invalid converted object at index {index}: {error}"
+                raise _failed(f"conversion webhook for {kind} {message}") from error
         return made
 
     def _review(self, uid: str, objects: Sequence[Object], api_version: str) -> Object:
@@ -106,10 +106,10 @@ def read_answer(raw: bytes, uid: str, version: str) -> list[Any]:
         raise Refused(f"couldn't get version/kind; json parse error: {error}") from error
     if not isinstance(review, dict):
         raise Refused("couldn't get version/kind; json parse error: not an object")
-    said = (review.get("apiVersion"), review.get("kind"))
-    if said != (f"{GROUP}/{version}", "ConversionReview"):
+    kind = (review.get("apiVersion"), review.get("kind"))
+    if kind != (f"{GROUP}/{version}", "ConversionReview"):
         expected = f"{GROUP}/{version}, Kind=ConversionReview"
-        raise Refused(f"expected webhook response of {expected}, got {said[0]}, Kind={said[1]}")
+        raise Refused(f"expected webhook response of {expected}, got {kind[0]}, Kind={kind[1]}")
     response = review.get("response")
     if not isinstance(response, dict):
         raise Refused("no response provided")
@@ -118,8 +118,8 @@ def read_answer(raw: bytes, uid: str, version: str) -> list[Any]:
         raise Refused(f"expected response.uid={errors.quote(uid)}, got {got}")
     result = response.get("result") or {}
     if result.get("status") != "Success":
-        told = f"response.result.status was '{result.get('status', '')}', not 'Success'"
-        raise Refused(result.get("message") or told)
+        message = f"response.result.status was '{result.get('status', '')}', not 'Success'"
+        raise Refused(result.get("message") or message)
     converted = response.get("convertedObjects") or []
     if not isinstance(converted, list):
         raise Refused("response.convertedObjects is no list")

@@ -19,38 +19,38 @@ class Wish:
 
 def allocate(total: float, wishes: Sequence[Wish]) -> tuple[list[float], float]:
     """What each gets, and the proportion. The sum is `total` where the bounds allow it."""
-    assert all(wish.lower <= wish.upper for wish in wishes)
-    if total <= sum(wish.lower for wish in wishes):
-        return [wish.lower for wish in wishes], min((_lower(wish) for wish in wishes), default=0.0)
-    if total >= sum(wish.upper for wish in wishes):
-        return [wish.upper for wish in wishes], max((_upper(wish) for wish in wishes), default=0.0)
+    assert all(demand.lower <= demand.upper for demand in wishes)
+    if total <= sum(demand.lower for demand in wishes):
+        return [demand.lower for demand in wishes], min((_lower(demand) for demand in wishes), default=0.0)
+    if total >= sum(demand.upper for demand in wishes):
+        return [demand.upper for demand in wishes], max((_upper(demand) for demand in wishes), default=0.0)
     proportion = _proportion(total, wishes)
-    return [_clamped(wish, proportion) for wish in wishes], proportion
+    return [_clamped(demand, proportion) for demand in wishes], proportion
 
 
-def _proportion(total: float, wishes: Sequence[Wish]) -> float:
+def _proportion(total: float, demands: Sequence[Wish]) -> float:
     """The sum of what all get is a piecewise linear function of the proportion, and it only grows."""
-    bends = sorted({0.0, *map(_lower, wishes), *map(_upper, wishes)})
-    before, sum_before = bends[0], _sum(wishes, bends[0])
+    bends = sorted({0.0, *map(_lower, demands), *map(_upper, demands)})
+    before, sum_before = bends[0], _sum(demands, bends[0])
     for bend in bends[1:]:
-        sum_here = _sum(wishes, bend)
+        sum_here = _sum(demands, bend)
         if sum_here >= total:
             return before + (bend - before) * (total - sum_before) / (sum_here - sum_before)
         before, sum_before = bend, sum_here
     return before
 
 
-def _sum(wishes: Sequence[Wish], proportion: float) -> float:
-    return sum(_clamped(wish, proportion) for wish in wishes)
+def _sum(demands: Sequence[Wish], proportion: float) -> float:
+    return sum(_clamped(demand, proportion) for demand in demands)
 
 
-def _clamped(wish: Wish, proportion: float) -> float:
-    return max(wish.lower, min(wish.upper, proportion * max(wish.target, _MIN_TARGET)))
+def _clamped(demand: Wish, proportion: float) -> float:
+    return max(demand.lower, min(demand.upper, proportion * max(demand.target, _MIN_TARGET)))
 
 
-def _lower(wish: Wish) -> float:
-    return wish.lower / max(wish.target, _MIN_TARGET)
+def _lower(demand: Wish) -> float:
+    return demand.lower / max(demand.target, _MIN_TARGET)
 
 
-def _upper(wish: Wish) -> float:
-    return wish.upper / max(wish.target, _MIN_TARGET)
+def _upper(demand: Wish) -> float:
+    return demand.upper / max(demand.target, _MIN_TARGET)

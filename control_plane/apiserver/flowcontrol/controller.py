@@ -1,4 +1,4 @@
-"""What runs besides the requests: seats are lent anew every period, bootstrap objects maintained, and each schema
+"""What runs besides the requests: seats are lent again every period, bootstrap objects maintained, and each schema
 says in its status whether its level is there."""
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ class Controller:
         self._written: dict[str, deque[float]] = {}
 
     async def maintain(self) -> None:
-        """Raises StoreError, StatusError."""
+        """Keep the default priority levels and flow schemas in place. Raises StoreError, StatusError."""
         await maintain(self._storage, self._levels.objects(), self._schemas.objects())
 
     async def run(self) -> None:
@@ -64,14 +64,14 @@ class Controller:
                 log.warning("cannot maintain the bootstrap objects, trying again", reason=error)
 
     async def _say_status(self) -> None:
-        said: tuple[int, int] | None = None
+        condition: tuple[int, int] | None = None
         while True:
             seen = self._schemas.changed_at, self._levels.changed_at
-            if seen == said:
+            if seen == condition:
                 await self._changed()
                 continue
-            said = seen if await self._say_all() else None
-            if said is None:
+            condition = seen if await self._say_all() else None
+            if condition is None:
                 await asyncio.sleep(STATUS_PERIOD_S)
 
     async def _say_all(self) -> bool:
@@ -133,8 +133,8 @@ def with_condition(schema: Object, found: bool, now: str) -> Object | None:
         "message": f'This FlowSchema references the PriorityLevelConfiguration object named "{level_of(schema)}"'
         f" {what}",
     }
-    said = meta.condition(schema, "Dangling")
-    if said is not None and all(said.get(key) == value for key, value in wanted.items()):
+    condition = meta.condition(schema, "Dangling")
+    if condition is not None and all(condition.get(key) == value for key, value in wanted.items()):
         return None
     status = schema.get("status") or {}
     others = [each for each in status.get("conditions") or () if each.get("type") != "Dangling"]

@@ -226,7 +226,7 @@ class Fairness:
 
 
 class Waiting(NamedTuple):
-    """Of a ticket in a queue: whom to wake, and what the debug pages say of it."""
+    """A ticket in a queue: whom to wake, and what the debug pages say of it."""
 
     future: asyncio.Future[None]
     info: RequestInfo

@@ -3,7 +3,7 @@
     nominal = ceil(seats of the server * shares / all shares)
     lower   = nominal - lendable        never lent
     upper   = nominal + borrowing limit
-    limit   = what the level has now, between the two; divided anew every period by what was asked for
+    limit   = what the level has now, between the two; divided again every period by what was asked for
 
 Pure but for the tickets that a change lets through, which are returned to be woken.
 """
@@ -45,7 +45,7 @@ class Level:
         self.queues = QueueSet(self.queue_count, self.queue_length, 0, now_s)
 
     def configure(self, config: Object) -> None:
-        """Raises Broken."""
+        """Take the limits from a PriorityLevelConfiguration. Raises Broken."""
         spec = config.get("spec") or {}
         kind = spec.get("type")
         part = spec.get("limited" if kind == "Limited" else "exempt")
@@ -160,8 +160,8 @@ class Levels:
                 level.name: level.lower + round((least[level.name] - level.lower) * share)
                 for level in limited
             }
-        wishes = [Wish(least[level.name], level.upper, level.target) for level in limited]
-        allotted, self.fair_fraction = allocate(remaining, wishes)
+        demands = [Wish(least[level.name], level.upper, level.target) for level in limited]
+        allotted, self.fair_fraction = allocate(remaining, demands)
         return limits | {level.name: round(seats) for level, seats in zip(limited, allotted, strict=True)}
 
 

@@ -71,15 +71,15 @@ async def _remove(storage: Storage, resource: str, name: str) -> None:
 
 def updated(current: Object, wanted: Object, *, mandatory: bool) -> Object | None:
     """`current` as it should be; None if it is."""
-    said = meta.annotations(current).get(AUTO_UPDATE)
+    annotated = meta.annotations(current).get(AUTO_UPDATE)
     generation = int(current["metadata"].get("generation") or 1)
-    if mandatory or said == "true":
+    if mandatory or annotated == "true":
         manages = True
     else:
-        manages = said != "false" and generation == 1
+        manages = annotated != "false" and generation == 1
     spec = _spec(current, wanted) if manages else current["spec"]
     annotation = "true" if manages else "false"
-    if spec == current["spec"] and said == annotation:
+    if spec == current["spec"] and annotated == annotation:
         return None
     annotations = {**meta.annotations(current), AUTO_UPDATE: annotation}
     metadata = {**current["metadata"], "annotations": annotations}

@@ -60,7 +60,7 @@ class FlowControlCollector(Collector):
                 gauge.add_metric((level.name,), value(level))
             yield gauge
         yield GaugeMetricFamily(
-            _PREFIX + "seat_fair_frac", "Share of its wish that each level gets.", levels.fair_fraction
+            _PREFIX + "seat_fair_frac", "Share of its demand that each level gets.", levels.fair_fraction
         )
 
 

@@ -8,7 +8,7 @@ MAX_RETRY_AFTER_S = 32
 
 
 class RetryAfter:
-    """Of one priority level. `note` for each refusal; `seconds` is what the refused are told."""
+    """The Retry-After of one priority level. `note` for each refusal; `seconds` is what the refused are told."""
 
     __slots__ = ("_count", "_history", "_raised_at", "_second", "seconds")
 

@@ -79,7 +79,7 @@ def is_absent(ctx: Context, error: StatusError) -> bool:
 
 
 def check_manager(options: WriteOptions) -> None:
-    """Raises StatusError Invalid."""
+    """Require a field manager. Raises StatusError Invalid."""
     if not options.field_manager:
         problem = errors.required("fieldManager", "is required for apply patch")
         raise errors.invalid("meta.k8s.io", "PatchOptions", "", [problem])

@@ -28,7 +28,7 @@ GVK = tuple[str, str, str]
 
 
 async def read_body(ctx: Context) -> bytes:
-    """Raises StatusError RequestEntityTooLarge."""
+    """Read the request's body. Raises StatusError RequestEntityTooLarge."""
     try:
         return await ctx.request.read(MAX_BODY_SIZE_BYTES)
     except BodyTooLarge as error:

@@ -65,7 +65,7 @@ async def _insert(ctx: Context, obj: Object, base: str, dry_run: bool) -> Object
     prepare = hooks.on_create(ctx.resource)
     names = 1
     for _ in range(MAX_ALSO_ATTEMPTS):
-        attempt = copied(obj) if prepare else obj  # each try chooses anew
+        attempt = copied(obj) if prepare else obj  # each try chooses again
         also = await prepare(core, attempt) if prepare else None
         try:
             if dry_run:

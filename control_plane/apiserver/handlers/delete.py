@@ -74,7 +74,7 @@ async def delete(ctx: Context) -> Response:
 
 
 async def read_options(ctx: Context) -> DeleteOptions:
-    """Raises StatusError."""
+    """Read DeleteOptions from the body or the query. Raises StatusError."""
     raw = await body.read_body(ctx)
     if not raw.strip():
         return delete_options(ctx.request, None)
@@ -122,7 +122,7 @@ async def _remove_marked(ctx: Context, marked: Object) -> write.Outcome:
 
 
 async def _admit(ctx: Context, current: Stored, options: DeleteOptions) -> None:
-    """Raises StatusError."""
+    """Run admission for a deletion. Raises StatusError."""
     request = write.admission_request(
         ctx, Operation.DELETE, None, current.object, options.dry_run, options.as_object()
     )

@@ -40,7 +40,7 @@ async def update(ctx: Context) -> Response:
 
 
 def check_name(ctx: Context, obj: Object) -> None:
-    """Raises StatusError BadRequest."""
+    """Check the object's name against the URL. Raises StatusError BadRequest."""
     if not obj["metadata"].get("name"):
         raise errors.bad_request(
             f"the name of the object ({ctx.info.name} based on URL) was undeterminable: name must be provided"

@@ -50,7 +50,7 @@ class Wire:
     # -- reading --
 
     async def body(self, request: Incoming, limit_bytes: int) -> bytes:
-        """Raises BodyTooLarge, StatusError BadRequest, ConnectionError."""
+        """Read a request's whole body. Raises BodyTooLarge, StatusError BadRequest, ConnectionError."""
         if request.upgrades:
             return b""
         if request.is_complete and request.size_bytes <= limit_bytes:  # as a rule it came with the head
@@ -69,12 +69,12 @@ class Wire:
         return bytes(body)
 
     async def skip_body(self, request: Incoming) -> None:
-        """Raises ConnectionError."""
+        """Discard the rest of a request's body. Raises ConnectionError."""
         while await self._piece(request):
             pass
 
     async def read(self) -> bytes:
-        """Of a tunnel; empty at its end."""
+        """Read from a tunnel; empty at its end."""
         while not self.requests.latest.size_bytes and not self._is_lost:
             await self._more()
         return self.requests.latest.take()

@@ -20,7 +20,7 @@ class PastClient(StoreClient):
         self._state = state
 
     async def range(self, key: bytes, range_end: bytes = b"", **options: Any) -> t.RangeResponse:
-        """Of the options `limit` and `count_only` matter; there is one revision, and a range is a prefix's."""
+        """Read a key or a prefix at the only revision. Only the options `limit` and `count_only` matter."""
         assert not range_end or range_end == t.prefix_end(key)
         wanted = [name for name, _ in self._state.under(key)] if range_end else [key]
         limit = options.get("limit") or len(wanted)

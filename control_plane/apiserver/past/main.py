@@ -72,14 +72,14 @@ async def _main(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
     authority = _certificates(directory)
     source = _source(args, directory / "ca.crt")
     views = Views(source, lambda name: _remove_kubeconfigs(directory, name))
-    _remove_kubeconfigs(directory, "*")  # those of a former process lead nowhere
+    _remove_kubeconfigs(directory, "*")  # those of an earlier process lead nowhere
     shutil.rmtree(directory / "cache", ignore_errors=True)
     context = tls.server_context(directory / "server.crt", directory / "server.key", min_tls13=False)
     tls.ask_clients(context, [directory / "ca.crt"])
-    door = socket.create_server((ADDRESS, 0), backlog=128)
-    http = HTTPServer(views.serve, [door], context)
+    listening = socket.create_server((ADDRESS, 0), backlog=128)
+    http = HTTPServer(views.serve, [listening], context)
     await http.start()
-    address = f"https://{ADDRESS}:{door.getsockname()[1]}"
+    address = f"https://{ADDRESS}:{listening.getsockname()[1]}"
     control = _Control(views, directory, address, authority, args.kubeconfig, lifecycle.stopping)
     with short_address(directory / CONTROL) as path:
         listener = socket.create_server(path, family=socket.AF_UNIX)
@@ -93,7 +93,7 @@ async def _main(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
 
 
 def _source(args: argparse.Namespace, client_ca_file: Path) -> Source:
-    """Raises FatalError."""
+    """Open the snapshot or the journal that the flags name. Raises FatalError."""
     if (args.snapshot is None) == (args.journal_directory is None):
         raise FatalError("either --snapshot or --journal-directory is needed")
     if args.snapshot is not None:

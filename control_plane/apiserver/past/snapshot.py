@@ -121,8 +121,8 @@ class ValuesState:
 
 
 def _latest(reader: Reader) -> tuple[dict[bytes, int], int]:
-    """Of each key that is there the position of its last entry, and the last revision. The loop is the whole cost
-    of opening a snapshot, hence its form. Raises BadFile."""
+    """Return the position of each live key's last entry, and the last revision. The loop is the whole cost of
+    opening a snapshot, hence its form. Raises BadFile."""
     data, size = reader.data, LEAF_ELEMENT.size
     found: dict[bytes, int] = {}
     name = b""
@@ -154,5 +154,5 @@ def _latest(reader: Reader) -> tuple[dict[bytes, int], int]:
 def _place(key: bytes) -> bytes:
     """Where an object of formats 1 and 2 of the state directory is kept today."""
     end = key.find(b"/", key.find(b"/", len(keys.ROOT)) + 1) + 1
-    former = keys.FORMER.get(key[:end]) if end else None
-    return former + key[end:] if former is not None else key
+    legacy = keys.FORMER.get(key[:end]) if end else None
+    return legacy + key[end:] if legacy is not None else key

@@ -73,7 +73,7 @@ class JournalSource:
         return f"{self._found.revision}-{self._asked_ms // 1000}"
 
     async def _state(self, moment: Moment) -> State:
-        """Raises UnreadableState, BadJournal, OSError."""
+        """Read the state at a moment. Raises UnreadableState, BadJournal, OSError."""
         self._is_behind = False
         with suppress(BadJournal):  # the recorder may not have begun yet
             found = self._journal.state(moment)
@@ -104,7 +104,7 @@ def shown_time(time_s: float) -> str:
 
 
 def decrypting(config: Path | None) -> Values | None:
-    """Raises UnreadableState."""
+    """Load the encryption configuration, if there is one. Raises UnreadableState."""
     if config is None:
         return None
     try:

@@ -35,10 +35,10 @@ class Source(Protocol):
     """What there is to be seen."""
 
     async def name(self, wanted: Mapping[str, Any]) -> str:
-        """Of the view that is meant. Raises UnreadableState."""
+        """Return the name of the view that is meant. Raises UnreadableState."""
 
     async def open(self, name: str) -> Opened:
-        """Raises UnreadableState."""
+        """Open a view by its name. Raises UnreadableState."""
 
 
 class Views:

@@ -50,14 +50,14 @@ class Heartbeats:
         self._kept: dict[bytes, tuple[float, bytes]] = {}
 
     def is_new(self, key: bytes, value: bytes, now_s: float) -> bool:
-        said = _RENEWED.sub(b"", value)
+        content = _RENEWED.sub(b"", value)
         kept_s, before = self._kept.get(key, (float("-inf"), b""))
-        if said == before and value and now_s - kept_s < HEARTBEAT_INTERVAL_S:
+        if content == before and value and now_s - kept_s < HEARTBEAT_INTERVAL_S:
             return False
         if not value:
             self._kept.pop(key, None)
         elif len(self._kept) < MAX_HEARTS or key in self._kept:
-            self._kept[key] = (now_s, said)
+            self._kept[key] = (now_s, content)
         return True
 
 

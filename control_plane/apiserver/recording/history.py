@@ -28,7 +28,7 @@ def begins(caches: Caches) -> int:
 
 
 def since(caches: Caches, revision: int) -> list[Past]:
-    """Raises TooOld."""
+    """List the cached changes after a revision, in order. Raises TooOld."""
     found: list[Past] = []
     for prefix, cache in caches.items():
         for change in cache.read(cache.position_after(revision), cache.end):

@@ -88,8 +88,8 @@ class Recorder:
         if lock is None:
             return
         try:
-            door = await asyncio.start_unix_server(self._answer, sock=catch_up.listen(self._directory))
-            with closing(door):
+            server = await asyncio.start_unix_server(self._answer, sock=catch_up.listen(self._directory))
+            with closing(server):
                 await self._pause(START_DELAY_S)
                 await self._record()
         finally:

@@ -42,7 +42,7 @@ class PortRange:
         return f"{self.first}-{self.last}"
 
     def choose(self, taken: Callable[[int], bool], random: Random) -> int:
-        """Raises Exhausted."""
+        """Choose a free port at random. Raises Exhausted."""
         size = self.last - self.first + 1
         band = _band(size, 16, 32, 128)
         return self.first + _choose(size, band, lambda offset: taken(self.first + offset), random)

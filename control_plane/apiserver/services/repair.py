@@ -39,7 +39,7 @@ class Repair:
         self._search_at_s = 0.0
 
     async def look(self, core: Core) -> None:
-        """Raises StoreError."""
+        """Bring the reserved addresses and node ports in line with the services. Raises StoreError."""
         changed_at = core.feed.cache("", "services").changed_at
         if changed_at != self._seen:
             await self._write(missing(core, self._seen))
@@ -61,10 +61,10 @@ class Repair:
         for kv in found.kvs:
             noted = codec.decode_stored(kv.value, kv.mod_revision)
             ours = [int(item) for item, _ in core.feed.cache(*keys.NODE_PORTS).entries()]
-            told = with_ports(noted, ours)
-            if told != noted:
+            reported = with_ports(noted, ours)
+            if reported != noted:
                 unchanged = Compare.mod_revision(kv.key, "=", kv.mod_revision)
-                await self._client.txn([unchanged], [Op.put(kv.key, codec.encode(told))])
+                await self._client.txn([unchanged], [Op.put(kv.key, codec.encode(reported))])
 
 
 def with_ports(allocation: Object, ports: Iterable[int]) -> Object:

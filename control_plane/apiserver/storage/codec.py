@@ -6,8 +6,8 @@ parsing them:
 
     {"apiVersion":"v1","kind":"Pod","metadata":{"resourceVersion":"42","name":...
 
-What another apiserver has written in another order, in protobuf or in a former version is parsed once, and is then
-like our own.
+What another apiserver has written in another order, in protobuf or in an earlier version is parsed once, and is
+then like our own.
 """
 
 from __future__ import annotations

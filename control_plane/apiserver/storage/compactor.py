@@ -78,7 +78,7 @@ class Compactor:
                 log.warning("cannot compact the store", reason=error)
 
     async def compact(self, seen: Seen) -> Seen:
-        """Raises StoreError."""
+        """Compact the store, unless another server has done it in this turn. Raises StoreError."""
         answer = await self._client.txn(
             [Compare.version(KEY, "=", seen.version)],
             [Op.put(KEY, str(seen.revision).encode())],

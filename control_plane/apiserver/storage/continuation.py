@@ -42,7 +42,7 @@ def after(revision: int, last_item: str) -> Continuation:
 
 
 def parse(token: str) -> Continuation:
-    """Raises StatusError BadRequest."""
+    """Decode a continue token. Raises StatusError BadRequest."""
     try:
         padded = token.rstrip("=") + "=" * (-len(token.rstrip("=")) % 4)
         fields = orjson.loads(base64.urlsafe_b64decode(padded))

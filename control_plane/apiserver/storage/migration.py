@@ -2,14 +2,14 @@
 
 Each apiserver does this before it reads or serves anything. A transaction moves up to 40 objects: under the
 condition that nobody has changed them since they were read, it writes them at today's place and deletes them at
-the former one. So a server that is killed leaves every object in exactly one place, the next one goes on from
+the previous one. So a server that is killed leaves every object in exactly one place, the next one goes on from
 there, and several at once only take work from each other. The client encrypts, and the key is part of what it
-encrypts: it reads with the former one and writes with today's.
+encrypts: it reads with the previous one and writes with today's.
 
-A server of a former version sees what has moved as deleted, and controllers would act on that. So nothing is moved
-while one is there: each keeps a key under a short lease.
+A server of an earlier version sees what has moved as deleted, and controllers would act on that. So nothing is
+moved while one is there: each keeps a key under a short lease.
 
-The last transaction writes `MARKER`. Where it is, a start costs one read. A snapshot of a former format has no
+The last transaction writes `MARKER`. Where it is, a start costs one read. A snapshot of an earlier format has no
 marker, and takes the same way once it is restored.
 """
 
@@ -48,9 +48,9 @@ async def migrate(client: StoreClient) -> int:
         return marker.kvs[0].mod_revision
     moved = 0
     left: set[bytes] = set()
-    while former := await _occupied(client, left):
+    while legacy := await _occupied(client, left):
         await _be_alone(client)
-        for prefix in former:
+        for prefix in legacy:
             moved += await _move_all(client, prefix, left)
     if left:
         log.error("objects that cannot be decrypted keep their keys of a previous version", count=len(left))
@@ -68,12 +68,12 @@ async def _mark(client: StoreClient) -> int:
 
 
 async def _be_alone(client: StoreClient) -> None:
-    """Until no server of a former version is left. Those that were killed have a lease for some seconds more."""
-    told = False
+    """Until no server of an earlier version is left. Those that were killed have a lease for some seconds more."""
+    is_logged = False
     while (await client.range(_FORMER_SERVERS, prefix_end(_FORMER_SERVERS), limit=1, keys_only=True)).kvs:
-        if not told:
+        if not is_logged:
             log.warning("waiting until API servers of a previous version have ended")
-        told = True
+        is_logged = True
         await asyncio.sleep(LOOK_DELAY_S)
 
 

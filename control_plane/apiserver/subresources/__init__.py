@@ -42,7 +42,7 @@ _HANDLERS: Mapping[str, Mapping[str, Handler]] = {
 
 
 def handler(ctx: Context) -> Handler:
-    """Raises StatusError MethodNotAllowed."""
+    """Find the handler of a subresource. Raises StatusError MethodNotAllowed."""
     info = ctx.info
     if info.subresource == "proxy" and info.name:
         return proxy.connect  # with any method

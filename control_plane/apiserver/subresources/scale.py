@@ -29,7 +29,7 @@ Object = dict[str, Any]
 
 
 def to_scale(resource: Resource, obj: Object) -> Object:
-    """Raises StatusError."""
+    """Return an object's Scale. Raises StatusError."""
     custom = resource.custom_kind
     return custom.scale_of(obj) if custom is not None else strategy.to_scale(resource, obj)
 

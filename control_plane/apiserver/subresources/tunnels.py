@@ -54,7 +54,7 @@ async def connect(ctx: Context) -> Response:
 
 
 async def may_create(ctx: Context) -> None:
-    """Raises StatusError Forbidden."""
+    """Require the verb create, whatever the request's method. Raises StatusError Forbidden."""
     info = ctx.info
     if info.verb == "create":
         return
@@ -74,7 +74,7 @@ async def may_create(ctx: Context) -> None:
 
 
 async def admit(ctx: Context, kind: str, options: Object) -> None:
-    """Raises StatusError."""
+    """Run admission for a CONNECT. Raises StatusError."""
     info = ctx.info
     request = AdmissionRequest(
         operation=Operation.CONNECT,

@@ -31,7 +31,7 @@ class TracingConfiguration:
 
 
 def load(path: Path) -> TracingConfiguration:
-    """Raises BadTracing."""
+    """Read a tracing configuration file. Raises BadTracing."""
     try:
         return parse(yaml_text.load(path.read_bytes()))
     except (OSError, yaml.YAMLError, UnicodeDecodeError) as error:
@@ -39,7 +39,7 @@ def load(path: Path) -> TracingConfiguration:
 
 
 def parse(document: Any) -> TracingConfiguration:
-    """Raises BadTracing."""
+    """Validate a TracingConfiguration. Raises BadTracing."""
     if not isinstance(document, dict) or document.get("kind") != "TracingConfiguration":
         raise BadTracing("the tracing configuration is not a TracingConfiguration")
     if document.get("apiVersion") not in API_VERSIONS:

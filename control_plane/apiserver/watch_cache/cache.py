@@ -232,7 +232,7 @@ class ResourceCache:
         self._all = None
 
     def cut(self) -> None:
-        """End every watch: its clients begin anew with what is served now."""
+        """End every watch: its clients start over with what is served now."""
         self.reset(dict(self._entries), self.changed_at)
 
     def _trim(self) -> None:

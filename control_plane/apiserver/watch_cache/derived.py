@@ -1,4 +1,4 @@
-"""What somebody makes of each object of a cache, made anew only for those that have changed: for who looks at all
+"""What somebody makes of each object of a cache, recreated only for those that have changed: for who looks at all
 objects whenever one of them changes."""
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """How many objects a page of the first read holds. Pure.
 
 The store counts objects, while time goes by bytes: a page of a thousand large definitions takes a busy machine
-longer than anybody waits for an answer, at each try anew, and the server would never start. So the next page is as
+longer than anybody waits for an answer, at each try again, and the server would never start. So the next page is as
 long as the last one's objects suggest, and after a page that did not come none is as long again.
 """
 

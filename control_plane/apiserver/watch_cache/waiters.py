@@ -31,7 +31,7 @@ class Waiters:
     def __init__(self, end: Callable[[], int]) -> None:
         """`end` tells the position after the last change."""
         self._end = end
-        self.by_topic: dict[Hashable, dict[_Waiter, float]] = {}  # each with the end of its patience
+        self.by_topic: dict[Hashable, dict[_Waiter, float]] = {}  # each with its deadline
         self._due: list[tuple[int, Iterable[_Waiter]]] = []
         self._alarm = Alarm(self._wake_overdue)
         self._is_resting = False

@@ -1,7 +1,7 @@
 """DeviceAdminAccess: devices in use by others are given only within a namespace that is labelled for it (KEP 5018).
 
 Always in the chain; kube-apiserver has the same check in the strategies of claims and their templates. A spec does
-not change, so that only its creation is judged; of an allocation, only the write that first grants the access.
+not change, so that only its creation is checked; of an allocation, only the write that first grants the access.
 """
 
 from __future__ import annotations

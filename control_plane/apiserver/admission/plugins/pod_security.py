@@ -75,8 +75,8 @@ class PodSecurity(Plugin):
             return
         policies, problems = policies_of(meta.labels(namespace))
         if problems:
-            told = ", ".join(map(str, problems))
-            request.annotations[PREFIX + "error"] = f"Failed to parse policy: {told}"
+            message = ", ".join(map(str, problems))
+            request.annotations[PREFIX + "error"] = f"Failed to parse policy: {message}"
         if enforce:
             policy = policies["enforce"]
             request.annotations[PREFIX + "enforce-policy"] = str(policy)

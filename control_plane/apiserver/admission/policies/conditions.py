@@ -62,7 +62,7 @@ class WebhookConditions:
         view: View,
         ignore_failure: bool,
     ) -> bool:
-        """Raises StatusError Forbidden."""
+        """Evaluate a webhook's match conditions. Raises StatusError Forbidden."""
         expressions = [self._expression(each.get("expression", "")) for each in conditions]
         values = await environment.values(request, versions, view, None, self._authorizer)
         try:
@@ -82,7 +82,7 @@ class WebhookConditions:
 
 
 def compile_condition(text: str) -> Expression:
-    """Of a webhook: it knows neither parameters nor the namespace."""
+    """Compile a webhook's match condition, which sees neither parameters nor the namespace."""
     names = known_names(params=False)
     del names["namespaceObject"]
     return compile_one(text, names, (cel.BOOL,))

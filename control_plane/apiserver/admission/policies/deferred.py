@@ -64,7 +64,7 @@ class Conditions:
         view: View,
         ignore_failure: bool,
     ) -> bool:
-        """Raises StatusError Forbidden."""
+        """Evaluate a webhook's match conditions. Raises StatusError Forbidden."""
         return await self._conditions.hold(conditions, request, versions, view, ignore_failure)
 
     @cached_property

@@ -20,7 +20,7 @@ Object = dict[str, Any]
 
 @dataclass(frozen=True, slots=True)
 class Invocation:
-    """The policy is to judge the request, as this binding says, with this parameter."""
+    """The policy is to evaluate the request, as this binding says, with this parameter."""
 
     binding: Binding
     view: View
@@ -76,12 +76,12 @@ class Matcher:
     async def _match(
         self, match: Match, request: AdmissionRequest, all_without_rules: bool = False
     ) -> GVR | None:
-        trouble: StatusError | None = None
+        problem: StatusError | None = None
         try:
             if not await scoping.namespace_matches(match.namespace_selector, request, self._reader):
                 return None
         except StatusError as error:
-            trouble = error
+            problem = error
         if not scoping.object_matches(match.object_selector, request):
             return None
         own = (request.group, request.version, request.resource)
@@ -92,8 +92,8 @@ class Matcher:
             found: GVR | None = own
         else:
             found = self._named(match.rules, request, others)
-        if found is not None and trouble is not None:
-            raise trouble
+        if found is not None and problem is not None:
+            raise problem
         return found
 
     def _named(

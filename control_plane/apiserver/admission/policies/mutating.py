@@ -106,7 +106,7 @@ class MutatingAdmissionPolicy(Plugin):
         param: Object | None,
         calls: _Calls,
     ) -> None:
-        """Raises ConditionFailed, Failed, BadMutation."""
+        """Run a policy with one binding and parameter. Raises ConditionFailed, Failed, BadMutation."""
         metadata = (param or {}).get("metadata") or {}
         key = f"{policy.name}/{binding.name}/{metadata.get('namespace', '')}/{metadata.get('name', '')}"
         if request.object is None or not all_hold(
@@ -132,7 +132,7 @@ class MutatingAdmissionPolicy(Plugin):
         view: View,
         param: Object | None,
     ) -> None:
-        """Raises Failed, BadMutation."""
+        """Apply one mutation to the object. Raises Failed, BadMutation."""
         budget = cel.Budget(PER_POLICY_LIMIT)
         values = with_variables(await self._values(request, view, param), policy.variables, budget)
         result = mutation.expression.evaluate(values, budget)

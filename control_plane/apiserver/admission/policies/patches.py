@@ -44,7 +44,7 @@ _MORE = (overload("function jsonpatch.escapeKey(string) -> string", _escape_key)
 
 
 class _AnyField(dict[str, cel.Type]):
-    """Of an object whose schema the expression does not know."""
+    """The fields of an object whose schema the expression does not know."""
 
     def get(self, name: str, default: Any = None) -> cel.Type:
         return cel.DYN

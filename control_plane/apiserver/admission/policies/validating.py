@@ -86,7 +86,7 @@ class Decision:
 
 @dataclass(slots=True)
 class Findings:
-    """Of one policy, with one parameter object."""
+    """The findings of one policy, with one parameter object."""
 
     decisions: list[Decision] = field(default_factory=list)
     annotations: list[tuple[str, str]] = field(default_factory=list)
@@ -119,7 +119,7 @@ def evaluate(policy: Policy[Body], values: dict[str, Any]) -> Findings:
 def _validate(
     index: int, validation: Validation, values: dict[str, Any], budget: cel.Budget
 ) -> Decision | None:
-    """Raises Failed."""
+    """Evaluate one validation; None if it holds. Raises Failed."""
     if validation.expression.evaluate(values, budget) is True:
         return None
     message = _message(validation.message_expression, values, budget) or validation.message
@@ -162,7 +162,7 @@ def _annotate(policy: Policy[Body], values: dict[str, Any], findings: Findings) 
 
 @dataclass(slots=True)
 class _Outcome:
-    """Of all policies for one request."""
+    """The outcome of all policies for one request."""
 
     denials: list[tuple[str, str]] = field(default_factory=list)  # message, reason
     failures: list[Object] = field(default_factory=list)

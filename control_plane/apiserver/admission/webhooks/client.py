@@ -123,7 +123,7 @@ def _meaning(code: int, body: bytes) -> str:
 
 
 def url_of(endpoint: Endpoint) -> str:
-    """Raises Unreachable."""
+    """Return the URL of a webhook. Raises Unreachable."""
     service = endpoint.service
     if service is not None:
         return _cleaned(f"https://{service.name}.{service.namespace}.svc:{service.port}{service.path}")
@@ -141,7 +141,6 @@ def _cleaned(url: str) -> str:
 
 @lru_cache(maxsize=MAX_CONTEXTS)
 def _context(ca_bundle: str) -> ssl.SSLContext:
-    """Raises Unreachable."""
     try:
         return client_context_of(base64.b64decode(ca_bundle))
     except (binascii.Error, CertsError) as error:

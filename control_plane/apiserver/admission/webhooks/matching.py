@@ -27,19 +27,19 @@ class Matcher:
 
     async def match(self, webhook: Webhook, request: AdmissionRequest) -> Invocation | None:
         """Raises StatusError when that cannot be told of a webhook whose rules apply."""
-        trouble: StatusError | None = None
+        problem: StatusError | None = None
         try:
             if not await scoping.namespace_matches(webhook.namespace_selector, request, self._reader):
                 return None
         except StatusError as error:
-            trouble = error
+            problem = error
         if not scoping.object_matches(webhook.object_selector, request):
             return None
         gvr = self._matching_resource(webhook, request)
         if gvr is None:
             return None
-        if trouble is not None:
-            raise trouble
+        if problem is not None:
+            raise problem
         view = self._versions.view(request, gvr)
         if webhook.conditions and not await self._conditions.hold(
             webhook.conditions, request, self._versions, view, webhook.ignore_failure

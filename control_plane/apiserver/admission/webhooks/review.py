@@ -83,7 +83,7 @@ def _options(request: AdmissionRequest) -> Object | None:
 
 
 def read_answer(body: bytes, version: str, uid: str, mutating: bool) -> Answer:
-    """Raises BadAnswer."""
+    """Parse a webhook's AdmissionReview. Raises BadAnswer."""
     review = _object(_json(body))
     response = review.get("response")
     if not isinstance(response, dict):

@@ -1,7 +1,7 @@
 """Brings the stored default roles and bindings up to date, and never takes anything away.
 
 What an administrator added stays; what is missing is put back, unless the object's autoupdate annotation says
-"false". A binding whose role differs must be made anew, since a role reference cannot change.
+"false". A binding whose role differs must be recreated, since a role reference cannot change.
 """
 
 from __future__ import annotations

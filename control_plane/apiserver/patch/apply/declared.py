@@ -50,9 +50,9 @@ def _twice(value: Any, node: Node | None, path: Path) -> Iterator[tuple[Path, st
 def message(config: Object, problems: Sequence[str], namespace: str) -> str:
     metadata = config.get("metadata", {})
     name = f"{namespace}/{metadata.get('name', '')}" if namespace else f"/{metadata.get('name', '')}"
-    told = problems[0] if len(problems) == 1 else "errors:" + "".join(f"\n  {each}" for each in problems)
+    message = problems[0] if len(problems) == 1 else "errors:" + "".join(f"\n  {each}" for each in problems)
     version, kind = config.get("apiVersion", ""), config.get("kind", "")
-    return f"failed to create typed patch object ({name}; {version}, Kind={kind}): {told}"
+    return f"failed to create typed patch object ({name}; {version}, Kind={kind}): {message}"
 
 
 def _shown(value: Any, node: Node | None, path: str) -> str:

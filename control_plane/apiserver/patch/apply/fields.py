@@ -22,7 +22,7 @@ Path = tuple[str, ...]
 Paths = frozenset[Path]
 
 ATOMIC = "atomic"
-CONTAINERS = (dict, list)  # `dict | list` would be made anew at each use
+CONTAINERS = (dict, list)  # `dict | list` would be recreated at each use
 NOTHING: Paths = frozenset()
 
 # Keys of lists that have a default: two ports are the same whether or not their protocol is spelled out.

@@ -164,20 +164,20 @@ def _gone(old: Object, new: Object, node: Node | None) -> Paths:
 
 
 def _conflict_error(conflicts: Mapping[Manager, Paths]) -> errors.StatusError:
-    told = [(manager, fields.show(path)) for manager, paths in conflicts.items() for path in sorted(paths)]
+    entries = [(manager, fields.show(path)) for manager, paths in conflicts.items() for path in sorted(paths)]
     causes = [
         {"reason": "FieldManagerConflict", "message": f"conflict with {_describe(m)}", "field": path}
-        for m, path in told
+        for m, path in entries
     ]
-    if len(told) == 1:
-        manager, path = told[0]
+    if len(entries) == 1:
+        manager, path = entries[0]
         message = f"Apply failed with 1 conflict: conflict with {_describe(manager)}: {path}"
     else:
         lines: list[str] = []
-        for manager in sorted({m for m, _ in told}, key=_describe):
+        for manager in sorted({m for m, _ in entries}, key=_describe):
             lines.append(f"conflicts with {_describe(manager)}:")
-            lines += [f"- {path}" for m, path in told if m == manager]
-        message = f"Apply failed with {len(told)} conflicts: " + "\n".join(lines)
+            lines += [f"- {path}" for m, path in entries if m == manager]
+        message = f"Apply failed with {len(entries)} conflicts: " + "\n".join(lines)
     return errors.StatusError(409, "Conflict", message, {"causes": causes})
 
 

@@ -73,7 +73,7 @@ class Managers:
             self.owned[manager] = Owned(paths, api_version, now)
 
     def follow_schema(self, api_version: str, obj: Object, node: Node | None) -> None:
-        """Of what has become atomic, what was owned of it is owned as a whole. `obj` is of that version."""
+        """Make an owner of part of a field that has become atomic own all of it. `obj` is of that version."""
         for manager, owned in self.owned.items():
             if owned.api_version == api_version:
                 tree = trees.as_declared(fields.to_fields_v1(owned.paths), obj, node)

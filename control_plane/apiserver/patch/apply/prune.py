@@ -1,6 +1,6 @@
 """What was applied and is not any more goes, if nobody owns it or anything in it.
 
-That is judged in the version of the last configuration, and in each version that an owner used: what only
+That is decided in the version of the last configuration, and in each version that an owner used: what only
 they can name comes back.
 """
 

@@ -126,7 +126,7 @@ class EncryptingClient(StoreClient):
         self.values = values
 
     async def is_stale(self, key: bytes) -> bool:
-        """Whether the value is to be written anew, though nothing in it has changed. Raises StoreError."""
+        """Whether the value is to be rewritten, though nothing in it has changed. Raises StoreError."""
         found = await super().range(key)
         await self.values.prepare(found.kvs)
         return any(map(self.values.is_stale, found.kvs))

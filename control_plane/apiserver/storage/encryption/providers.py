@@ -42,7 +42,7 @@ class Provider(ABC):
 
     @abstractmethod
     def decrypt(self, value: bytes, path: bytes) -> bytes:
-        """Raises CannotDecrypt."""
+        """Decrypt the value stored at a path. Raises CannotDecrypt."""
 
     def is_stale(self, value: bytes) -> bool:
         """Whether it would be written differently now, with the same key."""

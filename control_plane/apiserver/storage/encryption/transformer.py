@@ -31,7 +31,7 @@ class Transformer:
                 await provider.prepare(value[len(provider.prefix) :])
 
     def decrypt(self, value: bytes, path: bytes) -> tuple[bytes, bool]:
-        """The value, and whether it should be written anew. Raises CannotDecrypt."""
+        """The value, and whether it should be rewritten. Raises CannotDecrypt."""
         why = "no matching prefix found"
         for index, provider in enumerate(self._providers):
             if not value.startswith(provider.prefix):
