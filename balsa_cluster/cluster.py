@@ -101,7 +101,7 @@ class Cluster(Namespace):
         return {"KUBECONFIG": str(self.kubeconfig), "BALSA_HOME": str(self._balsa.home)}
 
     def namespace(self, name: str, timeout_s: float = TIMEOUT_S) -> Namespace:
-        """Of this name, made if there is none, and ready for pods."""
+        """Return the namespace of this name, created if necessary and ready for pods."""
         # Applied to one that exists, this would take away the labels that the test has applied.
         if all(each["metadata"]["name"] != name for each in self.list("namespaces")):
             self.apply({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}})
@@ -114,7 +114,7 @@ class Cluster(Namespace):
         return self._balsa(*words)
 
     def load_image(self, archive: str | os.PathLike[str]) -> None:
-        """Of `docker save`. It is for all clusters of this user, as pulled images are. Raises CommandFailed."""
+        """Load an archive of `docker save`, for all clusters of this user. Raises CommandFailed."""
         self._balsa("image", "load", os.fspath(archive))
 
     # ---- states
@@ -127,7 +127,7 @@ class Cluster(Namespace):
         """Bring all objects back to that state, and return when the cluster's loops know it, and pods that had to
         start again are ready. What was paused goes on.
 
-        Objects get their former content and uid. What was made since is deleted, and its pods end at once. Nodes,
+        Objects get their previous content and uid. What was made since is deleted, and its pods end at once. Nodes,
         Leases, Events and the contents of volumes stay as they are. Raises BalsaError.
         """
         self.resume()
@@ -138,11 +138,11 @@ class Cluster(Namespace):
     def kill(self, target: str, *, leader: bool = False) -> None:
         """Kill a process (`node-2`), a component (`store`) or `all`; with `leader`, only the one that leads. What
         was killed starts again. Raises CommandFailed."""
-        self._balsa("kill", target, *["--leader"] * leader)
+        self._balsa("kill", target, *(["--leader"] if leader else []))
 
     def pause(self, target: str, *, leader: bool = False) -> None:
         """Freeze it until `resume`. Raises CommandFailed."""
-        words = (target, *["--leader"] * leader)
+        words = (target, *(["--leader"] if leader else []))
         self._paused.add(words)
         self._balsa("pause", *words)
 

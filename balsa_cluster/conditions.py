@@ -53,7 +53,8 @@ def finding(wanted: Wanted, obj: Object | None) -> str:
     for kind, each in known.items():
         if kind.lower() == name.lower():
             is_old = str(each.get("status")).lower() == (status or "True").lower()
-            return f"its condition {kind} is {each.get('status')}" + ", but of an earlier generation" * is_old
+            but = ", but of an earlier generation" if is_old else ""
+            return f"its condition {kind} is {each.get('status')}{but}"
     near = "".join(
         f" (did you mean {each}?)" for each in difflib.get_close_matches(name, known, n=1, cutoff=0.8)
     )

@@ -44,7 +44,7 @@ class Kinds:
         )
 
     def of(self, document: Object) -> Kind:
-        """Of a manifest. Raises BalsaError."""
+        """Return the kind of a manifest. Raises BalsaError."""
         version, name = str(document.get("apiVersion", "")), str(document.get("kind", ""))
         group, _, version = version.rpartition("/")
         return self._find(

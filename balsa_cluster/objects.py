@@ -89,9 +89,9 @@ class Namespace:
         for obj in self._seen(kind, name, deadline):
             if check(obj):
                 return obj or {}
-        said = f"{target} in the namespace {self.name}" if kind.namespaced else target
+        description = f"{target} in the namespace {self.name}" if kind.namespaced else target
         lines = (
-            f"{said} is not {conditions.words(condition)} after {timeout_s:g} s",
+            f"{description} is not {conditions.words(condition)} after {timeout_s:g} s",
             conditions.finding(condition, obj),
             _without_commands(self.why(target)),
         )
@@ -103,7 +103,7 @@ class Namespace:
         return (answer or complaint).rstrip()
 
     def logs(self, target: str, container: str = "") -> str:
-        """Of a pod's container, as `kubectl logs`. Raises Refused."""
+        """Return the log of a pod's container, as `kubectl logs` does. Raises Refused."""
         query = f"?{urlencode({'container': container})}" if container else ""
         status, text = self._api.request_text("GET", f"{self._path(target)}/log{query}")
         if status >= 400:

@@ -69,7 +69,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 @pytest.hookimpl(optionalhook=True)
 def pytest_configure_node(node: object) -> None:
-    """Of pytest-xdist: a shared cluster belongs to the process that all workers belong to."""
+    """Tell a worker of pytest-xdist about the shared cluster, which belongs to the controlling process."""
     from balsa_cluster.pytest_session import tell_worker
 
     tell_worker(node)

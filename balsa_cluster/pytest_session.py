@@ -45,7 +45,7 @@ def tell_worker(node: Any) -> None:
 
 @contextmanager
 def running(config: pytest.Config, paths: pytest.TempPathFactory) -> Iterator[Cluster]:
-    """The session's cluster, with a plugin that looks after each test that uses it."""
+    """The session's cluster, with a plugin that sets up and cleans up each test that uses it."""
     if os.environ.get(IN_A_SWEEP):
         with closing(Cluster(home=os.environ["BALSA_HOME"])) as cluster:
             yield cluster

@@ -475,7 +475,8 @@ def _etcd_conflict(spec: ClusterSpec) -> str:
     needs = [(name, "etcd-servers") for name in given]
     for pair in (("etcd-certfile", "etcd-keyfile"), ("etcd-user", "etcd-password-file")):
         needs += [pair, pair[::-1]]
-    needs += [("etcd-servers", "etcd-cafile")] * ("https://" in spec.etcd_servers)
+    if "https://" in spec.etcd_servers:
+        needs.append(("etcd-servers", "etcd-cafile"))
     return next(
         (f"--{one} needs --{other}" for one, other in needs if one in given and other not in given), ""
     )

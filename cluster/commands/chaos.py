@@ -33,7 +33,7 @@ from store.component import output
 
 SEEDS = 1_000_000  # that are drawn: short enough to be typed
 _KINDS = "\n".join(
-    f"  {name + ' SELECTOR' * (name == POD_KILL):<19}"
+    f"  {name + ' SELECTOR' if name == POD_KILL else name:<19}"
     f"{' '.join(f'{each}={OPTIONS[each]}' for each in kind.options):<23}{kind.help}"
     for name, kind in KINDS.items()
 )
@@ -62,7 +62,7 @@ def arguments(parser: ArgumentParser) -> None:
         )
     for name, (metavar, default, text) in SINGLE.items():
         parser.add_argument(
-            f"--{name}", dest=name, metavar=metavar, help=text + f" (default: {default})" * bool(default)
+            f"--{name}", dest=name, metavar=metavar, help=f"{text} (default: {default})" if default else text
         )
     parser.add_argument(
         "--report",
@@ -112,13 +112,13 @@ def _run(args: Namespace) -> int:
         raise BadPlan(
             f"the report cannot be written to {wanted}; --report FILE names another place"
         ) from error
-    ask = ClusterClient(*spec_file.existing())
-    rounds = Schedule(plan, strikes.victims(ask.home))
+    client = ClusterClient(*spec_file.existing())
+    rounds = Schedule(plan, strikes.victims(client.home))
     if args.dry_run:
         return _preview(args, plan, rounds)
     if why := files.kept(wanted, path):
         print(why, file=sys.stderr)
-    outcome = _carry_out(args, ask, plan, rounds)
+    outcome = _carry_out(args, client, plan, rounds)
     outcome.replay = settings.replay(len(outcome.rounds))
     path.write_text(report.page(outcome), encoding="utf-8", errors="replace")
     lines = ["", f"{outcome.headline}. {outcome.summary()}", *outcome.violations, *outcome.doubts]
@@ -127,7 +127,7 @@ def _run(args: Namespace) -> int:
     return outcome.status
 
 
-def _carry_out(args: Namespace, ask: ClusterClient, plan: Plan, rounds: Schedule) -> Outcome:
+def _carry_out(args: Namespace, client: ClusterClient, plan: Plan, rounds: Schedule) -> Outcome:
     from cluster.chaos import changes  # with the clients, which a single fault does without
     from cluster.chaos.run import Run
 
@@ -136,8 +136,8 @@ def _carry_out(args: Namespace, ask: ClusterClient, plan: Plan, rounds: Schedule
             print(line, file=sys.stderr if args.output in output.FOR_PROGRAMS else sys.stdout, flush=True)
 
     say(f"The seed is {plan.seed}. Ctrl-C ends the run and heals the cluster.")
-    outcome = asyncio.run(Run(ask, plan, say).run(rounds))
-    outcome.marks = changes.marks(ask.home, outcome.began)
+    outcome = asyncio.run(Run(client, plan, say).run(rounds))
+    outcome.marks = changes.marks(client.home, outcome.began)
     return outcome
 
 
@@ -184,11 +184,11 @@ def _inject(args: Namespace) -> int:
     entry = plans.entry(args.words if args.words[1:] else words.split(args.words[0]), default_for="1m")
     if not entry.target:
         raise BadPlan(f"name what {entry.kind} is to strike: a process, a component or all")
-    ask, rng = ClusterClient(*spec_file.existing()), random.SystemRandom()
-    names = [] if entry.kind == POD_KILL else schedule.candidates(entry, strikes.victims(ask.home))
+    client, rng = ClusterClient(*spec_file.existing()), random.SystemRandom()
+    names = [] if entry.kind == POD_KILL else schedule.candidates(entry, strikes.victims(client.home))
     rng.shuffle(names)
     strike = schedule.drawn(entry, [] if entry.leader else sorted(names[: entry.count]), rng)
-    lease, struck = strikes.land(ask, strike, args.holder)
+    lease, struck = strikes.land(client, strike, args.holder)
     lasting = f" for {strike.for_s:g} s; `balsa chaos heal {lease}` ends it sooner" if lease else ""
     _print(args, {"id": lease, "struck": struck}, [as_typed(f"{strike.fault} {', '.join(struck)}{lasting}")])
     return 0
@@ -205,7 +205,7 @@ def _heal(args: Namespace) -> int:
     request: control.Faults = {"op": "heal", "ids": args.ids} if args.ids else {"op": "heal"}
     answer = control.call(spec_file.existing()[0], request)
     lines = [f"healed {_named(each)}" for each in answer["faults"]]
-    _print(args, answer, lines or [f"no {'such ' * bool(args.ids)}fault is in force"])
+    _print(args, answer, lines or ["no such fault is in force" if args.ids else "no fault is in force"])
     return 0
 
 

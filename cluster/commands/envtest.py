@@ -40,7 +40,8 @@ def _controllers(text: str) -> str:
     ours = {_bare(each.name): each.name for each in registry.CONTROLLERS}
     words = [each.strip() for each in text.split(",") if each.strip()]
     spelled = ",".join(
-        "-" * each.startswith("-") + ours.get(_bare(each), each.removeprefix("-")) for each in words
+        ("-" if each.startswith("-") else "") + ours.get(_bare(each), each.removeprefix("-"))
+        for each in words
     )
     try:
         registry.enabled(spelled)

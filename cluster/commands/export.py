@@ -56,10 +56,11 @@ def run(args: Namespace) -> int:
 
 
 def export(home: Home, directory: Path) -> str:
-    """Write the export in place of a former one, and return why objects are missing, or "". Raises ClusterError."""
+    """Write the export in place of an earlier one, and return why objects are missing, or "". Raises
+    ClusterError."""
     try:
         directory.mkdir(parents=True, exist_ok=True)
-        _remove_former(directory)
+        _remove_previous(directory)
         with (directory / CONTENTS).open("w", buffering=1) as contents:
 
             def note(path: Path) -> Path:
@@ -74,11 +75,11 @@ def export(home: Home, directory: Path) -> str:
         raise ClusterError(f"cannot write to {directory}: {error}") from error
 
 
-def _remove_former(directory: Path) -> None:
+def _remove_previous(directory: Path) -> None:
     """Remove exactly the files that the last export wrote, which would pass for a part of this one."""
     if not (directory / CONTENTS).exists():
         return
-    server.end(Home(directory).past)  # it may still serve the former journal
+    server.end(Home(directory).past)  # it may still serve the previous journal
     root = directory.resolve()
     for name in (directory / CONTENTS).read_text().splitlines():
         path = root / name

@@ -113,6 +113,6 @@ def _nothing(journal: Journal, wanted: ChangeFilter, until: Moment, has_since: b
     is_known = any(map(wanted.covers, kept)) or (one and next(journal.changes(START, until, one), None))
     if is_known and (has_since or not wanted.with_status):
         but = "" if wanted.with_status else ", but for the status"
-        return f"there is no change of {wanted}{' since then' * has_since}{but}"
+        return f"there is no change of {wanted}{' since then' if has_since else ''}{but}"
     text = f"the journal has no change of {wanted}; it begins at {history_text.local(begins.time_ms)}"
     return text + (history_text.elsewhere(one, kept) if one else "")

@@ -145,7 +145,6 @@ def up(home: Home) -> int:
 
 
 def _host_name() -> str:
-    """Raises ClusterError."""
     if not re.fullmatch(LABEL, name := socket.gethostname().lower()):
         raise ClusterError(f"the host name {name!r} cannot be that of a node; choose one with --node-name")
     return name

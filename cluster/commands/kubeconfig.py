@@ -80,8 +80,10 @@ def _for_guest(home: Home, spec: ClusterSpec, args: Namespace) -> int:
     from cluster.machines import guests
 
     role, namespace, lifetime_s = args.role or "view", args.namespace or "", args.valid_for or USUAL_S
-    ask = ClusterClient(home, spec)
-    config, binding = health.guarded(home, lambda: guests.grant(ask, args.user, role, namespace, lifetime_s))
+    client = ClusterClient(home, spec)
+    config, binding = health.guarded(
+        home, lambda: guests.grant(client, args.user, role, namespace, lifetime_s)
+    )
     print(yaml_text.dump(config.document(kubeconfigs.context_name(home, spec), args.user)), end="")
     kind = f"rolebinding -n {namespace}" if namespace else "clusterrolebinding"
     print(

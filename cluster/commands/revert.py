@@ -78,7 +78,7 @@ class Past:
 
 
 def _as_it_was(journal: Journal, target: Reference, wanted: Moment) -> Past:
-    """Raises ClusterError, BadJournal, NoKey."""
+    """Read the object as it was at a moment. Raises ClusterError, BadJournal, NoKey."""
     begins = journal.begins()
     if begins is None:
         raise ClusterError(journal.why_empty())
@@ -148,7 +148,7 @@ class Reversal:
 
     def _write(self, past: Obj, present: Obj | None, dry_run: bool) -> tuple[Obj | None, Obj]:
         """Return the object before and after. Raises Refused, and ClusterError if somebody else was faster."""
-        query = MANAGER + "&dryRun=All" * dry_run
+        query = f"{MANAGER}&dryRun=All" if dry_run else MANAGER
         if present is None:
             return None, self._api.send("POST", self._collection + query, revert.replacement(past, None))
         for _ in range(MAX_ATTEMPTS):
@@ -181,7 +181,7 @@ class Reversal:
         return past | {"metadata": past["metadata"] | {"ownerReferences": owners}} if owners else past
 
     def _hand_back(self, written: Obj, managers: list[Obj]) -> None:
-        """Give the fields to their former managers, which a write that changes fields cannot."""
+        """Give the fields to their previous managers, which a write that changes fields cannot."""
         for _ in range(MAX_ATTEMPTS):
             with suppress(Refused):
                 now = self._api.find(self._path)

@@ -75,15 +75,15 @@ def temporary_cluster(args: Namespace, usual: Mapping[str, int]) -> Iterator[tup
     """Run a temporary cluster, and yield it with the environment for the command. `usual` are settings for where
     the user gives none."""
     described = start.description(args)
-    wish = ChangeRequest(start.merged({**usual, **described.chosen}, up_command.chosen(args)))
+    request = ChangeRequest(start.merged({**usual, **described.chosen}, up_command.chosen(args)))
     home = _fresh_home()
     os.environ[HOME_VARIABLE] = str(home.root)
     try:
         began = time.monotonic()
         with contextlib.redirect_stdout(sys.stderr):
-            wish = start.with_saved(wish, home, args.saved)
+            request = start.with_saved(request, home, args.saved)
             owner.choose(home, os.getpid())
-            start.start(home, wish, described, exec_=args.exec)
+            start.start(home, request, described, exec_=args.exec)
             print(f"the cluster is ready after {time.monotonic() - began:.1f} s")
         spec = spec_file.load(home)
         assert spec is not None  # it has started

@@ -27,13 +27,13 @@ def arguments(parser: ArgumentParser) -> None:
 
 def run(args: Namespace) -> int:
     if (home := Home.find()).membership.exists():
-        spec, leading, (displaced, trouble) = ClusterSpec(), dict[str, str](), _membership(home)
+        spec, leading, (displaced, problem) = ClusterSpec(), dict[str, str](), _membership(home)
     else:
         home, spec = spec_file.existing()
-        leading, displaced, trouble = _ask(home, spec)
+        leading, displaced, problem = _ask(home, spec)
         if spec.listen:
             displaced.append(f"other machines reach the cluster at {spec.listen}")
-            displaced += [] if trouble else _machines(ClusterClient(home, spec))
+            displaced += [] if problem else _machines(ClusterClient(home, spec))
     status = control.call(home, {"op": "status"})
     status["processes"] = health.with_signals(status["processes"])
     memory, leaders = _memory_bytes(status), set(leading.values())
@@ -49,11 +49,11 @@ def run(args: Namespace) -> int:
             "absent": absent,
             "unfinished_restore": mixture,
             "taken_ports": [each._asdict() for each in taken],
-            "trouble": trouble,
+            "trouble": problem,
             "etcd": members,
         }
         output.print_document(document, args.output)
-        return 1 if trouble else 0
+        return 1 if problem else 0
     ports = (f"service/{each.service} in {each.namespace}: {each}" for each in taken)
     remarks = [
         *absent,
@@ -66,9 +66,9 @@ def run(args: Namespace) -> int:
     ]
     _print_processes(status["processes"], leaders, memory)
     _print_summary(status, spec, remarks, memory)
-    if trouble:
+    if problem:
         sys.stdout.flush()
-        raise Unavailable(trouble)
+        raise Unavailable(problem)
     return 0
 
 
@@ -80,10 +80,10 @@ def _ask(home: Home, spec: ClusterSpec) -> tuple[dict[str, str], list[str], str]
         return leased, _displaced_ports(ClusterClient(home, spec))
 
     try:
-        (leading, displaced), trouble = health.guarded(home, ask_api), ""
+        (leading, displaced), problem = health.guarded(home, ask_api), ""
     except Unavailable as error:
-        leading, displaced, trouble = {}, [], str(error)
-    return leading | targets.leaders(home, spec, ["store"]), displaced, trouble
+        leading, displaced, problem = {}, [], str(error)
+    return leading | targets.leaders(home, spec, ["store"]), displaced, problem
 
 
 def _machines(client: ClusterClient) -> list[str]:
@@ -123,9 +123,9 @@ def _etcd(home: Home, spec: ClusterSpec) -> tuple[list[dict[str, object]], list[
     return members, [f"etcd: {etcd.shown(each)}" for each in members]
 
 
-def _displaced_ports(ask: ClusterClient) -> list[str]:
+def _displaced_ports(client: ClusterClient) -> list[str]:
     """Describe the load balancers that could not bind the ports of their services."""
-    services, _ = ask.api("/api/v1/services?fieldSelector=spec.type%3DLoadBalancer")
+    services, _ = client.api("/api/v1/services?fieldSelector=spec.type%3DLoadBalancer")
     return [
         f"service/{meta.name_of(each)} in {meta.namespace_of(each)}: port {port.port} is served at "
         f"{port.address}:{port.at}; see `balsa doctor`"

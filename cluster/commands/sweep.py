@@ -51,7 +51,7 @@ examples:
 exit status: 0 no run differs, 1 there are findings, 2 the flags are wrong, 3 nothing was proven, 130 interrupted
 """
 DURATIONS = {
-    "settle": "time without a write after which a step has settled; less if the state is the calm one",
+    "settle": "time without a write after which a step has settled; less if the state equals the baseline",
     "patience": "how long the repetition of a run that differs waits for a late retry",
     "timeout": "longest time of a command of the scenario; half of it is the longest time to settle",
     "budget": "time after which no further run begins",
@@ -152,7 +152,6 @@ def _run(args: Namespace) -> int:
 
 
 def _settings(args: Namespace) -> Settings:
-    """Raises BadPlan."""
     only = [each.strip() for each in args.only.split(",") if each.strip()]
     faults.check(only)
     for each in args.ignore:
@@ -204,7 +203,7 @@ async def _show_progress(doing: Sequence[str], outcome: Outcome) -> None:
     progress, line_at_s = Progress(sys.stderr, time.monotonic()), time.monotonic() + LINE_INTERVAL_S
     try:
         while True:
-            line = doing[0] + f", {len(outcome.findings)} found" * bool(outcome.findings)
+            line = f"{doing[0]}, {len(outcome.findings)} found" if outcome.findings else doing[0]
             progress.waiting(line)
             if not sys.stderr.isatty() and time.monotonic() >= line_at_s:
                 line_at_s += LINE_INTERVAL_S

@@ -43,8 +43,8 @@ def suspended(rows: Sequence[Row], component: str) -> list[str]:
 
 def leaders(home: Home, spec: ClusterSpec, only: Collection[str] = COMPONENTS) -> dict[str, str]:
     """Map each of these components to its leader; those that have none, or cannot be asked, are left out."""
-    ask = ClusterClient(home, spec, ANSWER_TIMEOUT_S)
-    found = {name: each.leader(ask) for name, each in COMPONENTS.items() if each.leader and name in only}
+    client = ClusterClient(home, spec, ANSWER_TIMEOUT_S)
+    found = {name: each.leader(client) for name, each in COMPONENTS.items() if each.leader and name in only}
     return {component: name for component, name in found.items() if name}
 
 

@@ -41,10 +41,10 @@ def run(args: Namespace) -> int:
         raise ClusterError("machines can join only a cluster that has network namespaces; see `balsa doctor`")
     if not args.kubeconfig and spec.ip_family != IpFamily.IPV4:
         raise ClusterError("machines cannot join a dual-stack cluster: only IPv4 passes between them")
-    ask = ClusterClient(home, spec)
+    client = ClusterClient(home, spec)
     token, config = (
-        health.guarded(home, lambda: invitation.create(ask, args.ttl)),
-        invitation.outside_config(ask),
+        health.guarded(home, lambda: invitation.create(client, args.ttl)),
+        invitation.outside_config(client),
     )
     if args.kubeconfig:
         print(yaml_text.dump(replace(config, token=token).document("balsa", "bootstrap")), end="")

@@ -113,7 +113,7 @@ def run(args: Namespace) -> int:
     if described.name and not os.environ.get(HOME_VARIABLE):
         selection.select(described.name)
     home = Home.resolve()
-    wish = ChangeRequest(
+    request = ChangeRequest(
         start.merged(described.chosen, chosen(args)),
         tuple(args.reset or ()),
         args.delete_volumes,
@@ -122,7 +122,7 @@ def run(args: Namespace) -> int:
     if not args.dry_run:
         unfinished.clear(home, Progress(sys.stdout, began), from_saved=args.saved is not None)
     if home.membership.exists():
-        if wish != ChangeRequest({}) or args.file or args.saved or args.dry_run or args.delete_after:
+        if request != ChangeRequest({}) or args.file or args.saved or args.dry_run or args.delete_after:
             raise ClusterError(
                 "this machine has joined a cluster elsewhere, whose first machine has its settings"
             )
@@ -130,13 +130,13 @@ def run(args: Namespace) -> int:
 
         unfinished.check(home)
         return join.up(home)
-    wish = start.with_saved(wish, home, args.saved)
+    request = start.with_saved(request, home, args.saved)
     if args.dry_run:
-        return _dry_run(home, wish, start.preview(described))
+        return _dry_run(home, request, start.preview(described))
     if not home.spec.exists():
         _mention_alternatives(home, args)
     owner.choose(home, args.delete_after)
-    start.start(home, wish, described, exec_=args.exec, meanwhile=_kubectl)
+    start.start(home, request, described, exec_=args.exec, meanwhile=_kubectl)
     print(f"the cluster is ready after {time.monotonic() - began:.1f} s. Now type:")
     for line in advice(home):
         print(f"  {line}")
@@ -165,9 +165,9 @@ def advice(home: Home) -> list[str]:
     return [f"export {assignments}", *remarks, "kubectl get nodes"]
 
 
-def _dry_run(home: Home, wish: ChangeRequest, of_file: list[str]) -> int:
+def _dry_run(home: Home, request: ChangeRequest, of_file: list[str]) -> int:
     layout.check_usable(home)
-    spec = up.specification(home, wish)
+    spec = up.specification(home, request)
     if (stored := spec_file.load(home)) is not None:
         for line in changes.differences(stored, spec):
             print(f"# {line}")

@@ -72,14 +72,14 @@ class _Following(ReplaceableSupervisor):
             sockets={},
             facts=facts,
             is_at_home=lambda: home.is_still(lock),
-            mend_network=partial(network.mend, home, fabric.Fabric.attach(home.network)),
+            repair_network=partial(network.repair, home, fabric.Fabric.attach(home.network)),
         )
         self._kubelet_port = kubelet_port or ports.free_ports(1)[0]
         self.plan, self.housekeeping = self._planned, self._follow
         self.children = {each.name: Child(each) for each in self._planned()}
 
     def _planned(self) -> list[Process]:
-        """Raises ClusterError."""
+        """List the processes that this machine should run. Raises ClusterError."""
         own = joined.load(self.home)
         with suppress(OSError):  # without a network, the last address is the best guess
             if (address := probe.source_towards(own.first)) != own.address:

@@ -108,7 +108,7 @@ def _name_of(pid: int, children: Mapping[str, Child]) -> str:
 
 
 def _bind(endpoint: Endpoint) -> socket.socket:
-    """Raises OSError, ClusterError."""
+    """Bind a socket in the endpoint's namespace. Raises OSError, ClusterError."""
     address, port, kind = endpoint.address, endpoint.port, socket.SocketKind(endpoint.kind)
     if not endpoint.namespace:
         return bound_socket(address, port, kind)

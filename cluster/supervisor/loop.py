@@ -78,7 +78,7 @@ class Supervisor:
     selector: selectors.BaseSelector = field(default_factory=selectors.PollSelector)
     listener: socket.socket | None = None  # the control socket
     listeners: Listeners = field(default_factory=Listeners)
-    mend_network: Callable[[], bool] = lambda: False  # makes it anew if it is lost, and says so
+    repair_network: Callable[[], bool] = lambda: False  # makes it again if it is lost, and says so
     helpers: list[Child] = field(default_factory=list)  # they are not restarted
     _watchdog: Watchdog = field(init=False, default_factory=Watchdog)
     _freezers: list[int] = field(init=False, default_factory=list)  # pidfds of commands that stop processes
@@ -158,7 +158,7 @@ class Supervisor:
         for ended in [each for each in self._freezers if linux.has_ended(each)]:
             self._freezers.remove(ended)
             os.close(ended)
-        if self.mend_network():
+        if self.repair_network():
             self._restart_in_new_network()
         for child in self._watchdog.look(filter(self._should_respond, self.children.values())):
             log.warning("killing a process that hangs", process=child.process.name)

@@ -98,7 +98,7 @@ def _supervisor(made: _Made, exec_: bool, lock: int, owner: Owner | None) -> Ren
         is_at_home=lambda: home.is_still(lock),
         owner=owner,
         numbers=made.numbers,
-        mend_network=made.mend_network,
+        repair_network=made.repair_network,
         lock=lock,
     )
 
@@ -150,9 +150,9 @@ class _Made:
         absent = instances.absent(self.home)
         return [each for each in self.processes() if each.name not in absent]
 
-    def mend_network(self) -> bool:
-        """Raises ClusterError."""
-        if not self._network.mend():
+    def repair_network(self) -> bool:
+        """Recreate a lost network, and say whether that was needed. Raises ClusterError."""
+        if not self._network.repair():
             return False
         assert self._network.api_socket is not None
         self.sockets["fabric"].close()
@@ -160,7 +160,7 @@ class _Made:
         return True
 
     def _listen_outside(self, spec: ClusterSpec) -> None:
-        """Raises PortTaken."""
+        """Bind or close the listener for other machines. Raises PortTaken."""
         address, port = spec.outside()
         if "outside" in self.sockets and self.sockets["outside"].getsockname() == (address, port):
             return

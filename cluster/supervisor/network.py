@@ -74,10 +74,10 @@ class ClusterNetwork:
             raise ClusterError(f"cannot set up the cluster's network: {error}") from error
         return cls(NetworkMode.NETNS, HOW[allowed.mode], home, made, listener)
 
-    def mend(self) -> bool:
-        """Make the network anew if the holder of its namespaces has been killed, and report whether that was so.
+    def repair(self) -> bool:
+        """Make the network again if the holder of its namespaces has been killed, and report whether that was so.
         Raises ClusterError."""
-        if self.fabric is None or not mend(self.home, self.fabric):
+        if self.fabric is None or not repair(self.home, self.fabric):
             return False
         try:
             self.api_socket = run_in(self.fabric.path, partial(_shared_listener, self.fabric.address))
@@ -126,8 +126,8 @@ class ClusterNetwork:
         _end_pods(self.home)
 
 
-def mend(home: Home, made: Fabric) -> bool:
-    """Make a fabric anew if it is lost, and report whether it was. Its pods end. Raises ClusterError."""
+def repair(home: Home, made: Fabric) -> bool:
+    """Make a fabric again if it is lost, and report whether it was. Its pods end. Raises ClusterError."""
     if Path(made.path).exists():
         return False
     _end_pods(home)

@@ -127,7 +127,7 @@ def read(descriptor: int) -> Record:
 
 
 def decode(data: bytes) -> Record:
-    """Raises ClusterError."""
+    """Decode a supervisor's record. Raises ClusterError."""
     if (number := msgspec.json.decode(data)["format"]) != FORMAT:
         raise ClusterError(
             f"the running supervisor is of a newer release, whose record has the format {number}"

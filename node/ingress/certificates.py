@@ -45,7 +45,7 @@ class Certificates:
         self._own: OrderedDict[str, _Own] = OrderedDict()
 
     def context(self) -> ssl.SSLContext:
-        """Of a listening socket. Raises CertsError."""
+        """Build the TLS context of a listening socket. Raises CertsError."""
         context = _context(self._issue(FALLBACK))
         context.sni_callback = self._choose
         return context

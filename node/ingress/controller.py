@@ -52,10 +52,10 @@ class IngressController:
         self._backends = backends
         self._router = router
         self._certificates = certificates
-        self._doors = doors
+        self._listeners = doors
         self._recorder = recorder
         self._wake = asyncio.Event()
-        self._told: dict[str, list[tuple[str, str]]] = {}  # events, by the uid of what they are about
+        self._reported: dict[str, list[tuple[str, str]]] = {}  # events, by the uid of what they are about
         self._ingresses = self._watch(informers, INGRESSES)
         self._classes = self._watch(informers, INGRESS_CLASSES)
         self._secrets = self._watch(informers, SECRETS, TLS_SECRETS)
@@ -93,7 +93,7 @@ class IngressController:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(RETRY_S):
                     await self._wake.wait()
-            if not self._wake.is_set() and not await self._doors.look():
+            if not self._wake.is_set() and not await self._listeners.look():
                 continue
             await asyncio.sleep(DELAY_S)
             self._wake.clear()
@@ -115,12 +115,12 @@ class IngressController:
             port: Table(_together(served.routes if port in SCHEMES else {}, gateways.routes.get(port, {})))
             for port in ports
         }
-        await self._doors.want(ports)
+        await self._listeners.want(ports)
         await self._tell(ours, served)
-        await self._gateways.tell(gateways, self._doors.address, self._shown_places)
+        await self._gateways.tell(gateways, self._listeners.address, self._shown_places)
 
     def _pair(self, namespace: str, name: str) -> KeyPair | None:
-        """Of a Secret, if certificate and key can be used."""
+        """Return a Secret's certificate and key, if they can be used."""
         secret = self._secrets.get(namespace, name)
         pair = pair_of(secret) if secret is not None else None
         return pair if pair is not None and self._certificates.is_usable(pair) else None
@@ -146,24 +146,24 @@ class IngressController:
         points = [
             Point(place.address, port, place.port)
             for port in (HTTP, HTTPS)
-            for place in self._doors.places(port)
+            for place in self._listeners.places(port)
         ]
         status = ingress_status.written(points)
-        told = {}
+        reported = {}
         for ingress in ours:
             if ((ingress.get("status") or {}).get("loadBalancer") or {}).get("ingress") != status:
                 await self._write_status(ingress, status)
             urls = ingress_status.urls({**ingress, "status": {"loadBalancer": {"ingress": status}}})
             events = [("Serving", f"Serving {', '.join(urls)}")] if urls else []
             events += [(each.reason, each.text) for each in served.problems[meta.key_of(ingress)]]
-            told[meta.uid_of(ingress)] = events
+            reported[meta.uid_of(ingress)] = events
             for reason, text in events:
-                if (reason, text) not in self._told.get(meta.uid_of(ingress), ()):
+                if (reason, text) not in self._reported.get(meta.uid_of(ingress), ()):
                     self._recorder.event(ingress, NORMAL if reason == "Serving" else WARNING, reason, text)
-        self._told = told
+        self._reported = reported
 
     def _shown_places(self, port: int) -> list[str]:
-        return [f"{place.address}:{place.port}" for place in self._doors.places(port)]
+        return [f"{place.address}:{place.port}" for place in self._listeners.places(port)]
 
     async def _write_status(self, ingress: Object, status: list[Object]) -> None:
         patch = {"status": {"loadBalancer": {"ingress": status or None}}}
@@ -176,7 +176,7 @@ class IngressController:
 
 
 def _together(*all_routes: Mapping[str, Sequence[Route]]) -> dict[str, list[Route]]:
-    """Of the same hosts."""
+    """Merge the routes of the same hosts."""
     found: dict[str, list[Route]] = defaultdict(list)
     for routes in all_routes:
         for host, each in routes.items():

@@ -96,7 +96,7 @@ def _essence(each: Object) -> Any:
 
 
 def _what_counts(pod: Object) -> Object:
-    """Of all pods of the cluster, only this is kept."""
+    """Strip a pod down to what policies need, since all pods of the cluster are cached."""
     metadata, spec, status = pod["metadata"], pod["spec"], pod.get("status") or {}
     groups = {
         group: [{"ports": each["ports"]} for each in spec.get(group) or () if each.get("ports")]

@@ -67,7 +67,7 @@ class Router:
         return any(table.has_host(name) for table in self.tables.values())
 
     def _forward(
-        self, request: Request, route: Route, destination: Destination, path: str, told: bytes
+        self, request: Request, route: Route, destination: Destination, path: str, forwarded_headers: bytes
     ) -> Forward:
         authority, target, lines = request.authority, request.target, request.lines
         answer_changes: list[HeaderChanges] = []
@@ -85,7 +85,7 @@ class Router:
                 answer_changes.append(changes.response)
             mirrors += changes.mirrors
         head = b"%b %b HTTP/1.1\r\nHost: %b\r\n%bX-Forwarded-Host: %b\r\n" % (
-            request.method, target, authority, told, request.authority,
+            request.method, target, authority, forwarded_headers, request.authority,
         )  # fmt: skip
         if lines:
             head += b"\r\n".join(lines) + b"\r\n"
@@ -153,11 +153,11 @@ def _with_path(target: bytes, path: str) -> bytes:
     return path.encode("utf-8", "surrogateescape") + mark + query
 
 
-def _redirected(route: Route, redirect: Redirect, request: Request, entrance: Entrance) -> Answer:
+def _redirected(route: Route, redirect: Redirect, request: Request, listening: Entrance) -> Answer:
     """Answer with the path as it was sent, and with the port at which this machine serves the one that is meant."""
-    scheme = redirect.scheme or entrance.scheme
-    listener = redirect.port or (WELL_KNOWN[scheme] if redirect.scheme else entrance.listener)
-    port = entrance.at(listener)
+    scheme = redirect.scheme or listening.scheme
+    listener = redirect.port or (WELL_KNOWN[scheme] if redirect.scheme else listening.listener)
+    port = listening.at(listener)
     authority = redirect.host or request.host
     if port != WELL_KNOWN[scheme]:
         authority = f"{authority}:{port}"

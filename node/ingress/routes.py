@@ -32,7 +32,7 @@ class Kind(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class Condition:
-    """Of a header (its name in lower case) or of a parameter of the query."""
+    """A match on a header (its name in lower case) or on a parameter of the query."""
 
     name: str
     fits: Fits

@@ -59,7 +59,7 @@ class IngressServer:
         certificates = Certificates(settings.authority, router.has_host)
         fixed = {HTTP: settings.http_port, HTTPS: settings.https_port}
         held = HeldSockets.of_supervisor()
-        self._doors = Doors(
+        self._listeners = Doors(
             self._proxy,
             certificates.context,
             settings.address,
@@ -69,7 +69,7 @@ class IngressServer:
             held,
         )
         self.controller = IngressController(
-            client, self._informers, backends, router, certificates, self._doors, self._recorder
+            client, self._informers, backends, router, certificates, self._listeners, self._recorder
         )
 
     async def run(self) -> None:
@@ -83,7 +83,7 @@ class IngressServer:
 
     async def stop(self, drain_s: float) -> None:
         """After `run`. Clients have so long to get their answers."""
-        await self._doors.close()
+        await self._listeners.close()
         await self._proxy.part(min(PARTING_S, drain_s))
         await self._proxy.drain(drain_s)
         await self.controller.close()

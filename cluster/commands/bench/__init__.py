@@ -118,7 +118,7 @@ def _number(kind: type[int] | type[float], least: float, most: float) -> Callabl
             value = math.nan
         if not least <= value <= most:
             raise ArgumentTypeError(
-                f"{text!r} is no {'whole ' * (kind is int)}number from {least:g} to {most:,}"
+                f"{text!r} is no {'whole ' if kind is int else ''}number from {least:g} to {most:,}"
             )
         return value
 

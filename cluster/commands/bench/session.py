@@ -168,7 +168,10 @@ def _sides(args: Namespace) -> list[str]:
             raise BadUsage(f"--{flag} needs --{needed}")
     if args.kubeconfig == "":  # a variable that is not set must not choose the own cluster
         raise BadUsage("--kubeconfig needs a file")
-    return [STORE] * bool(args.endpoints) + [API] * bool(args.kubeconfig) or [STORE, API]
+    return [side for side, given in ((STORE, args.endpoints), (API, args.kubeconfig)) if given] or [
+        STORE,
+        API,
+    ]
 
 
 def _target(args: Namespace) -> Target:

@@ -21,7 +21,7 @@ from node.offline import is_offline
 
 
 def fetch(home: Home, spec: ClusterSpec, images: Sequence[str | Path]) -> None:
-    """Raises ClusterError."""
+    """Pull or load the images that a cluster file names. Raises ClusterError."""
     if images:
         mode = PullMode(settings.by_key()["pull"].get(spec))
         pod_rights.call(lambda: asyncio.run(_fetch(home, images, mode)))

@@ -134,7 +134,7 @@ def _fitting(
 
 
 def _common(listener: str, hosts: Sequence[str]) -> Iterator[str]:
-    """Of two that fit, the more specific one."""
+    """Yield, for each host that matches the listener's, the more specific of the two."""
     if not hosts:
         yield listener
     for host in hosts:

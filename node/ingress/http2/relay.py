@@ -32,7 +32,7 @@ class Http2Servers:
         self._one_at_a_time: dict[Backend, asyncio.Lock] = defaultdict(asyncio.Lock)
 
     async def connection(self, backend: Backend) -> Http2Connection:
-        """Raises OSError, TimeoutError."""
+        """Return a connection to the backend that takes another stream. Raises OSError, TimeoutError."""
         async with self._one_at_a_time[backend]:
             found = next((each for each in self._open[backend] if each.takes_more), None)
             return found or await self._connect(backend)
@@ -266,7 +266,7 @@ def _request(headers: Headers, end: bool) -> Request:
 
 
 def _headers(head: bytes) -> list[tuple[bytes, bytes]]:
-    """Of a head as it goes to a server by HTTP/1.1."""
+    """Turn an HTTP/1.1 request head into HTTP/2 headers."""
     start, *lines = head.removesuffix(b"\r\n").split(b"\r\n")
     method, target, _ = start.split(b" ")
     pairs = [_pair(line) for line in lines]

@@ -70,7 +70,7 @@ class Proxy:
             self.pool.close_idle()
 
     def end_forbidden(self) -> None:
-        """Of clients that may not reach their server any more."""
+        """End the connections of clients that may not reach their server any more."""
         for connection in list(self.connections):
             connection.end_forbidden()
 
@@ -119,10 +119,10 @@ class ClientConnection(DataProtocol):
         self.address = ""
         self.exchange: Exchange | None = None
         self._proxy = proxy
-        self._entrance = entrance
+        self._listening = entrance
         self._request: Request
         self._transport: asyncio.Transport | None = None
-        self._told = b""
+        self._forwarded_headers = b""
         self._copies: list[Exchange] = []
         self._early = b""  # not read yet
         self._surplus: Body | None = None  # of a request that is answered
@@ -137,7 +137,7 @@ class ClientConnection(DataProtocol):
         self._transport.set_write_buffer_limits(high=BUFFER_BYTES)
         self._since_s = time.monotonic()
         self.address = (transport.get_extra_info("peername") or ("",))[0]
-        self._told = _of_client(self.address, self._entrance)
+        self._forwarded_headers = _of_client(self.address, self._listening)
         self._proxy.connections.add(self)
         if self._proxy.draining or len(self._proxy.connections) > MAX_CONNECTIONS:
             self._transport.abort()
@@ -184,7 +184,7 @@ class ClientConnection(DataProtocol):
         assert transport is not None
         self._closing = True
         self._proxy.connections.discard(self)
-        other = Http2Client(self._proxy, self._entrance, self.address, self._told).connection
+        other = Http2Client(self._proxy, self._listening, self.address, self._forwarded_headers).connection
         transport.set_protocol(other)
         other.connection_made(transport)
         other.data_received(self._early)
@@ -194,7 +194,7 @@ class ClientConnection(DataProtocol):
         self._request = request
         if self._proxy.draining or self._proxy.parting:
             request.keep_alive = False
-        plan = self._proxy.decide(request, self._entrance, self._told)
+        plan = self._proxy.decide(request, self._listening, self._forwarded_headers)
         if isinstance(plan, Answer):
             self._let_finish(body_of(request.length))
             self._early = self._skip(rest) if self._surplus is not None else rest
@@ -354,9 +354,9 @@ def _message(answer: Answer, is_head: bool, keep_alive: bool, minor: int) -> byt
 
 
 @lru_cache(1024)
-def _of_client(address: str, entrance: Entrance) -> bytes:
+def _of_client(address: str, listening: Entrance) -> bytes:
     """What a client says of itself in these headers is taken out: nobody stands before this proxy."""
     return (
-        f"X-Forwarded-For: {address}\r\nX-Forwarded-Port: {entrance.port}\r\n"
-        f"X-Forwarded-Proto: {entrance.scheme}\r\nX-Real-IP: {address}\r\n"
+        f"X-Forwarded-For: {address}\r\nX-Forwarded-Port: {listening.port}\r\n"
+        f"X-Forwarded-Proto: {listening.scheme}\r\nX-Real-IP: {address}\r\n"
     ).encode()

@@ -249,7 +249,7 @@ class Exchange:
             self._fail(f"{self._plan.about} sent no valid answer: {error}")
 
     def _pass_head(self, answer: Response) -> bytes:
-        """Of the answer, or of one that comes before it, such as 100 Continue."""
+        """Return the client's head for the answer, or for an interim one such as 100 Continue."""
         if answer.status == 101:
             if not self._request.upgrade:
                 raise BadMessage(502, "it changes the protocol unasked")

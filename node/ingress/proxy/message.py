@@ -1,6 +1,6 @@
 """HTTP/1.1 as a proxy sees it: heads are read, bodies pass as they came. Pure.
 
-`store/component/http_syntax.py` parses them. Heads are written anew, so a lax response goes on in strict form.
+`store/component/http_syntax.py` parses them. Heads are rewritten, so a lax response goes on in strict form.
 """
 
 from __future__ import annotations

@@ -96,7 +96,7 @@ class Pool:
         return idle.pop()
 
     async def connect(self, backend: Backend) -> ServerConnection:
-        """Raises OSError, TimeoutError."""
+        """Open a connection to a backend. Raises OSError, TimeoutError."""
         made = await self.dial(backend.address, backend.port, CONNECT_TIMEOUT_S)
         try:
             _, connection = await self._loop.create_connection(

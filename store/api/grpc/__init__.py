@@ -1,4 +1,4 @@
-"""The gRPC door of the etcd v3 API, on the same port as the JSON gateway: TLS's ALPN tells them apart.
+"""The gRPC transport of the etcd v3 API, on the same port as the JSON gateway: TLS's ALPN tells them apart.
 
 frames      HTTP/2 frames: numbers, and how each is written
 header_block  HPACK blocks → what a gRPC call says of itself

@@ -148,7 +148,7 @@ class Connection:
     # -- requests --
 
     def _whole_body(self, stream_id: int, data: bytes, position: int) -> bytes:
-        """Of a new request, if it is the next frame and has come: so clients send nearly all calls."""
+        """Return a new request's body if it is the next frame and has arrived, as it has for nearly all calls."""
         start = position + f.HEAD_BYTES
         if start > len(data) or stream_id % 2 == 0 or not self._last_id < stream_id <= f.MAX_STREAM_ID:
             return b""

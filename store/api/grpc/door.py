@@ -1,4 +1,4 @@
-"""The client door: one port for HTTP/1.1 (the JSON gateway) and HTTP/2 (gRPC).
+"""The client listener: one port for HTTP/1.1 (the JSON gateway) and HTTP/2 (gRPC).
 
 TLS's ALPN decides. HTTP/1.1 is preferred, so that a client that speaks both gets the gateway, as it would
 by path and content type at an etcd; a gRPC client offers HTTP/2 alone. Without TLS the first bytes decide, since
@@ -134,7 +134,7 @@ class PlainDoor(Door):
 
 
 def _common_name(transport: asyncio.Transport) -> str:
-    """Of the client's certificate, which TLS has verified."""
+    """Return the common name of the client's certificate, which TLS has verified."""
     certificate = transport.get_extra_info("peercert") or {}
     for part in certificate.get("subject", ()):
         for name, value in part:

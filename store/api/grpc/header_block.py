@@ -47,7 +47,7 @@ class HeaderDecoder:
         self._cache: dict[bytes, Head] = {}
 
     def decode(self, block: bytes) -> Head:
-        """Raises BadHeaders or MalformedRequest."""
+        """Decode a request's header block, with a cache. Raises BadHeaders or MalformedRequest."""
         cached = self._cache.get(block)
         if cached is not None:
             return cached

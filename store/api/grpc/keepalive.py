@@ -1,7 +1,7 @@
 """How often a client may ping, as gRPC's servers have it (`--grpc-keepalive-min-time` of etcd).
 
 With a call open a ping may come every `min_time_s`, without one every two hours. One that comes sooner is a
-strike; after more than two the client is told to calm down and the connection ends. What the server sends in
+strike; after more than two the client gets ENHANCE_YOUR_CALM and the connection ends. What the server sends in
 between forgives: clients measure the connection with pings while data flows.
 """
 

@@ -51,7 +51,7 @@ ENCODERS: dict[str, Encoder] = {
     "Maintenance/MoveLeader": encode.empty,
     "Maintenance/Downgrade": encode.downgrade,
 }
-"""Of all but the Auth, Lock and Election services, which share one."""
+"""The encoders of all services but Auth, Lock and Election, which share one."""
 
 UNARY: dict[bytes, Row] = {
     **{

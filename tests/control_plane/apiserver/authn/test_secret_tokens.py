@@ -64,7 +64,7 @@ async def test_a_machine_is_its_node() -> None:
         (MACHINE, {"type": "Opaque"}, "is not in this cluster"),
         (MACHINE, {"type": "kubernetes.io/tls"}, "is not in this cluster"),
     ],
-    ids=["other secret", "cut off", "no secret", "node made anew", "no hash", "opaque", "tls"],
+    ids=["other secret", "cut off", "no secret", "node recreated", "no hash", "opaque", "tls"],
 )
 async def test_a_machine_is_refused(token: str, changes: dict, reason: str) -> None:
     assert await user_of(token, machine(**changes)) == f"the machine laptop {reason}"
