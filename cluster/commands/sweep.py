@@ -56,6 +56,7 @@ DURATIONS = {
     "timeout": "longest time of a command of the scenario; half of it is the longest time to settle",
     "budget": "time after which no further run begins",
 }
+_FLAGS = {"patience": ["--retry-timeout", "--patience"]}  # the second is that of earlier releases
 
 
 def arguments(parser: ArgumentParser) -> None:
@@ -104,7 +105,8 @@ def arguments(parser: ArgumentParser) -> None:
     for name, meaning in DURATIONS.items():
         default_s = getattr(usual, f"{name}_s")
         add(
-            f"--{name}",
+            *_FLAGS.get(name, [f"--{name}"]),
+            dest=name,
             type=_duration,
             default=default_s,
             metavar="DURATION",

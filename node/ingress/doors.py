@@ -154,10 +154,10 @@ class Doors:
         if self._held is not None:
             await self._held.release(place.address, place.port, socket.SOCK_STREAM, namespace)
 
-    async def _accept(self, listening: socket.socket, port: Entrance) -> asyncio.Server:
+    async def _accept(self, listening: socket.socket, served: Entrance) -> asyncio.Server:
         return await asyncio.get_running_loop().create_server(
-            self._proxy.accept(port),
+            self._proxy.accept(served),
             sock=listening,
             backlog=LISTEN_BACKLOG,
-            ssl=self._context() if port.scheme == "https" else None,
+            ssl=self._context() if served.scheme == "https" else None,
         )

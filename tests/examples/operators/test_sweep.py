@@ -15,7 +15,8 @@ QUICKLY = ("--settle=0.4s", "--patience=1s")
 SUITE = """
 import pytest
 
-@pytest.mark.balsa_operator("python status_first.py", setup="crd.yaml", only="kill@1", settle="0.4s", patience="1s")
+@pytest.mark.balsa_operator("python status_first.py", setup="crd.yaml", only="kill@1", settle="0.4s",
+                            retry_timeout="1s")
 def test_a_shop(balsa_cluster):
     balsa_cluster.apply("small.yaml")
 """
