@@ -38,7 +38,7 @@ from store.raft.membership import Membership
 PAGE = 200
 TIMEOUT_S = 60.0  # of a request; members may still be reading their logs
 MAX_RAISE = 50_000  # revisions
-PARALLEL_RAISES = 32
+_PARALLEL_RAISES = 32
 END = prefix_end(keys.ROOT)
 API_SERVERS = b"/registry/masterleases/"  # of those that have just stopped
 
@@ -158,7 +158,7 @@ async def _raise_revision(client: StoreClient, wanted: int) -> int:
         for _ in writes:
             await client.put(etcd.MOVING, b"")
 
-    await asyncio.gather(*(write() for _ in range(PARALLEL_RAISES)))
+    await asyncio.gather(*(write() for _ in range(_PARALLEL_RAISES)))
     return 0
 
 

@@ -49,8 +49,8 @@ STABLE_S = 30.0
 STOP_GRACE_S = 10.0
 HOUSEKEEPING_S = 30.0
 LOG_SIZE_LIMIT_BYTES = 16 * 1024 * 1024
-ERROR_DELAY_S = 0.5  # after a turn of the loop that has failed
-ALONE_PARTING = 0.25  # of the usual time, for a process whose clients have nobody else to go to
+_ERROR_DELAY_S = 0.5  # after a turn of the loop that has failed
+_ALONE_PARTING = 0.25  # of the usual time, for a process whose clients have nobody else to go to
 
 log = logs.get("supervisor")
 
@@ -94,7 +94,7 @@ class Supervisor:
             except Exception:  # the cluster is worth more than whatever has failed
                 log.exception("unexpected error")
                 self._show_life()
-                time.sleep(ERROR_DELAY_S)
+                time.sleep(_ERROR_DELAY_S)
         self._stop_all()
         assert self.listener is not None
         self.listener.close()
@@ -467,7 +467,7 @@ class Supervisor:
             return {}
         assert child is not None  # what is there neither now nor later is not pending
         replicas = sum(each.process.component == child.process.component for each in self.children.values())
-        parting_s = child.process.parting_s * (1.0 if replicas > 1 else ALONE_PARTING)
+        parting_s = child.process.parting_s * (1.0 if replicas > 1 else _ALONE_PARTING)
         now = time.monotonic()
         child.successor, child.kill_at = successor, now + parting_s + STOP_GRACE_S
         child.end_at = now + parting_s if parting_s else 0.0

@@ -91,7 +91,7 @@ def wait(client: ClusterClient, name: str, waiting: Waiting) -> str:
     return "ended"
 
 
-def needed_first(rows: Sequence[Row], name: str) -> list[Row]:
+def _needed_first(rows: Sequence[Row], name: str) -> list[Row]:
     """Return the other replicas, which have to be well before a working process may stop. Pure."""
     own = next((row for row in rows if row["name"] == name), None)
     if own is None or own["component"] not in _REPLICATED or health.absence(own):
@@ -109,7 +109,7 @@ def _may_renew(own: Row, rows: Iterable[Row]) -> bool:
 def _await_replicas(client: ClusterClient, name: str, waiting: Waiting) -> None:
     """A replica may be under a fault, or be left half-way by a command that was killed."""
     deadline = Deadline(TIMEOUT_S)
-    while why := next(filter(None, _unwell(client, needed_first(health.processes(client.home), name))), ""):
+    while why := next(filter(None, _unwell(client, _needed_first(health.processes(client.home), name))), ""):
         if deadline.has_passed():
             raise ClusterError(f"{name} is not restarted while {why}")
         waiting(name)

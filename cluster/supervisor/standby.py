@@ -22,7 +22,7 @@ from cluster.supervisor import fork, process_table
 from cluster.supervisor.watchdog import LOOK_INTERVAL_S, Silence
 from node import linux
 
-STOPPED_S = 2 * LOOK_INTERVAL_S  # commands wait for a paused supervisor, and it is quickly replaced
+_STOPPED_S = 2 * LOOK_INTERVAL_S  # commands wait for a paused supervisor, and it is quickly replaced
 _PIPE_BYTES = 65536
 
 
@@ -87,7 +87,7 @@ def _stand_by(supervisor: int, pipe: int) -> None:
     while True:
         if not waiting.poll(LOOK_INTERVAL_S * 1000 * 1.25):
             silence.observe(supervisor)
-            if silence.is_hang(STOPPED_S) and os.getppid() == supervisor:
+            if silence.is_hang(_STOPPED_S) and os.getppid() == supervisor:
                 os.kill(supervisor, signal.SIGKILL)
         elif os.read(pipe, _PIPE_BYTES):
             silence = Silence()

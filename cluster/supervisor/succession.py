@@ -19,7 +19,7 @@ from cluster.supervisor.loop import Supervisor
 from cluster.supervisor.standby import Standby
 from store.component import logs
 
-CLAIMS_DELAY_S = 0.2
+_CLAIMS_DELAY_S = 0.2
 
 log = logs.get("supervisor")
 
@@ -67,7 +67,7 @@ class ReplaceableSupervisor(Supervisor):
         if self._claims() == claims:
             self._claims_due_at = 0.0
             return False
-        self._claims_due_at = self._claims_due_at or time.monotonic() + CLAIMS_DELAY_S
+        self._claims_due_at = self._claims_due_at or time.monotonic() + _CLAIMS_DELAY_S
         return time.monotonic() >= self._claims_due_at
 
     def _next_due(self) -> float:

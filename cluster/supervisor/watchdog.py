@@ -1,6 +1,6 @@
 """Find the processes that hang: their event loops send no heartbeat (store/component/watchdog.py).
 
-A process counts as hung when a signal has kept it stopped for STOPPED_S, or when it has been silent for SILENT_S.
+A process counts as hung when a signal has kept it stopped for STOPPED_S, or when it has been silent for _SILENT_S.
 Silence counts less on a busy machine, and while the process computes, as it does to load a large snapshot. Time
 counts only as far as the supervisor itself was awake, so a machine that was suspended restarts nothing.
 """
@@ -18,8 +18,8 @@ from store.component import overload
 
 LOOK_INTERVAL_S = 2.0
 STOPPED_S = 14.0
-SILENT_S = 30.0
-COMPUTING_WEIGHT = 0.25
+_SILENT_S = 30.0
+_COMPUTING_WEIGHT = 0.25
 
 
 @dataclass(slots=True)
@@ -32,13 +32,13 @@ class Silence:
 
     def add(self, state: str, cpu_s: float, slowdown: float) -> None:
         """Count one interval. `state` is the letter of /proc; "t" says that a debugger holds the process."""
-        weight = COMPUTING_WEIGHT if state == "R" or cpu_s > self.cpu_s else 1.0
+        weight = _COMPUTING_WEIGHT if state == "R" or cpu_s > self.cpu_s else 1.0
         self.cpu_s = cpu_s
         self.stopped_s = self.stopped_s + LOOK_INTERVAL_S if state == "T" else 0.0
         self.silent_s = 0.0 if state == "t" else self.silent_s + LOOK_INTERVAL_S * weight / slowdown
 
     def is_hang(self, stopped_s: float = STOPPED_S) -> bool:
-        return self.stopped_s >= stopped_s or self.silent_s >= SILENT_S
+        return self.stopped_s >= stopped_s or self.silent_s >= _SILENT_S
 
     def observe(self, pid: int) -> None:
         self.add(process_table.state(pid), process_table.cpu_s(pid), overload.slowdown())

@@ -12,7 +12,7 @@ from control_plane.api import machines, meta
 from control_plane.api.meta import Object
 from node.network.overlay.peers import OVERHEAD_BYTES
 
-CONDITION = "NetworkUnavailable"
+_CONDITION = "NetworkUnavailable"
 INTERVAL_S = 2.0
 MOST_MISSES = 4  # in a row; rounds are counted and not seconds, so that a pause of this process is no failure
 
@@ -57,9 +57,9 @@ class Reachability:
             "choose a smaller `balsa up --mtu` on the first machine",
         }[reason]
         status = "False" if reason == _PASSES else "True"
-        return {"type": CONDITION, "status": status, "reason": reason, "message": message}
+        return {"type": _CONDITION, "status": status, "reason": reason, "message": message}
 
 
 def _reported(node: Object) -> str:
-    reason = (meta.condition(node, CONDITION) or {}).get("reason")
+    reason = (meta.condition(node, _CONDITION) or {}).get("reason")
     return reason if reason in (_BLOCKED, _TOO_LARGE) else _PASSES

@@ -18,8 +18,8 @@ import orjson
 from store.component.overload import stretched
 
 VARIABLE = "BALSA_SUPERVISOR"
-TIMEOUT_S = 15.0  # a supervisor that is paused is replaced sooner
-ATTEMPTS = 3  # of a request whose supervisor dies
+_TIMEOUT_S = 15.0  # a supervisor that is paused is replaced sooner
+_ATTEMPTS = 3  # of a request whose supervisor dies
 _ANSWER_BYTES = 4096
 
 
@@ -53,8 +53,8 @@ class HeldSockets:
 
     async def _call(self, op: str, **fields: Any) -> list[socket.socket]:
         request = orjson.dumps({"op": op, "pid": os.getpid(), **fields}) + b"\n"
-        async with asyncio.timeout(stretched(TIMEOUT_S)):
-            for _ in range(ATTEMPTS):
+        async with asyncio.timeout(stretched(_TIMEOUT_S)):
+            for _ in range(_ATTEMPTS):
                 with contextlib.suppress(ConnectionResetError, BrokenPipeError):
                     return await self._exchange(request)
         raise ConnectionResetError(errno.ECONNRESET, "the supervisor does not answer")

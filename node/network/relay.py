@@ -20,8 +20,8 @@ from node.network.namespaces import LISTEN_BACKLOG
 
 BUFFER_BYTES = 256 * 1024
 MAX_CONNECTIONS = 4096  # of one listener; more are reset at once
-DETACH_TIMEOUT_S = 2.0  # for connections to be made, and for buffers to be written
-DETACH_INTERVAL_S = 0.01
+_DETACH_TIMEOUT_S = 2.0  # for connections to be made, and for buffers to be written
+_DETACH_INTERVAL_S = 0.01
 
 Address = tuple[str, int]
 Pair = tuple[socket.socket, socket.socket]  # towards the client, and towards the server
@@ -69,10 +69,10 @@ class TcpRelay:
         """Stop copying, and return the sockets of the connections, for another process to `attach`. Those whose
         peers do not take what we have read for them stay here. Call it after `close`."""
         loop = asyncio.get_running_loop()
-        deadline_s = loop.time() + DETACH_TIMEOUT_S
+        deadline_s = loop.time() + _DETACH_TIMEOUT_S
         pairs: list[Pair] = []
         while True:
-            await asyncio.sleep(DETACH_INTERVAL_S)  # the loop may have accepted one that we do not know yet
+            await asyncio.sleep(_DETACH_INTERVAL_S)  # the loop may have accepted one that we do not know yet
             pairs += filter(None, [each.detach() for each in list(self.connections)])
             if not self.connections or loop.time() >= deadline_s:
                 return pairs

@@ -1,7 +1,7 @@
 """A port of the host whose socket all agents of the machine have, and that one of them serves.
 
 The owner (host_ports.py) accepts. The others only watch the socket's queue, and accept for a while when clients
-have been waiting there for NEGLECT_S: the owner is paused, or hangs. They do not accept all the time, since each
+have been waiting there for _NEGLECT_S: the owner is paused, or hangs. They do not accept all the time, since each
 agent keeps session affinity and UDP flows for itself.
 """
 
@@ -16,11 +16,11 @@ from node.network.held_sockets import until_readable
 from node.proxy.userspace_tcp import TcpListener
 from node.proxy.userspace_udp import UdpListener
 
-NEGLECT_S = 0.2
-STICKY_NEGLECT_S = 1.0  # where clients would notice another agent; a busy owner gets this long
-SAMPLE_INTERVAL_S = 0.02
-REST_S = 0.1  # after the owner has taken a client
-STAND_IN_S = 5.0
+_NEGLECT_S = 0.2
+_STICKY_NEGLECT_S = 1.0  # where clients would notice another agent; a busy owner gets this long
+_SAMPLE_INTERVAL_S = 0.02
+_REST_S = 0.1  # after the owner has taken a client
+_STAND_IN_S = 5.0
 
 
 class SharedListener:
@@ -57,10 +57,10 @@ class SharedListener:
         while True:
             await until_readable(listening)
             if not await self._is_our_turn(listening):
-                await asyncio.sleep(REST_S)
+                await asyncio.sleep(_REST_S)
                 continue
             await self.inner.start(listening.dup())
-            await asyncio.sleep(STAND_IN_S)
+            await asyncio.sleep(_STAND_IN_S)
             if self._is_owner():
                 return
             await self.inner.close()
@@ -69,10 +69,10 @@ class SharedListener:
         is_sticky = self.balancer.rule.affinity_timeout_s or isinstance(self.inner, UdpListener)
         queue = select.poll()
         queue.register(listening, select.POLLIN)
-        for _ in range(round((STICKY_NEGLECT_S if is_sticky else NEGLECT_S) / SAMPLE_INTERVAL_S)):
+        for _ in range(round((_STICKY_NEGLECT_S if is_sticky else _NEGLECT_S) / _SAMPLE_INTERVAL_S)):
             if self._is_owner():
                 return True
             if not queue.poll(0):
                 return False
-            await asyncio.sleep(SAMPLE_INTERVAL_S)
+            await asyncio.sleep(_SAMPLE_INTERVAL_S)
         return True

@@ -28,7 +28,7 @@ from store.mvcc.errors import RequestError
 from store.raft.codec import SESSIONS_VERSION
 from store.raft.interface import Role
 
-SESSION_IDLE_S = 300.0  # a session ends after one to two such times without a write
+_SESSION_IDLE_S = 300.0  # a session ends after one to two such times without a write
 
 _HANDLERS: dict[type, tuple[str, Callable[[StoreService, Any, c.Name], Awaitable[Any]]]] = {
     kv.TxnRequest: (full_name("KV/Txn"), StoreService.txn),
@@ -86,7 +86,7 @@ async def _switch_on(service: StoreService) -> None:
     _log.info("all members read named writes", version=SESSIONS_VERSION)
 
 
-async def expire_sessions(service: StoreService, idle_s: float = SESSION_IDLE_S) -> None:
+async def expire_sessions(service: StoreService, idle_s: float = _SESSION_IDLE_S) -> None:
     """End idle sessions while this member leads, for ever."""
     while True:
         since = service.machine.sessions.clock

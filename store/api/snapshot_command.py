@@ -31,7 +31,7 @@ from store.raft.membership import Membership
 from store.raft.snapshot import SnapshotMeta, SnapshotStore
 
 TIMEOUT_S = 60.0
-MAX_BUMP = 2**53  # leaves room below the 63 bits of a revision
+_MAX_BUMP = 2**53  # leaves room below the 63 bits of a revision
 RESTORED_INDEX, RESTORED_TERM = 2, 1  # of the log's first entry, which the snapshot stands for
 
 _TEXT = """\
@@ -163,8 +163,8 @@ def _status(args: argparse.Namespace) -> None:
 
 
 def _restore(args: argparse.Namespace) -> None:
-    if not 0 <= args.bump_revision <= MAX_BUMP or bool(args.bump_revision) != args.mark_compacted:
-        raise FatalError(f"give --mark-compacted together with a --bump-revision from 1 to {MAX_BUMP}")
+    if not 0 <= args.bump_revision <= _MAX_BUMP or bool(args.bump_revision) != args.mark_compacted:
+        raise FatalError(f"give --mark-compacted together with a --bump-revision from 1 to {_MAX_BUMP}")
     snapshot_file.check(args.file)
     machine = snapshot_file.load(args.file)
     if args.bump_revision:

@@ -35,7 +35,7 @@ PROBE_TIMEOUT_S, LONGEST_PROBE_S = 1.0, 30.0
 PENALTY_S = 1.0
 CHANNEL_RETRY_S = 1.0
 CHANNEL_REFUSED_RETRY_S = 60.0  # a proxy before the member does not let it through
-STANDBY_INTERVAL_S = 1.0  # between looks whether every member has a channel
+_STANDBY_INTERVAL_S = 1.0  # between looks whether every member has a channel
 CLOSE_PATIENCE_S = 0.5  # for the other side to say good-bye
 
 
@@ -233,7 +233,7 @@ class Endpoints:
 
     def open_standby_channels(self, now: float) -> None:
         """Keep a channel to every member of Balsa's store, so that calls need no handshake to move to another."""
-        self.standby_at = now + STANDBY_INTERVAL_S
+        self.standby_at = now + _STANDBY_INTERVAL_S
         for endpoint in self.all:
             if endpoint.duplex is None:  # it has never answered
                 endpoint.offers_channel = True

@@ -33,9 +33,9 @@ from store.component.timeouts import HEADROOM, AdaptiveTimeout
 
 SILENCE_S, LONGEST_SILENCE_S = 0.2, 2.0  # after which a call goes to one more member
 READ_ATTEMPT_S = 2.0  # a read that a member has not answered by then is given up there
-BRIEF_ATTEMPT_S = 1.0  # of a write whose caller can find out what became of it
+_BRIEF_ATTEMPT_S = 1.0  # of a write whose caller can find out what became of it
 BACKOFF_FIRST_S = 0.01  # between rounds of all endpoints; grows, with jitter
-BACKOFF_GROWTH = 1.5
+_BACKOFF_GROWTH = 1.5
 BACKOFF_LIMIT_S = 0.2
 _DOWN_S = 0.01  # of waiting for a member that is probably dead: its listening socket may have outlived it
 _POLL_S = 0.005  # if this process was the silent one, answers are waiting to be read
@@ -51,7 +51,7 @@ class Failover:
         self.endpoints = endpoints
         self.silence = AdaptiveTimeout(SILENCE_S, LONGEST_SILENCE_S)
         self._timeout = AdaptiveTimeout(request_timeout_s, longest_timeout_s)
-        self._brief = AdaptiveTimeout(BRIEF_ATTEMPT_S, max(request_timeout_s, longest_timeout_s))
+        self._brief = AdaptiveTimeout(_BRIEF_ATTEMPT_S, max(request_timeout_s, longest_timeout_s))
 
     @property
     def timeout_s(self) -> float:
@@ -138,7 +138,7 @@ class Failover:
         rounds, rest = divmod(attempts, len(self.endpoints.all))
         if rest:
             return 0.0
-        pause_s = min(BACKOFF_LIMIT_S, BACKOFF_FIRST_S * BACKOFF_GROWTH ** min(rounds, 20))
+        pause_s = min(BACKOFF_LIMIT_S, BACKOFF_FIRST_S * _BACKOFF_GROWTH ** min(rounds, 20))
         return pause_s * (0.5 + random.random() / 2)  # noqa: S311 - jitter
 
 

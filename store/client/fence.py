@@ -25,7 +25,7 @@ from typing import Any, TypeGuard
 from store.client import types as t
 from store.client.errors import OutcomeUnknown, StoreError, Unavailable
 
-MAX_HISTORY_REVISIONS = 20_000  # that are searched for one write; beyond, its outcome stays unknown
+_MAX_HISTORY_REVISIONS = 20_000  # that are searched for one write; beyond, its outcome stays unknown
 _READS_PER_TXN = 64
 
 _Send = Callable[[t.Operation], Awaitable[Any]]
@@ -107,7 +107,7 @@ class Fence:
     async def _find(self, txn: t.TxnOp, since: int, until: int) -> int:
         """Return the revision in (since, until] that made the transaction's change, or 0. Raises StoreError."""
         key, expected = txn.compares[0].key, txn.compares[0].operand
-        if until - since > MAX_HISTORY_REVISIONS:
+        if until - since > _MAX_HISTORY_REVISIONS:
             raise StoreError("too much was written meanwhile")
         for first in range(since, until, _READS_PER_TXN - 1):
             revisions = range(first, min(first + _READS_PER_TXN, until + 1))

@@ -16,9 +16,9 @@ from store.client.endpoints import Endpoints
 from store.client.errors import SessionExpired, StoreError, Unavailable, from_status
 from store.mvcc.messages import RequestOp
 
-RETRY_S = 1.0  # after Balsa's store has refused a session
-FOREIGN_RETRY_S = 600.0  # after any other has
-MAX_SESSIONS_PER_WRITE = 3
+_RETRY_S = 1.0  # after Balsa's store has refused a session
+_FOREIGN_RETRY_S = 600.0  # after any other has
+_MAX_SESSIONS_PER_WRITE = 3
 
 
 class Session:
@@ -46,7 +46,7 @@ class Session:
 
     async def write(self, operation: RequestOp, unnamed: Callable[[], Awaitable[Any]]) -> Any:
         """Return the outcome of the write, or of `unnamed` where there is no session. Raises StoreError."""
-        for _ in range(MAX_SESSIONS_PER_WRITE):
+        for _ in range(_MAX_SESSIONS_PER_WRITE):
             if self._id is None and self.is_wanted:
                 await self._try_to_open()
             if (id := self._id) is None:
@@ -88,5 +88,5 @@ class Session:
             return error
         except StoreError:
             is_balsa = any(each.offers_channel for each in self._endpoints.all)
-            self._retry_at = asyncio.get_running_loop().time() + (RETRY_S if is_balsa else FOREIGN_RETRY_S)
+            self._retry_at = asyncio.get_running_loop().time() + (_RETRY_S if is_balsa else _FOREIGN_RETRY_S)
         return None

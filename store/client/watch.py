@@ -6,7 +6,7 @@ below it is dropped. A response of the store carries whole revisions, so no even
 doubled at the seam.
 
 The stream of a dead process ends at once; that of a paused or cut-off member is merely silent. So a silent
-watch follows the client's calls when they move to another member, and after `CHECK_S` makes such a call itself.
+watch follows the client's calls when they move to another member, and after `_CHECK_S` makes such a call itself.
 One that has heard nothing for `SILENCE_S` asks its member for a sign of life and moves on without one.
 """
 
@@ -31,8 +31,8 @@ from store.client.types import Event, WatchResponse
 from store.component.deadlines import Deadlines
 from store.component.http_connection import Connection, ConnectionClosed, LineStream, Response
 
-FOLLOW_S = 0.2  # a stream that delivers stays where it is
-CHECK_S = 1.0
+_FOLLOW_S = 0.2  # a stream that delivers stays where it is
+_CHECK_S = 1.0
 SILENCE_S = 2.0
 CREATE_TIMEOUT_S = 5.0
 RETRY_FIRST_S = 0.01
@@ -180,14 +180,14 @@ class Watch:
             is_apart = self._endpoint is not self._transport.endpoints.preferred
             try:
                 with self._deadlines.within(
-                    FOLLOW_S if is_apart else self._until_check_s(stream, loop.time())
+                    _FOLLOW_S if is_apart else self._until_check_s(stream, loop.time())
                 ):
                     return await stream.read()
             except TimeoutError:
                 await self._on_silence(stream, loop.time())
 
     def _until_check_s(self, stream: LineStream, now: float) -> float:
-        return max(FOLLOW_S, max(stream.last_heard, self._last_heard()) + CHECK_S - now)
+        return max(_FOLLOW_S, max(stream.last_heard, self._last_heard()) + _CHECK_S - now)
 
     async def _on_silence(self, stream: LineStream, now: float) -> None:
         self._follow_calls()
@@ -196,7 +196,7 @@ class Watch:
             raise Unavailable("the client has moved to another member")
         if silent_s >= SILENCE_S:
             await self._probe()
-        elif silent_s >= CHECK_S:
+        elif silent_s >= _CHECK_S:
             self._transport.check_member(self._key)
 
     def _last_heard(self) -> float:
@@ -270,7 +270,7 @@ class Watch:
             return
         if self._opening is not None and not self._opening.expired():
             self._opening.reschedule(now)
-        elif self._stream is not None and now >= self._stream.last_heard + FOLLOW_S:
+        elif self._stream is not None and now >= self._stream.last_heard + _FOLLOW_S:
             self._drop_stream()
 
     def _is_left_behind(self) -> bool:

@@ -11,7 +11,7 @@ import os
 from store.component.ticks import until_tick
 
 VARIABLE = "BALSA_WATCHDOG"
-INTERVAL_S = 4.0
+_INTERVAL_S = 4.0
 
 
 def start() -> None:
@@ -24,4 +24,4 @@ def start() -> None:
 def _beat(descriptor: int) -> None:
     os.eventfd_write(descriptor, 1)
     loop = asyncio.get_running_loop()
-    loop.call_later(until_tick(INTERVAL_S, loop.time()), _beat, descriptor)
+    loop.call_later(until_tick(_INTERVAL_S, loop.time()), _beat, descriptor)

@@ -41,7 +41,7 @@ COALESCE_S = 0.1
 RETRY_MIN_S, RETRY_MAX_S = 0.5, 30.0
 CHECK_TIMEOUT_S = 5.0
 CHECK_ATTEMPTS = 3
-WRITE_ATTEMPTS = 3
+_WRITE_ATTEMPTS = 3
 MAX_CHECKS_AT_ONCE = 8
 DOCUMENTS_MAX_AGE_S = 60.0
 
@@ -226,7 +226,7 @@ class Controller:
 
     async def _write(self, remote: Remote, verdict: Verdict) -> bool:
         """Write the verdict, and return whether it stands in the store, whoever has written it."""
-        for _ in range(WRITE_ATTEMPTS):
+        for _ in range(_WRITE_ATTEMPTS):
             try:
                 await self._write_once(remote, verdict)
             except (StoreError, errors.StatusError) as error:

@@ -24,7 +24,7 @@ from store.component.ticks import tick
 
 LEASE_TTL_S = 15
 RENEW_INTERVAL_S = 4.0  # as the leases of leaders, with which it shares a sync
-WRITE_ATTEMPTS = 3  # of the endpoints in one turn
+_WRITE_ATTEMPTS = 3  # of the endpoints in one turn
 LEASES = b"/registry/masterleases/"  # as kube-apiserver
 
 Object = dict[str, Any]
@@ -67,7 +67,7 @@ class KubernetesService:
 
     async def _reconcile(self, core: Core) -> None:
         await self._hold_lease()
-        for _ in range(WRITE_ATTEMPTS):  # a server that was faster may not have seen our lease
+        for _ in range(_WRITE_ATTEMPTS):  # a server that was faster may not have seen our lease
             found = await self._client.range(LEASES, prefix_end(LEASES), keys_only=True)
             addresses = sorted({kv.key[len(LEASES) :].decode().partition("/")[0] for kv in found.kvs})
             wanted = (endpoints(addresses, self._port), endpoint_slice(addresses, self._port))

@@ -35,7 +35,7 @@ HEAD_TIMEOUT_S = 30.0
 IDLE_TIMEOUT_S = 75.0
 CHECK_INTERVAL_S = 5.0
 LINGER_S = 1.0
-HANDSHAKE_S = 0.2  # a connection that was just accepted is known only after its TLS handshake
+_HANDSHAKE_S = 0.2  # a connection that was just accepted is known only after its TLS handshake
 MAX_CONNECTIONS = 8192
 MAX_EARLY_BYTES = 64 * 1024  # of requests that come before the answer to the last one
 MAX_SURPLUS_BYTES = 1024 * 1024
@@ -77,7 +77,7 @@ class Proxy:
     async def part(self, timeout_s: float) -> None:
         """Let clients leave with their next answer. Closing an idle connection could cross a request on its way."""
         self.parting = True
-        await asyncio.sleep(min(HANDSHAKE_S, timeout_s))
+        await asyncio.sleep(min(_HANDSHAKE_S, timeout_s))
         with contextlib.suppress(TimeoutError):
             await self._until_empty(timeout_s)
 
