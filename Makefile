@@ -6,7 +6,7 @@ BIN := .venv/bin
 WORKERS ?= $(shell cores=$$(nproc 2>/dev/null || echo 1); [ $$cores -lt 4 ] && echo $$cores || echo 4)
 ARGS ?=
 
-# Where this is set, as in many containers, each command would compile a thousand files anew.
+# Where this is set, as in many containers, each command would compile a thousand files again.
 unexport PYTHONDONTWRITEBYTECODE
 
 .PHONY: help up down status check test test-integration test-e2e test-upgrade test-all test-peers test-machines
@@ -24,7 +24,7 @@ SHOW := awk -v moves="$$(test -t 2 && echo 1)" ' \
 INSTALL = { $(BIN)/python -m pip install --disable-pip-version-check --progress-bar off --editable $(1) 2>&1; \
 	echo "exit $$?"; } | $(SHOW)
 
-# .venv/.unfinished is there while something is installed. What was interrupted is begun anew, and so is what belongs to
+# .venv/.unfinished is there while something is installed. What was interrupted is begun again, and so is what belongs to
 # another place since the directory was moved or copied.
 $(shell test -e .venv/.unfinished || test ! -e .venv/.run || grep -qsF "$$(pwd -P)/.venv/" .venv/bin/balsa \
 	|| touch .venv/.unfinished; test ! -e .venv/.unfinished || rm -f .venv/.run .venv/.dev)

@@ -90,8 +90,8 @@ def _of_text(name: str, arguments: Sequence[Argument]) -> tuple[float, float] | 
             return text.size * STRING_FACTOR, text.size + values.size * values.element_size
         case "containsIP" | "containsCIDR", _, other:
             return (4 if name == "containsIP" else 7) + (
-                other.size * STRING_FACTOR if other.is_text else 0
-            ), 1
+                other.size if other.is_text else 0
+            ) * STRING_FACTOR, 1
     return None
 
 

@@ -117,22 +117,19 @@ def main() -> int:
         "drivers", nargs="*", metavar="DRIVER", help="which to run (default: one for each module)"
     )
     names = parser.parse_args().drivers or [name for name, (where, _) in DRIVERS.items() if ":" not in where]
-    unknown = [name for name in names if _usual(name) not in DRIVERS]
+    # Earlier releases called the baseline drivers former-*.
+    known = DRIVERS | {name.replace("baseline-", "former-"): row for name, row in DRIVERS.items()}
+    unknown = [name for name in names if name not in known]
     if unknown:
         parser.error(f"no such driver: {', '.join(unknown)}")
     for name in names:
         began = time.monotonic()
         print(f"{name} …", flush=True)
-        module, _, function = DRIVERS[_usual(name)][0].partition(":")
+        module, _, function = known[name][0].partition(":")
         figures = getattr(importlib.import_module(module), function or "run")()
         print(orjson.dumps(figures, option=orjson.OPT_INDENT_2).decode())
         print(f"{name}: {time.monotonic() - began:.0f} s, written to {report.write(name, figures)}")
     return 0
-
-
-def _usual(name: str) -> str:
-    """Translate the names that earlier releases had for the baseline drivers."""
-    return name.replace("former-", "baseline-")
 
 
 sys.exit(main())

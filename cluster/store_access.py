@@ -62,7 +62,6 @@ class StoreAccess:
         return tls.client_context(self.cafile, self.certfile or None, self.keyfile or None)
 
     def login(self) -> Login | None:
-        """Read the login for the store, if there is one. Raises ClusterError."""
         if not self.user:
             return None
         from store.client.login import Login

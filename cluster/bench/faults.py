@@ -1,5 +1,4 @@
-"""The faults of `balsa chaos` during a measurement: one after another, with a pause before, between and after
-them."""
+"""The faults of `balsa chaos` during a measurement: one after another, with pauses before, between and after."""
 
 from __future__ import annotations
 

@@ -77,11 +77,8 @@ class Run:
         is_late = (
             self._doing == "connecting" and monotonic() - self._began_s > places.ANSWER_TIMEOUT_S + GRACE_S
         )
-        return (
-            f"{self._target.name} has not answered yet; still waiting, since this machine is busy"
-            if is_late
-            else ""
-        )
+        remark = f"{self._target.name} has not answered yet; still waiting, since this machine is busy"
+        return remark if is_late else ""
 
     async def run(self) -> None:
         """Raises ClusterError if the target cannot be measured at all."""

@@ -69,8 +69,7 @@ class Record:
         return Felt(self.name, failed_s, inside[0].reason, self.tolerate_s) if inside else None
 
     def usual_s(self) -> float:
-        """Return the slowest answer of a second without faults: the lower quartile, as faults may fill most of a
-        run."""
+        """Return the slowest answer of a typical second: the lower quartile, as faults may fill most of a run."""
         ordered = sorted(self.slowest_s.values())
         return ordered[len(ordered) // 4] if ordered else 0.0
 

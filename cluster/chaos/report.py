@@ -43,14 +43,13 @@ def page(outcome: Outcome) -> str:
     tone = TONES.get(outcome.status, parts.WARNING)
     verdict = parts.Verdict(tone, outcome.headline, outcome.summary(), [*outcome.violations, *outcome.doubts])
     rounds = parts.table(ROUNDS, (_round(each, outcome) for each in outcome.rounds), (2, 3, 4), "round")
+    keys = KEYS + MARK_KEYS if outcome.marks else KEYS
     return parts.document(
         "chaos",
         outcome.began,
         [f"seed {outcome.seed}"],
         verdict,
-        parts.card(
-            "Timeline", legend(KEYS + MARK_KEYS if outcome.marks else KEYS), Timeline(outcome).drawn()
-        ),
+        parts.card("Timeline", legend(keys), Timeline(outcome).drawn()),
         *([parts.card("Rounds", rounds)] if outcome.rounds else []),
         parts.card("Checks", parts.table(CHECKS, (_check(each, outcome) for each in outcome.checks))),
         parts.card("Replay", parts.note(REPLAY), tag("pre", outcome.replay)),

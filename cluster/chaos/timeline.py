@@ -51,15 +51,9 @@ class Timeline:
     def _faults(self) -> Iterator[Markup]:
         lanes = defaultdict(list)
         for round_ in self._outcome.rounds:
+            number = round_.number
             for fault in round_.blows:
-                band = Band(
-                    "fault",
-                    fault.from_s,
-                    fault.to_s,
-                    str(fault),
-                    str(round_.number),
-                    f"#round-{round_.number}",
-                )
+                band = Band("fault", fault.from_s, fault.to_s, str(fault), str(number), f"#round-{number}")
                 for name in {"killed pods" if "/" in each else each for each in fault.struck}:
                     lanes[name].append(self._axis.band(band))
         return (self._axis.lane(name, bands) for name, bands in sorted(lanes.items()))

@@ -56,8 +56,7 @@ def run(args: Namespace) -> int:
 
 
 def export(home: Home, directory: Path) -> str:
-    """Write the export in place of an earlier one, and return why objects are missing, or "". Raises
-    ClusterError."""
+    """Write or replace the export, and return why objects are missing, or "". Raises ClusterError."""
     try:
         directory.mkdir(parents=True, exist_ok=True)
         _remove_previous(directory)

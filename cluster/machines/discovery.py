@@ -91,7 +91,6 @@ def check_version(theirs: str, ours: str = version.GIT_VERSION) -> None:
 
 
 def _get(server: str, path: str, context: ssl.SSLContext) -> dict[str, Any]:
-    """Fetch a JSON document. Raises ClusterError."""
     try:
         status, body = client.request("GET", server + path, context)
         document = orjson.loads(body)

@@ -162,7 +162,6 @@ def _whereabouts(way: Probe, allowed: fabric.Capabilities) -> dict[str, str]:
 
 
 def _check_machine(home: Home) -> fabric.Capabilities:
-    """Check that this machine can join. Raises ClusterError."""
     if home.membership.exists():
         own = joined.load(home)
         raise ClusterError(
@@ -260,7 +259,6 @@ def _probe_path(way: Probe, own: Membership) -> None:
 
 
 def _store(home: Home, own: Membership, config: KubeConfig, pair: KeyPair) -> None:
-    """Write the credentials and the membership. Raises ClusterError."""
     files = joined.Files(home)
     try:
         write_atomic(files.ca, config.ca_data, PUBLIC_MODE)

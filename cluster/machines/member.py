@@ -112,7 +112,6 @@ def forget(home: Home) -> list[str]:
 
 
 def config_of(home: Home) -> KubeConfig:
-    """Load a joined machine's kubeconfig. Raises StateDamaged."""
     try:
         return KubeConfig.load(joined.Files(home).kubeconfig)
     except CertsError as error:

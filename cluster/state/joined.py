@@ -20,7 +20,6 @@ class Files:
 
 
 def load(home: Home) -> Membership:
-    """Read this machine's membership. Raises ClusterError."""
     try:
         return Membership.read(home.membership)
     except FileNotFoundError:

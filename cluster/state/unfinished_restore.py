@@ -37,8 +37,7 @@ def mark(home: Home, name: str) -> None:
 
 
 def clear(home: Home, name: str) -> None:
-    """Remove the mark. What a test suite has noted may be the mixture itself, so its restore repairs only its
-    own."""
+    """Remove the mark. What a test suite has noted may be the mixture itself, so its restore fixes only its own."""
     if name or not snapshot(home):
         path(home).unlink(missing_ok=True)
 

@@ -1,5 +1,5 @@
-"""`balsa test-operator`: a scenario runs without faults (the baseline), then repeatedly with one fault at one of
-the operator's writes.
+"""`balsa test-operator`: a scenario runs as a baseline, then repeatedly with a fault at one of the operator's
+writes.
 
 The operator and the scenario reach a temporary cluster through a proxy in this process, which injects the faults.
 So no API server has a hook for them.

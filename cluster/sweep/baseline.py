@@ -1,5 +1,4 @@
-"""What the baseline runs have in common at one moment of the scenario, and how another run differs from it.
-Pure."""
+"""What the baseline runs have in common at one step of the scenario, and how another run differs. Pure."""
 
 from __future__ import annotations
 
@@ -132,8 +131,7 @@ class Baseline:
             yield from _of_fields(subject, group, there)
 
     def _uncoupled(self, groups: _Groups) -> Iterator[Difference]:
-        """A random value that stands in two places in every baseline run, as a password does, has to be one
-        value."""
+        """A random value that is in two places in every baseline run, as a password is, has to be one value."""
         for coupled in self._coupled():
             present = [
                 (place, path) for place, path in coupled if place in groups and path in groups[place].values
@@ -188,12 +186,9 @@ def _of_fields(subject: str, group: _Group, runs: Sequence[_Group]) -> Iterator[
         else:
             is_fine = found == usual or (bool(found) and any(each.values[path] != usual for each in runs))
         if not is_fine:
-            message = f"{_shown(found, group.kind)}, and {_shown(usual, group.kind)} in the baseline run"
+            both = f"{_shown(found, group.kind)}, and {_shown(usual, group.kind)} in the baseline run"
             yield Difference(
-                DIFFERENT,
-                subject,
-                fields.dotted(path),
-                f"{subject} differs: {fields.dotted(path)} is {message}",
+                DIFFERENT, subject, fields.dotted(path), f"{subject} differs: {fields.dotted(path)} is {both}"
             )
 
 

@@ -100,7 +100,6 @@ def _rank(fault: Fault) -> int:
 
 
 def check(only: Sequence[str]) -> None:
-    """Check the names given to --only. Raises BadPlan."""
     for each in only:
         if each.partition("@")[0] not in WORDS:
             raise BadPlan(

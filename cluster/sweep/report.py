@@ -29,17 +29,14 @@ def page(outcome: Outcome) -> str:
     verdict = parts.Verdict(TONES.get(outcome.status, parts.WARNING), outcome.headline, summary, findings)
     writes = parts.table(("Write", "Request"), enumerate(outcome.writes, 1), (1,))
     trials = parts.table(("Fault", "What happened", "Result", "Time"), map(_trial, outcome.trials), (0, 1, 2))
+    tables = [parts.card("Writes of the baseline run", writes), parts.card("Runs", trials)]
     return parts.document(
         COMMAND,
         outcome.began,
         [outcome.operator],
         verdict,
         *map(_finding, outcome.findings),
-        *(
-            [parts.card("Writes of the baseline run", writes), parts.card("Runs", trials)]
-            if outcome.trials
-            else []
-        ),
+        *(tables if outcome.trials else []),
     )
 
 

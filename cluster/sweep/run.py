@@ -1,5 +1,4 @@
-"""One run: from the restored cluster through the scenario's steps, each of which has to settle as in the
-baseline."""
+"""One run: from the restored cluster through the scenario's steps, each of which has to reach the baseline."""
 
 from __future__ import annotations
 
@@ -85,7 +84,6 @@ class Run:
         return result
 
     async def _go_through(self, result: Result) -> None:
-        """Run each step, then the checks. Raises _Ended."""
         await self._quiet(self.settings.pause_s)
         for number, step in enumerate(self.steps):
             result.step = step.name

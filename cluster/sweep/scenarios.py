@@ -74,7 +74,6 @@ def read(words: Sequence[str]) -> tuple[list[Manifest], list[Step]]:
 
 
 def read_manifests(paths: Sequence[Path]) -> list[Manifest]:
-    """Read the manifests in files and directories. Raises BadPlan."""
     try:
         return manifests.read(paths)
     except OSError as error:

@@ -167,7 +167,6 @@ def authentication(args: argparse.Namespace) -> AuthenticationOptions:
 
 
 def authorization_config(args: argparse.Namespace) -> Path | None:
-    """Return the path of --authorization-config, which excludes the older flags. Raises FatalError."""
     path: Path | None = args.authorization_config
     if path is not None and (args.authorization_mode or args.authorization_webhook_config_file):
         raise FatalError(
@@ -185,7 +184,6 @@ def _authentication_config(args: argparse.Namespace) -> Path | None:
 
 
 def _oidc(args: argparse.Namespace) -> OIDCOptions | None:
-    """Read the OIDC flags. Raises FatalError."""
     if not args.oidc_issuer_url and not args.oidc_client_id:
         return None
     if not args.oidc_issuer_url or not args.oidc_client_id:

@@ -48,17 +48,17 @@ def prepare_for_update(ctx: Context, new: Object, old: Object) -> None:
 
 
 async def validate_create(ctx: Context, obj: Object) -> Sequence[FieldError]:
-    return await _validated(ctx, partial(validation.validate_create, ctx.stored_resource, obj))
+    return await _checked(ctx, partial(validation.validate_create, ctx.stored_resource, obj))
 
 
 async def validate_update(ctx: Context, new: Object, old: Object) -> Sequence[FieldError]:
     subresource = "" if ctx.info.subresource == "scale" else ctx.info.subresource
-    return await _validated(
+    return await _checked(
         ctx, partial(validation.validate_update, ctx.stored_resource, new, old, subresource)
     )
 
 
-async def _validated(ctx: Context, validate: Callable[[], Sequence[FieldError]]) -> Sequence[FieldError]:
+async def _checked(ctx: Context, validate: Callable[[], Sequence[FieldError]]) -> Sequence[FieldError]:
     """The schemas of a large definition take long, and in a thread nobody else waits for them."""
     if ctx.resource.group_resource == DEFINITIONS:
         return await asyncio.to_thread(validate)

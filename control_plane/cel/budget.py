@@ -23,7 +23,6 @@ class Budget:
         self.labour_left = LABOUR_LIMIT
 
     def charge(self, cost: int) -> None:
-        """Spend part of the budget. Raises BudgetExceeded."""
         self.left -= cost
         if self.left < 0:
             raise BudgetExceeded

@@ -69,7 +69,6 @@ class Timestamp:
         return cls((since.days * 86400 + since.seconds) * NANOS + nanos)
 
     def moment(self) -> datetime:
-        """Convert to a datetime. Raises EvaluationError."""
         try:
             return _EPOCH + timedelta(seconds=self.nanos // NANOS)
         except OverflowError:

@@ -43,7 +43,6 @@ class Messages:
         return wire.encode(self._message(name), fields)
 
     def decode(self, name: str, data: bytes) -> Fields:
-        """Decode a message by its name. Raises ValueError."""
         try:
             found: Fields = wire.decode(self._message(name), data, 0, raw_bytes=True)
         except (IndexError, OverflowError) as error:

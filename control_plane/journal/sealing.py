@@ -43,7 +43,6 @@ class Seal:
         return nonce + self._cipher.encrypt(nonce, value, name.encode())
 
     def open(self, sealed: bytes, name: str) -> bytes:
-        """Decrypt a sealed value. Raises NoKey."""
         try:
             return self._cipher.decrypt(sealed[:NONCE_BYTES], sealed[NONCE_BYTES:], name.encode())
         except (InvalidTag, ValueError) as error:

@@ -216,9 +216,7 @@ class Scheduling:
                 block = enumerate(table.rows[at:end], at)
                 fit = [position for position, row in block if row is not None and row.status is None]
                 if single:
-                    fit = [
-                        each for each in fit if self._run_filters(profile, others, state, pod, each) is None
-                    ]
+                    fit = [each for each in fit if self._evaluate(profile, others, state, pod, each) is None]
                 search.found += fit
                 search.evaluated += end - at
                 at = end
@@ -235,7 +233,7 @@ class Scheduling:
                 if status is not None and status.code is Code.ERROR:
                     raise PluginError(status)
 
-    def _run_filters(
+    def _evaluate(
         self, profile: Profile, others: Sequence[FilterPlugin], state: CycleState, pod: PodInfo, position: int
     ) -> Status | None:
         """What is not in the table: filters that look further than the node, and promised places."""
@@ -265,7 +263,7 @@ class Scheduling:
         nodes = self._cache.all()
         for position in positions:
             status = table.fill(position, pod, nodes[position], state).status
-            status = status or self._run_filters(profile, others, state, pod, position)
+            status = status or self._evaluate(profile, others, state, pod, position)
             assert status is not None, "it was found unfit a moment ago"
             diagnosis.add(nodes[position].name, status)
 

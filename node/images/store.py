@@ -78,7 +78,6 @@ class Store:
         self.layers = Layers(root / "layers" / powers.current().kind)
 
     def create(self) -> None:
-        """Create the store's directories. Raises StoreError."""
         try:
             self.root.mkdir(mode=0o700, parents=True, exist_ok=True)
             for each in (self.blobs, self._packed, self._names, self._images, self.root / "locks"):

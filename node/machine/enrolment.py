@@ -148,7 +148,6 @@ class Enrolment:
 
 
 def _check_unique(name: str, address: str, there: list[Object]) -> None:
-    """Refuse a name or an address that is taken. Raises Denied."""
     if OF_FIRST_MACHINE.fullmatch(name):
         raise Denied(
             f"names such as {name} are those of the first machine's nodes; choose another with --node-name"

@@ -53,7 +53,6 @@ class AddressPool:
             self._next = int(last) - int(self.network.network_address) + 1
 
     def allocate(self) -> str:
-        """Take the next free address. Raises NoAddress."""
         usable = self.network.num_addresses - RESERVED - 1  # the last one is the broadcast address
         for step in range(usable):
             offset = RESERVED + (self._next - RESERVED + step) % usable

@@ -49,12 +49,10 @@ class Refusals:
                     self._in_force[family] = wanted
 
     def _forbidden(self, table: Table, clients: list[str], family: str) -> Iterator[bytes]:
-        listeners = (
+        served = (
             each for each in table if each.protocol == "TCP" and each.family == family and not each.on_host
         )
-        for listener, client in islice(
-            ((each, client) for each in listeners for client in clients), MAX_PAIRS
-        ):
+        for listener, client in islice(((each, client) for each in served for client in clients), MAX_PAIRS):
             if not any(self._admits(client, to.address, "TCP", to.port) for to in table[listener].backends):
                 yield packed(client) + door(listener)
 

@@ -14,7 +14,6 @@ ADDRESSES = ("127.0.0.1", "::1", "localhost")
 
 
 def make_certificates(args: argparse.Namespace) -> None:
-    """Make peer certificates for a store with one member. Raises FatalError."""
     directory = flags.data_dir(args) / DIRECTORY
     authority = CertificateAuthority.create("a store with one member")
     args.peer_cert_file, args.peer_key_file = str(directory / "peer.crt"), str(directory / "peer.key")

@@ -116,7 +116,7 @@ async def _serve(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
     try:
         await lifecycle.until_stopped(*tasks, asyncio.create_task(engine.begun()))
         for sock, has_tls in sockets if not lifecycle.stopping.is_set() else ():
-            accept = _protocol_factory(server, methods, client_tls if has_tls else None)
+            accept = _accepting(server, methods, client_tls if has_tls else None)
             listeners.append(await loop.create_server(accept, sock=sock, backlog=BACKLOG))
             log.info("serving clients", name=args.name, urls=args.listen_client_urls, version=VERSION)
         work = _background(args, service, server, leases, reloaders, loop.time)
@@ -134,7 +134,7 @@ async def _serve(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
         await asyncio.gather(engine.stop(), server.stop(STOP_GRACE_S))
 
 
-def _protocol_factory(
+def _accepting(
     server: Server, methods: GrpcMethods, tls: ssl.SSLContext | None
 ) -> Callable[[], asyncio.Protocol]:
     if tls is None:

@@ -112,11 +112,9 @@ class Transport:
             return b""
         if is_renewed:
             self._token.header = None
-        connect_timeout_s = min(self.endpoints.patience_s(len(self.endpoints.all) * 2), timeout_s)
+        connect_s = min(self.endpoints.patience_s(len(self.endpoints.all) * 2), timeout_s)
         return await self._token.get(
-            lambda path, body: self._exchange(
-                endpoint, path, body, LEADER_HEADERS, connect_timeout_s, timeout_s
-            )
+            lambda path, body: self._exchange(endpoint, path, body, LEADER_HEADERS, connect_s, timeout_s)
         )
 
     # -- named writes --
@@ -205,30 +203,22 @@ class Transport:
         """The wait for a turn is not the member's, and does not count against its time."""
         headers = (LEADER_HEADERS if needs_leader else HEADERS) + EXTRA_HEADERS.get()
         async with self._slots:
-            connect_timeout_s = min(self.endpoints.patience_s(number), limit - now)
+            connect_s = min(self.endpoints.patience_s(number), limit - now)
             token = await self.authorization(endpoint, limit - now)
             try:
-                return await self._exchange(
-                    endpoint, path, body, headers + token, connect_timeout_s, limit - now
-                )
+                return await self._exchange(endpoint, path, body, headers + token, connect_s, limit - now)
             except StoreError as error:
                 if self._token is not None and self._token.is_refused(token, error):
                     raise Unavailable(error.message, error.code) from error
                 raise
 
     async def _exchange(
-        self,
-        endpoint: Endpoint,
-        path: str,
-        body: bytes,
-        headers: bytes,
-        connect_timeout_s: float,
-        timeout_s: float,
+        self, endpoint: Endpoint, path: str, body: bytes, headers: bytes, connect_s: float, timeout_s: float
     ) -> bytes:
         loop = asyncio.get_running_loop()
         limit = loop.time() + timeout_s
         try:
-            connection = await endpoint.acquire(connect_timeout_s)
+            connection = await endpoint.acquire(connect_s)
         except ConnectFailed as error:
             raise Unavailable(str(error)) from error
         slow = loop.call_later(SLOW_S, self._mark_slow, endpoint)

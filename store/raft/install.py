@@ -44,9 +44,7 @@ class Installer:
             self._send(peer, {"type": "stale", "term": self._core.term})
             return
         check_agreement(index, index_term, self._core.log)
-        if (
-            message["term"] > self._core.term
-        ):  # like every word of a later term, it ends this member's leadership
+        if message["term"] > self._core.term:  # like every message of a later term, it deposes a leader
             self._core.step_down(message["term"])
         if self._known(index, index_term):
             self._core.acknowledge(peer, index)

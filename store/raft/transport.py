@@ -388,7 +388,6 @@ class PeerTransport:
             raise ProtocolError(f"{message['type']} instead of a greeting")
 
     def _check_name(self, link: _Link, hello: Message) -> None:
-        """Check a peer's protocol version, cluster and certificate. Raises ProtocolError."""
         if not PROTOCOL_VERSION <= hello["version"] <= LATEST_VERSION:
             raise ProtocolError(
                 f"version {hello['version']} of the protocol; this is version {LATEST_VERSION}"

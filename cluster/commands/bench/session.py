@@ -168,10 +168,8 @@ def _sides(args: Namespace) -> list[str]:
             raise BadUsage(f"--{flag} needs --{needed}")
     if args.kubeconfig == "":  # a variable that is not set must not choose the own cluster
         raise BadUsage("--kubeconfig needs a file")
-    return [side for side, given in ((STORE, args.endpoints), (API, args.kubeconfig)) if given] or [
-        STORE,
-        API,
-    ]
+    sides = [side for side, given in ((STORE, args.endpoints), (API, args.kubeconfig)) if given]
+    return sides or [STORE, API]
 
 
 def _target(args: Namespace) -> Target:

@@ -189,12 +189,10 @@ class Strategy:
             obj["status"] = schema.complete(status, {})
 
     def _count_generation(self, new: Object, old: Object) -> None:
-        if self.resource.group_resource not in _STAYS_AT_GENERATION_1 and self._desired_state_changed(
-            new, old
-        ):
+        if self.resource.group_resource not in _STAYS_AT_GENERATION_1 and self._spec_changed(new, old):
             new["metadata"]["generation"] = ((old.get("metadata") or {}).get("generation") or 0) + 1
 
-    def _desired_state_changed(self, new: Object, old: Object) -> bool:
+    def _spec_changed(self, new: Object, old: Object) -> bool:
         ignored = {"metadata", "status", "apiVersion", "kind"}
         if self.resource.custom and not self.resource.has_status:
             ignored = {"metadata"}  # without a subresource of its own the status is like any other field

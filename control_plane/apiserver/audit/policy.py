@@ -104,7 +104,6 @@ def _matches_url(url: str, path: str) -> bool:
 
 
 def load(path: Path) -> Policy:
-    """Read an audit policy file. Raises BadPolicy."""
     try:
         document = yaml_text.load(path.read_bytes())
     except (OSError, yaml.YAMLError, UnicodeDecodeError) as error:

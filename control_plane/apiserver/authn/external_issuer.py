@@ -74,7 +74,6 @@ class TokenIssuer:
         return claims
 
     async def _fetch(self) -> KeySet:
-        """Fetch the issuer's keys through its discovery document. Raises Unauthenticated."""
         try:
             async with self._session() as session:
                 found = await _document(session, self._discovery_url)

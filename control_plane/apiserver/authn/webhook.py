@@ -56,7 +56,6 @@ class WebhookAuthenticator:
         return TokenResult(user_of(status.get("user") or {}), good_for)
 
     async def _status(self, token: str, audiences: tuple[str, ...]) -> Object:
-        """Send a TokenReview and return its status. Raises Unauthenticated."""
         spec: Object = {"token": token, "audiences": list(audiences)}
         review = {"apiVersion": f"{GROUP}/{self._version}", "kind": "TokenReview", "spec": spec}
         try:

@@ -86,8 +86,7 @@ async def watch(ctx: Context) -> Response:
 
 
 def _preferred_interval_s(ctx: Context) -> int:
-    """`Prefer: bookmarks=10` (RFC 7240): who hears of a server so often notices when it is frozen. 0: not
-    requested."""
+    """`Prefer: bookmarks=10` (RFC 7240): who hears of a server so often notices when it is frozen. 0: none."""
     found = PREFERENCE.search(ctx.request.headers.get("Prefer", ""))
     return min(max(int(found[1]), MIN_BOOKMARK_INTERVAL_S), int(BOOKMARK_INTERVAL_S)) if found else 0
 

@@ -93,7 +93,6 @@ async def _main(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
 
 
 def _source(args: argparse.Namespace, client_ca_file: Path) -> Source:
-    """Open the snapshot or the journal that the flags name. Raises FatalError."""
     if (args.snapshot is None) == (args.journal_directory is None):
         raise FatalError("either --snapshot or --journal-directory is needed")
     if args.snapshot is not None:

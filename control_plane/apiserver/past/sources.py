@@ -104,7 +104,6 @@ def shown_time(time_s: float) -> str:
 
 
 def decrypting(config: Path | None) -> Values | None:
-    """Load the encryption configuration, if there is one. Raises UnreadableState."""
     if config is None:
         return None
     try:

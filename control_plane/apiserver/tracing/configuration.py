@@ -31,7 +31,6 @@ class TracingConfiguration:
 
 
 def load(path: Path) -> TracingConfiguration:
-    """Read a tracing configuration file. Raises BadTracing."""
     try:
         return parse(yaml_text.load(path.read_bytes()))
     except (OSError, yaml.YAMLError, UnicodeDecodeError) as error:

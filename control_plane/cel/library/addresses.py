@@ -15,7 +15,6 @@ _LENGTH = re.compile(r"0|[1-9][0-9]*")
 
 
 def address(text: str) -> Address:
-    """Parse an IP address, with Go's error messages. Raises EvaluationError."""
     why = _why_no_address(text)
     if why:
         raise EvaluationError(f'ParseAddr("{text}"): {why}')

@@ -62,7 +62,6 @@ def parse_ip(text: str) -> IP:
 
 
 def parse_cidr(text: str) -> CIDR:
-    """Parse the argument of `cidr()`. Raises EvaluationError."""
     wrong = "network address parse error during conversion from string"
     try:
         found = CIDR(*addresses.prefix(text))

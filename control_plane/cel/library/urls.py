@@ -38,7 +38,6 @@ opaque("kubernetes.URL", URL)
 
 
 def parse(text: str) -> URL:
-    """Parse a URL as Go does. Raises EvaluationError."""
     try:
         return _parsed(text)
     except _Wrong as why:

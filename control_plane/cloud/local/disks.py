@@ -55,7 +55,6 @@ class Disks:
             yield msgspec.json.decode(record.read_bytes(), type=Disk)
 
     def get(self, disk: str) -> Disk:
-        """Read a disk's record. Raises NoDisk."""
         try:
             return msgspec.json.decode((self._place(disk) / RECORD).read_bytes(), type=Disk)
         except FileNotFoundError:

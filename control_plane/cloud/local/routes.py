@@ -62,7 +62,6 @@ class LocalRoutes:
         self._ask(DELETE, ACKNOWLEDGE, _encode(route))
 
     def _ask(self, kind: int, flags: int, body: bytes) -> list[bytes]:
-        """Send a netlink request and collect the answers. Raises CloudError."""
         try:
             self._socket = self._socket or _open_in(self._namespace)
             self._socket.send(HEADER.pack(HEADER.size + len(body), kind, REQUEST | flags, 1, 0) + body)
@@ -97,7 +96,6 @@ def _parse(body: bytes) -> tuple[str, str]:
 
 
 def _encode(route: Route) -> bytes:
-    """Encode a route as a netlink message. Raises CloudError."""
     destination = ip_network(route.destination)
     gateways = [each for each in map(ip_address, route.addresses) if each.version == destination.version]
     if not gateways:

@@ -48,7 +48,6 @@ class VolumeAttachmentController(Controller):
         return None
 
     async def _attach(self, found: Object) -> None:
-        """Attach the volume through its driver, and record that. Raises CallFailed."""
         node, volume = found["spec"]["nodeName"], self.volumes.get("", plan.volume_of(found))
         if volume is None:
             raise CallFailed("", f'persistentvolume "{plan.volume_of(found)}" not found')

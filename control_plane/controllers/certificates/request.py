@@ -42,7 +42,6 @@ class Subject:
 
 
 def pem_of(request: Object) -> bytes:
-    """Return the PEM of a CertificateSigningRequest. Raises ValueError."""
     try:
         return base64.b64decode(request["spec"].get("request", ""), validate=True)
     except binascii.Error as error:

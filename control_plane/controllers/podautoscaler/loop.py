@@ -66,8 +66,8 @@ class HorizontalPodAutoscalerController(Controller):
         except (StatusError, MetricError) as error:
             text = f"the HPA controller was unable to get the target's current scale: {error}"
             self.record(autoscaler, WARNING, "FailedGetScale", str(error))
-            reported = conditions.put(old, "AbleToScale", False, "FailedGetScale", text, now)
-            await self._write(autoscaler, {**(autoscaler.get("status") or {}), "conditions": reported})
+            conds = conditions.put(old, "AbleToScale", False, "FailedGetScale", text, now)
+            await self._write(autoscaler, {**(autoscaler.get("status") or {}), "conditions": conds})
             return period_s
         text = "the HPA controller was able to get the target's current scale"
         old = conditions.put(old, "AbleToScale", True, "SucceededGetScale", text, now)
@@ -103,22 +103,20 @@ class HorizontalPodAutoscalerController(Controller):
 
     # ---- how many
 
-    async def _decide(
-        self, autoscaler: Object, scale: Object, reported: list[Object], now: float
-    ) -> Decision:
+    async def _decide(self, autoscaler: Object, scale: Object, conds: list[Object], now: float) -> Decision:
         current = int(meta.nested(scale, "spec", "replicas", default=0))
         lowest, highest = behavior.bounds(autoscaler)
         if current == 0 and lowest != 0:
             text = "scaling is disabled since the replica count of the target is zero"
-            return Decision(0, conditions.put(reported, "ScalingActive", False, "ScalingDisabled", text, now))
+            return Decision(0, conditions.put(conds, "ScalingActive", False, "ScalingDisabled", text, now))
         if current > highest:
-            return Decision(highest, reported, reason="Current number of replicas above Spec.MaxReplicas")
+            return Decision(highest, conds, reason="Current number of replicas above Spec.MaxReplicas")
         if current < lowest:
-            return Decision(lowest, reported, reason="Current number of replicas below Spec.MinReplicas")
-        return await self._measure(autoscaler, scale, current, reported, now)
+            return Decision(lowest, conds, reason="Current number of replicas below Spec.MinReplicas")
+        return await self._measure(autoscaler, scale, current, conds, now)
 
     async def _measure(
-        self, autoscaler: Object, scale: Object, current: int, reported: list[Object], now: float
+        self, autoscaler: Object, scale: Object, current: int, conds: list[Object], now: float
     ) -> Decision:
         target = self._target(autoscaler, scale, current, now)
         found: list[Found] = []
@@ -135,17 +133,17 @@ class HorizontalPodAutoscalerController(Controller):
             first = failures[0] if failures else MetricError("NoMetrics", "no metrics are given")
             text = f"the HPA was unable to compute the replica count: {first}"
             return Decision(
-                current, conditions.put(reported, "ScalingActive", False, first.reason, text, now), shown
+                current, conditions.put(conds, "ScalingActive", False, first.reason, text, now), shown
             )
         text = f"the HPA was able to successfully calculate a replica count from {best.name}"
-        reported = conditions.put(reported, "ScalingActive", True, "ValidMetricFound", text, now)
+        conds = conditions.put(conds, "ScalingActive", True, "ValidMetricFound", text, now)
         history = self._histories.setdefault(meta.uid_of(autoscaler), History())
         awake_s = self.context.attention.awake_s()  # what was not looked at is no part of a window
         limited = behavior.limit(autoscaler, current, best.replicas, history, awake_s)
-        reported = _say_limits(reported, limited, now)
+        conds = _say_limits(conds, limited, now)
         above = limited.replicas > current
         reason = f"{best.name} above target" if above else "All metrics below target"
-        return Decision(limited.replicas, reported, shown, reason)
+        return Decision(limited.replicas, conds, shown, reason)
 
     def _target(self, autoscaler: Object, scale: Object, current: int, now: float) -> Target:
         namespace = meta.namespace_of(autoscaler)
@@ -161,37 +159,33 @@ class HorizontalPodAutoscalerController(Controller):
         self, autoscaler: Object, gvr: GVR, scale: Object, decision: Decision, now: float
     ) -> None:
         current = int(meta.nested(scale, "spec", "replicas", default=0))
-        reported = decision.conditions
+        conds = decision.conditions
         if decision.desired != current:
             try:
                 wanted = {**scale, "spec": {**scale["spec"], "replicas": decision.desired}}
                 await self.client.update(gvr, wanted, "scale")
             except StatusError as error:
                 text = f"the HPA controller was unable to update the target scale: {error}"
-                reported = conditions.put(reported, "AbleToScale", False, "FailedUpdateScale", text, now)
+                conds = conditions.put(conds, "AbleToScale", False, "FailedUpdateScale", text, now)
                 self.record(
                     autoscaler, WARNING, "FailedRescale", f"New size: {decision.desired}; error: {error}"
                 )
-                await self._write(
-                    autoscaler, self._status(autoscaler, scale, decision, reported, current, now)
-                )
+                await self._write(autoscaler, self._status(autoscaler, scale, decision, conds, current, now))
                 raise
             text = f"the HPA controller was able to update the target scale to {decision.desired}"
-            reported = conditions.put(reported, "AbleToScale", True, "SucceededRescale", text, now)
+            conds = conditions.put(conds, "AbleToScale", True, "SucceededRescale", text, now)
             text = f"New size: {decision.desired}; reason: {decision.reason}"
             self.record(autoscaler, NORMAL, "SuccessfulRescale", text)
             history = self._histories.setdefault(meta.uid_of(autoscaler), History())
             history.scaled(current, decision.desired, self.context.attention.awake_s())
-        await self._write(
-            autoscaler, self._status(autoscaler, scale, decision, reported, decision.desired, now)
-        )
+        await self._write(autoscaler, self._status(autoscaler, scale, decision, conds, decision.desired, now))
 
     def _status(
         self,
         autoscaler: Object,
         scale: Object,
         decision: Decision,
-        reported: list[Object],
+        conds: list[Object],
         desired: int,
         now: float,
     ) -> dict[str, Any]:
@@ -200,7 +194,7 @@ class HorizontalPodAutoscalerController(Controller):
             "currentReplicas": int(meta.nested(scale, "status", "replicas", default=0)),
             "desiredReplicas": desired,
             "currentMetrics": decision.metrics,
-            "conditions": reported,
+            "conditions": conds,
             "lastScaleTime": old.get("lastScaleTime"),
         }
         if desired != int(meta.nested(scale, "spec", "replicas", default=0)):
@@ -212,7 +206,7 @@ class HorizontalPodAutoscalerController(Controller):
             await self.client.update(HORIZONTAL_POD_AUTOSCALERS, {**autoscaler, "status": status}, "status")
 
 
-def _say_limits(reported: list[Object], limited: Limited, now: float) -> list[Object]:
+def _say_limits(conds: list[Object], limited: Limited, now: float) -> list[Object]:
     able = ("ReadyForNewScale", "recommended size matches current size")
     if limited.stabilized:
         side, end = (
@@ -222,6 +216,6 @@ def _say_limits(reported: list[Object], limited: Limited, now: float) -> list[Ob
             f"recent recommendations were {side} than current one, applying the {end} recent recommendation"
         )
         able = (limited.stabilized, text)
-    reported = conditions.put(reported, "AbleToScale", True, *able, now)
+    conds = conditions.put(conds, "AbleToScale", True, *able, now)
     reason = limited.reason or "DesiredWithinRange"
-    return conditions.put(reported, "ScalingLimited", bool(limited.reason), reason, limited.message, now)
+    return conditions.put(conds, "ScalingLimited", bool(limited.reason), reason, limited.message, now)

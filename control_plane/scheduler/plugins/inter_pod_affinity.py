@@ -191,11 +191,11 @@ class InterPodAffinity(PreFilterPlugin, FilterPlugin, ScorePlugin):
 
     def _score_own(self, scores: Tally, pod: PodInfo) -> None:
         """What the pod itself would like."""
-        preferences = [
+        terms = [
             *pod.preferred_affinity,
             *((-weight, term) for weight, term in pod.preferred_anti_affinity),
         ]
-        for weight, term in preferences:
+        for weight, term in terms:
             counts = self._by_value(term)
             if counts is not None:
                 for value, count in counts.items():

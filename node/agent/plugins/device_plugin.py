@@ -72,9 +72,9 @@ class DevicePlugin:
                     f"{SERVICE}/GetDevicePluginOptions", asked, "DevicePluginOptions", TIMEOUT_S, wait=True
                 )
             lists = self._connection.stream(f"{SERVICE}/ListAndWatch", ("Empty", {}), "ListAndWatchResponse")
-            async for response in lists:
+            async for reply in lists:
                 self.devices = {
-                    each["ID"]: each.get("health") == HEALTHY for each in response.get("devices", ())
+                    each["ID"]: each.get("health") == HEALTHY for each in reply.get("devices", ())
                 }
                 self._changed()
             why = "it has ended its list"

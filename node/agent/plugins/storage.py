@@ -23,7 +23,6 @@ class StorageDrivers:
         self._drivers: dict[str, CsiDriver] = {}
 
     def get(self, name: str) -> CsiDriver:
-        """Return a registered driver. Raises VolumeError."""
         if name not in self._drivers:
             raise VolumeError(f"driver name {name} not found in the list of registered CSI drivers")
         return self._drivers[name]

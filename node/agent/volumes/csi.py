@@ -201,7 +201,6 @@ async def _attached(services: Services, source: Source, described: Obj) -> dict[
 
 
 def _check_mode(described: Obj, source: Source) -> None:
-    """Check that the driver supports the volume's lifecycle mode. Raises VolumeError."""
     wanted = "Ephemeral" if source.is_inline else "Persistent"
     modes = described["spec"].get("volumeLifecycleModes") or ["Persistent"]
     if wanted not in modes:

@@ -61,9 +61,7 @@ class Enforcer:
         self._visitor = Visitor()
         self.families = _families(network, surroundings)
         self._open = (OPEN,) * len(self.families)
-        self._installed: dict[
-            str, tuple[Walls, ...]
-        ] = {}  # that stand, by sandbox and in the order of families
+        self._built: dict[str, tuple[Walls, ...]] = {}  # by sandbox, in the order of families
         self._unknown = None if surroundings.marker.exists() else self._open  # those of other sandboxes
         self._problem = ""
         self._one_at_a_time = asyncio.Lock()
@@ -134,9 +132,7 @@ class Enforcer:
             wanted = {
                 name: tuple(each.walls(pod.ips) for each in self.families) for name, pod in local.items()
             }
-            self._installed = {
-                name: isolation for name, isolation in self._installed.items() if name in local
-            }
+            self._built = {name: sides for name, sides in self._built.items() if name in local}
             if self._filters_led():
                 await self._filter_led([pod.ips for pod in local.values()])
             await self._build(local, wanted)
@@ -145,11 +141,11 @@ class Enforcer:
 
     async def _build(self, local: dict[str, PodNetwork], wanted: dict[str, tuple[Walls, ...]]) -> None:
         """The marker is there before the first wall, and until after the last."""
-        is_open = all(isolation == self._open for isolation in wanted.values())
+        is_open = all(sides == self._open for sides in wanted.values())
         if not is_open:
             self._surroundings.marker.touch()
-        different = [name for name in local if self._installed.get(name, self._unknown) != wanted[name]]
-        batches = {isolation: self._batches(isolation) for isolation in {wanted[name] for name in different}}
+        different = [name for name in local if self._built.get(name, self._unknown) != wanted[name]]
+        batches = {sides: self._batches(sides) for sides in {wanted[name] for name in different}}
         problems = await asyncio.gather(
             *(self._build_one(name, local[name], wanted[name], batches[wanted[name]]) for name in different)
         )
@@ -164,8 +160,8 @@ class Enforcer:
         wanted = [each.egress(local) for each in self.families]
         if wanted != self._led:
             batches = [
-                led.table(isolation, of.nodes, NODE_PORTS[0])
-                for isolation, of in zip(wanted, self.families, strict=True)
+                led.table(sides, of.nodes, NODE_PORTS[0])
+                for sides, of in zip(wanted, self.families, strict=True)
             ]
             assert self._network.host_netns_path is not None
             await self._visitor.run_in(self._network.host_netns_path, partial(_commit, batches, False))
@@ -182,25 +178,22 @@ class Enforcer:
             await self._visitor.run_in(self._network.host_netns_path, partial(_commit, batches, False))
             self._newcomers = wanted
 
-    def _batches(self, isolation: tuple[Walls, ...]) -> list[Batch]:
-        return [rules.table(each, of.version) for each, of in zip(isolation, self.families, strict=True)]
+    def _batches(self, sides: tuple[Walls, ...]) -> list[Batch]:
+        return [rules.table(each, of.version) for each, of in zip(sides, self.families, strict=True)]
 
     async def _build_one(
-        self, sandbox: str, pod: PodNetwork, isolation: tuple[Walls, ...], batches: Sequence[Batch]
+        self, sandbox: str, pod: PodNetwork, sides: tuple[Walls, ...], batches: Sequence[Batch]
     ) -> str:
         """What the kernel has against it."""
         assert pod.netns_path is not None
-        is_first = isolation != self._open and self._installed.get(sandbox, self._unknown) in (
-            None,
-            self._open,
-        )
+        is_first = sides != self._open and self._built.get(sandbox, self._unknown) in (None, self._open)
         try:
             await self._visitor.run_in(pod.netns_path, partial(_commit, batches, is_first))
         except HolderGone:
             return ""  # and so is the pod
         except (FilterError, OSError) as error:
             return str(error)
-        self._installed[sandbox] = isolation
+        self._built[sandbox] = sides
         return ""
 
     def _report(self, problem: str) -> None:

@@ -1,5 +1,4 @@
-"""NetworkPolicies in one IP family of a node: who is its nodes and services, the table, and the filters of its
-pods.
+"""NetworkPolicies in one IP family of a node: its nodes and services, the table, and its pods' filters.
 
 Nodes are let in everywhere. They speak for pods that use services, and ask the table before they do.
 """

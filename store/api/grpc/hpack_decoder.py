@@ -41,7 +41,6 @@ class HpackDecoder:
         self._max_list_bytes = max_list_bytes
 
     def decode(self, block: bytes) -> list[Field]:
-        """Decode a header block into fields. Raises BadBlock."""
         try:
             return self._decode(block)
         except (IndexError, HPACKError) as error:

@@ -72,7 +72,6 @@ _converted: WeakKeyDictionary[CustomKind, dict[tuple[str, str], Object]] = WeakK
 
 
 def _namespace(namespaced: bool, ref: Mapping[str, Any], request: AdmissionRequest) -> str:
-    """Return the namespace in which to look for parameters. Raises BadParams."""
     given: str = ref.get("namespace") or ""
     if not namespaced:
         if given:

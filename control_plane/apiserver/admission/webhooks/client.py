@@ -123,7 +123,6 @@ def _meaning(code: int, body: bytes) -> str:
 
 
 def url_of(endpoint: Endpoint) -> str:
-    """Return the URL of a webhook. Raises Unreachable."""
     service = endpoint.service
     if service is not None:
         return _cleaned(f"https://{service.name}.{service.namespace}.svc:{service.port}{service.path}")

@@ -44,7 +44,6 @@ class HeaderReader:
         self._zlib = zlib.decompressobj(zdict=_dictionary())
 
     def decode(self, block: bytes) -> dict[str, str]:
-        """Decompress and parse a header block. Raises ProtocolError."""
         try:
             plain = self._zlib.decompress(block, MAX_BLOCK_BYTES)
         except zlib.error as error:
