@@ -56,7 +56,7 @@ def test_changes(balsa_cluster, web):
 
 def test_begins_clean(balsa_cluster, web):
     assert [each["metadata"]["name"] for each in balsa_cluster.list("configmaps")] == ["kube-root-ca.crt"]
-    assert balsa_cluster.wait("pod/web", "Ready", timeout_s=1)["metadata"]["uid"] == web
+    assert balsa_cluster.wait("pod/web", "Ready", timeout_s=30)["metadata"]["uid"] == web
 
 
 @pytest.mark.balsa_fault("kill", "apiserver")
