@@ -13,6 +13,7 @@ from node.agent.errors import VolumeError
 from node.agent.plugins.places import Places
 from node.agent.volumes import local_path, payload, subpath
 from node.agent.volumes.node_paths import NodePaths
+from node.images import tree
 from node.images.errors import Damaged
 from node.images.unpack import unpack
 from node.runtime.process import image_files
@@ -240,3 +241,25 @@ def test_a_link_in_an_image_leads_to_the_images_files(root: Path, links: dict, p
     (root / "a/b/-f").touch()
     make_links(root, links)
     assert image_files.find([str(root)], parsed(path)) == (expected and root / expected)
+
+
+def test_a_local_volume_is_open_to_every_user_or_says_why_it_is_not_there(tmp_path: Path) -> None:
+    (tmp_path / "file").touch()
+    made, refused = ({"spec": {"hostPath": {"path": f"{tmp_path}/{each}"}}} for each in ("new", "file"))
+    assert local_path.own_directory(made, tmp_path).stat().st_mode & 0o7777 == 0o777
+    with pytest.raises(VolumeError, match="cannot make"):
+        local_path.own_directory(refused, tmp_path)
+
+
+def test_a_replaced_directory_is_forgotten_and_its_neighbours_are_not(root: Path) -> None:
+    (outside := root.parent / "outside").mkdir(0o700)
+    entries = [("a/outside/", None), ("ab/", None), ("a", symlink(str(root.parent)))]
+    unpack(io.BytesIO(layer(*entries)), str(root))
+    assert [each.stat().st_mode & 0o777 for each in (outside, root / "ab")] == [0o700, 0o755]
+
+
+def test_a_layer_has_a_bounded_number_of_files(root: Path, monkeypatch) -> None:
+    monkeypatch.setattr(tree, "MAX_ENTRIES", 2)
+    with pytest.raises(Damaged, match="more than 2 files"):
+        unpack(io.BytesIO(layer(*((each, b"") for each in "abcd"))), str(root))
+    assert sorted(each.name for each in root.iterdir()) == ["a", "b"]

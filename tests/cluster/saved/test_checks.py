@@ -13,6 +13,7 @@ import zstandard
 from cluster.saved import checks, file
 from cluster.snapshots import snapshot_file
 from cluster.snapshots.restore import State
+from control_plane.apiserver.storage import keys
 from tests.tables import outcome, parsed
 
 HEAD = b"balsa saved cluster, format 1\n"
@@ -225,3 +226,12 @@ BODY = msgpack.packb([7, {b"k": b"v"}])
 )
 def test_a_snapshot_is_believed_by_its_checksum(parts: list, expected) -> None:
     assert outcome(ValueError, snapshot_file.decode, msgpack.packb(parts)) == expected
+
+
+def test_the_allocation_of_node_ports_is_no_object() -> None:
+    assert checks.checked(keys.collection(*keys.NODE_PORTS) + b"30000", {}) == {}
+
+
+def test_an_object_of_more_than_eight_mebibytes_is_refused(tmp_path) -> None:
+    packed = zstandard.compress(msgpack.packb({b"k": bytes(8 * 2**20 + 1)}))
+    assert "its objects cannot be read" in damage(file.read(saved(tmp_path, packed)).objects)

@@ -193,6 +193,7 @@ def test_a_range_is_covered_when_each_of_its_keys_is() -> None:
     for first in ranges:
         for second in ranges:
             merged = merge([first, second, (b"0", b"1")])
+            assert merged[0] == (b"0", b"1")
             for wanted in ranges:
                 assert covers(merged, wanted) is (keys(*wanted) <= keys(*first) | keys(*second))
     assert [key_range(b"a", each) for each in (b"", b"\0", b"b")] == [

@@ -183,7 +183,7 @@ class Keys:
 async def test_three_look_ups_at_once_and_then_one_in_ten_seconds(times_s: list, looked_up_s: list) -> None:
     keys, forged, found = Keys(public(KEY)), token(OTHER_KEY), []
     for time_s in times_s:
-        keys.clock.now_s, before = 1000 + time_s, keys.lookups
+        keys.clock.now_s, before = time_s, keys.lookups
         assert await keys.verify(forged) == UNSIGNED
         if keys.lookups > before:
             found.append(time_s)
@@ -335,14 +335,16 @@ def test_the_user_by_flags(options: dict, claims: dict, expected) -> None:
     assert outcome(Unauthenticated, oidc.user_of, parsed(claims), given) == expected
 
 
-async def test_the_flags_add_an_authenticator(web: Web, tmp_path) -> None:
-    (ca_file := tmp_path / "ca.crt").touch()
+async def test_the_flags_add_an_authenticator(web: Web, tmp_path, monkeypatch) -> None:
+    (ca_file := tmp_path / "ca.crt").write_text("pem")
+    monkeypatch.setattr(external_issuer, "client_context_of", (trusted := []).append)
     options = AuthenticationOptions(
         oidc=oidc.OIDCOptions(URL, "us", ca_file=ca_file, signing_algorithms=["ES256"])
     )
     tokens = build_authenticator(options, FakeReader()).tokens
     assert (await tokens.authenticate_token(token(), ())).user == UserInfo(f"{URL}#ann")
     assert await tokens.authenticate_token(token(iss="other"), ()) is None
+    assert trusted == ["pem"]
 
 
 def expression(text: str) -> Source:

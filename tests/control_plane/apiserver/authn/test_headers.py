@@ -1,16 +1,25 @@
-"""Users that headers name: impersonation, and a front proxy."""
+"""Users that headers name, by impersonation or a front proxy; and how long a connection's certificate counts."""
 
 from __future__ import annotations
 
-import pytest
+import datetime
 
+import pytest
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes
+from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.serialization import Encoding
+from cryptography.x509.oid import NameOID
+
+from certs.verification import ClientAuthorities
 from control_plane.api.errors import StatusError
 from control_plane.apiserver.authn.front_proxy import extra_headers
 from control_plane.apiserver.authn.impersonation import Impersonation, impersonate, read_headers
 from control_plane.apiserver.authn.user import UserInfo
+from control_plane.apiserver.authn.x509 import X509Authenticator
 from control_plane.apiserver.authz.interface import Decision
 from tests.control_plane.apiserver.authn.fakes import request
-from tests.tables import outcome, parsed
+from tests.tables import Clock, outcome, parsed
 
 ANN = UserInfo("ann")
 IN, OUT = "system:authenticated", "system:unauthenticated"
@@ -76,3 +85,16 @@ async def test_only_a_permission_permits(decision: Decision) -> None:
 def test_names_of_extras_are_decoded() -> None:
     headers = [("X-Extra-A%2Fb", "1"), ("x-extra-a%2fb", "2"), ("Other", "3"), ("Y-c", "4")]
     assert extra_headers(request(headers), ["X-Extra-", "Y-"]) == {"a/b": ("1", "2"), "c": ("4",)}
+
+
+async def test_a_connection_is_verified_once_and_again_when_its_certificate_has_ended(monkeypatch) -> None:
+    names = [x509.NameAttribute(NameOID.COMMON_NAME, each) for each in ("ann", "bob")]
+    key, day = ec.derive_private_key(1234, ec.SECP256R1()), datetime.datetime(2026, 1, 1)
+    builder = x509.CertificateBuilder(x509.Name(names), x509.Name(names), key.public_key(), 1, day, day)
+    sent = request((), builder.sign(key, hashes.SHA256()).public_bytes(Encoding.DER))
+    clock, verified = Clock(), []
+    monkeypatch.setattr(ClientAuthorities, "verify", lambda _, shown, now_s: verified.append(now_s) or 2000)
+    authenticator = X509Authenticator([], clock)
+    for clock.now_s in (1000, 1500, 2000, 2001):
+        assert (await authenticator.authenticate(sent)).name == "ann"
+    assert verified == [1000, 2001]

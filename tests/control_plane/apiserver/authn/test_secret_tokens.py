@@ -51,6 +51,7 @@ async def test_a_machine_is_its_node() -> None:
     assert await user_of(MACHINE, machine()) == user
     assert await user_of(MACHINE, machine(), enable_bootstrap_token_auth=False) is None
     assert await user_of("laptop", machine()) is None
+    assert len(machines.new_token("laptop")) == len(MACHINE)
 
 
 @pytest.mark.parametrize(

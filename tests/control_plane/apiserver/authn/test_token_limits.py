@@ -337,6 +337,8 @@ async def test_a_token_is_bound_to_the_object_that_was_named(kind: str, name: st
 
 
 def test_a_token_has_no_warning_unless_asked_for() -> None:
+    token, _ = TokenIssuer(KEY, "us", lambda: 101).issue(BoundToken("ns", ROBOT), ["api"], 600, 7)
+    assert jwt.decode(token, options={"verify_signature": False})["kubernetes.io"]["warnafter"] == 108
     token, end_s = TokenIssuer(KEY, "us", lambda: NOW_S).issue(BoundToken("ns", ROBOT), ["api"], 600)
     assert "warnafter" not in jwt.decode(token, options={"verify_signature": False})["kubernetes.io"]
     assert end_s == NOW_S + 600
@@ -375,3 +377,24 @@ def test_a_published_modulus_has_no_leading_zeros() -> None:
         oidc_discovery.key_set([rsa.RSAPublicNumbers(65537, 2**2048 - 1).public_key()])
     )["keys"]
     assert (published["kty"], published["e"], published["n"]) == ("RSA", "AQAB", "_" * 341 + "w")
+
+
+async def test_a_server_with_a_writer_notes_uses(tmp_path) -> None:
+    create_key(tmp_path / "sa.key", tmp_path / "sa.pub")
+    token = jwt.encode(LEGACY, load_private_key(tmp_path / "sa.key"), "ES256")
+    secret = obj("s", "ns", data={"token": base64.b64encode(token.encode()).decode()})
+    options = AuthenticationOptions(service_account_key_files=[tmp_path / "sa.pub"])
+    built = build_authenticator(
+        options, FakeReader(serviceaccounts=[ACCOUNT], secrets=[secret]), writer=(writer := Writer())
+    )
+    await built.tokens.authenticate_token(token, ())
+    await writes_end()
+    assert (len(writer.written), built.token_requests) == (1, None)
+
+
+async def test_a_token_is_bound_to_a_secret_that_only_the_store_has() -> None:
+    (reader := FakeReader()).live["", "secrets"] = [obj("s", "ns")]
+    requests = TokenRequests(TokenIssuer(KEY, "us"), ["api"], reader)
+    answer = await requests.create(ACCOUNT, {"spec": {"boundObjectRef": {"kind": "Secret", "name": "s"}}})
+    claims = jwt.decode(answer["status"]["token"], options={"verify_signature": False})
+    assert claims["kubernetes.io"]["secret"] == {"name": "s", "uid": "uid-of-s"}
