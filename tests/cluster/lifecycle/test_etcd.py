@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from unittest.mock import Mock
 
 import pytest
 
@@ -133,3 +134,9 @@ def test_each_member_describes_itself(store: MemoryStore) -> None:
         f"{urls[3]} is without a leader, version 3.6.0",
         f"{urls[4]} does not answer: refused",
     ]
+
+
+def test_an_etcd_gets_two_and_a_half_seconds(store: MemoryStore, home: Home, monkeypatch) -> None:
+    monkeypatch.setattr(etcd, "stretched", stretched := Mock(return_value=1))
+    etcd.release(home, SPEC)
+    stretched.assert_called_once_with(2.5)

@@ -89,7 +89,7 @@ def test_silence_is_examined_at_the_servers_own_port(monkeypatch) -> None:
     monkeypatch.setattr(socket, "create_connection", connect := Mock())
     with pytest.raises(ClusterError, match="stays silent"):
         discovery.discover("127.0.0.1:1", TOKEN, PINNED)
-    assert connect.call_args.args[0] == ("127.0.0.1", 1)
+    assert connect.call_args.args == (("127.0.0.1", 1), 2)
 
 
 def test_a_wrong_clock_is_named(monkeypatch) -> None:

@@ -54,3 +54,8 @@ def test_a_key_beside_the_prefix_gets_its_own_name_back():
     assert renaming.event(Event(KeyValue(b"/shop.balsa_format"))).kv.key == prefix.FORMAT_KEY
     assert prefix.renaming(parsed("/registry")) is None
     assert prefix.renaming("/a").stored(b"/registry/b") == b"/a/b"
+
+
+def test_the_longest_prefix_in_the_store_wins():
+    renaming = Renaming({b"/registry": b"/a", b"mark": b"/a.mark"})
+    assert renaming.event(Event(KeyValue(b"/a.mark"))).kv.key == b"mark"

@@ -13,7 +13,7 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric import ec
 
 from control_plane import cel
-from control_plane.apiserver.authn import claim_mapping, external_issuer, oidc
+from control_plane.apiserver.authn import claim_mapping, external_issuer, oidc, webhook
 from control_plane.apiserver.authn.build import AuthenticationOptions, build_authenticator
 from control_plane.apiserver.authn.claim_mapping import CLAIMS, USER, ClaimMapping, Rule, Source
 from control_plane.apiserver.authn.distributed_claims import DistributedClaim, source_of
@@ -175,6 +175,7 @@ class Keys:
     ("times_s", "looked_up_s"),
     [
         ([0, 1, 2, 3, 11.5, 12, 13, 21.5, 22], [0, 1, 2, 12, 22]),
+        ([0, 1, 2, 13], [0, 1, 2, 13]),
         ([0, 28, 29, 29.5], [0, 28, 29]),
         ([0, 28, 29, 30, 30.5], [0, 28, 29, 30]),
         ([0, 0, 0, 10, 10, 100, 100, 100, 100], [0, 0, 0, 10, 100, 100, 100]),
@@ -435,3 +436,7 @@ async def test_an_answer_is_remembered_for_two_minutes() -> None:
         await authenticator.authenticate_token("t", ())
         asked.append(len(reviews.asked))
     assert asked == [1, 1, 2]
+
+
+def test_the_bounds_on_time_and_memory() -> None:
+    assert (external_issuer.FETCH_TIMEOUT_S, webhook.MAX_REMEMBERED) == (10, 4096)

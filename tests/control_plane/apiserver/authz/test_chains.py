@@ -18,7 +18,7 @@ from control_plane.apiserver.authz.build import (
 from control_plane.apiserver.authz.conditions import MatchConditions, compiled
 from control_plane.apiserver.authz.configuration import BadAuthorization, WebhookSettings, load
 from control_plane.apiserver.authz.interface import Attributes, Decision
-from control_plane.apiserver.authz.webhook import WebhookAuthorizer, review_of
+from control_plane.apiserver.authz.webhook import MAX_REMEMBERED, WebhookAuthorizer, review_of
 from control_plane.apiserver.review_client import ReviewClient, ReviewFailed
 from tests.control_plane.apiserver.authn.fakes import FakeReader
 from tests.control_plane.apiserver.authz.test_escalation import ANN, PODS, SECRETS, cluster, role
@@ -88,7 +88,7 @@ async def test_a_long_question_is_not_remembered(size: int, asked: int) -> None:
     authorizer = WebhookAuthorizer(reviews := Reviews({}))
     for _ in range(2):
         await authorizer.authorize(Attributes(ANN, "get", path="/" * (size - rest)))
-    assert len(reviews.asked) == asked
+    assert (len(reviews.asked), MAX_REMEMBERED) == (asked, 8192)
 
 
 @pytest.mark.parametrize(
@@ -238,6 +238,7 @@ def test_a_file_that_is_no_yaml() -> None:
     ("changes", "expected"),
     [
         ({}, (3600, 0.001, False)),
+        ({"cacheAuthorizedRequests": 0}, (3600, 0.001, False)),
         ({"cacheAuthorizedRequests": False, "cacheUnauthorizedRequests": True}, (0, 0.001, False)),
         ({"cacheUnauthorizedRequests": False, "failurePolicy": "Deny"}, (3600, 0, True)),
     ],
@@ -275,6 +276,8 @@ async def test_a_file_with_one_authorizer(tmp_path, kind: str, pods: Decision, s
     built = build_structured(path, cluster(PODS))
     asked = [Attributes(ANN, "get", resource=each) for each in ("pods", "secrets")]
     assert [(await built.authorizer.authorize(each))[0] for each in asked] == [pods, secrets]
+    path.write_bytes(document(NODE, RBAC))
+    assert not built.structured.reloading.check()
     if kind == "RBAC":
         with pytest.raises(StatusError, match="not currently held"):
             await built.escalation.check(ANN, "roles", "ns", role("r", SECRETS), None)

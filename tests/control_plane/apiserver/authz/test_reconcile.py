@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+
 import pytest
 
 from control_plane.api import errors
@@ -131,3 +133,18 @@ def test_controllers_are_bound_to_their_roles_and_only_roles_have_a_namespace() 
     ]
     assert not any("namespace" in each["metadata"] for each in bindings.values())
     assert all(each["metadata"]["namespace"] for part in policy.namespaced() for each in part)
+
+
+async def test_at_most_128_writes_are_under_way(monkeypatch) -> None:
+    running, counts = set(), []
+
+    async def ensure(_storage, _resource, wanted: dict) -> None:
+        running.add(id(wanted))
+        await asyncio.sleep(0)
+        counts.append(len(running))
+        running.remove(id(wanted))
+
+    monkeypatch.setattr(reconcile, "ensure", ensure)
+    monkeypatch.setattr(policy, "cluster_roles", lambda: [{} for _ in range(200)])
+    await reconcile.ensure_default_policy(Storage(None))
+    assert max(counts) == 128
