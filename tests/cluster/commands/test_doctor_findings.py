@@ -1,0 +1,115 @@
+"""What `balsa doctor` says of machines that allow less. Nothing is tried on this one."""
+
+from __future__ import annotations
+
+import errno
+from pathlib import Path
+from types import SimpleNamespace as Given
+
+import pytest
+
+from cluster.commands.doctor import checks
+from cluster.home import Home
+from cluster.supervisor.network import HOW
+
+GIB = 2**30
+
+
+def allowing(netns: bool) -> Given:
+    return Given(netns=netns, mode=next(iter(HOW)), reasons=["refused"])
+
+
+@pytest.fixture
+def examine(tmp_path: Path, monkeypatch):
+    """Examine a machine that allows everything, but for the answers that the test gives by their function."""
+
+    def examined(answers: dict) -> dict:
+        usual = {
+            "fabric.capabilities": allowing(True),
+            "fabric.without_way_out": "",
+            "fabric.problem_inside": "",
+            "refusal": 0,
+            "fork.call_in_child": {"isolated": True},
+            "os.geteuid": 1000,
+            "subordinate_ids.run_inside": "",
+            "subordinate_ids.find": Given(count=65536, remedy=""),
+            "cgroups.examine": [],
+            "kubectl": checks.Finding("kubectl", ""),
+            "Store": Given(held=lambda: ["a"], root="store"),
+            "is_offline": False,
+            "engines.of_machine": [],
+            "shutil.which": "podman",
+            "shutil.disk_usage": Given(free=GIB, total=100 * GIB),
+        }
+        with monkeypatch.context() as patch:
+            for name, value in (usual | answers).items():
+                patch.setattr(f"{checks.__name__}.{name}", lambda *_, value=value: value)
+            patch.setattr(checks, "FIRST_PORT", Given(read_text=lambda: "1024\n"))
+            patch.setattr(checks, "SYSCTLS", tmp_path)
+            return {
+                each.what: each
+                for each in checks.examine(Home(tmp_path / "missing"))
+                if each.what != "python"
+            }
+
+    return examined
+
+
+def test_a_machine_that_allows_everything(examine, tmp_path: Path) -> None:
+    found = examine({})
+    assert [each.but for each in found.values()] == [()] * 8
+    assert found["disk"].how == f"1.0 GiB of 100.0 GiB are free at {tmp_path}"
+    assert found["images"].how == "1 image in store; others come from registries"
+    assert "users" not in examine({"os.geteuid": 0})
+
+
+@pytest.mark.parametrize(
+    ("answers", "what", "words"),
+    [
+        ({"fabric.without_way_out": "no NAT"}, "network", "pods reach nothing outside the cluster: no NAT"),
+        (
+            {"fabric.capabilities": allowing(False)},
+            "network",
+            'sudo "$(command -v balsa)" up; in a container',
+        ),
+        (
+            {"fabric.capabilities": allowing(False), "os.geteuid": 0},
+            "network",
+            "to change that: in a container",
+        ),
+        ({"fabric.problem_inside": "no DNAT"}, "services", "--proxy-mode userspace"),
+        ({"refusal": errno.EACCES}, "ports", f"port 80 at port {80 + checks.STEP}"),
+        ({"fork.call_in_child": {"isolated": False}}, "isolation", "images cannot run"),
+        (
+            {"fork.call_in_child": {"isolated": True, "without_overlays": "no", "user_namespace": True}},
+            "isolation",
+            "Linux 5.11",
+        ),
+        ({"fork.call_in_child": {}}, "isolation", "could not be checked"),
+        ({"subordinate_ids.run_inside": "no newuidmap"}, "users", "sudo apt install --reinstall uidmap"),
+        ({"is_offline": True}, "images", "unset BALSA_OFFLINE"),
+        (
+            {"engines.of_machine": [Given(path=Path("podman.sock"))], "_refusal": errno.ENOENT},
+            "images",
+            "systemctl --user enable",
+        ),
+        (
+            {"engines.of_machine": [Given(path=checks.DOCKER_SOCKET)], "_refusal": errno.EACCES},
+            "images",
+            "usermod -aG docker",
+        ),
+        ({"shutil.disk_usage": Given(free=GIB - 1, total=100 * GIB)}, "disk", "balsa image prune"),
+    ],
+)
+def test_one_thing_is_missing(examine, answers: dict, what: str, words: str) -> None:
+    (found,) = (each for each in examine(answers).values() if each.but)
+    assert found.what == what
+    assert words in "\n".join(found.lines())
+
+
+def test_the_setting_that_forbids_user_namespaces_is_named(examine, tmp_path: Path) -> None:
+    for name, value in (("user/max_user_namespaces", "0\n"), ("kernel/unprivileged_userns_clone", "1\n")):
+        (tmp_path / name).parent.mkdir()
+        (tmp_path / name).write_text(value)
+    lines = examine({"fabric.capabilities": allowing(False)})["network"].but
+    assert lines[-2] == "to change that: sudo sysctl user.max_user_namespaces=15000"
