@@ -80,12 +80,17 @@ def _literals(tree: ast.Module) -> list[ast.Constant]:
     return [node for node in ast.walk(tree) if isinstance(node, ast.Constant) and node not in docstrings]
 
 
+# Few files have such an attribute or import, and parsing all of them takes seconds.
+MAY_BE_PRIVATE = re.compile(r"\.(?<!\bself\.)_(?!\w*__\b)|import (\([^)]*|.*)\b_")
+
+
 def test_private_names_stay_in_their_module() -> None:
     found = [
         f"{path.relative_to(ROOT)}:{line} {name}"
         for package in PACKAGES
         for path in sorted((ROOT / package).rglob("*.py"))
-        for line, name in _foreign_private_names(ast.parse(path.read_text()))
+        if MAY_BE_PRIVATE.search(text := path.read_text())
+        for line, name in _foreign_private_names(ast.parse(text))
     ]
     assert found == []
 

@@ -39,7 +39,9 @@ ON_THE_SHARED_SERVER = """
 """
 # Single tests that take seconds, and reach little code that the quick ones beside them do not.
 TOO_SLOW_FOR_QUICK = {
+    "cluster/commands/test_image.py::test_an_archive_from_its_arrival_to_its_end",
     "cluster/commands/test_image.py::test_ls_and_list_are_one_command",
+    "cluster/commands/test_image.py::test_what_cannot_be_done_with_images",
     "cluster/state/test_intents.py::test_a_deletion_that_was_killed_has_not_begun_or_is_finished",
     "cluster/state/test_intents.py::test_an_image_whose_load_was_killed_is_the_old_one_or_the_new",
     "cluster/state/test_intents.py::test_whatever_rm_has_left_can_be_deleted",
@@ -51,11 +53,14 @@ TOO_SLOW_FOR_QUICK = {
     "control_plane/apiserver/test_watch.py::test_a_bookmark_comes_before_the_end",
     "control_plane/apiserver/test_watch.py::test_a_watch_ends_at_its_timeout",
     "control_plane/apiserver/test_watch.py::test_bookmarks_come_as_often_as_asked_for",
+    "control_plane/scheduler/test_cycle.py::test_tables_change_nothing_but_the_time",
     "control_plane/scheduler/test_gang.py::test_a_group_larger_than_the_number_of_bindings_at_once",
     *(f"control_plane/scheduler/test_generated_clusters.py::test_decisions[{each}]" for each in (1, 2, 3)),
     "node/agent/test_main.py::test_a_signal_while_it_starts_ends_it",
     "sim/store/test_simulation.py::test_a_seed_replays_exactly[raft]",
+    *(f"sim/store/test_simulation.py::test_seed[{each}]" for each in range(3, 10)),
     "store/raft/test_defects.py::test_b4_power_loss_of_all_at_any_step_of_a_snapshot_loses_nothing",
+    *(f"store/raft/test_random.py::test_random_faults[{each}]" for each in range(10, 40)),
     "store/raft/test_snapshot.py::test_power_loss_of_a_follower_at_any_step_of_installing",
 }
 BY_PATH = {
