@@ -109,7 +109,7 @@ def test_an_upgrade_fails_no_request_and_restarts_no_container(own: Checkout) ->
 
     def upgrade(begins) -> None:
         begins()
-        output.append(own.balsa("up"))
+        output.append(own.balsa("up", timeout_s=450))  # it shares the CPUs with 30 clients
 
     assert own.felt(upgrade) == {}
     assert "runs other code than this command" in output[0]
