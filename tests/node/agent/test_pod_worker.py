@@ -158,7 +158,7 @@ async def test_a_failing_container_backs_off(world: World) -> None:
     assert container["restartCount"] == 1
     assert world.phase(pod) == "Running"
     expected = "Back-off restarting failed container main in pod web_default(uid-web)"
-    assert ("Warning", "BackOff", expected) in world.events.events
+    await eventually(lambda: ("Warning", "BackOff", expected) in world.events.events)
 
 
 @pytest.mark.parametrize(("code", "phase"), [(0, "Succeeded"), (1, "Failed")], ids=["well", "badly"])
@@ -225,8 +225,8 @@ async def test_an_image_that_cannot_be_had(world: World) -> None:
     await eventually(lambda: world.container(pod, "main")["state"]["waiting"]["reason"] == "ImagePullBackOff")
     assert state is not None
     assert world.phase(pod) == "Pending"
-    assert ("Warning", "Failed", "Error: ErrImagePull") in world.events.events
-    assert ("Normal", "BackOff", 'Back-off pulling image "busybox"') in world.events.events
+    await eventually(lambda: ("Warning", "Failed", "Error: ErrImagePull") in world.events.events)
+    await eventually(lambda: ("Normal", "BackOff", 'Back-off pulling image "busybox"') in world.events.events)
 
 
 async def test_an_unforeseen_error_is_shown_and_not_repeated_at_once(
@@ -246,7 +246,7 @@ async def test_an_unforeseen_error_is_shown_and_not_repeated_at_once(
         worker.wake()
         await asyncio.sleep(0)
     assert len(attempts) == 1
-    assert ("Warning", "Failed", "Error: LookupError('unforeseen')") in world.events.events
+    await eventually(lambda: ("Warning", "Failed", "Error: LookupError('unforeseen')") in world.events.events)
 
 
 async def test_a_missing_config_map_is_a_config_error(world: World) -> None:
@@ -267,7 +267,9 @@ async def test_readiness_follows_the_probe(world: World) -> None:
     await eventually(lambda: world.condition(pod, "Ready") == "True")
     world.prober.bad.add(("main", "exec"))
     await eventually(lambda: world.condition(pod, "Ready") == "False")
-    assert ("Warning", "Unhealthy", "Readiness probe failed: said the double") in world.events.events
+    await eventually(
+        lambda: ("Warning", "Unhealthy", "Readiness probe failed: said the double") in world.events.events
+    )
 
 
 async def test_a_failed_liveness_probe_restarts_the_container(world: World) -> None:
@@ -277,7 +279,7 @@ async def test_a_failed_liveness_probe_restarts_the_container(world: World) -> N
     world.run(pod)
     await eventually(lambda: world.container(pod, "main").get("restartCount") == 1)
     killed = "Container main failed liveness probe, will be restarted"
-    assert ("Normal", "Killing", killed) in world.events.events
+    await eventually(lambda: ("Normal", "Killing", killed) in world.events.events)
 
 
 async def test_a_restarted_agent_takes_over_what_runs(world: World) -> None:
