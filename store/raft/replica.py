@@ -68,7 +68,6 @@ class Replica:
     ) -> None:
         self.membership = storage.membership
         self.on_members: Callable[[Membership], None] = lambda _: None
-        self.removed = False
         self._config = config
         self._storage = storage
         self._machine = machine
@@ -176,6 +175,10 @@ class Replica:
         """Begin to hand leadership over; nothing new enters the log until that ends, one way or the other."""
         self.leadership.transfer(to, deadline)
         self._wake()
+
+    @property
+    def removed(self) -> bool:
+        return self._electorate.is_removed
 
     def is_connected(self, peer: int) -> bool:
         return peer in self._connected
@@ -416,7 +419,7 @@ class Replica:
             self._connected.discard(peer)
             self._replication.reset(peer)
         if me not in membership.members and not self.removed:
-            self.removed = self._electorate.is_removed = True
+            self._electorate.is_removed = True
             self.step_down()
         self.on_members(membership)
 
