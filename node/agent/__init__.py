@@ -12,7 +12,7 @@ API objects       objects and references (ConfigMaps and Secrets), tokens; volum
 images            image_pulls, image_keeper (garbage collection), image_flags
 probes and hooks  probes, probe_state, settling, handlers, http_get, grpc_health
 pod status        pod_status, pod_phase, pod_conditions, container_status, waiting_events; status_manager and
-                  status_patch write it
+                  status_patch write it, and pod_deletion ends the object
 logs              container_files, cri_log, log_request, log_reader, ended_logs
 the kubelet API   server, access (authentication and authorization), configz; streaming/
 its figures       metrics, pod_metrics, stats, resource_metrics, cadvisor with container_usage

@@ -2,7 +2,7 @@
 
 A status that is still on its way to something (a pod being created) may wait a moment, so that a pod that starts
 at once costs one write; everything else goes at once. Writes are tried again until they succeed or the pod is
-gone. When a pod is `finish`ed its last status is written and its object deleted, with its uid as precondition.
+gone. When a pod is `finish`ed its last status is written and its object deleted.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
 
-from control_plane.api.errors import StatusError, is_conflict, is_not_found
+from control_plane.api.errors import StatusError
 from control_plane.client import gvr
 from control_plane.client.backoff import Backoff
 from control_plane.client.causes import CAUSE
@@ -20,6 +20,7 @@ from control_plane.client.client import Client
 from control_plane.client.errors import ClientError
 from node.agent import status_patch
 from node.agent.pod_conditions import OWNED
+from node.agent.pod_deletion import delete_terminated, is_gone
 from node.agent.pod_spec import Obj, full_name, name, namespace, uid, version
 from store.component import logs
 
@@ -126,7 +127,7 @@ class StatusManager:
                 if done:
                     return
             except StatusError as error:
-                if is_not_found(error) or (is_conflict(error) and _other_uid(error)):
+                if is_gone(error):
                     return  # the pod is gone; the informer tells its worker
                 log.warning("status not written", pod=full_name(entry.pod), error=error.message)
                 await self._client.clock.sleep(backoff.next_s())
@@ -146,15 +147,15 @@ class StatusManager:
         if patch is not None:
             # what others have changed since our last write; without that, the containers are the cause
             CAUSE.set(str(version(pod)) if version(pod) > entry.written_version else "")
-            answer = await self._client.patch(
+            pod = await self._client.patch(
                 gvr.PODS, name(pod), patch, namespace(pod), patch_type="strategic", subresource="status"
             )
-            entry.written_version = version(answer)
+            entry.written_version = version(pod)
         entry.written = {**entry.written, **wanted}
         if entry.wanted is not wanted:
             return False
         if entry.finishing:
-            await self._client.delete(gvr.PODS, name(pod), namespace(pod), uid=uid(pod), grace_period_s=0)
+            await delete_terminated(self._client, pod)
         return True
 
 
@@ -168,7 +169,3 @@ def _may_wait(written: Obj, status: Obj) -> bool:
         (state.get("waiting") or {}).get("reason") in ("ContainerCreating", "PodInitializing")
         for state in states
     )
-
-
-def _other_uid(error: StatusError) -> bool:
-    return "uid" in error.message.lower()

@@ -11,12 +11,13 @@ import ipaddress
 from collections.abc import Callable
 
 from control_plane.api import meta
-from control_plane.api.errors import StatusError, is_conflict, is_not_found
+from control_plane.api.errors import StatusError
 from control_plane.client import gvr
 from control_plane.client.client import Client
 from control_plane.client.informer import InformerFactory
 from control_plane.client.workers import run_workers
 from control_plane.client.workqueue import WorkQueue
+from node.agent.pod_deletion import delete_terminated, is_gone
 from node.agent.pod_spec import Obj, is_deleting, namespace, uid
 from node.hollow import behaviour, pod, slim
 from node.hollow.behaviour import Defaults
@@ -108,25 +109,21 @@ class HollowPods:
             else:
                 await self._remove(each)
         except StatusError as error:
-            if not is_not_found(error) and not _of_another(error):
+            if not is_gone(error):
                 raise
         each.written = version
 
-    async def _patch(self, each: HollowPod) -> None:
+    async def _patch(self, each: HollowPod) -> Obj:
         metadata = each.pod["metadata"]
         patch = {"metadata": {"uid": metadata["uid"]}, "status": pod.status(each)}
-        await self._client.patch(
+        return await self._client.patch(
             gvr.PODS, metadata["name"], patch, namespace(each.pod), "strategic", "status"
         )
 
     async def _remove(self, each: HollowPod) -> None:
         """Who put a finalizer on the pod wants to see how it ended before it goes."""
-        metadata = each.pod["metadata"]
-        if metadata.get("finalizers"):
-            await self._patch(each)
-        await self._client.delete(
-            gvr.PODS, metadata["name"], namespace(each.pod), uid=metadata["uid"], grace_period_s=0
-        )
+        latest = await self._patch(each) if meta.finalizers(each.pod) else each.pod
+        await delete_terminated(self._client, latest)
 
     # ---- addresses
 
@@ -146,8 +143,3 @@ class HollowPods:
 
 def _says(obj: Obj) -> object:
     return meta.annotations(obj), meta.labels(obj)
-
-
-def _of_another(error: StatusError) -> bool:
-    """The pod of that name is another one: ours is gone."""
-    return is_conflict(error) and "uid" in error.message.lower()

@@ -108,7 +108,8 @@ async def _remove_marked(ctx: Context, marked: Object) -> write.Outcome:
     """The second write of a pod's immediate deletion. It does not matter who else has removed the pod meanwhile."""
 
     async def change(current: Stored) -> write.Plan:
-        if meta.uid_of(current.object) != meta.uid_of(marked):
+        # `balsa restore` may have brought the pod back under its uid.
+        if meta.uid_of(current.object) != meta.uid_of(marked) or not meta.is_deleting(current.object):
             raise errors.not_found(ctx.resource.group, ctx.resource.resource, ctx.info.name)
         return write.Plan(copied(current.object), remove=True)
 

@@ -15,9 +15,9 @@ from control_plane.apiserver.aggregator import availability, controller, registr
 from control_plane.apiserver.aggregator.documents import Known
 from control_plane.apiserver.aggregator.remote import parse
 from control_plane.apiserver.flowcontrol import controller as flowcontrol
-from control_plane.apiserver.handlers import watch
+from control_plane.apiserver.handlers import delete, watch
 from control_plane.apiserver.services import kubernetes_service
-from control_plane.apiserver.storage.objects import Changed
+from control_plane.apiserver.storage.objects import Changed, Stored
 from control_plane.apiserver.watch_cache.cache import ResourceCache
 
 Object = dict[str, Any]
@@ -156,3 +156,31 @@ async def test_a_watch_from_a_revision_that_only_this_server_lacks_begins() -> N
     options = SimpleNamespace(resource_version="9", send_initial_events=None)
     start = await watch._start(SimpleNamespace(core=core, cache=ResourceCache()), options, 9, None)
     assert start.revision == 9
+
+
+@pytest.mark.parametrize(
+    ("winner", "removals"),
+    [({"uid": "1", "deletionTimestamp": "now"}, [7, 8]), ({"uid": "1"}, [7]), ({"uid": "2"}, [7])],
+    ids=["still terminating", "restored under its uid", "another pod"],
+)
+async def test_the_second_write_of_a_deletion_removes_only_the_pod_that_the_first_marked(
+    winner: Object, removals: list[int]
+) -> None:
+    tried = []
+
+    async def remove(_resource: object, _namespace: str, _name: str, revision: int, _also: None) -> int:
+        tried.append(revision)
+        if revision == 7:
+            raise Changed(Stored({"metadata": winner}, 8))
+        return 9
+
+    ctx = SimpleNamespace(
+        core=SimpleNamespace(objects=SimpleNamespace(remove=remove)),
+        resource=SimpleNamespace(group="", resource="pods", custom_kind=None),
+        namespace="default",
+        info=SimpleNamespace(name="web"),
+    )
+    await delete._remove_marked(
+        ctx, {"metadata": {"uid": "1", "deletionTimestamp": "now", "resourceVersion": "7"}}
+    )
+    assert tried == removals

@@ -192,7 +192,8 @@ class FakeApi(Store):
         if wanted_version and wanted_version != meta.resource_version_of(old):
             raise errors.conflict(where.group, where.resource, where.name)
         if (uid := meta.uid_of(obj)) and uid != meta.uid_of(old):
-            raise errors.conflict(where.group, where.resource, where.name, f"uid mismatch: {uid}")
+            why = f"Precondition failed: UID in precondition: {uid}, UID in object meta: {meta.uid_of(old)}"
+            raise errors.conflict(where.group, where.resource, where.name, why)
         return self._merge_write(where, old, obj)
 
     def _merge_write(self, where: Where, old: Obj, obj: Obj) -> Obj:
@@ -230,7 +231,10 @@ class FakeApi(Store):
         old = self._get(where)
         for name, wanted in (options.get("preconditions") or {}).items():
             if wanted != (actual := old["metadata"][name]):
-                why = f"Precondition failed: {name} in precondition: {wanted}, in object meta: {actual}"
+                what = "UID" if name == "uid" else "ResourceVersion"
+                why = (
+                    f"Precondition failed: {what} in precondition: {wanted}, {what} in object meta: {actual}"
+                )
                 raise errors.conflict(where.group, where.resource, where.name, why)
         grace_s = self._grace_s(where, old, options)
         if meta.finalizers(old) or grace_s:

@@ -100,3 +100,26 @@ async def test_being_created_may_wait_for_something_better(api: Api) -> None:
     api.manager.set(api.pod, RUNNING)
     await eventually(lambda: api.phase() == "Running")
     assert len(api.api.requests("PATCH")) == 1
+
+
+async def settled(api: Api) -> None:
+    await api.manager.close(timeout_s=30)
+
+
+@pytest.mark.parametrize("last_status", [{"phase": "Failed"}, {"phase": "Pending"}], ids=["new", "unchanged"])
+async def test_a_pod_that_was_restored_under_its_uid_is_not_deleted(api: Api, last_status: Obj) -> None:
+    restored = api.api.update(gvr.PODS, {**api.pod, "status": {"phase": "Pending"}})
+    terminating = await api.client.delete(gvr.PODS, "web", "default")
+    api.api.update(gvr.PODS, restored)
+    api.manager.set(terminating, last_status)
+    api.manager.finish(terminating)
+    await settled(api)
+    assert api.stored() is not None
+
+
+async def test_a_terminating_pod_that_has_changed_meanwhile_is_deleted(api: Api) -> None:
+    terminating = await api.client.delete(gvr.PODS, "web", "default")
+    await api.client.patch(gvr.PODS, "web", {"metadata": {"labels": {"late": "yes"}}}, "default")
+    api.manager.finish(terminating)
+    await settled(api)
+    assert api.stored() is None

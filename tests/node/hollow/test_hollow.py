@@ -149,3 +149,16 @@ async def test_a_write_that_fails_is_made_good() -> None:
 
 def test_leases_are_renewed_as_often_as_is_sensible() -> None:
     assert [renewal_interval_s(count, 40) for count in (3, 1000, 1500, 5000)] == [10, 10, 15, 20]
+
+
+async def test_a_pod_that_was_restored_under_its_uid_is_not_deleted() -> None:
+    api, clock = FakeApi(), VirtualClock()
+    async with playing(api, clock):
+        before = api.create(PODS, pod("web"))
+        await clock.advance(5)
+        api.update(PODS, {**before, "metadata": {**before["metadata"], "deletionTimestamp": meta.rfc3339(0)}})
+        api.hold(PODS)  # the node has heard of the deletion only
+        api.update(PODS, before)
+        await clock.advance(60)
+        assert api.requests("DELETE")
+        assert api.get(PODS, "web", SPACE) is not None
