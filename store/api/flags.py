@@ -247,6 +247,7 @@ def check(args: argparse.Namespace) -> None:
         )
     if not args.client_cert_auth or not args.peer_client_cert_auth:
         raise FatalError("client certificates cannot be turned off")
+    retention(args)
     if has_tls_clients(args):
         _check_files(args, "", "clients")
     if not is_alone(args):
