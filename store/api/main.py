@@ -98,7 +98,7 @@ async def _serve(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
     )
     engine.on_leadership(lambda leading: leases.on_leadership(machine.leases, leading))
     sockets = _listen(args)
-    await _start(engine, args)
+    await _start(engine, args, [sock for sock, _ in sockets])
     signal.signal(
         signal.SIGCONT, lambda *_: engine.note_suspension()
     )  # the loop's handler would come after timers
@@ -142,16 +142,17 @@ def _accepting(
     return tls_layer.accepting(partial(Door, server, methods), tls, HANDSHAKE_TIMEOUT_S)
 
 
-async def _start(engine: RaftNode, args: argparse.Namespace) -> None:
-    """Start the engine, and explain a failure. Raises Forgotten, FatalError."""
+async def _start(engine: RaftNode, args: argparse.Namespace, sockets: list[socket.socket]) -> None:
+    """Start the engine, or close the sockets and explain the failure. Raises Forgotten, FatalError."""
     try:
         await engine.start()
-    except Forgotten:
-        raise
-    except Corrupted as error:
-        raise FatalError(f"{error}. {advice(flags.data_dir(args))}") from error
     except (StorageError, OSError) as error:
-        raise FatalError(str(error)) from error
+        for sock in sockets:
+            sock.close()
+        if isinstance(error, Forgotten):
+            raise
+        why = f"{error}. {advice(flags.data_dir(args))}" if isinstance(error, Corrupted) else str(error)
+        raise FatalError(why) from error
 
 
 def _background(
@@ -265,6 +266,7 @@ def _listen(args: argparse.Namespace) -> list[tuple[socket.socket, bool]]:
 
 
 def _bind(address: flags.ListenAddress) -> socket.socket:
+    sock = None
     try:
         family, kind, protocol, _, where = socket.getaddrinfo(
             address.host, address.port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE
@@ -273,6 +275,8 @@ def _bind(address: flags.ListenAddress) -> socket.socket:
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         sock.bind(where)
     except OSError as error:
+        if sock is not None:
+            sock.close()
         raise FatalError(f"cannot listen on {address.host}:{address.port}: {error}") from error
     sock.setblocking(False)
     return sock
