@@ -1,62 +1,28 @@
-"""Fixtures of the store's tests: certificates of a throw-away CA, a real etcd, free ports."""
+"""Fixtures of the store's tests: a real etcd, and members that are processes."""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
 import shutil
-import ssl
 import sys
-from collections.abc import AsyncIterator, Iterator, Sequence
+from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from certs.ca import CertificateAuthority
-from certs.tls import client_context
 from store.client import StoreClient, StoreError
 from tests.ports import free_port
+from tests.store import tls_files
+from tests.store.members import arguments, in_process  # noqa: F401
+from tests.store.tls_files import TlsFiles
+from tests.virtual_time import pytest_asyncio_loop_factories, virtual_time  # noqa: F401
 
 START_TIMEOUT_S = 20.0
 
-
-@dataclass(frozen=True)
-class TlsFiles:
-    directory: Path
-
-    @property
-    def ca(self) -> Path:
-        return self.directory / "ca.crt"
-
-    @property
-    def cert(self) -> Path:
-        return self.directory / "server.crt"
-
-    @property
-    def key(self) -> Path:
-        return self.directory / "server.key"
-
-    def client_context(self) -> ssl.SSLContext:
-        return client_context(self.ca, self.directory / "client.crt", self.directory / "client.key")
-
-    def peer(self, name: str) -> tuple[Path, Path]:
-        return self.directory / f"peer-{name}.crt", self.directory / f"peer-{name}.key"
-
-
-@pytest.fixture(scope="session")
-def tls(tmp_path_factory: pytest.TempPathFactory) -> Iterator[TlsFiles]:
-    directory = tmp_path_factory.mktemp("tls")
-    ca = CertificateAuthority.create("store-ca")
-    ca.write(directory / "ca.crt", directory / "ca.key")
-    sans = ["127.0.0.1", "localhost"]
-    ca.issue_peer("server", sans).write(directory / "server.crt", directory / "server.key")
-    ca.issue_client("client").write(directory / "client.crt", directory / "client.key")
-    for name in ("m1", "m2", "m3", "m4", "m5"):
-        ca.issue_peer(name, sans).write(directory / f"peer-{name}.crt", directory / f"peer-{name}.key")
-    return TlsFiles(directory)
+tls = tls_files.tls
 
 
 async def wait_ready(client: StoreClient, process: asyncio.subprocess.Process | None = None) -> None:
@@ -115,15 +81,7 @@ class BalsaMember:
         self.name = name
         self.url = f"https://127.0.0.1:{client_port}"
         self.log = directory / f"{name}.log"
-        peer_url = dict(pair.split("=") for pair in cluster.split(","))[name]
-        peer_cert, peer_key = tls.peer(name)
-        self._argv = [
-            *("--name", name, "--data-dir", str(directory / name), "--initial-cluster", cluster),
-            *("--listen-client-urls", self.url, "--listen-peer-urls", peer_url),
-            *("--cert-file", str(tls.cert), "--key-file", str(tls.key), "--trusted-ca-file", str(tls.ca)),
-            *("--peer-cert-file", str(peer_cert), "--peer-key-file", str(peer_key)),
-            *("--peer-trusted-ca-file", str(tls.ca)),
-        ]
+        self._argv = arguments(directory, tls, name, self.url, cluster)
         self.flags: list[str] = []
         self.source: Path | None = None  # of another release
         self.pass_fds: tuple[int, ...] = ()

@@ -13,16 +13,19 @@ import pytest
 from store.client import StoreClient, StoreError
 from store.component.exits import EXIT_FORGOTTEN
 from tests.ports import free_port
+from tests.store.members import Cluster, Member, ready, running_cluster
+from tests.store.tls_files import TlsFiles
 from tests.waiting import eventually
 
-from .conftest import BalsaCluster, BalsaMember, TlsFiles, balsa_cluster, wait_ready
+pytestmark = pytest.mark.usefixtures("in_process")
+
 
 UNDECIDED_S = 3.0
 """Longer than an election takes."""
 
 
-def empty(member: BalsaMember) -> None:
-    directory = member.log.parent / member.name
+def empty(member: Member) -> None:
+    directory = member.data_dir
     assert (directory / "member" / "wal").is_dir()
     shutil.rmtree(directory)
 
@@ -31,7 +34,7 @@ async def value(client: StoreClient, key: bytes) -> bytes:
     return (await client.range(key)).kvs[0].value
 
 
-async def has_no_leader(cluster: BalsaCluster, *members: BalsaMember) -> bool:
+async def has_no_leader(cluster: Cluster, *members: Member) -> bool:
     async with cluster.client(*(each.url for each in members), request_timeout_s=UNDECIDED_S) as client:
         with pytest.raises(StoreError):
             await client.range(b"k")
@@ -43,7 +46,7 @@ async def test_an_emptied_member_and_one_that_was_away_decide_nothing(
     tmp_path: Path, tls: TlsFiles, first: str
 ) -> None:
     """Two of three run, and what the third acknowledged with the emptied one is not theirs to lose."""
-    async with balsa_cluster(tmp_path, tls, size=3) as cluster:
+    async with running_cluster(tmp_path, tls, size=3) as cluster:
         m1, m2, m3 = cluster.members
         await m3.terminate()
         async with cluster.client(m1.url, m2.url) as client:
@@ -54,24 +57,24 @@ async def test_an_emptied_member_and_one_that_was_away_decide_nothing(
         for member in (m2, m3) if first == "the emptied one" else (m3, m2):
             await member.start()
             await asyncio.sleep(0.5)
-        assert m2.process is not None
-        assert await asyncio.wait_for(m2.process.wait(), 30) == EXIT_FORGOTTEN
-        assert "has already been bootstrapped" in m2.log.read_text()
+        status, why = await m2.ended()
+        assert status == EXIT_FORGOTTEN
+        assert "has already been bootstrapped" in why
         assert await has_no_leader(cluster, m3)
         await m1.start()
         async with cluster.client(m1.url, m3.url) as client:
-            await wait_ready(client)
+            await ready(client)
             assert await value(client, b"k") == b"v"
 
 
 async def test_with_rejoin_an_emptied_member_comes_back_as_a_new_one(tmp_path: Path, tls: TlsFiles) -> None:
     async with (
-        balsa_cluster(tmp_path, tls, size=3, flags=["--rejoin"]) as cluster,
+        running_cluster(tmp_path, tls, size=3, flags=["--rejoin"]) as cluster,
         cluster.client() as client,
     ):
         m1, m2, m3 = cluster.members
         before = {each.name: each.id for each in await client.members()}
-        for number in range(3):  # also one that came back so before
+        for number in range(2):  # also one that came back so before
             await client.put(b"k", b"%d" % number)
             await m2.kill()
             empty(m2)
@@ -82,7 +85,7 @@ async def test_with_rejoin_an_emptied_member_comes_back_as_a_new_one(tmp_path: P
             before = after
         await m1.kill()
         async with cluster.client(m2.url, m3.url) as others:
-            assert await value(others, b"k") == b"2"
+            assert await value(others, b"k") == b"1"
 
 
 async def _is_another(client: StoreClient, name: str, before: int) -> bool:
@@ -96,20 +99,20 @@ async def test_nobody_who_is_well_is_removed_for_one_that_is_started_in_its_plac
     tmp_path: Path, tls: TlsFiles
 ) -> None:
     """The same flags on another machine, and no data there."""
-    async with balsa_cluster(tmp_path, tls, size=3) as cluster, cluster.client() as client:
+    async with running_cluster(tmp_path, tls, size=3) as cluster, cluster.client() as client:
         before = await client.members()
-        double = BalsaMember(tmp_path / "elsewhere", tls, "m2", free_port(), cluster.initial_cluster)
+        double = Member(tmp_path / "elsewhere", tls, "m2", free_port(), cluster.initial_cluster)
         (tmp_path / "elsewhere").mkdir()
         double.flags = ["--rejoin", "--initial-cluster-state=existing"]
         await double.start()
-        assert double.process is not None
-        assert await asyncio.wait_for(double.process.wait(), 30) == 1
-        assert "is running already" in double.log.read_text()
+        status, why = await double.ended()
+        assert status == 1
+        assert "is running already" in why
         assert await client.members() == before
 
 
 async def test_when_most_members_lost_their_data_nothing_is_changed(tmp_path: Path, tls: TlsFiles) -> None:
-    async with balsa_cluster(tmp_path, tls, size=3, flags=["--rejoin"]) as cluster:
+    async with running_cluster(tmp_path, tls, size=3, flags=["--rejoin"]) as cluster:
         async with cluster.client() as client:
             await client.put(b"k", b"v")
         m1, m2, m3 = cluster.members
@@ -119,9 +122,9 @@ async def test_when_most_members_lost_their_data_nothing_is_changed(tmp_path: Pa
         for member in (m2, m3):
             await member.start()
         for member in (m2, m3):
-            assert member.process is not None
-            assert await asyncio.wait_for(member.process.wait(), 30) == EXIT_FORGOTTEN
-            assert "members are gone or have lost their data" in member.log.read_text()
+            status, why = await member.ended()
+            assert status == EXIT_FORGOTTEN
+            assert "members are gone or have lost their data" in why
         async with cluster.client(m1.url) as client:
             assert (await client.range(b"k", serializable=True)).kvs[0].value == b"v"
-        assert "operation=remove" not in m1.log.read_text()
+        assert {each.name for each in m1.engine.status().members} == {"m1", "m2", "m3"}

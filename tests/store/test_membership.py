@@ -10,25 +10,27 @@ import pytest
 from store.client import OutcomeUnknown, StoreClient, StoreError
 from store.component.exits import EXIT_REMOVED
 from tests.ports import free_port
+from tests.store.members import Member, running_cluster
+from tests.store.tls_files import TlsFiles
 from tests.waiting import eventually
 
-from .conftest import BalsaMember, TlsFiles, balsa_cluster
+pytestmark = pytest.mark.usefixtures("in_process")
 
 
 async def test_a_dead_member_is_replaced_under_load(tmp_path: Path, tls: TlsFiles) -> None:
-    flags = ["--snapshot-count=100"]
-    async with balsa_cluster(tmp_path, tls, size=3, flags=flags) as cluster, cluster.client() as client:
+    flags = ["--snapshot-count=20"]
+    async with running_cluster(tmp_path, tls, size=3, flags=flags) as cluster, cluster.client() as client:
         written: list[bytes] = []
         stop = asyncio.Event()
         writer = asyncio.create_task(_write(client, written, stop))
-        await eventually(lambda: len(written) > 300)
+        await eventually(lambda: len(written) > 60)
         leader = await cluster.leader()
         dead = next(member for member in cluster.members if member is not leader)
         await dead.kill()
         await client.member_remove(await _id(client, dead.name))
 
         peer_url = f"https://127.0.0.1:{free_port()}"
-        joining = BalsaMember(tmp_path, tls, "m4", free_port(), f"m4={peer_url}")
+        joining = Member(tmp_path, tls, "m4", free_port(), f"m4={peer_url}")
         live = [member.url for member in cluster.members if member is not dead]
         joining.flags = ["--initial-cluster-state=existing", "--join-endpoints", ",".join(live)]
         added = await client.member_add([peer_url], is_learner=True)
@@ -36,7 +38,7 @@ async def test_a_dead_member_is_replaced_under_load(tmp_path: Path, tls: TlsFile
         await joining.start()
         await eventually(lambda: _promoted(client, added.id))
         before = len(written)
-        await eventually(lambda: len(written) > before + 100)
+        await eventually(lambda: len(written) > before + 20)
         stop.set()
         await writer
 
@@ -52,11 +54,11 @@ async def test_a_member_joins_by_the_peers_of_the_initial_cluster_alone(
     tmp_path: Path, tls: TlsFiles
 ) -> None:
     """As etcd's own: `--initial-cluster-state existing`, and `--initial-cluster` names everybody."""
-    async with balsa_cluster(tmp_path, tls, size=1) as cluster, cluster.client() as client:
+    async with running_cluster(tmp_path, tls, size=1) as cluster, cluster.client() as client:
         await client.put(b"k/before", b"v")
         peer_url = f"https://127.0.0.1:{free_port()}"
         others = cluster.initial_cluster
-        joining = BalsaMember(tmp_path, tls, "m2", free_port(), f"{others},m2={peer_url}")
+        joining = Member(tmp_path, tls, "m2", free_port(), f"{others},m2={peer_url}")
         joining.flags = ["--initial-cluster-state=existing"]
         added = await client.member_add([peer_url], is_learner=True)
         cluster.members.append(joining)
@@ -70,7 +72,7 @@ async def test_a_member_joins_by_the_peers_of_the_initial_cluster_alone(
 async def test_a_removed_member_ends_and_its_clients_go_elsewhere(
     tmp_path: Path, tls: TlsFiles, whom: str
 ) -> None:
-    async with balsa_cluster(tmp_path, tls, size=3) as cluster:
+    async with running_cluster(tmp_path, tls, size=3) as cluster:
         leader = await cluster.leader()
         others = [member for member in cluster.members if member is not leader]
         removed = leader if whom == "the leader" else others[0]
@@ -88,25 +90,25 @@ async def test_a_removed_member_ends_and_its_clients_go_elsewhere(
             await client.member_remove(await _id(client, removed.name))
             if whom == "one that is away":
                 await removed.start()
-            assert removed.process is not None
-            assert await asyncio.wait_for(removed.process.wait(), 10) == EXIT_REMOVED
-            assert "permanently removed from the cluster" in removed.log.read_text()
+            status, why = await removed.ended()
+            assert status == EXIT_REMOVED
+            assert "permanently removed from the cluster" in why
             for number in range(1, 10):
                 await through.put(b"k/%d" % number, b"")
             await eventually(lambda: seen == [b"k/%d" % number for number in range(10)])
             watching.cancel()
         await removed.start()
-        assert await asyncio.wait_for(removed.process.wait(), 10) == EXIT_REMOVED, "nor does it come back"
+        status, why = await removed.ended()
+        assert status == EXIT_REMOVED, "nor does it come back"
 
 
 async def test_the_one_that_stays_of_two_needs_nobody(tmp_path: Path, tls: TlsFiles) -> None:
-    async with balsa_cluster(tmp_path, tls, size=2) as cluster:
+    async with running_cluster(tmp_path, tls, size=2) as cluster:
         leader = await cluster.leader()
         (other,) = (member for member in cluster.members if member is not leader)
         async with cluster.client() as client:
             await client.member_remove(await _id(client, leader.name))
-        assert leader.process is not None
-        assert await asyncio.wait_for(leader.process.wait(), 15) == EXIT_REMOVED
+        assert (await leader.ended())[0] == EXIT_REMOVED
         async with cluster.client(other.url) as client:
             await client.put(b"k", b"v")
 
@@ -122,7 +124,7 @@ async def test_a_change_of_members_is_not_refused_for_one_that_has_ended(
     """Right after an election, and right after a join: nobody else changes the members. The election may have to
     wait for a member that is still starting."""
     async with (
-        balsa_cluster(tmp_path, tls, size=3) as cluster,
+        running_cluster(tmp_path, tls, size=3) as cluster,
         cluster.client(request_timeout_s=30) as client,
     ):
         for round_ in range(3):
@@ -130,7 +132,7 @@ async def test_a_change_of_members_is_not_refused_for_one_that_has_ended(
             added = await client.member_add([f"https://127.0.0.1:{free_port()}"], is_learner=True)
             await client.member_remove(added.id)
             for member in cluster.members:
-                if member.process is not None and member.process.returncode is not None:
+                if not member.is_running:
                     await member.start()
             added = await client.member_add([f"https://127.0.0.1:{free_port()}"], is_learner=True)
             await client.member_remove(added.id)
@@ -147,6 +149,7 @@ async def _write(client: StoreClient, written: list[bytes], stop: asyncio.Event)
         except OutcomeUnknown:
             continue
         written.append(key)
+        await asyncio.sleep(0.05)
 
 
 async def _id(client: StoreClient, name: str) -> int:

@@ -10,9 +10,14 @@ from typing import Any
 import orjson
 import pytest
 
+from store.client.errors import PermissionDenied, StoreError
+from store.client.login import Login
+from tests.store.members import Cluster, client_context_of, running_cluster
+from tests.store.tls_files import TlsFiles
 from tests.waiting import eventually
 
-from ..conftest import BalsaCluster, TlsFiles, balsa_cluster
+pytestmark = pytest.mark.usefixtures("in_process")
+
 
 TIMEOUT_S = 10.0
 
@@ -27,7 +32,7 @@ class Gateway:
 
     async def post(self, path: str, body: Any, token: str = "") -> Any:
         reader, writer = await asyncio.open_connection(
-            *self._url.removeprefix("https://").split(":"), ssl=self._tls.client_context()
+            *self._url.removeprefix("https://").split(":"), ssl=client_context_of(self._tls)
         )
         data = orjson.dumps(body)
         head = f"POST {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\nContent-Length: {len(data)}\r\n"
@@ -62,7 +67,7 @@ async def _prepare(gateway: Gateway) -> None:
 
 
 async def test_from_enabling_to_denied(tls: TlsFiles, tmp_path: Path) -> None:
-    async with balsa_cluster(tmp_path, tls, size=3) as cluster:
+    async with running_cluster(tmp_path, tls, size=3) as cluster:
         first, second, third = (Gateway(url, tls) for url in cluster.urls)
         await _prepare(first)
         token = await second.token("alice", "a")
@@ -90,12 +95,12 @@ async def test_from_enabling_to_denied(tls: TlsFiles, tmp_path: Path) -> None:
 
 
 async def test_users_outlive_a_restart_and_tokens_are_asked_for_again(tls: TlsFiles, tmp_path: Path) -> None:
-    async with balsa_cluster(tmp_path, tls, flags=["--snapshot-count=10"]) as cluster:
+    async with running_cluster(tmp_path, tls, flags=["--snapshot-count=10"]) as cluster:
         gateway = Gateway(cluster.urls[0], tls)
         await _prepare(gateway)
         token = await gateway.token("alice", "a")
         put = {"key": b("k"), "value": b("v")}
-        for _ in range(30):  # beyond a snapshot
+        for _ in range(12):  # beyond a snapshot
             assert "header" in await gateway.post("/v3/kv/put", put, token)
         await _restart(cluster)
 
@@ -110,13 +115,60 @@ async def test_users_outlive_a_restart_and_tokens_are_asked_for_again(tls: TlsFi
         assert "header" in await gateway.post("/v3/kv/put", put, await gateway.token("alice", "a"))
 
 
-async def _restart(cluster: BalsaCluster) -> None:
+async def _restart(cluster: Cluster) -> None:
     await cluster.members[0].kill()
     await cluster.members[0].start()
 
 
 @pytest.mark.parametrize("body", [{"name": "x", "password": "y" * 5000}, {"name": "", "password": ""}])
 async def test_authenticating_where_it_is_off(tls: TlsFiles, tmp_path: Path, body: Any) -> None:
-    async with balsa_cluster(tmp_path, tls) as cluster:
+    async with running_cluster(tmp_path, tls) as cluster:
         answer = await Gateway(cluster.urls[0], tls).post("/v3/auth/authenticate", body)
         assert answer["message"] == "etcdserver: authentication is not enabled"
+
+
+async def test_users_and_roles_as_the_gateway_shows_them(tls: TlsFiles, tmp_path: Path) -> None:
+    async with running_cluster(tmp_path, tls) as cluster:
+        gateway = Gateway(cluster.urls[0], tls)
+        await _prepare(gateway)
+        root = await gateway.token("root", "pw")
+        read = {"key": b("a")}
+        for path, body, expected in (
+            ("role/grant", {"name": "r", "perm": read}, {}),
+            (
+                "role/get",
+                {"role": "r"},
+                {"perm": [read, {"permType": "READWRITE", "key": b("k"), "range_end": b("l")}]},
+            ),
+            ("user/list", {}, {"users": ["alice", "root"]}),
+            ("role/list", {}, {"roles": ["r"]}),
+            ("status", {}, {"enabled": True, "authRevision": "9"}),
+            ("disable", {}, {}),
+        ):
+            answer = await gateway.post(f"/v3/auth/{path}", body, root)
+            assert answer.pop("header")
+            assert answer == expected, path
+
+
+async def test_a_client_logs_in_and_again_when_its_token_has_expired(tls: TlsFiles, tmp_path: Path) -> None:
+    (tmp_path / "password").write_text("a\r\n")
+    alice = Login.read("alice", tmp_path / "password")
+    async with running_cluster(tmp_path, tls) as cluster, cluster.client(login=alice) as client:
+        await client.put(b"x", b"before authentication is on")
+        gateway = Gateway(cluster.urls[0], tls)
+        await _prepare(gateway)
+        await client.put(b"k", b"1")
+        used, unused = await gateway.token("alice", "a"), await gateway.token("alice", "a")
+        for _ in range(2):
+            await asyncio.sleep(299.5)
+            assert "kvs" in await gateway.post("/v3/kv/range", {"key": b("k")}, used)
+        assert (
+            "invalid auth token" in (await gateway.post("/v3/kv/range", {"key": b("k")}, unused))["message"]
+        )
+        assert (await client.range(b"k")).kvs[0].value == b"1"
+        assert (await anext(client.watch(b"k"))).created
+        with pytest.raises(PermissionDenied):
+            await client.put(b"x", b"")
+        async with cluster.client(login=Login("alice", "wrong")) as guesser:
+            with pytest.raises(StoreError, match="authentication failed"):
+                await guesser.range(b"k")

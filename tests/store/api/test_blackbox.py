@@ -23,8 +23,9 @@ import pytest_asyncio
 
 from store.client.endpoints import Endpoint
 from store.component.http_connection import Connection
+from tests.store.members import running_cluster
 
-from ..conftest import TlsFiles, balsa_cluster, needs_etcd, real_etcd
+from ..conftest import TlsFiles, needs_etcd, real_etcd
 
 Call = tuple[str, Any]
 
@@ -370,14 +371,6 @@ RECORDED = Path(__file__).parent / "recorded" / "etcd-3.4.json"
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
-async def balsa(tmp_path_factory: pytest.TempPathFactory, tls: TlsFiles) -> AsyncIterator[Gateway]:
-    async with balsa_cluster(tmp_path_factory.mktemp("balsa"), tls) as cluster:
-        gateway = Gateway(cluster.urls[0], tls)
-        yield gateway
-        gateway.close()
-
-
-@pytest_asyncio.fixture(scope="module", loop_scope="module")
 async def etcd(tmp_path_factory: pytest.TempPathFactory, tls: TlsFiles) -> AsyncIterator[Gateway]:
     async with real_etcd(tmp_path_factory.mktemp("etcd"), tls) as url:
         gateway = Gateway(url, tls)
@@ -385,11 +378,12 @@ async def etcd(tmp_path_factory: pytest.TempPathFactory, tls: TlsFiles) -> Async
         gateway.close()
 
 
-@pytest.mark.asyncio(loop_scope="module")
+@pytest.mark.usefixtures("in_process")
 @pytest.mark.parametrize("name", SCRIPTS)
-async def test_balsa_answers_as_recorded(name: str, balsa: Gateway) -> None:
-    recorded = orjson.loads(RECORDED.read_bytes())
-    _assert_same(SCRIPTS[name], await balsa.run(SCRIPTS[name]), recorded[name])
+async def test_balsa_answers_as_recorded(name: str, tmp_path: Path, tls: TlsFiles) -> None:
+    async with running_cluster(tmp_path, tls) as cluster:
+        answers = await Gateway(cluster.urls[0], tls).run(SCRIPTS[name])
+    _assert_same(SCRIPTS[name], answers, orjson.loads(RECORDED.read_bytes())[name])
 
 
 @needs_etcd

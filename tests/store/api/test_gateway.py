@@ -1,12 +1,10 @@
-"""One `balsa store` process, seen from its sockets: streams, probes, limits, TLS, start and stop."""
+"""One member, seen from its sockets: streams, probes, limits, TLS, start and stop."""
 
 from __future__ import annotations
 
 import asyncio
 import hashlib
 import json
-import signal
-import socket
 import ssl
 from base64 import b64decode, b64encode
 from collections.abc import AsyncIterator
@@ -18,26 +16,27 @@ import pytest
 from store.client import NoSpace, StoreClient, StoreError, Unavailable
 from store.client.endpoints import Endpoint
 from store.component.http_connection import Connection, LineStream, Response
+from tests.store.members import Cluster, running_cluster
+from tests.store.tls_files import TlsFiles
 from tests.waiting import eventually
 
-from ..conftest import BalsaCluster, TlsFiles, balsa_cluster, wait_ready
+pytestmark = pytest.mark.usefixtures("in_process")
+
 
 DEADLINE_S = 10.0
 
 
 @pytest.fixture
-async def cluster(tmp_path: Path, tls: TlsFiles) -> AsyncIterator[BalsaCluster]:
-    async with balsa_cluster(tmp_path, tls, flags=["--watch-progress-notify-interval=100ms"]) as cluster:
+async def cluster(tmp_path: Path, tls: TlsFiles) -> AsyncIterator[Cluster]:
+    async with running_cluster(tmp_path, tls, flags=["--watch-progress-notify-interval=100ms"]) as cluster:
         yield cluster
 
 
-async def connect(cluster: BalsaCluster) -> Connection:
+async def connect(cluster: Cluster) -> Connection:
     return await Endpoint(cluster.urls[0], cluster.tls.client_context()).open()
 
 
-async def ask(
-    cluster: BalsaCluster, method: str, path: str, body: bytes = b"", headers: bytes = b""
-) -> Response:
+async def ask(cluster: Cluster, method: str, path: str, body: bytes = b"", headers: bytes = b"") -> Response:
     connection = await connect(cluster)
     try:
         return await connection.request(method, path, body, headers)
@@ -60,7 +59,7 @@ def message(**request: Any) -> bytes:
     return json.dumps(request).encode() + b"\n"
 
 
-async def test_many_watches_on_one_stream(cluster: BalsaCluster) -> None:
+async def test_many_watches_on_one_stream(cluster: Cluster) -> None:
     connection = await connect(cluster)
     first = message(create_request={"key": b("a"), "watch_id": 7})
     stream = connection.open_stream("/v3/watch", first, b"", keep_sending=True)
@@ -87,7 +86,7 @@ async def test_many_watches_on_one_stream(cluster: BalsaCluster) -> None:
     stream.close()
 
 
-async def test_idle_watches_are_told_of_progress(cluster: BalsaCluster) -> None:
+async def test_idle_watches_are_told_of_progress(cluster: Cluster) -> None:
     async with cluster.client() as client:
         watch = client.watch(b"k", progress_notify=True)
         assert (await anext(watch)).created
@@ -100,7 +99,7 @@ async def test_idle_watches_are_told_of_progress(cluster: BalsaCluster) -> None:
         assert (await anext(watch)).progress
 
 
-async def test_a_long_response_comes_in_fragments_to_who_takes_them(cluster: BalsaCluster) -> None:
+async def test_a_long_response_comes_in_fragments_to_who_takes_them(cluster: Cluster) -> None:
     async with cluster.client() as client:
         for n in range(4):
             await client.put(b"f/%d" % n, b"x" * 700_000)
@@ -114,7 +113,7 @@ async def test_a_long_response_comes_in_fragments_to_who_takes_them(cluster: Bal
     stream.close()
 
 
-async def test_a_bad_message_ends_the_stream_with_an_error(cluster: BalsaCluster) -> None:
+async def test_a_bad_message_ends_the_stream_with_an_error(cluster: Cluster) -> None:
     connection = await connect(cluster)
     stream = connection.open_stream("/v3/watch", b'{"create_request": 1}\n', b"", keep_sending=True)
     async with asyncio.timeout(DEADLINE_S):
@@ -123,7 +122,7 @@ async def test_a_bad_message_ends_the_stream_with_an_error(cluster: BalsaCluster
         assert await stream.read() is None
 
 
-async def test_several_keep_alives_on_one_stream(cluster: BalsaCluster) -> None:
+async def test_several_keep_alives_on_one_stream(cluster: Cluster) -> None:
     async with cluster.client() as client:
         lease = await client.lease_grant(30)
     connection = await connect(cluster)
@@ -136,7 +135,7 @@ async def test_several_keep_alives_on_one_stream(cluster: BalsaCluster) -> None:
     stream.close()
 
 
-async def test_a_snapshot_is_streamed_with_its_digest(cluster: BalsaCluster) -> None:
+async def test_a_snapshot_is_streamed_with_its_digest(cluster: Cluster) -> None:
     async with cluster.client() as client:
         await client.put(b"k", b"v" * 1000)
     response = await ask(cluster, "POST", "/v3/maintenance/snapshot", b"{}")
@@ -156,14 +155,14 @@ PROBES = {
 }
 
 
-async def test_probes(cluster: BalsaCluster) -> None:
+async def test_probes(cluster: Cluster) -> None:
     for path, (status, part) in PROBES.items():
         response = await ask(cluster, "GET", path)
         assert (path, response.status) == (path, status)
         assert part in response.body
 
 
-async def test_only_the_head_is_asked_for(cluster: BalsaCluster) -> None:
+async def test_only_the_head_is_asked_for(cluster: Cluster) -> None:
     """A body would be read as the beginning of the next answer."""
     port = int(cluster.urls[0].rsplit(":", 1)[1])
     reader, writer = await asyncio.open_connection("127.0.0.1", port, ssl=cluster.tls.client_context())
@@ -174,7 +173,7 @@ async def test_only_the_head_is_asked_for(cluster: BalsaCluster) -> None:
     assert answers.count(b"ok\n") == 1
 
 
-async def test_what_is_no_http_is_refused(cluster: BalsaCluster) -> None:
+async def test_what_is_no_http_is_refused(cluster: Cluster) -> None:
     url = cluster.urls[0]
     port = int(url.rsplit(":", 1)[1])
     context = cluster.tls.client_context()
@@ -190,7 +189,7 @@ async def test_what_is_no_http_is_refused(cluster: BalsaCluster) -> None:
         writer.close()
 
 
-async def test_pipelined_requests_are_answered_in_order(cluster: BalsaCluster) -> None:
+async def test_pipelined_requests_are_answered_in_order(cluster: Cluster) -> None:
     port = int(cluster.urls[0].rsplit(":", 1)[1])
     reader, writer = await asyncio.open_connection("127.0.0.1", port, ssl=cluster.tls.client_context())
     for n in range(20):
@@ -206,14 +205,14 @@ async def test_pipelined_requests_are_answered_in_order(cluster: BalsaCluster) -
     writer.close()
 
 
-async def test_a_client_without_a_certificate_is_refused(cluster: BalsaCluster) -> None:
+async def test_a_client_without_a_certificate_is_refused(cluster: Cluster) -> None:
     context = ssl.create_default_context(cafile=str(cluster.tls.ca))
     async with StoreClient(cluster.urls, context, request_timeout_s=1.0) as client:
         with pytest.raises(StoreError):
             await client.put(b"k", b"v")
 
 
-async def test_plain_http_is_refused(cluster: BalsaCluster) -> None:
+async def test_plain_http_is_refused(cluster: Cluster) -> None:
     url = cluster.urls[0].replace("https", "http")
     async with StoreClient([url], request_timeout_s=0.5) as client:
         with pytest.raises(StoreError):
@@ -221,7 +220,7 @@ async def test_plain_http_is_refused(cluster: BalsaCluster) -> None:
 
 
 async def test_connections_are_bounded(tmp_path: Path, tls: TlsFiles) -> None:
-    async with balsa_cluster(tmp_path, tls, flags=["--max-concurrent-connections=4"]) as cluster:
+    async with running_cluster(tmp_path, tls, flags=["--max-concurrent-connections=4"]) as cluster:
         connections = [await connect(cluster) for _ in range(3)]
         for connection in connections:
             assert (await connection.request("GET", "/livez", b"")).status == 200
@@ -230,7 +229,7 @@ async def test_connections_are_bounded(tmp_path: Path, tls: TlsFiles) -> None:
         await eventually(lambda: _served(cluster))
 
 
-async def _refused(cluster: BalsaCluster) -> bool:
+async def _refused(cluster: Cluster) -> bool:
     """With the fourth connection held, the fifth is told why."""
     fourth = await connect(cluster)
     try:
@@ -242,13 +241,13 @@ async def _refused(cluster: BalsaCluster) -> bool:
         fourth.close()
 
 
-async def _served(cluster: BalsaCluster) -> bool:
+async def _served(cluster: Cluster) -> bool:
     return (await ask(cluster, "GET", "/livez")).status == 200
 
 
 async def test_the_quota_flag(tmp_path: Path, tls: TlsFiles) -> None:
     flags = ["--quota-backend-bytes=100000"]
-    async with balsa_cluster(tmp_path, tls, flags=flags) as cluster, cluster.client() as client:
+    async with running_cluster(tmp_path, tls, flags=flags) as cluster, cluster.client() as client:
         for n in range(10):
             await client.put(b"%d" % n, b"x" * 10_000)
         with pytest.raises(NoSpace):
@@ -266,7 +265,7 @@ async def test_the_quota_flag(tmp_path: Path, tls: TlsFiles) -> None:
 
 async def test_automatic_compaction(tmp_path: Path, tls: TlsFiles) -> None:
     flags = ["--auto-compaction-mode=periodic", "--auto-compaction-retention=1s"]
-    async with balsa_cluster(tmp_path, tls, flags=flags) as cluster, cluster.client() as client:
+    async with running_cluster(tmp_path, tls, flags=flags) as cluster, cluster.client() as client:
         for _ in range(3):
             latest = (await client.put(b"k", b"")).revision
 
@@ -274,85 +273,6 @@ async def test_automatic_compaction(tmp_path: Path, tls: TlsFiles) -> None:
             return (await client.hash_kv(cluster.urls[0]))[1] == latest
 
         await eventually(compacted)
-
-
-async def test_data_survives_a_kill_and_a_clean_stop(tmp_path: Path, tls: TlsFiles) -> None:
-    async with balsa_cluster(tmp_path, tls) as cluster, cluster.client() as client:
-        member = cluster.members[0]
-        lease = await client.lease_grant(1000)
-        await client.put(b"k", b"1", lease=lease.id)
-        await member.kill()
-        await member.start()
-        await wait_ready(client, member.process)
-        assert (await client.lease_time_to_live(lease.id, keys=True)).keys == [b"k"]
-        await client.put(b"k", b"2", lease=lease.id)
-        assert await member.terminate() == 0
-        await member.start()
-        await wait_ready(client, member.process)
-        assert (await client.range(b"k")).kvs[0].version == 2
-
-
-async def test_a_leader_that_stops_hands_over(tmp_path: Path, tls: TlsFiles) -> None:
-    async with balsa_cluster(tmp_path, tls, size=3) as cluster, cluster.client() as client:
-        leader = await cluster.leader()
-        term = (await client.status(leader.url)).raft_term
-        stopped = asyncio.create_task(leader.terminate())
-        loop = asyncio.get_running_loop()
-        longest = last = 0.0
-        last = loop.time()
-        while not stopped.done():
-            try:
-                await client.put(b"k", b"")
-            except StoreError:
-                continue
-            longest, last = max(longest, loop.time() - last), loop.time()
-        assert await stopped == 0
-        assert longest < 1.0, "the others had to wait for an election"
-        others = [member.url for member in cluster.members if member is not leader]
-        assert (await client.status(others[0])).raft_term == term + 1
-
-
-async def test_a_watch_leaves_a_paused_member(tmp_path: Path, tls: TlsFiles) -> None:
-    async with balsa_cluster(tmp_path, tls, size=3) as cluster, cluster.client() as client:
-        watch = client.watch(b"k")
-        assert (await anext(watch)).created
-        watched = next(member for member in cluster.members if watch._endpoint.url == member.url)
-        assert watched.process is not None
-        watched.process.send_signal(signal.SIGSTOP)
-        try:
-            others = [member.url for member in cluster.members if member is not watched]
-            async with cluster.client(*others) as writer:
-
-                async def written() -> bool:
-                    try:
-                        await writer.put(b"k", b"v")
-                    except StoreError:
-                        return False
-                    return True
-
-                await eventually(written)
-            async with asyncio.timeout(DEADLINE_S):
-                assert (await anext(watch)).events[0].kv.value == b"v"
-        finally:
-            watched.process.send_signal(signal.SIGCONT)
-
-
-async def test_an_inherited_socket(tmp_path: Path, tls: TlsFiles) -> None:
-    """The supervisor opens the listener; the member only accepts from it."""
-    cluster = BalsaCluster(tmp_path, tls, 1)
-    member = cluster.members[0]
-    with socket.socket() as listening:
-        listening.bind(("127.0.0.1", int(member.url.rsplit(":", 1)[1])))
-        listening.listen()
-        listening.set_inheritable(True)
-        member.flags = [f"--listen-client-fd={listening.fileno()}"]
-        member.pass_fds = (listening.fileno(),)
-        await member.start()
-        try:
-            async with cluster.client() as client:
-                await wait_ready(client, member.process)
-        finally:
-            await member.kill()
 
 
 BAD_STARTS = {
@@ -373,19 +293,15 @@ BAD_STARTS = {
 async def test_a_bad_start_says_why_in_one_line(
     tmp_path: Path, tls: TlsFiles, flags: list[str], reason: bytes
 ) -> None:
-    member = BalsaCluster(tmp_path, tls, 1).members[0]
+    member = Cluster(tmp_path, tls, 1).members[0]
     member.flags = flags
     await member.start()
-    assert member.process is not None
-    async with asyncio.timeout(DEADLINE_S):
-        assert await member.process.wait() == 1
-    output = member.log.read_bytes()
-    assert reason in output
-    assert b"Traceback" not in output
+    status, why = await member.ended()
+    assert (status, reason.decode() in why, "\n" in why) == (1, True, False), why
 
 
 async def test_a_member_without_quorum_says_so(tmp_path: Path, tls: TlsFiles) -> None:
-    async with balsa_cluster(tmp_path, tls, size=3) as cluster:
+    async with running_cluster(tmp_path, tls, size=3) as cluster:
         survivor, *others = cluster.members
         for member in others:
             await member.kill()

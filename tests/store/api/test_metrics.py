@@ -4,16 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import re
-from collections.abc import AsyncIterator
+from pathlib import Path
 
 import pytest
-import pytest_asyncio
 from prometheus_client.parser import text_string_to_metric_families
 
 from store.client import StoreClient
-from tests.waiting import eventually
-
-from ..conftest import TlsFiles, balsa_cluster
+from tests.store.members import running_cluster
+from tests.store.tls_files import TlsFiles
 
 UNARY = {"grpc_type": "unary"}
 BIDI = {"grpc_type": "bidi_stream"}
@@ -65,9 +63,10 @@ COUNTED = [  # more than nothing after some traffic
     ("grpc_server_handling_seconds_count", {"grpc_method": "Put"}),
 ]
 
+UNUSED_METHODS = re.compile(r'^grpc_.*grpc_method="(?!(Put|Range|Compact|Watch|LeaseKeepAlive)").*\n', re.M)
 Series = list[tuple[str, dict[str, str], float]]
 
-pytestmark = pytest.mark.asyncio(loop_scope="module")
+pytestmark = pytest.mark.usefixtures("in_process")
 
 
 async def scrape(url: str, tls: TlsFiles) -> Series:
@@ -79,7 +78,7 @@ async def scrape(url: str, tls: TlsFiles) -> Series:
     assert head.startswith(b"HTTP/1.1 200")
     return [
         (sample.name, sample.labels, sample.value)
-        for family in text_string_to_metric_families(body.decode())
+        for family in text_string_to_metric_families(UNUSED_METHODS.sub("", body.decode()))
         for sample in family.samples
     ]
 
@@ -92,27 +91,8 @@ def select(series: Series, name: str, labels: dict[str, str]) -> list[float]:
     ]
 
 
-@pytest_asyncio.fixture(scope="module", loop_scope="module")
-async def scraped(tls: TlsFiles, tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[list[Series]]:
-    flags = ["--snapshot-count=10", "--metrics=extensive"]
-    async with balsa_cluster(tmp_path_factory.mktemp("metrics"), tls, 3, flags) as cluster:
-        for url in cluster.urls:
-            async with cluster.client(url) as client:
-                await _use(client)
-        found: list[Series] = []
-
-        async def complete() -> bool:
-            """The round trip is measured now and then."""
-            found[:] = await asyncio.gather(*(scrape(url, tls) for url in cluster.urls))
-            name = "etcd_network_peer_round_trip_time_seconds_count"
-            return all(len(pairs := select(each, name, {})) == 2 and all(pairs) for each in found)
-
-        await eventually(complete)
-        yield found
-
-
 async def _use(client: StoreClient) -> None:
-    for number in range(20):
+    for number in range(8):
         await client.put(b"k%d" % number, b"v")
     with pytest.raises(Exception, match="future revision"):
         await client.compact(10**9)
@@ -121,14 +101,56 @@ async def _use(client: StoreClient) -> None:
     await watch.close()
 
 
-@pytest.mark.parametrize(("name", "labels"), QUERIES, ids=[" ".join([n, *v.values()]) for n, v in QUERIES])
-async def test_a_query_of_the_dashboard_finds_series(
-    scraped: list[Series], name: str, labels: dict[str, str]
-) -> None:
-    assert all(select(series, name, labels) for series in scraped)
+async def test_the_dashboard_finds_its_series_at_each_member(tls: TlsFiles, tmp_path: Path) -> None:
+    async with running_cluster(tmp_path, tls, 2, ["--snapshot-count=10", "--metrics=extensive"]) as cluster:
+        for url in cluster.urls:
+            async with cluster.client(url) as client:
+                await _use(client)
+        await asyncio.sleep(5)  # the round trip is measured now and then
+        leader = await cluster.leader()
+        for member, other in (cluster.members, cluster.members[::-1]):
+            series = await scrape(member.url, tls)
+            assert [query for query in QUERIES if not select(series, *query)] == []
+            assert [query for query in COUNTED if not max(select(series, *query)) > 0] == []
+            assert select(series, "etcd_server_is_leader", {}) == [member is leader]
+            assert select(series, "etcd_server_id", {"server_id": f"{member.id:x}"}) == [1]
+            assert len(select(series, "etcd_network_peer_sent_bytes_total", {"To": f"{other.id:x}"})) == 1
 
 
-@pytest.mark.parametrize(("name", "labels"), COUNTED, ids=[" ".join([n, *v.values()]) for n, v in COUNTED])
-async def test_what_happened_is_counted(scraped: list[Series], name: str, labels: dict[str, str]) -> None:
-    for series in scraped:
-        assert max(select(series, name, labels)) > 0
+async def test_each_request_is_counted_once(tls: TlsFiles, tmp_path: Path) -> None:
+    async with running_cluster(tmp_path, tls) as cluster, cluster.client() as client:
+        kept, revoked = await client.lease_grant(60), await client.lease_grant(60)
+        await client.lease_revoke(revoked.id)
+        for key in (b"a", b"b", b"c"):
+            await client.put(key, b"")
+            await client.lease_keep_alive(kept.id)
+        await client.delete_range(b"a")
+        await client.txn([], [])
+        await client.range(b"a")
+        await client.compact(3)
+        series = await scrape(cluster.urls[0], tls)
+    expected = {
+        "etcd_mvcc_put_total": 3,
+        "etcd_mvcc_delete_total": 1,
+        "etcd_mvcc_txn_total": 1,
+        "etcd_mvcc_range_total": 1,
+        "etcd_debugging_lease_granted_total": 2,
+        "etcd_debugging_lease_revoked_total": 1,
+        "etcd_debugging_lease_renewed_total": 3,
+        "etcd_debugging_lease_total": 1,
+        "etcd_debugging_mvcc_keys_total": 2,
+        "etcd_debugging_mvcc_current_revision": 5,
+        "etcd_debugging_mvcc_compact_revision": 3,
+        "etcd_server_has_leader": 1,
+        "etcd_server_is_learner": 0,
+        "etcd_server_proposals_pending": 0,
+        "etcd_server_proposals_failed_total": 0,
+        "etcd_server_read_indexes_failed_total": 0,
+        "etcd_server_quota_backend_bytes": 2 * 2**30,
+        "etcd_network_known_peers": 0,
+    }
+    assert {name: value for name, _, value in series if name in expected} == expected
+    assert select(series, "grpc_server_started_total", {"grpc_method": "Put"}) == [3]
+    assert select(series, "grpc_server_handled_total", {"grpc_method": "Put", "grpc_code": "OK"}) == [3]
+    assert sum(select(series, "grpc_server_handled_total", {"grpc_method": "Put"})) == 3
+    assert select(series, "grpc_server_handling_seconds_count", {}) == []

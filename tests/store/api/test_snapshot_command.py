@@ -10,13 +10,16 @@ import pytest
 from store.api import etcd_restore, main, snapshot_command
 from store.client.errors import Compacted
 from store.client.watch import Watch
+from tests.store.members import Cluster, ready, running_cluster
+from tests.store.tls_files import TlsFiles
 
-from ..conftest import BalsaCluster, TlsFiles, balsa_cluster, wait_ready
+pytestmark = pytest.mark.usefixtures("in_process")
+
 
 Run = list[str]
 
 
-def save(cluster: BalsaCluster, target: Path) -> Run:
+def save(cluster: Cluster, target: Path) -> Run:
     tls = cluster.tls
     return [
         *("snapshot", "save", str(target), "--endpoint", cluster.urls[0], "--cacert", str(tls.ca)),
@@ -29,12 +32,12 @@ async def test_save_and_restore_into_a_new_cluster(
 ) -> None:
     file = tmp_path / "snapshot"
     (tmp_path / "old").mkdir()
-    async with balsa_cluster(tmp_path / "old", tls) as old, old.client() as client:
+    async with running_cluster(tmp_path / "old", tls) as old, old.client() as client:
         lease = await client.lease_grant(1000)
-        for number in range(300):
-            await client.put(b"k%03d" % number, b"v" * 1000, lease=lease.id if number == 0 else 0)
+        for number in range(30):
+            await client.put(b"k%03d" % number, b"v" * 10_000, lease=lease.id if number == 0 else 0)
         await client.delete_range(b"k001")
-        await client.compact(100)
+        await client.compact(10)
         revision = (await client.range(b"k000")).revision
         assert await asyncio.to_thread(main.main, save(old, file)) == 0
     assert main.main(["snapshot", "status", str(file)]) == 0
@@ -42,8 +45,8 @@ async def test_save_and_restore_into_a_new_cluster(
     assert (printed[1], printed[3]) == (str(revision), str(file.stat().st_size))
 
     (tmp_path / "new").mkdir()
-    new = BalsaCluster(tmp_path / "new", tls, 3)
-    initial = new.members[0]._argv[new.members[0]._argv.index("--initial-cluster") + 1]
+    new = Cluster(tmp_path / "new", tls, 3)
+    initial = new.initial_cluster
     for member in new.members:
         directory = str(tmp_path / "new" / member.name)
         argv = ["snapshot", "restore", str(file), "--name", member.name, "--data-dir", directory]
@@ -56,9 +59,9 @@ async def test_save_and_restore_into_a_new_cluster(
         for member in new.members:
             await member.start()
         async with new.client() as client:
-            await wait_ready(client, new.members[0].process)
+            await ready(client)
             found = await client.range(b"k", b"l")
-            assert (found.revision, found.count) == (revision, 299)
+            assert (found.revision, found.count) == (revision, 29)
             assert (await client.range(b"k001", revision=revision - 1)).count == 1  # history too
             assert (await client.lease_time_to_live(lease.id, keys=True)).keys == [b"k000"]
             assert (await client.put(b"more", b"")).revision == revision + 1
@@ -70,14 +73,14 @@ async def test_save_and_restore_into_a_new_cluster(
 async def test_a_bumped_revision_makes_watchers_read_again(tls: TlsFiles, tmp_path: Path) -> None:
     file = tmp_path / "snapshot"
     (tmp_path / "old").mkdir()
-    async with balsa_cluster(tmp_path / "old", tls) as old, old.client() as client:
+    async with running_cluster(tmp_path / "old", tls) as old, old.client() as client:
         lease = await client.lease_grant(1000)
         await client.put(b"leased", b"v", lease=lease.id)
         saved = (await client.put(b"kept", b"v")).revision
         assert await asyncio.to_thread(main.main, save(old, file)) == 0
         remembered = (await client.put(b"lost", b"v")).revision
     (tmp_path / "new").mkdir()
-    new = BalsaCluster(tmp_path / "new", tls, 1)
+    new = Cluster(tmp_path / "new", tls, 1)
     [member] = new.members
     argv = ["snapshot", "restore", str(file), f"--name={member.name}", "--bump-revision=1000"]
     argv += [f"--data-dir={tmp_path / 'new' / member.name}", f"--initial-cluster={new.initial_cluster}"]
@@ -86,7 +89,7 @@ async def test_a_bumped_revision_makes_watchers_read_again(tls: TlsFiles, tmp_pa
     try:
         await member.start()
         async with new.client() as client:
-            await wait_ready(client, member.process)
+            await ready(client)
             with pytest.raises(Compacted):
                 await asyncio.wait_for(_drain(client.watch(b"kept", start_revision=remembered + 1)), 30)
             await client.lease_revoke(lease.id)
@@ -120,7 +123,7 @@ async def test_a_damaged_file_is_refused(
     tls: TlsFiles, tmp_path: Path, damage: object, why: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     file = tmp_path / "snapshot"
-    async with balsa_cluster(tmp_path, tls) as cluster, cluster.client() as client:
+    async with running_cluster(tmp_path, tls) as cluster, cluster.client() as client:
         await client.put(b"k", b"v" * 1000)
         assert await asyncio.to_thread(snapshot_command.main, save(cluster, file)[1:]) == 0
     file.write_bytes(damage(file.read_bytes()))  # type: ignore[operator]

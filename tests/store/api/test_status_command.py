@@ -11,6 +11,9 @@ import pytest
 
 from store.api import main
 from store.api.status_command import size
+from store.client import Unavailable
+from tests.store.in_memory import MemoryStore, status
+from tests.store.members import running_cluster
 from tests.waiting import eventually
 
 from ..conftest import TlsFiles, balsa_cluster
@@ -67,7 +70,89 @@ def test_without_credentials(capsys: pytest.CaptureFixture[str]) -> None:
 
 @pytest.mark.parametrize(
     ("size_bytes", "text"),
-    [(0, "0 B"), (9, "9 B"), (999, "999 B"), (1000, "1.0 kB"), (20480, "20 kB"), (2_147_483_648, "2.1 GB")],
+    [
+        *((0, "0 B"), (9, "9 B"), (999, "999 B"), (1000, "1.0 kB"), (1049, "1.0 kB"), (1051, "1.1 kB")),
+        *(
+            (9949, "9.9 kB"),
+            (9951, "10 kB"),
+            (20480, "20 kB"),
+            (999_000, "999 kB"),
+            (2_147_483_648, "2.1 GB"),
+        ),
+        *((5 * 10**12, "5.0 TB"), (5 * 10**15, "5000 TB")),
+    ],
 )
 def test_sizes(size_bytes: int, text: str) -> None:
     assert size(size_bytes) == text
+
+
+URLS = ["https://a:1", "https://b:2", "https://c:3"]
+USUAL = {
+    "cluster_id": 7,
+    "leader": 0xAB,
+    "revision": 5,
+    "raft_term": 2,
+    "raft_index": 9,
+    "raft_applied_index": 8,
+}
+
+
+@pytest.fixture
+def three(monkeypatch: pytest.MonkeyPatch, tls: TlsFiles) -> list[str]:
+    MemoryStore(monkeypatch).statuses = {
+        URLS[0]: status(**USUAL, member_id=0xAB, db_size_bytes=20480, is_learner=False, errors=[]),
+        URLS[1]: status(**USUAL, member_id=0xC, db_size_in_use_bytes=3, is_learner=True, errors=["x", "y"]),
+        URLS[2]: Unavailable("refused"),
+    }
+    return [*flags(tls, URLS), "--no-cluster"]
+
+
+def test_the_table_is_etcdctls(three: list[str], capsys: pytest.CaptureFixture[str]) -> None:
+    assert main.main(three) == 1
+    rule = "+-------------+----+---------+---------+-----------+------------+-----------+------------+"
+    rule += "--------------------+--------+"
+    out, err = capsys.readouterr()
+    assert err == "https://c:3 does not answer: refused\n"
+    assert out.splitlines() == [
+        rule,
+        "|  ENDPOINT   | ID | VERSION | DB SIZE | IS LEADER | IS LEARNER | RAFT TERM | RAFT INDEX |"
+        " RAFT APPLIED INDEX | ERRORS |",
+        rule,
+        "| https://a:1 | ab |   3.6.0 |   20 kB |      true |      false |         2 |          9 |"
+        "                  8 |        |",
+        "| https://b:2 |  c |   3.6.0 |     0 B |     false |       true |         2 |          9 |"
+        "                  8 |   x, y |",
+        rule,
+    ]
+
+
+def test_the_json_is_etcdctls(three: list[str], capsys: pytest.CaptureFixture[str]) -> None:
+    main.main([*three, "-o", "json"])
+    (line,) = capsys.readouterr().out.splitlines()
+    leader, learner = orjson.loads(line)
+    assert learner["Status"].keys() - leader["Status"].keys() == {"isLearner", "errors"}
+    assert learner == {
+        "Endpoint": "https://b:2",
+        "Status": {
+            "header": {"cluster_id": 7, "member_id": 12, "revision": 5, "raft_term": 2},
+            "version": "3.6.0",
+            "dbSize": 0,
+            "dbSizeInUse": 3,
+            "leader": 171,
+            "isLearner": True,
+            "raftIndex": 9,
+            "raftTerm": 2,
+            "raftAppliedIndex": 8,
+            "errors": ["x", "y"],
+        },
+    }
+
+
+@pytest.mark.usefixtures("in_process")
+async def test_one_member_names_the_others(
+    tls: TlsFiles, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    async with running_cluster(tmp_path, tls, 2) as cluster:
+        await asyncio.sleep(1)
+        assert await asyncio.to_thread(main.main, [*flags(tls, cluster.urls[:1]), "-o", "json"]) == 0
+    assert {each["Endpoint"] for each in orjson.loads(capsys.readouterr().out)} == set(cluster.urls)

@@ -12,6 +12,7 @@ from hypothesis import strategies as st
 from store.client import Compare, InvalidArgument, Op, OutcomeUnknown, StoreError, channel_codec
 from store.client import channel_frames as frames
 from store.mvcc import messages as kv
+from tests.store.members import running_cluster
 from tests.waiting import eventually
 
 from ..conftest import balsa_cluster
@@ -42,8 +43,8 @@ async def channel_of(client):
 
 
 @pytest.fixture
-async def store(tmp_path, tls):
-    async with balsa_cluster(tmp_path, tls, 1) as cluster:
+async def store(in_process, tmp_path, tls):
+    async with running_cluster(tmp_path, tls, 1) as cluster:
         yield cluster
 
 
@@ -64,7 +65,7 @@ async def test_it_answers_as_the_gateway_does(store, tmp_path_factory, tls, monk
         by_channel = await outcomes(client)
         assert channel._number - before == len(OPERATIONS)
     monkeypatch.setattr(channel_codec, "MAX_CALL_BYTES", 0)
-    async with balsa_cluster(tmp_path_factory.mktemp("other"), tls, 1) as other, other.client() as client:
+    async with running_cluster(tmp_path_factory.mktemp("other"), tls, 1) as other, other.client() as client:
         assert by_channel == await outcomes(client)
 
 
@@ -77,8 +78,14 @@ async def test_each_of_many_calls_gets_its_own_answer(store):
     assert [each.kvs[0].value for each in found] == keys
 
 
-async def test_a_write_without_an_answer_has_an_unknown_outcome(store):
-    process = store.members[0].process
+@pytest.fixture
+async def as_process(tmp_path, tls):
+    async with balsa_cluster(tmp_path, tls, 1) as cluster:
+        yield cluster
+
+
+async def test_a_write_without_an_answer_has_an_unknown_outcome(as_process):
+    store, process = as_process, as_process.members[0].process
     async with store.client(request_timeout_s=2) as hasty, store.client(request_timeout_s=60) as slow:
         channels = [await channel_of(each) for each in (hasty, slow)]
         process.send_signal(signal.SIGSTOP)

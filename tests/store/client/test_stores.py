@@ -1,5 +1,4 @@
-"""The client against Balsa's store and, where one is installed, a real etcd: the same cases, the same
-results."""
+"""The client against a member. `test_stores_as_processes` gives the same cases to three, and to a real etcd."""
 
 from __future__ import annotations
 
@@ -20,21 +19,16 @@ from store.client import (
     WatchResponse,
     prefix_end,
 )
+from tests.store.members import running_cluster
+from tests.store.tls_files import TlsFiles
 from tests.waiting import eventually
-
-from ..conftest import TlsFiles, balsa_cluster, needs_etcd, real_etcd
 
 DEADLINE_S = 10.0
 
 
-@pytest.fixture(params=["balsa", "three balsas", pytest.param("etcd", marks=needs_etcd)])
-async def client(request: pytest.FixtureRequest, tmp_path: Path, tls: TlsFiles) -> AsyncIterator[StoreClient]:
-    if request.param == "etcd":
-        async with real_etcd(tmp_path, tls) as url, StoreClient([url], tls.client_context()) as client:
-            yield client
-        return
-    size = 3 if request.param == "three balsas" else 1
-    async with balsa_cluster(tmp_path, tls, size) as cluster, cluster.client() as client:
+@pytest.fixture
+async def client(in_process: None, tmp_path: Path, tls: TlsFiles) -> AsyncIterator[StoreClient]:
+    async with running_cluster(tmp_path, tls) as cluster, cluster.client() as client:
         yield client
 
 

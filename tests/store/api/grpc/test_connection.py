@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 from store.api.grpc import connection as c
 from store.api.grpc.connection import Connection
 from store.api.grpc.events import ConnectionFailed, DataReceived, Event, RequestStarted, StreamReset
-from store.api.grpc.header_block import MAX_BLOCK_BYTES, RESPONSE, TRAILERS_OK
+from store.api.grpc.header_block import RESPONSE, TRAILERS_OK
 from store.component import http2_frames as f
 
 HEADERS = [
@@ -210,47 +210,6 @@ def test_calls_that_were_reset_count_until_they_end() -> None:
     assert (server.running, refused) == (2, 8)
 
 
-FAULTS = {
-    "no preface": b"GET / HTTP/1.1\r\n\r\n",
-    "no settings": f.PREFACE + f.frame(f.PING, 0, 0, bytes(8)),
-    "a frame too large": PREFACE + b"\x00\x40\x01\x00\x00\x00\x00\x00\x01",
-    "an even stream": PREFACE + f.frame(f.HEADERS, f.END_HEADERS, 2, BLOCK),
-    "data on an idle stream": PREFACE + f.frame(f.DATA, 0, 1, b"x"),
-    "reset of an idle stream": PREFACE + f.reset(7, f.ErrorCode.CANCEL),
-    "data on stream 0": PREFACE + f.frame(f.DATA, 0, 0, b"x"),
-    "settings on a stream": PREFACE + f.frame(f.SETTINGS, 0, 1, b""),
-    "settings of a wrong size": PREFACE + f.frame(f.SETTINGS, 0, 0, b"12345"),
-    "a ping of a wrong size": PREFACE + f.frame(f.PING, 0, 0, b"1"),
-    "an empty window update": PREFACE + f.window_update(0, 0),
-    "a window overflow": PREFACE + f.window_update(0, 2**31 - 1),
-    "a push": PREFACE + f.frame(f.PUSH_PROMISE, 0, 1, b""),
-    "a bad header block": PREFACE + f.frame(f.HEADERS, f.END_HEADERS, 1, b"\xff\xff\xff\xff\xff"),
-    "an unfinished header block": PREFACE + f.frame(f.HEADERS, 0, 1, BLOCK) + f.frame(f.DATA, 0, 1, b"x"),
-    "a continuation of nothing": PREFACE + f.frame(f.CONTINUATION, f.END_HEADERS, 1, BLOCK),
-    "padding beyond the frame": PREFACE + f.frame(f.HEADERS, f.END_HEADERS | f.PADDED, 1, b"\x09x"),
-    "data after the end": PREFACE
-    + f.frame(f.HEADERS, f.END_HEADERS | f.END_STREAM, 1, BLOCK)
-    + f.frame(f.DATA, 0, 1, b"x"),
-    "an endless header block": PREFACE
-    + f.frame(f.HEADERS, 0, 1, b"\x00\x01a\x01b" * 1000)
-    + f.frame(f.CONTINUATION, 0, 1, b"\x00\x01a\x01b" * 3000) * (MAX_BLOCK_BYTES // 15_000 + 1),
-    "more data than the window": PREFACE
-    + f.frame(f.HEADERS, f.END_HEADERS, 1, BLOCK)
-    + f.frame(f.DATA, 0, 1, bytes(16_384)) * (c.STREAM_WINDOW_BYTES // 16_384 + 1),
-}
-
-
-@pytest.mark.parametrize("data", FAULTS.values(), ids=FAULTS)
-def test_faults_end_the_connection(data: bytes) -> None:
-    server = Connection()
-    events = server.receive(data)
-    assert isinstance(events[-1], ConnectionFailed)
-    goaway_kind = f.GOAWAY
-    kinds = list(_kinds(server.take_output()))
-    assert kinds[-1] == goaway_kind
-    assert server.receive(PREFACE) == []
-
-
 MALFORMED = {
     "no path": b"\x83\x87",
     "upper case": BLOCK + b"\x00\x01A\x01b",
@@ -266,14 +225,6 @@ def test_a_malformed_request_costs_only_its_stream(block: bytes) -> None:
     assert server.receive(f.frame(f.HEADERS, f.END_HEADERS, 1, block)) == []
     assert f.reset(1, f.ErrorCode.PROTOCOL_ERROR) in server.take_output()
     assert server.receive(f.frame(f.HEADERS, f.END_HEADERS, 3, BLOCK))
-
-
-def _kinds(output: bytes) -> list[int]:
-    kinds, position = [], 0
-    while position < len(output):
-        kinds.append(output[position + 3])
-        position += f.HEAD_BYTES + int.from_bytes(output[position : position + 3], "big")
-    return kinds
 
 
 some_frames = st.builds(

@@ -137,6 +137,19 @@ RECORD_FIELDS = {
     "lease": -5,
 }
 
+STATUS = m.StatusResponse(
+    version="3.6.0",
+    db_size_bytes=11,
+    leader=12,
+    raft_index=13,
+    raft_term=14,
+    raft_applied_index=15,
+    errors=["e", "f"],
+    is_learner=True,
+    quota_bytes=16,
+    downgrade_target="3.5",
+)
+
 RESPONSES: dict[str, tuple[bytes, Message]] = {
     "range": (
         encode.kv(HEADER, kv.RangeResponse(7, [RECORD, DELETED], True, 200)),
@@ -205,6 +218,44 @@ RESPONSES: dict[str, tuple[bytes, Message]] = {
             header=HEADER_FIELDS, perm=[{"permType": "WRITE", "key": b"k", "range_end": b"z"}]
         ),
     ),
+    "compaction": (encode.kv(HEADER, kv.CompactionResponse(7)), pb.CompactionResponse(header=HEADER_FIELDS)),
+    "lease with keys": (
+        encode.time_to_live(HEADER, m.LeaseTimeToLiveResponse(5, 8, 9, [b"k", b"l"])),
+        pb.LeaseTimeToLiveResponse(header=HEADER_FIELDS, ID=5, TTL=8, grantedTTL=9, keys=[b"k", b"l"]),
+    ),
+    "leases": (
+        encode.leases(HEADER, m.LeasesResponse([4, 5])),
+        pb.LeaseLeasesResponse(header=HEADER_FIELDS, leases=[{"ID": 4}, {"ID": 5}]),
+    ),
+    "hash of all": (
+        encode.hash_all(HEADER, m.HashResponse(9, 4, 7)),
+        pb.HashResponse(header=HEADER_FIELDS, hash=9),
+    ),
+    "status": (
+        encode.status(HEADER, STATUS),
+        pb.StatusResponse(
+            header=HEADER_FIELDS,
+            version="3.6.0",
+            dbSize=11,
+            leader=12,
+            raftIndex=13,
+            raftTerm=14,
+            raftAppliedIndex=15,
+            errors=["e", "f"],
+            dbSizeInUse=11,
+            isLearner=True,
+        ),
+    ),
+    "a cancelled watch": (
+        encode.watch_start(HEADER, WatchResponse(3, 7, canceled=True, compact_revision=5, cancel_reason="r")),
+        pb.WatchResponse(
+            header=HEADER_FIELDS, watch_id=3, canceled=True, compact_revision=5, cancel_reason="r"
+        ),
+    ),
+    "users": (
+        auth_rows.response(HEADER, a.NamesResponse(["a", "b"])),
+        pb.AuthUserListResponse(header=HEADER_FIELDS, users=["a", "b"]),
+    ),
     "token": (
         auth_rows.response(HEADER, a.TokenResponse("t")),
         pb.AuthenticateResponse(header=HEADER_FIELDS, token="t"),
@@ -222,6 +273,25 @@ def known(message: Message) -> Message:
 def test_responses(name: str) -> None:
     ours, theirs = RESPONSES[name]
     assert known(type(theirs).FromString(ours)) == theirs
+
+
+@pytest.mark.parametrize(
+    ("ours", "end"),
+    [
+        pytest.param(encode.status(HEADER, STATUS), b"Z\x053.6.0`\x10j\x07\x08\x01\x12\x033.5", id="status"),
+        pytest.param(encode.hash_kv(HEADER, m.HashResponse(9, 4, 7)), b"\x20\x07", id="hash_revision"),
+        pytest.param(
+            encode.snapshot_blob(HEADER, 5, b"b", "v"), b"\x10\x05\x1a\x01b\x22\x01v", id="snapshot"
+        ),
+        pytest.param(encode.downgrade(HEADER, m.DowngradeResponse("3.5")), b"\x12\x033.5", id="downgrade"),
+        pytest.param(
+            auth_rows.response(HEADER, a.AuthStatusResponse(True, 9)), b"\x10\x01\x18\x09", id="auth"
+        ),
+    ],
+)
+def test_fields_that_are_newer_than_the_compiled_messages(ours: bytes, end: bytes) -> None:
+    assert ours.startswith(HEADER)
+    assert ours.endswith(end)
 
 
 def test_members() -> None:

@@ -1,0 +1,202 @@
+"""A gRPC connection to a member, whatever the methods: bad messages, pings, bounds, and the member's stop."""
+
+from __future__ import annotations
+
+import asyncio
+
+import h2.events
+import pytest
+from aetcd.rpc import rpc_pb2 as pb
+
+from store.api.grpc import server
+from store.api.grpc.keepalive import PingPolicy
+from store.api.service import StoreService
+from tests.ports import free_port
+from tests.store.api.grpc.peer import Peer, Refused, framed
+from tests.store.api.grpc.test_methods import refusal
+from tests.store.members import Cluster
+
+pytestmark = pytest.mark.usefixtures("in_process")
+GET = framed(pb.RangeRequest(key=b"k"))
+
+
+@pytest.fixture
+async def member(in_process, tmp_path, tls):
+    """A store for development: no flag of TLS, and no other member."""
+    cluster = Cluster(tmp_path, tls, 1)
+    (member,) = cluster.members
+    member.argv = [
+        *(f"--data-dir={member.data_dir}", "--max-concurrent-connections=2"),
+        f"--listen-client-urls=http://127.0.0.1:{member.port}",
+        f"--listen-peer-urls=https://127.0.0.1:{free_port()}",
+    ]
+    async with cluster.running():
+        yield member
+
+
+@pytest.fixture
+async def peer(member):
+    return await Peer.connect(member.port, None)
+
+
+async def test_bad_requests_cost_only_their_call(peer) -> None:
+    too_large = "grpc: received message larger than max (2097153 vs. 2097152)"
+    for path, body, headers, expected in (
+        ("Range", GET, {"content-type": "text/plain"}, (415, "")),
+        ("Range", GET, {"content-type": "application/atom"}, (415, "")),
+        ("Range", GET, {":method": "GET"}, (405, "")),
+        ("Range", GET, {":method": "PUT"}, (405, "")),
+        ("/etcdserverpb.KV/Nope", GET, {}, (12, "unknown method Nope for service etcdserverpb.KV")),
+        ("Range", b"", {}, (13, "unexpected EOF")),
+        ("Range", GET[:4], {}, (13, "unexpected EOF")),
+        ("Range", GET[:-1], {}, (13, "unexpected EOF")),
+        ("Range", b"\0\0\x20\0\0", {}, (13, "unexpected EOF")),
+        ("Range", b"\0\0\x20\0\1", {}, (8, too_large)),
+        ("Range", b"\1" + GET[1:], {}, (12, "grpc: Decompressor is not installed for grpc-encoding")),
+        ("Range", framed(b""), {}, (3, "etcdserver: key is not provided")),
+    ):
+        assert await refusal(peer.read(peer.open(path, body, end=True, **headers))) == expected, (
+            body,
+            headers,
+        )
+    code, why = await refusal(peer.raw("Range", b"\x0f\xff"))
+    assert (code, why.startswith("grpc: error unmarshalling request: ")) == (13, True)
+    assert (await peer.call("Range", {"content-type": "application/grpc+proto"}, key=b"k")).count == 0
+
+
+async def test_a_message_may_come_byte_by_byte(peer) -> None:
+    stream = peer.open("Range")
+    for byte in GET:
+        assert not peer.data[stream]
+        peer.send(stream, bytes((byte,)))
+        await asyncio.sleep(0.01)
+    assert pb.RangeResponse.FromString(await peer.read(stream)).header.revision == 1
+    assert await peer.read(stream) is None
+    assert [each.error_code for each in peer.seen(h2.events.StreamReset)] == [0], "it need not send the rest"
+
+
+async def test_a_defect_is_an_internal_error(peer, monkeypatch) -> None:
+    monkeypatch.setattr(StoreService, "header", lambda *_: 1 / 0)
+    for name in ("Range", "Status"):
+        assert await refusal(peer.raw(name, pb.RangeRequest(key=b"k"))) == (13, "internal error")
+
+
+async def test_the_largest_request(peer) -> None:
+    await peer.call("Put", key=b"k", value=bytes(1536 * 1024 - 100))
+    assert len((await peer.call("Range", key=b"k")).kvs[0].value) == 1536 * 1024 - 100
+    assert await refusal(peer.call("Put", key=b"k", value=bytes(1536 * 1024))) == (
+        3,
+        "etcdserver: request is too large",
+    )
+
+
+async def test_half_received_requests_are_bounded(peer, monkeypatch) -> None:
+    monkeypatch.setattr(server, "BUFFER_BYTES", 100)
+    body = framed(pb.PutRequest(key=b"k", value=bytes(200)))
+
+    async def is_served() -> bool:
+        await asyncio.sleep(0.01)
+        try:
+            return bool(await peer.call("Status"))
+        except Refused as error:
+            assert error.args == (8, "etcdserver: too many requests")  # noqa: PT017
+            return False
+
+    for end in (
+        lambda stream: peer.send(stream, body[101:], end=True),
+        peer.cancel,
+        lambda stream: peer.send(stream, b"", True),
+    ):
+        stream = peer.open("Put", body[:100])
+        assert await is_served()
+        peer.send(stream, body[100:101])
+        assert not await is_served()
+        end(stream)
+        assert await is_served()
+
+
+async def test_answers_that_wait_for_a_window_are_bounded(peer, monkeypatch) -> None:
+    monkeypatch.setattr(server, "QUEUE_BYTES", 100_000)
+    await peer.call("Put", key=b"k", value=bytes(100_000))
+    peer.answers = False
+    streams = []
+    for _ in range(3):
+        peer.http.clear_outbound_data_buffer()  # its window updates
+        streams.append(peer.open("Range", GET, end=True))
+        await asyncio.sleep(0.01)
+    assert [stream in peer.ended for stream in streams] == [False, False, True]
+    assert await refusal(peer.read(streams[2])) == (8, "etcdserver: too many requests")
+
+
+async def test_a_silent_client_is_pinged_after_a_minute_and_has_20_s_to_answer(peer) -> None:
+    async def after(seconds: float) -> tuple[int, bool]:
+        await asyncio.sleep(seconds)
+        return len(peer.seen(h2.events.PingReceived)), peer.is_closed
+
+    assert await after(59.9) == (0, False)
+    assert await after(4.2) == (1, False)
+    peer.answers = False
+    assert await after(59) == (1, False)
+    assert await after(5) == (2, False)
+    assert await after(15) == (2, False)
+    assert await after(9) == (2, True)
+
+
+async def test_a_client_that_pings_too_often_is_sent_away(peer) -> None:
+    async def ping(count: int) -> None:
+        for _ in range(count):
+            peer.http.ping(bytes(8))
+            peer.flush()
+            await asyncio.sleep(0.01)
+
+    await ping(3)
+    await peer.call("Status")  # an answer forgives
+    await ping(3)
+    assert not peer.is_closed
+    await ping(1)
+    (end,) = peer.seen(h2.events.ConnectionTerminated)
+    assert (end.error_code, end.additional_data, peer.is_closed) == (11, b"too_many_pings", True)
+
+
+@pytest.mark.parametrize(
+    ("calls", "pause_s", "allowed"), [(1, 5, True), (1, 4.5, False), (0, 7200, True), (0, 7199.5, False)]
+)
+def test_how_often_a_client_may_ping(calls: int, pause_s: float, allowed: bool) -> None:
+    policy = PingPolicy()
+    assert [policy.allows(number * pause_s, calls) for number in range(5)] == [True] * 3 + [allowed] * 2
+
+
+async def test_connections_are_bounded_and_a_silent_one_is_closed(member) -> None:
+    reader, writer = await asyncio.open_connection("127.0.0.1", member.port)
+    writer.write(b"PRI * HTTP")
+    peers = [await Peer.connect(member.port, None) for _ in range(3)]
+    await asyncio.sleep(9.9)
+    assert [each.is_closed for each in peers] == [False, False, True]
+    assert not reader.at_eof()
+    await asyncio.sleep(0.2)
+    assert reader.at_eof()
+    writer.close()
+
+
+async def test_http_1_on_the_same_port(member) -> None:
+    reader, writer = await asyncio.open_connection("127.0.0.1", member.port)
+    writer.write(b"P")
+    await asyncio.sleep(0.01)
+    writer.write(b"OST /v3/kv/range HTTP/1.1\r\nConnection: close\r\nContent-Length: 2\r\n\r\n{}")
+    assert b"key is not provided" in await reader.read()
+    writer.close()
+    assert (member.data_dir / "peer-tls").stat().st_mode & 0o777 == 0o700
+
+
+async def test_a_member_that_stops_ends_its_streams_and_says_so(member, peer) -> None:
+    watch = peer.open("Watch")
+    await asyncio.sleep(0.01)
+    received = bytearray()
+    peer.data_received = received.extend  # h2 takes nothing after a GOAWAY
+    began_s = asyncio.get_running_loop().time()
+    assert await member.terminate() == 0
+    assert asyncio.get_running_loop().time() - began_s < 1
+    await asyncio.sleep(0.01)
+    assert received.startswith(b"\0\0\x08\x07\0\0\0\0\0" + watch.to_bytes(4, "big") + bytes(4))
+    assert b"etcdserver: server stopped" in received
+    assert peer.is_closed

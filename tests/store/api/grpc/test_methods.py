@@ -1,0 +1,249 @@
+"""What a member answers to each of etcd's methods over gRPC."""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+
+import pytest
+from aetcd.rpc import kv_pb2
+from aetcd.rpc import rpc_pb2 as pb
+
+from tests.store.api.grpc.peer import Peer, Refused, framed
+from tests.store.members import running_cluster
+
+pytestmark = pytest.mark.usefixtures("in_process")
+
+
+@pytest.fixture
+async def peer(in_process, tmp_path, tls):
+    async with running_cluster(tmp_path, tls) as cluster:
+        yield await Peer.connect(cluster.members[0].port, tls.client_context())
+
+
+async def refusal(call) -> tuple[int, str]:
+    with pytest.raises(Refused) as caught:
+        await call
+    return caught.value.args
+
+
+def field(number: int, data: bytes) -> bytes:
+    return bytes((number << 3 | 2, len(data))) + data
+
+
+def after_header(message: bytes) -> bytes:
+    assert message[0] == 0x0A
+    return message[2 + message[1] :]
+
+
+async def test_a_long_range_whole_and_in_pieces(peer) -> None:
+    keys = [b"%04d" % number for number in range(1001)]
+    for at in range(0, len(keys), 128):
+        await peer.call("Txn", success=[{"request_put": {"key": key}} for key in keys[at : at + 128]])
+    whole = await peer.call("Range", key=b"0", range_end=b"9")
+    assert ([each.key for each in whole.kvs], whole.count, whole.header.revision) == (keys, 1001, 9)
+    for limit, sizes in ((0, [500, 500, 1]), (1000, [500, 500]), (3, [3])):
+        request = framed(pb.RangeRequest(key=b"0", range_end=b"9", limit=limit))
+        stream, pieces = peer.open("/etcdserverpb.KV/RangeStream", request, end=True), []
+        while (message := await peer.read(stream)) is not None:
+            pieces.append(pb.ResponseOp.FromString(message).response_range)  # also field 1
+        assert [len(each.kvs) for each in pieces] == sizes
+        assert [each.key for piece in pieces for each in piece.kvs] == keys[: limit or None]
+        assert (pieces[-1].count, pieces[-1].more, pieces[-1].header.revision) == (1001, bool(limit), 9)
+
+
+async def test_many_watches_on_one_stream(peer) -> None:
+    stream = peer.open("Watch")
+
+    async def answer_to(**request):
+        peer.send(stream, framed(pb.WatchRequest(**request)))
+        return pb.WatchResponse.FromString(await peer.read(stream))
+
+    for number, key in enumerate((b"a", b"b")):
+        created = await answer_to(create_request={"key": key})
+        assert (created.watch_id, created.created, created.canceled) == (number, True, False)
+    for number, key in ((1, b"b"), (0, b"a")):
+        await peer.call("Put", key=key, value=bytes(100_000))  # more than a window
+        response = pb.WatchResponse.FromString(await peer.read(stream))
+        assert (response.watch_id, [each.kv.key for each in response.events]) == (number, [key])
+    cancelled = await answer_to(cancel_request={"watch_id": 1})
+    assert (cancelled.watch_id, cancelled.created, cancelled.canceled) == (1, False, True)
+    progress = await answer_to(progress_request={})
+    assert (progress.watch_id, progress.header.revision) == (-1, 3)
+    peer.send(stream, b"", end=True)
+    assert await peer.read(stream) is None
+
+
+async def test_a_lease_lives_as_long_as_it_is_renewed(peer) -> None:
+    assert (await peer.call("LeaseGrant", TTL=1, ID=6)).TTL == 2  # 1.5 election timeouts, rounded up
+    await peer.call("LeaseGrant", TTL=10, ID=7)
+    await peer.call("Put", key=b"k", lease=7)
+    await asyncio.sleep(6.5)
+    left = await peer.call("LeaseTimeToLive", ID=7, keys=True)
+    assert (left.TTL, left.grantedTTL, left.keys) == (4, 10, [b"k"])
+    stream = peer.open("LeaseKeepAlive")
+    for lease, ttl_s in ((7, 10), (6, 0)):
+        peer.send(stream, framed(pb.LeaseKeepAliveRequest(ID=lease)))
+        answer = pb.LeaseKeepAliveResponse.FromString(await peer.read(stream))
+        assert (lease, ttl_s) == (answer.ID, answer.TTL)
+    peer.send(stream, b"", end=True)
+    assert await peer.read(stream) is None
+    await asyncio.sleep(9.9)
+    assert [each.ID for each in (await peer.call("LeaseLeases")).leases] == [7]
+    await asyncio.sleep(0.7)
+    assert (await peer.call("Range", key=b"k")).count == 0
+    gone = await peer.call("LeaseTimeToLive", ID=7)
+    assert (gone.TTL, gone.grantedTTL) == (-1, 0)
+
+
+async def test_a_lock_waits_and_a_client_that_gives_up_leaves_the_queue(peer) -> None:
+    for lease in (10, 11, 12):
+        await peer.call("LeaseGrant", TTL=60, ID=lease)
+    holder, hasty, waiter = (
+        peer.open("/v3lockpb.Lock/Lock", framed(field(1, b"l") + bytes((0x10, lease))), end=True)
+        for lease in (10, 11, 12)
+    )
+    assert after_header(await peer.read(holder)) == field(2, b"l/a")
+    peer.cancel(hasty)
+    await asyncio.sleep(1)
+    assert not peer.data[waiter]
+    await peer.raw("/v3lockpb.Lock/Unlock", field(1, b"l/a"))
+    assert after_header(await peer.read(waiter)) == field(2, b"l/c")
+
+
+async def test_an_election(peer) -> None:
+    election = "/v3electionpb.Election/"
+    await peer.call("LeaseGrant", TTL=60, ID=10)
+    observer = peer.open(election + "Observe", framed(field(1, b"e")), end=True)
+    won = await peer.raw(election + "Campaign", field(1, b"e") + b"\x10\x0a" + field(3, b"one"))
+    leader = field(1, b"e") + field(2, b"e/a") + b"\x18\x02\x20\x0a"
+    assert after_header(won) == field(2, leader)
+    record = kv_pb2.KeyValue(key=b"e/a", value=b"one", create_revision=2, mod_revision=2, version=1, lease=10)
+    assert after_header(await peer.read(observer)) == field(2, record.SerializeToString())
+    assert after_header(await peer.raw(election + "Leader", field(1, b"e"))) == field(
+        2, record.SerializeToString()
+    )
+    await peer.raw(election + "Proclaim", field(1, leader) + field(2, b"two"))
+    assert b"two" in await peer.read(observer)
+    assert after_header(await peer.raw(election + "Resign", field(1, leader))) == b""
+    assert await refusal(peer.raw(election + "Leader", field(1, b"e"))) == (2, "election: no leader")
+
+
+async def test_maintenance(peer) -> None:
+    for value in (b"1", bytes(200_000)):
+        await peer.call("Put", key=b"k", value=value)
+    now, earlier = await peer.call("HashKV"), await peer.call("HashKV", revision=2)
+    assert (await peer.call("Hash")).hash == now.hash != earlier.hash
+    assert now.compact_revision == -1
+    await peer.call("Compact", revision=3, physical=True)
+    await peer.call("Defragment")
+    assert (await peer.call("HashKV")).compact_revision == 3
+    stream, pieces = peer.open("Snapshot", framed(b""), end=True), []
+    while (message := await peer.read(stream)) is not None:
+        pieces.append(pb.SnapshotResponse.FromString(message))
+    file = b"".join(each.blob for each in pieces)
+    assert hashlib.sha256(file[:-32]).digest() == file[-32:]
+    assert pieces[-1].remaining_bytes == 0
+    assert pieces[0].remaining_bytes == len(file) - len(pieces[0].blob)
+
+
+async def test_alarms_are_listed_by_member_and_kind(peer) -> None:
+    async def listed(**request):
+        return [(each.memberID, each.alarm) for each in (await peer.call("Alarm", **request)).alarms]
+
+    assert await listed(action="ACTIVATE", memberID=2**64 - 1, alarm="NOSPACE") == [(2**64 - 1, 1)]
+    assert await listed(action="ACTIVATE", memberID=1, alarm="CORRUPT") == [(1, 2)]
+    assert await listed() == [(1, 2), (2**64 - 1, 1)]
+    assert await listed(memberID=1) == await listed(alarm="CORRUPT") == [(1, 2)]
+    assert (await peer.call("Status")).errors[0] == "memberID:1 alarm:CORRUPT "
+    assert await refusal(peer.call("Range", key=b"k")) == (15, "etcdserver: corrupt cluster")
+    assert await listed(action="DEACTIVATE", memberID=1, alarm="CORRUPT") == [(1, 2)]
+    assert (await peer.call("Range", key=b"k")).count == 0
+
+
+async def test_members_and_their_leader(tmp_path, tls) -> None:
+    async with running_cluster(tmp_path, tls, 2) as cluster:
+        leader, (follower,) = await cluster.leader(), await cluster.followers()
+        peer = await Peer.connect(leader.port, tls.client_context())
+        added = (await peer.call("MemberAdd", peerURLs=["https://127.0.0.1:1"], isLearner=True)).member
+        for urls in (["https://127.0.0.1:1", "https://127.0.0.1:2"], ["https://127.0.0.1:2"]):
+            await peer.call("MemberUpdate", ID=added.ID, peerURLs=urls)
+        listed = await peer.call("MemberList")
+        assert listed.header.revision == 0
+        assert {each.name: each.isLearner for each in listed.members} == {"m1": False, "m2": False, "": True}
+        assert [each.peerURLs for each in listed.members if each.isLearner] == [["https://127.0.0.1:2"]]
+        for name, request, expected in (
+            ("MemberPromote", {"ID": follower.id}, (9, "can only promote a learner member")),
+            ("MemberRemove", {"ID": 1}, (5, "member not found")),
+            ("MemberAdd", {"peerURLs": ["127.0.0.1:3"]}, (3, "given member URLs are invalid")),
+            ("MemberAdd", {}, (3, "given member URLs are invalid")),
+            ("MemberUpdate", {"ID": leader.id, "peerURLs": urls}, (9, "Peer URLs already exists")),
+            ("MoveLeader", {"targetID": added.ID}, (9, "bad leader transferee")),
+            ("MoveLeader", {"targetID": 1}, (9, "bad leader transferee")),
+        ):
+            assert await refusal(peer.call(name, **request)) == (expected[0], f"etcdserver: {expected[1]}")
+        for target in (leader, follower):
+            await peer.call("MoveLeader", targetID=target.id)
+            assert await cluster.leader() is target
+        assert await refusal(peer.call("MoveLeader", targetID=leader.id)) == (9, "etcdserver: not leader")
+
+
+async def test_a_member_that_loses_its_leader_tells_those_who_ask(tmp_path, tls) -> None:
+    async with running_cluster(tmp_path, tls, 2) as cluster:
+        leader, (follower,) = await cluster.leader(), await cluster.followers()
+        peer = await Peer.connect(follower.port, tls.client_context())
+        health = peer.open("/grpc.health.v1.Health/Watch", framed(b""), end=True)
+        strict, lenient = peer.open("Watch", hasleader="true"), peer.open("Watch")
+        assert await peer.read(health) == await peer.raw("/grpc.health.v1.Health/Check") == b"\x08\x01"
+        await asyncio.sleep(1)
+        await leader.kill()
+        await asyncio.sleep(2.9)
+        assert strict not in peer.ended
+        assert await peer.read(health) == b"\x08\x02"
+        no_leader = (14, "etcdserver: no leader")
+        await asyncio.sleep(1.3)
+        assert strict in peer.ended
+        assert await refusal(peer.read(strict)) == no_leader
+        assert (
+            await refusal(peer.call("Range", {"hasleader": "true"}, key=b"k", serializable=True)) == no_leader
+        )
+        assert await refusal(peer.raw("LeaseKeepAlive", hasleader="true")) == no_leader
+        assert (await peer.call("Status")).errors == ["etcdserver: no leader"]
+        assert (await peer.call("Range", {"hasleader": "yes"}, key=b"k", serializable=True)).count == 0
+        assert (lenient in peer.ended, peer.data[health]) == (False, b"")
+
+
+async def test_the_user_is_that_of_the_token_or_else_of_the_certificate(peer) -> None:
+    await peer.call("UserAdd", name="root", password="secret")
+    await peer.call("UserGrantRole", user="root", role="root")
+    await peer.call("UserAdd", name="client", options={"no_password": True})
+    for role in ("mine", "other"):
+        await peer.call("RoleAdd", name=role)
+    await peer.call("RoleGrantPermission", name="mine", perm={"permType": "READWRITE", "key": b"k"})
+    await peer.call("UserGrantRole", user="client", role="mine")
+    await peer.call("AuthEnable")
+    token = (await peer.call("Authenticate", name="root", password="secret")).token
+    await peer.call("LeaseGrant", TTL=60, ID=7)
+    await peer.call("Put", {"token": token}, key=b"x", lease=7)
+    await peer.call("Put", key=b"k")
+    assert (await peer.call("UserGet", name="client")).roles == ["mine"]
+    assert [each.key for each in (await peer.call("RoleGet", role="mine")).perm] == [b"k"]
+    for name, request in (
+        ("Put", {"key": b"y"}),
+        ("Txn", {"success": [{"request_range": {"key": b"x"}}]}),
+        ("LeaseTimeToLive", {"ID": 7, "keys": True}),
+        ("LeaseRevoke", {"ID": 7}),
+        ("UserGet", {"name": "root"}),
+        ("RoleGet", {"role": "other"}),
+        ("RoleAdd", {"name": "new"}),
+        ("RoleList", {}),
+        ("HashKV", {}),
+    ):
+        assert await refusal(peer.call(name, **request)) == (7, "etcdserver: permission denied"), name
+        await peer.call(name, {"authorization": token}, **request)
+    for name, password, why in (
+        ("root", "wrong", "invalid user ID or password"),
+        ("nobody", "", "invalid user ID or password"),
+        ("client", "", "password was given for no password user"),
+    ):
+        assert why in (await refusal(peer.call("Authenticate", name=name, password=password)))[1]

@@ -1,0 +1,101 @@
+"""The flags of `balsa store`: etcd's defaults, and what is refused before anything is written."""
+
+from __future__ import annotations
+
+import socket
+
+import pytest
+
+from store.api import flags
+from store.component.process import FatalError
+from tests.store.members import Cluster
+from tests.tables import outcome
+
+CLIENTS = "--cert-file=c --key-file=k --trusted-ca-file=t"
+
+
+def parse(words: str):
+    return flags.parser().parse(words.split())
+
+
+def test_defaults_are_etcds() -> None:
+    expected = {
+        "heartbeat_interval": 100,
+        "election_timeout": 1000,
+        "snapshot_count": 10_000,
+        "quota_backend_bytes": 2_147_483_648,
+        "max_request_bytes": 1_572_864,
+        "max_txn_ops": 128,
+        "grpc_keepalive_min_time": 5,
+        "watch_progress_notify_interval": 600,
+    }
+    assert {name: getattr(parse(""), name) for name in expected} == expected
+
+
+@pytest.mark.parametrize(
+    ("mode", "text", "expected"),
+    [
+        ("periodic", "0", flags.Retention()),
+        ("periodic", "2", flags.Retention(period_s=7200)),
+        ("periodic", "30m", flags.Retention(period_s=1800)),
+        ("revision", "0", flags.Retention()),
+        ("revision", "50", flags.Retention(revisions=50)),
+        ("revision", "5m", "--auto-compaction-retention: invalid literal for int() with base 10: '5m'"),
+    ],
+)
+def test_retention(mode: str, text: str, expected: object) -> None:
+    args = parse(f"--auto-compaction-mode={mode} --auto-compaction-retention={text}")
+    assert outcome(FatalError, flags.retention, args) == expected
+
+
+@pytest.mark.parametrize(
+    ("words", "expected"),
+    [
+        ("--listen-peer-urls=l", {"default": ["l"]}),
+        ("--listen-peer-urls=l --initial-advertise-peer-urls=a,b", {"default": ["a", "b"]}),
+        ("--initial-cluster=default=a,other=b,default=c", {"default": ["a", "c"], "other": ["b"]}),
+        *(
+            (f"--initial-cluster={each}", f"--initial-cluster: {each!r} is not NAME=URL")
+            for each in ("a", "=a", "a=")
+        ),
+    ],
+)
+def test_the_first_members(words: str, expected: object) -> None:
+    assert outcome(FatalError, flags.initial_cluster, parse(words)) == expected
+
+
+@pytest.mark.parametrize(
+    ("words", "expected"),
+    [
+        (CLIENTS, None),
+        ("--listen-client-urls=http://[::1]:1", None),
+        ("--cert-file=c", "--key-file is needed: clients connect by mutual TLS"),
+        ("--listen-client-urls=http://[::1]:1 --listen-client-fd=3", "--cert-file is needed"),
+        (f"{CLIENTS} --peer-key-file=k", "--peer-cert-file is needed: other members connect"),
+        (f"{CLIENTS} --initial-cluster=default=a,other=b", "--peer-cert-file is needed"),
+        (f"{CLIENTS} --initial-cluster-state=existing --join-endpoints=a", "--peer-cert-file is needed"),
+        (f"{CLIENTS} --peer-client-cert-auth=false", "client certificates cannot be turned off"),
+        (f"{CLIENTS} --auto-compaction-retention=soon", "--auto-compaction-retention: "),
+        (
+            "--listen-client-urls=https://a:port",
+            "--listen-client-urls: 'https://a:port' is not https://HOST:PORT",
+        ),
+    ],
+)
+def test_what_the_types_of_flags_cannot_say(words: str, expected: str | None) -> None:
+    found = outcome(FatalError, flags.check, parse(words))
+    assert found is None if expected is None else found.startswith(expected)
+
+
+@pytest.mark.usefixtures("in_process")
+async def test_a_start_that_fails_leaves_the_port_free(tmp_path, tls) -> None:
+    (member,) = Cluster(tmp_path, tls, 1).members
+    member.data_dir.write_text("")
+    await member.start()
+    assert (await member.ended())[0] == 1
+    with socket.socket() as other:
+        other.bind(("127.0.0.1", member.port))
+        other.listen()
+        await member.start()
+        status, why = await member.ended()
+    assert (status, why.startswith(f"cannot listen on 127.0.0.1:{member.port}: ")) == (1, True)

@@ -1,0 +1,42 @@
+"""When a lease is renewed, and when its holder is told that it is lost."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+
+from store.client.errors import LeaseNotFound, Unavailable
+from store.client.lease import LeaseKeeper
+
+GONE, DOWN, SILENT = LeaseNotFound("gone"), Unavailable("down"), None
+
+
+@pytest.mark.usefixtures("virtual_time")
+@pytest.mark.parametrize(
+    ("ttl_s", "answers", "asked_at", "lost_at"),
+    [
+        pytest.param(9, [9, 9, GONE], [0, 3, 6], 6, id="at a third of the TTL"),
+        pytest.param(9, [30, GONE], [0, 10], 10, id="of the TTL that the store says"),
+        pytest.param(9, [DOWN, DOWN, 9, GONE], [0, 0.2, 0.4, 3.4], 3.4, id="soon after a failure"),
+        pytest.param(1, [DOWN, GONE], [0, 0.1], 0.1, id="sooner for a short lease"),
+        pytest.param(9, [SILENT], [0], 9, id="never answered"),
+        pytest.param(9, [9, 9, SILENT], [0, 3, 6], 12, id="a TTL after the last answered request"),
+    ],
+)
+async def test_renewals(ttl_s, answers, asked_at, lost_at) -> None:
+    loop, times = asyncio.get_running_loop(), []
+    began = loop.time()
+
+    async def keep_alive(lease: int) -> int:
+        assert lease == 7
+        times.append(loop.time() - began)
+        answer = answers[len(times) - 1]
+        if isinstance(answer, Exception):
+            raise answer
+        return answer or await loop.create_future()
+
+    keeper = LeaseKeeper(keep_alive, 7, ttl_s)
+    await keeper.lost.wait()
+    assert [*times, loop.time() - began] == pytest.approx([*asked_at, lost_at], abs=0.001)
+    await keeper.close()

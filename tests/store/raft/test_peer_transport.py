@@ -1,0 +1,248 @@
+"""Two transports and their connection, in virtual time: who dials, what arrives when, and what is counted."""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import replace
+from functools import cache
+
+import pytest
+from prometheus_client.core import HistogramMetricFamily
+
+from certs.tls import client_context, server_context
+from store.component import faults
+from store.raft import late, transport
+from store.raft.codec import LATEST_VERSION, PROTOCOL_VERSION, encode
+from store.raft.greeting import Verdict
+from store.raft.interface import Member
+from store.raft.transport import PeerTransport
+
+pytestmark = pytest.mark.usefixtures("virtual_time")
+CLUSTER = 7000
+
+
+@cache
+def contexts(tls, name: str):
+    return server_context(*tls.peer(name), tls.ca), client_context(tls.ca, *tls.peer(name), min_tls13=True)
+
+
+def stale(term: int) -> dict:
+    return {"type": "stale", "term": term}
+
+
+class Side:
+    """A member as its transport sees it: the receiver, and its greeter."""
+
+    def __init__(self, tls, member: Member, members: dict[int, Member]) -> None:
+        self.greeter, self.member, self.takes_part = self, member, True
+        self.verdict, self.changes, self.heard = Verdict.KNOWN, {}, []
+        self.transport = PeerTransport(
+            member.id, CLUSTER, *contexts(tls, member.name), member.peer_urls, (), 1000
+        )
+        self.transport.set_members(members)
+
+    def hello(self) -> dict:
+        usual = {
+            "type": "hello",
+            "version": PROTOCOL_VERSION,
+            "cluster_id": CLUSTER,
+            "member_id": self.member.id,
+        }
+        return (
+            usual | {"data_id": 5, "since": 1, "takes_part": self.takes_part, "founded": True} | self.changes
+        )
+
+    def __getattr__(self, name: str):
+        """Answer the greeter's two questions."""
+        return lambda *_: self.verdict
+
+    def on_connected(self, peer: int) -> None:
+        self.heard.append(f"+{peer}")
+
+    def on_disconnected(self, peer: int) -> None:
+        self.heard.append(f"-{peer}")
+
+    def on_message(self, peer: int, message: dict) -> None:
+        self.heard.append(message["term"])
+
+
+class Pair:
+    def __init__(self, tls) -> None:
+        urls = [(f"https://127.0.0.1:{port}",) for port in (2380, 2381)]
+        self.members = {1000: Member(1000, "m1", urls[0], ()), 2000: Member(2000, "m2", urls[1], ())}
+        self.low, self.high = (Side(tls, each, self.members) for each in self.members.values())
+
+    async def start(self) -> None:
+        for side in (self.high, self.low):
+            await side.transport.start(side)
+        await asyncio.sleep(0.01)
+
+
+@pytest.fixture
+async def pair(tls, virtual_time, monkeypatch):
+    monkeypatch.setattr(faults, "now", faults.Faults())
+    pair = Pair(tls)
+    yield pair
+    for side in (pair.low, pair.high):
+        await side.transport.stop()
+
+
+async def test_one_connection_carries_both_directions_and_stays(pair) -> None:
+    low, high = pair.low, pair.high
+    assert (low.transport.common_version(), low.transport.send(2000, stale(0))) == (PROTOCOL_VERSION, False)
+    await pair.start()
+    same = stale(1)
+    assert all(low.transport.send(2000, each) for each in (same, same, stale(2)))
+    assert high.transport.send(1000, stale(3))
+    await asyncio.sleep(21)
+    assert (low.heard, high.heard) == (["+2000", 3], ["+1000", 1, 1, 2])
+    assert low.transport.common_version() == LATEST_VERSION
+    (stats,) = low.transport.stats.values()
+    assert (stats.sent_bytes, stats.failures) == (3 * len(encode(same)), 1)
+    stats.round_trips.add_to(family := HistogramMetricFamily("trips", ""))
+    assert [round(each.value, 3) for each in family.samples[-2:]] == [5, 0]  # their count and sum
+
+
+async def test_the_smaller_id_dials_each_of_the_urls_in_turn(pair) -> None:
+    urls = ("https://127.0.0.1:1", "https://127.0.0.1:2", *pair.members[2000].peer_urls)
+    pair.low.transport.set_members(pair.members | {2000: replace(pair.members[2000], peer_urls=urls)})
+    await pair.start()
+    await asyncio.sleep(0.15)
+    assert pair.low.heard == []
+    await asyncio.sleep(0.1)
+    assert pair.low.heard == ["+2000"]
+
+
+async def test_the_larger_id_dials_after_a_second_of_silence(pair) -> None:
+    unreachable = replace(pair.members[2000], peer_urls=("https://127.0.0.1:1",))
+    pair.low.transport.set_members(pair.members | {2000: unreachable})
+    await pair.start()
+    await asyncio.sleep(0.95)
+    assert pair.high.heard == []
+    await asyncio.sleep(0.1)
+    assert pair.high.heard == ["+1000"]
+
+
+@pytest.mark.parametrize(
+    "changes",
+    [
+        *({"version": each} for each in (PROTOCOL_VERSION - 1, LATEST_VERSION + 1)),
+        *({"cluster_id": each} for each in (CLUSTER - 1, CLUSTER + 1)),
+        *({"member_id": each} for each in (2000, 3000, 4000)),
+    ],
+    ids=str,
+)
+async def test_who_is_not_the_member_of_its_certificate_is_not_heard(pair, changes) -> None:
+    others = {
+        3000: Member(3000, "m3", ("https://127.0.0.1:1",), ()),
+        4000: Member(4000, "", ("https://127.0.0.1:2",), ()),
+    }
+    pair.high.transport.set_members(pair.members | others)
+    pair.low.changes = changes
+    await pair.start()
+    assert pair.high.heard == []
+
+
+@pytest.mark.parametrize("verdict", [Verdict.LATER, Verdict.FORGOTTEN, Verdict.REMOVED])
+async def test_both_sides_must_agree(pair, verdict) -> None:
+    pair.high.verdict = verdict
+    await pair.start()
+    assert pair.low.heard == pair.high.heard == []
+    pair.high.verdict = Verdict.KNOWN
+    await asyncio.sleep(0.1)
+    assert (pair.low.heard, pair.high.heard) == (["+2000"], ["+1000"])
+
+
+async def test_a_connection_waits_until_both_take_part(pair) -> None:
+    pair.high.takes_part = False
+    await pair.start()
+    await asyncio.sleep(10)
+    assert pair.low.heard == pair.high.heard == []
+    pair.high.takes_part = True
+    pair.high.on_founded()
+    await asyncio.sleep(0.01)
+    assert (pair.low.heard, pair.high.heard) == (["+2000"], ["+1000"])
+
+
+@pytest.mark.parametrize(("data_id", "heard"), [(0, []), (5, []), (6, ["-2000"]), (None, ["-2000"])])
+async def test_a_member_that_is_removed_or_has_other_data_is_hung_up_on(pair, data_id, heard) -> None:
+    await pair.start()
+    other = {} if data_id is None else {2000: replace(pair.members[2000], data_id=data_id)}
+    pair.low.transport.set_members({1000: pair.members[1000]} | other)
+    await asyncio.sleep(0.01)
+    assert pair.low.heard[1:] == heard
+
+
+async def test_a_peer_that_does_not_read_loses_its_connection(pair) -> None:
+    await pair.start()
+
+    def chunk(size: int) -> dict:
+        fields = {
+            "type": "snapshot_chunk",
+            "term": 1,
+            "index": 1,
+            "index_term": 1,
+            "offset": 0,
+            "last": False,
+        }
+        overhead = len(encode(fields | {"data": bytes(500)})) - 4 - 500
+        return fields | {"data": bytes(size - overhead)}
+
+    assert [pair.low.transport.send(2000, chunk(size)) for size in (1000, 1001)] == [True, False]
+    await asyncio.sleep(0.2)
+    assert (pair.low.heard, pair.low.transport.stats[2000].failures) == (["+2000", "-2000", "+2000"], 1)
+
+
+async def test_strangers_are_bounded_in_number_and_in_time(pair, tls, monkeypatch) -> None:
+    monkeypatch.setattr(transport, "MAX_STRANGERS", 2)
+    await pair.start()
+    address, context = transport.address(pair.members[2000].peer_urls[0]), contexts(tls, "m3")[1]
+    silent = [await asyncio.open_connection(*address, ssl=context) for _ in range(3)]
+    ends = [asyncio.create_task(reader.read()) for reader, _ in silent]
+    await asyncio.sleep(4.9)
+    assert [each.done() for each in ends] == [False, False, True]
+    await asyncio.sleep(0.2)
+    assert all(each.done() for each in ends)
+    assert pair.high.heard == ["+1000"]
+    for _, writer in silent:
+        writer.close()
+
+
+async def test_a_partition_loses_messages_and_keeps_the_connection(pair) -> None:
+    await pair.start()
+    low, high = pair.low, pair.high
+    for term, change in enumerate((lambda: low.transport.faults.cut(["m2"]), low.transport.faults.heal)):
+        change()
+        assert low.transport.send(2000, stale(term))
+        assert high.transport.send(1000, stale(term))
+        await asyncio.sleep(0.01)
+    assert (low.heard, high.heard) == (["+2000", 1], ["+1000", 1])
+
+
+async def test_a_slow_network_keeps_the_order(pair) -> None:
+    await pair.start()
+    seen = []
+    for term, fault in enumerate(({"delay_s": 3}, {"delay_s": 3}, {"deaf": True}, {"mute": True}, {}, {})):
+        faults.now = faults.Faults(**fault)
+        pair.low.transport.send(2000, stale(term))
+        await asyncio.sleep(0.9)
+        seen.append(pair.high.heard[1:])
+    assert seen == [[], [], [], [0], [0, 1, 4], [0, 1, 4, 5]]
+
+
+async def test_too_many_delayed_messages_end_the_connection(pair, monkeypatch) -> None:
+    monkeypatch.setattr(late, "MAX_WAITING", 2)
+    await pair.start()
+    faults.now = faults.Faults(delay_s=1)
+    for expected in (["+1000"], ["+1000"], ["+1000", "-1000"]):
+        pair.low.transport.send(2000, stale(1))
+        await asyncio.sleep(0.01)
+        assert pair.high.heard == expected
+    await asyncio.sleep(2)
+    assert pair.high.heard == ["+1000", "-1000", "+1000"]
+
+
+@pytest.mark.parametrize("url", ["https://host", "https://:2380"])
+def test_a_url_needs_host_and_port(url: str) -> None:
+    with pytest.raises(ValueError, match="is not a URL with host and port"):
+        transport.address(url)
