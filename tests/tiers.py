@@ -116,7 +116,7 @@ BY_USE = {
 }
 NOT_FOR_QUICK = re.compile(
     r"^\S*\b(kubectl[.\d]*|etcd|etcdctl|containerd|runc|chromium|node|nginx|docker-registry|nft|helm) "
-    r"|-m store\.api |apiserver\.main import|-m cluster\.cli up"
+    r"|-m store\.api |apiserver\.main import|tests\.fork_server |-m cluster\.cli up"
 )
 
 _started: list[str] = []  # command lines, since the running test began

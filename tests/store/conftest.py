@@ -14,6 +14,7 @@ from typing import Any
 import pytest
 
 from store.client import StoreClient, StoreError
+from tests import fork_server
 from tests.ports import free_port
 from tests.store import tls_files
 from tests.store.members import arguments, in_process  # noqa: F401
@@ -88,6 +89,9 @@ class BalsaMember:
         self.process: asyncio.subprocess.Process | None = None
 
     async def start(self) -> None:
+        if self.source is None and not self.pass_fds:
+            self.process = fork_server.AsyncProcess("store.api.main", [*self._argv, *self.flags], self.log)
+            return
         with self.log.open("ab") as log:
             self.process = await asyncio.create_subprocess_exec(
                 sys.executable,

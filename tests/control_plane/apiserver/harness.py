@@ -25,12 +25,14 @@ from typing import Any
 from certs import serviceaccount, tls
 from certs.ca import CertificateAuthority
 from certs.kubeconfig import KubeConfig
+from tests import fork_server
 from tests.kubectl import newest
 from tests.ports import free_port
 from tests.waiting import until
 
 START_TIMEOUT_S = 60.0
 STOP_TIMEOUT_S = 15.0
+MODULES = {"store": "store.api.main", "apiserver": "control_plane.apiserver.main"}
 LOOPBACK = ("localhost", "127.0.0.1")
 
 Object = dict[str, Any]
@@ -90,13 +92,7 @@ class Harness:
         client, peer = free_port(), free_port()
         self.endpoints = f"https://127.0.0.1:{client}"
         pki = self.directory / "pki"
-        program = [
-            sys.executable,
-            "-c",
-            "import sys; from store.api.main import main; sys.exit(main(sys.argv[1:]))",
-        ]
-        if self.store == "etcd":
-            program = ["etcd", "--client-cert-auth=true"]
+        program = ["etcd", "--client-cert-auth=true"] if self.store == "etcd" else _program("store")
         argv = [
             *program,
             "--name=store-1",
@@ -118,9 +114,7 @@ class Harness:
     def start_api(self) -> None:
         pki = self.directory / "pki"
         argv = [
-            sys.executable,
-            "-c",
-            "import sys; from control_plane.apiserver.main import main; sys.exit(main(sys.argv[1:]))",
+            *_program("apiserver"),
             f"--etcd-servers={self.endpoints}",
             f"--etcd-cafile={pki}/store-ca.crt",
             f"--etcd-certfile={pki}/store-client.crt",
@@ -145,9 +139,12 @@ class Harness:
         self.api_process = self._spawn("apiserver", argv)
 
     def _spawn(self, name: str, argv: list[str]) -> subprocess.Popen[bytes]:
-        log = (self.directory / f"{name}.log").open("ab")
-        process = subprocess.Popen(argv, stdout=log, stderr=log)
-        log.close()
+        path = self.directory / f"{name}.log"
+        if name in MODULES and argv[:3] == _program(name):
+            process = fork_server.Process(MODULES[name], argv[3:], path)
+        else:
+            with path.open("ab") as log:
+                process = subprocess.Popen(argv, stdout=log, stderr=log)
         self._processes.append(process)
         return process
 
@@ -284,6 +281,14 @@ class Harness:
             pair.write(pki / f"{user}.crt", pki / f"{user}.key")
             config = KubeConfig(self.server, cluster.cert_pem, pair.cert_pem, pair.key_pem)
             config.write(pki / f"{user}.kubeconfig")
+
+
+def _program(name: str) -> list[str]:
+    return [
+        sys.executable,
+        "-c",
+        f"import sys; from {MODULES[name]} import main; sys.exit(main(sys.argv[1:]))",
+    ]
 
 
 def read(response: HTTPResponse) -> Answer:
