@@ -15,6 +15,7 @@ from typing import Any
 TIMEOUT_S = 30.0
 SHORTEST_PAUSE_S = 0.005
 LONGEST_PAUSE_S = 0.1
+LONGEST_REST_S = 0.6
 
 
 def until(
@@ -26,9 +27,12 @@ def until(
 ) -> Any:
     """Return the first answer of `check` that is `wanted`, by default the first true one."""
     __tracebackhide__ = True
-    began = time.monotonic()
+    began = asked = time.monotonic()
     while not wanted(answer := check()):
-        time.sleep(_pause_s(began, timeout_s, what, answer))
+        # A check that runs kubectl or `balsa status` would otherwise keep a core busy.
+        rest_s = min(2 * (time.monotonic() - asked), (asked - began) / 2, LONGEST_REST_S)
+        time.sleep(max(_pause_s(began, timeout_s, what, answer), rest_s))
+        asked = time.monotonic()
     return answer
 
 
