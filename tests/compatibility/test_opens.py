@@ -6,6 +6,7 @@ import json
 import os
 import shutil
 import signal
+import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -38,9 +39,20 @@ def release(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFac
     return take(request.param, tmp_path_factory.mktemp("source"))
 
 
+@pytest.fixture(scope="module")
+def written(release: Release, tmp_path_factory: pytest.TempPathFactory) -> tuple[State, Path]:
+    """What the release has stored, and a copy of its state directory."""
+    made, copy = make(release, tmp_path_factory.mktemp("state")), tmp_path_factory.mktemp("copy") / "home"
+    subprocess.run(["cp", "--archive", made.home, copy], check=True)
+    return made, copy
+
+
 @pytest.fixture
-def state(release: Release, tmp_path: Path) -> Iterator[State]:
-    made = make(release, tmp_path)
+def state(written: tuple[State, Path]) -> Iterator[State]:
+    """Each test gets it as the release left it, and in the same place."""
+    made, copy = written
+    shutil.rmtree(made.home)
+    subprocess.run(["cp", "--archive", copy, made.home], check=True)
     yield made
     Cluster(made.home).balsa("down", check=False)
     assert leftovers.of_cluster(made.home) == []
