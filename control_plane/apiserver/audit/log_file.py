@@ -10,6 +10,7 @@ import gzip
 import shutil
 import sys
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
@@ -78,7 +79,8 @@ class LogFile:
 
     def close(self) -> None:
         if self._options.path != "-":
-            self._file.close()
+            with suppress(OSError):  # what a full disk has not taken was counted when it was written
+                self._file.close()
 
     def _open(self) -> BinaryIO:
         if self._options.path == "-":
