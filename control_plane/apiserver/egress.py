@@ -10,14 +10,11 @@ kubelet, is reached over the host's network.
 from __future__ import annotations
 
 import asyncio
-import ctypes
 import errno
 import ipaddress
-import os
 import random
 import socket
 import ssl
-import threading
 from collections.abc import Callable, Sequence
 from functools import cache
 from typing import Any, Protocol
@@ -27,13 +24,13 @@ from aiohttp.abc import AbstractResolver, ResolveResult
 
 from control_plane.api import errors
 from control_plane.client.streams.duplex import Duplex, SocketDuplex
+from store.component.network_namespace import made_in
 
 MAX_CONNECTIONS = 512
 MAX_CONNECTIONS_PER_HOST = 64
 KEEPALIVE_S = 30.0
 CONNECT_TIMEOUT_S = 10.0
 SERVICE_SUFFIX = ".svc"
-_CLONE_NEWNET = 0x40000000
 
 Object = dict[str, Any]
 AddrInfo = tuple[Any, ...]
@@ -241,36 +238,13 @@ def _is_of_a_node(address: str) -> bool:
 
 
 def _socket_in(namespace: str, info: AddrInfo) -> socket.socket:
-    """A socket made inside a network namespace. A thread may enter one but, without privileges, not come back:
-    so a thread of its own does, which ends. Takes a fraction of a millisecond. Raises OSError: ENETUNREACH where no
-    route leads to the address."""
-    made: list[socket.socket] = []
-    failures: list[OSError] = []
+    """Make a socket inside a network namespace. Raises OSError: ENETUNREACH where no route leads to the address."""
 
-    def visit() -> None:
-        try:
-            _enter(namespace)
-            with socket.socket(info[0], socket.SOCK_DGRAM) as asked:
-                asked.connect(info[4])  # sends nothing, and finds a route
-            made.append(socket.socket(info[0], info[1], info[2]))
-            made[0].setblocking(False)
-        except OSError as error:
-            failures.append(error)
+    def make() -> socket.socket:
+        with socket.socket(info[0], socket.SOCK_DGRAM) as asked:
+            asked.connect(info[4])  # sends nothing, and finds a route
+        made = socket.socket(*info[:3])
+        made.setblocking(False)
+        return made
 
-    thread = threading.Thread(target=visit, name="egress")
-    thread.start()
-    thread.join()
-    if failures:
-        raise failures[0]
-    return made[0]
-
-
-def _enter(namespace: str) -> None:
-    descriptor = os.open(namespace, os.O_RDONLY | os.O_CLOEXEC)
-    try:
-        libc = ctypes.CDLL(None, use_errno=True)
-        if libc.setns(descriptor, _CLONE_NEWNET) != 0:
-            number = ctypes.get_errno()
-            raise OSError(number, f"cannot enter the cluster's network: {os.strerror(number)}")
-    finally:
-        os.close(descriptor)
+    return made_in(namespace, make)

@@ -6,18 +6,16 @@ for rtnetlink(7) is opened there once: it belongs to that namespace for ever, wh
 
 from __future__ import annotations
 
-import ctypes
 import os
 import socket
 import struct
-import threading
 from collections.abc import Iterator, Sequence
 from ipaddress import ip_address, ip_network
-from pathlib import Path
 
 from control_plane.api import meta
 from control_plane.api.meta import Object
 from control_plane.cloud.provider import CloudError, Route
+from store.component.network_namespace import made_in
 
 NEW, DELETE, GET = 24, 25, 26
 ERROR, DONE = 2, 3
@@ -27,7 +25,6 @@ MAIN, STATIC, UNICAST = 254, 4, 1
 HEADER, MESSAGE, ATTRIBUTE = struct.Struct("=IHHII"), struct.Struct("=8BI"), struct.Struct("=HH")
 FAMILIES = {4: socket.AF_INET, 6: socket.AF_INET6}
 ANSWER_BYTES, TIMEOUT_S = 1 << 16, 5.0
-_CLONE_NEWNET = 0x40000000
 
 
 class LocalRoutes:
@@ -63,7 +60,7 @@ class LocalRoutes:
 
     def _ask(self, kind: int, flags: int, body: bytes) -> list[bytes]:
         try:
-            self._socket = self._socket or _open_in(self._namespace)
+            self._socket = self._socket or made_in(self._namespace, _netlink)
             self._socket.send(HEADER.pack(HEADER.size + len(body), kind, REQUEST | flags, 1, 0) + body)
             return list(_answers(self._socket))
         except OSError as error:
@@ -106,24 +103,7 @@ def _encode(route: Route) -> bytes:
     return message + b"".join(ATTRIBUTE.pack(ATTRIBUTE.size + len(data), name) + data for name, data in pairs)
 
 
-def _open_in(namespace: str) -> socket.socket:
-    """By a thread that ends there: an ordinary user's cannot come back. Raises OSError."""
-    made: list[socket.socket] = []
-    failures: list[OSError] = []
-
-    def visit() -> None:
-        try:
-            with Path(namespace).open("rb") as place:
-                if ctypes.CDLL(None, use_errno=True).setns(place.fileno(), _CLONE_NEWNET):
-                    raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
-            made.append(socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, socket.NETLINK_ROUTE))
-            made[0].settimeout(TIMEOUT_S)
-        except OSError as error:
-            failures.append(error)
-
-    thread = threading.Thread(target=visit, name="routes")
-    thread.start()
-    thread.join()
-    if failures:
-        raise failures[0]
-    return made[0]
+def _netlink() -> socket.socket:
+    made = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, socket.NETLINK_ROUTE)
+    made.settimeout(TIMEOUT_S)
+    return made

@@ -1,0 +1,26 @@
+"""Sockets of another network namespace. A socket belongs for ever to the one in which it was made."""
+
+from __future__ import annotations
+
+import ctypes
+import os
+import socket
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+_CLONE_NEWNET = 0x40000000
+
+
+def made_in(namespace: str, make: Callable[[], socket.socket]) -> socket.socket:
+    """Call `make` there, in a thread that then ends: without privileges it could not come back. Raises OSError."""
+
+    def visit() -> socket.socket:
+        with Path(namespace).open("rb") as place:
+            if ctypes.CDLL(None, use_errno=True).setns(place.fileno(), _CLONE_NEWNET):
+                number = ctypes.get_errno()
+                raise OSError(number, f"cannot enter the cluster's network: {os.strerror(number)}")
+        return make()
+
+    with ThreadPoolExecutor(1, "namespace") as thread:
+        return thread.submit(visit).result()
