@@ -32,17 +32,11 @@ from store.api.grpc.events import (
 from store.api.grpc.header_block import MAX_BLOCK_BYTES, BadHeaders, HeaderDecoder, MalformedRequest
 from store.api.grpc.sender import Sender, WindowOverflow
 from store.component import http2_frames as f
-from store.component.http2_frames import ErrorCode
+from store.component.http2_frames import ErrorCode, Http2Error
 
 MAX_STREAMS = 4096  # calls on one connection, those included whose client has given up
 STREAM_WINDOW_BYTES = 2560 * 1024  # holds any request (1.5 MiB and its overhead), so none waits half sent
 CONNECTION_WINDOW_BYTES = 16 * 1024 * 1024
-
-
-class _Fault(Exception):
-    def __init__(self, code: ErrorCode, why: str) -> None:
-        super().__init__(why)
-        self.code = code
 
 
 class _Stream(msgspec.Struct, gc=False):
@@ -96,7 +90,7 @@ class Connection:
         if not self.failed:
             try:
                 self._parse(self._buffer + data if self._buffer else data)
-            except _Fault as fault:
+            except Http2Error as fault:
                 self._fail(fault)
         return self._take_events()
 
@@ -106,7 +100,7 @@ class Connection:
         events, self._events = self._events, []
         return events
 
-    def _fail(self, fault: _Fault) -> None:
+    def _fail(self, fault: Http2Error) -> None:
         self.failed = True
         self._buffer = b""
         self._write(f.goaway(self._last_id, fault.code, str(fault)))
@@ -119,14 +113,14 @@ class Connection:
             high, low, kind, flags, stream_id = f.unpack_head(data, position)
             length = high << 8 | low
             if length > f.MAX_FRAME_BYTES:
-                raise _Fault(ErrorCode.FRAME_SIZE_ERROR, "frame too large")
+                raise Http2Error(ErrorCode.FRAME_SIZE_ERROR, "frame too large")
             if start + length > size:
                 break
             position = start + length
             if self._block is not None and kind != f.CONTINUATION:
-                raise _Fault(ErrorCode.PROTOCOL_ERROR, "a header block was not continued")
+                raise Http2Error(ErrorCode.PROTOCOL_ERROR, "a header block was not continued")
             if not self._settled and kind != f.SETTINGS:
-                raise _Fault(ErrorCode.PROTOCOL_ERROR, "settings come first")
+                raise Http2Error(ErrorCode.PROTOCOL_ERROR, "settings come first")
             is_head = kind == f.HEADERS and flags == f.END_HEADERS
             if is_head and (body := self._whole_body(stream_id, data, position)):
                 self._on_block(stream_id, True, data[start:position], body)
@@ -138,12 +132,12 @@ class Connection:
     def _take_preface(self, data: bytes) -> int:
         taken = min(len(data), len(self._preface))
         if data[:taken] != self._preface[:taken]:
-            raise _Fault(ErrorCode.PROTOCOL_ERROR, "no HTTP/2 preface")
+            raise Http2Error(ErrorCode.PROTOCOL_ERROR, "no HTTP/2 preface")
         self._preface = self._preface[taken:]
         return taken
 
     def _on_push(self, stream_id: int, flags: int, payload: bytes) -> None:
-        raise _Fault(ErrorCode.PROTOCOL_ERROR, "a client does not push")
+        raise Http2Error(ErrorCode.PROTOCOL_ERROR, "a client does not push")
 
     # -- requests --
 
@@ -163,12 +157,11 @@ class Connection:
 
     def _on_headers(self, stream_id: int, flags: int, payload: bytes) -> None:
         if stream_id % 2 == 0:
-            raise _Fault(ErrorCode.PROTOCOL_ERROR, "a client's streams are odd")
-        if flags & f.PADDED:
-            payload = _unpadded(payload)
+            raise Http2Error(ErrorCode.PROTOCOL_ERROR, "a client's streams are odd")
+        payload = f.without_padding(flags, payload)
         if flags & f.HAS_PRIORITY:
             if len(payload) < 5:
-                raise _Fault(ErrorCode.FRAME_SIZE_ERROR, "bad priority")
+                raise Http2Error(ErrorCode.FRAME_SIZE_ERROR, "bad priority")
             payload = payload[5:]
         ended = bool(flags & f.END_STREAM)
         if flags & f.END_HEADERS:
@@ -178,11 +171,11 @@ class Connection:
 
     def _on_continuation(self, stream_id: int, flags: int, payload: bytes) -> None:
         if self._block is None or self._block[0] != stream_id:
-            raise _Fault(ErrorCode.PROTOCOL_ERROR, "nothing to continue")
+            raise Http2Error(ErrorCode.PROTOCOL_ERROR, "nothing to continue")
         _, ended, block = self._block
         block += payload
         if len(block) > MAX_BLOCK_BYTES or not payload:
-            raise _Fault(ErrorCode.ENHANCE_YOUR_CALM, "header block too large")
+            raise Http2Error(ErrorCode.ENHANCE_YOUR_CALM, "header block too large")
         self._block = stream_id, ended, block
         if flags & f.END_HEADERS:
             self._block = None
@@ -201,7 +194,7 @@ class Connection:
                 return
             head = self._decoder.decode(block)
         except BadHeaders as error:
-            raise _Fault(ErrorCode.COMPRESSION_ERROR, "bad header block") from error
+            raise Http2Error(ErrorCode.COMPRESSION_ERROR, "bad header block") from error
         except MalformedRequest:
             self._write(f.reset(stream_id, ErrorCode.PROTOCOL_ERROR))
             return
@@ -214,7 +207,7 @@ class Connection:
         if stream is None:
             return  # of a stream that we closed; the client did not know yet
         if stream.remote_ended or not ended:
-            raise _Fault(ErrorCode.PROTOCOL_ERROR, "headers in the middle of a request")
+            raise Http2Error(ErrorCode.PROTOCOL_ERROR, "headers in the middle of a request")
         stream.remote_ended = True
         self._events.append(DataReceived(stream_id, b"", True))
 
@@ -227,11 +220,11 @@ class Connection:
         if stream is None:
             return  # closed by us; what was on its way is dropped
         if stream.remote_ended:
-            raise _Fault(ErrorCode.STREAM_CLOSED, "data after the end of a stream")
-        data = _unpadded(payload) if flags & f.PADDED else payload
+            raise Http2Error(ErrorCode.STREAM_CLOSED, "data after the end of a stream")
+        data = f.without_padding(flags, payload) if flags & f.PADDED else payload
         stream.window -= size
         if stream.window < 0:
-            raise _Fault(ErrorCode.FLOW_CONTROL_ERROR, "more data than the stream's window")
+            raise Http2Error(ErrorCode.FLOW_CONTROL_ERROR, "more data than the stream's window")
         stream.remote_ended = bool(flags & f.END_STREAM)
         self._events.append(DataReceived(stream_id, data, stream.remote_ended))
         if len(data) < size:
@@ -245,23 +238,22 @@ class Connection:
             self._window = CONNECTION_WINDOW_BYTES
 
     def _on_reset(self, stream_id: int, flags: int, payload: bytes) -> None:
-        if len(payload) != 4:
-            raise _Fault(ErrorCode.FRAME_SIZE_ERROR, "bad reset frame")
+        f.number(payload)  # of the error, which changes nothing
         self._refuse_idle(stream_id)
         if self._close(stream_id):
             self._events.append(StreamReset(stream_id))
 
     def _refuse_idle(self, stream_id: int) -> None:
         if stream_id == 0 or stream_id % 2 == 0 or stream_id > self._last_id:
-            raise _Fault(ErrorCode.PROTOCOL_ERROR, "a frame on a stream that was not opened")
+            raise Http2Error(ErrorCode.PROTOCOL_ERROR, "a frame on a stream that was not opened")
 
     # -- about the connection --
 
     def _on_settings(self, stream_id: int, flags: int, payload: bytes) -> None:
         if stream_id != 0:
-            raise _Fault(ErrorCode.PROTOCOL_ERROR, "settings on a stream")
+            raise Http2Error(ErrorCode.PROTOCOL_ERROR, "settings on a stream")
         if len(payload) % 6 or (flags & f.ACK and payload):
-            raise _Fault(ErrorCode.FRAME_SIZE_ERROR, "bad settings frame")
+            raise Http2Error(ErrorCode.FRAME_SIZE_ERROR, "bad settings frame")
         if flags & f.ACK:
             return
         self._settled = True
@@ -269,7 +261,7 @@ class Connection:
             if setting == f.SETTING_INITIAL_WINDOW_SIZE:
                 self._resize(value)
             elif setting == f.SETTING_MAX_FRAME_SIZE and not f.MAX_FRAME_BYTES <= value < 2**24:
-                raise _Fault(ErrorCode.PROTOCOL_ERROR, "bad maximum frame size")
+                raise Http2Error(ErrorCode.PROTOCOL_ERROR, "bad maximum frame size")
         self._write(f.SETTINGS_ACK)
 
     def _resize(self, window: int) -> None:
@@ -278,12 +270,12 @@ class Connection:
                 raise WindowOverflow
             self.sender.resize(window)
         except WindowOverflow:
-            raise _Fault(ErrorCode.FLOW_CONTROL_ERROR, "window too large") from None
+            raise Http2Error(ErrorCode.FLOW_CONTROL_ERROR, "window too large") from None
         self.sender.flush()
 
     def _on_ping(self, stream_id: int, flags: int, payload: bytes) -> None:
         if stream_id != 0 or len(payload) != 8:
-            raise _Fault(ErrorCode.FRAME_SIZE_ERROR, "bad ping frame")
+            raise Http2Error(ErrorCode.FRAME_SIZE_ERROR, "bad ping frame")
         if flags & f.ACK:
             self._events.append(PongReceived())
         else:
@@ -291,15 +283,14 @@ class Connection:
             self._events.append(PingReceived())
 
     def _on_window_update(self, stream_id: int, flags: int, payload: bytes) -> None:
-        if len(payload) != 4:
-            raise _Fault(ErrorCode.FRAME_SIZE_ERROR, "bad window frame")
+        size_bytes = f.number(payload)
         if stream_id:
             self._refuse_idle(stream_id)
         try:
-            self.sender.grow(stream_id, f.unpack_word(payload)[0] & 0x7FFFFFFF)
+            self.sender.grow(stream_id, size_bytes)
         except WindowOverflow:
             if stream_id == 0:
-                raise _Fault(ErrorCode.FLOW_CONTROL_ERROR, "bad window") from None
+                raise Http2Error(ErrorCode.FLOW_CONTROL_ERROR, "bad window") from None
             self.reset(stream_id, ErrorCode.FLOW_CONTROL_ERROR)
             self._events.append(StreamReset(stream_id))
         self.sender.flush()
@@ -370,7 +361,7 @@ class Connection:
     def refuse(self, code: ErrorCode, why: str) -> None:
         """The client does what it may not: the connection ends."""
         if not self.failed:
-            self._fail(_Fault(code, why))
+            self._fail(Http2Error(code, why))
 
     def stop(self) -> None:
         """No new requests; those that run go on."""
@@ -389,9 +380,3 @@ _HANDLERS = {  # PRIORITY, GOAWAY (its streams go on) and unknown kinds are igno
     f.PING: Connection._on_ping,
     f.PUSH_PROMISE: Connection._on_push,
 }
-
-
-def _unpadded(payload: bytes) -> bytes:
-    if not payload or payload[0] >= len(payload):
-        raise _Fault(ErrorCode.PROTOCOL_ERROR, "bad padding")
-    return payload[1 : len(payload) - payload[0]]

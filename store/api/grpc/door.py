@@ -136,8 +136,4 @@ class PlainDoor(Door):
 def _common_name(transport: asyncio.Transport) -> str:
     """Return the common name of the client's certificate, which TLS has verified."""
     certificate = transport.get_extra_info("peercert") or {}
-    for part in certificate.get("subject", ()):
-        for name, value in part:
-            if name == "commonName":
-                return str(value)
-    return ""
+    return str(dict(pair for part in certificate.get("subject", ()) for pair in part).get("commonName", ""))
