@@ -210,6 +210,8 @@ NAMES = {
     "control_plane.api.quota.ledger": {"concerned": "balsa_compat.unused_control_plane"},
     "control_plane.api.registry": {"Registry.by_kind": "balsa_compat.unused_control_plane"},
     "control_plane.api.service_accounts": {"user_info": "control_plane.apiserver.authn.user:service_account"},
+    "control_plane.api.strategy": {"field_matcher": "balsa_compat.unused_control_plane"},
+    "control_plane.api.strategy.fields": {"field_matcher": "balsa_compat.unused_control_plane"},
     "control_plane.api.strategy.base": {"Strategy.graceful": "balsa_compat.unused_control_plane"},
     "control_plane.api.validation.placement": {
         "node_selector_term": "control_plane.api.validation.placement:_node_term"

@@ -7,7 +7,7 @@ import time
 from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, Any
 
-from control_plane.api import errors, meta, names, protobuf
+from control_plane.api import errors, meta, names, protobuf, strategy
 from control_plane.apiserver import codecs, conversion, negotiation
 from control_plane.apiserver.handlers import respond
 from control_plane.apiserver.handlers.list import Page, list_kind
@@ -21,6 +21,10 @@ if TYPE_CHECKING:
     from control_plane.client.throttle import TokenBucket
 
 _C_IDENTIFIER = "[A-Za-z_][A-Za-z0-9_]*"
+
+
+def field_matcher(resource: Any, selector: Any) -> Any:
+    return lambda obj: selector.matches(strategy.field_values(resource, obj))
 
 
 def is_unauthorized(error: BaseException) -> bool:

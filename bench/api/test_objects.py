@@ -68,7 +68,7 @@ def test_table_row(benchmark: Any) -> None:
 
 
 def test_field_selector(benchmark: Any) -> None:
-    assert benchmark(strategy.field_matcher(PODS, FIELDS), STORED)
+    assert benchmark(lambda: FIELDS.matches(strategy.field_values(PODS, STORED)))
 
 
 def test_label_selector(benchmark: Any) -> None:

@@ -17,7 +17,7 @@ from multidict import CIMultiDict
 from yarl import URL
 
 from control_plane.api import errors
-from control_plane.apiserver.egress import CONNECT_TIMEOUT_S, Egress, ServiceResolver, unverified
+from control_plane.apiserver.egress import CONNECT_TIMEOUT_S, Egress, ServiceResolver
 from control_plane.apiserver.http1.requests import MAX_LINE_BYTES
 from control_plane.apiserver.messages import Request, Response, Write
 from control_plane.apiserver.proxied_pages import MAX_PAGE_BYTES, is_page, rewritten_link, rewritten_page
@@ -54,14 +54,13 @@ class Proxy:
     """`egress` None: the cluster shares our network."""
 
     def __init__(self, egress: Egress | None = None) -> None:
-        self._egress = egress
+        self._egress = egress or Egress(ServiceResolver(_Nothing()))
         self._session: aiohttp.ClientSession | None = None
 
     def session(self) -> aiohttp.ClientSession:
         if self._session is None:
-            connector = self._egress.to_pods() if self._egress else aiohttp.TCPConnector(ssl=unverified())
             self._session = aiohttp.ClientSession(
-                connector=connector,
+                connector=self._egress.to_pods(),
                 timeout=aiohttp.ClientTimeout(total=None, sock_connect=CONNECT_TIMEOUT_S),
                 auto_decompress=False,
                 cookie_jar=aiohttp.DummyCookieJar(),
@@ -72,9 +71,8 @@ class Proxy:
 
     async def dial(self, backend: Backend) -> Duplex:
         """For what is upgraded. Raises StatusError."""
-        egress = self._egress or Egress(_nothing())
         try:
-            return await egress.dial(backend.host, backend.port, backend.scheme == "https")
+            return await self._egress.dial(backend.host, backend.port, backend.scheme == "https")
         except OSError as error:
             raise _unreachable(backend, error) from error
 
@@ -174,7 +172,3 @@ class _Nothing:
 
     def list(self, group: str, resource: str, namespace: str = "") -> tuple[()]:
         return ()
-
-
-def _nothing() -> ServiceResolver:
-    return ServiceResolver(_Nothing())

@@ -138,9 +138,7 @@ def less(one: Any, other: Any) -> bool:
             return float(one) < float(other)
         return bool(one < other)
     if kind is type(other) and kind in (str, bytes, bool, Duration, Timestamp):
-        if kind is str:
-            return bool(one.encode("utf-8", "surrogatepass") < other.encode("utf-8", "surrogatepass"))
-        return bool(one < other)
+        return bool(one < other)  # code points have the order of their bytes in UTF-8
     raise no_overload()
 
 
@@ -203,9 +201,7 @@ def add(one: Any, other: Any) -> Any:
             raise no_overload()
         case int():
             return integer(one + other, kind)
-        case float():
-            return one + other
-        case str() | bytes():
+        case float() | str() | bytes():
             return one + other
         case Duration():
             return _duration(one.nanos + other.nanos)

@@ -148,19 +148,20 @@ def _closure(roots: Iterable[str], definitions: Definitions) -> set[str]:
         name = pending.pop()
         if name not in found and name in definitions:
             found.add(name)
-            pending += _references(definitions[name])
+            pending += references(definitions[name])
     return found
 
 
-def _references(schema: Any) -> Iterator[str]:
+def references(schema: Any) -> Iterator[str]:
+    """Yield every `$ref` inside it."""
     if isinstance(schema, list):
         for item in schema:
-            yield from _references(item)
+            yield from references(item)
     elif isinstance(schema, dict):
         if isinstance(schema.get("$ref"), str):
             yield schema["$ref"]
         for item in schema.values():
-            yield from _references(item)
+            yield from references(item)
 
 
 def _v2_reference(schema: Json, name: str) -> Json:

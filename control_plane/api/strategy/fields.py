@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from typing import Any
 
+from control_plane.api import meta
 from control_plane.api.errors import quote
 from control_plane.api.registry import Resource
-from control_plane.api.selectors import FieldSelector
 
 _INVOLVED = ("kind", "namespace", "name", "uid", "apiVersion", "resourceVersion", "fieldPath")
 
@@ -76,33 +76,11 @@ def field_values(resource: Resource, obj: Mapping[str, Any]) -> dict[str, str]:
     if resource.namespaced:
         values["metadata.namespace"] = metadata.get("namespace", "")
     for name, path in _paths(resource).items():
-        found = _at(obj, path)
+        found = meta.nested(obj, *path)
         values[name] = _text(name, found) if not resource.custom else _plain(found)
     if resource.group_resource == "events" and not values["source"]:
         values["source"] = values["reportingComponent"]
     return values
-
-
-def field_matcher(resource: Resource, selector: FieldSelector) -> Callable[[Mapping[str, Any]], bool]:
-    """A test that reads only the fields the selector names: watches ask it for every event."""
-    paths = _paths(resource)
-    terms = []
-    for requirement in selector.requirements:
-        name = requirement.field
-        path = paths.get(name) or (tuple(name.split(".")) if name.startswith("metadata.") else ())
-        terms.append((name, path, requirement.value, requirement.operator == "="))
-    core_event = resource.group_resource == "events"
-
-    def matches(obj: Mapping[str, Any]) -> bool:
-        for name, path, value, equal in terms:
-            found = _text(name, _at(obj, path))
-            if core_event and name == "source" and not found:
-                found = _text(name, obj.get("reportingComponent"))
-            if (found == value) != equal:
-                return False
-        return True
-
-    return matches
 
 
 def unsupported_field(resource: Resource, fields: list[str]) -> str | None:
@@ -115,12 +93,6 @@ def unsupported_field(resource: Resource, fields: list[str]) -> str | None:
             only = 'only "metadata.name", "metadata.namespace"'
             return f"{quote(name)} is not a known field selector: {only}"
     return None
-
-
-def _at(obj: Any, path: tuple[str, ...]) -> Any:
-    for step in path:
-        obj = obj.get(step) if isinstance(obj, Mapping) else None
-    return obj
 
 
 def _plain(value: Any) -> str:

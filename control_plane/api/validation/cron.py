@@ -80,8 +80,6 @@ def _part_problem(index: int, part: str) -> str:
 def zone_exists(zone: str) -> bool:
     try:
         ZoneInfo(zone)
-    except (ValueError, OSError):  # ZoneInfoNotFoundError is a KeyError
-        return False
-    except KeyError:
+    except (ValueError, OSError, KeyError):  # ZoneInfoNotFoundError is a KeyError
         return False
     return True

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
@@ -52,16 +53,12 @@ class Fetcher:
         """Add the OpenAPI documents that the server has to its resources."""
         known = Known(resources)
         key = remote.path[1:]
-        try:
+        with suppress(NoDocument, orjson.JSONDecodeError):
             body = await self._get(remote, f"/openapi/v3/{key}", JSON)
             orjson.loads(body)
             known.openapi_v3 = Rendered(body, f'"{hashlib.sha512(body).hexdigest().upper()}"')
-        except (NoDocument, orjson.JSONDecodeError):
-            known.openapi_v3 = None
-        try:
+        with suppress(NoDocument):
             known.openapi_v2 = own_part(_object(await self._get(remote, "/openapi/v2", JSON)), remote)
-        except NoDocument:
-            known.openapi_v2 = None
         return known
 
     async def resources(self, remote: Remote) -> list[Object]:
@@ -108,12 +105,8 @@ def _object(body: bytes) -> Object:
 
 def own_part(spec: Object, remote: Remote) -> Object:
     """Keep of a server's OpenAPI v2 document the paths of its group version, and all definitions."""
-    paths = {
-        path: item
-        for path, item in (spec.get("paths") or {}).items()
-        if path == remote.path
-        or path.startswith((f"{remote.path}/", f"/apis/{remote.group}/{remote.version}/"))
-    }
+    listed = (spec.get("paths") or {}).items()
+    paths = {path: item for path, item in listed if f"{path}/".startswith(f"{remote.path}/")}
     return {"paths": paths, "definitions": spec.get("definitions") or {}}
 
 

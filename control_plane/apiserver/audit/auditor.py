@@ -94,7 +94,7 @@ class Auditor:
         asked = Attributes(nobody, info.verb, info.group, info.version, info.resource, path=path)
         event = await self.open(request, info, asked)
         if event is not None:
-            event.answered(response, _attempted(request))
+            event.answered(response)
             await self._write(event, stages.STARTED)
 
     def _ended(self, event: Event) -> None:
@@ -140,14 +140,3 @@ def _remember_body(request: Request, event: Event) -> None:
         return event.body
 
     request.read = remembering
-
-
-def _attempted(request: Request) -> str:
-    ways = []
-    if request.headers.get("Authorization", "").lower().startswith("bearer "):
-        ways.append("bearer")
-    if request.connection.certificates():
-        ways.append("x509")
-    if ways:
-        return f"Authentication failed, attempted: {', '.join(ways)}"
-    return "Authentication failed, no credentials provided"

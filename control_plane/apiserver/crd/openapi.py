@@ -7,7 +7,7 @@ document, so that nothing large is loaded.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import lru_cache, partial
 from typing import Any
@@ -152,16 +152,5 @@ def _closure(roots: Iterable[str], found: Mapping[str, Json]) -> Json:
         name = pending.pop()
         if name in found and name not in chosen:
             chosen[name] = found[name]
-            pending += [each.rpartition("/")[2] for each in _references(found[name])]
+            pending += [each.rpartition("/")[2] for each in documents.references(found[name])]
     return chosen
-
-
-def _references(value: Any) -> Iterator[str]:
-    if isinstance(value, list):
-        for item in value:
-            yield from _references(item)
-    elif isinstance(value, dict):
-        if isinstance(value.get("$ref"), str):
-            yield value["$ref"]
-        for item in value.values():
-            yield from _references(item)

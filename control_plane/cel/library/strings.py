@@ -12,6 +12,7 @@ LIBRARY = Library()
 declare = LIBRARY.declare
 
 MAX_TEXT_CHARS = 50_000_000  # that replacing may make, which costs by what there was before
+_ESCAPES = {ord(raw): f"\\{shown}" for raw, shown in zip('\a\b\f\n\r\t\v\\"', 'abfnrtv\\"', strict=True)}
 _SPACE = (
     "\t\n\v\f\r \x85\xa0\u1680\u2000\u2001\u2002\u2003\u2004\u2005\u2006\u2007\u2008\u2009\u200a\u2028\u2029"
     "\u202f\u205f\u3000"
@@ -79,7 +80,7 @@ def split_some(text: str, separator: str, count: int) -> list[str]:
     if count == 0:
         return []
     if count < 0:
-        return text.split(separator) if separator else list(text)
+        return list(split(text, separator))
     if separator:
         return text.split(separator, count - 1)
     return [*text[: count - 1], *([text[count - 1 :]] if text[count - 1 :] else [])]
@@ -109,16 +110,7 @@ def trim(text: str) -> str:
 
 @declare("function strings.quote(string) -> string")
 def quote(text: str) -> str:
-    escapes: dict[str, str] = {
-        "\a": "\\a",
-        "\b": "\\b",
-        "\f": "\\f",
-        "\n": "\\n",
-        "\r": "\\r",
-        "\t": "\\t",
-        "\v": "\\v",
-    }
-    return '"' + "".join(escapes.get(each, "\\" + each if each in '\\"' else each) for each in text) + '"'
+    return f'"{text.translate(_ESCAPES)}"'
 
 
 @declare("method join(list(string)) -> string", "method join(list(string), string) -> string")
