@@ -37,6 +37,10 @@ def pytest_asyncio_loop_factories(item: pytest.Function) -> dict[str, Callable[[
 
 @pytest.fixture
 def virtual_time(monkeypatch: pytest.MonkeyPatch) -> None:
+    patch_clocks(monkeypatch)
+
+
+def patch_clocks(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(time, "monotonic", now)
     monkeypatch.setattr(overload, "MOST_SLOWDOWN", 1.0)
 

@@ -43,6 +43,12 @@ _engines: dict[Path, RaftNode] = {}
 
 @pytest.fixture
 def in_process(virtual_time: None, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+    with isolated(monkeypatch):
+        yield
+
+
+@contextlib.contextmanager
+def isolated(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     """Give members the virtual clock, and keep them from what belongs to the whole process."""
 
     def engine(config: RaftConfig, *arguments: Any, **options: Any) -> RaftNode:

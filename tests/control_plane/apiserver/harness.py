@@ -17,15 +17,15 @@ import ssl
 import subprocess
 import sys
 import time
-from dataclasses import dataclass, field
+from base64 import b64decode, b64encode
+from contextlib import closing
 from http.client import HTTPResponse, HTTPSConnection
 from pathlib import Path
 from typing import Any
 
-from certs import serviceaccount, tls
-from certs.ca import CertificateAuthority
-from certs.kubeconfig import KubeConfig
+from certs import tls
 from tests import fork_server
+from tests.control_plane.apiserver.preparation import Answer, make_certificates, server_flags, store_flags
 from tests.kubectl import newest
 from tests.ports import free_port
 from tests.waiting import until
@@ -33,21 +33,8 @@ from tests.waiting import until
 START_TIMEOUT_S = 60.0
 STOP_TIMEOUT_S = 15.0
 MODULES = {"store": "store.api.main", "apiserver": "control_plane.apiserver.main"}
-LOOPBACK = ("localhost", "127.0.0.1")
 
 Object = dict[str, Any]
-
-
-@dataclass(frozen=True)
-class Answer:
-    status: int
-    headers: dict[str, str]
-    raw: bytes
-    warnings: list[str] = field(default_factory=list)
-
-    @property
-    def body(self) -> Object:
-        return json.loads(self.raw)
 
 
 class Harness:
@@ -72,7 +59,7 @@ class Harness:
 
     def __enter__(self) -> Harness:
         if self._certificates:
-            self._make_certificates()
+            make_certificates(self.directory / "pki", self.server)
         try:
             self.start_store()
             self.start_api()
@@ -91,49 +78,17 @@ class Harness:
             return
         client, peer = free_port(), free_port()
         self.endpoints = f"https://127.0.0.1:{client}"
-        pki = self.directory / "pki"
         program = ["etcd", "--client-cert-auth=true"] if self.store == "etcd" else _program("store")
         argv = [
             *program,
-            "--name=store-1",
-            f"--data-dir={self.directory}/store",
-            f"--listen-client-urls={self.endpoints}",
-            f"--advertise-client-urls={self.endpoints}",
-            f"--listen-peer-urls=https://127.0.0.1:{peer}",
-            f"--initial-advertise-peer-urls=https://127.0.0.1:{peer}",
-            f"--initial-cluster=store-1=https://127.0.0.1:{peer}",
-            f"--cert-file={pki}/store.crt",
-            f"--key-file={pki}/store.key",
-            f"--trusted-ca-file={pki}/store-ca.crt",
-            f"--peer-cert-file={pki}/store.crt",
-            f"--peer-key-file={pki}/store.key",
-            f"--peer-trusted-ca-file={pki}/store-ca.crt",
+            *store_flags(self.directory, self.endpoints, peer),
         ]
         self.store_process = self._spawn("store", argv)
 
     def start_api(self) -> None:
-        pki = self.directory / "pki"
         argv = [
             *_program("apiserver"),
-            f"--etcd-servers={self.endpoints}",
-            f"--etcd-cafile={pki}/store-ca.crt",
-            f"--etcd-certfile={pki}/store-client.crt",
-            f"--etcd-keyfile={pki}/store-client.key",
-            f"--tls-cert-file={pki}/apiserver.crt",
-            f"--tls-private-key-file={pki}/apiserver.key",
-            f"--client-ca-file={pki}/ca.crt",
-            f"--requestheader-client-ca-file={pki}/front-proxy-ca.crt",
-            f"--service-account-key-file={pki}/sa.pub",
-            f"--service-account-signing-key-file={pki}/sa.key",
-            f"--kubelet-client-certificate={pki}/kubelet-client.crt",
-            f"--kubelet-client-key={pki}/kubelet-client.key",
-            f"--kubelet-certificate-authority={pki}/ca.crt",
-            f"--proxy-client-cert-file={pki}/front-proxy-client.crt",
-            f"--proxy-client-key-file={pki}/front-proxy-client.key",
-            "--enable-bootstrap-token-auth",
-            "--bind-address=127.0.0.1",
-            "--advertise-address=127.0.0.1",
-            f"--secure-port={self.port}",
+            *server_flags(self.directory, self.endpoints, self.port),
             *self._flags,
         ]
         self.api_process = self._spawn("apiserver", argv)
@@ -176,13 +131,21 @@ class Harness:
         self.store_process.send_signal(signal.SIGCONT)
 
     def compact(self, revision: int) -> None:
+        self._ask_store("compaction", {"revision": str(revision)})
+
+    def stored(self, key: str) -> bytes:
+        found = self._ask_store("range", {"key": b64encode(f"/registry/{key}".encode()).decode()})
+        return b64decode(found["kvs"][0]["value"])
+
+    def _ask_store(self, call: str, request: Object) -> Object:
         pki = self.directory / "pki"
         context = tls.client_context(pki / "store-ca.crt", pki / "store-client.crt", pki / "store-client.key")
         host = self.endpoints.removeprefix("https://")
-        connection = HTTPSConnection(host, timeout=10, context=context)
-        connection.request("POST", "/v3/kv/compaction", json.dumps({"revision": str(revision)}))
-        assert connection.getresponse().status == 200
-        connection.close()
+        with closing(HTTPSConnection(host, timeout=10, context=context)) as connection:
+            connection.request("POST", f"/v3/kv/{call}", json.dumps(request))
+            answer = read(connection.getresponse())
+        assert answer.status == 200
+        return answer.body
 
     # --- asking
 
@@ -253,34 +216,6 @@ class Harness:
                 f"kubectl {' '.join(arguments)}: {done.returncode}\n{done.stdout}{done.stderr}"
             )
         return done
-
-    # --- certificates
-
-    def _make_certificates(self) -> None:
-        pki = self.directory / "pki"
-        pki.mkdir(parents=True, exist_ok=True)
-        store, cluster, proxy = (CertificateAuthority.create(name) for name in ("store", "cluster", "proxy"))
-        for name, authority in (("store-ca", store), ("ca", cluster), ("front-proxy-ca", proxy)):
-            authority.write(pki / f"{name}.crt", pki / f"{name}.key")
-        store.issue_peer("store-1", LOOPBACK).write(pki / "store.crt", pki / "store.key")
-        store.issue_client("root").write(pki / "store-client.crt", pki / "store-client.key")
-        proxy.issue_client("front-proxy-client").write(
-            pki / "front-proxy-client.crt", pki / "front-proxy-client.key"
-        )
-        names = (*LOOPBACK, "kubernetes.default.svc", "10.96.0.1")
-        cluster.issue_server("kube-apiserver", names).write(pki / "apiserver.crt", pki / "apiserver.key")
-        cluster.issue_client("kube-apiserver-kubelet-client", ["system:masters"]).write(
-            pki / "kubelet-client.crt", pki / "kubelet-client.key"
-        )
-        cluster.issue_peer("system:node:node-1", LOOPBACK, ["system:nodes"]).write(
-            pki / "node-1.crt", pki / "node-1.key"
-        )
-        serviceaccount.create_key(pki / "sa.key", pki / "sa.pub")
-        for user, groups in (("admin", ["system:masters"]), ("jane", ["developers"])):
-            pair = cluster.issue_client(user, groups)
-            pair.write(pki / f"{user}.crt", pki / f"{user}.key")
-            config = KubeConfig(self.server, cluster.cert_pem, pair.cert_pem, pair.key_pem)
-            config.write(pki / f"{user}.kubeconfig")
 
 
 def _program(name: str) -> list[str]:

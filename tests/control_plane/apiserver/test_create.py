@@ -196,3 +196,8 @@ def test_a_body_over_the_limit_is_refused(api: Harness, namespace: str) -> None:
     answer = api.request("POST", path_of(namespace), body, {"Content-Type": "application/json"})
     assert answer.status == 413
     assert answer.body["reason"] == "RequestEntityTooLarge"
+
+
+def test_without_an_audit_policy_there_is_an_id_all_the_same(api) -> None:
+    assert api.request("GET", "/version").headers["audit-id"]
+    assert api.request("GET", "/nowhere").headers["audit-id"]

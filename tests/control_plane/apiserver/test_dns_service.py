@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from tests.control_plane.apiserver.harness import Harness
-from tests.control_plane.apiserver.test_restart import restart
+from tests.control_plane.apiserver.local import Local
 
 PATH, OTHERS = "/api/v1/namespaces/kube-system/services", "/api/v1/namespaces/default/services"
 DNS = f"{PATH}/kube-dns"
@@ -13,7 +12,7 @@ MERGE = {"Content-Type": "application/merge-patch+json"}
 
 
 def test_from_start_to_start(tmp_path: Path) -> None:
-    with Harness(tmp_path) as api:
+    with Local(tmp_path) as api:
         made = api.get(DNS)
         assert made["metadata"]["labels"] == made["spec"]["selector"] == {"k8s-app": "kube-dns"}
         assert made["spec"]["clusterIP"] == "10.96.0.10"
@@ -21,18 +20,18 @@ def test_from_start_to_start(tmp_path: Path) -> None:
         assert ports == {("dns", 53, "UDP"), ("dns-tcp", 53, "TCP"), ("metrics", 9153, "TCP")}
 
         api.request("PATCH", DNS, {"metadata": {"labels": {"mine": "yes"}}}, MERGE)
-        restart(api)
+        api.restart()
         assert api.get(DNS)["metadata"]["labels"]["mine"] == "yes"
 
         api.request("DELETE", DNS)
         other = {"clusterIP": "10.96.0.10", "ports": [{"port": 80}]}
         api.create(OTHERS, {"metadata": {"name": "other"}, "spec": other})
-        restart(api)
+        api.restart()
         assert api.get(DNS)["spec"]["clusterIP"] == "10.96.0.11"
 
         api.request("DELETE", DNS)
         api.request("DELETE", f"{OTHERS}/other")
         own = {"clusterIP": "10.96.0.10", "ports": [{"port": 53, "protocol": "UDP"}]}
         api.create(PATH, {"metadata": {"name": "coredns"}, "spec": own})
-        restart(api)
+        api.restart()
         assert api.request("GET", DNS).status == 404

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from tests.control_plane.apiserver.harness import Harness, stop
+from tests.control_plane.apiserver.local import Local
 
 PATH = "/api/v1/namespaces/default/services"
 ADDRESSES = "/apis/networking.k8s.io/v1/ipaddresses"
@@ -22,31 +22,28 @@ def service(name: str, **spec: Any) -> Object:
 
 
 @pytest.fixture(scope="module")
-def grown(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Harness]:
+def grown(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Local]:
     """With the service `former`, which wants two addresses since there was one range."""
-    with Harness(tmp_path_factory.mktemp("dual")) as api:
+    with Local(tmp_path_factory.mktemp("dual")) as api:
         api.create(PATH, service("former", ipFamilyPolicy="PreferDualStack"))
-        assert api.api_process is not None
-        assert stop(api.api_process) == 0
-        api._flags = (f"--service-cluster-ip-range={','.join(RANGES)}",)
-        api.start_api()
-        api.wait_ready()
+        api.flags = (f"--service-cluster-ip-range={','.join(RANGES)}",)
+        api.restart()
         yield api
 
 
-def patched(api: Harness, name: str, **spec: Any) -> Object:
+def patched(api: Local, name: str, **spec: Any) -> Object:
     answer = api.request("PATCH", f"{PATH}/{name}", {"spec": spec}, MERGE)
     assert answer.status == 200, answer.raw
     return answer.body["spec"]
 
 
-def held(api: Harness) -> dict[str, str]:
+def held(api: Local) -> dict[str, str]:
     """The owner of each address."""
     items = api.get(ADDRESSES)["items"]
     return {each["metadata"]["name"]: each["spec"]["parentRef"]["name"] for each in items}
 
 
-def test_what_was_there_stays_as_it_is(grown: Harness) -> None:
+def test_what_was_there_stays_as_it_is(grown: Local) -> None:
     assert grown.get("/apis/networking.k8s.io/v1/servicecidrs/kubernetes")["spec"]["cidrs"] == RANGES
     kubernetes = grown.get(f"{PATH}/kubernetes")["spec"]
     assert (kubernetes["clusterIPs"], kubernetes["ipFamilies"]) == (["10.96.0.1"], ["IPv4"])
@@ -57,7 +54,7 @@ def test_what_was_there_stays_as_it_is(grown: Harness) -> None:
     assert (both["clusterIPs"][0], both["ipFamilies"]) == (previous["clusterIP"], ["IPv4", "IPv6"])
 
 
-def test_from_one_to_two_and_back(grown: Harness) -> None:
+def test_from_one_to_two_and_back(grown: Local) -> None:
     one = grown.create(PATH, service("s"))["spec"]
     assert (one["ipFamilies"], one["ipFamilyPolicy"]) == (["IPv4"], "SingleStack")
     two = patched(grown, "s", ipFamilyPolicy="PreferDualStack")
@@ -87,7 +84,7 @@ def test_from_one_to_two_and_back(grown: Harness) -> None:
         pytest.param({"clusterIP": "fd00:10:96::7"}, ["IPv6"], id="an address of IPv6"),
     ],
 )
-def test_the_order_is_the_users(grown: Harness, spec: Object, families: list[str]) -> None:
+def test_the_order_is_the_users(grown: Local, spec: Object, families: list[str]) -> None:
     made = grown.create(PATH, service("ordered", **spec))["spec"]
     grown.request("DELETE", f"{PATH}/ordered")
     assert made["ipFamilies"] == families
@@ -95,7 +92,7 @@ def test_the_order_is_the_users(grown: Harness, spec: Object, families: list[str
     assert made["clusterIP"] == made["clusterIPs"][0]
 
 
-def test_one_address_has_many_spellings(grown: Harness) -> None:
+def test_one_address_has_many_spellings(grown: Local) -> None:
     grown.create(PATH, service("one", clusterIP="fd00:10:96::8"))
     answer = grown.request("POST", PATH, service("two", clusterIP="fd00:10:96:0:0:0:0:8"))
     assert "provided IP is already allocated" in answer.body["message"]

@@ -2,17 +2,23 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
+from contextlib import closing
+from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
 import pytest
 import yaml
+from aiohttp import web
 
 from certs.errors import Unreadable
+from certs.kubeconfig import KubeConfig
 from control_plane.apiserver.review_client import ReviewClient, ReviewFailed
 from tests.control_plane.apiserver.harness import Harness
 from tests.control_plane.apiserver.webhook_server import WebhookServer
+from tests.tables import awaited
 
 Object = dict[str, Any]
 
@@ -112,3 +118,41 @@ def test_versions_by_default(tmp_path: Path) -> None:
         }
         about_eve = [each["spec"] for each in server.reviews if each["spec"].get("user") == "eve"]
         assert about_eve[0]["group"] == ["devs", "system:authenticated"], "as that version calls it"
+
+
+GOOD = b'{"status": {}}'
+
+
+@pytest.mark.usefixtures("virtual_time")
+@pytest.mark.parametrize(
+    ("answers", "expected"),
+    [
+        pytest.param([(201, GOOD)], {"status": {}}, id="created"),
+        pytest.param(
+            [(500, b""), (429, b""), (503, b""), (200, GOOD)], {"status": {}}, id="the fourth attempt"
+        ),
+        pytest.param([(500, b"")] * 4, "the webhook answered 500", id="no fifth"),
+        *(
+            pytest.param([(each, GOOD)], f"the webhook answered {each}", id=str(each))
+            for each in (202, 302, 428, 499)
+        ),
+        pytest.param([(200, b"[]")], "the webhook's answer has no status", id="a list"),
+        pytest.param([(200, b'{"status": 1}')], "the webhook's answer has no status", id="a number"),
+        pytest.param([(200, GOOD.rjust(2**20) + b"x")], {"status": {}}, id="only a MiB is read"),
+    ],
+)
+async def test_what_is_asked_again(answers, expected, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("random.random", lambda: 0.5)
+    times = []
+
+    async def answer(_: web.Request) -> web.Response:
+        times.append(asyncio.get_running_loop().time())
+        status, body = answers[len(times) - 1]
+        return web.Response(status=status, body=body, headers={"Location": "/"})
+
+    with closing(await asyncio.get_running_loop().create_server(web.Server(answer), "127.0.0.1", 8000)):
+        client = ReviewClient(KubeConfig("http://127.0.0.1:8000", b""))
+        assert await awaited(ReviewFailed, client.ask({})) == expected
+        await client.close()
+    pauses_s = [after - before for before, after in pairwise(times)]
+    assert pauses_s == pytest.approx([0.275, 0.4125, 0.619][: len(answers) - 1], abs=0.001)

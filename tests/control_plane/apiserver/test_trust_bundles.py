@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Any
 
 from certs.ca import CertificateAuthority
-from tests.control_plane.apiserver.harness import Harness
+from tests.control_plane.apiserver.local import Local
 
 Object = dict[str, Any]
 GROUP = "certificates.k8s.io"
@@ -20,7 +20,7 @@ def bundle(name: str, signer: str = "") -> Object:
     return {"metadata": {"name": name}, "spec": spec}
 
 
-def grant(api: Harness, name: str, **rule: list[str]) -> None:
+def grant(api: Local, name: str, **rule: list[str]) -> None:
     api.create(
         f"{RBAC}/clusterroles", {"metadata": {"name": name}, "rules": [{"apiGroups": [GROUP], **rule}]}
     )
@@ -31,7 +31,7 @@ def grant(api: Harness, name: str, **rule: list[str]) -> None:
 
 
 def test_trust_bundles(tmp_path: Path) -> None:
-    with Harness(tmp_path, f"--runtime-config={GROUP}/v1beta1=true") as api:
+    with Local(tmp_path, f"--runtime-config={GROUP}/v1beta1=true") as api:
         api.create(PATH, bundle("plain"))
         refused = api.request("POST", PATH, {"metadata": {"name": "x"}, "spec": {"trustBundle": "x"}})
         assert refused.status == 422
@@ -45,9 +45,12 @@ def test_trust_bundles(tmp_path: Path) -> None:
         api.create(PATH, signed, user="jane")
         listed = api.get(f"{PATH}?fieldSelector=spec.signerName%3Dexample.com/x")["items"]
         assert [each["metadata"]["name"] for each in listed] == ["example.com:x:b"]
-        shown = api.kubectl("get", "clustertrustbundles", "example.com:x:b").stdout.split()
-        assert shown == ["NAME", "SIGNERNAME", "example.com:x:b", "example.com/x"]
+        table = api.get(
+            f"{PATH}/example.com:x:b", headers={"Accept": "application/json;as=Table;v=v1;g=meta.k8s.io"}
+        )
+        assert [each["name"] for each in table["columnDefinitions"]] == ["Name", "SignerName"]
+        assert table["rows"][0]["cells"] == ["example.com:x:b", "example.com/x"]
 
 
-def test_they_are_off_by_default(api: Harness) -> None:
+def test_they_are_off_by_default(api) -> None:
     assert api.request("GET", PATH).status == 404

@@ -19,7 +19,7 @@ from control_plane.controllers.discovery import Served
 from control_plane.controllers.main import Manager
 from control_plane.controllers.storage_version_migrator import StorageVersionMigrator
 from tests.control_plane.apiserver.harness import Harness
-from tests.control_plane.apiserver.storage.encryption.test_http import SECRETS, key, stored, write_config
+from tests.control_plane.apiserver.storage.encryption.test_http import SECRETS, key, write_config
 from tests.control_plane.controllers.objects import NOW, Obj
 from tests.control_plane.controllers.process import controller_manager
 from tests.control_plane.fakeapi import FakeApi
@@ -174,7 +174,7 @@ def test_a_key_is_retired_with_kubectl(tmp_path: Path) -> None:
         api.kubectl("apply", "-f", "-", stdin=MIGRATION)
         api.kubectl("wait", "--for=condition=Succeeded", "storageversionmigration/secrets", "--timeout=20s")
         for number in range(5):
-            assert stored(api, f"secrets/default/s{number}").startswith(b"k8s:enc:aesgcm:v1:two:")
+            assert api.stored(f"secrets/default/s{number}").startswith(b"k8s:enc:aesgcm:v1:two:")
         found = json.loads(api.kubectl("get", "storageversionmigrations", "-o", "json").stdout)["items"]
         assert [each["metadata"]["name"] for each in found] == ["secrets"]
         refused = api.kubectl(

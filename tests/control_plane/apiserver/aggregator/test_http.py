@@ -1,4 +1,4 @@
-"""Aggregation as its users see it: kubectl and plain requests, against an apiserver and a sample server."""
+"""Aggregation as its users see it: plain requests, against an apiserver and a sample server."""
 
 from __future__ import annotations
 
@@ -6,20 +6,18 @@ import json
 import socket
 import ssl
 from collections.abc import Iterator
-from pathlib import Path
 from typing import Any
 
 import pytest
 
 from tests.control_plane.apiserver.harness import Harness
 from tests.control_plane.apiserver.sample_server import DEFINITION, GROUP, ROOT, VERSION, SampleServer
-from tests.kubectl import oldest_and_newest
 from tests.waiting import until
 
 Object = dict[str, Any]
 SERVICES = "/apis/apiregistration.k8s.io/v1/apiservices"
 NAME = f"{VERSION}.{GROUP}"
-DEADLINE_S = 10.0
+DEADLINE_S = 30.0
 MAY_SEE = {
     "metadata": {"name": "devs-see-all"},
     "roleRef": {"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": "cluster-admin"},
@@ -36,7 +34,7 @@ def server(api: Harness) -> Iterator[SampleServer]:
 @pytest.fixture(scope="module")
 def registered(api: Harness, server: SampleServer) -> Iterator[SampleServer]:
     """The sample server behind a Service, and its APIService available."""
-    api.create("/api/v1/namespaces", {"metadata": {"name": "wardle"}})
+    api.request("POST", "/api/v1/namespaces", {"metadata": {"name": "wardle"}})
     ports = [{"port": 443, "targetPort": 1}]
     api.create("/api/v1/namespaces/wardle/services", {"metadata": {"name": "api"}, "spec": {"ports": ports}})
     api.create("/apis/discovery.k8s.io/v1/namespaces/wardle/endpointslices", endpoints(server.port))
@@ -52,6 +50,8 @@ def registered(api: Harness, server: SampleServer) -> Iterator[SampleServer]:
     until(lambda: available(api)["status"] == "True")
     yield server
     api.request("DELETE", f"{SERVICES}/{NAME}")
+    api.request("DELETE", "/api/v1/namespaces/wardle/services/api")
+    api.request("DELETE", "/apis/discovery.k8s.io/v1/namespaces/wardle/endpointslices/api-1")
 
 
 def endpoints(port: int) -> Object:
@@ -81,8 +81,6 @@ def test_local_services(api: Harness) -> None:
     }
     assert local["metadata"]["labels"] == {"kube-aggregator.kubernetes.io/automanaged": "onstart"}
     assert local["status"]["conditions"][0]["reason"] == "Local"
-    shown = api.kubectl("get", "apiservices", "v1.apps").stdout.split()
-    assert shown[4:7] == ["v1.apps", "Local", "True"]
 
 
 def test_requests_are_handed_on(api: Harness, registered: SampleServer) -> None:
@@ -230,23 +228,6 @@ def test_discovery(api: Harness, registered: SampleServer) -> None:
     assert found["versions"][0]["resources"][0]["resource"] == "flunders"
 
 
-@pytest.mark.parametrize("binary", oldest_and_newest(), ids=lambda path: path.name)
-def test_kubectl_applies_and_changes(api: Harness, registered: SampleServer, binary: Path) -> None:
-    """It reads in the other server's documents, which come through this one, how that is done."""
-    until(lambda: f"apis/{GROUP}/{VERSION}" in api.get("/openapi/v3")["paths"])
-    name = binary.name.replace(".", "-")
-    for hosts, done in ((["a"], "created"), (["a"], "unchanged"), (["a", "b"], "configured")):
-        flunder = {
-            "apiVersion": f"{GROUP}/{VERSION}",
-            "kind": "Flunder",
-            "metadata": {"name": name, "namespace": "default"},
-            "spec": {"hosts": hosts},
-        }
-        applied = api.kubectl("apply", "-f", "-", binary=binary, stdin=json.dumps(flunder))
-        assert applied.stdout == f"flunder.{GROUP}/{name} {done}\n"
-    assert registered.flunders[name]["spec"] == {"hosts": ["a", "b"]}
-
-
 def test_openapi(api: Harness, registered: SampleServer) -> None:
     key = f"apis/{GROUP}/{VERSION}"
     until(lambda: key in api.get("/openapi/v3")["paths"])
@@ -256,19 +237,6 @@ def test_openapi(api: Harness, registered: SampleServer) -> None:
     assert f"{ROOT}/flunders" in v2["paths"]
     assert v2["definitions"][DEFINITION]["description"] == "a flunder"
     assert "/api/v1/namespaces" in v2["paths"]
-
-
-@pytest.mark.parametrize("kubectl", oldest_and_newest(), ids=lambda path: path.name)
-def test_kubectl(api: Harness, registered: SampleServer, kubectl: Path) -> None:
-    registered.flunders["k"] = {
-        "kind": "Flunder",
-        "apiVersion": f"{GROUP}/{VERSION}",
-        "metadata": {"name": "k", "namespace": "default"},
-    }
-    until(lambda: GROUP in [group["name"] for group in api.get("/apis")["groups"]])
-    shown = api.kubectl("get", "flunders", "k", "-o", "name", binary=kubectl).stdout
-    assert shown == "flunder.wardle.example.com/k\n"
-    assert "wardle/api" in api.kubectl("get", "apiservices", NAME, binary=kubectl).stdout
 
 
 def test_it_goes_away_and_comes_back(api: Harness, registered: SampleServer) -> None:

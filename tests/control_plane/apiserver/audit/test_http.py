@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
+import re
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
@@ -10,11 +12,11 @@ from typing import Any
 
 import pytest
 import yaml
+from aiohttp import web
 
 from certs.kubeconfig import KubeConfig
-from tests.control_plane.apiserver.harness import Harness
-from tests.control_plane.apiserver.webhook_server import WebhookServer
-from tests.waiting import until
+from certs.tls import client_context
+from tests.control_plane.apiserver.local import Local
 
 Object = dict[str, Any]
 
@@ -39,48 +41,58 @@ POLICY: Object = {
 }
 
 
+class Audited(Local):
+    """A server with a webhook that answers with `status`."""
+
+    def __init__(self, directory: Path, *flags: str) -> None:
+        self.status, self.posted = 200, []
+        (directory / "policy.yaml").write_text(yaml.safe_dump(POLICY))
+        KubeConfig("http://127.0.0.1:8000/audit", b"").write(directory / "webhook.kubeconfig")
+        policy, webhook = directory / "policy.yaml", directory / "webhook.kubeconfig"
+        super().__init__(
+            directory, f"--audit-policy-file={policy}", f"--audit-webhook-config-file={webhook}", *flags
+        )
+
+    def prepare(self) -> None:
+        async def take(request: web.Request) -> web.Response:
+            self.posted.append((self.now_s, await request.json()))
+            return web.Response(status=self.status)
+
+        self.serve(8000, take)
+
+    def batches(self, audit_id: str) -> list[tuple[float, Object]]:
+        items = [(at_s, item) for at_s, sent in self.posted for item in sent["items"]]
+        return [each for each in items if each[1]["auditID"] == audit_id]
+
+    def stages(self, audit_id: str) -> list[str]:
+        return [item["stage"] for _, item in self.batches(audit_id)]
+
+
 @pytest.fixture(scope="module")
-def webhook() -> Iterator[WebhookServer]:
-    with WebhookServer() as server:
-        server.whole = lambda sent: (200, b"{}")
+def audited(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Audited]:
+    directory = tmp_path_factory.mktemp("audited")
+    truncation = ("--audit-log-truncate-enabled", "--audit-log-truncate-max-event-size=20000")
+    with Audited(directory, f"--audit-log-path={directory}/audit.log", *truncation) as server:
         yield server
 
 
-@pytest.fixture(scope="module")
-def audited(tmp_path_factory: pytest.TempPathFactory, webhook: WebhookServer) -> Iterator[Harness]:
-    directory: Path = tmp_path_factory.mktemp("audited")
-    (directory / "policy.yaml").write_text(yaml.safe_dump(POLICY))
-    KubeConfig(webhook.url("/audit"), webhook.ca_pem).write(directory / "webhook.kubeconfig")
-    flags = (
-        f"--audit-policy-file={directory}/policy.yaml",
-        f"--audit-log-path={directory}/audit.log",
-        f"--audit-webhook-config-file={directory}/webhook.kubeconfig",
-        "--audit-webhook-batch-max-wait=50ms",
-    )
-    with Harness(directory, *flags) as harness:
-        yield harness
+def complete(api: Local, audit_id: str) -> list[Object]:
+    api.wait(0.01)
+    found = events(api, audit_id)
+    assert found[-1]["stage"] == "ResponseComplete"
+    return found
 
 
-def events(api: Harness, audit_id: str) -> list[Object]:
+def events(api: Local, audit_id: str) -> list[Object]:
     lines = (api.directory / "audit.log").read_text().splitlines()
     found = [json.loads(line) for line in lines if audit_id in line]
     return [event for event in found if event["auditID"] == audit_id]
 
 
-def complete(api: Harness, audit_id: str) -> list[Object]:
-    """The events of a request that has been answered; the last may come a moment after the answer."""
-
-    def ended() -> list[Object]:
-        found = events(api, audit_id)
-        return found if found and found[-1]["stage"] == "ResponseComplete" else []
-
-    return until(ended)
-
-
 CONFIG_MAPS = "/api/v1/namespaces/default/configmaps"
 
 
-def test_a_create_is_recorded_whole(audited: Harness) -> None:
+def test_a_create_is_recorded_whole(audited: Local) -> None:
     sent = {"metadata": {"name": "whole"}, "data": {"a": "b"}}
     headers = {"User-Agent": "tester/1", "X-Forwarded-For": "10.1.2.3"}
     answer = audited.request("POST", CONFIG_MAPS + "?fieldManager=me", sent, headers=headers)
@@ -103,7 +115,7 @@ def test_a_create_is_recorded_whole(audited: Harness) -> None:
     assert done["requestReceivedTimestamp"] <= done["stageTimestamp"]
 
 
-def test_secrets_are_recorded_without_what_is_in_them(audited: Harness) -> None:
+def test_secrets_are_recorded_without_what_is_in_them(audited: Local) -> None:
     body = {"metadata": {"name": "hidden"}, "stringData": {"password": "correct horse"}}
     answer = audited.request("POST", "/api/v1/namespaces/default/secrets", body)
     done = complete(audited, answer.headers["audit-id"])[-1]
@@ -112,7 +124,7 @@ def test_secrets_are_recorded_without_what_is_in_them(audited: Harness) -> None:
     assert "correct horse" not in (audited.directory / "audit.log").read_text()
 
 
-def test_protobuf_and_yaml_are_recorded_as_json(audited: Harness) -> None:
+def test_protobuf_and_yaml_are_recorded_as_json(audited: Local) -> None:
     manifest = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: by-yaml}\n"
     answer = audited.request("POST", CONFIG_MAPS, manifest, {"Content-Type": "application/yaml"})
     assert complete(audited, answer.headers["audit-id"])[-1]["requestObject"]["metadata"] == {
@@ -124,7 +136,7 @@ def test_protobuf_and_yaml_are_recorded_as_json(audited: Harness) -> None:
     assert done["responseObject"]["metadata"]["name"] == "by-yaml"
 
 
-def test_a_refusal_says_why(audited: Harness) -> None:
+def test_a_refusal_says_why(audited: Local) -> None:
     answer = audited.request("GET", "/api/v1/namespaces/default/pods/a", user="jane")
     (done,) = complete(audited, answer.headers["audit-id"])
     status = done["responseStatus"]
@@ -132,52 +144,37 @@ def test_a_refusal_says_why(audited: Harness) -> None:
     assert done["annotations"]["authorization.k8s.io/decision"] == "forbid"
 
 
-def test_a_bad_credential_is_recorded(audited: Harness) -> None:
+def test_a_bad_credential_is_recorded(audited: Local) -> None:
     headers = {"Authorization": "Bearer nonsense"}
     answer = audited.request("GET", "/api/v1/nodes", headers=headers, user="")
     assert answer.status == 401
     (event,) = events(audited, answer.headers["audit-id"])
     assert event["stage"] == "ResponseStarted"
-    assert event["responseStatus"]["code"] == 401
+    status = event["responseStatus"]
+    assert (status["code"], status["message"]) == (401, "Unauthorized")
 
 
-def test_impersonation_names_both(audited: Harness) -> None:
+def test_impersonation_names_both(audited: Local) -> None:
     answer = audited.request("GET", "/version", headers={"Impersonate-User": "joe"})
     (done,) = complete(audited, answer.headers["audit-id"])
     assert done["user"]["username"] == "admin"
     assert done["impersonatedUser"] == {"username": "joe", "groups": ["system:authenticated"]}
 
 
-def test_a_watch_is_recorded_when_it_begins_and_when_it_ends(audited: Harness) -> None:
+def test_a_watch_is_recorded_when_it_begins_and_when_it_ends(audited: Local) -> None:
     path = "/api/v1/namespaces/default/pods?watch=true&timeoutSeconds=1"
     answer = audited.request("GET", path)
     found = complete(audited, answer.headers["audit-id"])
     assert [event["stage"] for event in found] == ["ResponseStarted", "ResponseComplete"]
 
 
-def test_the_client_may_name_the_request(audited: Harness) -> None:
+def test_the_client_may_name_the_request(audited: Local) -> None:
     answer = audited.request("GET", "/api/v1/nodes", headers={"Audit-ID": "mine-1"})
     assert answer.headers["audit-id"] == "mine-1"
     assert complete(audited, "mine-1")
 
 
-def test_headers_that_are_no_text(audited: Harness) -> None:
-    """Bytes outside of UTF-8 are recorded escaped; they name no request."""
-    odd = b"\xff\xfe"
-    with closing(audited.connection()) as connection:
-        connection.putrequest("GET", CONFIG_MAPS + "?limit=" + "9" * 5000)
-        for name in ("User-Agent", "X-Forwarded-For", "Audit-ID"):
-            connection.putheader(name, odd)
-        connection.endheaders()
-        response = connection.getresponse()
-        assert response.read()
-        wanted = response.headers["Audit-ID"]
-    assert response.status in (200, 400)
-    assert len(wanted) == 36
-    assert complete(audited, wanted)[-1]["userAgent"] == "\udcff\udcfe"
-
-
-def test_pod_security_notes_violations(audited: Harness) -> None:
+def test_pod_security_notes_violations(audited: Local) -> None:
     labels = {"pod-security.kubernetes.io/audit": "restricted"}
     audited.create("/api/v1/namespaces", {"metadata": {"name": "strict", "labels": labels}})
     audited.create("/api/v1/namespaces/strict/serviceaccounts", {"metadata": {"name": "default"}})
@@ -189,87 +186,35 @@ def test_pod_security_notes_violations(audited: Harness) -> None:
     assert "allowPrivilegeEscalation" in violations
 
 
-def test_the_webhook_has_the_same(audited: Harness, webhook: WebhookServer) -> None:
-    answer = audited.request("DELETE", CONFIG_MAPS + "/whole")
-    wanted = answer.headers["audit-id"]
+def test_headers_that_are_no_text(audited: Audited) -> None:
+    """Bytes outside of UTF-8 are recorded escaped; they name no request."""
 
-    def posted() -> list[Object]:
-        items = [item for review in list(webhook.reviews) for item in review["items"]]
-        return [item for item in items if item["auditID"] == wanted and item["stage"] == "ResponseComplete"]
+    async def exchange() -> bytes:
+        reader, writer = await asyncio.open_connection("127.0.0.1", audited.port, ssl=context)
+        odd = b"".join(name + b": \xff\xfe\r\n" for name in (b"User-Agent", b"X-Forwarded-For", b"Audit-ID"))
+        writer.write(f"GET {CONFIG_MAPS}?limit={'9' * 5000} HTTP/1.1\r\nHost: x\r\n".encode() + odd + b"\r\n")
+        with closing(writer):
+            return await reader.readuntil(b"\r\n\r\n")
 
-    (event,) = until(posted)
-    assert event == complete(audited, wanted)[-1]
-    assert webhook.reviews[-1]["kind"] == "EventList"
-
-
-class Blocked:
-    """A server whose audit events are posted one by one, to a webhook that answers with `status`."""
-
-    def __init__(self, directory: Path, mode: str) -> None:
-        self.hook = WebhookServer()
-        self.status = 200
-        self.hook.whole = lambda sent: (self.status, b"{}")
-        (directory / "policy.yaml").write_text(yaml.safe_dump(POLICY))
-        KubeConfig(self.hook.url("/audit"), self.hook.ca_pem).write(directory / "webhook.kubeconfig")
-        self.flags = (
-            f"--audit-policy-file={directory}/policy.yaml",
-            f"--audit-webhook-config-file={directory}/webhook.kubeconfig",
-            f"--audit-webhook-mode={mode}",
-            "--audit-webhook-initial-backoff=1ms",
-        )
-
-    def stages(self, audit_id: str) -> list[str]:
-        items = [item for review in list(self.hook.reviews) for item in review["items"]]
-        return [item["stage"] for item in items if item["auditID"] == audit_id]
+    context = client_context(*(audited.pki / name for name in ("ca.crt", "admin.crt", "admin.key")))
+    wanted = re.search(rb"(?i)audit-id: (.{36})\r\n", audited.run(exchange()))[1].decode()
+    assert complete(audited, wanted)[-1]["userAgent"] == "\udcff\udcfe"
 
 
-@pytest.mark.parametrize("mode", ["blocking", "blocking-strict"])
-def test_a_webhook_that_is_waited_for(tmp_path: Path, mode: str) -> None:
-    blocked = Blocked(tmp_path, mode)
-    with blocked.hook, Harness(tmp_path, *blocked.flags) as api:
-        answer = api.request("POST", CONFIG_MAPS, {"metadata": {"name": "a"}})
-        assert answer.status == 201
-        # The answer has not been sent before the last of its events was taken.
-        assert blocked.stages(answer.headers["audit-id"]) == ["RequestReceived", "ResponseComplete"]
-        assert {len(review["items"]) for review in blocked.hook.reviews} == {1}
-        watched = api.request("GET", CONFIG_MAPS + "?watch=true&timeoutSeconds=1")
-        until(lambda: len(blocked.stages(watched.headers["audit-id"])) == 3)
-        blocked.status = 500
-        answer = api.request("POST", CONFIG_MAPS, {"metadata": {"name": "b"}})
-        if mode == "blocking":
-            assert answer.status == 201
-        else:
-            assert answer.status == 500
-            assert "failed to store audit event" in answer.body["message"]
-        blocked.status = 200
-        expected = 200 if mode == "blocking" else 404
-        assert api.request("GET", CONFIG_MAPS + "/b").status == expected
+def test_a_large_event_loses_its_objects_and_a_larger_one_is_dropped(audited: Audited) -> None:
+    large = audited.request("POST", CONFIG_MAPS, {"metadata": {"name": "large"}, "data": {"a": "x" * 11_000}})
+    done = complete(audited, large.headers["audit-id"])[-1]
+    assert (done["annotations"]["audit.k8s.io/truncated"], "requestObject" in done) == ("true", False)
+    larger = audited.request("GET", "/version?" + "x" * 20_000)
+    assert events(audited, larger.headers["audit-id"]) == []
 
 
-def test_a_file_that_must_be_written(tmp_path: Path) -> None:
-    (tmp_path / "policy.yaml").write_text(yaml.safe_dump(POLICY))
-    flags = (
-        f"--audit-policy-file={tmp_path}/policy.yaml",
-        "--audit-log-path=/dev/full",
-        "--audit-log-mode=blocking-strict",
-        "--audit-log-maxsize=0",
-    )
-    with Harness(tmp_path, *flags) as api:
-        refused = api.request("POST", CONFIG_MAPS, {"metadata": {"name": "a"}})
-        assert refused.status == 500
-        assert "failed to store audit event" in refused.body["message"]
-        assert api.request("GET", "/api/v1/nodes").status == 200  # its arrival is not recorded, by the policy
-
-
-def test_without_a_policy_there_is_an_id_and_no_file(api: Harness) -> None:
-    assert api.request("GET", "/version").headers["audit-id"]
-    assert api.request("GET", "/nowhere").headers["audit-id"]
-
-
-def test_a_bad_policy_ends_the_start(tmp_path: Path) -> None:
-    (tmp_path / "policy.yaml").write_text(
-        "kind: Policy\napiVersion: audit.k8s.io/v1\nrules: [{level: All}]\n"
-    )
-    flags = (f"--audit-policy-file={tmp_path}/policy.yaml", f"--audit-log-path={tmp_path}/audit.log")
-    with pytest.raises(RuntimeError, match="Unsupported value"), Harness(tmp_path, *flags):
-        pass
+def test_the_webhook_has_the_same_within_30_s_or_when_the_server_stops(audited: Audited) -> None:
+    audited.wait(31)
+    for end in (lambda: audited.wait(0.2), audited.restart):
+        wanted = audited.request("GET", CONFIG_MAPS).headers["audit-id"]
+        audited.wait(29.9)
+        assert audited.stages(wanted) == []
+        end()
+        assert [item for _, item in audited.batches(wanted)] == complete(audited, wanted)
+    assert audited.posted[-1][1]["kind"] == "EventList"

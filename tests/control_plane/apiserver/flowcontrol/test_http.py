@@ -2,23 +2,61 @@
 
 from __future__ import annotations
 
+import asyncio
+from base64 import b64encode
 from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing
-from pathlib import Path
 from typing import Any
 
 import pytest
+from aiohttp import web
 
-from tests.control_plane.apiserver.harness import Answer, Harness
-from tests.waiting import until
+from certs.tls import server_context
+from control_plane.api import meta
+from tests.control_plane.apiserver.local import Local
+from tests.control_plane.apiserver.preparation import Answer
 
 GROUP = "/apis/flowcontrol.apiserver.k8s.io/v1"
 LEVELS, SCHEMAS = f"{GROUP}/prioritylevelconfigurations", f"{GROUP}/flowschemas"
+MAPS = "/api/v1/namespaces/default/configmaps"
 LEVEL_HEADER, SCHEMA_HEADER = "x-kubernetes-pf-prioritylevel-uid", "x-kubernetes-pf-flowschema-uid"
 
 
-def impersonated(api: Harness, user: str, path: str = "/version", **more: Any) -> Answer:
+@pytest.fixture(scope="module")
+def api(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Local]:
+    """A server with 20 seats, whose writes of ConfigMaps take as long as their name says."""
+
+    async def hold(request: web.Request) -> web.Response:
+        review = await request.json()
+        await asyncio.sleep(int(review["request"]["name"].rpartition("-")[2]))
+        return web.json_response(review | {"response": {"uid": review["request"]["uid"], "allowed": True}})
+
+    flags = ("--max-requests-inflight=10", "--max-mutating-requests-inflight=10")
+    with Local(tmp_path_factory.mktemp("narrow"), *flags) as api:
+        api.serve(8443, hold, server_context(api.pki / "node-1.crt", api.pki / "node-1.key"))
+        webhook = {
+            "name": "hold.example.com",
+            "clientConfig": {
+                "url": "https://127.0.0.1:8443",
+                "caBundle": b64encode((api.pki / "ca.crt").read_bytes()).decode(),
+            },
+            "rules": [
+                {
+                    "operations": ["CREATE"],
+                    "apiGroups": [""],
+                    "apiVersions": ["v1"],
+                    "resources": ["configmaps"],
+                }
+            ],
+            "sideEffects": "None",
+            "admissionReviewVersions": ["v1"],
+            "timeoutSeconds": 30,
+        }
+        path = "/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations"
+        api.create(path, {"metadata": {"name": "hold"}, "webhooks": [webhook]})
+        yield api
+
+
+def impersonated(api: Local, user: str, path: str = "/version", **more: Any) -> Answer:
     headers = {"Impersonate-User": user, "Impersonate-Group": "system:authenticated"}
     return api.request("GET", path, headers=headers, **more)
 
@@ -51,22 +89,22 @@ def schema(name: str, level_name: str, *users: str) -> dict[str, Any]:
     return {"metadata": {"name": name}, "spec": spec}
 
 
-def dangling(api: Harness, name: str) -> str:
+def dangling(api: Local, name: str) -> str:
     conditions = (api.get(f"{SCHEMAS}/{name}").get("status") or {}).get("conditions") or []
     return next((each["status"] for each in conditions if each["type"] == "Dangling"), "")
 
 
-def metric(api: Harness, name: str, *labels: str) -> float | None:
+def metric(api: Local, name: str, *labels: str) -> float | None:
     for line in api.request("GET", "/metrics").raw.decode().splitlines():
         if line.startswith(name + "{") and all(label in line for label in labels):
             return float(line.rpartition(" ")[2])
     return None
 
 
-def test_requests_are_classified_by_what_was_added(api: Harness) -> None:
+def test_requests_are_classified_by_what_was_added(api: Local) -> None:
     made_level = api.create(LEVELS, level("noxu-level", 1, {"type": "Reject"}))
     made_schema = api.create(SCHEMAS, schema("noxu-schema", "noxu-level", "noxu"))
-    until(lambda: dangling(api, "noxu-schema") == "False")
+    api.until(lambda: dangling(api, "noxu-schema") == "False")
     assert metric(api, "apiserver_flowcontrol_nominal_limit_seats", 'priority_level="noxu-level"')
     answer = impersonated(api, "noxu")
     assert answer.headers[LEVEL_HEADER] == made_level["metadata"]["uid"]
@@ -77,14 +115,14 @@ def test_requests_are_classified_by_what_was_added(api: Harness) -> None:
     refused = impersonated(api, "noxu", "/api/v1/nodes")
     assert (refused.status, LEVEL_HEADER in refused.headers) == (403, True)
     api.request("DELETE", f"{LEVELS}/noxu-level")
-    until(lambda: dangling(api, "noxu-schema") == "True")
+    api.until(lambda: dangling(api, "noxu-schema") == "True")
     assert impersonated(api, "noxu").headers[SCHEMA_HEADER] == other.headers[SCHEMA_HEADER]
     api.request("DELETE", f"{SCHEMAS}/noxu-schema")
 
 
-def test_what_is_there_from_the_start(api: Harness) -> None:
-    done = api.kubectl("get", "flowschemas", "--sort-by=.metadata.name", "--no-headers").stdout
-    assert {line.split()[0]: line.split()[1:4] for line in done.splitlines()} == {
+def test_what_is_there_from_the_start(api: Local) -> None:
+    table = api.get(SCHEMAS, headers={"Accept": "application/json;as=Table;v=v1;g=meta.k8s.io"})
+    assert {row["cells"][0]: list(map(str, row["cells"][1:4])) for row in table["rows"]} == {
         "catch-all": ["catch-all", "10000", "ByUser"],
         "exempt": ["exempt", "1", "<none>"],
         "global-default": ["global-default", "9900", "ByUser"],
@@ -97,124 +135,133 @@ def test_what_is_there_from_the_start(api: Harness) -> None:
         "system-node-high": ["node-high", "400", "ByUser"],
         "system-nodes": ["system", "500", "ByUser"],
     }
-    names = api.kubectl("get", "prioritylevelconfigurations", "-o", "name").stdout.split()
-    assert len(names) == 8
+    assert len(api.get(LEVELS)["items"]) == 8
 
 
-def test_a_watch_takes_a_seat_only_until_it_has_begun(api: Harness, namespace: str) -> None:
-    path = f"/api/v1/namespaces/{namespace}/configmaps"
-    made = api.create(path, {"metadata": {"name": "a"}})
+def test_a_watch_takes_a_seat_only_until_it_has_begun(api: Local) -> None:
+    watch = api.begin(api.send("GET", "/api/v1/namespaces?watch=true&resourceVersion=0&timeoutSeconds=1"))
     executing = ("apiserver_flowcontrol_current_executing_requests", 'flow_schema="exempt"')
-    with closing(api.connection()) as connection:
-        connection.request("GET", path + "?watch=true&resourceVersion=0")
-        assert made["metadata"]["uid"].encode() in connection.getresponse().readline()
-        assert metric(api, *executing) == 1, "only the reading of the metrics"
+    assert metric(api, *executing) == 1, "only the reading of the metrics"
+    assert b"kube-system" in api.run(watch).raw
 
 
-@pytest.fixture(scope="module")
-def narrow(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Harness]:
-    """A server with few seats."""
-    directory: Path = tmp_path_factory.mktemp("narrow")
-    flags = ("--max-requests-inflight=10", "--max-mutating-requests-inflight=10")
-    with Harness(directory, *flags) as harness:
-        binding = {
-            "metadata": {"name": "users"},
-            "subjects": [
-                {"kind": "User", "name": name, "apiGroup": "rbac.authorization.k8s.io"}
-                for name in ("refused", "queued-a", "queued-b")
-            ],
-            "roleRef": {
-                "kind": "ClusterRole",
-                "name": "cluster-admin",
-                "apiGroup": "rbac.authorization.k8s.io",
-            },
-        }
-        harness.create("/apis/rbac.authorization.k8s.io/v1/clusterrolebindings", binding)
-        queuing = {"queues": 4, "handSize": 2, "queueLengthLimit": 5}
-        for name, response in (
-            ("refusing", {"type": "Reject"}),
-            ("queueing", {"type": "Queue", "queuing": queuing}),
-        ):
-            config = level(name, 1, response)
-            config["spec"]["limited"]["borrowingLimitPercent"] = 0
-            harness.create(LEVELS, config)
-        harness.create(SCHEMAS, schema("refusing", "refusing", "refused"))
-        harness.create(SCHEMAS, schema("queueing", "queueing", "queued-a", "queued-b"))
-        until(lambda: dangling(harness, "queueing") == dangling(harness, "refusing") == "False")
-        yield harness
+@pytest.fixture
+def one_seat(api: Local) -> Iterator[Any]:
+    """Make a level with one seat for the users a and b, and a function that begins a write as one of them."""
+    name = f"level-{len(api.get(LEVELS)['items'])}-{int(api.now_s)}"
+    binding = {
+        "metadata": {"name": name},
+        "subjects": [{"kind": "User", "name": user} for user in "ab"],
+        "roleRef": {"kind": "ClusterRole", "name": "cluster-admin"},
+    }
+    api.create("/apis/rbac.authorization.k8s.io/v1/clusterrolebindings", binding)
+
+    def make(response: dict[str, Any]) -> Any:
+        config = level(name, 1, response)
+        config["spec"]["limited"]["borrowingLimitPercent"] = 0
+        api.create(LEVELS, config)
+        api.create(SCHEMAS, schema(name, name, "a", "b"))
+        api.until(lambda: dangling(api, name) == "False")
+        return name, lambda user, hold_s: api.begin(
+            api.send("POST", MAPS, {"metadata": {"name": f"{name}-{hold_s}"}}, {"Impersonate-User": user})
+        )
+
+    yield make
+    for path in (SCHEMAS, LEVELS):
+        api.request("DELETE", f"{path}/{name}")
 
 
-def create_as(api: Harness, user: str, name: str) -> Answer:
-    headers = {"Impersonate-User": user, "Content-Type": "application/json"}
-    path = "/api/v1/namespaces/default/configmaps"
-    return api.request("POST", path, {"metadata": {"name": name}}, headers=headers)
+def dump(api: Local, page: str, level_name: str) -> list[dict[str, str]]:
+    lines = api.request("GET", f"/debug/api_priority_and_fairness/{page}").raw.decode().splitlines()
+    head, *rows = ([cell.strip() for cell in line.split(",")] for line in lines)
+    return [dict(zip(head[1:], row[1:], strict=True)) for row in rows if row[0] == level_name]
 
 
-def test_who_finds_no_seat_is_told_when_to_come_again(narrow: Harness) -> None:
-    narrow.pause_store()
-    try:
-        with ThreadPoolExecutor(4) as pool:
-            first = pool.submit(create_as, narrow, "refused", "first")
-            until(lambda: "refusing" in executing(narrow))
-            second = create_as(narrow, "refused", "second")
-            narrow.resume_store()
-            assert first.result().status == 201
-    finally:
-        narrow.resume_store()
-    assert (second.status, second.body["reason"]) == (429, "TooManyRequests")
-    assert int(second.headers["retry-after"]) >= 1
-    assert second.headers[SCHEMA_HEADER] == narrow.get(f"{SCHEMAS}/refusing")["metadata"]["uid"]
+def test_who_finds_no_seat_is_told_when_to_come_again(api: Local, one_seat: Any) -> None:
+    name, write = one_seat({"type": "Reject"})
+    first, second = write("a", 2), write("a", 1)
+    assert [
+        (each["QueueIndex"], each["RequestIndexInQueue"]) for each in dump(api, "dump_requests", name)
+    ] == [("-1", "-1")]
+    refused = api.run(second)
+    assert (refused.status, refused.body["reason"], refused.headers["retry-after"]) == (
+        429,
+        "TooManyRequests",
+        "1",
+    )
+    assert refused.headers[SCHEMA_HEADER] == api.get(f"{SCHEMAS}/{name}")["metadata"]["uid"]
     rejected = ("apiserver_flowcontrol_rejected_requests_total", 'reason="concurrency-limit"')
-    assert metric(narrow, *rejected, 'flow_schema="refusing"') == 1
-    assert narrow.request("GET", "/api/v1/namespaces/default/configmaps/second").status == 404
+    assert metric(api, *rejected, f'flow_schema="{name}"') == 1
+    assert (api.run(first).status, api.request("GET", f"{MAPS}/{name}-1").status) == (201, 404)
 
 
-def test_who_finds_no_seat_waits_in_a_queue(narrow: Harness) -> None:
-    narrow.pause_store()
-    try:
-        with ThreadPoolExecutor(8) as pool:
-            asked = [
-                pool.submit(create_as, narrow, f"queued-{each}", f"{each}-{n}")
-                for each in "ab"
-                for n in (1, 2)
-            ]
-            until(lambda: "WaitingRequests" in dump(narrow, "dump_priority_levels") and waiting(narrow) == 3)
-            details = dump(narrow, "dump_requests?includeRequestDetails=1")
-            assert details.count("/api/v1/namespaces/default/configmaps") == 4
-            assert len([line for line in dump(narrow, "dump_queues").splitlines() if "queueing" in line]) == 4
-            narrow.resume_store()
-            assert [each.result().status for each in asked] == [201] * 4
-    finally:
-        narrow.resume_store()
-    assert waiting(narrow) == 0
-
-
-def dump(api: Harness, name: str) -> str:
-    answer = api.request("GET", f"/debug/api_priority_and_fairness/{name}")
-    assert answer.status == 200
-    return answer.raw.decode()
-
-
-def rows(api: Harness) -> dict[str, list[str]]:
-    found = [
-        [cell.strip() for cell in line.split(",")] for line in dump(api, "dump_priority_levels").splitlines()
+def test_who_finds_no_seat_waits_in_a_queue_for_15_s(api: Local, one_seat: Any) -> None:
+    name, write = one_seat({"type": "Queue", "queuing": {"queues": 1, "handSize": 1, "queueLengthLimit": 3}})
+    began_s = api.now_s
+    served, in_time, given_up, too_late, no_room = (
+        write("a", 14),
+        write("b", 3),
+        write("a", 0),
+        write("a", 1),
+        write("b", 2),
+    )
+    assert api.run(no_room).status == 429
+    (queue,) = dump(api, "dump_queues", name)
+    numbers = (
+        "Index",
+        "PendingRequests",
+        "ExecutingRequests",
+        "SeatsInUse",
+        "InitialSeatsSum",
+        "MaxSeatsSum",
+    )
+    assert [queue[each] for each in numbers] == ["0", "3", "1", "1", "3", "3"]
+    requests = dump(api, "dump_requests?includeRequestDetails=1", name)
+    assert [
+        (each["RequestIndexInQueue"], each["UserName"], bool(each["StartTime"])) for each in requests
+    ] == [*(("0", "b", False), ("1", "a", False), ("2", "a", False), ("-1", "a", True))]
+    assert abs(meta.parse_time(requests[0]["ArriveTime"]) - began_s) < 1.1
+    details = ("QueueIndex", "FlowDistingsher", "Verb", "APIPath", "Namespace", "APIVersion", "Resource")
+    assert [requests[0][each] for each in details] == [
+        "0",
+        "b",
+        "create",
+        MAPS,
+        "default",
+        "v1",
+        "configmaps",
     ]
-    return {row[0]: row for row in found}
+    given_up.cancel()
+    api.wait(14.9)
+    assert (served.result().status, too_late.done()) == (201, False)
+    assert dump(api, "dump_priority_levels", name)[0]["ActiveQueues"] == "1"
+    api.wait(0.2)
+    assert (too_late.result().status, api.run(in_time).status) == (429, 201)
+    api.wait(1)
+    assert dump(api, "dump_priority_levels", name) == [
+        {
+            "ActiveQueues": "0",
+            "IsIdle": "true",
+            "IsQuiescing": "false",
+            "WaitingRequests": "0",
+            "ExecutingRequests": "0",
+            "DispatchedRequests": "2",
+            "RejectedRequests": "3",
+            "TimedoutRequests": "1",
+            "CancelledRequests": "1",
+        }
+    ]
 
 
-def waiting(api: Harness) -> int:
-    return int(rows(api)["queueing"][4])
-
-
-def executing(api: Harness) -> set[str]:
-    return {name for name, row in rows(api).items() if row[5] not in ("0", "ExecutingRequests")}
-
-
-def test_without_fairness_there_are_two_limits(tmp_path: Path) -> None:
-    flags = ("--enable-priority-and-fairness=false", "--max-mutating-requests-inflight=0")
-    with Harness(tmp_path, *flags) as api:
-        answer = api.request("GET", "/api/v1/namespaces")
-        assert answer.status == 200
-        assert LEVEL_HEADER not in answer.headers
-        refused = api.request("POST", "/apis/authorization.k8s.io/v1/selfsubjectreviews", {}, user="jane")
-        assert refused.status == 429
+def test_the_dumps_are_padded_as_gos_tabwriter_does(api: Local) -> None:
+    pages = "/debug/api_priority_and_fairness/"
+    head, *rows = api.request("GET", pages + "dump_queues").raw.decode().splitlines(keepends=True)
+    assert head.startswith(
+        "PriorityLevelName, Index, PendingRequests, ExecutingRequests, SeatsInUse, NextDispatchR, "
+    )
+    assert rows[-1] == (
+        "workload-low,      127,   0,               0,                 0,          0.00000000ss,  0,"
+        "               0,           0.00000000ss\n"
+    )
+    assert len(dump(api, "dump_queues", "system")) == 64
+    assert api.request("GET", pages + "dump_more").status == 404

@@ -11,8 +11,7 @@ import pytest
 from control_plane.apiserver.storage.compactor import KEY, Compactor, Seen
 from store.client.errors import Compacted
 from store.client.types import Compare, KeyValue, Operation, PutResponse, RangeResponse, TxnResponse
-from tests.control_plane.apiserver.harness import Harness
-from tests.waiting import until
+from tests.control_plane.apiserver.local import Local
 
 PATH = "/api/v1/namespaces/default/configmaps"
 
@@ -68,17 +67,16 @@ async def test_what_is_compacted_already() -> None:
 @pytest.mark.parametrize("changes", [True, False], ids=["changed", "as it was"])
 def test_a_list_can_be_continued_for_an_interval(tmp_path: Path, changes: bool) -> None:
     """Whether or not the cache could still answer."""
-    with Harness(tmp_path, "--etcd-compaction-interval=200ms") as api:
+    with Local(tmp_path, "--etcd-compaction-interval=10s") as api:
         for name in ("a", "b"):
             api.create(PATH, {"metadata": {"name": name}})
         token = api.get(f"{PATH}?limit=1")["metadata"]["continue"]
         if changes:
             api.create(PATH, {"metadata": {"name": "c"}})
-        answer = until(
-            lambda: api.request("GET", f"{PATH}?continue={token}"),
-            "a compaction",
-            wanted=lambda answer: answer.status != 200,
-        )
+        api.wait(9)
+        assert api.request("GET", f"{PATH}?continue={token}").status == 200
+        api.wait(22)
+        answer = api.request("GET", f"{PATH}?continue={token}")
         assert (answer.status, answer.body["reason"]) == (410, "Expired")
         rest = api.get(f"{PATH}?continue={answer.body['metadata']['continue']}")["items"]
         assert [each["metadata"]["name"] for each in rest][:1] == ["b"]

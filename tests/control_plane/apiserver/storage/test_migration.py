@@ -18,9 +18,8 @@ from store.client import types as t
 from store.client.client import StoreClient
 from store.client.errors import OutcomeUnknown
 from store.client.types import prefix_end
-from tests.store.conftest import BalsaCluster, TlsFiles, balsa_cluster, tls
-
-__all__ = ["tls"]
+from tests.store.members import Cluster, running_cluster
+from tests.store.tls_files import TlsFiles
 
 SECRET = "/registry/core/secrets/shop/key"
 MOVES = {
@@ -62,12 +61,12 @@ class Mortal(EncryptingClient):
 
 
 @pytest.fixture
-async def store(tls: TlsFiles, tmp_path: Path) -> AsyncIterator[BalsaCluster]:
-    async with balsa_cluster(tmp_path, tls) as cluster:
+async def store(in_process: None, tls: TlsFiles, tmp_path: Path) -> AsyncIterator[Cluster]:
+    async with running_cluster(tmp_path, tls) as cluster:
         yield cluster
 
 
-def client_of(store: BalsaCluster, keys_in_use: Values | None = None) -> EncryptingClient:
+def client_of(store: Cluster, keys_in_use: Values | None = None) -> EncryptingClient:
     return EncryptingClient(store.urls, store.tls.client_context(), keys_in_use or values(KEY))
 
 
@@ -87,7 +86,7 @@ async def contents(client: StoreClient) -> Objects:
 MOVED = {**{new: old.encode() for old, new in MOVES.items()}, STAYS: STAYS.encode(), EVENT_NOW: b"event"}
 
 
-async def test_a_kill_after_each_transaction(store: BalsaCluster) -> None:
+async def test_a_kill_after_each_transaction(store: Cluster) -> None:
     kills = 0
     async with client_of(store) as client:
         await fill(client)
@@ -106,7 +105,7 @@ async def test_a_kill_after_each_transaction(store: BalsaCluster) -> None:
         assert client.values.check() is None
 
 
-async def test_several_at_once_and_the_price_of_the_next_start(store: BalsaCluster) -> None:
+async def test_several_at_once_and_the_price_of_the_next_start(store: Cluster) -> None:
     async with client_of(store) as client:
         await fill(client)
         several = [client_of(store) for _ in range(3)]
@@ -124,7 +123,7 @@ async def test_several_at_once_and_the_price_of_the_next_start(store: BalsaClust
         await asyncio.gather(*(each.close() for each in several))
 
 
-async def test_what_no_key_decrypts_moves_when_there_is_one(store: BalsaCluster) -> None:
+async def test_what_no_key_decrypts_moves_when_there_is_one(store: Cluster) -> None:
     """Moved as it is, it could never be read again: its key is part of what was encrypted."""
     async with client_of(store) as client:
         await fill(client)
@@ -138,7 +137,7 @@ async def test_what_no_key_decrypts_moves_when_there_is_one(store: BalsaCluster)
         assert await contents(client) == MOVED
 
 
-async def test_nothing_moves_while_a_server_of_a_former_version_is_there(store: BalsaCluster) -> None:
+async def test_nothing_moves_while_a_server_of_a_former_version_is_there(store: Cluster) -> None:
     """It would take what has moved for deleted."""
     async with client_of(store) as client:
         await fill(client)
@@ -154,7 +153,7 @@ async def test_nothing_moves_while_a_server_of_a_former_version_is_there(store: 
         assert await contents(client) == MOVED
 
 
-async def test_what_was_written_at_todays_place_already_is_newer(store: BalsaCluster) -> None:
+async def test_what_was_written_at_todays_place_already_is_newer(store: Cluster) -> None:
     async with client_of(store) as client:
         await fill(client)
         await client.put(b"/registry/minions/node-1", b"newer")
@@ -162,7 +161,7 @@ async def test_what_was_written_at_todays_place_already_is_newer(store: BalsaClu
         assert await contents(client) == {**MOVED, "/registry/minions/node-1": b"newer"}
 
 
-async def test_revisions_get_the_bytes_by_which_others_find_them(store: BalsaCluster) -> None:
+async def test_revisions_get_the_bytes_by_which_others_find_them(store: Cluster) -> None:
     template = b'{"spec":{"a":"x && y"},"metadata":{},"$patch":"replace"}'
     head = b'{"apiVersion":"apps/v1","kind":"ControllerRevision","metadata":{"name":"a"},'
     async with client_of(store) as client:

@@ -7,19 +7,16 @@ JSON of v1beta1, custom resources as JSON with sorted fields, node ports as the 
 from __future__ import annotations
 
 import json
-import time
 from base64 import b64decode, b64encode
 from collections.abc import Iterator
-from contextlib import closing
-from http.client import HTTPSConnection
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from certs import tls
 from control_plane.api import protobuf
-from tests.control_plane.apiserver.harness import START_TIMEOUT_S, Harness
+from control_plane.apiserver.services.repair import with_ports
+from tests.control_plane.apiserver.local import Local
 
 Object = dict[str, Any]
 
@@ -124,31 +121,12 @@ STORED = {
 }
 
 
-class Taken(Harness):
+class Taken(Local):
     """Its store was somebody else's before."""
 
-    def start_api(self) -> None:
+    def prepare(self) -> None:
         for key, value in STORED.items():
-            self.store_call("put", key=key.encode(), value=value)
-        super().start_api()
-
-    def store_call(self, call: str, **fields: bytes) -> Object:
-        pki = self.directory / "pki"
-        context = tls.client_context(pki / "store-ca.crt", pki / "store-client.crt", pki / "store-client.key")
-        sent = json.dumps({name: b64encode(value).decode() for name, value in fields.items()})
-        ends = time.monotonic() + START_TIMEOUT_S
-        while True:
-            host = self.endpoints.removeprefix("https://")
-            with closing(HTTPSConnection(host, timeout=10, context=context)) as connection:
-                try:
-                    connection.request("POST", f"/v3/kv/{call}", sent)
-                    answer = connection.getresponse()
-                    if answer.status == 200:
-                        return json.loads(answer.read())
-                except OSError:
-                    pass
-            assert time.monotonic() < ends, "the store does not answer"
-            time.sleep(0.05)
+            self.run(self.store.put(key.encode(), value))
 
 
 @pytest.fixture(scope="module")
@@ -199,15 +177,9 @@ def test_ports_and_addresses_of_services_are_taken(taken: Taken) -> None:
 def test_a_kube_apiserver_learns_which_ports_are_taken(taken: Taken) -> None:
     spec = {"type": "NodePort", "ports": [{"port": 80, "nodePort": 30007}]}
     taken.create("/api/v1/namespaces/shop/services", {"metadata": {"name": "c"}, "spec": spec})
-    ends = time.monotonic() + START_TIMEOUT_S
-    while True:
-        found = taken.store_call("range", key=PORTS.encode())
-        value = b64decode(found["kvs"][0]["value"])
-        noted = json.loads(value) if value.startswith(b"{") else {"data": ""}
-        if int.from_bytes(b64decode(noted["data"]), "big") == (1 << 555) | (1 << 7):
-            break
-        assert time.monotonic() < ends, noted
-        time.sleep(0.1)
+    taken.wait(4.1)
+    noted = json.loads(taken.stored("ranges/servicenodeports"))
+    assert b64decode(noted["data"]) == (2**555 + 2**7).to_bytes(70, "big")
     assert (noted["kind"], noted["range"]) == ("RangeAllocation", "30000-32767")
 
 
@@ -219,7 +191,48 @@ def test_all_servers_are_behind_the_service_kubernetes(taken: Taken) -> None:
 
 def test_what_we_write_is_where_and_how_kube_apiserver_reads_it(taken: Taken) -> None:
     taken.create("/api/v1/namespaces/shop/endpoints", {"metadata": {"name": "new"}})
-    found = taken.store_call("range", key=b"/registry/services/endpoints/shop/new")
-    written = json.loads(b64decode(found["kvs"][0]["value"]))
+    written = json.loads(taken.stored("services/endpoints/shop/new"))
     assert (written["apiVersion"], written["kind"]) == ("v1", "Endpoints")
     assert "resourceVersion" not in written["metadata"]
+
+
+def test_an_address_without_a_service_goes_when_it_is_a_minute_old(taken: Taken) -> None:
+    path = "/apis/networking.k8s.io/v1/ipaddresses"
+
+    def there() -> set[str]:
+        return {
+            each["metadata"]["name"] for each in taken.get(path)["items"] if ".9." in each["metadata"]["name"]
+        }
+
+    def leave(name: str, manager: str) -> None:
+        labels = {"ipaddress.kubernetes.io/managed-by": manager}
+        taken.create(path, {"metadata": {"name": name, "labels": labels}, "spec": LEFT_BEHIND["spec"]})
+
+    for number, manager in enumerate(("ipallocator.k8s.io", "another", "somebody-else")):
+        leave(f"10.96.9.{number}", manager)
+    taken.wait(62)
+    leave("10.96.9.3", "ipallocator.k8s.io")
+    taken.wait(57)
+    taken.restart()
+    assert there() == {"10.96.9.1", "10.96.9.2", "10.96.9.3"}
+    taken.patch("/api/v1/namespaces/shop/services/web", {"metadata": {"labels": {"changed": "yes"}}})
+    taken.wait(170)
+    assert "10.96.9.3" in there()
+    taken.wait(20)
+    assert there() == {"10.96.9.1", "10.96.9.2"}
+
+
+@pytest.mark.parametrize(
+    ("before", "ports", "after"),
+    [
+        (b"", [1000], b"\x01"),
+        (b"", [1007], b"\x80"),
+        (b"", [1008], b"\x01\x00"),
+        (b"\x03", [1001, 1002], b"\x07"),
+        (b"", [999, 1016, 1017], b"\x01\x00\x00"),
+        (b"", [], b""),
+    ],
+)
+def test_ports_are_the_bits_of_a_number(before: bytes, ports: list[int], after: bytes) -> None:
+    allocation = {"range": "1000-1016", "data": b64encode(before).decode()}
+    assert b64decode(with_ports(allocation, ports)["data"]) == after

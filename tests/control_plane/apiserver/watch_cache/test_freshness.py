@@ -12,16 +12,16 @@ import pytest
 from control_plane.apiserver.watch_cache.feed import Feed
 from control_plane.apiserver.watch_cache.freshness import Freshness
 from store.client import Unavailable
-from tests.store.conftest import TlsFiles, balsa_cluster, tls
+from tests.store.members import running_cluster
+from tests.store.tls_files import TlsFiles
 
-__all__ = ["tls"]
 
-
+@pytest.mark.usefixtures("in_process")
 async def test_the_feed_reaches_revisions_of_keys_that_it_does_not_watch(
     tmp_path: Path, tls: TlsFiles
 ) -> None:
     flags = ["--watch-progress-notify-interval=1h"]
-    async with balsa_cluster(tmp_path, tls, flags=flags) as store, store.client() as client:
+    async with running_cluster(tmp_path, tls, flags=flags) as store, store.client() as client:
         feed = Feed(client)
         feeding = asyncio.create_task(feed.run())
         try:

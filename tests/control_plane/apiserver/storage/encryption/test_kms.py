@@ -14,6 +14,7 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from control_plane.apiserver.storage.encryption.errors import CannotDecrypt
 from control_plane.apiserver.storage.encryption.kms import RETRY_S, SEED_TTL_S, STATUS_S, KmsProvider
+from control_plane.apiserver.storage.encryption.kms_service import GrpcService
 from control_plane.apiserver.storage.encryption.kms_wire import (
     KmsFailed,
     Sealed,
@@ -25,8 +26,8 @@ from control_plane.apiserver.storage.encryption.kms_wire import (
 )
 from store.client.errors import Unavailable
 from store.component.protobuf import Malformed, delimited, fields
-from tests.control_plane.apiserver.harness import Harness
-from tests.control_plane.apiserver.storage.encryption.test_http import SECRETS, stored
+from tests.control_plane.apiserver.local import Local
+from tests.control_plane.apiserver.storage.encryption.test_http import SECRETS
 
 PATH, VALUE = b"/registry/secrets/default/a", b'{"kind":"Secret"}'
 
@@ -173,7 +174,7 @@ def plugin(tmp_path: Path) -> Iterator[Plugin]:
 
 
 def test_over_http(plugin: Plugin, tmp_path: Path) -> None:
-    kms = {"apiVersion": "v2", "name": "outside", "endpoint": f"unix://{tmp_path}/kms.sock", "timeout": "2s"}
+    kms = {"apiVersion": "v2", "name": "outside", "endpoint": f"unix://{tmp_path}/kms.sock", "timeout": "60s"}
     document = {
         "apiVersion": "apiserver.config.k8s.io/v1",
         "kind": "EncryptionConfiguration",
@@ -181,17 +182,26 @@ def test_over_http(plugin: Plugin, tmp_path: Path) -> None:
     }
     path = tmp_path / "encryption.yaml"
     path.write_text(yaml.safe_dump(document))
-    with Harness(tmp_path, f"--encryption-provider-config={path}") as api:
+    with Local(tmp_path, f"--encryption-provider-config={path}") as api:
         assert "[+]kms-providers ok" in api.request("GET", "/readyz?verbose").raw.decode()
         made = api.create(SECRETS, {"metadata": {"name": "a"}, "stringData": {"a": "correct horse"}})
-        assert stored(api, "secrets/default/a").startswith(b"k8s:enc:kms:v2:outside:")
+        assert api.stored("secrets/default/a").startswith(b"k8s:enc:kms:v2:outside:")
         plugin.key_id = "outside-2"
-        assert api.api_process is not None
-        api.api_process.terminate()
-        api.api_process.wait(20)
-        api.start_api()
-        api.wait_ready()
+        api.restart()
         assert api.get(SECRETS + "/a") == made
         assert plugin.decrypted == 1
         assert api.request("PUT", SECRETS + "/a", made).status == 200
-        assert b"outside-2" in stored(api, "secrets/default/a"), "an update that changes nothing rewrites it"
+        assert b"outside-2" in api.stored("secrets/default/a"), "an update that changes nothing rewrites it"
+
+
+async def test_the_plugins_messages(plugin: Plugin, tmp_path: Path) -> None:
+    service = GrpcService(f"unix://{tmp_path}/kms.sock", 60)
+    assert await service.status() == ("v2", "ok", "outside-1")
+    sealed = await service.encrypt("uid", b"seed")
+    assert (sealed.key_id, sealed.annotations, await service.decrypt("uid", sealed)) == (
+        "outside-1",
+        {},
+        b"seed",
+    )
+    with pytest.raises(KmsFailed, match="Decrypt: Exception calling application: 'lost'"):
+        await service.decrypt("uid", Sealed(sealed.source, "lost", {}))
