@@ -10,7 +10,7 @@ ARGS ?=
 unexport PYTHONDONTWRITEBYTECODE
 
 .PHONY: help up down status check test test-integration test-e2e test-upgrade test-all test-peers test-machines
-.PHONY: sim chaos interruptions gallery fuzz pictures format bench clean
+.PHONY: sim chaos interruptions gallery fuzz mutants pictures format bench clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / {printf "  make %-17s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -108,6 +108,10 @@ fuzz: .venv/.dev ## test the C extension under AddressSanitizer, then fuzz the p
 	@$(BIN)/python -m tests.fuzz.native
 	@$(BIN)/pip install --quiet --disable-pip-version-check atheris
 	@$(BIN)/python -m tests.fuzz $(ARGS)
+
+mutants: .venv/.dev ## measure how many random mutants the quick tests kill (ARGS="--seed N --count 200 store")
+	@$(BIN)/pip install --quiet --disable-pip-version-check 'cosmic-ray~=8.9'
+	@$(BIN)/python -m tests.mutation $(ARGS)
 
 pictures: .venv/.dev ## take the pictures of the docs again; needs Chromium and pngquant
 	@$(BIN)/python -m tests.cluster.dashboard.pictures

@@ -1,0 +1,80 @@
+"""Keep mutated code away from the machine: it may delete or signal the wrong thing.
+
+The driver starts itself again in a copy of the tree, with a temporary HOME. Where the system allows it, it also has
+PID, mount and network namespaces of its own. There the copy stands in the tree's place, temporary directories are
+empty, all else is read-only, and the only network is loopback.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import os
+import shutil
+import socket
+import struct
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+
+COPY = "BALSA_MUTANTS_COPY"  # tells the second process where the copy is
+NOT_COPIED = shutil.ignore_patterns(".git", ".venv", ".balsa", ".*_cache", ".hypothesis")
+EMPTIED = ("/tmp", "/var/tmp", "/run", "/dev/shm")
+SIOCSIFFLAGS, IFF_UP = 0x8914, 1
+
+
+def is_inside() -> bool:
+    return COPY in os.environ
+
+
+def has_namespaces() -> bool:
+    return is_inside() and os.getpid() == 1
+
+
+def run_again() -> int:
+    """Run this command in a copy of the working directory, and return its exit status."""
+    with tempfile.TemporaryDirectory(prefix="mutants-") as scratch:
+        copy = shutil.copytree(Path.cwd(), Path(scratch, "tree"), symlinks=True, ignore=NOT_COPIED)
+        kept = {name: value for name, value in os.environ.items() if not name.startswith(("XDG_", "KUBE"))}
+        environment, unshare = kept | {COPY: str(copy), "HOME": scratch}, _unshare()
+        if not unshare:
+            environment["PYTHONPATH"] = str(copy)
+        command = [*unshare, sys.executable, "-m", "tests.mutation", *sys.argv[1:]]
+        return subprocess.run(command, cwd=None if unshare else copy, env=environment, check=False).returncode
+
+
+def _unshare() -> list[str]:
+    command = ["unshare", "--mount", "--net", "--ipc", "--pid", "--fork", "--kill-child", "--mount-proc"]
+    if os.geteuid() != 0:
+        command.append("--map-root-user")
+    if shutil.which("unshare") and subprocess.run([*command, "true"], capture_output=True).returncode == 0:
+        return command
+    print("warning: no namespaces here; mutants run with your rights, in a copy of the tree", file=sys.stderr)
+    return []
+
+
+def enter() -> None:
+    """Arrange the namespaces, if there are any."""
+    if not has_namespaces():
+        return
+    with socket.socket() as any_socket:
+        fcntl.ioctl(any_socket, SIOCSIFFLAGS, struct.pack("16sH22x", b"lo", IFF_UP))
+
+    tree, copy, venv = Path.cwd(), Path(os.environ[COPY]), Path(sys.prefix)
+    if venv.is_relative_to(tree):
+        _mount("--bind", "--mkdir", venv, copy / venv.relative_to(tree))
+    _mount("--rbind", copy, tree)
+    os.chdir(tree)
+    for point in {line.split()[1] for line in Path("/proc/mounts").read_text().splitlines()}:
+        if point not in (str(tree), "/proc", "/dev/pts"):
+            _mount("-o", "remount,bind,ro", point, check=False)  # some lie hidden below others
+    for each in EMPTIED:
+        if Path(each).is_dir() and not (tree.is_relative_to(each) or venv.is_relative_to(each)):
+            _mount("-t", "tmpfs", "tmpfs", each)
+
+    os.environ["TMPDIR"] = tempfile.tempdir = next(each for each in EMPTIED if os.access(each, os.W_OK))
+    os.environ["HOME"] = tempfile.mkdtemp(prefix="home-")
+
+
+def _mount(*arguments: str | Path, check: bool = True) -> None:
+    subprocess.run(["mount", *arguments], check=check, stderr=None if check else subprocess.DEVNULL)
