@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import textwrap
 from collections.abc import Awaitable, Callable
 from typing import Any
 
@@ -10,6 +11,11 @@ from typing import Any
 def parsed(value: Any) -> Any:
     """Copy a value through JSON. As in real input, no string of the copy is the same object as a constant."""
     return json.loads(json.dumps(value))
+
+
+def text(lines: str) -> str:
+    """Return a block of lines that is indented in a test as a program prints it."""
+    return textwrap.dedent(lines).removeprefix("\n")
 
 
 def outcome(errors: Any, function: Callable[..., Any], *arguments: Any, **named: Any) -> Any:

@@ -1,0 +1,152 @@
+"""`balsa kill`, `pause` and `resume`, and the instances of `balsa cloud`."""
+
+import json
+
+from tests.cluster.simulated.cluster import SMALL
+from tests.cluster.simulated.servers import gvr
+from tests.tables import text
+
+
+def test_processes_components_and_leaders(sim):
+    sim.up("--nodes 0 --apiservers 1 --controller-managers 0 --cloud-controller-managers 0")
+    sim.leader = "store-2"
+    output = sim.session(
+        "resume store --leader",
+        "pause store --leader",
+        "resume store --leader",
+        "kill scheduler --leader",
+        "kill apiserver --leader",
+        "kill supervisor --leader",
+        "kill controller-manager --leader",
+        "kill nobody",
+        "pause scheduler",
+        "resume all",
+        "pause supervisor",
+        "resume supervisor",
+    )
+    assert output == (
+        "$ resume store --leader\n"
+        "2> balsa: no process of 'store' is suspended\n"
+        "exit 1\n"
+        "$ pause store --leader\n"
+        "paused store-2 (pid 5000002)\n"
+        "$ resume store --leader\n"
+        "resumed store-2 (pid 5000002)\n"
+        "$ kill scheduler --leader\n"
+        "killed scheduler-2 (pid 5000006)\n"
+        "$ kill apiserver --leader\n"
+        "2> balsa: 'apiserver' has no leader; components with a leader: cloud-controller-manager, "
+        "controller-manager, scheduler, store\n"
+        "exit 1\n"
+        "$ kill supervisor --leader\n"
+        "2> balsa: 'supervisor' has no leader; components with a leader: cloud-controller-manager, "
+        "controller-manager, scheduler, store\n"
+        "exit 1\n"
+        "$ kill controller-manager --leader\n"
+        "2> balsa: 'controller-manager' has no leader at the moment\n"
+        "exit 1\n"
+        "$ kill nobody\n"
+        "2> balsa: there is no process 'nobody'; there are: apiserver-1, scheduler-1, scheduler-2, "
+        "store-1, store-2, store-3\n"
+        "exit 1\n"
+        "$ pause scheduler\n"
+        "paused scheduler-1 (pid 5000005)\n"
+        "paused scheduler-2 (pid 5000007)\n"
+        "$ resume all\n"
+        "resumed store-1 (pid 5000001)\n"
+        "resumed store-2 (pid 5000002)\n"
+        "resumed store-3 (pid 5000003)\n"
+        "resumed apiserver-1 (pid 5000004)\n"
+        "resumed scheduler-1 (pid 5000005)\n"
+        "resumed scheduler-2 (pid 5000007)\n"
+        "$ pause supervisor\n"
+        "paused supervisor (pid SELF)\n"
+        "$ resume supervisor\n"
+        "resumed supervisor (pid SELF)\n"
+    )
+
+
+def test_the_leader_of_the_store_is_found_without_an_api_server(sim):
+    sim.up(f"{SMALL} --nodes 0 --schedulers 1")
+    sim.balsa("pause apiserver")
+    assert sim.session("kill scheduler --leader", "kill store --leader") == text("""
+        $ kill scheduler --leader
+        2> balsa: No API server runs. apiserver-1 is paused; `balsa resume apiserver` ends that.
+        exit 1
+        $ kill store --leader
+        killed store-1 (pid 5000001)
+    """)
+
+
+def test_instances_are_stopped_and_started(sim):
+    sim.up(f"{SMALL} --nodes 3")
+    sim.put("nodes", "node-1", metadata={"labels": {"topology.kubernetes.io/zone": "a"}}, status={})
+    sim.api.delete(gvr("nodes"), "node-2")
+    output = sim.session("cloud stop node-2 node-2", "cloud fault volume --delay 5s --error full", "cloud ls")
+    assert output == text("""
+        $ cloud stop node-2 node-2
+        node-2 is off; `balsa cloud start node-2` turns it on
+        $ cloud fault volume --delay 5s --error full
+        new volumes take 5 s and then fail: full, until `balsa cloud fault clear`
+        $ cloud ls
+        NAME     PROVIDER ID      STATE     ZONE   NODE
+        node-1   balsa://node-1   running   a      NotReady
+        node-2   balsa://node-2   stopped   -      missing
+        node-3   balsa://node-3   running   -      Ready
+        fault: new volumes take 5 s and then fail: full
+    """)
+    assert "node-2" not in sim.processes.names()
+    assert sim.session("cloud start node-2", "cloud start node-4") == text("""
+        $ cloud start node-2
+        node-2 is on
+        $ cloud start node-4
+        2> balsa: this cloud has no instance 'node-4'; `balsa cloud ls` lists them
+        exit 1
+    """)
+    assert sim.processes["node-2"].is_ready
+
+
+def test_instances_are_removed_until_the_next_start(sim):
+    sim.up(f"{SMALL} --nodes 2 --cloud-controller-managers 1")
+    sim.clock.after(2, lambda: sim.api.delete(gvr("nodes"), "node-1"))
+    assert sim.session("cloud rm node-1 node-2", "cloud start node-1", "cloud stop node-1") == text("""
+        $ cloud rm node-1 node-2
+        node-1 is gone, and so is its Node; `balsa up` brings it back
+        node-2 is gone, but its Node is not: `balsa logs cloud-controller-manager-1` may say why
+        $ cloud start node-1
+        2> balsa: node-1 was removed; `balsa up` brings it back
+        exit 1
+        $ cloud stop node-1
+        2> balsa: node-1 was removed; `balsa up` brings it back
+        exit 1
+    """)
+    assert round(sim.clock.elapsed_s) == 27
+    assert "node-2 was removed; `balsa up` brings it back\n" in sim.balsa("status")
+    sim.up("--cloud-controller-managers 0")
+    assert sim.session("cloud rm node-2") == text("""
+        $ cloud rm node-2
+        node-2 is gone, but its Node is not, because there is no cloud-controller-manager
+    """)
+
+
+def test_instances_are_listed_without_an_api_server(sim):
+    sim.up(f"{SMALL} --nodes 1")
+    assert json.loads(sim.balsa("cloud ls -o json")) == {
+        "instances": [
+            {
+                "name": "node-1",
+                "provider_id": "balsa://node-1",
+                "state": "running",
+                "zone": "-",
+                "node": "Ready",
+            }
+        ],
+        "faults": {},
+    }
+    sim.balsa("pause apiserver")
+    assert sim.balsa("cloud ls") == text("""
+        NAME     PROVIDER ID      STATE     ZONE   NODE
+        node-1   balsa://node-1   running   -      unknown
+        2> balsa: No API server runs. apiserver-1 is paused; `balsa resume apiserver` ends that.
+        exit 1
+    """)

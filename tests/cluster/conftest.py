@@ -1,0 +1,41 @@
+from __future__ import annotations
+
+import gc
+import os
+import time
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+from unittest import mock
+
+import pytest
+
+
+@pytest.fixture
+def utc() -> Iterator[None]:
+    """The local time zone is UTC. Afterwards the environment is as it was, whatever a command has put into it."""
+    with mock.patch.dict(os.environ, TZ="UTC"):
+        time.tzset()
+        yield
+    time.tzset()
+
+
+@pytest.fixture
+def virtual_time(utc: None) -> Iterator[Any]:
+    from tests.cluster.simulated.virtual_time import VirtualTime
+
+    with pytest.MonkeyPatch.context() as patch:
+        yield VirtualTime(patch)
+
+
+@pytest.fixture
+def sim(tmp_path: Path, virtual_time: Any, monkeypatch: pytest.MonkeyPatch) -> Iterator[Any]:
+    """A machine on which `balsa up` starts a simulated cluster; see tests/cluster/simulated."""
+    from tests.cluster.simulated.cluster import SimulatedCluster
+
+    thresholds = gc.get_threshold()
+    made = SimulatedCluster(tmp_path, monkeypatch, virtual_time)
+    yield made
+    made.close()
+    monkeypatch.undo()
+    gc.set_threshold(*thresholds)

@@ -1,0 +1,367 @@
+"""`balsa up` with other settings, or with other code, on a cluster that runs."""
+
+import pytest
+
+from cluster.errors import ClusterError
+from cluster.lifecycle import declared, reconfigure
+from cluster.state import intents
+from cluster.supervisor import record
+from tests.cluster.simulated.cluster import SMALL
+from tests.cluster.simulated.servers import gvr
+from tests.tables import text
+
+TINY = f"{SMALL} --nodes 0"
+JOINED = {"labels": {"balsa.dev/joined": "true"}}
+
+
+def steps(output):
+    """Leave out the first line, and what every start prints."""
+    usual = ("store has a leader", "apiserver ready", "Ready ", "the cluster is ready", "export", "kubectl")
+    lines = output.splitlines(keepends=True)[1:]
+    return "".join(each.lstrip() for each in lines if not any(word in each for word in usual))
+
+
+def test_more_and_fewer_processes(sim):
+    sim.up(f"{SMALL} --nodes 1 --schedulers 2")
+    assert steps(sim.balsa("up --nodes 2 --schedulers 1")) == text("""
+        nodes: 1 → 2
+        schedulers: 2 → 1
+        ✓ node-2 started               1.7 s
+        ✓ scheduler-2 ended            2.0 s
+    """)
+    assert [row["name"] for row in sim.ask("status")["processes"]] == [
+        "store-1",
+        "apiserver-1",
+        "node-1",
+        "node-2",
+        "scheduler-1",
+    ]
+    assert sim.log() == text("""
+        10.20 INFO changing process=node-2 to_end=False
+        11.70 INFO changing process=scheduler-2 to_end=True
+    """)
+
+
+def test_api_servers_part_from_their_clients_one_after_the_other(sim):
+    sim.up(f"{TINY} --apiservers 2")
+    assert steps(sim.balsa("up --flag apiserver=--event-ttl=5m")) == text("""
+        flags of apiserver: none → --event-ttl=5m
+        ✓ apiserver-1 started          3.5 s
+        ✓ apiserver-2 started          6.7 s
+    """)
+    assert sim.processes.signals == [
+        (10.2, "apiserver-1", "SIGCONT"),
+        (10.2, "apiserver-1", "SIGUSR1"),
+        (12.2, "apiserver-1", "SIGTERM"),
+        (13.45, "apiserver-2", "SIGCONT"),
+        (13.45, "apiserver-2", "SIGUSR1"),
+        (15.45, "apiserver-2", "SIGTERM"),
+    ]
+    assert "--event-ttl=5m" in sim.processes["apiserver-2"].argv
+
+
+def test_a_lone_api_server_parts_sooner_and_is_killed_if_it_stays(sim):
+    sim.up(TINY)
+    sim.processes.stubborn.add("apiserver")
+    assert steps(sim.balsa("up --port 7000")) == text("""
+        port: 20001 → 7000
+        ✓ apiserver-1 started         11.7 s
+    """)
+    assert sim.processes.signals == [
+        (10.2, "apiserver-1", "SIGCONT"),
+        (10.2, "apiserver-1", "SIGUSR1"),
+        (10.7, "apiserver-1", "SIGTERM"),
+        (20.7, "apiserver-1", "SIGKILL"),
+    ]
+    assert sim.supervisor.sockets["apiserver"].getsockname() == ("127.0.0.1", 7000)
+
+
+def test_a_change_that_fails_is_rolled_back(sim):
+    sim.up(TINY)
+    sim.processes.crashing["scheduler"] = "no such plugin"
+    assert steps(sim.balsa("up --schedulers 1")) == text("""
+        schedulers: 0 → 1
+        ! the change failed; the previous settings are restored
+        ✓ scheduler-1 ended            0.5 s
+        2> balsa: scheduler-1 cannot start: no such plugin
+        exit 1
+    """)
+    assert (sim.spec.counts["schedulers"], sim.ask("pending")) == (0, {"processes": []})
+    sim.processes.never_ready.add("node")
+    assert steps(sim.balsa("up --nodes 1")) == text("""
+        nodes: 0 → 1
+        ! the change failed; the previous settings are restored
+        ✓ node-1 ended                60.6 s
+        2> balsa: node-1 is not ready after 60 s: no answer yet (ConnectionRefusedError('refused'))
+        exit 1
+    """)
+
+
+def test_what_is_refused_before_anything_changes(sim):
+    sim.up(f"{SMALL} --nodes 1 --listen 192.0.2.1:7443")
+    before = sim.spec
+    sim.taken_ports |= {7000, 7444}
+    sim.put("nodes", "far", metadata=JOINED, spec={"podCIDR": "10.244.3.0/24"})
+    refusals = [
+        sim.balsa(f"up {flags}").splitlines()[-2]
+        for flags in (
+            "--port 7000",
+            "--listen 192.0.2.1:7444",
+            "--nodes 3",
+            "--reset listen --ip-family dual",
+        )
+    ]
+    assert refusals == [
+        "2> balsa: port 7000 of the apiserver is taken",
+        "2> balsa: port 7444 of the other machines is taken",
+        "2> balsa: so many nodes need the addresses of far; nothing was changed",
+        (
+            "2> balsa: a dual-stack cluster takes no other machines, and these have joined: far. "
+            "`balsa leave` on each removes it; nothing was changed"
+        ),
+    ]
+    assert sim.spec == before
+    assert "node-2 started" in sim.balsa("up --nodes 2")
+
+
+def test_the_listener_for_other_machines_comes_moves_and_goes(sim):
+    sim.up(TINY)
+    for flags, address in (("192.0.2.1:7443", ("192.0.2.1", 7443)), ("192.0.2.2:7443", ("192.0.2.2", 7443))):
+        sim.up(f"--listen {flags}")
+        assert sim.supervisor.sockets["outside"].getsockname() == address
+        assert sum(each.startswith("--listen-fd") for each in sim.processes["apiserver-1"].argv) == 3
+    sim.up("--reset listen")
+    assert sorted(sim.supervisor.sockets) == ["apiserver", "fabric"]
+
+
+def test_the_store_grows_and_shrinks(sim):
+    sim.up(TINY)
+    assert steps(sim.balsa("up --stores 2")) == text("""
+        stores: 1 → 2
+        ✓ store-2 joined the store     0.8 s
+        ✓ apiserver-1 started          2.6 s
+    """)
+    assert "--initial-cluster-state=existing" in sim.processes["store-2"].argv
+    intents.Resize(stores=1).write(sim.home)
+    assert steps(sim.balsa("up")) == text("""
+        finishing the interrupted change to --stores 1
+        ✓ store-2 left the store       0.5 s
+        ✓ apiserver-1 started          2.2 s
+    """)
+    assert [each.name for each in sim.home.stores.iterdir()] == ["store-1"]
+    intents.Resize(stores=3).write(sim.home)
+    assert "finishing the interrupted change to --stores 1\n" in sim.balsa("up --stores 1")
+
+
+def test_a_member_that_does_not_join_is_taken_out_again(sim):
+    sim.up(TINY)
+    sim.processes.never_ready.add("store-2")
+    assert steps(sim.balsa("up --stores 2")) == text("""
+        stores: 1 → 2
+        ✓ store-2 left the store      60.5 s
+        2> balsa: store-2 does not join the store: it has not started yet; its log is HOME/logs/store-2.log
+        exit 1
+    """)
+    assert (sim.spec.counts["stores"], sim.spec.joining, intents.Resize.read(sim.home)) == (1, [], None)
+
+
+# Nodes
+
+
+def local_volume(sim, name, node, **spec):
+    expressions = [
+        {"key": "zone", "values": ["a"]},
+        {"key": "kubernetes.io/hostname", "values": [node, "other"]},
+        {"key": "arch", "values": ["b"]},
+    ]
+    affinity = {"required": {"nodeSelectorTerms": [{"matchExpressions": expressions}]}}
+    sim.put("persistentvolumes", name, spec={"nodeAffinity": affinity, **spec})
+
+
+def test_nodes_are_emptied_and_removed_the_last_first(sim):
+    sim.up(f"{SMALL} --nodes 3")
+    (sim.home.nodes / "node-3/logs").mkdir(parents=True)
+    sim.put("pods", "web", spec={"nodeName": "node-3"})
+    sim.put(
+        "pods", "agent", metadata={"ownerReferences": [{"kind": "DaemonSet"}]}, spec={"nodeName": "node-2"}
+    )
+    sim.put("pods", "stays", spec={"nodeName": "node-1"})
+    sim.clock.after(3, lambda: sim.api.delete(gvr("pods"), "web", "default"))
+    assert steps(sim.balsa("up --nodes 1")) == text("""
+        nodes: 3 → 1
+        ✓ node-3 ended                 3.5 s
+        ✓ node-3 removed               3.5 s
+        ✓ node-2 ended                 3.7 s
+        ✓ node-2 removed               3.7 s
+    """)
+    assert len(sim.api.requests("POST", "eviction")) == 1
+    assert (sim.names("nodes"), sim.spec.counts["nodes"]) == (["node-1"], 1)
+    (deletion,) = sim.api.requests("DELETE", "pods")
+    assert (deletion.path.rpartition("/")[2], deletion.params) == ("agent", {"gracePeriodSeconds": "0"})
+    assert not (sim.home.nodes / "node-3").exists()
+    assert sorted(each.name for each in sim.home.pki.glob("node-*")) == [
+        "node-1.crt",
+        "node-1.key",
+        "node-1.kubeconfig",
+    ]
+
+
+def test_a_node_with_local_volumes(sim):
+    sim.up(f"{SMALL} --nodes 2")
+    (sim.home.nodes / "node-2" / reconfigure.LOCAL_VOLUMES / "data").mkdir(parents=True)
+    local_volume(sim, "data", "node-2", claimRef={"namespace": "default", "name": "claim"})
+    local_volume(sim, "before", "node-1")
+    local_volume(sim, "after", "node-3")
+    sim.put("persistentvolumes", "nfs", spec={})
+    sim.put("persistentvolumeclaims", "claim")
+    assert sim.balsa("up --nodes 1") == (
+        "2> balsa: node-2 holds the data of local volumes (data); nothing was changed. "
+        "--delete-volumes deletes them with the node, and the claims that they are bound to\n"
+        "exit 1\n"
+    )
+    assert steps(sim.balsa("up --nodes 1 --delete-volumes")) == text("""
+        nodes: 2 → 1
+        ✓ node-2 ended                 0.5 s
+        ✓ node-2 removed               0.5 s
+    """)
+    assert (sim.names("persistentvolumes"), sim.names("persistentvolumeclaims")) == (
+        ["after", "before", "nfs"],
+        [],
+    )
+
+
+def test_a_removal_that_fails_can_be_repeated(sim):
+    sim.up(f"{SMALL} --nodes 1")
+    sim.put("pods", "db", spec={"nodeName": "node-1"})
+    sim.answers["POST /api/v1/namespaces/default/pods/db/eviction"] = (429, {"message": "its budget"})
+    assert steps(sim.balsa("up --nodes 0")) == text("""
+        nodes: 1 → 0
+        2> balsa: node-1 was not removed: its pods default/db do not end: its budget
+        exit 1
+    """)
+    assert round(sim.clock.elapsed_s) == 130
+    sim.answers["GET /api/v1/pods"] = (500, {"message": "the store is away"})
+    assert steps(sim.balsa("up --nodes 0")) == text("""
+        nodes: 1 → 0
+        2> balsa: the apiserver does not list what is on the node: the store is away
+        exit 1
+    """)
+    sim.answers["PATCH /api/v1/nodes/node-1"] = ConnectionResetError("reset")
+    assert steps(sim.balsa("up --nodes 0")) == text("""
+        nodes: 1 → 0
+        2> balsa: node-1 was not removed: reset; repeat the command to continue
+        exit 1
+    """)
+
+
+def test_hollow_nodes_that_are_no_longer_played_are_deleted(sim):
+    sim.up(f"{TINY} --hollow-nodes 3")
+    for number in (1, 2, 3):
+        sim.put("nodes", f"hollow-node-{number}", metadata={"labels": {"balsa.dev/hollow": "true"}})
+    sim.up("--hollow-nodes 2")
+    assert sim.names("nodes") == ["hollow-node-1", "hollow-node-2"]
+
+
+# Declared objects
+
+
+def test_nodes_get_the_labels_and_taints_of_the_cluster_file(sim):
+    (sim.directory / "c.yaml").write_text("nodes: [{}, {labels: {disk: ssd}, taints: ['gpu=1:NoSchedule']}]")
+    sim.up(f"{SMALL} -f c.yaml")
+    assert sim.get("nodes", "node-2")["metadata"]["labels"] == {"disk": "ssd"}
+    assert [each for each in sim.processes["node-2"].argv if "ssd" in each or "gpu" in each] == [
+        "--node-labels=disk=ssd",
+        "--register-with-taints=gpu=1:NoSchedule",
+    ]
+    (sim.directory / "c.yaml").write_text("nodes: [{}, {labels: {disk: hdd}}]")
+    sim.answers["PATCH /api/v1/nodes/node-2"] = [(409, {"message": "conflict"})] * 9 + [None]
+    assert steps(sim.balsa("up -f c.yaml")) == text("""
+        labels and taints of node-2: disk=ssd gpu=1:NoSchedule → disk=hdd
+        ✓ node-2 started               2.0 s
+    """)
+    assert sim.get("nodes", "node-2")["spec"] == {"taints": []}
+
+
+@pytest.mark.parametrize(
+    ("answers", "message"),
+    [
+        ([(409, {"message": "conflict"})] * 10, "cannot give node-1 its labels and taints: conflict"),
+        ([(400, {"message": "invalid"})], "cannot give node-1 its labels and taints: invalid"),
+        ([(422, {"message": "invalid"})], "cannot give node-1 its labels and taints: invalid"),
+        ([OSError("reset")], "the API server does not answer: reset"),
+    ],
+)
+def test_labels_that_cannot_be_written(sim, answers, message):
+    (sim.directory / "c.yaml").write_text("nodes: [{labels: {disk: ssd}}]")
+    sim.answers["PATCH /api/v1/nodes/node-1"] = list(answers)
+    assert sim.balsa(f"up {SMALL} -f c.yaml").endswith(f"balsa: {message}\nexit 1\n")
+
+
+def test_the_registry_is_announced_while_there_is_one(sim):
+    sim.up(f"{TINY} --registry 5001")
+    assert sim.get("configmaps", declared.HOSTING, "kube-public")["data"] == {
+        "localRegistryHosting.v1": 'host: "localhost:5001"\nhostFromClusterNetwork: "host.balsa.internal:5001"\n'
+    }
+    sim.up("--registry 5002")
+    assert "localhost:5002" in str(sim.get("configmaps", declared.HOSTING, "kube-public"))
+    sim.answers[f"PATCH {declared.PUBLIC_CONFIG_MAPS}/{declared.HOSTING}"] = (403, {"message": "forbidden"})
+    with pytest.raises(ClusterError, match="cannot announce the registry: forbidden"):
+        declared.publish(sim.home, None, sim.spec)
+    sim.up("--reset registry")
+    assert sim.names("configmaps") == []
+
+
+# Other code
+
+
+def test_an_upgrade_restarts_one_process_after_the_other(sim):
+    sim.up(f"{SMALL} --nodes 1")
+    run = sim.ask("status")["run"]
+    sim.code = "2"
+    assert sim.balsa("up").partition("the cluster in")[0] == text("""
+        the cluster runs other code than this command; restarting its processes, while pods run on
+          ✓ supervisor started           0.0 s
+          ✓ store-1 started              0.8 s
+          ✓ apiserver-1 started          2.5 s
+          ✓ node-1 started               4.3 s
+    """)
+    assert (sim.ask("status")["code"]["digest"], sim.ask("status")["run"]) == ("2", run)
+    assert not any(each.is_executed for each in sim.processes.running.values())
+    sim.balsa("down")
+    assert (sim.exit_status, sim.home.network.exists()) == (0, False)
+
+
+def test_an_upgrade_that_cannot_be(sim, monkeypatch):
+    def fail(*_):
+        raise OSError("no Python")
+
+    sim.up(TINY)
+    sim.code = "2"
+    sim.ask("inject", fault={"kind": "slow-disk", "delay_s": 1}, processes=["store-1"], for_s=5)
+    assert steps(sim.balsa("up")) == text("""
+        2> balsa: the cluster cannot be upgraded now: faults are in force; `balsa chaos heal` ends them
+        exit 1
+    """)
+    sim.clock.sleep(6)
+    sim.ask("signal", process="store-1", signal="SIGSTOP", for_s=5)
+    assert steps(sim.balsa("up")) == (
+        "2> balsa: the cluster cannot be upgraded now: another command is changing the cluster; "
+        "try again in a moment\n"
+        "exit 1\n"
+    )
+    sim.clock.sleep(6)
+    monkeypatch.setattr(record, "execute", fail)
+    assert steps(sim.balsa("up")) == (
+        "2> balsa: the new supervisor cannot start, and the cluster runs on as before: no Python; "
+        "`balsa down` and `balsa up` restart it all\n"
+        "exit 1\n"
+    )
+
+
+def test_a_cluster_of_a_release_that_cannot_be_upgraded_is_restarted(sim):
+    sim.up(TINY)
+    del sim.supervisor.facts["code"]
+    assert sim.balsa("up").splitlines()[:2] == [
+        "the cluster runs an earlier release of Balsa; restarting it, and its pods, with this one",
+        "starting the cluster in HOME",
+    ]

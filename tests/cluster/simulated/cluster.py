@@ -1,0 +1,331 @@
+"""The supervisor of a simulated cluster runs in a thread, and only while the test waits: so nothing races."""
+
+from __future__ import annotations
+
+import io
+import logging
+import os
+import re
+import select
+import selectors
+import shlex
+import signal
+import socket
+import threading
+from collections.abc import Callable
+from contextlib import ExitStack, redirect_stderr, redirect_stdout, suppress
+from pathlib import Path
+from typing import Any
+
+import msgspec
+import pytest
+
+from cluster import cli, control, health, source
+from cluster.commands import hints, selection
+from cluster.commands import up as up_command
+from cluster.commands.doctor.finding import Finding
+from cluster.components.plan import Process
+from cluster.home import Home
+from cluster.lifecycle import launch, upgrade
+from cluster.state import images, spec_file
+from cluster.supervisor import fork, joined, main, process_table, record, scope, spawn
+from cluster.supervisor.loop import Supervisor
+from cluster.supervisor.standby import Standby
+from node import linux
+from store.component import logs
+from tests.cluster.simulated import shortcuts
+from tests.cluster.simulated.network import Network
+from tests.cluster.simulated.servers import Servers
+from tests.cluster.simulated.virtual_time import VirtualTime
+
+SUPERVISOR_PID, STANDBY_PID = 5_000_000, 6_000_000
+MOST_TURNS = 200  # of the supervisor at one moment
+SMALL = "--stores 1 --apiservers 1 --schedulers 0 --controller-managers 0 --cloud-controller-managers 0"
+
+
+def names_in(directory: Path) -> list[str]:
+    return sorted(each.name for each in directory.iterdir())
+
+
+class Ended(BaseException):
+    """The supervisor's process is no more."""
+
+
+class SimulatedCluster(Servers, Network):
+    def __init__(self, directory: Path, patch: pytest.MonkeyPatch, clock: VirtualTime) -> None:
+        super().__init__(patch, clock)
+        self.directory, self.home, self.clock = directory, Home(directory / "home"), clock
+        self.code = "1"  # of the files on the disk
+        self.standbys, self.has_standby = 0, True
+        self.supervisor: Supervisor | None = None
+        self._thread: threading.Thread | None = None
+        self._its_turn, self._our_turn = threading.Semaphore(0), threading.Semaphore(0)
+        self._is_due: Callable[[], bool] = lambda: True
+        self._handlers: dict[int, Any] = {}
+        self._is_killed = self._takes_over = False
+        self._opened = ExitStack()
+        clock.settle = self.settle
+        shortcuts.apply(patch)
+        self._replace_machine(patch)
+        self._replace_processes(patch)
+        self._replace_network(patch, self._opened)
+
+    # For tests
+
+    def balsa(self, line: str) -> str:
+        """Run a command. Return what it prints, with "2> " before errors, and its exit status unless that is 0."""
+        printed: list[str] = []
+        with redirect_stdout(Stream(printed, "")), redirect_stderr(Stream(printed, "2> ")):
+            try:
+                status = cli.main(shlex.split(line))
+            except SystemExit as ended:
+                status, printed[:] = ended.code, "".join(printed).splitlines(keepends=True)[-1:]
+        return self.plain("".join(printed)) + (f"exit {status}\n" if status else "")
+
+    def session(self, *lines: str) -> str:
+        return "".join(f"$ {each}\n{self.balsa(each)}" for each in lines)
+
+    def up(self, flags: str = "") -> None:
+        output = self.balsa(f"up {flags}")
+        assert "the cluster is ready" in output, output
+        self.clock.sleep(10 - self.clock.elapsed_s % 10)
+        self.log()
+
+    def plain(self, text: str) -> str:
+        """Take out what differs from run to run."""
+        text = text.replace(str(self.home.root), "HOME").replace(str(self.directory), "TMP")
+        return re.sub(rf"(pid |previous=){os.getpid()}\b", r"\1SELF", text)
+
+    def ask(self, op: str, **fields: Any) -> Any:
+        return control.call(self.home, {"op": op, **fields})
+
+    def row(self, name: str) -> dict:
+        return next(each for each in self.ask("status")["processes"] if each["name"] == name)
+
+    @property
+    def spec(self) -> Any:
+        return spec_file.load(self.home)
+
+    def log(self) -> str:
+        """Return the new lines of the supervisor's log, with the seconds of their minute."""
+        self.settle()
+        path = self.home.log_of("supervisor")
+        lines = re.sub(r"^\S+:(\d\d\.\d\d)\dZ (\w+) supervisor", r"\1 \2", path.read_text(), flags=re.M)
+        path.write_text("")
+        return self.plain(lines)
+
+    def settle(self) -> None:
+        """Let the supervisor run until it waits."""
+        for _ in range(MOST_TURNS):
+            if self._thread is None or self._is_supervisor() or not self._is_due():
+                return
+            self._its_turn.release()
+            self._our_turn.acquire()
+        raise AssertionError("the supervisor never waits")
+
+    def close(self) -> None:
+        self._is_killed, self._is_due = True, lambda: True
+        self.settle()
+        self._opened.close()
+
+    # The supervisor's process
+
+    def _is_supervisor(self) -> bool:
+        return threading.current_thread() is self._thread
+
+    def _fork_detached(self, home: Home, lock: int, supervise: Callable[[], int]) -> int:
+        """As a fork does, it holds the lock under the same number, after the command has closed that."""
+        held, self.home = os.dup(lock), home
+        self._lock = (lock, held)
+
+        def live() -> None:
+            self._its_turn.acquire()
+            try:
+                with ExitStack() as self._its_own, suppress(Ended):
+                    self._its_own.callback(self._close_lock, held)
+                    self._its_own.callback(self.processes.running.clear)
+                    home.note_pid(held)
+                    self.exit_status = supervise()
+            finally:
+                self._opened.callback(threading.current_thread().join)
+                self._thread = None
+                self._our_turn.release()
+
+        self._thread, self._is_due = threading.Thread(target=live, daemon=True), lambda: True
+        self._thread.start()
+        return SUPERVISOR_PID
+
+    def _close_lock(self, held: int) -> None:
+        with suppress(OSError):  # a supervisor that deletes its cluster has closed it
+            os.close(held)
+
+    def _select(self, selector: selectors.PollSelector, timeout_s: float) -> list:
+        wake_s = self.clock.elapsed_s + (timeout_s and timeout_s + 1e-6)
+        self.clock.after(wake_s - self.clock.elapsed_s)
+        self._is_due = lambda: self.clock.elapsed_s >= wake_s or bool(selector._selector.poll(0))
+        self._our_turn.release()
+        self._its_turn.acquire()
+        if self._is_killed:
+            raise Ended
+        self.processes.beat()
+        return []
+
+    def _run(self, supervisor: Supervisor, run: Callable[[Supervisor], None]) -> None:
+        self.supervisor = supervisor
+        try:
+            run(supervisor)
+        finally:
+            for each in (
+                getattr(supervisor, "wakeup", None),
+                supervisor.listener,
+                *supervisor.sockets.values(),
+            ):
+                each and each.close()
+            for child in supervisor.children.values() if self.supervisor is supervisor else ():
+                for descriptor in child.handles or ():
+                    os.close(descriptor)
+
+    def _execute(self, _: list[str], previous: record.Record) -> None:
+        descriptor = linux.memfd_create("record")
+        os.pwrite(descriptor, msgspec.json.encode(previous), 0)
+        for each in (self.supervisor.listener, *self.supervisor.sockets.values()):
+            each.detach()
+        self.exit_status = upgrade.resume(descriptor)
+        raise Ended
+
+    def _kill(self, pid: int, number: signal.Signals) -> None:
+        if pid not in (os.getpid(), SUPERVISOR_PID):
+            return self.processes.kill(pid, signal.Signals(number))
+        self._takes_over |= number == signal.SIGKILL
+        if number in self._handlers:
+            self._handlers[number]()
+        self._is_due = lambda: True
+        return None
+
+    def _waitpid(self, pid: int, options: int) -> tuple[int, int]:
+        if pid != SUPERVISOR_PID:
+            return self.processes.reap()
+        while self._thread is not None and not options:
+            self.clock.sleep(0.1)
+        self.settle()
+        return (0, 0) if self._thread is not None else (pid, 0)
+
+    def _renew_standby(self, standby: Standby) -> bool:
+        if not self.has_standby:
+            raise OSError("no process to give")
+        takes_over, self._takes_over = self._takes_over, False
+        self.standbys += 1
+        standby.pid = 0 if takes_over else STANDBY_PID
+        standby.pidfd = standby.pipe = self._lock[1]
+        return takes_over
+
+    def _log_to_file(self, *_: object) -> None:
+        logger, handler = logging.getLogger("supervisor"), logging.FileHandler(self.home.log_of("supervisor"))
+        handler.setFormatter(logs._Text())
+        self._its_own.callback(handler.close)
+        logger.handlers[:] = [handler]
+
+    # What is replaced
+
+    def _replace_machine(self, patch: pytest.MonkeyPatch) -> None:
+        (self.directory / "user").mkdir()
+        patch.chdir(self.directory)
+        patch.setenv("HOME", str(self.directory / "user"))
+        patch.setenv("BALSA_HOME", str(self.home.root))
+        for name in ("CLUSTERS", "IMAGES"):
+            patch.setenv(f"BALSA_{name}", str(self.directory / name.lower()))
+        patch.delenv("KUBECONFIG", raising=False)
+        patch.setattr(selection, "typed_name", "")
+        patch.setattr(hints, "program", lambda: "balsa")
+        patch.setattr(up_command, "_kubectl", lambda: Finding("kubectl", "is 1.36"))
+        patch.setattr(images, "is_offline", lambda: False)
+        patch.setattr(source, "identify", lambda: {"stamp": self.code, "digest": self.code})
+        patch.setattr(source, "is_same", lambda known: known == source.identify())
+        patch.setattr(health, "_watch", lambda _, __, ended: ended.wait())  # it looks in real time
+        logger = logging.getLogger("supervisor")
+        patch.setattr(logger, "handlers", [])
+        patch.setattr(logger, "propagate", False)
+        self._opened.callback(logger.setLevel, logger.level)
+        logger.setLevel(logging.INFO)
+
+    def _replace_processes(self, patch: pytest.MonkeyPatch) -> None:
+        def in_supervisor(owner: Any, name: str, simulated: Callable) -> None:
+            real = getattr(owner, name)
+            patch.setattr(
+                owner,
+                name,
+                lambda *given, **named: (simulated if self._is_supervisor() else real)(*given, **named),
+            )
+
+        def with_own_lock(module: Any) -> None:
+            real = module.main
+            patch.setattr(module, "main", lambda *given: real(*(own(each) for each in given)))
+            patch.setattr(module, "detach", lambda *_: None)
+
+        def own(argument: Any) -> Any:
+            return self._lock[1] if argument is self._lock[0] else argument
+
+        def read_line(connection: socket.socket, limit_bytes: int, timeout_s: float) -> bytes:
+            end_s = self.clock.elapsed_s + timeout_s
+            self.settle()
+            while not _is_readable(connection):
+                if self.clock.elapsed_s > end_s:
+                    raise TimeoutError
+                self.clock.sleep(0.1)
+            return real_read_line(connection, limit_bytes, timeout_s)
+
+        def helper(start: Callable[[int, int], int]) -> Any:
+            return self.processes.spawn(self.home, Process("helper", "helper", (), 0), [], [], False)
+
+        real_read_line, real_run = control._read_line, Supervisor.run
+        with_own_lock(main)
+        with_own_lock(joined)
+        in_supervisor(selectors.PollSelector, "select", self._select)
+        in_supervisor(signal, "signal", self._handlers.__setitem__)
+        in_supervisor(
+            signal, "set_wakeup_fd", lambda descriptor, **_: self._its_own.callback(os.close, descriptor)
+        )
+        patch.setattr(control, "_read_line", read_line)
+        patch.setattr(Supervisor, "run", lambda supervisor: self._run(supervisor, real_run))
+        patch.setattr(launch, "fork_detached", self._fork_detached)
+        patch.setattr(record, "execute", self._execute)
+        patch.setattr(logs, "setup", self._log_to_file)
+        patch.setattr(scope, "settle", lambda _: "balsa.scope")
+        patch.setattr(os, "kill", self._kill)
+        patch.setattr(os, "waitpid", self._waitpid)
+        patch.setattr(signal, "raise_signal", lambda number: self._kill(SUPERVISOR_PID, number))
+        patch.setattr(spawn, "component", self.processes.spawn)
+        patch.setattr(spawn, "tied", helper)
+        patch.setattr(process_table, "pss_bytes", lambda pid: 3 << 19 if pid else 0)
+        patch.setattr(process_table, "kill_descendants", lambda _: None)
+        patch.setattr(Standby, "renew", lambda standby: self._renew_standby(standby))
+        patch.setattr(
+            Standby, "is_well", lambda it: bool(it.pid) and self.has_standby and not self._takes_over
+        )
+        for owner, name in (
+            (fork, "become_subreaper"),
+            (fork, "import_all"),
+            (Standby, "beat"),
+            (Standby, "dismiss"),
+        ):
+            patch.setattr(owner, name, lambda *_: None)
+
+
+class Stream(io.TextIOBase):
+    """It adds to a list, and begins each line with a prefix."""
+
+    def __init__(self, printed: list[str], prefix: str) -> None:
+        self._printed, self._prefix = printed, prefix
+        self.buffer = self
+
+    def write(self, text: str | bytes) -> int:
+        for piece in (text if isinstance(text, str) else text.decode()).splitlines(keepends=True):
+            begins_line = not self._printed or self._printed[-1].endswith("\n")
+            self._printed.append(self._prefix + piece if begins_line else piece)
+        return len(text)
+
+
+def _is_readable(connection: socket.socket) -> bool:
+    waiting = select.poll()
+    waiting.register(connection, select.POLLIN)
+    return bool(waiting.poll(0))
