@@ -1,6 +1,7 @@
 """The engine of `balsa bench`: put load on a store or an API server, and report throughput and latency.
 
 what to measure   plan.py (pure): the workloads and their steps; loads/ has their requests, objects.py their bodies
+a whole cluster   cluster_load/
 whom              targets.py; connection.py, http1.py and grpc.py speak to it; etcd.py has the store's messages
 the generator     generator.py drives the clients; tally.py and histogram.py (pure) count
 a run             run.py; faults.py injects, budget.py (pure) bounds what is written

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Iterable
 from typing import Any, TypeVar
 
-from cluster.bench.connection import Client, Failed, Server
+from cluster.bench.connection import REQUEST_TIMEOUT_S, Client, Failed, Server
 from cluster.bench.generator import cancel
 from store.component.overload import Deadline
 
@@ -36,18 +36,23 @@ async def retried(client: Client[Any], send: Callable[[], Awaitable[T]]) -> T:
 
 
 async def for_each(
-    kind: type[C], server: Server, items: Iterable[T], do: Callable[[C, T], Awaitable[object]]
+    kind: type[C],
+    server: Server,
+    items: Iterable[T],
+    do: Callable[[C, T], Awaitable[object]],
+    workers: int = WORKERS,
+    timeout_s: float = REQUEST_TIMEOUT_S,
 ) -> None:
     """Do something for all items, with several clients at once. Raises the first failure."""
     left = iter(items)
 
     async def work(index: int) -> None:
-        client = kind(server, index)
+        client = kind(server, index, timeout_s)
         with client:
             for item in left:
                 await do(client, item)
 
-    tasks = [asyncio.create_task(work(each)) for each in range(WORKERS)]
+    tasks = [asyncio.create_task(work(each)) for each in range(workers)]
     try:
         await asyncio.gather(*tasks)
     finally:

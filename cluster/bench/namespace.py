@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Collection
+import math
+import re
+from collections.abc import AsyncIterator, Collection
 from typing import Any
+from urllib.parse import quote
 
 import orjson
 
@@ -42,6 +45,16 @@ async def ask(
     return _document(answer)
 
 
+async def pages(server: Server, query: str) -> AsyncIterator[dict[str, Any]]:
+    """Yield the pages of a list. `query` is a path with a question mark. Raises Failed."""
+    with HttpClient(server, timeout_s=REMOVAL_TIMEOUT_S) as client:
+        token = ""
+        while True:
+            yield (page := await ask(client, "GET", f"{query}&limit={PAGE}&continue={quote(token)}"))
+            if not (token := page["metadata"].get("continue", "")):
+                return
+
+
 def _document(answer: bytes) -> dict[str, Any]:
     try:
         document = orjson.loads(answer)
@@ -60,16 +73,17 @@ async def abandoned(server: Server, timeout_s: float) -> list[Namespace]:
         )
     runs = {each["metadata"]["name"]: each["metadata"]["labels"][objects.LABEL] for each in listed["items"]}
     return [
-        Namespace(server, run)
+        Namespace(server, run, found[1])
         for name, run in runs.items()
-        if name == PREFIX + run and owner.is_abandoned(run)
+        if (found := re.fullmatch(f"{re.escape(PREFIX + run)}(|-[0-9]+)", name)) and owner.is_abandoned(run)
     ]
 
 
 class Namespace:
-    def __init__(self, server: Server, run: str) -> None:
+    def __init__(self, server: Server, run: str, suffix: str = "") -> None:
+        """`suffix` numbers the further namespaces of cluster-load."""
         self.server, self.run = server, run
-        self.name = PREFIX + run
+        self.name = PREFIX + run + suffix
         self._path = f"{NAMESPACES}/{self.name}"
         self._was_refused = False
 
@@ -101,6 +115,10 @@ class Namespace:
 
         await chores.for_each(HttpClient, self.server, numbers, create)
 
+    async def count(self, client: HttpClient, kind: str) -> int:
+        listed = await ask(client, "GET", f"{self.collection(kind)}?limit=1", accept=METADATA_ONLY)
+        return len(listed["items"] or ()) + int(listed["metadata"].get("remainingItemCount", 0))
+
     async def empty(self) -> None:
         """Delete what a workload has made. A single request for a large collection could time out."""
         with HttpClient(self.server) as client:
@@ -129,10 +147,12 @@ class Namespace:
             has_controllers = await ask(client, "GET", f"{accounts}/default", ignored=[NOT_FOUND]) is not None
             await self.empty()
             await ask(client, "DELETE", self._path, ignored=[NOT_FOUND, CONFLICT])
-            deadline = Deadline(REMOVAL_TIMEOUT_S)
+            deadline, fewest = Deadline(REMOVAL_TIMEOUT_S), math.inf
             while namespace := await ask(client, "GET", self._path, ignored=[NOT_FOUND]):
                 if deadline.has_passed():
-                    raise Failed("it is still terminating")
+                    if not 0 < (left := await self.count(client, "pod")) < fewest:
+                        raise Failed("it is still terminating")
+                    deadline, fewest = Deadline(REMOVAL_TIMEOUT_S), left
                 if not has_controllers:
                     await self._finalize(client, namespace)
                 await asyncio.sleep(REMOVAL_INTERVAL_S)

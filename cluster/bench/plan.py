@@ -14,6 +14,8 @@ PROTOBUF, JSON, TABLE = ENCODINGS = ("protobuf", "json", "table")
 POD, CONFIG_MAP = KINDS = ("pod", "configmap")
 CLIENTS, SECONDS, FAULT_SECONDS = 16, 10.0, 15.0
 VALUE_BYTES = 256
+CLUSTER_LOAD, PODS = "cluster-load", 3000
+CREATE, REST, ROLLOUT, DELETE = PHASES = ("create", "rest", "rollout", "delete")
 TOUR = ("store-put", "store-range", "api-create", "api-get")  # of a plain `balsa bench`
 TOUR_SECONDS = 2.5  # for each of its six steps, which with warm-up and cleanup makes about 30 s
 
@@ -56,6 +58,14 @@ WORKLOADS = {
     "api-watch": Workload("create pods that are watched; counts events", watchers=10, clients=1),
     "scheduling": Workload("create a pod and wait until it has a node; it never runs", API, (), (), False),
     "pod-start": Workload("create a pod and wait until it runs", API, (), (), False, clients=1),
+    CLUSTER_LOAD: Workload(
+        "create, roll out and delete Deployments with 3,000 pods on simulated nodes",
+        API,
+        (),
+        (),
+        False,
+        clients=4,
+    ),
 }
 
 
@@ -71,6 +81,8 @@ class Step:
     objects: int = 0
     watchers: int = 0
     rate: float = 0.0
+    phase: str = ""  # of cluster-load, like `pods`
+    pods: int = 0
 
     @property
     def title(self) -> str:
@@ -79,6 +91,8 @@ class Step:
         is_store = WORKLOADS[self.workload].side == STORE
         words = (
             self.workload,
+            self.phase,
+            _counted(self.pods, "pod") if self.pods else "",
             self.kind if self.kind != usual.kind else "",
             self.encoding if not is_store or self.encoding != usual.encoding else "",
             f"{self.size_bytes:,} B" if self.size_bytes != usual.size_bytes else "",
@@ -115,6 +129,7 @@ class Choices:
     objects: int = 0
     watchers: Sequence[int] = ()
     rate: float = 0.0
+    pods: int = 0
 
 
 def steps(names: Sequence[str], choices: Choices, sides: Sequence[str] = (STORE, API)) -> list[Step]:
@@ -129,6 +144,8 @@ def steps(names: Sequence[str], choices: Choices, sides: Sequence[str] = (STORE,
         "size": any(each.size_bytes for each in found),
         "objects": any(each.objects for each in found),
         "watchers": any(each.watchers for each in found),
+        "rate": any(each.rate for each in found),
+        "pods": any(each.pods for each in found),
     }
     for option, is_used in used.items():
         if getattr(choices, option) and not is_used:
@@ -147,6 +164,11 @@ def _check(name: str, sides: Sequence[str]) -> None:
 
 def _combinations(name: str, choices: Choices, is_tour: bool) -> list[Step]:
     it, usual = WORKLOADS[name], step(name)
+    if name == CLUSTER_LOAD:
+        return [
+            replace(usual, clients=clients, phase=phase, pods=choices.pods or PODS)
+            for clients, phase in itertools.product(choices.clients or [it.clients], PHASES)
+        ]
     encodings = choices.encoding or ((PROTOBUF, JSON) if is_tour and it.side == API else [usual.encoding])
     if it.encodings and (others := set(encodings) - set(it.encodings)):
         raise BadUsage(f"{name} has no encoding {min(others)}; it has {', '.join(it.encodings)}")

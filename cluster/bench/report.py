@@ -53,6 +53,22 @@ def _measurement(result: Result, other: Result | None) -> Iterator[Markup]:
     yield parts.table(["Latency", *PERCENTILES], rows)
     if result.faults:
         yield _faults(result)
+    if result.objectives:
+        objectives = (
+            (
+                each.name.capitalize(),
+                duration(each.p99_ms),
+                duration(each.limit_ms),
+                "met" if each.is_met else "missed",
+            )
+            for each in result.objectives
+        )
+        yield parts.table(["Kubernetes' objective", "p99", "Limit", "Verdict"], objectives)
+    if result.processes:
+        used = (
+            (each.name, f"{each.cpu_s:.1f} s", text.mebibytes(each.memory_bytes)) for each in result.processes
+        )
+        yield parts.table(["Process", "CPU time", "Memory (PSS)"], used)
     if result.errors:
         yield parts.table(["Error", "Count"], ((kind, f"{count:,}") for kind, count in result.errors.items()))
 
@@ -60,7 +76,7 @@ def _measurement(result: Result, other: Result | None) -> Iterator[Markup]:
 def _figures(result: Result, other: Result | None) -> Markup:
     def latency(name: str, meaning: str) -> tuple[str, str, str]:
         return (
-            f"Latency {name}",
+            f"{'Write' if result.objectives else 'Latency'} {name}",
             text.latency(result, name),
             f"baseline {text.latency(other, name)}" if other else meaning,
         )

@@ -56,6 +56,27 @@ class Comparison(msgspec.Struct):
     p99_ratio: float | None
 
 
+class Objective(msgspec.Struct):
+    """The p99 of something, beside the most that Kubernetes' published objective allows."""
+
+    name: str
+    p99_ms: float
+    limit_ms: float
+
+    @property
+    def is_met(self) -> bool:
+        return self.p99_ms <= self.limit_ms
+
+
+class Usage(msgspec.Struct):
+    """A process of the cluster: its CPU time during a measurement, and its memory (PSS) at the end."""
+
+    name: str
+    cpu_s: float
+    memory_bytes: int
+    restarted: bool = False
+
+
 class Result(msgspec.Struct, kw_only=True):
     step: Step
     unit: str
@@ -72,6 +93,8 @@ class Result(msgspec.Struct, kw_only=True):
     compared: Comparison | None = None
     faults: list[Impact] = []
     series: list[Point] = []
+    objectives: list[Objective] = []
+    processes: list[Usage] = []
 
 
 class Outcome(msgspec.Struct, kw_only=True):

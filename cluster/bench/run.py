@@ -17,13 +17,14 @@ from typing import Any
 
 from cluster.bench import budget, key_space, loads, owner, places, result
 from cluster.bench.budget import Budget
+from cluster.bench.cluster_load.phases import POD_BYTES, ClusterLoad
 from cluster.bench.connection import Failed
 from cluster.bench.faults import Faults
 from cluster.bench.generator import Generator, Load, Measured, Pace, cancel
 from cluster.bench.key_space import KeySpace
 from cluster.bench.namespace import Namespace
 from cluster.bench.places import Place
-from cluster.bench.plan import API, STORE, WORKLOADS, Step
+from cluster.bench.plan import API, CREATE, DELETE, STORE, WORKLOADS, Step
 from cluster.bench.result import Outcome, Result
 from cluster.bench.targets import Target
 from cluster.chaos.plan import Entry
@@ -61,9 +62,12 @@ class Run:
         self._doing = "connecting"
         self._began_s = monotonic()
         self._load: Load[Any] | None = None  # while it is measured
+        self._cluster_load: ClusterLoad | None = None  # from its first phase to its last
 
     def progress(self) -> str:
         """Say what the run is doing."""
+        if self._cluster_load:
+            return f"{self._doing}: {self._cluster_load.doing}"
         if (load := self._load) is None:
             return self._doing
         tally = load.tally
@@ -130,6 +134,9 @@ class Run:
             place = await self._place(WORKLOADS[step.workload].side)
         if self._stop.is_set():
             return
+        if step.phase and isinstance(place, Namespace):
+            await self._phase(step, place)
+            return
         faults = self._faults()
         await self._take(
             step, loads.of(step, place, self._settings.image), await self._allowance_bytes(place), faults
@@ -140,6 +147,29 @@ class Run:
             self._doing = f"{step}: deleting"
             await asyncio.to_thread(self._target.require, isinstance(place, Namespace))
             await place.empty()
+
+    async def _phase(self, step: Step, home: Namespace) -> None:
+        self._doing = step.title
+        if step.phase == CREATE:
+            self._cluster_load = ClusterLoad(home, step.pods, self._stop, self._target.pids)
+            await self._check_room(step.pods * POD_BYTES)
+            await self._cluster_load.prepare()
+            self._places |= {each.name: each for each in self._cluster_load.namespaces}
+        assert self._cluster_load is not None
+        with self._carefully():
+            found = await self._cluster_load.measure(step, self._settings.seconds)
+        self._outcome.results.append(found)
+        self._measured(found)
+        if step.phase == DELETE:
+            self._cluster_load = None
+            await home.empty()
+
+    async def _check_room(self, needed_bytes: int) -> None:
+        """Refuse objects that the store of the user's own cluster has no room for."""
+        store = self._target.store if self._target.own else None
+        room_bytes = self._settings.max_write_bytes or (await key_space.room_bytes(store) if store else None)
+        if room_bytes is not None and needed_bytes > room_bytes:
+            raise ClusterError(f"it would write {budget.exceeded(room_bytes)}")
 
     async def _take(self, step: Step, load: Load[Any], allowance_bytes: int, faults: Faults | None) -> None:
         """Prepare a load and measure it, within what it may write."""
@@ -209,7 +239,7 @@ class Run:
         return Faults(own, planned) if own and planned else None
 
     async def _clean(self) -> None:
-        self._doing = "cleaning up"
+        self._doing, self._cluster_load = "cleaning up", None
         removals = {
             each: asyncio.create_task(places.remove(self._target, each)) for each in self._places.values()
         }

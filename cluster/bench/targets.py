@@ -44,6 +44,11 @@ class Target:
         if self.own:
             health.require(self.own.home, api=api)
 
+    def pids(self) -> dict[str, int]:
+        """Name the running processes of the user's own cluster. Raises ClusterError."""
+        rows = health.processes(self.own.home) if self.own else ()
+        return {row["name"]: row["pid"] for row in rows if row["pid"]}
+
 
 def own() -> Target:
     """Find the cluster that every other command means. Raises ClusterError."""

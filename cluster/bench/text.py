@@ -12,6 +12,7 @@ from cluster.report.chart import duration, number
 COLUMNS = {"CLIENTS": 7, "PER SECOND": 10, "P50": 8, "P99": 8, "MAX": 8, "ERRORS": 6}
 COMPARED = {"BASELINE/S": 10, "RATIO": 6, "P99 RATIO": 9}
 NONE = "-"
+BUSIEST_PROCESSES = 4
 
 
 class Table:
@@ -30,6 +31,11 @@ class Table:
         yield self._line(result.step.title, cells + (compared(result) if self._baseline else []))
         if result.first_ms is not None:
             yield f"  the first list took {duration(result.first_ms)}"
+        if result.objectives:
+            p99s = ", ".join(f"of {each.name} {duration(each.p99_ms)}" for each in result.objectives)
+            yield f"  {result.succeeded:,} pods in {result.seconds:.1f} s; p99 {p99s}"
+        if result.processes:
+            yield f"  {_usage(result)}"
         yield from (f"  {_impact(each)}" for each in result.faults)
         if result.errors:
             yield f"  errors: {verdict.errors(result)}"
@@ -52,6 +58,19 @@ def compared(result: Result) -> list[str]:
         return [NONE] * len(COMPARED)
     ratios = (NONE if each is None else f"{each:.2f} ×" for each in (found.ratio, found.p99_ratio))
     return [number(found.baseline_per_s), *ratios]
+
+
+def mebibytes(size_bytes: float) -> str:
+    return f"{size_bytes / 1024**2:,.0f} MiB"
+
+
+def _usage(result: Result) -> str:
+    busiest = sorted(result.processes, key=lambda each: -each.cpu_s)[:BUSIEST_PROCESSES]
+    return (
+        f"{mebibytes(sum(each.memory_bytes for each in result.processes))} of memory; "
+        f"{sum(each.cpu_s for each in result.processes):.0f} s of CPU time: "
+        f"{', '.join(f'{each.name} {each.cpu_s:.0f}' for each in busiest)}"
+    )
 
 
 def _impact(impact: Impact) -> str:

@@ -34,6 +34,8 @@ def of(outcome: Outcome) -> Verdict:
         tone, headline = BAD, _what_failed(outcome)
     elif impacts:
         tone, headline = _recovery(impacts)
+    elif any(each.objectives for each in results):
+        tone, headline = GOOD, "Kubernetes' objectives were met"
     else:
         tone, headline = GOOD, "Measured without errors"
     if doubts and tone == GOOD:
@@ -53,7 +55,20 @@ def _failure(result: Result) -> str:
         return "requests failed even before the fault" if is_early else ""
     if result.failed:
         return f"failed with {errors(result)}"
+    if missed := _missed(result):
+        return "; ".join(missed)
     return "" if result.latency_ms or not result.seconds else "nothing succeeded"
+
+
+def _missed(result: Result) -> list[str]:
+    slow = (each for each in result.objectives if not each.is_met)
+    return [
+        *(
+            f"the p99 of {each.name} is {duration(each.p99_ms)}, above {duration(each.limit_ms)}"
+            for each in slow
+        ),
+        *(f"{each.name} was restarted" for each in result.processes if each.restarted),
+    ]
 
 
 def _stayed_down(result: Result) -> bool:
@@ -64,6 +79,8 @@ def _what_failed(outcome: Outcome) -> str:
     failed = [each for each in outcome.results if _failure(each)]
     if any(map(_stayed_down, failed)):
         return "The cluster did not recover"
+    if failed and all(_missed(each) and not each.failed for each in failed):
+        return "The cluster missed an objective"
     return "Requests failed" if failed else "The run did not end as planned"
 
 

@@ -69,8 +69,25 @@ def measured(outcome: dict[str, Any]) -> list[str]:
 
 
 def test_every_workload_is_measured_and_leaves_nothing(bench: Bench) -> None:
-    outcome = bench.run(f"{' '.join(plan.WORKLOADS)} {BRIEF} --objects 3 --watchers 2")
-    assert measured(outcome) == list(plan.WORKLOADS)
+    names = [each for each in plan.WORKLOADS if each != plan.CLUSTER_LOAD]
+    assert measured(bench.run(f"{' '.join(names)} {BRIEF} --objects 3 --watchers 2")) == names
+
+
+def test_cluster_load_takes_simulated_nodes_only_and_leaves_nothing(tmp_path: Path) -> None:
+    cluster = Cluster(tmp_path / "home")
+    try:
+        cluster.balsa("up", "--stores=1", "--apiservers=1", "--nodes=1", "--hollow-nodes=1")
+        assert "only on simulated nodes" in cluster.balsa("bench", "cluster-load", "--pods=200", check=False)
+        bench = Bench(cluster)
+        assert bench.made() == []
+        results = bench.run("cluster-load --pods 12 --seconds 1")["results"]
+    finally:
+        cluster.balsa("down", check=False)
+    assert [each["step"]["phase"] for each in results] == list(plan.PHASES)
+    create, rest, rollout, delete = results
+    assert [each["succeeded"] for each in (create, rollout, delete)] == [12, 5, 12]
+    assert "pod starts" in [each["name"] for each in rest["objectives"]]
+    assert "hollow-nodes" in [each["name"] for each in create["processes"] if each["memory_bytes"]]
 
 
 def test_a_kubeconfig_and_endpoints_with_json_and_large_objects(bench: Bench) -> None:

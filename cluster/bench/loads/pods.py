@@ -7,6 +7,7 @@ the latency, but its client is busy meanwhile.
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
 from time import monotonic
@@ -118,8 +119,10 @@ class Scheduling(PodLoad):
 class PodStart(PodLoad):
     goal, timeout_s, grace_s = "running", START_TIMEOUT_S, 1
 
-    def __init__(self, namespace: Namespace, image: str) -> None:
-        super().__init__(namespace, objects.pod_to_start(namespace.run, image))
+    def __init__(self, namespace: Namespace, image: str, placed: Callable[[Object], Object] = dict) -> None:
+        """`placed` may add to the pod's spec where it shall run."""
+        pod = objects.pod_to_start(namespace.run, image)
+        super().__init__(namespace, {**pod, "spec": placed(pod["spec"])})
 
     def has_arrived(self, pod: Object) -> bool:
         return bool(pod["status"].get("phase") == "Running")

@@ -29,8 +29,10 @@ examples:
   balsa bench api-create --fault 'kill store leader' --report bench.html
   balsa bench api-create --kubeconfig kind.yaml --save kind.json; balsa bench api-create --compare kind.json
   balsa bench api-watch --kind configmap --encoding json --watchers 100
+  balsa up --hollow-nodes 1000; balsa bench cluster-load --pods 30000 --report load.html
 
-exit status: 0 measured, 1 requests failed or something is left, 2 wrong usage, 130 interrupted
+exit status: 0 measured, 1 requests failed, an objective was missed or something is left, 2 wrong usage, 130
+interrupted
 """
 
 
@@ -72,6 +74,7 @@ def _load_arguments(parser: ArgumentParser) -> None:
         ("--kind", kinds, "K,...", "of the objects: pod (default) or configmap"),
         ("--size", _bytes(MAX_SIZE_BYTES), "BYTES", "of a value (default: 256) or an object, as 16KiB"),
         ("--objects", _number(int, 1, MAX_OBJECTS), "N", "how many are read, listed or changed"),
+        ("--pods", _number(int, 1, MAX_OBJECTS), "N", "of cluster-load (default: 3,000)"),
         ("--watchers", counts, "N,...", "of a watch workload, whose clients write (default: 10)"),
         ("--image", str, "IMAGE", "of pod-start (default: Kubernetes' pause image)"),
         ("--max-write", _bytes(MAX_WRITE_BYTES), "BYTES", "end a measurement there (default: 256MiB)"),

@@ -150,6 +150,8 @@ def _settings(args: Namespace) -> Settings:
         raise BadUsage(
             "--fault strikes your own cluster only, so it goes with neither --kubeconfig nor --endpoints"
         )
+    if args.fault and plan.CLUSTER_LOAD in args.workloads:
+        raise BadUsage("cluster-load takes no --fault; `balsa kill` and `balsa chaos` can run beside it")
     if args.image and "pod-start" not in args.workloads:
         raise BadUsage("--image is for pod-start")
     seconds = args.seconds or (

@@ -42,7 +42,7 @@ def test_without_a_workload_the_target_gets_those_that_it_can_take(side: str) ->
     assert {each.workload.partition("-")[0] for each in plan.steps([], Choices(), [side])} == {side}
 
 
-@pytest.mark.parametrize("name", plan.WORKLOADS)
+@pytest.mark.parametrize("name", [each for each in plan.WORKLOADS if each != plan.CLUSTER_LOAD])
 def test_every_workload_has_a_load_in_each_of_its_encodings(name: str) -> None:
     workload = plan.WORKLOADS[name]
     place = (KeySpace if workload.side == plan.STORE else Namespace)(None, "run")

@@ -1,0 +1,208 @@
+"""The four phases of `cluster-load`. Each gives one result, checked against Kubernetes' published objectives.
+
+A phase ends when all its pods are done, or fails when none has got on for `STALL_S`.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from collections.abc import Callable, Coroutine, Iterable
+from dataclasses import dataclass
+from time import monotonic, process_time
+from typing import Any
+
+from cluster.bench import chores, objects, plan, result
+from cluster.bench.cluster_load import shape
+from cluster.bench.cluster_load.probes import MERGE_PATCH, TIMEOUT_S, Pids, Probes, Processes
+from cluster.bench.cluster_load.progress import Key, ReadyPods
+from cluster.bench.cluster_load.shape import Application
+from cluster.bench.connection import Failed
+from cluster.bench.generator import Generator, Pace, cancel
+from cluster.bench.histogram import Histogram
+from cluster.bench.http1 import HttpClient
+from cluster.bench.loads.pods import PodStart
+from cluster.bench.namespace import CONFLICT, NAMESPACES, NOT_FOUND, Namespace, ask, pages
+from cluster.bench.plan import Step
+from cluster.bench.result import Objective, Result
+
+# The p99 that Kubernetes promises (SIG Scalability's SLOs): of a write, of a namespace's list, of a pod's start.
+WRITE_OBJECTIVE_S, LIST_OBJECTIVE_S, START_OBJECTIVE_S = 1.0, 30.0, 5.0
+START_RATE, START_CLIENTS = 5.0, 16  # of the single pods that start while the cluster rests
+POD_BYTES = 8 * 1024  # what a pod and its share of all else keep in the store
+STALL_S = 300.0
+POLL_S, DELETION_POLL_S = 0.1, 0.5
+
+Work = Coroutine[Any, Any, None]
+
+
+@dataclass(slots=True)
+class _Counter:
+    count: int = 0
+
+
+class ClusterLoad:
+    """`home` holds the probes. `namespaces` hold the load, and are the caller's to remove after a failure."""
+
+    def __init__(self, home: Namespace, pods: int, stop: asyncio.Event, pids: Pids = dict) -> None:
+        self._home, self._server, self._pods, self._stop, self._pids = home, home.server, pods, stop, pids
+        self._applications = shape.applications(pods)
+        count = math.ceil(pods / shape.NAMESPACE_PODS)
+        self.namespaces = [Namespace(home.server, home.run, f"-{number + 1}") for number in range(count)]
+        self.doing = "preparing"
+        self._selector: dict[str, str] = {}
+
+    async def prepare(self) -> None:
+        """Choose the nodes. Raises ClusterError if the pods would run on real ones, and Failed."""
+        nodes = [node async for page in pages(self._server, "/api/v1/nodes?") for node in page["items"] or ()]
+        self._selector = shape.node_selector(nodes, self._pods)
+        config_map = objects.of_kind(plan.CONFIG_MAP, self._home.run)
+        await self._home.fill(plan.CONFIG_MAP, objects.Template(config_map), range(1))
+
+    async def measure(self, step: Step, rest_s: float) -> Result:
+        """Run one phase. Raises Failed."""
+        match step.phase:
+            case plan.CREATE:
+                for namespace in self.namespaces:
+                    await namespace.create()
+                return await self._until_ready(step, self._applications, self._create, generation=1)
+            case plan.REST:
+                return await self._rest(step, rest_s)
+            case plan.ROLLOUT:
+                chosen = [each for each in self._applications if each.is_rolled_out]
+                return await self._until_ready(step, chosen, self._roll_out, generation=2)
+        gone = _Counter()
+        return await self._measured(step, self._pods, gone, self._delete(gone))
+
+    async def _until_ready(
+        self,
+        step: Step,
+        applications: list[Application],
+        write: Callable[[HttpClient, Application], Work],
+        generation: int,
+    ) -> Result:
+        ready = ReadyPods(self._server, self._home.run, list(map(self._key, applications)), generation)
+        writes = chores.for_each(HttpClient, self._server, applications, write, step.clients, TIMEOUT_S)
+        return await self._measured(
+            step, sum(each.replicas for each in applications), ready, ready.follow(), writes
+        )
+
+    def _key(self, application: Application) -> Key:
+        return self.namespaces[application.namespace].name, application.name
+
+    async def _create(self, client: HttpClient, application: Application) -> None:
+        namespace = self.namespaces[application.namespace]
+        deployment = shape.deployment(application, self._home.run, self._selector)
+        await ask(client, "POST", namespace.collection("deployment"), deployment, [CONFLICT])
+        if application.has_service:
+            await ask(client, "POST", namespace.collection("service"), shape.service(application), [CONFLICT])
+
+    async def _roll_out(self, client: HttpClient, application: Application) -> None:
+        path = f"{self.namespaces[application.namespace].collection('deployment')}/{application.name}"
+        body = objects.Template(shape.rollout()).body(0)
+        await chores.retried(client, lambda: client.request("PATCH", path, body, MERGE_PATCH))
+
+    async def _rest(self, step: Step, seconds: float) -> Result:
+        """Start single pods in the full cluster, as Kubernetes' own test does to time a pod's start."""
+        load = PodStart(self._home, objects.PAUSE_IMAGE, lambda spec: shape.on_nodes(spec, self._selector))
+        started, latencies = _Counter(), Histogram()
+
+        async def start_pods() -> None:
+            nonlocal latencies
+            async with load:
+                await Generator(load, Pace(START_CLIENTS, seconds, rate=START_RATE), self._stop).run()
+            latencies = Histogram(each.latencies for each in load.tally.slices)
+            started.count = len(latencies)
+
+        found = await self._measured(
+            step, 0, started, task := asyncio.create_task(start_pods()), ends_with=task
+        )
+        found.failed += load.tally.errors.total()
+        found.errors |= load.tally.errors
+        found.objectives += _objectives(("pod starts", latencies, START_OBJECTIVE_S))
+        found.series = []
+        return found
+
+    async def _delete(self, gone: _Counter) -> None:
+        """Count a namespace's pods as they go, but the last one only with the namespace."""
+        left = {each: self._pods_in(number) for number, each in enumerate(self.namespaces)}
+        with HttpClient(self._server, timeout_s=TIMEOUT_S) as client:
+            for namespace in left:
+                await ask(client, "DELETE", f"{NAMESPACES}/{namespace.name}", ignored=[NOT_FOUND, CONFLICT])
+            while left:
+                for namespace in list(left):
+                    if await ask(client, "GET", f"{NAMESPACES}/{namespace.name}", ignored=[NOT_FOUND]):
+                        left[namespace] = min(left[namespace], max(1, await namespace.count(client, "pod")))
+                    else:
+                        del left[namespace]
+                    gone.count = self._pods - sum(left.values())
+                    await asyncio.sleep(DELETION_POLL_S / max(len(left), 1) ** 0.5)
+
+    def _pods_in(self, namespace: int) -> int:
+        return min(shape.NAMESPACE_PODS, self._pods - namespace * shape.NAMESPACE_PODS)
+
+    async def _measured(
+        self,
+        step: Step,
+        pods: int,
+        done: _Counter | ReadyPods,
+        *works: Work | asyncio.Task[None],
+        ends_with: asyncio.Task[None] | None = None,
+    ) -> Result:
+        """Do the work beside the probes, until `done` has counted these pods."""
+        processes, probes, cpu_s = Processes(self._pids), Probes(self._server), process_time()
+        config_map = f"{self._home.collection(plan.CONFIG_MAP)}/{objects.name(0)}"
+        probing = (probes.write(config_map), probes.list(self.namespaces[0].collection("deployment")))
+        tasks = [asyncio.ensure_future(each) for each in (*works, *probing)]
+        try:
+            most, moved_s = 0, monotonic()
+            while not (ends_with.done() if ends_with else done.count >= pods or self._stop.is_set()):
+                self.doing = f"{done.count:,} of {pods:,} pods" if pods else "starting single pods"
+                await asyncio.sleep(POLL_S)
+                probes.mark(done.count)
+                _raise_failures(tasks)
+                if done.count > most or ends_with:
+                    most, moved_s = done.count, monotonic()
+                elif monotonic() - moved_s > STALL_S:
+                    raise Failed(f"it has stood at {self.doing} for {STALL_S:.0f} s")
+            probes.mark(done.count, is_last=True)
+        finally:
+            await cancel(*tasks)
+        return _result(step, done.count, probes, processes, process_time() - cpu_s)
+
+
+def _raise_failures(tasks: Iterable[asyncio.Future[None]]) -> None:
+    for task in tasks:
+        if task.done():
+            task.result()
+
+
+def _result(step: Step, pods: int, probes: Probes, processes: Processes, generator_cpu_s: float) -> Result:
+    seconds = monotonic() - probes.began_s
+    share = round(generator_cpu_s / seconds, 2)
+    return Result(
+        step=step,
+        unit="pods",
+        seconds=round(seconds, 3),
+        succeeded=pods,
+        per_s=round(pods / seconds, 2),
+        latency_ms=result.percentiles_ms(probes.writes),
+        failed=probes.errors.total(),
+        errors=dict(probes.errors.most_common()),
+        unsent=0,
+        generator_cpu_share=share,
+        generator_busy_share=share,
+        series=list(probes.points()),
+        objectives=_objectives(
+            ("writes", probes.writes, WRITE_OBJECTIVE_S), ("lists", probes.lists, LIST_OBJECTIVE_S)
+        ),
+        processes=processes.usage(),
+    )
+
+
+def _objectives(*rows: tuple[str, Histogram, float]) -> list[Objective]:
+    return [
+        Objective(name, result.percentiles_ms(latencies)["p99"], limit_s * 1e3)
+        for name, latencies, limit_s in rows
+        if latencies
+    ]
