@@ -89,7 +89,9 @@ def bump_revision(machine: StoreMachine, by: int) -> None:
     """Raise the revision and drop the history, so that clients which remember a revision read all keys again."""
     old = machine.store
     live = filter(None, map(old.index.current, old.index.live_keys(b"", TO_THE_END)))
-    machine.store = rebuild(old.revision + by, old.revision + by, live, (), machine.leases)
+    machine.store = rebuild(
+        old.revision + by, old.revision + by, (each.plain() for each in live), (), machine.leases
+    )
 
 
 def _keys(reader: Reader, machine: StoreMachine) -> None:

@@ -137,7 +137,7 @@ def encode_event(event: Event, prev_kv: bool) -> bytes:
     encoded = event.encodings[prev_kv]
     if encoded is None:
         kind = b'"type":"DELETE",' if event.is_delete else b""
-        prev = b',"prev_kv":' + encode_record(event.prev) if prev_kv and event.prev else b""
+        prev = b',"prev_kv":' + encode_record(event.prev.plain()) if prev_kv and event.prev else b""
         encoded = b'{%b"kv":%b%b}' % (kind, encode_record(event.record), prev)
         without, with_prev = event.encodings
         event.encodings = (without, encoded) if prev_kv else (encoded, with_prev)

@@ -23,7 +23,7 @@ from sys import hash_info
 import msgspec
 from sortedcontainers import SortedList
 
-from store.mvcc.messages import Record
+from store.mvcc.messages import KeptRecord
 
 TO_THE_END = b"\x00"  # as range_end: no upper bound
 
@@ -38,10 +38,10 @@ class _History(msgspec.Struct, gc=False):
     """The records of a key that has several. Unknown to the collector, so that the dicts it stands in are too: a
     bare list would make it look at every key of its dict, 0.15 s for 15,000 whose memory is cold."""
 
-    records: list[Record]
+    records: list[KeptRecord]
 
 
-_Entry = Record | _History
+_Entry = KeptRecord | _History
 
 
 class KeyIndex:
@@ -63,20 +63,20 @@ class KeyIndex:
 
     # -- reading --
 
-    def current(self, key: bytes) -> Record | None:
+    def current(self, key: bytes) -> KeptRecord | None:
         """The live record of a key, or None."""
         entry = self._shards[hash(key) >> _SHIFT & _MASK].get(key)  # `_shard`, without the call
         if entry is None:
             return None
-        record = entry if isinstance(entry, Record) else entry.records[-1]
+        record = entry.records[-1] if isinstance(entry, _History) else entry
         return record if record.version else None
 
-    def at(self, key: bytes, revision: int) -> Record | None:
+    def at(self, key: bytes, revision: int) -> KeptRecord | None:
         """The record that was live at `revision`, or None. `revision` must not be compacted."""
         entry = self._shard(key).get(key)
         if entry is None:
             return None
-        if isinstance(entry, Record):
+        if not isinstance(entry, _History):
             return entry if entry.version and entry.mod_revision <= revision else None
         position = bisect_right(entry.records, revision, key=_mod_revision)
         if position == 0:
@@ -105,24 +105,24 @@ class KeyIndex:
 
     def records_before(
         self, revision: int, after_key: bytes | None, limit: int
-    ) -> tuple[list[Record], bytes | None]:
+    ) -> tuple[list[KeptRecord], bytes | None]:
         """Look at `limit` keys beyond `after_key`: of each the oldest record, if that is older than `revision`.
 
         Returns them, and the last key looked at (None at the end). For the revision with which the log begins,
         these are exactly the records that the log no longer has.
         """
-        records: list[Record] = []
+        records: list[KeptRecord] = []
         key = None
         for key in islice(merge(_after(self._live, after_key), _after(self._dead, after_key)), limit):
             entry = self._shard(key)[key]
-            record = entry if isinstance(entry, Record) else entry.records[0]
+            record = entry.records[0] if isinstance(entry, _History) else entry
             if record.mod_revision < revision:
                 records.append(record)
         return records, key
 
     # -- writing --
 
-    def insert(self, record: Record) -> None:
+    def insert(self, record: KeptRecord) -> None:
         """Add a newer record of its key."""
         key = record.key
         shard = self._shards[hash(key) >> _SHIFT & _MASK]
@@ -132,7 +132,7 @@ class KeyIndex:
             shard[key] = record
             self._live.add(key)
             return
-        if isinstance(entry, Record):
+        if not isinstance(entry, _History):
             entry = shard[key] = _History([entry])
         before = entry.records[-1]
         assert before.mod_revision < record.mod_revision, "a key changes once per revision"
@@ -150,7 +150,7 @@ class KeyIndex:
         entry = shard.get(key)
         if entry is None:
             return 0
-        records = [entry] if isinstance(entry, Record) else entry.records
+        records = entry.records if isinstance(entry, _History) else [entry]
         position = bisect_right(records, revision, key=_mod_revision)
         if position == 0:
             return 0
@@ -165,7 +165,7 @@ class KeyIndex:
             shard[key] = kept[0] if len(kept) == 1 and kept[0].version else _History(kept)
         return sum(record_size_bytes(record) for record in dropped)
 
-    def load(self, records: Iterable[Record]) -> None:
+    def load(self, records: Iterable[KeptRecord]) -> None:
         """Add the oldest records of keys that are not there yet (`records_before`)."""
         keys = []
         for record in records:
@@ -187,9 +187,9 @@ class KeyIndex:
 RECORD_OVERHEAD_BYTES = 256  # of index, log and objects, measured with a million keys (CPython 3.11)
 
 
-def record_size_bytes(record: Record) -> int:
+def record_size_bytes(record: KeptRecord) -> int:
     """What a record counts for against the quota."""
-    return len(record.key) + len(record.value) + RECORD_OVERHEAD_BYTES
+    return len(record.key) + record.value_bytes + RECORD_OVERHEAD_BYTES
 
 
 def _irange(keys: SortedList[bytes], key: bytes, end: bytes) -> Iterable[bytes]:

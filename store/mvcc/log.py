@@ -13,7 +13,7 @@ from operator import attrgetter
 from struct import Struct
 from zlib import crc32
 
-from store.mvcc.messages import Record
+from store.mvcc.messages import KeptRecord, Record
 
 _numbers = Struct("<qqqq")
 _mod_revision = attrgetter("mod_revision")
@@ -21,7 +21,7 @@ _mod_revision = attrgetter("mod_revision")
 
 class RevisionLog:
     def __init__(self, base_hash: int = 0) -> None:
-        self._records: list[Record] = []
+        self._records: list[KeptRecord] = []
         self._hashes = array("I")
         self._base_hash = self.last_hash = base_hash
 
@@ -33,20 +33,21 @@ class RevisionLog:
         """The hash before the first kept change."""
         return self._base_hash
 
-    def append(self, record: Record) -> None:
+    def append(self, record: Record, kept: KeptRecord | None = None) -> None:
+        """`kept` is the form in which the record is held, if that is another one."""
         numbers = _numbers.pack(record.mod_revision, record.create_revision, record.version, record.lease)
         self.last_hash = crc32(record.value, crc32(numbers + record.key, self.last_hash))
         self._hashes.append(self.last_hash)
-        self._records.append(record)
+        self._records.append(kept or record)
 
     def position(self, revision: int) -> int:
         """The position of the first change at or after `revision`."""
         return bisect_left(self._records, revision, key=_mod_revision)
 
-    def slice(self, start: int, limit: int) -> list[Record]:
+    def slice(self, start: int, limit: int) -> list[KeptRecord]:
         return self._records[start : start + limit]
 
-    def whole_revisions(self, start: int, limit: int) -> list[Record]:
+    def whole_revisions(self, start: int, limit: int) -> list[KeptRecord]:
         """About `limit` changes from a position on, never a part of a revision."""
         end = min(start + limit, len(self._records))
         if start >= end:

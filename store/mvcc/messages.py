@@ -8,6 +8,7 @@ Responses in msgpack are what sessions keep of named writes, in snapshots too.
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Annotated, Literal
 
 import msgspec
@@ -32,12 +33,42 @@ class Record(msgspec.Struct, frozen=True, gc=False, array_like=True):
     version: int
     lease: int = 0
 
+    @property
+    def value_bytes(self) -> int:
+        return len(self.value)
+
+    def plain(self) -> Record:
+        return self
+
+
+class CompressedRecord(msgspec.Struct, frozen=True, gc=False):
+    """A record as a large store holds it (see `compression`). It reads like one, and leaves the store `plain`."""
+
+    key: bytes
+    packed: bytes
+    value_bytes: int
+    decompress: Callable[[bytes], bytes]
+    create_revision: int
+    mod_revision: int
+    version: int
+    lease: int
+
+    @property
+    def value(self) -> bytes:
+        return self.decompress(self.packed)
+
+    def plain(self) -> Record:
+        return Record(self.key, self.value, self.create_revision, self.mod_revision, self.version, self.lease)
+
+
+KeptRecord = Record | CompressedRecord
+
 
 class Event(msgspec.Struct, gc=False):
     """A change that `apply` made. `encodings` lets each gateway encode it once for all its watchers."""
 
     record: Record
-    prev: Record | None
+    prev: KeptRecord | None  # few watchers ask for it
     encodings: tuple[bytes | None, bytes | None] = (None, None)  # without and with prev_kv
 
     @property

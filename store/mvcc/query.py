@@ -15,11 +15,11 @@ from typing import Any
 from store.mvcc.errors import Compacted, EmptyKey, FutureRevision
 from store.mvcc.index import TO_THE_END, KeyIndex
 from store.mvcc.log import RevisionLog
-from store.mvcc.messages import RangeRequest, RangeResponse, Record
+from store.mvcc.messages import KeptRecord, RangeRequest, RangeResponse, Record
 
 UNDO_LIMIT = 20_000  # more changes than this since the revision: walk the range instead
 
-_SORT_KEYS: dict[str, Callable[[Record], Any]] = {
+_SORT_KEYS: dict[str, Callable[[KeptRecord], Any]] = {
     "KEY": attrgetter("key"),
     "VERSION": attrgetter("version"),
     "CREATE": attrgetter("create_revision"),
@@ -64,28 +64,27 @@ def read_range(
     kept = _selected(request, found)
     more = 0 < request.limit < len(kept)
     kvs = kept[: request.limit] if more else kept
-    if request.keys_only:
-        kvs = [_without_value(record) for record in kvs]
-    return RangeResponse(now, kvs, more, count)
+    shown = list(map(_without_value, kvs)) if request.keys_only else [record.plain() for record in kvs]
+    return RangeResponse(now, shown, more, count)
 
 
-def _read_key(record: Record | None, request: RangeRequest, now: int) -> RangeResponse:
+def _read_key(record: KeptRecord | None, request: RangeRequest, now: int) -> RangeResponse:
     """The short way for one key, which most reads are."""
     if record is None:
         return RangeResponse(now, [])
     if request.count_only or not _passes(request, record):
         return RangeResponse(now, [], count=1)
-    return RangeResponse(now, [_without_value(record) if request.keys_only else record], count=1)
+    return RangeResponse(now, [_without_value(record) if request.keys_only else record.plain()], count=1)
 
 
-def _current_records(index: KeyIndex, key: bytes, end: bytes) -> Iterator[Record]:
+def _current_records(index: KeyIndex, key: bytes, end: bytes) -> Iterator[KeptRecord]:
     for each in index.live_keys(key, end):
         record = index.current(each)
         if record is not None:
             yield record
 
 
-def _records_at(index: KeyIndex, key: bytes, end: bytes, revision: int) -> Iterator[Record]:
+def _records_at(index: KeyIndex, key: bytes, end: bytes, revision: int) -> Iterator[KeptRecord]:
     for each in index.known_keys(key, end):
         record = index.at(each, revision)
         if record is not None:
@@ -124,7 +123,7 @@ def _has_filters(request: RangeRequest) -> bool:
     )
 
 
-def _passes(request: RangeRequest, record: Record) -> bool:
+def _passes(request: RangeRequest, record: KeptRecord) -> bool:
     return not (
         record.mod_revision < request.min_mod_revision
         or 0 < request.max_mod_revision < record.mod_revision
@@ -133,7 +132,7 @@ def _passes(request: RangeRequest, record: Record) -> bool:
     )
 
 
-def _selected(request: RangeRequest, records: list[Record]) -> list[Record]:
+def _selected(request: RangeRequest, records: list[KeptRecord]) -> list[KeptRecord]:
     if _has_filters(request):
         records = [record for record in records if _passes(request, record)]
     if request.sort_order == "NONE" and request.sort_target == "KEY":
@@ -141,5 +140,5 @@ def _selected(request: RangeRequest, records: list[Record]) -> list[Record]:
     return sorted(records, key=_SORT_KEYS[request.sort_target], reverse=request.sort_order == "DESCEND")
 
 
-def _without_value(record: Record) -> Record:
+def _without_value(record: KeptRecord) -> Record:
     return Record(record.key, b"", record.create_revision, record.mod_revision, record.version, record.lease)

@@ -21,7 +21,7 @@ import msgspec
 
 from store.mvcc.index import record_size_bytes
 from store.mvcc.log import RevisionLog
-from store.mvcc.messages import Record
+from store.mvcc.messages import KeptRecord, Record
 from store.mvcc.store import MvccStore
 from store.mvcc.txn import Leases
 
@@ -124,15 +124,15 @@ class MvccView:
             yield from _pieces(self._store.log.slice(position, limit))
 
 
-def _pieces(records: list[Record]) -> Iterator[list[Record]]:
+def _pieces(records: list[KeptRecord]) -> Iterator[list[Record]]:
     """Cut where a chunk would become too long; a single long record travels alone."""
     start = size = 0
     for position, record in enumerate(records):
-        if size and size + len(record.value) > CHUNK_BYTES:
-            yield records[start:position]
+        if size and size + record.value_bytes > CHUNK_BYTES:
+            yield [each.plain() for each in records[start:position]]
             start, size = position, 0
         size += record_size_bytes(record)
-    yield records[start:]
+    yield [each.plain() for each in records[start:]]
 
 
 T = TypeVar("T")
@@ -164,7 +164,7 @@ def loading(chunks: Iterable[bytes], leases: Leases) -> Generator[None, None, Mv
     chunk = _next(iterator)
     while isinstance(chunk, Base):
         try:
-            store.index.load(chunk.records)
+            store.index.load(store.compression.kept(each, store.size_bytes) for each in chunk.records)
         except AssertionError as error:
             raise Damaged("the snapshot holds a key twice that has one record") from error
         store.size_bytes += sum(map(record_size_bytes, chunk.records))
@@ -209,8 +209,9 @@ def _replay(store: MvccStore, records: Iterable[Record]) -> None:
     for record in records:
         if not 0 < record.mod_revision <= store.revision:
             raise Damaged(f"the snapshot has a change at revision {record.mod_revision}, beyond its own")
+        kept = store.compression.kept(record, store.size_bytes)
         try:
-            store.log.append(record)
+            store.log.append(record, kept)
         except struct.error as error:
             raise Damaged(
                 f"the snapshot's change at revision {record.mod_revision} has impossible numbers"
@@ -221,7 +222,7 @@ def _replay(store: MvccStore, records: Iterable[Record]) -> None:
                 raise Damaged(f"the snapshot deletes a key at revision {record.mod_revision} that never was")
             continue
         try:
-            store.index.insert(record)
+            store.index.insert(kept)
         except (AssertionError, ValueError) as error:
             raise Damaged(f"the snapshot contradicts itself at revision {record.mod_revision}") from error
         store.size_bytes += record_size_bytes(record)

@@ -14,6 +14,7 @@ memory in small steps, whenever the shell finds time; it changes nothing that ca
 
 from __future__ import annotations
 
+from store.mvcc.compression import Compression
 from store.mvcc.errors import Compacted, FutureRevision
 from store.mvcc.index import RECORD_OVERHEAD_BYTES, KeyIndex
 from store.mvcc.log import RevisionLog
@@ -23,6 +24,7 @@ from store.mvcc.messages import (
     DeleteRangeRequest,
     DeleteRangeResponse,
     Event,
+    KeptRecord,
     PutRequest,
     PutResponse,
     RangeRequest,
@@ -52,6 +54,7 @@ class MvccStore:
         self.size_bytes = 0
         self.index = KeyIndex()
         self.log = RevisionLog()
+        self.compression = Compression()
         self.leases = leases
         self.pins = 0  # snapshot views in progress: nothing is released meanwhile
         self._events: list[Event] = []
@@ -112,13 +115,14 @@ class MvccStore:
         """About `limit` changes from a revision on, never a part of a revision. Raises Compacted."""
         if start_revision < self.compact_revision:
             raise Compacted
-        return self.log.whole_revisions(self.log.position(start_revision), limit)
+        return [each.plain() for each in self.log.whole_revisions(self.log.position(start_revision), limit)]
 
     def previous(self, record: Record) -> Record | None:
         """What was live just before a change; None also when that is compacted."""
         if record.version == 1:
             return None
-        return self.index.at(record.key, record.mod_revision - 1)
+        before = self.index.at(record.key, record.mod_revision - 1)
+        return before.plain() if before else None
 
     def hash_at(self, revision: int) -> int:
         """The hash of the history up to `revision` (0: all of it), equal on every member."""
@@ -193,7 +197,7 @@ class MvccStore:
         if lease:
             self.leases.attach(lease, key)
         self._write(record, before)
-        return PutResponse(revision, before if request.prev_kv else None)
+        return PutResponse(revision, before.plain() if request.prev_kv and before else None)
 
     def _delete(self, request: DeleteRangeRequest, revision: int) -> DeleteRangeResponse:
         keys = list(self.index.live_keys(request.key, request.range_end))
@@ -201,10 +205,10 @@ class MvccStore:
         previous = [record for record in deleted if record is not None]
         response = DeleteRangeResponse(self._written(revision), len(previous))
         if request.prev_kv:
-            response.prev_kvs = previous
+            response.prev_kvs = [record.plain() for record in previous]
         return response
 
-    def _delete_key(self, key: bytes, revision: int) -> Record | None:
+    def _delete_key(self, key: bytes, revision: int) -> KeptRecord | None:
         before = self.index.current(key)
         if before is None:
             return None
@@ -213,9 +217,10 @@ class MvccStore:
         self._write(Record(key, b"", 0, revision, 0), before)
         return before
 
-    def _write(self, record: Record, before: Record | None) -> None:
+    def _write(self, record: Record, before: KeptRecord | None) -> None:
         assert record.create_revision <= record.mod_revision
-        self.index.insert(record)
-        self.log.append(record)
+        kept = self.compression.kept(record, self.size_bytes)
+        self.index.insert(kept)
+        self.log.append(record, kept)
         self.size_bytes += len(record.key) + len(record.value) + RECORD_OVERHEAD_BYTES  # `record_size_bytes`
         self._events.append(Event(record, before))

@@ -25,10 +25,10 @@ from store.mvcc.index import KeyIndex
 from store.mvcc.messages import (
     Compare,
     DeleteRangeRequest,
+    KeptRecord,
     Operation,
     PutRequest,
     RangeRequest,
-    Record,
     RequestOp,
     TxnRequest,
 )
@@ -177,12 +177,12 @@ def _holds(index: KeyIndex, compare: Compare) -> bool:
     return all(_relation(compare, record) for record in records)
 
 
-def _relation(compare: Compare, record: Record | None) -> bool:
+def _relation(compare: Compare, record: KeptRecord | None) -> bool:
     found, wanted = _sides(compare, record)
     return bool(_RELATIONS[compare.result](found, wanted))
 
 
-def _sides(compare: Compare, record: Record | None) -> tuple[Any, Any]:
+def _sides(compare: Compare, record: KeptRecord | None) -> tuple[Any, Any]:
     match compare.target:
         case "VERSION":
             return (record.version if record else 0), compare.version

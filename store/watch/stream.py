@@ -126,5 +126,5 @@ def make_batch(events: list[Event], prev_kv: bool) -> Batch:
 def _size_bytes(event: Event, prev_kv: bool) -> int:
     size = len(event.record.key) + len(event.record.value) + EVENT_OVERHEAD_BYTES
     if prev_kv and event.prev is not None:
-        size += len(event.prev.value)
+        size += event.prev.value_bytes
     return size

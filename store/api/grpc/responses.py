@@ -115,7 +115,7 @@ def event(event: Event, prev_kv: bool) -> bytes:
     body = b"\x08\x01" if event.is_delete else b""
     body += message_field(2, record(event.record))
     if prev_kv and event.prev is not None:
-        body += message_field(3, record(event.prev))
+        body += message_field(3, record(event.prev.plain()))
     return b"Z" + varint(len(body)) + body
 
 

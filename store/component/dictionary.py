@@ -1,0 +1,61 @@
+"""Values compressed against others that are like them.
+
+Most of a Pod is what every Pod says. So there is a dictionary: some values as they are, which zstd finds matches
+in. A Pod of 3 KiB then takes 200 bytes, at the cost of compressing it, and each can be read by itself. Values
+that are unlike the dictionary go into the next one, as soon as they have cost more than that will.
+"""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from collections.abc import Hashable
+
+import zstandard
+
+LEVEL = -1  # against level 1 a third less time, and a quarter more space
+DICTIONARY_BYTES = 96 * 1024
+LIKE = 10  # a value that shrinks to less than a tenth is like the dictionary
+
+
+class Compressor:
+    """`pack` each value. When a new dictionary `is_due`, `renew` makes the one for what is packed next."""
+
+    def __init__(self, cost_per_byte: float) -> None:
+        """`cost_per_byte`: how many bytes it takes to keep a byte of a dictionary."""
+        self._cost_per_byte = cost_per_byte
+        self._samples: OrderedDict[Hashable, bytes] = OrderedDict()
+        self._size = 0
+        self.is_due = False
+        self._wasted = 0
+        self._compressor = zstandard.ZstdCompressor(level=LEVEL)
+
+    def pack(self, name: Hashable, value: bytes, *, secret: bool = False) -> bytes:
+        """`name` is that of the object; a newer state of it takes the place of an older one among the samples."""
+        packed = self._compressor.compress(value)
+        if len(packed) * LIKE > len(value) and not secret and len(value) <= DICTIONARY_BYTES // 4:
+            self._wasted += len(packed) - len(value) // LIKE
+            self._keep(name, value)
+            self.is_due = self._wasted >= self._size * self._cost_per_byte
+        return packed
+
+    def _keep(self, name: Hashable, value: bytes) -> None:
+        self._size += len(value) - len(self._samples.pop(name, b""))
+        self._samples[name] = value
+        while self._size > DICTIONARY_BYTES:
+            self._size -= len(self._samples.popitem(last=False)[1])
+
+    def renew(self) -> bytes:
+        """Return the next dictionary, which counts from now on."""
+        content = b"".join(self._samples.values())
+        self._wasted, self.is_due = 0, False
+        self._compressor = zstandard.ZstdCompressor(level=LEVEL, dict_data=_dictionary(content))
+        return content
+
+
+def decompressor(dictionary: bytes | None = None) -> zstandard.ZstdDecompressor:
+    """Make the reader of what was packed after this dictionary; None: after none."""
+    return zstandard.ZstdDecompressor(dict_data=None if dictionary is None else _dictionary(dictionary))
+
+
+def _dictionary(content: bytes) -> zstandard.ZstdCompressionDict:
+    return zstandard.ZstdCompressionDict(content, dict_type=zstandard.DICT_TYPE_RAWCONTENT)

@@ -1,0 +1,99 @@
+"""A store that compresses its records answers, hashes and snapshots as one that does not."""
+
+from __future__ import annotations
+
+import json
+import random
+
+import msgspec
+import pytest
+
+from store.lease.table import LeaseTable
+from store.mvcc import compression
+from store.mvcc.compression import Compression
+from store.mvcc.messages import (
+    CompactionRequest,
+    Compare,
+    CompressedRecord,
+    DeleteRangeRequest,
+    PutRequest,
+    RangeRequest,
+    Record,
+    RequestOp,
+    TxnRequest,
+)
+from store.mvcc.snapshot import MvccView, finished, loading
+from store.mvcc.store import MvccStore
+
+LARGE = compression.SMALL_STORE_BYTES
+ALL = {"key": b"\0", "range_end": b"\0"}
+
+
+def value(draw: random.Random, shape: int) -> bytes:
+    words = random.Random(shape)
+    variables = [{"name": f"V{words.getrandbits(64):x}", "value": "on"} for _ in range(60)]
+    return json.dumps({"uid": draw.getrandbits(64), "env": variables}).encode()
+
+
+def history(store: MvccStore) -> list[bytes]:
+    """Return the store's answers in a drawn history as msgpack, which has no form for a compressed record."""
+    draw, answers = random.Random(1), []
+    for step in range(400):
+        key = b"k%d" % draw.randrange(12)
+        current = store.range(RangeRequest(key))
+        same = Compare("EQUAL", "VALUE", key, value=current.kvs[0].value if current.kvs else b"")
+        keeps = bool(current.kvs) and step % 7 == 0
+        put = PutRequest(key, b"" if keeps else value(draw, step // 4), prev_kv=True, ignore_value=keeps)
+        answers += [current, store.txn(TxnRequest([same], [RequestOp(request_put=put)], [])), store.put(put)]
+        answers += [(each.record, each.prev and each.prev.plain()) for each in store.take_events()]
+        if step % 25 == 24:
+            past = store.revision - 10
+            answers += [
+                store.range(RangeRequest(**ALL, revision=past, sort_order="ASCEND", sort_target="VALUE"))
+            ]
+            answers += [changes := store.history(past, 100), [store.previous(each) for each in changes]]
+            answers += [store.delete_range(DeleteRangeRequest(b"k1", b"k3", prev_kv=True))]
+            store.compact(CompactionRequest(past))
+            while store.release_some(16):
+                pass
+            answers += [store.size_bytes, store.hash_at(0), list(MvccView(store).chunks())]
+    return list(map(msgspec.msgpack.encode, answers))
+
+
+def test_nothing_tells_that_records_are_compressed(monkeypatch: pytest.MonkeyPatch) -> None:
+    plain, compressing = MvccStore(LeaseTable()), MvccStore(LeaseTable())
+    expected = history(plain)
+    monkeypatch.setattr(compression, "SMALL_STORE_BYTES", 0)
+    monkeypatch.setattr(compression, "DICTIONARY_COST", 0.2)
+    compressing.compression = Compression()
+    assert history(compressing) == expected
+    loaded = finished(loading(MvccView(plain).chunks(), LeaseTable()))
+    assert list(MvccView(loaded).chunks()) == list(MvccView(plain).chunks())
+    assert {type(store.index.current(b"k5")) for store in (compressing, loaded)} == {CompressedRecord}
+    assert type(plain.index.current(b"k5")) is Record
+
+
+def test_objects_that_are_alike_shrink_to_less_than_a_tenth() -> None:
+    made, draw = Compression(), random.Random(1)
+    records = [Record(b"k%d" % number, value(draw, number % 3), 1, 2, 3, 4) for number in range(2000)]
+    kept = [made.kept(each, LARGE) for each in records]
+    assert [each.plain() for each in kept] == records
+    assert len(kept[-1].packed) < len(records[-1].value) / 10
+
+
+@pytest.mark.parametrize(
+    ("content", "store_bytes"),
+    [(b"x" * 511, LARGE), (b"x" * 5000, LARGE - 1), (random.Random(1).randbytes(5000), LARGE)],
+    ids=["a small value", "a small store", "an encrypted value"],
+)
+def test_what_is_not_worth_it_stays_plain(content: bytes, store_bytes: int) -> None:
+    record = Record(b"k", content, 1, 1, 1)
+    assert Compression().kept(record, store_bytes) is record
+
+
+def test_compression_goes_on_after_many_values_that_were_not_worth_it() -> None:
+    made, draw = Compression(), random.Random(1)
+    for _ in range(3000):
+        made.kept(Record(b"k", draw.randbytes(512), 1, 1, 1), LARGE)
+    after = [made.kept(Record(b"k", b"x" * 512, 1, 1, 1), LARGE) for _ in range(compression.MAX_SKIPPED + 2)]
+    assert [type(each) for each in after[-2:]] == [CompressedRecord] * 2
