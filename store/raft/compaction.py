@@ -144,7 +144,7 @@ class Compaction:
         if self._shrinks:
             size_bytes, self._shrinks = min(size_bytes, QUIET_LOG_BYTES // 4), False
         while base > self._log.base_index and self.snapshot_index - base < self._config.catch_up_entries:
-            size_bytes -= len(self._log.entry(base)[0])
+            size_bytes -= self._log.entry_bytes(base)
             if size_bytes < 0:
                 break
             base -= 1

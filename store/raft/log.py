@@ -3,23 +3,30 @@
 Invariants, asserted where they could break: indexes are contiguous, terms never fall, a committed entry is
 never truncated, the hard state's term never falls. The first element is a placeholder: the entry before the first
 that is kept (Raft's "last included" index and term after a compaction). Its data is never read.
+The data of committed entries is compressed once `PLAIN_BYTES` of newer ones have come.
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
+from typing import cast
 
+from store.raft.packed_entries import PackedData, packed
 from store.raft.wal import Entry, Wal, WalState
 from store.raft.watermark import Position
 
 FIRST = (b"", 1, 0)
 """The placeholder of an empty log; pysyncobj counts from 1."""
 
+PLAIN_BYTES, BLOCK_BYTES = 2 * 1024 * 1024, 256 * 1024
+
+_Held = tuple[bytes | PackedData, int, int]
+
 
 class RaftLog:
     def __init__(self, wal: Wal, state: WalState) -> None:
         self.wal = wal
-        self.entries: list[Entry] = state.entries
+        self.entries = cast(list[_Held], state.entries)
         self.last_index = state.entries[-1][1]
         self.term = max(state.term, state.entries[-1][2])
         self.vote = state.vote if self.term == state.term else None
@@ -27,9 +34,10 @@ class RaftLog:
         self.appended_bytes = 0  # since the process began; the snapshot's trigger
         self.synced_index = self.last_index  # what a crash cannot take
         self.promised = False  # the hard state changed and is not synced: nothing may be sent
-        self.replaced: list[
-            Entry
-        ] = []  # by a snapshot; to free them takes a while, so that is left to `Compaction`
+        # By a snapshot. To free them takes a while, so that is left to `Compaction`.
+        self.replaced: list[_Held] = []
+        self._packed_index = self.base_index  # up to which entries are compressed
+        self._plain_bytes = sum(len(each[0]) for each in self.entries)  # of those after it, or more
 
     @property
     def base_index(self) -> int:
@@ -52,7 +60,10 @@ class RaftLog:
 
     def entry(self, index: int) -> Entry:
         assert index > self.base_index, f"entry {index} is compacted"
-        return self.entries[index - self.entries[0][1]]
+        return _plain(self.entries[index - self.entries[0][1]])
+
+    def entry_bytes(self, index: int) -> int:
+        return len(self.entries[index - self.entries[0][1]][0])
 
     def batch(self, first: int, size_bytes: int) -> Sequence[Entry]:
         """Entries from `first` on, of about `size_bytes` together, but at least one if there is one."""
@@ -62,7 +73,7 @@ class RaftLog:
         while end < len(self.entries) and (end == begin or size + len(self.entries[end][0]) <= size_bytes):
             size += len(self.entries[end][0])
             end += 1
-        return self.entries[begin:end]
+        return list(map(_plain, self.entries[begin:end]))
 
     def append(self, entry: Entry) -> None:
         assert entry[1] == self.last_index + 1, f"entry {entry[1]} after {self.last_index}"
@@ -71,12 +82,32 @@ class RaftLog:
         self.last_index = entry[1]
         self.wal.append(entry)
         self.appended_bytes += len(entry[0])
+        self._plain_bytes += len(entry[0])
+        if self._plain_bytes > PLAIN_BYTES + BLOCK_BYTES:
+            self._pack_block(max(BLOCK_BYTES, 2 * len(entry[0])))
+
+    def _pack_block(self, size_bytes: int) -> None:
+        """Compress the oldest plain entries, as far as they are committed."""
+        if self._packed_index < self.base_index:  # some are gone before they were compressed
+            self._packed_index, self._plain_bytes = (
+                self.base_index,
+                sum(len(each[0]) for each in self.entries),
+            )
+            return
+        if self._packed_index >= self.commit:
+            return
+        block = [each for each in self.batch(self._packed_index + 1, size_bytes) if each[1] <= self.commit]
+        for data, (_, index, term) in zip(packed([each[0] for each in block]), block, strict=True):
+            self.entries[index - self.base_index] = (data, index, term)
+            self._packed_index = index
+            self._plain_bytes -= len(data)
 
     def truncate(self, index: int) -> None:
         """Drop the entries from `index` on."""
         assert index > self.commit, f"entry {index} is committed (up to {self.commit})"
         if index <= self.last_index:
             self.synced_index = min(self.synced_index, index - 1)
+            self._plain_bytes -= sum(len(each[0]) for each in self.entries[index - self.base_index :])
             del self.entries[index - self.entries[0][1] :]
             self.last_index = self.entries[-1][1]
             self.wal.truncate(index, self.entries[-1][2])
@@ -85,7 +116,8 @@ class RaftLog:
         """Become the log that begins after an installed snapshot."""
         assert index >= self.commit, f"snapshot {index} is older than commit {self.commit}"
         self.replaced, self.entries = self.entries, [(b"", index, term)]
-        self.commit = self.last_index = index
+        self.commit = self.last_index = self._packed_index = index
+        self._plain_bytes = 0
         self.synced_index = min(self.synced_index, index)
         self.wal.reset(index, term)
 
@@ -122,3 +154,8 @@ class RaftLog:
         self.wal.sync()
         self.synced_index = self.last_index
         self.promised = False
+
+
+def _plain(held: _Held) -> Entry:
+    data, index, term = held
+    return (data if isinstance(data, bytes) else bytes(data)), index, term
