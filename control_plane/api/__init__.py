@@ -8,7 +8,8 @@ decoding           body, decode, json_errors, raw_json, protobuf, protobuf_wire,
                    protobuf_plan; native/ is the optional C extension
 a write            defaults/, strategy/, validation/, conversion, former_versions, errors
 kubectl get        tables/
-values             meta, field_order, copying, names, quantity, selectors, protocols, formats, patterns, uris, pem
+values             meta, field_order, copying, sharing, names, quantity, selectors, selector_table, protocols,
+                   formats, patterns, uris, pem
 rules of kinds     placement, pod_resources, pod_templates, profiles, quota/, flowcontrol, device_taints,
                    service_accounts, legacy_tokens, ingress_classes, ingress_status, load_balancers, kubelet_port,
                    machines, remote_nodes

@@ -85,7 +85,10 @@ def owner_references(obj: Mapping[str, Any]) -> list[dict[str, Any]]:
 
 def controller_of(obj: Mapping[str, Any]) -> dict[str, Any] | None:
     """The one owner that manages this object."""
-    return next((owner for owner in owner_references(obj) if owner.get("controller")), None)
+    for owner in owner_references(obj):  # a generator would take three times as long
+        if owner.get("controller"):
+            return owner
+    return None
 
 
 def is_controlled_by(obj: Mapping[str, Any], owner: Mapping[str, Any]) -> bool:
@@ -106,8 +109,11 @@ def controller_reference(owner: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def condition(obj: Mapping[str, Any], type_: str) -> dict[str, Any] | None:
-    conditions = (obj.get("status") or {}).get("conditions") or ()
-    return next((c for c in conditions if c.get("type") == type_), None)
+    conditions: list[dict[str, Any]] = (obj.get("status") or {}).get("conditions") or []
+    for each in conditions:
+        if each.get("type") == type_:
+            return each
+    return None
 
 
 def condition_is_true(obj: Mapping[str, Any], type_: str) -> bool:

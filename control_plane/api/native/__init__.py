@@ -1,4 +1,5 @@
-"""The optional C extension, which walks the fields of an object for protobuf, the schema and managedFields.
+"""The optional C extension, which walks the fields of an object for protobuf, the schema and managedFields, and
+to share the equal parts of pods.
 
 Python is the reference. A function of the extension handles what is usual, and returns NotImplemented for all else,
 errors included; its caller then runs the Python code, which alone words an error. `hatch_build.py` compiles the
@@ -13,11 +14,13 @@ import os
 import zlib
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any, Protocol
+from typing import Any, Protocol, TypeVar
 
 SWITCH = "BALSA_PURE_PYTHON"
 FOLDER = Path(__file__).parent
 MODULE = "_walk"
+
+_T = TypeVar("_T")
 
 
 class Extension(Protocol):
@@ -30,6 +33,8 @@ class Extension(Protocol):
     def normalize(self, node: Any, value: Any, leaf: Callable[[Any, Any], Any], /) -> Any: ...
 
     def created_fields(self, value: Any, node: Any, element_key: Callable[[Any, Any], str], /) -> Any: ...
+
+    def share(self, value: _T, /) -> _T: ...
 
 
 def sources_crc() -> int:

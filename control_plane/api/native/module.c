@@ -6,6 +6,7 @@ static PyMethodDef functions[] = {
     {"decode_message", decode_message, METH_VARARGS, "Do what protobuf_wire.decode does."},
     {"normalize", normalize, METH_VARARGS, "Do what decode.decode does."},
     {"created_fields", created_fields, METH_VARARGS, "Do what trees.created does."},
+    {"share", share, METH_O, "Replace the parts of a value by equal ones that were seen before."},
     {NULL, NULL, 0, NULL},
 };
 

@@ -17,6 +17,7 @@ PyObject *encode_message(PyObject *module, PyObject *args);
 PyObject *decode_message(PyObject *module, PyObject *args);
 PyObject *normalize(PyObject *module, PyObject *args);
 PyObject *created_fields(PyObject *module, PyObject *args);
+PyObject *share(PyObject *module, PyObject *value);
 int intern_node_names(void);
 
 /* Turn the result of a walk into that of a Python function. */

@@ -69,15 +69,21 @@ def _paths(resource: Resource) -> Mapping[str, tuple[str, ...]]:
     return _FIELDS.get(resource.group_resource, {})
 
 
+def field_paths(resource: Resource) -> list[tuple[str, ...]]:
+    """Return the places in an object that `field_values` reads."""
+    return [("metadata", "name"), ("metadata", "namespace"), *_paths(resource).values()]
+
+
 def field_values(resource: Resource, obj: Mapping[str, Any]) -> dict[str, str]:
     """Every selectable field with its value, as text; unset reads as empty, false or 0."""
     metadata = obj.get("metadata") or {}
     values = {"metadata.name": metadata.get("name", "")}
     if resource.namespaced:
         values["metadata.namespace"] = metadata.get("namespace", "")
+    is_custom = resource.custom
     for name, path in _paths(resource).items():
         found = meta.nested(obj, *path)
-        values[name] = _text(name, found) if not resource.custom else _plain(found)
+        values[name] = _plain(found) if is_custom else _text(name, found)
     if resource.group_resource == "events" and not values["source"]:
         values["source"] = values["reportingComponent"]
     return values

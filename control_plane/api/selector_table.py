@@ -1,0 +1,65 @@
+"""Many label selectors, filed so that those which match some labels are looked up and not searched. Pure.
+
+A selector is filed under the keys and the values that it demands. A namespace has few different sets of keys, and
+each set is one lookup. Selectors that demand no single value share one place, and are tried one by one.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Hashable, Iterator, Mapping
+from typing import Generic, TypeVar
+
+from control_plane.api.selectors import LabelSelector
+
+V = TypeVar("V")
+_Words = tuple[str, ...]
+
+
+class SelectorTable(Generic[V]):
+    def __init__(self) -> None:
+        self._namespaces: dict[str, dict[_Words, dict[_Words, dict[Hashable, tuple[LabelSelector, V]]]]] = {}
+        self._places: dict[Hashable, tuple[str, _Words, _Words]] = {}
+
+    def selecting(self, namespace: str, labels: Mapping[str, str]) -> Iterator[V]:
+        """Yield the value of each selector of a namespace that matches these labels."""
+        for keys, by_values in self._namespaces.get(namespace, {}).items():
+            if filed := by_values.get(tuple([labels.get(key, "") for key in keys])):
+                yield from (value for selector, value in filed.values() if selector.matches(labels))
+
+    def put(self, name: Hashable, namespace: str, selector: LabelSelector, value: V) -> None:
+        """File a selector, in place of the one that had this name."""
+        self.remove(name)
+        if selector.nothing:
+            return
+        demanded = [(each.key, *each.values) for each in selector.requirements if each.operator == "="]
+        keys, values = tuple(key for key, _ in demanded), tuple(text for _, text in demanded)
+        self._places[name] = namespace, keys, values
+        by_values = self._namespaces.setdefault(namespace, {}).setdefault(keys, {})
+        by_values.setdefault(values, {})[name] = selector, value
+
+    def remove(self, name: Hashable) -> None:
+        if (place := self._places.pop(name, None)) is None:
+            return
+        namespace, keys, values = place
+        by_keys = self._namespaces[namespace]
+        del by_keys[keys][values][name]
+        if not by_keys[keys][values]:
+            del by_keys[keys][values]
+        if not by_keys[keys]:
+            del by_keys[keys]
+        if not by_keys:
+            del self._namespaces[namespace]
+
+
+def label_entries(namespace: str, labels: Mapping[str, str]) -> list[str]:
+    """Name the entries of an index of labels under which an object stands."""
+    return [f"{namespace}/{key}={value}" for key, value in labels.items()]
+
+
+def selector_entries(namespace: str, selector: LabelSelector) -> list[list[str]]:
+    """Name, for each requirement that has values, the entries among which all objects that it matches stand."""
+    return [
+        [f"{namespace}/{each.key}={value}" for value in sorted(each.values)]
+        for each in selector.requirements
+        if each.operator in ("=", "in")
+    ]

@@ -1,0 +1,19 @@
+"""Equal parts of objects, held once. The pods of one template differ in little but names, addresses and times.
+
+Only the C extension does this, since Python would take longer over it than over decoding. Without the extension the
+objects are the same, and take about three times the memory.
+"""
+
+from __future__ import annotations
+
+from typing import TypeVar
+
+from control_plane.api import native
+
+T = TypeVar("T")
+
+
+def shared(value: T) -> T:
+    """Return an equal value that has parts in common with earlier ones. From now on nobody may change any part of
+    it, or of the argument; `copying.copied` makes a copy that may be changed, and `copy.deepcopy` does not."""
+    return native.extension.share(value) if native.extension else value
