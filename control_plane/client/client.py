@@ -70,6 +70,7 @@ class Client:
         self.accept = self.accept_list = JSON
         self.clock = clock or SystemClock()
         self.random = rng
+        self._reads_answers = True
         self.under_way = 0  # requests that have no answer yet; watches are none
         self._bucket = TokenBucket(qps, burst or max(1, int(qps * 2)), self.clock) if qps > 0 else None
 
@@ -101,6 +102,12 @@ class Client:
         """The same client, whose reads and watches bring PartialObjectMetadata: for loops over every kind."""
         other = self.named(self.user_agent, self.field_manager)
         other.accept, other.accept_list = METADATA, METADATA_LIST
+        return other
+
+    def without_answers(self) -> Client:
+        """The same client, whose writes return {}: to decode an answer costs a third of a request."""
+        other = self.named(self.user_agent)
+        other._reads_answers = False
         return other
 
     async def __aenter__(self) -> Self:
@@ -294,7 +301,9 @@ class Client:
         data = orjson.dumps(body) if body is not None else None
         headers = {"Content-Type": content_type} if data is not None else {}
         response = await self.request(method, path, params, data, headers)
-        decoded: Obj = orjson.loads(response.body) if response.body else {}
+        decoded: Obj = (
+            orjson.loads(response.body) if response.body and (self._reads_answers or method == "GET") else {}
+        )
         return decoded
 
     def _manager(self, field_manager: str) -> dict[str, str]:

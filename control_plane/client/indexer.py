@@ -51,10 +51,13 @@ class Indexer:
         self._functions[name] = function
         self._indexes[name] = {}
         for obj in self:
-            self._enter(name, key_of(obj), obj)
+            self._enter(name, key_of(obj), obj, function(obj))
 
     def by_index(self, name: str, value: str) -> Objects:
         return list(self._indexes[name].get(value, {}).values())
+
+    def count_by_index(self, name: str, value: str) -> int:
+        return len(self._indexes[name].get(value, ()))
 
     def put(self, obj: Obj) -> Obj | None:
         """Store it; the one it replaces, if any."""
@@ -64,10 +67,11 @@ class Indexer:
         objects[key[1]] = obj
         if old is None:
             self._count += 1
-        for name in self._functions:
-            if old is not None:
-                self._leave(name, key, old)
-            self._enter(name, key, obj)
+        for name, function in self._functions.items():
+            values = function(obj)
+            if old is not None and (before := function(old)) != values:
+                self._leave(name, key, before)
+            self._enter(name, key, obj, values)
         return old
 
     def remove(self, key: Key) -> Obj | None:
@@ -78,20 +82,20 @@ class Indexer:
         self._count -= 1
         if not objects:
             del self._by_namespace[key[0]]
-        for name in self._functions:
-            self._leave(name, key, old)
+        for name, function in self._functions.items():
+            self._leave(name, key, function(old))
         return old
 
     def keys(self) -> set[Key]:
         return {(namespace, name) for namespace, objects in self._by_namespace.items() for name in objects}
 
-    def _enter(self, index: str, key: Key, obj: Obj) -> None:
-        for value in self._functions[index](obj):
+    def _enter(self, index: str, key: Key, obj: Obj, values: Iterable[str]) -> None:
+        for value in values:
             self._indexes[index].setdefault(value, {})[key] = obj
 
-    def _leave(self, index: str, key: Key, obj: Obj) -> None:
+    def _leave(self, index: str, key: Key, values: Iterable[str]) -> None:
         entries = self._indexes[index]
-        for value in self._functions[index](obj):
+        for value in values:
             members = entries.get(value, {})
             members.pop(key, None)
             if not members:

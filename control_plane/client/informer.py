@@ -14,7 +14,7 @@ Contract:
 - A kind that need not be there (`optional`) has no objects as long as it is not served, or forbidden; one looks for
   it again every LOOK_FOR_API_S, and sooner where it was forbidden: an apiserver that starts refuses everybody.
 - Objects are shared, so nobody changes them. `managedFields` are dropped: they are a third of an object and
-  no loop reads them.
+  no loop reads them. Pods share their equal parts with each other, too.
 
 List and watch here play the part of client-go's reflector: list (from the server's cache at first, never
 going back in time later), watch from there with bookmarks, and again from the list when history is gone
@@ -29,12 +29,13 @@ from contextlib import aclosing
 from dataclasses import dataclass
 
 from control_plane.api.errors import StatusError, is_forbidden, is_gone, is_not_found
+from control_plane.api.sharing import shared
 from control_plane.client import causes, informer_metrics
 from control_plane.client import watch as watching
 from control_plane.client.backoff import Backoff
 from control_plane.client.client import Client
 from control_plane.client.errors import ConnectionFailed
-from control_plane.client.gvr import GVR
+from control_plane.client.gvr import GVR, PODS
 from control_plane.client.indexer import Indexer, IndexFn, Objects, key_of
 from control_plane.client.types import BOOKMARK, DELETED, Obj, WatchEvent
 from store.component import logs
@@ -100,7 +101,8 @@ class Informer:
         self._optional = optional
         self._client = client
         self._query = watching.Query(gvr, namespace, label_selector, field_selector)
-        self._transform = transform
+        self._query.managed_fields = transform is not drop_managed_fields and gvr != PODS
+        self._transform = (lambda obj: shared(transform(obj))) if gvr == PODS else transform
         self._resync_period_s = resync_period_s
         self._store = Indexer()
         self._handlers: list[_Handler] = []
@@ -136,6 +138,9 @@ class Informer:
 
     def by_index(self, name: str, value: str) -> Objects:
         return self._store.by_index(name, value)
+
+    def count_by_index(self, name: str, value: str) -> int:
+        return self._store.count_by_index(name, value)
 
     def __len__(self) -> int:
         return len(self._store)

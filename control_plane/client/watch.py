@@ -14,6 +14,7 @@ from contextlib import aclosing
 from dataclasses import dataclass
 from typing import Protocol
 
+import msgspec
 import orjson
 
 from control_plane.api.errors import StatusError
@@ -34,6 +35,7 @@ FIRST_DELAY_S = 0.02
 MAX_DELAY_S = 10.0
 HEALTHY_AFTER_S = 5.0  # a stream that lived this long resets the backoff, even without an event
 MAX_LINE_BYTES = 16 * 1024 * 1024
+_MANAGED_FIELDS = b'"managedFields":'
 
 
 class Watcher(Protocol):
@@ -54,6 +56,7 @@ class Query:
     field_selector: str = ""
     resource_version: str = ""
     bookmarks: bool = True
+    managed_fields: bool = True  # without them, they are None; they are half the work of decoding a pod
 
     def target(self, timeout_s: int) -> str:
         return target(
@@ -112,10 +115,37 @@ async def _one_stream(client: Watcher, query: Query) -> AsyncGenerator[list[Watc
                 rest = lines.pop()
                 if len(rest) > MAX_LINE_BYTES:
                     raise ConnectionFailed(f"watch event larger than {MAX_LINE_BYTES} bytes")
+                if not query.managed_fields:
+                    lines = list(map(_without_managed_fields, lines))
                 if batch := [_decode(line) for line in lines if line]:
                     # moved only when the whole batch could be read: what is dropped here comes again
                     query.resource_version = batch[-1].object["metadata"]["resourceVersion"]
                     yield batch
+
+
+class _Metadata(msgspec.Struct, rename="camel"):
+    managed_fields: msgspec.Raw
+
+
+class _Object(msgspec.Struct):
+    metadata: _Metadata
+
+
+class _Frame(msgspec.Struct):
+    object: _Object
+
+
+_find_managed_fields = msgspec.json.Decoder(_Frame).decode
+
+
+def _without_managed_fields(line: bytes) -> bytes:
+    try:
+        found = _MANAGED_FIELDS + bytes(_find_managed_fields(line).object.metadata.managed_fields)
+    except (msgspec.MsgspecError, RecursionError):  # it has none, or `_decode` says what is wrong
+        return line
+    before, _, after = line.partition(found)
+    is_ambiguous = not after or _MANAGED_FIELDS in after  # an object may embed another one
+    return line if is_ambiguous else b"".join((before, _MANAGED_FIELDS, b"null", after))
 
 
 def _decode(line: bytes) -> WatchEvent:

@@ -5,6 +5,10 @@ when the world is as it should be, or the seconds after which to look again. An 
 back with backoff. Conflicts and broken connections are everyday life and logged quietly; what else a server
 refuses (a quota is used up, a service account is missing yet) is a line, once; anything else is a bug, and
 logged with its traceback.
+
+A paced key rests after each reconcile, for a multiple of the time that it took. A reconcile reads all of an owner's
+pods, so without the rest, n pods that start would cost n reconciles of n pods each. It also makes a loop write less
+often when the API server is slow. In a small or quiet cluster, the rest lasts a few milliseconds.
 """
 
 from __future__ import annotations
@@ -22,32 +26,43 @@ from store.component import logs
 K = TypeVar("K", bound=Hashable)
 Reconcile = Callable[[K], Awaitable[float | None]]
 OnDuty = Callable[[], Awaitable[None]]
+REST_FACTOR = 5
+MIN_REST_S, MAX_REST_S = 0.002, 1.0
 MALFORMED = frozenset({400, 405, 406, 415})
 
 log = logs.get("workers")
 
 
 async def run_workers(
-    queue: WorkQueue[K], reconcile: Reconcile[K], workers: int, name: str = "", on_duty: OnDuty | None = None
+    queue: WorkQueue[K],
+    reconcile: Reconcile[K],
+    workers: int,
+    name: str = "",
+    on_duty: OnDuty | None = None,
+    is_paced: bool = False,
 ) -> None:
     """Until the queue is shut down and drained. Cancelled, it stops between two awaits of the reconciler.
     `on_duty` is awaited before each key is looked at."""
     complaints = Complaints[K](name)
     async with asyncio.TaskGroup() as group:
         for number in range(workers):
-            work = _worker(queue, reconcile, complaints, on_duty)
+            work = _worker(queue, reconcile, complaints, on_duty, is_paced)
             group.create_task(work, name=f"{name} worker {number}")
 
 
 async def _worker(
-    queue: WorkQueue[K], reconcile: Reconcile[K], complaints: Complaints[K], on_duty: OnDuty | None
+    queue: WorkQueue[K],
+    reconcile: Reconcile[K],
+    complaints: Complaints[K],
+    on_duty: OnDuty | None,
+    is_paced: bool,
 ) -> None:
     while True:
         try:
             key = await queue.get()
         except ShutDown:
             return
-        number = 0
+        number, began_s = 0, queue.now_s()
         try:
             if on_duty is not None:
                 await on_duty()
@@ -63,7 +78,8 @@ async def _worker(
                 queue.add_after(key, again_s)
         finally:
             reconciles.end(number)
-            queue.done(key)
+            rest_s = min(REST_FACTOR * (queue.now_s() - began_s), MAX_REST_S)
+            queue.done(key, rest_s if is_paced and rest_s >= MIN_REST_S else 0.0)
 
 
 class Complaints(Generic[K]):

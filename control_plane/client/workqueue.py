@@ -59,6 +59,9 @@ class WorkQueue(Generic[K]):
         self._idle.set()
         self._shut_down = False
 
+    def now_s(self) -> float:
+        return self._clock.monotonic()
+
     def __len__(self) -> int:
         """Keys ready to be taken."""
         return len(self._order)
@@ -118,10 +121,17 @@ class WorkQueue(Generic[K]):
         self._idle.clear()
         return key
 
-    def done(self, key: K) -> None:
-        self._processing.discard(key)
+    def done(self, key: K, rest_s: float = 0.0) -> None:
+        """`rest_s`: for so long the key is not handed out again, and all that wakes it meanwhile counts once."""
         if self._meter is not None:
             self._meter.done(key)
+        if rest_s > 0:
+            self._clock.call_later(rest_s, lambda: self._release(key))
+        else:
+            self._release(key)
+
+    def _release(self, key: K) -> None:
+        self._processing.discard(key)
         if key in self._dirty:
             self._enqueue(key)
         elif not self._processing and not self._order:

@@ -40,7 +40,7 @@ class HollowPods:
         defaults: Defaults,
     ) -> None:
         """`address_of`: of a node by its name; None when it is not ours."""
-        self._client = client
+        self._client, self._writer = client, client.without_answers()
         self._address_of = address_of
         self._is_silent = is_silent
         self._defaults = defaults
@@ -105,7 +105,7 @@ class HollowPods:
         version = each.version
         try:
             if each.stage is not Stage.GONE:
-                await self._patch(each)
+                await self._patch(self._writer, each)
             else:
                 await self._remove(each)
         except StatusError as error:
@@ -113,17 +113,17 @@ class HollowPods:
                 raise
         each.written = version
 
-    async def _patch(self, each: HollowPod) -> Obj:
+    async def _patch(self, client: Client, each: HollowPod) -> Obj:
         metadata = each.pod["metadata"]
         patch = {"metadata": {"uid": metadata["uid"]}, "status": pod.status(each)}
-        return await self._client.patch(
+        return await client.patch(
             gvr.PODS, metadata["name"], patch, namespace(each.pod), "strategic", "status"
         )
 
     async def _remove(self, each: HollowPod) -> None:
         """Who put a finalizer on the pod wants to see how it ended before it goes."""
-        latest = await self._patch(each) if meta.finalizers(each.pod) else each.pod
-        await delete_terminated(self._client, latest)
+        latest = await self._patch(self._client, each) if meta.finalizers(each.pod) else each.pod
+        await delete_terminated(self._writer, latest)
 
     # ---- addresses
 

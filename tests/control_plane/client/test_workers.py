@@ -84,3 +84,33 @@ async def test_what_is_refused_again_after_a_success_is_said_again(caplog: pytes
         await clock.advance(10)
         working.cancel()
     assert len(caplog.records) == 2
+
+
+@pytest.mark.parametrize(
+    ("is_paced", "takes_s", "expected_s"),
+    [
+        (True, 0.125, [0, 0.75, 1.5]),
+        (True, 0.5, [0, 1.5, 3]),
+        (False, 0.125, [0, 0.125, 0.25]),
+        (True, 0, [0, 0, 0]),
+    ],
+    ids=["five times as long", "a second at most", "not paced", "no time taken"],
+)
+async def test_a_paced_key_rests_after_each_reconcile(
+    is_paced: bool, takes_s: float, expected_s: list[float]
+) -> None:
+    clock, began_s = VirtualClock(), {"busy": [], "other": []}
+    queue = WorkQueue[str](clock)
+
+    async def reconcile(key: str) -> None:
+        began_s[key].append(clock.monotonic())
+        if key == "busy" and len(began_s[key]) < len(expected_s):
+            queue.add(key)
+            await clock.sleep(takes_s)
+
+    queue.add("busy")
+    queue.add("other")
+    working = asyncio.ensure_future(run_workers(queue, reconcile, 1, is_paced=is_paced))
+    await clock.advance(10)
+    working.cancel()
+    assert began_s == {"busy": expected_s, "other": [takes_s]}
