@@ -351,6 +351,7 @@ NAMES = {
     "control_plane.controllers.main": {"CRASH_DELAY_S": "control_plane.controllers.manager"},
     "control_plane.controllers.node_fit": {"matches_node": "control_plane.api.placement:belongs"},
     "control_plane.controllers.revisions": {"new": "balsa_compat.api:new_revision"},
+    "control_plane.controllers.service_backends": {"affected_services": "balsa_compat.unused_control_plane"},
     "control_plane.controllers.taint_eviction": {"tolerates": "balsa_compat.api"},
     "control_plane.controllers.volumes.expander": {"wants_more": "control_plane.controllers.volumes.claims"},
     "control_plane.scheduler.cache": {

@@ -7,13 +7,14 @@ import time
 from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, Any
 
-from control_plane.api import errors, meta, names, protobuf, strategy
+from control_plane.api import errors, meta, names, protobuf, selectors, strategy
 from control_plane.apiserver import codecs, conversion, negotiation
 from control_plane.apiserver.handlers import respond
 from control_plane.apiserver.handlers.list import Page, list_kind
 from control_plane.apiserver.messages import JSON, PROTOBUF
 
 if TYPE_CHECKING:
+    from control_plane.api.meta import Object
     from control_plane.api.pod_resources import Resources
     from control_plane.api.registry import Registry
     from control_plane.apiserver.core import Context
@@ -112,3 +113,15 @@ def prefers_protobuf(header: str) -> bool:
 
 def encode_list(head: dict[str, Any], messages: Sequence[bytes]) -> bytes:
     return b"".join(protobuf.list_parts(head, messages))
+
+
+def affected_services(services: Iterable[Object], *states: Object) -> list[Object]:
+    """The services that select the pod in any of its states."""
+    from control_plane.controllers.service_backends import selects
+
+    return [
+        service
+        for service in services
+        if selects(service)
+        and any(selectors.from_set(service["spec"]["selector"]).matches(meta.labels(pod)) for pod in states)
+    ]

@@ -27,6 +27,7 @@ class Controller(ABC):
     account: ClassVar[str]  # the service account of kube-system whose role it has
     source: ClassVar[str] = ""  # what its events say they come from; empty: its name with "-controller"
     workers: ClassVar[int] = 5
+    is_paced: ClassVar[bool] = False  # for a loop that many pods wake under one key; see `workers`
     only_ours: ClassVar[bool] = False  # kube-controller-manager has no such loop, and it needs no lease
 
     def __init__(self, context: Context) -> None:
@@ -53,7 +54,12 @@ class Controller(ABC):
             await informer.wait_synced()
         try:
             await run_workers(
-                self.queue, self.reconcile, self.workers, self.name, self.context.attention.on_duty
+                self.queue,
+                self.reconcile,
+                self.workers,
+                self.name,
+                self.context.attention.on_duty,
+                self.is_paced,
             )
         finally:
             self.queue.shut_down()

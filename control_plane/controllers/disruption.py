@@ -10,7 +10,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from control_plane.api import meta, selectors
+from control_plane.api import meta
 from control_plane.api.meta import Object
 from control_plane.client.gvr import (
     DEPLOYMENTS,
@@ -21,7 +21,8 @@ from control_plane.client.gvr import (
     STATEFUL_SETS,
 )
 from control_plane.client.informer import Informer
-from control_plane.controllers import pods
+from control_plane.client.selector_index import LabelIndex, SelectorIndex, of_label_selector
+from control_plane.controllers import ownership, pods
 from control_plane.controllers.context import WARNING, Context
 from control_plane.controllers.controller import Controller, named
 from control_plane.controllers.deployment.rolling import resolve
@@ -101,6 +102,7 @@ class DisruptionController(Controller):
     name = "disruption"
     source = "controllermanager"
     account = "disruption-controller"
+    is_paced = True
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)
@@ -112,10 +114,14 @@ class DisruptionController(Controller):
             "StatefulSet": self.informer(STATEFUL_SETS),
             "ReplicationController": self.informer(REPLICATION_CONTROLLERS),
         }
+        self._selecting = SelectorIndex(self.budgets, of_label_selector)
+        self._labelled = LabelIndex(self.pods)
+        ownership.index_by_owner(self.pods)
+        ownership.index_by_owner(self.scaled["ReplicaSet"])
         self.reconcile_each(self.budgets)
         self.pods.add_handler(self._pod_seen, lambda old, new: self._enqueue(old, new), self._pod_seen)
         for informer in self.scaled.values():
-            informer.add_handler(on_update=lambda _, new: self._enqueue_namespace(meta.namespace_of(new)))
+            informer.add_handler(self._owner_seen, self._owner_changed, self._owner_seen)
 
     async def reconcile(self, key: str) -> float | None:
         budget = named(self.budgets, key)
@@ -124,12 +130,8 @@ class DisruptionController(Controller):
         unsure_s = self.context.attention.unsure_s()
         if unsure_s and meta.nested(budget, "status", "disruptedPods"):
             return unsure_s  # they may be gone, and not be waited for in vain
-        selector = selectors.from_label_selector(budget["spec"].get("selector"))
-        matching = [
-            pod
-            for pod in self.pods.list(meta.namespace_of(budget))
-            if selector.matches(meta.labels(pod)) and not pods.is_finished(pod)
-        ]
+        selected = self._labelled.matching(meta.namespace_of(budget), of_label_selector(budget))
+        matching = [pod for pod in selected if not pods.is_finished(pod)]
         now = self.context.now()
         try:
             wanted = expected(budget, matching, self._scale(matching))
@@ -164,11 +166,20 @@ class DisruptionController(Controller):
         self._enqueue(pod)
 
     def _enqueue(self, *states: Object) -> None:
-        for budget in self.budgets.list(meta.namespace_of(states[0])):
-            selector = selectors.from_label_selector(budget["spec"].get("selector"))
-            if any(selector.matches(meta.labels(pod)) for pod in states):
+        for pod in states:
+            for budget in self._selecting.selecting(meta.namespace_of(pod), meta.labels(pod)):
                 self.enqueue(budget)
 
-    def _enqueue_namespace(self, namespace: str) -> None:
-        for budget in self.budgets.list(namespace):
-            self.enqueue(budget)
+    def _owner_changed(self, old: Object, new: Object) -> None:
+        """A budget reads no more of an owner than its scale and its own owner."""
+        if _scale_facts(old) != _scale_facts(new):
+            self._owner_seen(new)
+
+    def _owner_seen(self, owner: Object) -> None:
+        if len(self.budgets):
+            owners = [owner, *ownership.children(self.scaled["ReplicaSet"], owner)]
+            self._enqueue(*(pod for each in owners for pod in ownership.children(self.pods, each)))
+
+
+def _scale_facts(owner: Object) -> tuple[object, ...]:
+    return meta.nested(owner, "spec", "replicas"), meta.controller_of(owner)

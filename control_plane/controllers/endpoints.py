@@ -115,7 +115,7 @@ class EndpointsController(ServiceFollower):
             return
         if not service_backends.selects(service):
             return
-        candidates = self.pods.list(meta.namespace_of(service))
+        candidates = self.selected_pods(service)
         family = service_backends.families(service)[0]
         backends = service_backends.backends(service, candidates, family)
         wanted = plan(service, backends, current)

@@ -228,9 +228,9 @@ class EndpointSliceController(ServiceFollower):
         # A plan without our last slices would repeat their endpoints.
         if not self.expectations.satisfied(key):
             return LOOK_AGAIN_S
-        candidates = self.pods.list(meta.namespace_of(service))
+        candidates = self.selected_pods(service)
         families = service_backends.families(service)
-        zones = self._zones()
+        zones = self._zones(candidates)
         found = {family: service_backends.backends(service, candidates, family) for family in families}
         backends = {
             family: [each for each in members if _is_somewhere(each, zones)]
@@ -260,8 +260,10 @@ class EndpointSliceController(ServiceFollower):
                 ENDPOINT_SLICES, meta.name_of(slice_), meta.namespace_of(slice_), uid=meta.uid_of(slice_)
             )
 
-    def _zones(self) -> dict[str, str]:
-        return {meta.name_of(node): meta.labels(node).get(ZONE_LABEL, "") for node in self.nodes.list()}
+    def _zones(self, pods: Iterable[Object]) -> dict[str, str]:
+        """Return the zone of each node of these pods that exists."""
+        nodes = (self.nodes.get("", pod["spec"].get("nodeName", "")) for pod in pods)
+        return {meta.name_of(node): meta.labels(node).get(ZONE_LABEL, "") for node in nodes if node}
 
     def _node_changed(self, old: Object, new: Object) -> None:
         if topology_hints.part(old) != topology_hints.part(new):

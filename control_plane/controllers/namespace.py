@@ -77,14 +77,19 @@ class NamespaceController(Controller):
         return remaining
 
     async def _empty_of(self, namespace: str, served: Served, remaining: Remaining) -> None:
-        objects = (await self.client.list(served.gvr, namespace)).items
-        if objects and "deletecollection" in served.verbs:
-            await self.client.delete_collection(served.gvr, namespace, propagation="Background")
-        elif objects:
-            for each in objects:
-                await self.client.delete(served.gvr, meta.name_of(each), namespace, propagation="Background")
-        if objects:
-            count_left(remaining, served, (await self.client.list(served.gvr, namespace)).items)
+        client = self.client.metadata_only()
+        objects = (await client.list(served.gvr, namespace)).items
+        # Deleting again takes away the garbage collector's finalizers, and does nothing else.
+        if present := [each for each in objects if meta.finalizers(each) or not meta.is_deleting(each)]:
+            if "deletecollection" in served.verbs:
+                await self.client.delete_collection(served.gvr, namespace, propagation="Background")
+            else:
+                for each in present:
+                    await self.client.delete(
+                        served.gvr, meta.name_of(each), namespace, propagation="Background"
+                    )
+            objects = (await client.list(served.gvr, namespace)).items
+        count_left(remaining, served, objects)
 
     async def _finalize(self, namespace: Object) -> None:
         left = [

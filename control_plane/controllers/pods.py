@@ -28,7 +28,7 @@ def is_active(pod: Object) -> bool:
 
 
 def is_finished(pod: Object) -> bool:
-    return meta.nested(pod, "status", "phase") in ("Succeeded", "Failed")
+    return (pod.get("status") or {}).get("phase") in ("Succeeded", "Failed")
 
 
 def is_terminating(pod: Object) -> bool:

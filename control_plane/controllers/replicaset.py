@@ -12,6 +12,7 @@ from typing import Any, ClassVar
 from control_plane.api import meta, selectors
 from control_plane.api.meta import Object
 from control_plane.client.gvr import GVR, PODS, REPLICA_SETS, REPLICATION_CONTROLLERS
+from control_plane.client.selector_index import SelectorIndex
 from control_plane.controllers import batch, ownership, pods
 from control_plane.controllers.context import Context
 from control_plane.controllers.controller import Controller, named
@@ -82,6 +83,7 @@ def _conditions(old: list[Object], failure: Failure | None, now: float) -> list[
 class ReplicaController(Controller):
     gvr: ClassVar[GVR]
     kind: ClassVar[str]
+    is_paced = True
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)
@@ -91,6 +93,7 @@ class ReplicaController(Controller):
         self.expectations = self.pod_control.expectations
         ownership.index_by_owner(self.pods)
         self.owners.add_index(ownership.BY_OWNER, ownership.owner_uid)
+        self._selecting = SelectorIndex(self.owners, self.selector)
         self.reconcile_each(self.owners)
         self.reconcile_owner(self.pods, self.kind)
         self.pods.add_handler(on_add=self._orphan_seen, on_update=lambda _, new: self._orphan_seen(new))
@@ -155,9 +158,8 @@ class ReplicaController(Controller):
         """A pod without a controller may be adopted by any owner whose selector it matches."""
         if meta.controller_of(pod) is not None or not meta.labels(pod):
             return
-        for owner in self.owners.list(meta.namespace_of(pod)):
-            if self.selector(owner).matches(meta.labels(pod)):
-                self.enqueue(owner)
+        for owner in self._selecting.selecting(meta.namespace_of(pod), meta.labels(pod)):
+            self.enqueue(owner)
 
 
 class ReplicaSetController(ReplicaController):

@@ -28,6 +28,7 @@ Kind = tuple[str, str]
 class ResourceQuotaController(Controller):
     name = "resourcequota"
     account = "resourcequota-controller"
+    is_paced = True
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)

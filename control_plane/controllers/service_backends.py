@@ -120,18 +120,13 @@ def _address(pod: Object, family: str) -> str:
     return next((each for each in addresses if each and (":" in each) == (family == "IPv6")), "")
 
 
+def has_pod_address(pod: Object) -> bool:
+    status = pod.get("status") or {}
+    return bool(status.get("podIP") or status.get("podIPs"))
+
+
 def families(service: Object) -> list[str]:
     return list(service["spec"].get("ipFamilies") or ["IPv4"])
-
-
-def affected_services(services: Iterable[Object], *states: Object) -> list[Object]:
-    """The services that select the pod in any of its states."""
-    return [
-        service
-        for service in services
-        if selects(service)
-        and any(selectors.from_set(service["spec"]["selector"]).matches(meta.labels(pod)) for pod in states)
-    ]
 
 
 def matters(old: Object, new: Object) -> bool:
@@ -140,14 +135,15 @@ def matters(old: Object, new: Object) -> bool:
 
 
 def _shown(pod: Object) -> tuple[object, ...]:
+    spec, status = pod.get("spec") or {}, pod.get("status") or {}
     return (
         meta.labels(pod),
-        meta.nested(pod, "status", "podIPs"),
-        meta.nested(pod, "status", "podIP"),
+        status.get("podIPs"),
+        status.get("podIP"),
         pods.is_finished(pod),
         pods.is_ready(pod),
         meta.is_deleting(pod),
-        meta.nested(pod, "spec", "nodeName"),
-        meta.nested(pod, "spec", "hostname"),
-        meta.nested(pod, "spec", "subdomain"),
+        spec.get("nodeName"),
+        spec.get("hostname"),
+        spec.get("subdomain"),
     )

@@ -5,6 +5,7 @@ from __future__ import annotations
 from control_plane.api import meta
 from control_plane.api.meta import Object
 from control_plane.client.gvr import PODS, SERVICES
+from control_plane.client.selector_index import LabelIndex, SelectorIndex, of_set
 from control_plane.controllers import service_backends
 from control_plane.controllers.context import Context
 from control_plane.controllers.controller import Controller
@@ -13,21 +14,28 @@ from control_plane.controllers.controller import Controller
 class ServiceFollower(Controller):
     """Keys are those of services. A pod wakes the services that select it, before and after a change."""
 
+    is_paced = True
+
     def __init__(self, context: Context) -> None:
         super().__init__(context)
         self.services = self.informer(SERVICES)
         self.pods = self.informer(PODS)
+        self._selecting = SelectorIndex(self.services, of_set)
+        self._labelled = LabelIndex(self.pods)
         self.reconcile_each(self.services)
         self.pods.add_handler(self._pod_seen, self._pod_changed, self._pod_seen)
 
+    def selected_pods(self, service: Object) -> list[Object]:
+        return self._labelled.matching(meta.namespace_of(service), of_set(service))
+
     def _pod_seen(self, pod: Object) -> None:
-        self._wake(pod)
+        """A pod without an address is no endpoint."""
+        if service_backends.has_pod_address(pod):
+            for service in self._selecting.selecting(meta.namespace_of(pod), meta.labels(pod)):
+                self.enqueue(service)
 
     def _pod_changed(self, old: Object, new: Object) -> None:
-        if service_backends.matters(old, new):
-            self._wake(old, new)
-
-    def _wake(self, *states: Object) -> None:
-        services = self.services.list(meta.namespace_of(states[0]))
-        for service in service_backends.affected_services(services, *states):
-            self.enqueue(service)
+        is_endpoint = service_backends.has_pod_address(old) or service_backends.has_pod_address(new)
+        if is_endpoint and service_backends.matters(old, new):
+            self._pod_seen(old)
+            self._pod_seen(new)

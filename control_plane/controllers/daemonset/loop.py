@@ -50,6 +50,7 @@ def _bound_to(affinity: Object, node: str) -> Object:
 class DaemonSetController(Controller):
     name = "daemonset"
     account = "daemon-set-controller"
+    is_paced = True
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)

@@ -11,6 +11,7 @@ from control_plane.api import meta, selectors
 from control_plane.api.errors import StatusError, is_already_exists, missing_is_fine
 from control_plane.api.meta import Object
 from control_plane.client.gvr import DEPLOYMENTS, PODS, REPLICA_SETS
+from control_plane.client.selector_index import SelectorIndex, of_label_selector
 from control_plane.controllers import ownership, pods
 from control_plane.controllers.context import NORMAL, WARNING, Context
 from control_plane.controllers.controller import Controller, named
@@ -34,6 +35,7 @@ class Rollout:
 class DeploymentController(Controller):
     name = "deployment"
     account = "deployment-controller"
+    is_paced = True
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)
@@ -42,6 +44,7 @@ class DeploymentController(Controller):
         self.pods = self.informer(PODS)
         ownership.index_by_owner(self.sets)
         ownership.index_by_owner(self.pods)
+        self._selecting = SelectorIndex(self.deployments, of_label_selector)
         self.reconcile_each(self.deployments)
         self.reconcile_owner(self.sets, "Deployment")
         self.sets.add_handler(on_add=self._orphan_seen, on_update=lambda _, new: self._orphan_seen(new))
@@ -298,10 +301,8 @@ class DeploymentController(Controller):
     def _orphan_seen(self, replica_set: Object) -> None:
         if meta.controller_of(replica_set) is not None:
             return
-        for deployment in self.deployments.list(meta.namespace_of(replica_set)):
-            selector = selectors.from_label_selector(deployment["spec"].get("selector"))
-            if selector.matches(meta.labels(replica_set)):
-                self.enqueue(deployment)
+        for deployment in self._selecting.selecting(meta.namespace_of(replica_set), meta.labels(replica_set)):
+            self.enqueue(deployment)
 
 
 def _same(wanted: dict[str, Any], current: dict[str, Any]) -> bool:

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import copy
 from collections.abc import Iterable, Sequence
 
 import orjson
 
 from control_plane.api import meta
+from control_plane.api.copying import copied
 from control_plane.api.meta import Object
 from control_plane.controllers.hashes import fnv1a, safe_name
 
@@ -39,7 +39,7 @@ def template_hash(template: Object, collisions: int) -> str:
 
 def without_hash(template: Object) -> Object:
     """The template as the deployment wrote it."""
-    plain = copy.deepcopy(template)
+    plain: Object = copied(template)
     labels = meta.labels(plain)
     labels.pop(HASH_LABEL, None)
     metadata = plain.get("metadata") or {}
@@ -96,9 +96,9 @@ def new_set(deployment: Object, old_sets: Sequence[Object], replicas: int, max_r
     spec = deployment["spec"]
     collisions = int(meta.nested(deployment, "status", "collisionCount", default=0))
     digest = template_hash(without_hash(spec["template"]), collisions)
-    template = copy.deepcopy(spec["template"])
+    template = copied(spec["template"])
     meta.set_label(template, HASH_LABEL, digest)
-    selector = copy.deepcopy(spec["selector"])
+    selector = copied(spec["selector"])
     selector["matchLabels"] = {**(selector.get("matchLabels") or {}), HASH_LABEL: digest}
     annotations = annotations_of_new(deployment, None, old_sets)
     made: Object = {

@@ -17,6 +17,7 @@ from control_plane.api.meta import Object
 
 FOREGROUND = "foregroundDeletion"
 ORPHAN = "orphan"
+_NONE: frozenset[str] = frozenset()  # each new one has 216 bytes
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,8 +97,9 @@ class Graph:
         node.identity, node.virtual = identity, False
         node.owners = list(meta.owner_references(obj))
         node.deleting = meta.is_deleting(obj)
-        node.finalizers = frozenset(meta.finalizers(obj))
-        self._link(node, old_owners, changed)
+        node.finalizers = frozenset(finalizers) if (finalizers := meta.finalizers(obj)) else _NONE
+        if node.owners != old_owners or self._waiting_owners(node):  # most changes are of a status
+            self._link(node, old_owners, changed)
         if was_virtual:
             for dependent in self.dependents(identity.uid):
                 _compare(dependent, node, changed)

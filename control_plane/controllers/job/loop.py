@@ -28,6 +28,7 @@ ORPHAN = "orphan:"  # begins the key of a pod, among those of jobs
 class JobController(Controller):
     name = "job"
     account = "job-controller"
+    is_paced = True
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)

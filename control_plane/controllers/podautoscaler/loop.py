@@ -9,6 +9,7 @@ from control_plane.api import meta, selectors
 from control_plane.api.errors import StatusError
 from control_plane.api.meta import Object
 from control_plane.client.gvr import GVR, HORIZONTAL_POD_AUTOSCALERS, PODS
+from control_plane.client.selector_index import LabelIndex
 from control_plane.controllers.context import NORMAL, WARNING, Context
 from control_plane.controllers.controller import Controller, named
 from control_plane.controllers.discovery import Served, served_resources
@@ -40,6 +41,7 @@ class HorizontalPodAutoscalerController(Controller):
         super().__init__(context)
         self.autoscalers = self.informer(HORIZONTAL_POD_AUTOSCALERS)
         self.pods = self.informer(PODS)
+        self._labelled = LabelIndex(self.pods)
         self.sources = MetricSources(self.client)
         self._histories: dict[str, History] = {}
         self._served: list[Served] = []
@@ -148,8 +150,7 @@ class HorizontalPodAutoscalerController(Controller):
     def _target(self, autoscaler: Object, scale: Object, current: int, now: float) -> Target:
         namespace = meta.namespace_of(autoscaler)
         selector = meta.nested(scale, "status", "selector", default="")
-        matching = selectors.parse_labels(selector)
-        pods = [pod for pod in self.pods.list(namespace) if selector and matching.matches(meta.labels(pod))]
+        pods = self._labelled.matching(namespace, selectors.parse_labels(selector)) if selector else []
         there = int(meta.nested(scale, "status", "replicas", default=0))
         return Target(namespace, current, there, selector, pods, behavior.tolerances(autoscaler), now)
 

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-import copy
-
 from control_plane.api import meta
+from control_plane.api.copying import copied
 from control_plane.api.errors import StatusError
 from control_plane.api.meta import Object
 from control_plane.client.gvr import PERSISTENT_VOLUME_CLAIMS, PODS
@@ -27,7 +26,7 @@ def claim_for(pod: Object, volume: Object) -> Object:
         "apiVersion": "v1",
         "kind": "PersistentVolumeClaim",
         "metadata": metadata,
-        "spec": copy.deepcopy(template.get("spec") or {}),
+        "spec": copied(template.get("spec") or {}),
     }
 
 
