@@ -22,12 +22,15 @@ from collections import Counter as Tally
 from collections import OrderedDict
 from collections.abc import Iterator, Mapping, Sequence
 
+from control_plane.api.selector_table import SelectorTable
 from control_plane.api.selectors import LabelSelector
 from control_plane.client.types import Obj
 from control_plane.scheduler.counts import Counter, Counters
 from control_plane.scheduler.framework.node_info import NodeInfo
 from control_plane.scheduler.framework.pod_info import PodInfo
 from control_plane.scheduler.node_tree import NodeTree
+
+_ANY_NAMESPACE = ""
 
 
 class Cache:
@@ -41,10 +44,9 @@ class Cache:
         self._order_stale = False
         self.order = 0
         self._images: dict[str, int] = {}
-        self._affinity: dict[str, NodeInfo] = {}
-        self._anti_affinity: dict[str, NodeInfo] = {}
+        self._terms: SelectorTable[str] = SelectorTable()  # the UIDs of the pods that have them
         self._topologies: dict[str, Mapping[str, int]] = {}
-        self._counters = Counters(self._labels_of)
+        self._counters = Counters(self._labels_of, self._pods)
 
     # ---- what cycles read
 
@@ -60,10 +62,18 @@ class Cache:
         return node if node is not None and node.node is not None else None
 
     def with_affinity(self) -> Sequence[NodeInfo]:
-        return [node for node in self._affinity.values() if node.node is not None]
+        return [node for node in self.all() if node.pods_with_affinity]
 
     def with_required_anti_affinity(self) -> Sequence[NodeInfo]:
-        return [node for node in self._anti_affinity.values() if node.node is not None]
+        return [node for node in self.all() if node.pods_with_required_anti_affinity]
+
+    def with_terms_for(self, pod: PodInfo) -> Iterator[tuple[PodInfo, NodeInfo]]:
+        found = {
+            uid for each in (pod.namespace, _ANY_NAMESPACE) for uid in self._terms.selecting(each, pod.labels)
+        }
+        for other in map(self._pods.__getitem__, found):
+            if node := self.get(other.node_name):
+                yield other, node
 
     def image_spread(self, image: str) -> int:
         return self._images.get(image, 0)
@@ -179,7 +189,8 @@ class Cache:
         node = self._nodes.get(pod.node_name) or self._new(pod.node_name)
         self._pods[pod.uid] = pod
         node.add_pod(pod)
-        self._index(node)
+        for number, (namespace, selector) in enumerate(_terms(pod)):
+            self._terms.put((pod.uid, number), namespace, selector, pod.uid)
         self._counters.count(pod, 1)
         self._touched(node)
 
@@ -187,20 +198,11 @@ class Cache:
         pod = self._pods.pop(uid)
         node = self._nodes[pod.node_name]
         node.remove_pod(uid)
-        self._index(node)
+        for number, _ in enumerate(_terms(pod)):
+            self._terms.remove((uid, number))
         self._counters.count(pod, -1)
         self._touched(node)
         self._drop_if_unused(node)
-
-    def _index(self, node: NodeInfo) -> None:
-        for index, pods in (
-            (self._affinity, node.pods_with_affinity),
-            (self._anti_affinity, node.pods_with_required_anti_affinity),
-        ):
-            if pods:
-                index[node.name] = node
-            else:
-                index.pop(node.name, None)
 
     def _touched(self, node: NodeInfo) -> None:
         self._recent.move_to_end(node.name)
@@ -229,3 +231,13 @@ class Cache:
     def _labels_of(self, node_name: str) -> Mapping[str, str]:
         node = self._nodes.get(node_name)
         return node.labels if node is not None else {}
+
+
+def _terms(pod: PodInfo) -> list[tuple[str, LabelSelector]]:
+    """Return the selectors of a pod's affinity and anti-affinity, each with a namespace in which it may select."""
+    preferred = (term for _, term in (*pod.preferred_affinity, *pod.preferred_anti_affinity))
+    return [
+        (namespace, term.selector)
+        for term in (*pod.required_affinity, *pod.required_anti_affinity, *preferred)
+        for namespace in (term.namespaces if term.namespace_selector is None else (_ANY_NAMESPACE,))
+    ]

@@ -1,8 +1,8 @@
 """Counting pods that match a selector, per node and per topology value, without counting again for each pod.
 
-A counter scans the pods of its namespace once; from then on every pod that comes or goes is one comparison.
-So what spreading costs per pod depends on how many different selectors are in use, not on how many pods
-there are. The least recently used selector is forgotten when there are too many.
+A new counter looks up its pods by their labels, and a pod that comes or goes looks up its counters. So what
+spreading costs for a pod depends neither on the number of pods nor on the number of selectors.
+The least recently used selector is forgotten when there are too many.
 """
 
 from __future__ import annotations
@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections import OrderedDict
 from collections.abc import Callable, Iterable, Mapping
 
+from control_plane.api.selector_table import SelectorTable, label_entries, selector_entries
 from control_plane.api.selectors import LabelSelector
 from control_plane.scheduler.framework.pod_info import PodInfo
 
@@ -65,10 +66,13 @@ class Counter:
 
 
 class Counters:
-    def __init__(self, labels_of: LabelsOf) -> None:
+    def __init__(self, labels_of: LabelsOf, by_uid: Mapping[str, PodInfo] | None = None) -> None:
+        """`by_uid` has all pods that are counted; without it, a new counter searches them."""
+        self._by_uid = by_uid
         self._labels_of = labels_of
         self._counters: OrderedDict[Key, Counter] = OrderedDict()
-        self._by_namespace: dict[str, dict[Key, Counter]] = {}
+        self._selecting: SelectorTable[Counter] = SelectorTable()
+        self._labelled: dict[str, set[str]] = {}  # UIDs, by `label_entries`
 
     def get(
         self,
@@ -77,31 +81,43 @@ class Counters:
         terminating: bool,
         pods: Callable[[], Iterable[PodInfo]],
     ) -> Counter:
-        """`pods` are all that there are, for a selector that is asked for the first time."""
+        """`pods` are all that there are, for a new selector that names no value."""
         key = (namespace, selector, terminating)
         counter = self._counters.get(key)
         if counter is None:
-            counter = Counter(namespace, selector, terminating, self._labels_of)
-            for pod in pods():
+            counter = self._counters[key] = Counter(namespace, selector, terminating, self._labels_of)
+            for pod in self._candidates(namespace, selector, pods):
                 counter.count(pod, 1)
-            self._counters[key] = counter
-            self._by_namespace.setdefault(namespace, {})[key] = counter
-            self._bound()
+            self._selecting.put(key, namespace, selector, counter)
+            if len(self._counters) > MAX_COUNTERS:
+                self._selecting.remove(self._counters.popitem(last=False)[0])
         self._counters.move_to_end(key)
         return counter
 
+    def _candidates(
+        self, namespace: str, selector: LabelSelector, pods: Callable[[], Iterable[PodInfo]]
+    ) -> Iterable[PodInfo]:
+        choices = [
+            [self._labelled.get(entry, ()) for entry in entries]
+            for entries in selector_entries(namespace, selector)
+        ]
+        if self._by_uid is None or not choices:
+            return pods()
+        narrowest = min(choices, key=lambda groups: sum(map(len, groups)))
+        return [self._by_uid[uid] for group in narrowest for uid in group]
+
     def count(self, pod: PodInfo, sign: int) -> None:
-        for counter in self._by_namespace.get(pod.namespace, {}).values():
+        for counter in self._selecting.selecting(pod.namespace, pod.labels):
             counter.count(pod, sign)
+        for entry in label_entries(pod.namespace, pod.labels):
+            members = self._labelled.setdefault(entry, set())
+            if sign > 0:
+                members.add(pod.uid)
+            else:
+                members.discard(pod.uid)
+                if not members:
+                    del self._labelled[entry]
 
     def forget_totals(self) -> None:
         for counter in self._counters.values():
             counter.forget_totals()
-
-    def _bound(self) -> None:
-        while len(self._counters) > MAX_COUNTERS:
-            key, _ = self._counters.popitem(last=False)
-            namespace = key[0]
-            del self._by_namespace[namespace][key]
-            if not self._by_namespace[namespace]:
-                del self._by_namespace[namespace]

@@ -7,6 +7,7 @@ from control_plane.api import meta
 from control_plane.api.selectors import LabelSelector, from_set
 from control_plane.client.gvr import GVR, REPLICA_SETS, REPLICATION_CONTROLLERS, SERVICES, STATEFUL_SETS
 from control_plane.client.informer import InformerFactory
+from control_plane.client.selector_index import SelectorIndex, of_set
 from control_plane.client.types import Obj
 from control_plane.scheduler.framework.affinity import selector_of
 from control_plane.scheduler.framework.pod_info import PodInfo
@@ -22,7 +23,7 @@ class InformedWorkloads:
     """From informers that keep the selectors and nothing else."""
 
     def __init__(self, informers: InformerFactory) -> None:
-        self._services = informers.informer(SERVICES, transform=only_selector)
+        self._services = SelectorIndex(informers.informer(SERVICES, transform=only_selector), of_set)
         self._owners = {
             kind: informers.informer(gvr, transform=only_selector) for kind, gvr in OWNERS.items()
         }
@@ -30,10 +31,8 @@ class InformedWorkloads:
     def default_selector(self, pod: PodInfo) -> LabelSelector | None:
         """All that its services and its controller select by; None when nothing does."""
         together: dict[str, str] = {}
-        for service in self._services.list(pod.namespace):
-            selector = service["spec"].get("selector")
-            if selector and from_set(selector).matches(pod.labels):
-                together.update(selector)
+        for service in self._services.selecting(pod.namespace, pod.labels):
+            together.update(service["spec"]["selector"])
         owner = meta.controller_of(pod.pod)
         more: LabelSelector | None = None
         if owner is not None:

@@ -25,7 +25,7 @@ pod, on nothing else. Pods of one signature are evaluated once per node until th
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Hashable, Mapping, Sequence
+from collections.abc import Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, ClassVar, Final, Protocol
 
@@ -70,6 +70,9 @@ class Nodes(Protocol):
         """Those with a pod that has any (anti-)affinity."""
 
     def with_required_anti_affinity(self) -> Sequence[NodeInfo]: ...
+
+    def with_terms_for(self, pod: PodInfo) -> Iterable[tuple[PodInfo, NodeInfo]]:
+        """The pods, each with its node, whose affinity or anti-affinity may select this one."""
 
     def image_spread(self, image: str) -> int:
         """On how many nodes it is."""

@@ -60,9 +60,8 @@ class InterPodAffinity(PreFilterPlugin, FilterPlugin, ScorePlugin):
     def pre_filter(self, state: CycleState, pod: PodInfo) -> Status | None:
         nodes = self.handle.nodes
         data = _Filtering()
-        for node in nodes.with_required_anti_affinity():
-            for other in node.pods_with_required_anti_affinity.values():
-                self._count_existing(data, pod, other, node, 1)
+        for other, node in nodes.with_terms_for(pod):
+            self._count_existing(data, pod, other, node, 1)
         if pod.required_affinity or pod.required_anti_affinity:
             if not self._counted(data, pod):
                 for node in nodes.all():
@@ -164,9 +163,8 @@ class InterPodAffinity(PreFilterPlugin, FilterPlugin, ScorePlugin):
         scores: Tally = {}
         if own:
             self._score_own(scores, pod)
-        for node in self.handle.nodes.with_affinity():
-            for other in node.pods_with_affinity.values():
-                self._score_existing(scores, pod, other, node.labels)
+        for other, node in self.handle.nodes.with_terms_for(pod):
+            self._score_existing(scores, pod, other, node.labels)
         if not scores:
             return SKIP
         by_key: dict[str, dict[str, int]] = {}

@@ -1,0 +1,141 @@
+"""One more application costs the controllers and the scheduler as much beside 10 n others as beside n.
+
+The cost is the number of source lines that run, so no clock is asked.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import sys
+from collections import Counter
+from contextlib import asynccontextmanager, contextmanager
+from pathlib import Path
+
+import pytest
+
+import control_plane
+from control_plane.client import gvr
+from control_plane.client.informer import InformerFactory
+from control_plane.controllers.context import Options
+from control_plane.controllers.main import Manager
+from control_plane.controllers.registry import CONTROLLERS
+from control_plane.scheduler import config
+from control_plane.scheduler.scheduler import Scheduler
+from node.hollow.behaviour import Defaults
+from node.hollow.pods import HollowPods
+from tests.control_plane.controllers.running import World
+from tests.control_plane.scheduler.build import HOST, node
+
+SOURCE = str(Path(control_plane.__file__).parent)
+FEW, NODES = 4, 3
+MOST_GROWTH = 1.05
+# These look at everything now and then, whatever happens.
+PERIODIC = {"node-lifecycle", "pod-garbage-collector"}
+
+
+@asynccontextmanager
+async def cluster():
+    world = World()
+    world.serve((gvr.PODS, "Pod", "list watch delete"), (gvr.REPLICA_SETS, "ReplicaSet", "list watch delete"))
+    for number in range(NODES):
+        made = node(f"n{number}", labels={HOST: f"n{number}"})
+        made["status"]["allocatable"]["pods"] = "1000"
+        world.create(gvr.NODES, made)
+    client = world.client(clock=world.clock)
+    assert {each.name for each in CONTROLLERS} > PERIODIC
+    manager = Manager(client, Options(), [each for each in CONTROLLERS if each.name not in PERIODIC])
+    profile = config.ProfileConfig()
+    scheduler = Scheduler(client, lambda handle: {profile.scheduler_name: config.build(profile, handle)})
+    informers = InformerFactory(client)
+    pods = HollowPods(client, informers, lambda _: "192.0.2.1", lambda _: False, Defaults(0, 3600, 0))
+    await informers.start()
+    tasks = [asyncio.create_task(each.run()) for each in (manager, scheduler, pods)]
+    try:
+        await world.clock.advance(1)
+        yield world
+    finally:
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
+        await asyncio.gather(informers.stop(), scheduler.informers.stop(), manager.stop())
+
+
+def workload(world: World, kind: gvr.GVR, namespace: str, name: str, pod: dict, **spec) -> None:
+    labels = {"team": "all", "app": name}
+    template = {"metadata": {"labels": labels}, "spec": {"containers": [{"name": "c", "image": "i"}], **pod}}
+    metadata = {"namespace": namespace, "name": name}
+    selector = {"matchLabels": labels}
+    world.create(kind, {"metadata": metadata, "spec": {"selector": selector, "template": template, **spec}})
+    world.create(gvr.SERVICES, {"metadata": metadata, "spec": {"selector": labels, "ports": [{"port": 80}]}})
+    budget = {"selector": selector, "minAvailable": 1}
+    world.create(gvr.POD_DISRUPTION_BUDGETS, {"metadata": metadata, "spec": budget})
+
+
+def deployment(world: World, namespace: str, name: str) -> None:
+    workload(world, gvr.DEPLOYMENTS, namespace, name, {}, replicas=NODES, strategy={"type": "Recreate"})
+
+
+def stateful_set(world: World, namespace: str, name: str) -> None:
+    workload(world, gvr.STATEFUL_SETS, namespace, name, {}, replicas=NODES, serviceName=name)
+
+
+def daemon_set(world: World, namespace: str, name: str) -> None:
+    workload(world, gvr.DAEMON_SETS, namespace, name, {})
+
+
+def job(world: World, namespace: str, name: str) -> None:
+    workload(world, gvr.JOBS, namespace, name, {"restartPolicy": "Never"}, parallelism=NODES, backoffLimit=0)
+
+
+def anti_affinity(world: World, namespace: str, name: str) -> None:
+    term = {"labelSelector": {"matchLabels": {"app": name}}, "topologyKey": HOST}
+    affinity = {"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [term]}}
+    workload(world, gvr.REPLICA_SETS, namespace, name, {"affinity": affinity}, replicas=NODES)
+
+
+@contextmanager
+def counted_lines():
+    lines: Counter[str] = Counter()
+
+    def count(frame, event, _):
+        lines[frame.f_code.co_qualname] += event == "line"
+        return count
+
+    before = sys.gettrace()
+    sys.settrace(lambda frame, *_: count if frame.f_code.co_filename.startswith(SOURCE) else None)
+    try:
+        yield lines
+    finally:
+        sys.settrace(before)
+
+
+def ready_endpoints(world: World, namespace: str, name: str) -> int:
+    subsets = (world.get(gvr.ENDPOINTS, name, namespace) or {}).get("subsets", ())
+    return sum(len(each.get("addresses", ())) for each in subsets)
+
+
+async def cost_beside(world: World, make, numbers: range, namespace_of) -> Counter[str]:
+    *others, last = numbers
+    for number in others:
+        make(world, namespace_of(number), f"app-{number}")
+    await world.clock.advance(3)
+    assert ready_endpoints(world, namespace_of(others[-1]), f"app-{others[-1]}") == NODES
+    with counted_lines() as lines:
+        make(world, namespace_of(last), f"app-{last}")
+        await world.clock.advance(0.9)
+    assert ready_endpoints(world, namespace_of(last), f"app-{last}") == NODES
+    return lines
+
+
+@pytest.mark.parametrize(
+    ("make", "spaces"),
+    [*((each, 1) for each in (deployment, stateful_set, daemon_set, job, anti_affinity)), (deployment, 1000)],
+)
+async def test_one_more_application_costs_no_more_in_a_larger_cluster(make, spaces: int) -> None:
+    def namespace_of(number: int) -> str:
+        return f"space-{number % spaces}"
+
+    async with cluster() as world:
+        small = await cost_beside(world, make, range(FEW), namespace_of)
+        large = await cost_beside(world, make, range(FEW, 10 * FEW), namespace_of)
+    assert large.total() <= MOST_GROWTH * small.total(), (large - small).most_common(8)
