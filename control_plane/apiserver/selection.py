@@ -7,14 +7,14 @@ that it is a lookup and no scan.
 from __future__ import annotations
 
 from dataclasses import dataclass, replace
-from functools import partial
 
 from control_plane.api import errors, selectors
 from control_plane.api.registry import Resource
 from control_plane.api.selectors import FieldRequirement, FieldSelector, LabelSelector
-from control_plane.api.strategy import field_values, unsupported_field
+from control_plane.api.strategy import unsupported_field
 from control_plane.apiserver.core import Context
 from control_plane.apiserver.watch_cache.entry import Entry, FieldsOf
+from control_plane.apiserver.watch_cache.fields import Fields
 
 # events.k8s.io names the fields otherwise than core, in whose form events are stored.
 _STORED_NAMES = {"reportingController": "reportingComponent"}
@@ -23,12 +23,12 @@ _STORED_NAMES = {"reportingController": "reportingComponent"}
 def fields_of(stored: Resource) -> FieldsOf:
     """The function from an object, as stored, to its selectable fields; the same one each time."""
     known = _extractors.get(stored.gvr)
-    if known is None or known.args[0] is not stored:  # a definition has changed
-        known = _extractors[stored.gvr] = partial(field_values, stored)
+    if known is None or known.resource is not stored:  # a definition has changed
+        known = _extractors[stored.gvr] = Fields(stored)
     return known
 
 
-_extractors: dict[tuple[str, str, str], partial[dict[str, str]]] = {}
+_extractors: dict[tuple[str, str, str], Fields] = {}
 
 
 @dataclass(frozen=True, slots=True)

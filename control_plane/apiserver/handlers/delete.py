@@ -90,8 +90,9 @@ async def delete_object(ctx: Context, options: DeleteOptions, *, admitted: bool 
         check_preconditions(ctx, current, options)
         if not admitted:
             await _admit(ctx, current, options)
-        marked = copied(current.object)
+        marked = write.opened(current.object, "metadata", "status")
         if mark := hooks.on_mark(ctx.resource):
+            marked = copied(marked)
             mark(marked, ctx.core.clock())
         decided = lifecycle.deletion(marked, rules.strategy(ctx), options, ctx.core.clock())
         goes_next = decided.remove and decided.changed and not options.dry_run
@@ -111,7 +112,7 @@ async def _remove_marked(ctx: Context, marked: Object) -> write.Outcome:
         # `balsa restore` may have brought the pod back under its uid.
         if meta.uid_of(current.object) != meta.uid_of(marked) or not meta.is_deleting(current.object):
             raise errors.not_found(ctx.resource.group, ctx.resource.resource, ctx.info.name)
-        return write.Plan(copied(current.object), remove=True)
+        return write.Plan(write.opened(current.object, "metadata"), remove=True)
 
     try:
         written = Stored(marked, int(marked["metadata"]["resourceVersion"]))

@@ -11,7 +11,9 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from typing import Any
 
-from control_plane.api import errors
+import orjson
+
+from control_plane.api import errors, meta
 from control_plane.api.errors import StatusError
 from control_plane.apiserver import conversion
 from control_plane.apiserver.admission.interface import AdmissionRequest, Operation
@@ -169,7 +171,23 @@ async def _carry_out(ctx: Context, name: str, plan: Plan, expected_revision: int
 
 def _unchanged(new: Object, current: Stored) -> bool:
     """Whether nothing changes but the order in which fields stand."""
-    return not current.stale and codec.content(new) == codec.content(current.object)
+    old = current.object
+    if current.stale or meta.is_deleting(new) != meta.is_deleting(old):
+        return False
+    # Most writes change one of these. JSON decides, since Python tells a tuple from a list, and not 1 from true.
+    for key in ("spec", "status"):
+        if new.get(key) != old.get(key) and _sorted_json(new.get(key)) != _sorted_json(old.get(key)):
+            return False
+    return codec.content(new) == codec.content(old)
+
+
+def _sorted_json(value: object) -> bytes:
+    return orjson.dumps(value, option=orjson.OPT_SORT_KEYS)
+
+
+def opened(obj: Object, *parts: str) -> Object:
+    """Copy an object so far that the members of these of its parts may be set."""
+    return {**obj, **{part: dict(obj[part]) for part in parts if isinstance(obj.get(part), dict)}}
 
 
 def _at(obj: Object, revision: int) -> Object:

@@ -1,8 +1,8 @@
 """One object in the cache, and one change of it.
 
 An object is held as the bytes that a client reads (JSON with its resourceVersion): a Pod takes 3.7 KiB so and
-19 KiB as a dict. What selectors look at is parsed out once, when a selector first asks. The frame of a watch
-event is encoded once for all watchers.
+19 KiB as a dict. What selectors look at is parsed out once, when a selector first asks. The protobuf frame of a
+watch event is encoded once for all watchers.
 """
 
 from __future__ import annotations
@@ -11,7 +11,9 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 from control_plane.api import protobuf
+from control_plane.api.sharing import shared
 from control_plane.apiserver.storage import codec
+from control_plane.apiserver.watch_cache.fields import Fields
 
 Object = dict[str, Any]
 FieldsOf = Callable[[Object], Mapping[str, str]]
@@ -39,7 +41,7 @@ class Entry:
     def selectable(self, fields_of: FieldsOf) -> tuple[Mapping[str, str], Mapping[str, str]]:
         """Labels and selectable fields. `fields_of` is the resource's: the same until its definition changes."""
         if self._selectable is None or self._selectable[0] is not fields_of:
-            obj = self.object()
+            obj = shared(fields_of.read(self.raw)) if isinstance(fields_of, Fields) else self.object()
             self._selectable = (fields_of, obj["metadata"].get("labels") or {}, fields_of(obj))
         return self._selectable[1:]
 
@@ -123,12 +125,8 @@ class Change:
         return codec.replace_revision(state.raw, self.revision)
 
     def frame(self, as_type: str) -> bytes:
-        if self._frames is None:
-            self._frames = {}
-        found = self._frames.get(as_type)
-        if found is None:
-            found = self._frames[as_type] = encode_frame(as_type, self.raw(as_type))
-        return found
+        """Return the frame in JSON. To keep it would double the memory of the history, and save one copy."""
+        return encode_frame(as_type, self.raw(as_type))
 
     def protobuf_frame(self, as_type: str, encode: Callable[[str, bytes], bytes]) -> bytes:
         """Return the frame in protobuf. `encode` makes a whole body of an item and its JSON."""

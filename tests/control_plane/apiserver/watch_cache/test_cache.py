@@ -51,7 +51,6 @@ def test_a_deleted_objects_frame_has_its_last_state_and_the_new_revision() -> No
     change = Change("a", 9, None, entry("a", 4, x="y"))
     obj = codec.decode(change.raw(DELETED))
     assert (obj["metadata"]["resourceVersion"], obj["metadata"]["labels"]) == ("9", {"x": "y"})
-    assert change.frame(DELETED) is change.frame(DELETED), "encoded once"
 
 
 def test_a_bounded_history_moves_its_floor(monkeypatch: pytest.MonkeyPatch) -> None:
