@@ -38,6 +38,11 @@ DRIVERS = {  # name: module or module:function, and what it measures
         "pods per second on 100 nodes, and the failover of the scheduler",
     ),
     "scale": ("bench.cluster.scale", "10,000 pods on 5,000 simulated nodes"),
+    "cluster-load": (
+        "bench.cluster.whole:run",
+        "6,000 pods in Deployments on 200 simulated nodes, beside Kubernetes and etcd from the PATH",
+    ),
+    "cluster-growth": ("bench.cluster.whole:run_growth", "CPU time for a pod among 3,000 and among 30,000"),
     "definitions": ("bench.cluster.definitions", "what many CustomResourceDefinitions cost"),
     "journal": ("bench.cluster.journal", "what the journal costs, and how quickly `balsa at` answers"),
     "kit": ("bench.cluster.kit", "the time that the test kit adds to a test"),

@@ -5,11 +5,12 @@ from __future__ import annotations
 import shutil
 import subprocess
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 
 from bench.former.code import Code
 from cluster.client import ClusterClient
+from cluster.cluster_spec import ClusterSpec
 from cluster.home import Home
 from cluster.state import spec_file
 
@@ -27,14 +28,37 @@ def running(today: Code) -> Iterator[Home]:
         today.balsa(home, "down")
         spec = spec_file.load(home)
         assert spec is not None
-        for command in _commands(home, spec.ports):
-            process = stack.enter_context(subprocess.Popen(command, stderr=subprocess.DEVNULL))
-            stack.callback(process.kill)
-        deadline = time.monotonic() + START_TIMEOUT_S
-        while why := ClusterClient(home, spec).not_ready(spec.ports["apiserver"]):
-            assert time.monotonic() < deadline, f"kube-apiserver is not ready: {why}"
-            time.sleep(0.2)
+        start_servers(stack, home, spec)
         yield home
+
+
+def start_servers(stack: ExitStack, home: Home, spec: ClusterSpec) -> dict[str, int]:
+    """Start etcd and kube-apiserver, and return their PIDs once they are ready."""
+    pids = {command[0]: start(stack, command) for command in _commands(home, spec.ports)}
+    wait_ready(home, spec, "apiserver")
+    return pids
+
+
+def start(stack: ExitStack, command: list[str]) -> int:
+    process = stack.enter_context(subprocess.Popen(command, stderr=subprocess.DEVNULL))
+    stack.callback(process.kill)
+    return process.pid
+
+
+def wait_ready(home: Home, spec: ClusterSpec, name: str) -> None:
+    _wait(name, lambda: ClusterClient(home, spec).not_ready(spec.ports[name]))
+
+
+def wait_for_controllers(home: Home, spec: ClusterSpec) -> None:
+    account = "/api/v1/namespaces/default/serviceaccounts/default"
+    _wait("kube-controller-manager", lambda: ClusterClient(home, spec).api(account)[1])
+
+
+def _wait(name: str, why_not: Callable[[], str | None]) -> None:
+    deadline = time.monotonic() + START_TIMEOUT_S
+    while why := why_not():
+        assert time.monotonic() < deadline, f"{name} is not ready: {why}"
+        time.sleep(0.2)
 
 
 def _commands(home: Home, ports: dict[str, int]) -> Iterator[list[str]]:
@@ -68,5 +92,6 @@ def apiserver_command(home: Home, port: int, store: str) -> list[str]:
         *(f"--etcd-certfile={pki}/store-client.crt", f"--etcd-keyfile={pki}/store-client.key"),
         *(f"--tls-cert-file={pki}/apiserver.crt", f"--tls-private-key-file={pki}/apiserver.key"),
         *(f"--client-ca-file={pki}/ca.crt", "--service-account-issuer=bench"),
+        "--service-cluster-ip-range=10.96.0.0/16",
         *(f"--service-account-key-file={pki}/sa.pub", f"--service-account-signing-key-file={pki}/sa.key"),
     ]
