@@ -78,6 +78,7 @@ BY_PATH = {
     "node/images/test_sources.py": INTEGRATION,
     "node/proxy/test_contract.py": INTEGRATION,
     "node/runtime/cri/test_own_containerd.py": INTEGRATION,
+    "node/runtime/test_not_isolated.py": QUICK,
     "node/test_as_user.py": INTEGRATION,
     "sim/loops": INTEGRATION,
     "sim/store/test_many_seeds.py": INTEGRATION,

@@ -1,4 +1,4 @@
-"""A fabric of the test's own, where namespaces can be made."""
+"""A fabric of the test's own, where namespaces can be made; and a kernel and a clock for tests without either."""
 
 from __future__ import annotations
 
@@ -9,6 +9,11 @@ import pytest
 
 from node import linux
 from node.network.fabric import Fabric
+from tests.node.fake_kernel import kernel
+from tests.node.network.fake_netlink import networks
+from tests.node.virtual_time import virtual_time
+
+__all__ = ["fabric", "kernel", "networks", "virtual_time"]
 
 
 @pytest.fixture

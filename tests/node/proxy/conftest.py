@@ -9,8 +9,10 @@ from typing import Any
 import pytest
 import uvloop
 
+from tests.node.virtual_time import loops_for
+
 
 def pytest_asyncio_loop_factories(
     config: pytest.Config, item: pytest.Item
 ) -> Mapping[str, Callable[[], Any]]:
-    return {"asyncio": asyncio.new_event_loop, "uvloop": uvloop.new_event_loop}
+    return loops_for(item, {"asyncio": asyncio.new_event_loop, "uvloop": uvloop.new_event_loop})

@@ -8,7 +8,8 @@ import sys
 from pathlib import Path
 
 from node.runtime.process.runtime import ProcessRuntime
-from tests.node.runtime.pods import NoNetwork, Pods
+from tests.node.runtime.no_network import NoNetwork
+from tests.node.runtime.pods import Pods
 
 
 async def main(root: Path, logs: Path) -> None:

@@ -11,7 +11,9 @@ import pytest
 import uvloop
 
 from node.runtime.process.runtime import ProcessRuntime
-from tests.node.runtime.pods import NoNetwork, Pods
+from tests.node.runtime.no_network import NoNetwork
+from tests.node.runtime.pods import Pods
+from tests.node.virtual_time import loops_for
 
 
 @pytest.fixture
@@ -45,4 +47,4 @@ def pytest_asyncio_loop_factories(
     config: pytest.Config, item: pytest.Item
 ) -> Mapping[str, Callable[[], Any]]:
     """The loop of the agent."""
-    return {"uvloop": uvloop.new_event_loop}
+    return loops_for(item, {"uvloop": uvloop.new_event_loop})

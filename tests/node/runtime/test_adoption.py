@@ -14,7 +14,8 @@ import pytest
 
 from node.runtime.interface import ContainerState, SandboxState
 from node.runtime.process.runtime import ProcessRuntime, kill_all
-from tests.node.runtime.pods import NoNetwork, Pods, is_alive, log_text
+from tests.node.runtime.no_network import NoNetwork
+from tests.node.runtime.pods import Pods, is_alive, log_text
 from tests.waiting import eventually
 
 ROOT = Path(__file__).resolve().parents[3]

@@ -15,7 +15,8 @@ import pytest
 from node.runtime.interface import CreateError, Mount, Resources, SecurityContext
 from node.runtime.process import spec
 from node.runtime.process.runtime import ProcessRuntime
-from tests.node.runtime.pods import NoNetwork, Pods, is_alive, log_text
+from tests.node.runtime.no_network import NoNetwork
+from tests.node.runtime.pods import Pods, is_alive, log_text
 from tests.waiting import eventually
 
 pytestmark = pytest.mark.usefixtures("isolated")

@@ -1,81 +1,311 @@
-"""Where the kernel allows no namespaces: plain processes, and a runtime that says so."""
+"""Where the kernel allows no namespaces: real shims with plain processes, and a runtime that says so."""
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
+import asyncio
+import os
+import signal
+import sys
+from collections.abc import AsyncIterator, Callable, Iterator
 from pathlib import Path
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 
-from node.runtime.interface import Mount
+from node.network.errors import NetworkError
+from node.runtime import interface, leftovers
+from node.runtime.interface import Mount, Resources, Streams, TerminalSize
+from node.runtime.process import limits, streaming
 from node.runtime.process.runtime import ProcessRuntime
 from node.runtime.process.shim_client import Spawner
-from tests.node.runtime.pods import NoNetwork, Pods, is_alive, log_text
+from tests.node.runtime.no_network import NoNetwork
+from tests.node.runtime.pods import Pods, is_alive, log_text
+from tests.node.runtime.test_streams import Given, Taken
 from tests.waiting import eventually
+
+WAITS = "exec sleep 600"
+
+
+class Shared(Spawner):
+    """Serves all tests of this file, since starting one costs more than most of them."""
+
+    async def probe(self, directory: Path) -> dict[str, Any]:
+        return {"isolated": False, "reason": "unshare: Operation not permitted"}
+
+    async def close(self) -> None: ...
+
+
+@pytest.fixture(scope="module")
+def spawner() -> Iterator[Spawner]:
+    yield (made := Shared())
+    asyncio.run(Spawner.close(made))
 
 
 @pytest.fixture
-async def plain(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Pods]:
-    async def forbidden(self: Spawner, directory: Path) -> dict[str, Any]:
-        return {"isolated": False, "reason": "unshare: Operation not permitted"}
+async def start(tmp_path: Path, spawner: Spawner, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Callable]:
+    """Start an agent's runtime, after closing the one before."""
+    kill, network, made = os.kill, NoNetwork(), []
+    monkeypatch.setattr(
+        os, "kill", lambda pid, number: kill(pid, number) if pid > 1 else pytest.fail(f"kill {pid}")
+    )
+    monkeypatch.setattr("node.runtime.process.runtime.Spawner", lambda: spawner)
+    monkeypatch.setattr(limits, "detect", lambda _: limits.Limiter(0))
 
-    monkeypatch.setattr(Spawner, "probe", forbidden)
-    runtime = ProcessRuntime(tmp_path / "runtime", NoNetwork())  # type: ignore[arg-type]
-    await runtime.start()
-    yield Pods(runtime, tmp_path / "logs")
-    for sandbox in await runtime.list_pod_sandboxes():
-        await runtime.remove_pod_sandbox(sandbox.id)
-    await runtime.close()
+    async def restart() -> ProcessRuntime:
+        if made:
+            await made.pop().close()
+        made.append(ProcessRuntime(tmp_path / "runtime", network))
+        await made[0].start()
+        return made[0]
+
+    restart.network = network
+    yield restart
+    for sandbox in await made[0].list_pod_sandboxes():
+        await made[0].remove_pod_sandbox(sandbox.id)
+    await made[0].close()
 
 
-async def test_it_says_so(plain: Pods) -> None:
-    expected = "pods are not isolated from the host: unshare: Operation not permitted"
-    assert plain.runtime.isolation().startswith(expected)
+@pytest.fixture
+async def runtime(start: Callable) -> ProcessRuntime:
+    return await start()
 
 
-async def test_exit_codes_logs_and_exec(plain: Pods) -> None:
-    status = await plain.run("echo out; exit 3")
-    assert (status.exit_code, log_text(status)) == (3, "out\n")
-    container = await plain.start("sleep 60", env=[("A", "b")])
-    assert (await plain.runtime.exec_sync(container, ["sh", "-c", "echo $A; exit 4"], 10)).exit_code == 4
+async def test_it_says_so(runtime: ProcessRuntime) -> None:
+    assert runtime.isolation().startswith(
+        "pods are not isolated from the host: unshare: Operation not permitted"
+    )
+
+
+async def test_the_life_of_a_container(pods: Pods, runtime: ProcessRuntime) -> None:
+    events, container = runtime.events(), await pods.create("echo out; exit 3")
+    assert await anext(events) == interface.RuntimeEvent(pods.sandboxes[0], "uid-2")
+    status = await runtime.container_status(container)
+    assert (status.state, status.started_at_ns, status.finished_at_ns, status.exit_code) == (
+        "created",
+        0,
+        0,
+        0,
+    )
+    assert (status.pid, status.unconfined, status.image_ref) == (0, False, "docker.io/example/none:latest")
+    await runtime.start_container(container)
+    while (status := await runtime.container_status(container)).state != "exited":
+        await anext(events)
+    assert (status.exit_code, status.reason, log_text(status)) == (3, "Error", "out\n")
+    assert 0 < status.created_at_ns <= status.started_at_ns <= status.finished_at_ns
+    with pytest.raises(interface.StartError, match="has been started before"):
+        await runtime.start_container(container)
+    with pytest.raises(interface.NotRunning, match="container is in EXITED state"):
+        await runtime.exec(container, ["true"], Streams())
+    with pytest.raises(interface.NotRunning, match="the container is not running"):
+        await runtime.exec_sync(container, ["true"], 0)
+    for _ in range(2):
+        await runtime.stop_container(container, 1)
+        await runtime.remove_container(container)
+    with pytest.raises(interface.NotFound, match="try to find container"):
+        await runtime.container_status(container)
+    await events.aclose()
+
+
+async def test_the_life_of_a_sandbox(pods: Pods, runtime: ProcessRuntime, start: Callable) -> None:
+    sandbox, other = await pods.sandbox(), await pods.sandbox(host_network=True)
+    container = await pods.start(WAITS, sandbox)
+    found = [(each.state, each.ips) for each in await runtime.list_pod_sandboxes()]
+    assert (found, list(start.network.pods)) == ([("ready", ("127.1.0.2",)), ("ready", ())], [sandbox])
+    assert (len(await runtime.list_containers(sandbox)), await runtime.list_containers(other)) == (1, [])
+    await runtime.stop_pod_sandbox(sandbox)
+    assert ((await runtime.container_status(container)).exit_code, start.network.pods) == (137, {})
+    with pytest.raises(interface.CreateError, match="is not ready"):
+        await pods.create("true", sandbox)
+    for _ in range(2):
+        await runtime.remove_pod_sandbox(sandbox)
+        await runtime.stop_pod_sandbox(sandbox)
+    assert await runtime.list_containers() == []
+    with pytest.raises(interface.NotFound, match="try to find sandbox"):
+        await runtime.pod_sandbox_status(sandbox)
+
+
+async def test_a_sandbox_that_cannot_be_made_leaves_nothing(
+    pods: Pods, start: Callable, tmp_path: Path
+) -> None:
+    with pytest.raises(interface.NoHandler, match='no runtime for "kata" is configured'):
+        await pods.sandbox(handler="kata")
+    start.network.lifeline_pid = 2**31
+    with pytest.raises(interface.CreateError, match="the pod's shim cannot start: ProcessLookupError"):
+        await pods.sandbox()
+    assert (start.network.pods, list((tmp_path / "runtime/sandboxes").iterdir())) == ({}, [])
+    start.network.setup_pod = AsyncMock(side_effect=NetworkError("no address left"))
+    with pytest.raises(
+        interface.CreateError, match="failed to set up the sandbox of pod 'pod-3': no address left"
+    ):
+        await pods.sandbox()
+
+
+async def test_a_new_agent_finds_what_the_last_one_has_left(
+    pods: Pods, start: Callable, tmp_path: Path
+) -> None:
+    running, lost, created = await pods.start(WAITS), await pods.start(WAITS), await pods.create("true")
+    before = await pods.runtime.container_status(running)
+    os.kill(shim := int(pods.runtime.sandbox_root(pods.sandboxes[1]).parts[2]), signal.SIGKILL)
+    status = await pods.ended(lost)
+    assert (status.exit_code, status.reason, status.pid, status.started_at_ns > 0) == (
+        255,
+        "Unknown",
+        0,
+        True,
+    )
+    await eventually(lambda: not is_alive(shim))
+    await start.network.setup_pod("half made")
+    runtime = await start()
+    states = {each.id: each.state for each in await runtime.list_pod_sandboxes()}
+    assert [states[each] for each in pods.sandboxes] == ["ready", "notready", "ready"]
+    states = [(await runtime.container_status(each)).state for each in (running, lost, created)]
+    assert (states, list(start.network.pods)) == (["running", "exited", "created"], pods.sandboxes)
+    assert (await runtime.container_status(running)).pid == before.pid
+
+
+async def test_pods_end_without_their_agent(pods: Pods, tmp_path: Path) -> None:
+    handlers = ("", "balsa", "runc")
+    containers = [await pods.start(WAITS, await pods.sandbox(handler=each)) for each in handlers]
+    shims = [int(pods.runtime.sandbox_root(each).parts[2]) for each in pods.sandboxes]
+    assert sorted(leftovers.keepers(tmp_path)) == sorted(shims)
+    assert leftovers.end_processes(tmp_path, but="balsa")
+    assert leftovers.keepers(tmp_path) == [shims[1]]
+    leftovers.end_pods(tmp_path)
+    assert (leftovers.keepers(tmp_path), leftovers.end_processes(tmp_path, but="other")) == ([], False)
+    assert [(await pods.ended(each)).exit_code for each in containers] == [137] * 3
 
 
 @pytest.mark.parametrize(
     ("script", "timeout_s", "exit_code"),
     [
-        pytest.param("echo up; sleep 60", 10, 143, id="default-action"),
-        pytest.param("trap '' TERM; echo up; while :; do sleep 1; done", 0.2, 137, id="ignored"),
+        pytest.param(f"echo up; {WAITS}", 600, 143, id="default action"),
+        pytest.param(f"trap '' TERM; echo up; {WAITS}", 0.01, 137, id="ignored"),
+        pytest.param(f"echo up; {WAITS}", -1, 137, id="no grace period"),
     ],
 )
-async def test_stop(plain: Pods, script: str, timeout_s: float, exit_code: int) -> None:
-    container = await plain.start(script)
-    await plain.logged(container, "up")
-    await plain.runtime.stop_container(container, timeout_s)
-    assert (await plain.runtime.container_status(container)).exit_code == exit_code
+async def test_stop(pods: Pods, script: str, timeout_s: float, exit_code: int) -> None:
+    container = await pods.start(script)
+    await pods.logged(container, "up")
+    await pods.runtime.stop_container(container, timeout_s)
+    assert (await pods.runtime.container_status(container)).exit_code == exit_code
 
 
-async def test_what_daemonises_ends_with_its_pod(plain: Pods) -> None:
-    sandbox = await plain.sandbox()
-    status = await plain.run("setsid sh -c 'echo $$; exec sleep 60' & sleep 0.3", sandbox)
-    pid = int(log_text(status))
-    await plain.runtime.stop_pod_sandbox(sandbox)
-
-    async def gone() -> bool:
-        return not is_alive(pid)
-
-    await eventually(gone)
+async def test_any_signal_can_be_sent(pods: Pods) -> None:
+    container = await pods.start(WAITS)
+    await pods.runtime.signal_container(container, signal.SIGHUP)
+    assert (await pods.ended(container)).exit_code == 129
 
 
-async def test_volumes_are_linked(plain: Pods, tmp_path: Path) -> None:
+async def test_what_daemonises_ends_with_its_pod(pods: Pods) -> None:
+    starts = "import os; print(os.posix_spawnp('sleep', ['sleep', '600'], {}, setsid=True))"
+    pid = int(await pods.output("", command=[sys.executable, "-S", "-c", starts]))
+    await pods.runtime.stop_pod_sandbox(pods.sandboxes[0])
+    await eventually(lambda: not is_alive(pid))
+
+
+async def test_volumes_are_linked(pods: Pods, tmp_path: Path) -> None:
     (tmp_path / "volume").mkdir()
-    mounts = [Mount("/etc/data", str(tmp_path / "volume"))]
-    await plain.output("echo written > $BALSA_VOLUMES/etc/data/file", mounts=mounts)
-    assert (tmp_path / "volume/file").read_text() == "written\n"
+    mounts = [Mount(target, str(tmp_path / "volume")) for target in ("/a/data", "/a/data/inner", "/a/b/c")]
+    await pods.output(
+        "echo written > $BALSA_VOLUMES/a/data/file; test -f $BALSA_VOLUMES/a/b/c/file", mounts=mounts
+    )
+    assert {each.name: each.read_text() for each in (tmp_path / "volume").iterdir()} == {"file": "written\n"}
 
 
-async def test_nothing_is_made_on_the_host(plain: Pods, tmp_path: Path) -> None:
-    container = await plain.create("true", working_dir=str(tmp_path / "missing"))
-    with pytest.raises(Exception, match="cannot enter the working directory"):
-        await plain.runtime.start_container(container)
-    assert not (tmp_path / "missing").exists()
+async def test_nothing_is_made_on_the_host(pods: Pods, tmp_path: Path) -> None:
+    container = await pods.create("true", working_dir=str(tmp_path / "missing"))
+    with pytest.raises(interface.CreateError, match="cannot enter the working directory"):
+        await pods.runtime.start_container(container)
+    status = await pods.ended(container)
+    assert (status.exit_code, status.reason, (tmp_path / "missing").exists()) == (128, "StartError", False)
+
+
+async def test_limits_change_in_place(pods: Pods, runtime: ProcessRuntime, start: Callable) -> None:
+    container, enough = (
+        await pods.start("echo up; read line", stdin=True),
+        Resources(memory_limit_bytes=1 << 30),
+    )
+    await pods.logged(container, "up")
+    await runtime.update_container(container, enough, {"a": "b"})
+    with pytest.raises(interface.BelowUsage, match=r"^1 \d+$"):
+        await runtime.update_container(container, Resources(memory_limit_bytes=1), {})
+    config = (await (await start()).container_status(container)).config
+    assert (config.resources, config.annotations) == (enough, {"a": "b"})
+
+
+async def test_a_container_above_its_memory_limit_is_killed(pods: Pods) -> None:
+    status = await pods.run(WAITS, resources=Resources(memory_limit_bytes=1))
+    assert (status.exit_code, status.reason) == (137, "OOMKilled")
+
+
+async def test_a_command_gives_its_output_and_its_exit_code(pods: Pods, runtime: ProcessRuntime) -> None:
+    container = await pods.start(WAITS, env=[("A", "b")])
+    for script, expected in (
+        ("cat; echo $A; echo e >&2; exit 4", (b"b\n", b"e\n", 4)),
+        ("kill -1 $$", (b"", b"", 129)),
+    ):
+        assert await runtime.exec_sync(container, ["sh", "-c", script], 0) == interface.ExecResult(*expected)
+    long = await runtime.exec_sync(container, ["echo", *["x" * 999] * 200], 600)
+    assert len(long.stdout) == 200_000
+    with pytest.raises(interface.ExecTimeout, match=r"command \['sleep', '600'\] timed out after 0.01s"):
+        await runtime.exec_sync(container, ["sleep", "600"], 0.01)
+    with pytest.raises(interface.StartError, match="executable file not found"):
+        await runtime.exec(container, ["no-such-program"], Streams())
+
+
+async def test_a_command_has_the_callers_streams(pods: Pods, runtime: ProcessRuntime) -> None:
+    container, data, out, err = await pods.start(WAITS), bytes(range(256)) * 1024, Taken(), Taken()
+    streams = Streams(Given(data, b"end"), out, err)
+    assert await runtime.exec(container, ["sh", "-c", "cat; echo e >&2; exit 7"], streams) == 7
+    assert (out.data, err.data) == (data + b"end", b"e\n")
+    assert await runtime.exec(container, ["sh", "-c", "cat && echo o && echo e >&2"], Streams()) == 0
+    assert await runtime.exec(container, ["true"], Streams(Given(data, data, ends=False))) == 0
+    assert await runtime.exec(container, ["sh", "-c", "sleep 600 & echo !"], Streams(stdout=err)) == 0
+    assert err.data == b"e\n!\n", "a child that keeps the pipe open is not waited for"
+
+
+async def test_a_cancelled_command_is_killed(pods: Pods, runtime: ProcessRuntime) -> None:
+    container, out = await pods.start(WAITS), Taken()
+    call = asyncio.ensure_future(
+        runtime.exec(container, ["sh", "-c", f"echo $$; {WAITS}"], Streams(stdout=out))
+    )
+    await eventually(lambda: out.data)
+    call.cancel()
+    await asyncio.wait([call])
+    await eventually(lambda: not is_alive(int(out.data)))
+    assert (await runtime.container_status(container)).state == "running"
+
+
+@pytest.mark.parametrize("how", ["exec", "attach"])
+async def test_a_terminal_has_a_size_and_an_echo(pods: Pods, runtime: ProcessRuntime, how: str) -> None:
+    script, typed, out = "read line; stty size; echo $TERM $line", Given(ends=False), Taken()
+
+    async def sizes() -> AsyncIterator[TerminalSize]:
+        yield TerminalSize(70_000, 24)
+        typed.add(b"hi\n")
+
+    streams = Streams(typed, out, tty=True, sizes=sizes())
+    if how == "exec":
+        assert await runtime.exec(await pods.start(WAITS), ["sh", "-c", script], streams) == 0
+    else:
+        await runtime.attach(await pods.start(script, stdin=True, tty=True), streams)
+    assert out.data == b"hi\r\n24 65535\r\nxterm hi\r\n"
+
+
+async def test_attach_joins_a_container_whose_input_is_for_one(pods: Pods, runtime: ProcessRuntime) -> None:
+    container = await pods.start("echo prompt; cat; echo e >&2", stdin=True, stdin_once=True)
+    await pods.logged(container, "prompt")
+    out, err = Taken(), Taken()
+    await runtime.attach(container, Streams(Given(b"typed\n"), out, err))
+    assert (out.data, err.data, (await pods.ended(container)).exit_code) == (b"prompt\ntyped\n", b"e\n", 0)
+
+
+async def test_other_input_outlives_an_attach(
+    pods: Pods, runtime: ProcessRuntime, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(streaming, "LAST_ANSWER_S", 0)
+    container = await pods.start("read a; read b; echo $a $b; cat", stdin=True)
+    for line in (b"one\n", b"two\n"):
+        await runtime.attach(container, Streams(Given(line)))
+    await pods.logged(container, "one two")

@@ -17,7 +17,7 @@ from node.agent.eviction.thresholds import parse_thresholds
 from node.runtime.process.runtime import ProcessRuntime, kill_all
 from tests.node.agent.conftest import make_pod
 from tests.node.agent.whole_agent import Node
-from tests.node.runtime.pods import NoNetwork
+from tests.node.runtime.no_network import NoNetwork
 from tests.waiting import eventually
 
 Obj = dict[str, Any]

@@ -23,6 +23,7 @@ from node.network.namespaces import HolderClient, run_in, socket_in, unbound_soc
 from node.network.netns import NetnsNetwork
 from node.network.rtnetlink import IFA_F_NODAD
 from tests.node.network.iproute import netlink
+from tests.node.virtual_time import loops_for
 
 HOST, SERVER, METADATA = "10.99.0.1", "10.99.0.2", "169.254.169.254"
 HOST_6, SERVER_6 = "2001:db8::1", "2001:db8::2"
@@ -184,7 +185,7 @@ def pytest_asyncio_loop_factories(
     config: pytest.Config, item: pytest.Item
 ) -> Mapping[str, Callable[[], Any]]:
     """As agents run: uvloop takes errors of sockets otherwise than asyncio's own loop."""
-    return {"uvloop": uvloop.new_event_loop}
+    return loops_for(item, {"uvloop": uvloop.new_event_loop})
 
 
 @pytest.fixture
