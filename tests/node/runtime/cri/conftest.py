@@ -104,12 +104,11 @@ def isolated() -> None:
     """It always is."""
 
 
-@pytest.fixture(autouse=True)
-def _lacks(request: pytest.FixtureRequest) -> None:
+def pytest_runtest_setup(item: pytest.Item) -> None:
     """A test that is listed must fail, so that the list stays true."""
-    name = request.node.name.replace("[uvloop-", "[").replace("[uvloop]", "")
+    name = item.name.replace("[uvloop-", "[").replace("[uvloop]", "")
     if name in lacks.WAITS_IN_VAIN:
         pytest.xfail(lacks.WAITS_IN_VAIN[name])
     for reasons, is_always in ((lacks.ALWAYS, True), (lacks.SOMETIMES, False)):
         if name in reasons:
-            request.applymarker(pytest.mark.xfail(reason=reasons[name], strict=is_always))
+            item.add_marker(pytest.mark.xfail(reason=reasons[name], strict=is_always))
