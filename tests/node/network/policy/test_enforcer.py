@@ -1,0 +1,256 @@
+"""From NetworkPolicies in the API to what becomes of packets. The API and nf_tables are only in memory."""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+from collections.abc import AsyncIterator
+from ipaddress import ip_network
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from control_plane.client import gvr
+from control_plane.client.informer import InformerFactory
+from node.network import ipv6
+from node.network.fabric import Fabric
+from node.network.netfilter import connections
+from node.network.netns import NetnsNetwork
+from node.network.policy.gate import PolicyGate
+from node.network.policy.surroundings import Surroundings
+from tests.control_plane.fakeapi.server import FakeApi
+from tests.node.network.fake_netlink import Networks
+from tests.node.network.fake_nftables import ACK, RST, Packet
+from tests.node.proxy.test_packets import FOUR, SIX
+from tests.tables import Clock
+
+SERVICES = [ip_network("10.96.0.0/16"), ip_network("fd00:96::/112")]
+FAR = {"podSelector": {"matchLabels": {"app": "far"}}}
+PORTS = [{"port": 80, "endPort": 82}, {"port": 53, "protocol": "UDP"}]
+
+
+def pod(name: str, has_addresses: bool = True) -> dict[str, Any]:
+    status = (
+        {"podIP": FOUR[name], "podIPs": [{"ip": each[name]} for each in (FOUR, SIX)]} if has_addresses else {}
+    )
+    spec = {"containers": [{"name": "c", "ports": [{"name": "web", "containerPort": 8080}]}]}
+    return {
+        "metadata": {"name": name, "namespace": "x", "labels": {"app": name}},
+        "spec": spec,
+        "status": status,
+    }
+
+
+class Node:
+    """Has the pod `own`; `far` and `far2` are elsewhere."""
+
+    def __init__(self, networks: Networks, addresses: dict[str, str]) -> None:
+        self.networks, self.addresses, self.api = networks, addresses, FakeApi()
+        self.marker, self.problems, self.changes = networks.directory / "marker", [], []
+        second = ipv6.second_family(SIX["node"], "fd00:10:244:1::/64", [])
+        self.network = NetnsNetwork(networks.directory, "a", FOUR["node"], "10.244.1.0/24", second=second)
+        self.api.create(gvr.NAMESPACES, {"metadata": {"name": "x"}})
+        for name in ("own", "far", "far2"):
+            self.api.create(gvr.PODS, pod(name))
+
+    async def start(self) -> None:
+        self.informers = InformerFactory(self.api.client())
+        servers, report = lambda: [FOUR["dns"], SIX["dns"]], lambda _, why: self.problems.append(why)
+        self.gate = PolicyGate(
+            self.informers, self.network, Surroundings(SERVICES, servers, self.marker, report)
+        )
+        self.gate.on_change(lambda: self.changes.append(None))
+        await self.informers.start()
+        self.gate.start()
+        await self.gate.wait_known()
+
+    async def stop(self) -> None:
+        await self.gate.close()
+        await self.informers.stop()
+
+    async def isolate(self, side: str, *rules: dict[str, Any], app: str = "own") -> None:
+        spec = {
+            "podSelector": {"matchLabels": {"app": app}},
+            "policyTypes": [side.capitalize()],
+            side: list(rules),
+        }
+        self.api.create(gvr.NETWORK_POLICIES, {"metadata": {"name": side, "namespace": "x"}, "spec": spec})
+        await asyncio.sleep(0.1)
+
+    def send(self, source: str, to: str, hook: str = "", at: str = "pod/a/own", **fields: Any) -> str:
+        def place(text: str) -> str:
+            name, _, port = text.partition(":")
+            return f"{self.addresses[name]}:{port or 4000}"
+
+        fields["wanted"] = place(fields["wanted"]) if "wanted" in fields else ""
+        hook = hook or ("output" if source.startswith("own") else "input")
+        return self.networks[at].nftables.run(hook, Packet(place(source), place(to), **fields))
+
+
+@pytest.fixture(params=[FOUR, SIX], ids=["IPv4", "IPv6"])
+async def node(
+    networks: Networks, virtual_time: Clock, request: Any, monkeypatch: Any
+) -> AsyncIterator[Node]:
+    monkeypatch.setattr(connections, "HERE", networks.directory)
+    Fabric.create(networks.directory)
+    made = Node(networks, request.param)
+    await made.network.start()
+    await made.network.setup_pod("own")
+    await made.start()
+    yield made
+    await made.stop()
+
+
+async def test_ingress_is_for_the_named_clients_and_ports(node: Node) -> None:
+    assert (node.gate.has_had_policies, node.gate.admits("a", "b", "TCP", 1)) == (False, True)
+    await node.isolate("ingress", {"from": [FAR], "ports": PORTS}, {"ports": [{"port": "web"}]})
+    assert [node.send("far", f"own:{port}") for port in (79, 80, 82, 83, 53)] == [
+        "reset",
+        "accept",
+        "accept",
+        "reset",
+        "reset",
+    ]
+    assert [node.send("far", f"own:{port}", protocol="udp") for port in (53, 80)] == ["accept", "drop"]
+    assert [node.send("far2", "own:80"), node.send("beyond", "own:8080"), node.send("peer", "own:1")] == [
+        "reset",
+        "accept",
+        "accept",
+    ]
+    always = [{"interface": 1}, {"is_related": True}, {"is_reply": True}]
+    assert [node.send("far2", "own:1", **each) for each in always] == ["accept"] * 3
+    answers = [node.send("own:80", each, is_reply=True) for each in ("far", "far2")]
+    assert (answers, node.send("own", "far2:1")) == (["accept", "reset"], "accept")
+    admitted = [
+        node.gate.admits(node.addresses[each], node.addresses["own"], "TCP", 80) for each in ("far", "far2")
+    ]
+    assert (admitted, node.gate.has_had_policies) == ([True, False], True)
+
+
+async def test_egress_leaves_services_and_node_ports_to_the_proxy(node: Node) -> None:
+    await node.isolate("egress", {"to": [FAR]})
+    allowed, refused = (
+        ["far:1", "service:1", "peer:30000", "peer:32767"],
+        ["far2:1", "dns:53", "peer:29999", "peer:32768"],
+    )
+    assert [node.send("own", each) for each in allowed + refused] == ["accept"] * 4 + ["reset"] * 4
+    assert [node.send("own", f"peer:{port}", protocol="udp") for port in (29999, 30000, 32767, 32768)] == [
+        "drop",
+        "accept",
+        "accept",
+        "drop",
+    ]
+    assert node.send("own", "far2:1", interface=1) == node.send("far2", "own:1") == "accept"
+    kinds = [node.send(f"own:{kind << 8}", "far2", protocol="icmp6") for kind in (129, 130, 143, 144)]
+    assert kinds == (["drop", "accept", "accept", "drop"] if node.addresses is SIX else ["drop"] * 4)
+
+
+async def test_the_nodes_dns_counts_as_the_pods_of_kube_dns_unless_there_are_such(node: Node) -> None:
+    node.api.create(gvr.NAMESPACES, {"metadata": {"name": "kube-system", "labels": {"of": "system"}}})
+    peer = {
+        "namespaceSelector": {"matchLabels": {"of": "system"}},
+        "podSelector": {"matchLabels": {"k8s-app": "kube-dns"}},
+    }
+    await node.isolate("egress", {"to": [peer], "ports": [{"port": "dns", "protocol": "UDP"}]})
+    assert [node.send("own", "dns:53", protocol=each) for each in ("udp", "tcp")] == ["accept", "reset"]
+    server = pod("own2")
+    server["metadata"] |= {"namespace": "kube-system", "labels": {"k8s-app": "kube-dns", "more": "x"}}
+    node.api.create(gvr.PODS, server)
+    await asyncio.sleep(0.1)
+    assert node.send("own", "dns:53") == "accept"
+
+
+async def test_where_the_node_leads_connections_it_checks_their_true_servers(node: Node) -> None:
+    await node.isolate("egress", {"to": [FAR], "ports": PORTS})
+    assert node.send("own", "far2:80", "forward", "node/a", wanted="service:1") == "accept"
+    node.gate.judge_led()
+    await asyncio.sleep(0.1)
+    for hook in ("forward", "input"):
+        led = [
+            node.send("own", to, hook, "node/a", wanted="service:1")
+            for to in ("far:80", "own:1", "far:83", "far2:80")
+        ]
+        assert led == ["accept", "accept", "reset", "reset"]
+    assert [node.send("own", to, "forward", "node/a") for to in ("peer:30000", "peer:80", "far2:30000")] == [
+        "reset",
+        "accept",
+        "accept",
+    ]
+    assert node.send("own2", "far2:80", "forward", "node/a", wanted="service:1") == "accept"
+    node.api.delete(gvr.NETWORK_POLICIES, "egress", "x")
+    await asyncio.sleep(0.1)
+    assert node.networks["node/a"].nftables.tables == node.networks["pod/a/own"].nftables.tables == {}
+
+
+async def test_a_reset_is_kept_from_a_client_that_is_not_known_yet(node: Node) -> None:
+    await node.isolate("ingress")
+    tries = [
+        ("own", "own2", RST | ACK),
+        ("own", "far", RST),
+        ("own", "peer", RST),
+        ("own", "own2", ACK),
+        ("far", "own2", RST),
+    ]
+    assert [node.send(a, b, "forward", "node/a", flags=flags) for a, b, flags in tries] == [
+        "drop",
+        *["accept"] * 4,
+    ]
+    node.api.create(gvr.PODS, pod("own2"))
+    await asyncio.sleep(0.1)
+    assert node.send("own", "own2", "forward", "node/a", flags=RST) == "accept"
+
+
+async def test_rules_follow_labels_and_nothing_else(node: Node) -> None:
+    await node.isolate("ingress", {"from": [FAR | {"namespaceSelector": {"matchLabels": {"is": "good"}}}]})
+    for kind, place, metadata, outcome, changes in (
+        (gvr.NAMESPACES, ("x",), {"labels": {"is": "good"}}, "accept", 1),
+        (gvr.NAMESPACES, ("x",), {"annotations": {"a": "b"}}, "accept", 0),
+        (gvr.PODS, ("far", "x"), {"annotations": {"a": "b"}}, "accept", 0),
+        (gvr.PODS, ("far", "x"), {"labels": {}}, "reset", 1),
+    ):
+        node.changes.clear()
+        found = node.api.get(kind, *place)
+        node.api.update(kind, found | {"metadata": found["metadata"] | metadata})
+        await asyncio.sleep(0.1)
+        assert (node.send("far", "own:1"), len(node.changes)) == (outcome, changes)
+
+
+async def test_a_new_pod_has_its_rules_before_the_api_knows_its_address(node: Node) -> None:
+    await node.isolate("ingress", app="own2")
+    assert not node.marker.exists()
+    await node.network.setup_pod("own2")
+    for sandbox in ("on the host", "own2"):
+        await node.gate.pod_starts(pod("own2", has_addresses=False), sandbox)
+    assert (node.send("far", "own2:1", at="pod/a/own2"), node.marker.exists()) == ("reset", True)
+
+
+async def test_rules_outlive_an_agent_and_the_next_one_removes_what_has_no_policy(node: Node) -> None:
+    await node.isolate("ingress")
+    await node.stop()
+    node.api.delete(gvr.NETWORK_POLICIES, "ingress", "x")
+    assert node.send("far", "own:1") == "reset"
+    await node.start()
+    await asyncio.sleep(0.1)
+    assert (node.send("far", "own:1"), node.marker.exists()) == ("accept", False)
+
+
+async def test_a_refusal_is_reported_once_and_tried_again(node: Node, networks: Networks) -> None:
+    networks.refuses = lambda kind, _: errno.ENOENT if kind == 0xA06 else 0
+    await node.isolate("ingress")
+    await asyncio.sleep(10)
+    networks.refuses = lambda *_: 0
+    await asyncio.sleep(4.5)
+    assert node.problems == ["the kernel's netfilter refuses a rule of ingress: No such file or directory"]
+    assert node.send("far", "own:1") == "accept"
+    await asyncio.sleep(1)
+    assert node.send("far", "own:1") == "reset"
+
+
+async def test_the_kernel_is_told_of_connections_before_the_first_rule_only(
+    node: Node, tmp_path: Path
+) -> None:
+    (tmp_path / "tcp").write_text("0: 0100007F:0050 0200007F:1000 01")
+    await node.isolate("ingress")
+    await node.isolate("egress")
+    assert [kind for kind, *_ in node.networks["pod/a/own"].other_messages] == [0x100]
