@@ -4,7 +4,6 @@ import gc
 import os
 import time
 from collections.abc import Iterator
-from pathlib import Path
 from typing import Any
 from unittest import mock
 
@@ -29,12 +28,17 @@ def virtual_time(utc: None) -> Iterator[Any]:
 
 
 @pytest.fixture
-def sim(tmp_path: Path, virtual_time: Any, monkeypatch: pytest.MonkeyPatch) -> Iterator[Any]:
+def sim(
+    tmp_path_factory: pytest.TempPathFactory, virtual_time: Any, monkeypatch: pytest.MonkeyPatch
+) -> Iterator[Any]:
     """A machine on which `balsa up` starts a simulated cluster; see tests/cluster/simulated."""
     from tests.cluster.simulated.cluster import SimulatedCluster
 
-    thresholds = gc.get_threshold()
-    made = SimulatedCluster(tmp_path, monkeypatch, virtual_time)
+    thresholds, directory = (
+        gc.get_threshold(),
+        tmp_path_factory.mktemp("s"),
+    )  # short, for the paths of sockets
+    made = SimulatedCluster(directory, monkeypatch, virtual_time)
     yield made
     made.close()
     monkeypatch.undo()

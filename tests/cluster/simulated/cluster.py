@@ -42,6 +42,8 @@ SUPERVISOR_PID, STANDBY_PID = 5_000_000, 6_000_000
 MOST_TURNS = 200  # of the supervisor at one moment
 SMALL = "--stores 1 --apiservers 1 --schedulers 0 --controller-managers 0 --cloud-controller-managers 0"
 
+_real_waitpid = os.waitpid
+
 
 def names_in(directory: Path) -> list[str]:
     return sorted(each.name for each in directory.iterdir())
@@ -203,6 +205,8 @@ class SimulatedCluster(Servers, Network):
         return None
 
     def _waitpid(self, pid: int, options: int) -> tuple[int, int]:
+        if 0 < pid < SUPERVISOR_PID:
+            return _real_waitpid(pid, options)
         if pid != SUPERVISOR_PID:
             return self.processes.reap()
         while self._thread is not None and not options:

@@ -22,6 +22,7 @@ class VirtualTime:
     def __init__(self, patch: pytest.MonkeyPatch) -> None:
         self.elapsed_s = 0.0
         self.settle: Callable[[], object] = lambda: None  # lets others react before the clock moves on
+        self.has_real_io = False  # an idle event loop waits for it, while the clock stands still
         self._timers: list[tuple[float, int, Callable[[], object]]] = []
         self._order = itertools.count()
         self._replace(patch, "monotonic", lambda: START_S + self.elapsed_s)
@@ -58,6 +59,8 @@ class VirtualTime:
         real_select = selectors.DefaultSelector.select
 
         def select(selector, timeout=None):
+            if self.has_real_io:
+                return real_select(selector, timeout)
             if not (ready := real_select(selector, 0)) and timeout != 0:
                 self.sleep(LONGEST_S if timeout is None else timeout)
             return ready

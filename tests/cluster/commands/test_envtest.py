@@ -1,0 +1,104 @@
+"""`balsa envtest`, and what its two programs start."""
+
+import os
+import shlex
+from pathlib import Path
+
+import pytest
+
+from certs.kubeconfig import KubeConfig
+from cluster import components
+from cluster.envtest import programs
+from cluster.supervisor import fork
+from control_plane.apiserver import main as apiserver
+from store.api import main as store
+from tests.cluster.simulated.cluster import names_in
+
+
+@pytest.fixture
+def assets(sim, monkeypatch):
+    """Return the directory for some flags."""
+    monkeypatch.setenv("XDG_CACHE_HOME", str(sim.directory / "cache"))
+    monkeypatch.setenv("PATH", str(sim.directory))
+    return lambda flags: Path(sim.balsa(f"envtest {flags}").strip().replace("TMP", str(sim.directory)))
+
+
+def words_of(script):
+    return shlex.split(script.read_text().partition("*) exec ")[2].partition(' "$@"')[0])[5:]
+
+
+def test_each_choice_has_a_directory_of_its_own(sim, assets):
+    plain = assets("")
+    assert (names_in(plain), len(plain.name), assets("")) == (["etcd", "kube-apiserver"], 12, plain)
+    assert (words_of(plain / "etcd"), (plain / "etcd").stat().st_mode & 0o777) == (
+        ["etcd", "", "0", "0"],
+        0o755,
+    )
+    (sim.directory / "kubectl").touch(0o755)
+    full = assets("--scheduler --nodes 10000 --controllers '*, -garbage-collector-controller,namespace,'")
+    assert words_of(full / "kube-apiserver") == [
+        "kube-apiserver",
+        "*,-garbage-collector,namespace",
+        "1",
+        "10000",
+    ]
+    assert (full / "kubectl").readlink() == sim.directory / "kubectl"
+
+
+@pytest.mark.parametrize("flags", ["--nodes 10001", "--nodes x", "--controllers nothing"])
+def test_wrong_flags(sim, flags):
+    assert sim.balsa(f"envtest {flags}").endswith("exit 2\n")
+
+
+def test_alone_they_pass_their_flags_on(monkeypatch):
+    monkeypatch.setattr(store, "main", list)
+    monkeypatch.setattr(apiserver, "main", list)
+    assert programs.main(["etcd", "", "0", "0", "--a", "--unsafe-no-fsync=true"]) == ["--a"]
+    assert programs.main(["kube-apiserver", "", "0", "0", "--a"]) == ["--enable-add-ons=false", "--a"]
+
+
+@pytest.mark.parametrize(
+    ("extras", "address", "server", "expected"),
+    [
+        (
+            "job 0 0",
+            "0.0.0.0",
+            "https://127.0.0.1:7000",
+            {"controller-manager": "--service-account-private-key-file="},
+        ),
+        (
+            " 1 2",
+            "::",
+            "https://[::1]:7000",
+            {"scheduler": "--secure-port=0", "hollow-node": "--secure-port=0"},
+        ),
+    ],
+)
+def test_the_extras_are_administrators_and_end_with_the_api_server(
+    tmp_path, monkeypatch, extras, address, server, expected
+):
+    def start(name, flags, *_, title):
+        started[name] = flags[-1]
+        configs.append(KubeConfig.load(flags[0].partition("=")[2]))
+        return 5_000_000 + len(started)
+
+    def serve(flags):
+        return Path(flags[-1].removeprefix("--token-auth-file=")).read_text().splitlines()
+
+    started, configs, ended = {}, [], []
+    monkeypatch.setattr(fork, "start", start)
+    monkeypatch.setattr(components, "load", lambda _: None)
+    monkeypatch.setattr(apiserver, "main", serve)
+    monkeypatch.setattr(os, "kill", lambda pid, _: ended.append(pid))
+    monkeypatch.setattr(os, "waitpid", lambda *_: None)
+    (tmp_path / "tokens").write_text("theirs,jane,1\n")
+    flags = [
+        f"--cert-dir={tmp_path}",
+        f"--token-auth-file={tmp_path}/tokens",
+        "--etcd-servers=http://127.0.0.1:1",
+    ]
+    tokens = programs.main(
+        ["kube-apiserver", *extras.split(" "), *flags, f"--bind-address={address}", "--secure-port=7000"]
+    )
+    assert tokens == [f"{configs[0].token},balsa:envtest,balsa:envtest,system:masters", "theirs,jane,1"]
+    assert (configs[0].server, started, len(ended)) == (server, expected, len(expected))

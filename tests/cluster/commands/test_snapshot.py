@@ -1,0 +1,85 @@
+"""What `balsa snapshot` and `balsa restore` say, and the protocol of `--listen`."""
+
+import asyncio
+import io
+import json
+import sys
+
+import pytest
+
+from cluster.snapshots.informers import Informers
+from cluster.state import unfinished_restore
+from store.client.errors import StoreError
+from tests.cluster.simulated.cluster import SMALL
+from tests.store.in_memory import MemoryStore
+from tests.tables import text
+
+
+def config_map(name):
+    value = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name, "uid": name}}
+    return {f"/registry/configmaps/default/{name}": json.dumps(value)}
+
+
+@pytest.fixture
+def store(sim, monkeypatch):
+    monkeypatch.setattr(Informers, "reach", lambda *_: asyncio.sleep(0))
+    (made := MemoryStore(monkeypatch)).put(config_map("a"))
+    sim.up(f"{SMALL} --nodes 0")
+    return made
+
+
+def test_snapshots_by_name(sim, store):
+    assert sim.session("restore", "snapshot", "snapshot clean", "snapshot a/b", "restore dirty") == text("""
+        $ restore
+        2> balsa: there is no snapshot 'default'; `balsa snapshot` makes one
+        exit 1
+        $ snapshot
+        recorded the state of 1 objects; `balsa restore` brings it back
+        $ snapshot clean
+        recorded the state of 1 objects; `balsa restore clean` brings it back
+        $ snapshot a/b
+        2> balsa: 'a/b' cannot be the name of a snapshot; use letters, digits, dots and dashes
+        exit 1
+        $ restore dirty
+        2> balsa: there is no snapshot 'dirty'; there are: clean, default
+        exit 1
+    """)
+    store.put(config_map("b"))
+    assert sim.balsa("restore clean") == "brought back 1 objects; 1 are as they were\n"
+    assert store.values() == config_map("a")
+    assert [each[2] for each in sim.processes.signals] == ["SIGSTOP", "SIGCONT"]
+    store.refusals[b"/registry/"] = StoreError("no leader")
+    assert sim.balsa("snapshot") == text("""
+        2> balsa: the store does not answer: no leader
+        exit 1
+    """)
+
+
+def test_a_mixture_is_not_recorded_over_its_source(sim, store):
+    unfinished_restore.mark(sim.home, "default")
+    assert sim.balsa("snapshot").startswith("2> balsa: this would replace the only whole copy")
+    assert [each[:12] for each in sim.balsa("snapshot other").splitlines()] == [
+        "2> warning: ",
+        "recorded the",
+    ]
+
+
+def test_listening(sim, store, monkeypatch):
+    def listen(*lines):
+        given = io.BufferedReader(io.BytesIO("".join(f"{each}\n" for each in lines).encode()))
+        monkeypatch.setattr(sys, "stdin", io.TextIOWrapper(given))
+        return sim.balsa("snapshot --listen")
+
+    assert listen() == ""
+    assert listen("snapshot a", "restore a 1", "restore b 1", "restore a") == text("""
+        {"objects":1}
+        {"objects":0}
+        {"error":"there is no snapshot 'b'"}
+        {"error":"expected: snapshot NAME, or restore NAME SECONDS"}
+    """)
+    many = [f"snapshot {each}" for each in (0, 1, 0, *range(2, 17))]
+    assert listen(*many, "restore 0 0", "restore 1 0", "restore 2 0").splitlines()[-3:] == [
+        '{"objects":0}',
+        '{"error":"there is no snapshot \'1\'"}',
+        '{"objects":0}',
+    ]

@@ -1,0 +1,167 @@
+"""`balsa why` from the API to its answer. tests/cluster/why has the explanations themselves."""
+
+import json
+
+import pytest
+
+from cluster.why import fetch
+from tests.cluster.simulated.cluster import SMALL
+from tests.tables import text
+
+OWNER = {"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "web"}
+
+
+@pytest.fixture
+def cluster(sim):
+    sim.up(f"{SMALL} --nodes 1")
+    for name in ("default", "shop"):
+        sim.put("namespaces", name, status={"phase": "Active"})
+    return sim
+
+
+def test_known_kinds(cluster, monkeypatch):
+    monkeypatch.setattr(fetch, "PAGE", 1)
+    for name in "ab":
+        cluster.put("pods", name, "shop", spec={"containers": []}, status={"phase": "Pending"})
+    cluster.put("services", "web", "shop", spec={"selector": {"app": "web"}, "ports": [{"port": 80}]})
+    output = cluster.session(
+        "why pod", "why pod/b", "why pod/b -n none", "why pod b -n shop", "why svc/web -n shop", "why ns/shop"
+    )
+    assert output == (
+        "$ why pod\n"
+        "2> balsa: name the object as KIND/NAME, such as deployment/web\n"
+        "exit 1\n"
+        "$ why pod/b\n"
+        "2> balsa: there is no pod 'b' in the namespace default; there is one in another "
+        "namespace: -n shop\n"
+        "exit 1\n"
+        "$ why pod/b -n none\n"
+        "2> balsa: there is no pod 'b' in the namespace none, which does not exist; there is one "
+        "in another namespace: -n shop\n"
+        "exit 1\n"
+        "$ why pod b -n shop\n"
+        "pod/b waits for the scheduler to look at it\n"
+        "\n"
+        "next:\n"
+        "  try again in a moment\n"
+        "exit 1\n"
+        "$ why svc/web -n shop\n"
+        "service/web selects app=web: no pod has that\n"
+        "\n"
+        "next:\n"
+        "  give the pods the labels app=web, or correct the selector\n"
+        "exit 1\n"
+        "$ why ns/shop\n"
+        "namespace/shop is active, and some objects in it have problems\n"
+        "└─ pod/a waits for the scheduler to look at it\n"
+        "      and 1 more like it\n"
+        "└─ service/web selects app=web: no pod has that\n"
+        "\n"
+        "next:\n"
+        "  try again in a moment\n"
+        "  give the pods the labels app=web, or correct the selector\n"
+        "exit 1\n"
+    )
+
+
+def test_the_processes_are_part_of_the_answer(cluster):
+    assert cluster.balsa("why node/node-1") == text("""
+        node/node-1 has been ready for an unknown time
+           0 pods of 0
+    """)
+    cluster.balsa("pause node-1")
+    cluster.answers["GET /api/v1/namespaces/default/events"] = (
+        403,
+        {"kind": "Status", "code": 403, "message": "no"},
+    )
+    assert cluster.balsa("why node/node-1") == text("""
+        node/node-1 does not answer
+        └─ process/node-1 is paused
+        (could not be seen: no)
+
+        next:
+          balsa resume node-1
+        exit 1
+    """)
+    document = json.JSONDecoder().raw_decode(cluster.balsa("why node/node-1 -o json"))[0]
+    assert document["healthy"] is False
+
+
+def test_other_kinds(cluster):
+    uid = cluster.put("apps/v1/replicasets", "web", spec={})["metadata"]["uid"]
+    cluster.put("configmaps", "owned", metadata={"ownerReferences": [OWNER | {"uid": uid}]})
+    owners = [
+        OWNER | {"uid": "earlier"},
+        OWNER | {"uid": "x", "name": "gone"},
+        OWNER | {"uid": "y", "kind": "Shop"},
+    ]
+    cluster.put("configmaps", "orphan", metadata={"ownerReferences": owners})
+    cluster.put("rbac.authorization.k8s.io/v1/clusterroles", "view")
+    output = cluster.session(
+        "why cm/owned",
+        "why configmap/orphan",
+        "why cm/owned -n shop",
+        "why clusterroles.rbac.authorization.k8s.io/view",
+        "why clusterrole/edit",
+        "why shop/a",
+    )
+    assert output == (
+        "$ why cm/owned\n"
+        "configmap/owned exists, and reports no problem\n"
+        "   it belongs to replicaset/web\n"
+        "$ why configmap/orphan\n"
+        "configmap/orphan has lost its owners, so the garbage collector deletes it\n"
+        "   it belongs to replicaset/web, which does not exist any more\n"
+        "   it belongs to replicaset/gone, which does not exist any more\n"
+        "   it belongs to shop/web, which does not exist any more\n"
+        "\n"
+        "next:\n"
+        "  correct its ownerReferences\n"
+        "exit 1\n"
+        "$ why cm/owned -n shop\n"
+        "2> balsa: there is no configmap 'owned' in the namespace shop; there is one in another "
+        "namespace: -n default\n"
+        "exit 1\n"
+        "$ why clusterroles.rbac.authorization.k8s.io/view\n"
+        "clusterrole/view exists, and reports no problem\n"
+        "$ why clusterrole/edit\n"
+        "2> balsa: there is no clusterrole 'edit'\n"
+        "exit 1\n"
+        "$ why shop/a\n"
+        "2> balsa: the cluster has no kind 'shop'\n"
+        "exit 1\n"
+    )
+    cluster.answers["GET /apis/apps/v1"] = (503, {"message": "it is down"})
+    assert cluster.session("why shop/a", "why shop.example.com/a", "why cm/orphan") == text("""
+        $ why shop/a
+        2> balsa: the cluster has no kind 'shop', unless in apps/v1, which cannot be asked: it is down
+        exit 1
+        $ why shop.example.com/a
+        2> balsa: the cluster has no kind 'shop.example.com'
+        exit 1
+        $ why cm/orphan
+        configmap/orphan exists, and reports no problem
+           it belongs to replicaset/web
+           it belongs to replicaset/gone
+           it belongs to shop/web
+    """)
+
+
+def test_a_past_state_has_no_processes(cluster, monkeypatch):
+    cluster.balsa("pause node-1")
+    monkeypatch.setenv("KUBECONFIG", str(cluster.home.admin))
+    monkeypatch.setenv("BALSA_AT", "12,1800000100000")
+    cluster.put("pods", "a", spec={"containers": []}, status={"phase": "Pending"})
+    assert cluster.session("why node/node-1", "why pod/a") == text("""
+        $ why node/node-1
+        2> as of 2027-01-15 08:01:40:
+        node/node-1 has been ready for an unknown time
+           0 pods of 0
+        $ why pod/a
+        2> as of 2027-01-15 08:01:40:
+        pod/a waits for the scheduler to look at it
+
+        next:
+          try again in a moment
+        exit 1
+    """)

@@ -1,0 +1,166 @@
+"""A cluster on an existing etcd, and its moves there and back. The stores are in memory."""
+
+import asyncio
+from types import SimpleNamespace
+
+import pytest
+
+from cluster import health
+from cluster.commands.doctor import checks
+from cluster.lifecycle import store_move
+from cluster.store_access import StoreAccess
+from cluster.supervisor import fork
+from store.client import StoreClient
+from store.client.errors import StoreError
+from tests.cluster.simulated.cluster import SMALL, names_in
+from tests.store.in_memory import MemoryStore, status
+from tests.tables import text
+
+ETCD = "--etcd-servers http://127.0.0.1:1,http://127.0.0.1:2"
+OBJECTS = {f"/registry/pods/default/{each}": str(each) for each in range(5)}
+
+
+@pytest.fixture
+def stores(sim, monkeypatch):
+    """`etcd` has two members, of which those in `answers` answer."""
+    made = SimpleNamespace(
+        own=MemoryStore(monkeypatch), etcd=MemoryStore(monkeypatch), answers={1: 200, 2: 200}
+    )
+    at_port = sim.at_port
+
+    def client(access, timeout_s=0):
+        found = StoreClient(["http://127.0.0.1:1"])
+        store = made.etcd if access.servers.startswith("http:") else made.own
+        found._transport._route = lambda operation, needs_leader: store._operate(operation)
+        return found
+
+    def answer(port, *rest):
+        if port > 2:
+            return at_port(port, *rest)
+        if port not in made.answers:
+            raise ConnectionRefusedError(111, "Connection refused")
+        return SimpleNamespace(status=made.answers[port], body=b"{}")
+
+    made.etcd.statuses |= {
+        "http://127.0.0.1:1": status(leader=1, member_id=1),
+        "http://127.0.0.1:2": StoreError("down"),
+    }
+    sim.at_port = answer
+    monkeypatch.setattr(StoreAccess, "client", client)
+    monkeypatch.setattr(fork, "start", lambda *_, **__: 5_000_099)
+    monkeypatch.setattr(sim.processes, "kill", _ignoring(5_000_099, sim.processes.kill))
+    return made
+
+
+def _ignoring(pid, kill):
+    return lambda to, number: None if to == pid else kill(to, number)
+
+
+def test_a_cluster_on_an_etcd(sim, stores):
+    sim.up(f"{SMALL.removeprefix('--stores 1')} --nodes 0 {ETCD}")
+    assert sim.processes.names() == ["apiserver-1"]
+    assert [each for each in sim.balsa("status").splitlines() if each.startswith("etcd")] == [
+        "etcd: http://127.0.0.1:1 is leader, version 3.6.0",
+        "etcd: http://127.0.0.1:2 does not answer: down",
+    ]
+    assert [list(each.lines()) for each in checks._etcd(sim.home)] == [
+        [
+            "! etcd      1 of 2 endpoints answer; the prefix is /registry",
+            "            http://127.0.0.1:2 does not answer: down",
+        ]
+    ]
+    assert sim.session(
+        "kill store", "chaos inject slow-disk store", "up --stores 3", "up --reset etcd-servers"
+    ) == (
+        "$ kill store\n"
+        "2> balsa: this cluster runs on an existing etcd, whose members Balsa neither starts nor "
+        "disturbs\n"
+        "exit 1\n"
+        "$ chaos inject slow-disk store\n"
+        "2> balsa: slow-disk cannot strike the store: this cluster runs on an existing etcd, whose "
+        "members Balsa neither starts nor disturbs\n"
+        "exit 2\n"
+        "$ up --stores 3\n"
+        "2> balsa: --stores: no member of Balsa's store runs on an existing etcd; `etcdctl member` "
+        "changes its members; nothing was changed\n"
+        "exit 1\n"
+        "$ up --reset etcd-servers\n"
+        "2> balsa: this cluster's objects are in http://127.0.0.1:1,http://127.0.0.1:2, and "
+        "nothing was changed; add --move-data to stop the cluster and copy them\n"
+        "exit 1\n"
+    )
+    stores.answers = {2: 503}
+    assert health.trouble(sim.home) == (
+        "The etcd cannot answer: http://127.0.0.1:1: Connection refused; http://127.0.0.1:2 has no "
+        "leader, or is unhealthy."
+    )
+    stores.answers = {2: 200}
+    assert health.trouble(sim.home) == ""
+    assert sim.balsa("down --delete") == (
+        "stopped the cluster in HOME\n"
+        "deleted the cluster in HOME\n"
+        "its objects stay in the etcd at http://127.0.0.1:1,http://127.0.0.1:2; this deletes them: "
+        "etcdctl del --prefix /registry/; etcdctl del --prefix /registry.balsa_\n"
+    )
+
+
+def test_a_first_start_that_fails_frees_the_prefix(sim, stores):
+    sim.processes.crashing["apiserver"] = "it fails"
+    assert "cannot start" in sim.balsa(f"up {ETCD}")
+    assert stores.etcd.values() == {}
+
+
+def test_a_move_there_and_back(sim, stores, monkeypatch):
+    monkeypatch.setattr(store_move, "PAGE", 2)
+    assert sim.balsa(f"up --move-data {ETCD}") == text("""
+        2> balsa: --move-data: there is no cluster in HOME
+        exit 1
+    """)
+    sim.up(f"{SMALL} --nodes 0")
+    stores.own.put(OBJECTS | {"/registry/masterleases/a": "", "/other": ""})
+    assert sim.balsa("up --move-data") == text("""
+        2> balsa: --move-data: the cluster is in this store already; nothing was changed
+        exit 1
+    """)
+    assert (
+        sim.balsa(f"up --move-data {ETCD}").partition("starting")[0]
+        == "  ✓ 5 keys moved to http://127.0.0.1:1,http://127.0.0.1:2   0.5 s\n"
+    )
+    assert {key: value for key, value in stores.etcd.values().items() if "balsa_owner" not in key} == OBJECTS
+    assert stores.etcd.store.revision > stores.own.store.revision
+
+    stores.etcd.put({"/registry/pods/default/0": "changed"})
+    stores.own.put({"/registry/pods/default/stale": ""})
+    monkeypatch.setattr(store_move, "MAX_RAISE", 0)
+    assert sim.balsa("up --move-data --reset etcd-servers").partition("starting")[0] == (
+        "  ✓ 5 keys moved to the store in HOME/store   0.3 s\n"
+        "  ! the etcd's revision is 3 below the previous one, so resourceVersions have fallen; "
+        "clients list again when they reconnect, but restart any that is suspended or cut off for "
+        "long\n"
+        "the previous data stay in the etcd; this deletes them: etcdctl del --prefix /registry/; "
+        "etcdctl del --prefix /registry.balsa_\n"
+    )
+    assert stores.own.values() == OBJECTS | {"/registry/pods/default/0": "changed", "/other": ""}
+    assert names_in(sim.home.stores) == ["store-1", "store-1.former"]
+
+
+def test_a_move_that_fails_leaves_the_cluster_where_it_was(sim, stores):
+    sim.up(f"{SMALL} --nodes 0")
+    stores.own.refusals[b"/registry/"] = StoreError("no leader")
+    assert sim.balsa(f"up --move-data {ETCD}") == text("""
+        2> balsa: the move failed, and the cluster stays where it was: no leader
+        exit 1
+    """)
+    assert (sim.spec.etcd_servers, sim.home.is_running()) == ("", False)
+
+
+def test_keys_with_leases_get_new_ones_with_the_time_that_is_left():
+    def returning(value):
+        return asyncio.sleep(0, SimpleNamespace(ttl_s=value, id=value))
+
+    written = []
+    old = SimpleNamespace(lease_time_to_live=lambda lease: returning({1: 1, 2: 0, 3: -1, 4: 500}[lease]))
+    new = SimpleNamespace(lease_grant=returning, txn=lambda success: returning(written.extend(success)))
+    keys = [SimpleNamespace(key=b"%d" % lease, value=b"", lease=lease) for lease in range(5)]
+    assert asyncio.run(store_move._write(old, new, keys, {0: 0})) == 3
+    assert [(each.key, each.lease) for each in written] == [(b"0", 0), (b"1", 61), (b"4", 560)]
