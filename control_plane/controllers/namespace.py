@@ -82,7 +82,9 @@ class NamespaceController(Controller):
         # Deleting again takes away the garbage collector's finalizers, and does nothing else.
         if present := [each for each in objects if meta.finalizers(each) or not meta.is_deleting(each)]:
             if "deletecollection" in served.verbs:
-                await self.client.delete_collection(served.gvr, namespace, propagation="Background")
+                await self.client.without_answers().delete_collection(
+                    served.gvr, namespace, propagation="Background"
+                )
             else:
                 for each in present:
                     await self.client.delete(

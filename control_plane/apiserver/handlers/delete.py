@@ -12,11 +12,11 @@ from typing import Any
 from control_plane.api import errors, meta
 from control_plane.api.copying import copied
 from control_plane.api.errors import StatusError
-from control_plane.apiserver import conversion, hooks, rules
+from control_plane.apiserver import hooks, rules
 from control_plane.apiserver.admission.interface import Operation
 from control_plane.apiserver.core import Context
 from control_plane.apiserver.handlers import body, lifecycle, respond, write
-from control_plane.apiserver.handlers.list import as_item, list_kind, page_of, selection_of
+from control_plane.apiserver.handlers.list import answer, page_of, selection_of
 from control_plane.apiserver.handlers.options import (
     DeleteOptions,
     check_list,
@@ -24,7 +24,7 @@ from control_plane.apiserver.handlers.options import (
     list_options,
 )
 from control_plane.apiserver.messages import Response
-from control_plane.apiserver.storage import codec
+from control_plane.apiserver.negotiation import negotiate
 from control_plane.apiserver.storage.objects import Stored
 
 COLLECTION_WORKERS = 8
@@ -162,26 +162,21 @@ async def delete_collection(ctx: Context) -> Response:
     listing = replace(list_options(ctx.request), limit=0, continue_token="")
     check_list(listing, watch=False)
     page = await page_of(ctx, listing, selection_of(ctx, listing))
-    found = [codec.decode(raw) for raw in page.raws]
-    gate = asyncio.Semaphore(COLLECTION_WORKERS)
-    await asyncio.gather(*(_delete_one(ctx, obj, options, gate) for obj in found))
-    items = [as_item(ctx, conversion.to_version(obj, ctx.resource)) for obj in found]
-    whole = {
-        "kind": list_kind(ctx),
-        "apiVersion": ctx.resource.api_version,
-        "metadata": {"resourceVersion": str(page.revision)},
-        "items": items,
-    }
-    return respond.plain_object(ctx, whole)
+    items = iter(page.items)
+
+    async def work() -> None:
+        for item in items:
+            await _delete_one(ctx, item, options)
+
+    await asyncio.gather(*(work() for _ in range(COLLECTION_WORKERS)))
+    target = negotiate(ctx.request.headers.get("Accept", ""), offer_transforms=False)
+    return await answer(ctx, target, page, listing)
 
 
-async def _delete_one(ctx: Context, obj: Object, options: DeleteOptions, gate: asyncio.Semaphore) -> None:
-    metadata = obj["metadata"]
-    info = ctx.info.but(name=metadata["name"], namespace=metadata.get("namespace", ""))
-    single = replace(ctx, info=info)
-    async with gate:
-        try:
-            await delete_object(single, options)
-        except StatusError as error:
-            if not errors.is_not_found(error):
-                raise
+async def _delete_one(ctx: Context, item: str, options: DeleteOptions) -> None:
+    namespace, _, name = item.rpartition("/")
+    try:
+        await delete_object(replace(ctx, info=ctx.info.but(name=name, namespace=namespace)), options)
+    except StatusError as error:
+        if not errors.is_not_found(error):
+            raise

@@ -68,7 +68,7 @@ async def list_(ctx: Context) -> Response:
     check_list(options, watch=False)
     chosen = selection_of(ctx, options)
     page = await page_of(ctx, options, chosen)
-    return await _answer(ctx, target, page, options)
+    return await answer(ctx, target, page, options)
 
 
 def selection_of(ctx: Context, options: ListOptions) -> Selection:
@@ -190,7 +190,7 @@ async def _as_asked(ctx: Context, found: list[tuple[str, bytes, int]]) -> list[t
     return [(item, entry) for (item, _, _), entry in zip(found, shown, strict=True)]
 
 
-async def _answer(ctx: Context, target: Target, page: Page, options: ListOptions) -> Response:
+async def answer(ctx: Context, target: Target, page: Page, options: ListOptions) -> Response:
     head = {"kind": list_kind(ctx), "apiVersion": ctx.resource.api_version, "metadata": page.metadata()}
     if cached := respond.cache_codec(ctx, target):
         return _of_parts(ctx, await cached.cached_list(ctx, head, page.items, page.raws), cached.media_type)
