@@ -32,6 +32,7 @@ from node.proxy.userspace import Userspace
 from store.component import logs
 
 SYNC_DELAY_S = 0.01
+REST_FACTOR, MIN_REST_S, MAX_REST_S = 9, 0.05, 1.0  # kube-proxy's minSyncPeriod is a second too
 RETRY_S = 2.0
 PORT_TAKEN = "FailedToListenOnHost"
 BY_SERVICE = "service"
@@ -248,10 +249,14 @@ class ServiceProxy:
                     await self._wake.wait()
             await asyncio.sleep(SYNC_DELAY_S)
             self._wake.clear()
+            began_s = time.thread_time()
             try:
                 await self.sync()
             except Exception:
                 log.exception("sync failed")
+            # A sync goes through all services. With thousands, the rest keeps it to a tenth of a core.
+            if (rest_s := min(REST_FACTOR * (time.thread_time() - began_s), MAX_REST_S)) > MIN_REST_S:
+                await asyncio.sleep(rest_s)
 
     async def sync(self) -> None:
         began_s, triggers, self._triggers = time.time(), self._triggers, {}
