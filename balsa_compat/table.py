@@ -354,6 +354,7 @@ NAMES = {
     "control_plane.controllers.service_backends": {"affected_services": "balsa_compat.unused_control_plane"},
     "control_plane.controllers.taint_eviction": {"tolerates": "balsa_compat.api"},
     "control_plane.controllers.volumes.expander": {"wants_more": "control_plane.controllers.volumes.claims"},
+    "control_plane.journal.samples": {"*": "store.component.dictionary"},
     "control_plane.scheduler.cache": {
         "Cache.finish_binding": "balsa_compat.api",
         "Cache.expire": "balsa_compat.api",

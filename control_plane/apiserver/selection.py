@@ -6,6 +6,7 @@ that it is a lookup and no scan.
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import dataclass, replace
 
 from control_plane.api import errors, selectors
@@ -13,8 +14,10 @@ from control_plane.api.registry import Resource
 from control_plane.api.selectors import FieldRequirement, FieldSelector, LabelSelector
 from control_plane.api.strategy import unsupported_field
 from control_plane.apiserver.core import Context
+from control_plane.apiserver.watch_cache.cache import ResourceCache
 from control_plane.apiserver.watch_cache.entry import Entry, FieldsOf
 from control_plane.apiserver.watch_cache.fields import Fields
+from control_plane.apiserver.watch_cache.topics import NODE_NAME
 
 # events.k8s.io names the fields otherwise than core, in whose form events are stored.
 _STORED_NAMES = {"reportingController": "reportingComponent"}
@@ -43,6 +46,17 @@ class Selection:
     def all(self) -> bool:
         """Whether there is nothing to look at inside the objects."""
         return self.labels.empty and self.fields.empty
+
+    def candidates(
+        self, cache: ResourceCache, start: str = "", is_custom: bool = False
+    ) -> Iterable[tuple[str, Entry]]:
+        """Return items and entries in key order, from `start` on, among which all selected ones are."""
+        if self.item:
+            entry = cache.get(self.item) if self.item >= start else None
+            return [(self.item, entry)] if entry is not None else []
+        if not is_custom and (node := self.fields.required_value(NODE_NAME)):
+            return cache.entries_on(node, self.fields_of, self.prefix, start)
+        return cache.entries(self.prefix, start)
 
     def covers(self, item: str) -> bool:
         return item == self.item if self.item else item.startswith(self.prefix)

@@ -14,7 +14,7 @@ since. Else the store reads at the revision. What the store was compacted past i
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from itertools import islice
 from typing import Any
@@ -131,10 +131,7 @@ async def _at(ctx: Context, options: ListOptions, chosen: Selection, revision: i
 
 async def _from_cache(ctx: Context, limit: int, chosen: Selection, revision: int, start: str) -> Page:
     cache, resource = ctx.cache, ctx.resource
-    there: Iterable[tuple[str, Entry]] = cache.entries(chosen.prefix, start)
-    if chosen.item:
-        entry = cache.get(chosen.item) if chosen.item >= start else None
-        there = [(chosen.item, entry)] if entry is not None else []
+    there = chosen.candidates(cache, start, resource.custom)
     if not chosen.all:
         if resource.custom:
             items = list(there)

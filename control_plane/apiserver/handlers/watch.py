@@ -34,8 +34,9 @@ from control_plane.apiserver.messages import Response, Write
 from control_plane.apiserver.negotiation import Target
 from control_plane.apiserver.selection import Selection
 from control_plane.apiserver.storage import codec
-from control_plane.apiserver.watch_cache.cache import NODE_NAME, Lagged, TooOld
+from control_plane.apiserver.watch_cache.cache import Lagged, TooOld
 from control_plane.apiserver.watch_cache.entry import ADDED, DELETED, MODIFIED, Change, Entry
+from control_plane.apiserver.watch_cache.topics import NODE_NAME
 from store.component.ticks import until_tick
 
 BATCH_CHANGES = 256
@@ -104,7 +105,7 @@ async def _start(ctx: Context, options: ListOptions, version: int, chosen: Selec
         raise errors.expired(f"resource version {version} is ahead of the store ({current})")
     if wants_state:
         position, revision = cache.end, core.feed.revision
-        there = [(item, entry) for item, entry in cache.entries(chosen.prefix) if chosen.covers(item)]
+        there = list(chosen.candidates(cache, is_custom=ctx.resource.custom))
         shown = await conversion.working_entries(ctx.resource, [entry for _, entry in there])
         entries = zip((item for item, _ in there), shown, strict=True)
         return Start(position, [pair for pair in entries if chosen.matches(pair[1])], revision)
@@ -256,10 +257,11 @@ def _on_a_tick(now: float, after_s: float) -> float:
 
 def _topic(ctx: Context, chosen: Selection) -> Hashable:
     """The narrowest one that holds the selection."""
-    node = chosen.fields.required_value(NODE_NAME)
-    if node and not chosen.item and not ctx.resource.custom:
+    if chosen.item or ctx.resource.custom:  # a conversion may change labels
+        return chosen.item or chosen.prefix
+    if node := chosen.fields.required_value(NODE_NAME):
         return ctx.cache.node_topic(node, chosen.fields_of)
-    return chosen.item or chosen.prefix
+    return ctx.cache.topics.of_labels(chosen.prefix, chosen.labels, chosen.fields_of)
 
 
 def _seen_as(chosen: Selection, change: Change) -> str:

@@ -11,13 +11,13 @@ import time
 from bisect import bisect_right
 from collections import deque
 from collections.abc import Callable, Coroutine, Hashable, Iterator
-from contextlib import suppress
 from typing import Any
 
 from sortedcontainers import SortedDict
 
 from control_plane.apiserver.watch_cache.entry import Change, Entry, FieldsOf, Normal, NormalizedEntry
 from control_plane.apiserver.watch_cache.messages import Messages
+from control_plane.apiserver.watch_cache.topics import Topics
 from control_plane.apiserver.watch_cache.waiters import EVERYTHING, Waiters
 
 HISTORY_MAX_CHANGES = 16384  # a client that lists ten thousand objects must find its place when it has them
@@ -26,7 +26,6 @@ HISTORY_MAX_AGE_S = 120.0  # of what there is beyond the least; kube-apiserver k
 AGE_STEP_S = 20.0
 HISTORY_MIN_CHANGES = 128
 DECODED_MAX_BYTES = 1024 * 1024  # of JSON; about five times as much as dicts
-NODE_NAME = "spec.nodeName"
 
 Object = dict[str, Any]
 
@@ -56,7 +55,7 @@ class ResourceCache:
         self._first = 0  # the position of _history[0]
         self._history_bytes = 0
         self._waiters = Waiters(lambda: self.end)
-        self._fields_of: FieldsOf | None = None  # once somebody watches the objects of one node
+        self.topics = Topics()
         self.last_batch: tuple[Hashable, int, bytes] = (
             None,
             0,
@@ -90,6 +89,11 @@ class ResourceCache:
             if not item.startswith(prefix):
                 return
             yield item, entries[item]
+
+    def entries_on(self, node: str, fields_of: FieldsOf, prefix: str, start: str) -> list[tuple[str, Entry]]:
+        """Return those of `entries` that are on a node."""
+        items = self.topics.items_on(node, fields_of, self._entries)
+        return [(item, self._entries[item]) for item in items if item.startswith(prefix) and item >= start]
 
     def count(self, prefix: str = "", start: str = "") -> int:
         """How many items there are under `prefix` from `start` on."""
@@ -153,23 +157,16 @@ class ResourceCache:
         return self._history[at : at + limit]
 
     def wait(self, timeout_s: float, topic: Hashable = EVERYTHING) -> Coroutine[None, None, int]:
-        """Until there are new changes of an item, a prefix or a `node_topic`, or the time is up. Returns the
-        position at which a reader of that topic goes on."""
+        """Until there are new changes of a topic, or the time is up. Returns the position at which a reader of
+        that topic goes on."""
+        self.topics.expect(topic)
         return self._waiters.wait(timeout_s, topic)
 
     def node_topic(self, node: str, fields_of: FieldsOf) -> Hashable:
-        self._fields_of = fields_of
-        return (node,)
+        return self.topics.of_node(node, fields_of)
 
     def wake_all(self) -> None:
         self._waiters.wake_all()
-
-    def _topics(self, change: Change) -> Iterator[Hashable]:
-        yield from (EVERYTHING, change.item, change.item[: change.item.find("/") + 1])
-        if self._fields_of is not None:
-            for entry in filter(None, (change.entry, change.previous)):
-                with suppress(ValueError):  # bytes that are no JSON must not stop the feed
-                    yield (entry.selectable(self._fields_of)[1].get(NODE_NAME),)
 
     # --- writing: only the feed does
 
@@ -187,9 +184,10 @@ class ResourceCache:
             self._entries[item] = entry
         self.changed_at = revision
         self._messages.forget(item)
+        self.topics.moved(item, previous, entry)
         change = Change(item, revision, entry, previous)
         if self._waiters.by_topic:
-            self._waiters.changed(self._topics(change), self.end)
+            self._waiters.changed(self.topics.of_change(change), self.end)
         self._history.append(change)
         self._history_bytes += change.size_bytes()
         if len(self._history) > HISTORY_MAX_CHANGES or self._history_bytes > HISTORY_MAX_BYTES:
@@ -202,6 +200,7 @@ class ResourceCache:
     def tidy(self) -> None:
         """Call now and then: free what a cache that has come to rest still holds."""
         self._forget_old()
+        self.topics.expect_only(self._waiters.by_topic)
         self.last_batch = (None, 0, b"")
         if len(self._entries) < self._most_entries // 4:  # a dict never shrinks
             self._entries, self._most_entries = SortedDict(self._entries), 0
@@ -211,6 +210,7 @@ class ResourceCache:
         """Replace all of it; every watcher is cut, since the changes between are not known."""
         self.wake_all()
         self._entries = SortedDict(entries)
+        self.topics.forget_items()
         self._first = self.end + 1
         self._history = []
         self._history_bytes = 0

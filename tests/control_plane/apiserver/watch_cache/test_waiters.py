@@ -8,8 +8,9 @@ from itertools import count
 import pytest
 
 from control_plane.apiserver.watch_cache import waiters
-from control_plane.apiserver.watch_cache.cache import NODE_NAME, Lagged, ResourceCache
+from control_plane.apiserver.watch_cache.cache import Lagged, ResourceCache
 from control_plane.apiserver.watch_cache.entry import Entry
+from control_plane.apiserver.watch_cache.topics import NODE_NAME
 
 CHANGES = 20
 

@@ -1,0 +1,95 @@
+"""Which watchers a change concerns, and which objects are on a node, both without asking each of them. Pure.
+
+A topic is an item, a prefix, everything, a node, or the values of some labels. It may be wider than a selection.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Hashable, Iterable, Iterator, Mapping
+from typing import NamedTuple
+
+from control_plane.api.selectors import LabelSelector
+from control_plane.apiserver.watch_cache.entry import Change, Entry, FieldsOf
+from control_plane.apiserver.watch_cache.waiters import EVERYTHING
+
+NODE_NAME = "spec.nodeName"
+
+_Selectable = tuple[Mapping[str, str], Mapping[str, str]]
+
+
+class LabelTopic(NamedTuple):
+    prefix: str
+    keys: tuple[str, ...]
+    values: tuple[str, ...]
+
+
+class Topics:
+    def __init__(self) -> None:
+        self._fields_of: FieldsOf | None = None
+        self._has_node_topics = False
+        self._label_keys: dict[str, set[tuple[str, ...]]] = {}  # of the topics that are waited for, by prefix
+        self._on_node: dict[str, set[str]] | None = None  # items, once somebody has asked for those of a node
+
+    def of_node(self, node: str, fields_of: FieldsOf) -> Hashable:
+        self._fields_of, self._has_node_topics = fields_of, True
+        return (node,)
+
+    def of_labels(self, prefix: str, selector: LabelSelector, fields_of: FieldsOf) -> Hashable:
+        """Return the topic of a selector, which is the prefix if it demands no single value."""
+        self._fields_of = fields_of
+        demanded = [(each.key, *each.values) for each in selector.requirements if each.operator == "="]
+        if not demanded:
+            return prefix
+        return LabelTopic(prefix, tuple(key for key, _ in demanded), tuple(value for _, value in demanded))
+
+    def expect(self, topic: Hashable) -> None:
+        """Note a topic before it is waited for."""
+        if isinstance(topic, LabelTopic):
+            self._label_keys.setdefault(topic.prefix, set()).add(topic.keys)
+
+    def expect_only(self, topics: Iterable[Hashable]) -> None:
+        self._label_keys = {}
+        for topic in topics:
+            self.expect(topic)
+
+    def of_change(self, change: Change) -> Iterator[Hashable]:
+        prefix = change.item[: change.item.find("/") + 1]
+        yield from (EVERYTHING, change.item, prefix)
+        scopes = [each for each in {EVERYTHING, prefix} if each in self._label_keys]
+        if scopes or self._has_node_topics:
+            for labels, fields in map(self._selectable, filter(None, (change.entry, change.previous))):
+                yield (fields.get(NODE_NAME),)
+                for scope in scopes:
+                    for keys in self._label_keys[scope]:
+                        yield LabelTopic(scope, keys, tuple([labels.get(key, "") for key in keys]))
+
+    def items_on(self, node: str, fields_of: FieldsOf, entries: Mapping[str, Entry]) -> list[str]:
+        """Return the items of a node in their order. Only the first call goes through all `entries`."""
+        if self._on_node is None:
+            self._fields_of, self._on_node = fields_of, {}
+            for item, entry in entries.items():
+                self.moved(item, None, entry)
+        return sorted(self._on_node.get(node, ()))
+
+    def moved(self, item: str, previous: Entry | None, entry: Entry | None) -> None:
+        if self._on_node is None or (before := self._node(previous)) == (after := self._node(entry)):
+            return
+        if before:
+            self._on_node[before].remove(item)
+            if not self._on_node[before]:
+                del self._on_node[before]
+        if after:
+            self._on_node.setdefault(after, set()).add(item)
+
+    def forget_items(self) -> None:
+        self._on_node = None
+
+    def _node(self, entry: Entry | None) -> str:
+        return self._selectable(entry)[1].get(NODE_NAME, "") if entry else ""
+
+    def _selectable(self, entry: Entry) -> _Selectable:
+        assert self._fields_of is not None
+        try:
+            return entry.selectable(self._fields_of)
+        except ValueError:  # bytes that are no JSON must not stop the feed
+            return {}, {}
