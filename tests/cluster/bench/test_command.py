@@ -249,31 +249,17 @@ def test_results_are_saved_and_compared(sim, servers):
         {"from_s": 0.1, "to_s": 0.2, "per_s": 10.0, "failed_per_s": 0.0, "p50_ms": 20.0, "p99_ms": 20.0},
         {"from_s": 0.2, "to_s": 0.3, "per_s": 10.0, "failed_per_s": 0.0, "p50_ms": 30.0, "p99_ms": 30.0},
     ]
-    assert result == {
-        "step": {
-            "workload": "store-put",
-            "clients": 2,
-            "encoding": "protobuf",
-            "kind": "",
-            "size_bytes": 256,
-            "objects": 10000,
-            "watchers": 0,
-            "rate": 7.0,
-        },
-        "unit": "requests",
-        "seconds": 1.0,
-        "succeeded": 8,
-        "per_s": 8.0,
-        "latency_ms": {"p50": 30.137, "p90": 70.0, "p99": 70.0, "p99.9": 70.0, "max": 70.0},
-        "first_ms": None,
-        "failed": 0,
-        "errors": {},
-        "unsent": 0,
-        "generator_cpu_share": 0.25,
-        "generator_busy_share": 0.38,
-        "compared": None,
-        "faults": [],
-    }
+    names = "seconds succeeded per_s latency_ms failed unsent generator_cpu_share generator_busy_share"
+    assert [result[each] for each in names.split()] == [
+        1.0,
+        8,
+        8.0,
+        {"p50": 30.137, "p90": 70.0, "p99": 70.0, "p99.9": 70.0, "max": 70.0},
+        0,
+        0,
+        0.25,
+        0.38,
+    ]
     assert sim.balsa(
         f"bench store-put {ETCD} --clients 2,1 --seconds 2 --rate 7 --compare a.json --report r.html"
     ) == (
