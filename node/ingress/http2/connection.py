@@ -133,7 +133,7 @@ class Http2Connection(DataProtocol):
             self.send_headers(stream, trailers, True)
 
     def open_window(self, stream: Stream, size: int) -> None:
-        if not stream.they_ended:
+        if not stream.they_ended and stream.id in self.streams:  # nothing follows a reset (RFC 9113, 5.1)
             self._write(frames.window_update(stream.id, size))
 
     def reset(self, stream: Stream, code: int) -> None:
