@@ -1,6 +1,6 @@
 """The node agent: what the kubelet does, for one node.
 
-the process       main (flags), agent (wiring), parts, errors, times
+the process       main, flags, agent (wiring), parts, errors, times
 the Node          node_object, node_status (with its Lease), machine; eviction/
 all pods          manager, static_pods, admission, path_names, sysctls, node_shutdown
 one pod           pod_worker runs the loop: pod_observer builds a view, pod_state decides, and pod_ground (volumes

@@ -1,17 +1,15 @@
-"""`balsa node`: the node agent and the service proxy of one node, with flags in the style of kubelet's."""
+"""`balsa node`: the node agent and the service proxy of one node as its flags describe them."""
 
 from __future__ import annotations
 
 import argparse
 import asyncio
-import os
 import signal
 import socket
 import time
 from collections.abc import Callable, Sequence
 from dataclasses import replace
-from functools import cache
-from ipaddress import IPv4Address, IPv4Network, ip_network
+from ipaddress import IPv4Network, ip_network
 from pathlib import Path
 from typing import Any
 
@@ -20,18 +18,17 @@ from cryptography import x509
 from certs import tls
 from certs.errors import CertsError
 from certs.kubeconfig import KubeConfig
-from control_plane.api import feature_gates
 from control_plane.api.quantity import ZERO, Quantity, QuantityError, parse
 from control_plane.client.client import Client
-from node.agent import dns, ended_logs, image_flags
+from node.agent import dns, image_flags
 from node.agent.agent import Agent, Options
 from node.agent.eviction.manager import EvictionSettings
-from node.agent.eviction.thresholds import DEFAULT_HARD, Threshold, parse_thresholds
+from node.agent.eviction.thresholds import Threshold, parse_thresholds
+from node.agent.flags import parser
 from node.agent.node_object import RESERVABLE, Settings
 from node.agent.plugins import mounts
 from node.agent.volumes import local_path
-from node.dns.names import CLUSTER_DOMAIN, usual_address
-from node.dns.resolv_conf import HOST_FILE
+from node.dns.names import usual_address
 from node.dns.upstream import HostServers, Server
 from node.network import ipv6
 from node.network.egress.outside import Outside
@@ -39,285 +36,19 @@ from node.network.egress.policy import Egress, Policy
 from node.network.interface import Network
 from node.network.loopback import LoopbackNetwork
 from node.network.netns import NetnsNetwork
-from node.offline import NO, is_offline
+from node.offline import is_offline
 from node.proxy import host_ports
 from node.runtime import leftovers
 from node.runtime.interface import Runtime, RuntimeError_
 from node.runtime.process.runtime import ProcessRuntime
 from store.component import logs, process
-from store.component.flags import Parser, parse_duration
 from store.component.process import FatalError, Lifecycle
 
 log = logs.get("node")
 
-DESCRIPTION = "Run the pods and the service proxy of one node."
-DEFAULT_PORT = 10250
-QUICK_STOP_VARIABLE = "BALSA_QUICK_STOP"
-NODE_PORT_LOCK = host_ports.LOCK
-
 
 def main(argv: list[str]) -> int:
     return process.run("node", parser(), argv, _run)
-
-
-@cache
-def parser() -> Parser:
-    flags = Parser("balsa node", DESCRIPTION)
-    add = flags.add_argument
-    add("--node-name", "--hostname-override", default=socket.gethostname(), help="name of the node")
-    add("--kubeconfig", required=True, metavar="FILE", help="kubeconfig file for the API server")
-    add(
-        "--root-dir",
-        required=True,
-        metavar="DIR",
-        help="directory of pods, volumes, logs and the runtime's state",
-    )
-    add("--port", type=int, default=DEFAULT_PORT, help="port of the kubelet API on 127.0.0.1")
-    add(
-        "--listen-fd",
-        type=int,
-        default=-1,
-        help="file descriptor of a bound socket for the kubelet API, used instead of --port",
-    )
-    add("--tls-cert-file", required=True, metavar="FILE", help="certificate of the kubelet API")
-    add("--tls-private-key-file", required=True, metavar="FILE", help="private key of that certificate")
-    add(
-        "--client-ca-file",
-        required=True,
-        metavar="FILE",
-        help="CA of the client certificates that the kubelet API accepts",
-    )
-    flags.add_bool("--register-node", True, "create the Node object at the first start")
-    add(
-        "--node-labels",
-        default="",
-        metavar="K=V,...",
-        help="labels that the Node object gets when it is created",
-    )
-    add(
-        "--register-with-taints",
-        default="",
-        metavar="K=V:EFFECT,...",
-        help="taints that the Node object gets when it is created",
-    )
-    add(
-        "--provider-id",
-        default="",
-        metavar="ID",
-        help="name of this machine in its cloud, which the Node object gets if it has none",
-    )
-    add("--max-pods", type=int, default=110, help="largest number of pods on the node")
-    add(
-        "--node-status-update-frequency",
-        type=parse_duration,
-        default="10s",
-        help="time between two measurements of the node's status",
-    )
-    add(
-        "--node-lease-duration-seconds",
-        type=int,
-        default=40,
-        help="lifetime of the node's heartbeat Lease, which is renewed 4 times in this period",
-    )
-    _dns_flags(flags)
-    add(
-        "--ended-logs-max-age",
-        type=parse_duration,
-        default=ended_logs.KEEP_S,
-        help="how long the logs of ended pods are kept",
-    )
-    flags.add_bool(
-        "--seccomp-default",
-        False,
-        "give the profile RuntimeDefault to containers that ask for no seccomp profile",
-    )
-    flags.add_bool(
-        "--quick-stop",
-        os.environ.get(QUICK_STOP_VARIABLE, "").lower() not in NO,
-        "end a container at once if its first process has no handler for the stop signal, instead of after its "
-        f"grace period as in Kubernetes; off by default, unless ${QUICK_STOP_VARIABLE} is set",
-    )
-    add(
-        "--allowed-unsafe-sysctls",
-        default="",
-        metavar="NAME,...",
-        help="kernel settings that pods may have besides the safe ones, such as net.core.somaxconn or net.ipv4.*",
-    )
-    add("--pod-manifest-path", default="", metavar="DIR", help="directory with manifests of static pods")
-    _resource_flags(flags)
-    _network_flags(flags)
-    feature_gates.add_flag(flags)
-    return flags
-
-
-def _dns_flags(flags: Parser) -> None:
-    add = flags.add_argument
-    add(
-        "--cluster-dns",
-        default="",
-        metavar="IP,...",
-        help="name servers for pods with dnsPolicy ClusterFirst; the default is the address of the Service "
-        "kube-system/kube-dns, where the node answers itself",
-    )
-    add("--cluster-domain", default=CLUSTER_DOMAIN, help="DNS domain of the cluster")
-    add(
-        "--resolv-conf",
-        default="" if is_offline() else HOST_FILE,
-        metavar="FILE",
-        help="file with the search domains for pods, and with the name servers that are asked for names outside "
-        "the cluster; empty means none",
-    )
-    add(
-        "--dns-upstream",
-        default="",
-        metavar="IP[:PORT],...",
-        help="name servers that are asked for names outside the cluster, instead of those in --resolv-conf",
-    )
-
-
-def _resource_flags(flags: Parser) -> None:
-    add = flags.add_argument
-    add(
-        "--kube-reserved",
-        default="",
-        metavar="R=N,...",
-        help="resources reserved for the node's own processes",
-    )
-    add(
-        "--system-reserved",
-        default="",
-        metavar="R=N,...",
-        help="resources reserved for other processes of the machine",
-    )
-    add(
-        "--eviction-hard",
-        default=DEFAULT_HARD,
-        metavar="S<N,...",
-        help="evict pods at once when less than this is available",
-    )
-    add(
-        "--eviction-soft",
-        default="",
-        metavar="S<N,...",
-        help="evict pods when less than this is available for --eviction-soft-grace-period",
-    )
-    add(
-        "--eviction-soft-grace-period",
-        default="",
-        metavar="S=D,...",
-        help="time for which a soft threshold must be exceeded",
-    )
-    add(
-        "--eviction-minimum-reclaim",
-        default="",
-        metavar="S=N,...",
-        help="additional amount to free once pods are evicted",
-    )
-    add(
-        "--eviction-max-pod-grace-period",
-        type=int,
-        default=0,
-        metavar="S",
-        help="longest time, in seconds, that a pod gets to stop at a soft eviction",
-    )
-    add(
-        "--eviction-pressure-transition-period",
-        type=parse_duration,
-        default="5m0s",
-        help="time for which a pressure condition stays after its cause has ended",
-    )
-    add(
-        "--housekeeping-interval",
-        type=parse_duration,
-        default="10s",
-        help="time between two measurements of memory, disk and processes",
-    )
-
-
-def _network_flags(flags: Parser) -> None:
-    add = flags.add_argument
-    add(
-        "--network",
-        choices=["netns", "loopback"],
-        default="loopback",
-        help="network of the pods: network namespaces, or the loopback interface",
-    )
-    add(
-        "--network-directory",
-        default="",
-        metavar="DIR",
-        help="state directory of the cluster's network, for --network=netns",
-    )
-    add(
-        "--node-ip",
-        default="",
-        metavar="ADDRESS",
-        help="address of the node inside the cluster's network; in a cluster with two IP families one of each, "
-        "with a comma between them, and so the three ranges that follow",
-    )
-    add(
-        "--external-ips",
-        type=lambda text: tuple(str(IPv4Address(each)) for each in text.split(",")),
-        default="127.0.0.1",
-        metavar="IP,...",
-        help="addresses of this machine that the node announces; NodePorts are served at them, and at 127.0.0.1",
-    )
-    add("--mtu", type=int, default=0, help="size of the largest packet that pods may send to other machines")
-    add("--pod-cidr", default="", metavar="CIDR", help="address range of the pods on this node")
-    add(
-        "--cluster-cidr",
-        default="10.244.0.0/16",
-        metavar="CIDR",
-        help="address range of all pods of the cluster",
-    )
-    add("--service-cidr", default="10.96.0.0/16", metavar="CIDR", help="address range of services")
-    add(
-        "--load-balancer-range",
-        default="",
-        metavar="CIDR",
-        help="addresses of 127.0.0.0/8 that load balancers of this machine have, for pods to reach",
-    )
-    add(
-        "--egress",
-        type=lambda text: {"true": "on", "false": "off"}.get(text, text),  # what a YAML file makes of them
-        choices=["on", "off", "all"],
-        default="on",
-        help="access of pods to what this machine reaches; all includes 169.254.0.0/16, where machines of a "
-        "cloud get their credentials; without effect for --network=loopback",
-    )
-    add(
-        "--container-runtime-endpoint",
-        default="",
-        metavar="URL",
-        help="socket of a running CRI runtime that starts the containers, such as "
-        "unix:///run/containerd/containerd.sock; used instead of --container-runtime",
-    )
-    add(
-        "--container-runtime",
-        choices=["process", "containerd"],
-        default="process",
-        help="what starts the containers: Balsa itself, or a containerd that the node starts, which needs root",
-    )
-    image_flags.add(flags)
-    add(
-        "--hide-path",
-        action="append",
-        default=[],
-        metavar="PATH",
-        help="path that pods must not see; can be repeated",
-    )
-    add(
-        "--node-port-lock",
-        default="",
-        metavar="FILE",
-        help="lock file of the one node that serves NodePorts on 127.0.0.1",
-    )
-    add(
-        "--proxy-mode",
-        choices=["userspace", "nftables", "none"],
-        default="nftables",
-        help="what routes connections to services: this process, or nftables in the node's network namespace",
-    )
 
 
 async def _run(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
@@ -336,7 +67,7 @@ async def _run(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
     client = Client(config, "kubelet")
     options = replace(_options(args, root, network, runtime), client_authorities=authorities)
     agent = Agent(options, client, runtime, network)
-    reloader = asyncio.create_task(_reload(context, args))
+    reloader = asyncio.create_task(tls.Reloader(context, args.tls_cert_file, args.tls_private_key_file).run())
     node_stops = _listen_for_shutdown(lifecycle)
     try:
         starting = asyncio.create_task(agent.start(_listening(args), context))
@@ -365,10 +96,6 @@ async def _ended(starting: asyncio.Task[None]) -> None:
     """Where it was interrupted; what it began is stopped only when it begins no more."""
     starting.cancel()
     await asyncio.gather(starting, return_exceptions=True)
-
-
-async def _reload(context: Any, args: argparse.Namespace) -> None:
-    await tls.Reloader(context, args.tls_cert_file, args.tls_private_key_file).run()
 
 
 def _listening(args: argparse.Namespace) -> socket.socket:
@@ -428,7 +155,7 @@ def _options(args: argparse.Namespace, root: Path, network: Network, runtime: Ru
         collection=image_flags.collection(args),
         manifests=Path(args.pod_manifest_path) if args.pod_manifest_path else None,
         proxy_mode=args.proxy_mode,
-        node_port_lock=Path(args.node_port_lock) if args.node_port_lock else root.parent / NODE_PORT_LOCK,
+        node_port_lock=Path(args.node_port_lock) if args.node_port_lock else root.parent / host_ports.LOCK,
     )
 
 

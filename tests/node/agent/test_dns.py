@@ -6,7 +6,8 @@ import pytest
 
 from node.agent import dns
 from node.agent.dns import DnsSettings
-from node.agent.main import _name_servers, parser
+from node.agent.flags import parser
+from node.agent.main import _name_servers
 from node.dns.resolv_conf import ResolvConf
 from node.dns.upstream import Server
 from node.offline import is_offline
