@@ -6,12 +6,16 @@ host's filesystem. The numbers are the kernel's ABI (include/uapi/linux/{sched,m
 
 from __future__ import annotations
 
+import contextlib
 import ctypes
 import errno
 import fcntl
 import os
 import select
 import signal
+import socket
+import struct
+from collections.abc import Iterator
 
 CLONE_NEWNS = 0x00020000
 CLONE_NEWCGROUP = 0x02000000
@@ -44,7 +48,6 @@ SECCOMP_MODE_FILTER = 2
 SECCOMP_SET_MODE_FILTER = 1
 SECCOMP_FILTER_FLAG_NEW_LISTENER = 8
 INSTRUCTION_BYTES = 8
-PR_CAPBSET_READ = 23
 PR_CAPBSET_DROP = 24
 PR_SET_CHILD_SUBREAPER = 36
 PR_SET_NO_NEW_PRIVS = 38
@@ -367,3 +370,19 @@ CAP_NET_ADMIN = 12
 def is_capable(*capabilities: int) -> bool:
     mask = effective_capabilities()
     return all(mask >> number & 1 for number in capabilities)
+
+
+@contextlib.contextmanager
+def short_path(directory: str | os.PathLike[str], name: str) -> Iterator[str]:
+    """A path for `bind` and `connect`, which take 108 bytes at most, however long the directory's is."""
+    fd = os.open(directory, os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)
+    try:
+        yield f"/proc/self/fd/{fd}/{name}"
+    finally:
+        os.close(fd)
+
+
+def peer_pid(connection: socket.socket) -> int:
+    """The process that listens at the other end of a unix socket."""
+    data = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, struct.calcsize("3i"))
+    return int(struct.unpack("3i", data)[0])

@@ -42,7 +42,7 @@ def wants_restart(pod: Obj, container: Obj, role: Role, exit_code: int) -> bool:
     return policy == "Always" or (policy == "OnFailure" and exit_code != 0)
 
 
-def _carried_s(view: View, ended: ContainerStatus) -> int:
+def waiting_s(view: View, ended: ContainerStatus) -> int:
     """The wait that stands after `ended`; none when it ran long enough to be called well."""
     if _did_not_crash(view, ended):
         return 0
@@ -61,16 +61,12 @@ def _did_not_crash(view: View, ended: ContainerStatus) -> bool:
 
 
 def restart_at_s(view: View, ended: ContainerStatus) -> float:
-    return ended.finished_at_ns / NS_PER_S + _carried_s(view, ended)
-
-
-def waiting_s(view: View, ended: ContainerStatus) -> int:
-    return _carried_s(view, ended)
+    return ended.finished_at_ns / NS_PER_S + waiting_s(view, ended)
 
 
 def next_backoff_s(view: View, ended: ContainerStatus | None) -> int:
     """What the container that follows `ended` carries; the first one of all carries none."""
     if ended is None or _did_not_crash(view, ended):
         return 0
-    carried = _carried_s(view, ended)
+    carried = waiting_s(view, ended)
     return min(carried * 2, MAX_BACKOFF_S) if carried else INITIAL_BACKOFF_S

@@ -77,7 +77,9 @@ class Policies:
 
     async def _known(self) -> tuple[Informer, Informer]:
         if self._pods is None or self._namespaces is None:
-            self._pods = self._informers.informer(PODS, transform=_what_counts)
+            from node.network.policy.table import what_counts
+
+            self._pods = self._informers.informer(PODS, transform=what_counts)
             self._namespaces = self._informers.informer(NAMESPACES)
             for each in (self._pods, self._namespaces):
                 each.add_handler(self._mark, self._one_changed, self._mark)
@@ -93,21 +95,3 @@ class Policies:
 def _essence(each: Object) -> Any:
     metadata = {**each["metadata"], "resourceVersion": ""}
     return {**each, "metadata": metadata} if "spec" in each else metadata.get("labels")
-
-
-def _what_counts(pod: Object) -> Object:
-    """Strip a pod down to what policies need, since all pods of the cluster are cached."""
-    metadata, spec, status = pod["metadata"], pod["spec"], pod.get("status") or {}
-    groups = {
-        group: [{"ports": each["ports"]} for each in spec.get(group) or () if each.get("ports")]
-        for group in ("initContainers", "containers")
-    }
-    return {
-        "metadata": {
-            key: metadata[key]
-            for key in ("namespace", "name", "uid", "resourceVersion", "labels")
-            if key in metadata
-        },
-        "spec": {"hostNetwork": spec.get("hostNetwork", False), **groups},
-        "status": {key: status[key] for key in ("podIP", "podIPs", "phase") if key in status},
-    }

@@ -88,13 +88,11 @@ def serve(directory: str, ready: int, die_with_parent: bool) -> None:
 
 def _listen(directory: str) -> socket.socket:
     listener = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
-    fd = os.open(directory, os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)
-    path = f"/proc/self/fd/{fd}/{SOCKET_NAME}"  # paths of sockets are short, state directories need not be
-    if os.path.exists(path):
-        os.unlink(path)
-    listener.bind(path)
-    os.chmod(path, 0o600)
-    os.close(fd)
+    with linux.short_path(directory, SOCKET_NAME) as path:
+        if os.path.exists(path):
+            os.unlink(path)
+        listener.bind(path)
+        os.chmod(path, 0o600)
     listener.listen(BACKLOG)
     return listener
 

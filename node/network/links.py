@@ -124,7 +124,8 @@ def await_pod(port: str) -> None:
 
 def unplug_pod(port: str) -> None:
     """In the node."""
-    _delete_link(port)
+    with Rtnetlink() as ip:
+        ip.delete_link(port)
 
 
 def set_up_pod(
@@ -177,8 +178,3 @@ def _plug(ip: Rtnetlink, port: str, bridge: str, namespace: str) -> None:
         ip.add_veth(port, bridge, UPLINK, MTU_BYTES, fd)
     finally:
         os.close(fd)
-
-
-def _delete_link(name: str) -> None:
-    with Rtnetlink() as ip:
-        ip.delete_link(name)

@@ -12,7 +12,6 @@ import contextlib
 import json
 import os
 import socket
-import struct
 import threading
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
@@ -140,13 +139,13 @@ class HolderClient:
     def pid(self) -> int:
         """Return the holder's PID. Raises HolderGone."""
         with self._connect() as connection:
-            return _peer_pid(connection)
+            return linux.peer_pid(connection)
 
     def open(self, name: str, label: Any = None) -> Namespace:
         """The namespace of that name, made when there is none; `label` is kept with a new one."""
         with self._connect() as connection:
             answer = _ask(connection, {"op": "open", "name": name, "label": label})
-            path = f"/proc/{_peer_pid(connection)}/fd/{answer['fd']}"
+            path = f"/proc/{linux.peer_pid(connection)}/fd/{answer['fd']}"
         return Namespace(path, answer["label"], answer["created"])
 
     def close(self, name: str) -> None:
@@ -156,7 +155,7 @@ class HolderClient:
     def list(self, prefix: str = "") -> dict[str, Namespace]:
         found: dict[str, Namespace] = {}
         with self._connect() as connection:
-            pid, after, more = _peer_pid(connection), "", True
+            pid, after, more = linux.peer_pid(connection), "", True
             while more:
                 answer = _ask(connection, {"op": "list", "after": after})
                 for name, each in answer["namespaces"].items():
@@ -170,11 +169,8 @@ class HolderClient:
         connection = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         connection.settimeout(stretched(HOLDER_TIMEOUT_S))
         try:
-            fd = os.open(self.directory, os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)
-            try:
-                connection.connect(f"/proc/self/fd/{fd}/{SOCKET_NAME}")
-            finally:
-                os.close(fd)
+            with linux.short_path(self.directory, SOCKET_NAME) as path:
+                connection.connect(path)
             yield connection
         except OSError as error:
             raise HolderGone(f"the holder of the cluster's namespaces does not answer: {error}") from error
@@ -191,8 +187,3 @@ def _ask(connection: socket.socket, request: dict[str, Any]) -> dict[str, Any]:
     if "error" in answer:
         raise NetworkError(answer["error"])
     return answer
-
-
-def _peer_pid(connection: socket.socket) -> int:
-    data = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, struct.calcsize("3i"))
-    return int(struct.unpack("3i", data)[0])

@@ -26,7 +26,7 @@ from node.network.netfilter.batch import Batch
 from node.network.policy import led, newcomers, rules
 from node.network.policy.family import NODE_PORTS, Family
 from node.network.policy.surroundings import Surroundings
-from node.network.policy.table import OPEN, Address, Openings, Pod, Walls
+from node.network.policy.table import OPEN, Address, Openings, Pod, Walls, what_counts
 from store.component import logs
 
 DELAY_S = 0.01
@@ -56,7 +56,7 @@ class Enforcer:
         self._surroundings = surroundings
         self._changed = changed
         self._policies = policies
-        self._pods = informers.informer(PODS, transform=_what_counts, optional=True)
+        self._pods = informers.informer(PODS, transform=what_counts, optional=True)
         self._namespaces = informers.informer(NAMESPACES, optional=True)
         self._visitor = Visitor()
         self.families = _families(network, surroundings)
@@ -228,18 +228,3 @@ def _commit(batches: Sequence[Batch], is_first: bool) -> None:
             connections.remember(connections.existing())
     for each in batches:
         each.commit()
-
-
-def _what_counts(pod: Object) -> Object:
-    """Strip a pod down to what policies need, since all pods of the cluster are cached."""
-    metadata, spec, status = pod["metadata"], pod["spec"], pod.get("status") or {}
-    keys = ("namespace", "name", "uid", "resourceVersion", "labels")
-    groups = {
-        group: [{"ports": each["ports"]} for each in spec.get(group) or () if each.get("ports")]
-        for group in ("initContainers", "containers")
-    }
-    return {
-        "metadata": {key: metadata[key] for key in keys if key in metadata},
-        "spec": {"hostNetwork": spec.get("hostNetwork", False), **groups},
-        "status": {key: status[key] for key in ("podIP", "podIPs", "phase") if key in status},
-    }

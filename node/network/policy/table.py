@@ -255,3 +255,18 @@ def _block(block: Object, version: int) -> list[Network]:
     if whole == _FIRST_API_SERVER and version == 4:  # a connection to the API may be led to any of them
         return [whole, *API_SERVERS]
     return without(whole, *holes) if whole.version == version else []
+
+
+def what_counts(pod: Object) -> dict[str, Any]:
+    """Strip a pod down to what policies need, since all pods of the cluster are cached."""
+    metadata, spec, status = pod["metadata"], pod["spec"], pod.get("status") or {}
+    keys = ("namespace", "name", "uid", "resourceVersion", "labels")
+    groups = {
+        group: [{"ports": each["ports"]} for each in spec.get(group) or () if each.get("ports")]
+        for group in ("initContainers", "containers")
+    }
+    return {
+        "metadata": {key: metadata[key] for key in keys if key in metadata},
+        "spec": {"hostNetwork": spec.get("hostNetwork", False), **groups},
+        "status": {key: status[key] for key in ("podIP", "podIPs", "phase") if key in status},
+    }

@@ -19,6 +19,7 @@ from pathlib import Path
 from typing import Any
 
 from certs.files import write_atomic
+from node import linux
 from node.network.errors import NetworkError
 from node.network.interface import Network
 from node.runtime.cri.cni_plugin import MAX_MESSAGE_BYTES, VERSION
@@ -128,15 +129,11 @@ def _write_program(path: Path, line: str) -> None:
 
 
 def _listen(directory: Path) -> socket.socket:
-    """Through a descriptor of the directory: paths of sockets are limited to 108 bytes."""
     (directory / SOCKET).unlink(missing_ok=True)
     listener = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
     listener.setblocking(False)
-    place = os.open(directory, os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)
-    try:
-        listener.bind(f"/proc/self/fd/{place}/{SOCKET}")
-        (directory / SOCKET).chmod(0o600)
-    finally:
-        os.close(place)
+    with linux.short_path(directory, SOCKET) as path:
+        listener.bind(path)
+    (directory / SOCKET).chmod(0o600)
     listener.listen(BACKLOG)
     return listener

@@ -15,17 +15,12 @@ from node.runtime.interface import (
     SandboxConfig,
     SecurityContext,
 )
+from node.runtime.process.shim import kernel_files
 
 POD, CONTAINER, NODE, TARGET = range(4)  # whose namespace
 DEFAULT, UNCONFINED, OWN = range(3)  # kinds of profiles
 STRICT_GROUPS = 1
 IMAGE_VOLUMES_SINCE = {"containerd": (2, 1), "cri-o": (1, 31)}
-MASKED_PATHS = (
-    *("/proc/asound", "/proc/acpi", "/proc/interrupts", "/proc/kcore", "/proc/keys", "/proc/latency_stats"),
-    *("/proc/timer_list", "/proc/timer_stats", "/proc/sched_debug", "/proc/scsi", "/sys/firmware"),
-    "/sys/devices/virtual/powercap",
-)
-READ_ONLY_PATHS = ("/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger")
 # The numbers of runtime/v1's enumeration Signal, which are those of the alphabet.
 _SIGNALS = [
     "DEFAULT",
@@ -185,7 +180,7 @@ def _security(wanted: SecurityContext) -> Fields:
         "apparmor": _profile(wanted.apparmor) if wanted.apparmor else None,
     }
     if not (wanted.privileged or wanted.unmasked_proc):
-        found |= {"masked_paths": MASKED_PATHS, "readonly_paths": READ_ONLY_PATHS}
+        found |= {"masked_paths": kernel_files.MASKED, "readonly_paths": kernel_files.READ_ONLY}
     for name in ("run_as_user", "run_as_group"):
         if (number := getattr(wanted, name)) is not None:
             found[name] = {"value": number}

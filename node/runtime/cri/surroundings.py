@@ -7,9 +7,8 @@ import asyncio
 import contextlib
 import os
 import socket
-import struct
-import threading
 from collections.abc import Callable, Iterable
+from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
 
@@ -21,14 +20,9 @@ CLONE_FS = 0x200
 
 def owner_of(path: Path) -> int:
     """The process that answers at a unix socket. Raises OSError."""
-    place = os.open(path.parent, os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)
-    try:
-        with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as made:
-            made.connect(f"/proc/self/fd/{place}/{path.name}")
-            data = made.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, struct.calcsize("3i"))
-            return int(struct.unpack("3i", data)[0])
-    finally:
-        os.close(place)
+    with linux.short_path(path.parent, path.name) as short, socket.socket(socket.AF_UNIX) as made:
+        made.connect(short)
+        return linux.peer_pid(made)
 
 
 async def mount_memory(endpoint: Path, volumes: Iterable[MemoryVolume]) -> None:
@@ -82,22 +76,15 @@ async def let_go(endpoint: Path, path: Path) -> None:
 
 def _run_beside(endpoint: Path, work: Callable[[], None]) -> None:
     """In the runtime's mount namespace, by a thread that ends there. Raises OSError."""
-    failure: list[OSError] = []
     space = os.open(f"/proc/{owner_of(endpoint)}/ns/mnt", os.O_RDONLY | os.O_CLOEXEC)
 
     def body() -> None:
-        try:
-            linux.unshare(CLONE_FS)  # threads share their root directory, which this one changes
-            linux.setns(space, linux.CLONE_NEWNS)
-            work()
-        except OSError as error:
-            failure.append(error)
+        linux.unshare(CLONE_FS)  # threads share their root directory, which this one changes
+        linux.setns(space, linux.CLONE_NEWNS)
+        work()
 
     try:
-        thread = threading.Thread(target=body, name="mounts")
-        thread.start()
-        thread.join()
+        with ThreadPoolExecutor(1, "mounts") as thread:
+            thread.submit(body).result()
     finally:
         os.close(space)
-    if failure:
-        raise failure[0]

@@ -80,28 +80,31 @@ async def _writable(fd: int) -> None:
         loop.remove_writer(fd)
 
 
-async def _readable_or(fd: int, ended: asyncio.Event) -> None:
+async def readable(fd: int, ready: asyncio.Event | None = None) -> None:
+    """Wait until there is something to read, or until somebody else sets `ready`."""
     loop = asyncio.get_running_loop()
-    ready = asyncio.Event()
-    ending = asyncio.ensure_future(ended.wait())
-    ending.add_done_callback(lambda _: ready.set())
+    ready = ready or asyncio.Event()
     loop.add_reader(fd, ready.set)
     try:
         await ready.wait()
     finally:
         loop.remove_reader(fd)
+
+
+async def _readable_or(fd: int, ended: asyncio.Event) -> None:
+    ready = asyncio.Event()
+    ending = asyncio.ensure_future(ended.wait())
+    ending.add_done_callback(lambda _: ready.set())
+    try:
+        await readable(fd, ready)
+    finally:
         ending.cancel()
 
 
 async def _readable_within(fd: int, timeout_s: float) -> bool:
-    loop = asyncio.get_running_loop()
-    ready = asyncio.Event()
-    loop.add_reader(fd, ready.set)
     try:
         async with asyncio.timeout(timeout_s):
-            await ready.wait()
-        return True
+            await readable(fd)
     except TimeoutError:
         return False
-    finally:
-        loop.remove_reader(fd)
+    return True

@@ -1,8 +1,4 @@
-"""The agent's ends of the two conversations: with its spawner, and with each pod's shim.
-
-Paths of unix sockets are limited to 108 bytes, state directories are not: a socket is reached through
-`/proc/self/fd/<its directory>/`.
-"""
+"""The agent's ends of the two conversations: with its spawner, and with each pod's shim."""
 
 from __future__ import annotations
 
@@ -11,7 +7,6 @@ import contextlib
 import json
 import os
 import socket
-import struct
 import subprocess
 import sys
 from collections.abc import Callable, Sequence
@@ -28,6 +23,7 @@ from node.runtime.interface import (
     StartError,
     UpdateError,
 )
+from node.runtime.process import pumps
 from node.runtime.process.shim.clients import IN_A_FILE, MAX_MESSAGE_BYTES
 from store.component.overload import stretched
 
@@ -123,43 +119,20 @@ class ShimClient:
 
     async def request(self, op: str, fds: Sequence[int] = (), **fields: Any) -> dict[str, Any]:
         """Ask and wait for the answer; raises the runtime's errors, ShimGone when the shim is not there."""
-        connection = self._connect()
-        try:
-            _send_request(connection, {"op": op, **fields}, fds)
-            message = await _receive(connection)
-        except OSError as error:
-            raise ShimGone(str(error)) from error
-        finally:
-            connection.close()
-        if not message:
-            raise ShimGone("the pod's shim has ended")
-        answer: dict[str, Any] = json.loads(message)
-        if "error" in answer:
-            raise _ERRORS.get(answer["kind"], RuntimeError_)(answer["error"])
+        with contextlib.closing(self.converse(op, fds, **fields)) as conversation:
+            answer, _ = await conversation.receive()
         return answer
 
     def converse(self, op: str, fds: Sequence[int] = (), **fields: Any) -> Conversation:
         """Ask for what has more than one answer; raises ShimGone."""
-        connection = self._connect()
-        try:
-            _send_request(connection, {"op": op, **fields}, fds)
-        except OSError as error:
-            connection.close()
-            raise ShimGone(str(error)) from error
-        return Conversation(connection)
+        return Conversation(self._connect({"op": op, **fields}, fds))
 
     async def subscribe(
         self, on_status: Callable[[dict[str, Any]], None], on_gone: Callable[[], None]
     ) -> None:
         """Hear every status, those of now before this returns; `on_gone` once when the shim has ended. Raises
         ShimGone."""
-        connection = self._connect()
-        try:
-            connection.send(b'{"op": "subscribe"}')
-        except OSError as error:
-            connection.close()
-            raise ShimGone(str(error)) from error
-        self._subscription = connection
+        connection = self._subscription = self._connect({"op": "subscribe"})
         loop = asyncio.get_running_loop()
         synced: asyncio.Future[None] = loop.create_future()
 
@@ -195,17 +168,18 @@ class ShimClient:
         """The shim's process id, 0 when it is not there."""
         try:
             with contextlib.closing(self._connect()) as connection:
-                data = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, struct.calcsize("3i"))
+                return linux.peer_pid(connection)
         except ShimGone:
             return 0
-        return int(struct.unpack("3i", data)[0])
 
-    def _connect(self) -> socket.socket:
+    def _connect(self, request: dict[str, Any] | None = None, fds: Sequence[int] = ()) -> socket.socket:
         connection = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         try:
-            with _directory_fd(self._directory) as fd:
+            with linux.short_path(self._directory, SOCKET_NAME) as path:
                 connection.setblocking(False)
-                connection.connect(f"/proc/self/fd/{fd}/{SOCKET_NAME}")
+                connection.connect(path)
+            if request:
+                _send_request(connection, request, fds)
         except OSError as error:
             connection.close()
             raise ShimGone(str(error)) from error
@@ -222,7 +196,7 @@ class Conversation:
         """The next message and the descriptors that came with it, which are the caller's to close. Raises the
         runtime's errors."""
         while True:
-            await _readable(self._connection.fileno())
+            await pumps.readable(self._connection.fileno())
             try:
                 data, fds, _, _ = socket.recv_fds(self._connection, MAX_MESSAGE_BYTES, MAX_FDS)
                 break
@@ -249,33 +223,9 @@ class Conversation:
 
 def _bind(directory: Path) -> socket.socket:
     listener = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
-    with _directory_fd(directory) as fd:
-        listener.bind(f"/proc/self/fd/{fd}/{SOCKET_NAME}")
+    with linux.short_path(directory, SOCKET_NAME) as path:
+        listener.bind(path)
     return listener
-
-
-@contextlib.contextmanager
-def _directory_fd(directory: Path) -> Any:
-    fd = os.open(directory, os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)
-    try:
-        yield fd
-    finally:
-        os.close(fd)
-
-
-async def _readable(fd: int) -> None:
-    loop = asyncio.get_running_loop()
-    ready: asyncio.Future[None] = loop.create_future()
-
-    def wake() -> None:
-        if not ready.done():
-            ready.set_result(None)
-
-    loop.add_reader(fd, wake)
-    try:
-        await ready
-    finally:
-        loop.remove_reader(fd)
 
 
 def _send_request(connection: socket.socket, request: dict[str, Any], fds: Sequence[int]) -> None:
@@ -290,19 +240,10 @@ def _send_request(connection: socket.socket, request: dict[str, Any], fds: Seque
         socket.send_fds(connection, [IN_A_FILE], [*fds, file.fileno()])
 
 
-async def _receive(connection: socket.socket) -> bytes:
-    while True:
-        await _readable(connection.fileno())
-        try:
-            return connection.recv(MAX_MESSAGE_BYTES)
-        except BlockingIOError:
-            continue
-
-
 async def _read_all(fd: int) -> bytes:
     parts = b""
     while True:
-        await _readable(fd)
+        await pumps.readable(fd)
         try:
             data = os.read(fd, 65536)
         except BlockingIOError:

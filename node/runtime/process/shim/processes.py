@@ -237,7 +237,7 @@ def _move(root: int, plan: dict[str, Any]) -> None:
 
 def kill_everything(container: Container) -> None:
     """SIGKILL the first process and, where no PID namespace does that for us, all that came from it."""
-    _kill_all([container.pid, *([] if container.has_own_pids else descendants(container.pid))])
+    kill_all([container.pid, *([] if container.has_own_pids else descendants(container.pid))])
 
 
 def kill_survivors(container: Container) -> None:
@@ -248,7 +248,7 @@ def kill_survivors(container: Container) -> None:
         found = {*descendants(container.pid), *_members(container)} - killed
         if not found:
             break
-        _kill_all(found)
+        kill_all(found)
         killed |= found
     container.release_mounts()
 
@@ -266,14 +266,14 @@ def _members(container: Container) -> Iterator[int]:
                 yield int(name)
 
 
-def _kill_all(pids: Iterable[int]) -> None:
+def kill_all(pids: Iterable[int]) -> None:
     for pid in pids:
         with contextlib.suppress(ProcessLookupError, PermissionError):
             os.kill(pid, signal.SIGKILL)
 
 
 def kill_tree(root: int) -> None:
-    _kill_all((*descendants(root), root))
+    kill_all((*descendants(root), root))
 
 
 def descendants(root: int) -> list[int]:

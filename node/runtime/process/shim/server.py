@@ -374,8 +374,5 @@ class Shim:
             signal.sigtimedwait((signal.SIGCHLD,), 0.01)
             self._reap()
         if self.pause_pid:
-            with contextlib.suppress(ProcessLookupError):
-                os.kill(self.pause_pid, signal.SIGKILL)
-        for pid in processes.descendants(os.getpid()):  # orphans that were handed to us
-            with contextlib.suppress(ProcessLookupError, PermissionError):
-                os.kill(pid, signal.SIGKILL)
+            processes.kill_all([self.pause_pid])
+        processes.kill_all(processes.descendants(os.getpid()))  # orphans that were handed to us
