@@ -18,6 +18,7 @@ import posix
 import resource
 import signal
 import socket
+import threading
 from collections.abc import Callable, Iterator
 from functools import partial
 from pathlib import Path
@@ -89,6 +90,7 @@ class Kernel:
         self.exit_code: int | None = None
         self._trees: dict[int, str] = {}
         self._is_busy = False
+        self._strangers = set(threading.enumerate()) - {threading.current_thread()}  # left by other tests
         self._patches = pytest.MonkeyPatch()
         self._cleanup = contextlib.ExitStack()
         self.files.put({"/proc/self/fd/": ""})
@@ -106,7 +108,9 @@ class Kernel:
 
     def __enter__(self) -> Kernel:
         calls = ["mount", "umount2", "unshare", "setns", "prctl", "capset", "setfsuid", "setfsgid", "syscall"]
-        libc = SimpleNamespace(**{name: self._alone(partial(self._libc, name)) for name in calls})
+        libc = SimpleNamespace(
+            **{name: self._alone(partial(self._libc, name), getattr(linux._libc, name)) for name in calls}
+        )
         for owner, functions in self._functions().items():
             for name, function in functions.items():
                 self._patches.setattr(owner, name, self._alone(function, getattr(owner, name)))
@@ -133,10 +137,10 @@ class Kernel:
         return b""
 
     def _alone(self, function: Callable[..., Any], real: Any = None) -> Callable[..., Any]:
-        """Let `function` itself use the real system."""
+        """Let `function` itself, and the threads of other tests, use the real system."""
 
         def call(*arguments: Any, **named: Any) -> Any:
-            if self._is_busy:
+            if self._is_busy or threading.current_thread() in self._strangers:
                 return real(*arguments, **named)
             self._is_busy = True
             try:

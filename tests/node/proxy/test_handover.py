@@ -30,7 +30,10 @@ async def agents():
     async def connect(backend, _):
         made = socket.socket()
         made.setblocking(False)
-        await asyncio.get_running_loop().sock_connect(made, (backend.address, backend.port))
+        with ExitStack() as if_cancelled:
+            if_cancelled.enter_context(made)
+            await asyncio.get_running_loop().sock_connect(made, (backend.address, backend.port))
+            if_cancelled.pop_all()
         return made
 
     def make():

@@ -6,6 +6,7 @@ import asyncio
 import os
 import signal
 import sys
+import threading
 from collections.abc import AsyncIterator, Callable, Iterator
 from pathlib import Path
 from typing import Any
@@ -64,6 +65,9 @@ async def start(tmp_path: Path, spawner: Spawner, monkeypatch: pytest.MonkeyPatc
     for sandbox in await made[0].list_pod_sandboxes():
         await made[0].remove_pod_sandbox(sandbox.id)
     await made[0].close()
+    for thread in threading.enumerate():
+        if thread.name == "rubbish":
+            thread.join()
 
 
 @pytest.fixture
