@@ -5,6 +5,9 @@ from collections.abc import AsyncIterator
 import pytest
 
 from tests.node.ingress.rig import Rig
+from tests.node.ingress.wires import wires
+
+__all__ = ["rig", "wires"]
 
 
 @pytest.fixture

@@ -9,7 +9,7 @@ import struct
 
 import pytest
 
-from node.runtime.process.seccomp import profile
+from node.runtime.process.seccomp import one_user, profile
 
 X86_64, I386, AARCH64 = 0xC000003E, 0x40000003, 0xC00000B7
 ALLOW, KILL, ERRNO = 0x7FFF0000, 0x80000000, 0x00050000
@@ -29,6 +29,7 @@ def answer(program: bytes, number: int, *arguments: int, architecture: int = X86
     while True:
         code, if_true, if_false, operand = struct.unpack_from("=HBBI", program, 8 * at)
         at += 1
+        assert code in JUMPS or if_true == if_false == 0
         if code == 0x06:
             return operand
         if code == 0x20:
@@ -130,3 +131,46 @@ def test_the_default_profile() -> None:
         each for each in (*personalities, 1, 0x40000) if answer(plain, PERSONALITY, each) == ALLOW
     ] == personalities
     assert profile.names_of(0b1010, "abcd") == {"b", "d"}
+
+
+@pytest.mark.parametrize(
+    ("number", "arguments", "is_told"),
+    [
+        pytest.param(105, (7,), False, id="setuid to itself"),
+        pytest.param(105, (8,), True, id="setuid"),
+        pytest.param(106, (8,), False, id="setgid to itself"),
+        pytest.param(106, (7,), True, id="setgid"),
+        *(
+            pytest.param(each, (0, 1 << 32 | 7, 0), False, id=f"{each} with its own user")
+            for each in (113, 117)
+        ),
+        *(
+            pytest.param(each, (0, 0xFFFFFFFF, 0), False, id=f"{each} without a change")
+            for each in (114, 119)
+        ),
+        *(pytest.param(each, (7, 0, 8), True, id=f"{each} to root") for each in (113, 114, 117, 119)),
+        pytest.param(116, (), True, id="setgroups"),
+        pytest.param(120, (), False, id="getresgid"),
+        pytest.param(READ, (), False, id="read"),
+    ],
+)
+def test_where_there_is_one_user_a_change_of_it_is_told(number: int, arguments: tuple, is_told: bool) -> None:
+    program = one_user.compile_filter.__wrapped__(7, 8)
+    assert answer(program, number, *arguments) == (0x7FC00000 if is_told else ALLOW)
+    assert answer(program, 213, 0, architecture=I386) == 0x7FC00000
+
+
+@pytest.mark.parametrize("name", ["EQ", "NE", "LT", "LE", "GT", "GE", "MASKED_EQ"])
+@pytest.mark.parametrize("followers", range(4))
+def test_a_condition_that_fails_skips_exactly_its_own_rule(name: str, followers: int) -> None:
+    bound = 5 << 32 | 7
+    first = (0, f"SCMP_CMP_{name}", *((2**64 - 1, bound) if name == "MASKED_EQ" else (bound,)))
+    others = [
+        (index + 1, "SCMP_CMP_MASKED_EQ" if index % 2 else "SCMP_CMP_EQ", 0) for index in range(followers)
+    ]
+    program = compiled(
+        rule("write", first, *others), rule("write", (5, "SCMP_CMP_EQ", 3 << 32), action="LOG")
+    )
+    compare = getattr(operator, name.lower().removeprefix("masked_"))
+    found = [answer(program, WRITE, each, 0, 0, 0, 0, 3 << 32) for each in VALUES]
+    assert found == [ALLOW if compare(each, bound) else 0x7FFC0000 for each in VALUES]

@@ -1,0 +1,347 @@
+"""The ingress controller's ports, statuses, events, certificates and backends, in virtual time."""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+import time
+from collections.abc import AsyncIterator
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from control_plane.api import errors, ingress_classes
+from control_plane.client import gvr
+from control_plane.client.informer import InformerFactory
+from node.ingress import backends, certificates, doors
+from node.ingress.gateway.controller import CONTROLLER
+from node.ingress.policies import Policies
+from node.ingress.routes import Destination
+from node.ingress.server import IngressServer, Settings
+from node.proxy.rules import Backend
+from tests.control_plane.fakeapi import FakeApi
+from tests.node.dns.cluster import alias, endpoint, port, service, slice_of
+from tests.node.ingress.gateway import build
+from tests.node.ingress.test_server import GATEWAY_CLASSES, GATEWAYS, GROUP, HTTP_ROUTES
+from tests.tables import Clock
+
+ADDRESS = "127.64.0.255"
+
+
+class World:
+    """Sockets are Unix sockets. The ports in `taken` cannot be had."""
+
+    def __init__(self) -> None:
+        self.api, self.taken, self.sockets = FakeApi(), {80, 443}, {}
+
+    def bind(self, address: str, number: int, _kind: int) -> socket.socket:
+        if number in self.taken:
+            raise PermissionError(13, "denied")
+        self.sockets[address, number] = socket.create_server("", family=socket.AF_UNIX)
+        return self.sockets[address, number]
+
+    def ports(self) -> list[int]:
+        return sorted(number for (_, number), each in self.sockets.items() if each.fileno() >= 0)
+
+    async def create(self, kind: gvr.GVR, *objects: dict[str, Any]) -> None:
+        for each in objects:
+            self.api.create(kind, each)
+        await asyncio.sleep(0.5)
+
+    async def install(self) -> None:
+        for each in (GATEWAY_CLASSES, GATEWAYS, HTTP_ROUTES):
+            spec = {
+                "group": GROUP,
+                "names": {"plural": each.resource},
+                "versions": [{"name": "v1", "served": True}],
+            }
+            status = {"conditions": [{"type": "Established", "status": "True"}]}
+            await self.create(
+                gvr.CUSTOM_RESOURCE_DEFINITIONS,
+                {"metadata": {"name": each.resource}, "spec": spec, "status": status},
+            )
+
+    def events(self) -> list[tuple[str, str, int]]:
+        return [(each["type"], each["message"], each.get("count", 1)) for each in self.api.list(gvr.EVENTS)]
+
+
+@pytest.fixture
+async def world(virtual_time: Clock, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[World]:
+    made = World()
+    monkeypatch.setattr(doors, "bound_socket", made.bind)
+    made.api.create(gvr.INGRESS_CLASSES, ingress_classes.made())
+    server = IngressServer(made.api.client(), Settings(8080, 8443, ADDRESS))
+    running = asyncio.create_task(server.run())
+    yield made
+    assert not running.done()
+    running.cancel()
+    await asyncio.gather(running, return_exceptions=True)
+    await server.stop(0)
+    assert made.ports() == []
+
+
+def ingress(**spec: Any) -> dict[str, Any]:
+    backend = {"service": {"name": "web", "port": {"number": 80}}}
+    rule = {
+        "host": "a.localhost",
+        "http": {"paths": [{"path": "/", "pathType": "Prefix", "backend": backend}]},
+    }
+    return {
+        "apiVersion": "networking.k8s.io/v1",
+        "kind": "Ingress",
+        "metadata": {"name": "i", "namespace": "shop"},
+        "spec": {"rules": [rule], **spec},
+    }
+
+
+async def test_a_port_that_is_refused_is_served_further_up_until_it_can_be_had(world: World) -> None:
+    world.taken |= {10_443, 20_443, 30_443, 40_443, 50_443}
+    await world.create(gvr.INGRESSES, ingress())
+    assert world.ports() == [8080, 8443, 10_080, 60_443]
+    world.taken -= {80, 10_443}
+    await asyncio.sleep(14)
+    assert (world.ports(), len(world.api.requests("PATCH", "ingresses"))) == ([8080, 8443, 10_080, 60_443], 1)
+    await asyncio.sleep(40)
+    assert (world.ports(), len(world.api.requests("PATCH", "ingresses"))) == ([80, 8080, 8443, 60_443], 2)
+    world.api.delete(gvr.INGRESSES, "i", "shop")
+    await asyncio.sleep(1)
+    assert world.ports() == []
+
+
+async def test_each_problem_of_an_ingress_is_an_event_once(world: World) -> None:
+    world.api.fail_next(
+        lambda method, _: method == "PATCH", lambda: errors.StatusError(403, "Forbidden", "no")
+    )
+    await world.create(gvr.SERVICES, service("web", "10.96.0.5", ports=[port(81)]))
+    await world.create(gvr.INGRESSES, ingress(tls=[{"hosts": ["a.localhost"], "secretName": "s"}]))
+    assert world.events() == []
+    await asyncio.sleep(1)
+    await world.create(
+        gvr.SECRETS, {"metadata": {"name": "s", "namespace": "shop"}, "type": "kubernetes.io/tls", "data": {}}
+    )
+    await asyncio.sleep(60)
+    warnings = [
+        text.partition("cluster's CA: ")[::2]
+        for kind, text, _ in world.events()
+        if "CA" in text and kind == "Warning"
+    ]
+    assert sorted(warnings) == [
+        ("a.localhost has a certificate signed by the ", why)
+        for why in (
+            "Secret s has no certificate and key that fit",
+            "there is no Secret s of type kubernetes.io/tls",
+        )
+    ]
+    assert [text[:7] for kind, text, _ in world.events() if kind == "Normal"] == ["Serving"]
+    assert {count for *_, count in world.events()} == {1}
+
+
+def reasons(status: dict[str, Any]) -> dict[str, tuple[str, str]]:
+    return {each["type"]: (each["status"], each["reason"]) for each in status["conditions"]}
+
+
+async def test_only_our_classes_gateways_and_parents_get_a_status(world: World) -> None:
+    await world.install()
+    others = [{"metadata": {"name": name}, "spec": {"controllerName": name}} for name in "az"]
+    await world.create(GATEWAY_CLASSES, *others)
+    foreign = [
+        build.gateway(name=name) | {"spec": {"gatewayClassName": name, "listeners": [build.listener(port=9)]}}
+        for name in "az"
+    ]
+    await world.create(
+        GATEWAYS, *foreign, *(build.gateway(build.listener(port=7000), name=name) for name in "mn")
+    )
+    theirs = [{"parentRef": {"name": name}, "controllerName": name} for name in "az"]
+    before = [
+        {
+            "parentRef": {"name": name},
+            "controllerName": CONTROLLER,
+            "conditions": [{"type": "Accepted", "status": "True", "lastTransitionTime": name}],
+        }
+        for name in "mn"
+    ]
+    route = build.route(parents=[{"name": name} for name in "anmz"]) | {
+        "status": {"parents": [*before, *theirs]}
+    }
+    await world.create(HTTP_ROUTES, route)
+    assert (
+        {
+            each["metadata"]["name"]
+            for each in (*world.api.list(GATEWAY_CLASSES), *world.api.list(GATEWAYS))
+            if each.get("status")
+        },
+        world.ports(),
+    ) == ({"balsa", "m", "n"}, [7000])
+    *kept, second, first = world.api.get(HTTP_ROUTES, "route", "apps")["status"]["parents"]
+    assert (kept, [each["conditions"][0]["lastTransitionTime"] for each in (first, second)]) == (
+        theirs,
+        ["m", "n"],
+    )
+    assert (reasons(first)["ResolvedRefs"], first["conditions"][0]["observedGeneration"]) == (
+        ("False", "BackendNotFound"),
+        1,
+    )
+    writes = len(world.api.requests("PATCH"))
+    await world.create(gvr.SERVICES, service("web", "10.96.0.5", "apps", ports=[port(81)]))
+    world.api.update(gvr.SERVICES, service("web", "10.96.0.5", "apps", ports=[port(80)]))
+    await asyncio.sleep(1)
+    assert (
+        reasons(world.api.get(HTTP_ROUTES, "route", "apps")["status"]["parents"][-1])["ResolvedRefs"][0]
+        == "True"
+    )
+    assert len(world.api.requests("PATCH")) == writes + 2
+
+
+@pytest.mark.parametrize(
+    ("listeners", "accepted", "programmed"),
+    [
+        ([("HTTP", 7000)], ("True", "Accepted"), ("True", "Programmed")),
+        ([("HTTP", 7000), ("TCP", 7001)], ("True", "ListenersNotValid"), ("True", "Programmed")),
+        ([("TCP", 7001)], ("False", "ListenersNotValid"), ("False", "Invalid")),
+        ([("HTTP", 65_000)], ("True", "Accepted"), ("False", "AddressNotAssigned")),
+    ],
+)
+async def test_the_conditions_of_a_gateway(
+    world: World, listeners: list[tuple[str, int]], accepted: Any, programmed: Any
+) -> None:
+    world.taken.add(65_000)
+    await world.install()
+    await world.create(
+        GATEWAYS, build.gateway(*(build.listener(kind, number, kind) for kind, number in listeners))
+    )
+    status = world.api.get(GATEWAYS, "gateway", "apps")["status"]
+    assert reasons(status) == {"Accepted": accepted, "Programmed": programmed}
+    assert status.get("addresses") == (
+        [{"type": "IPAddress", "value": ADDRESS}] if accepted[0] == "True" else None
+    )
+
+
+@pytest.fixture
+async def api(virtual_time: Clock) -> AsyncIterator[Any]:
+    made = FakeApi()
+    made.informers = InformerFactory(made.client())
+    await made.informers.start()
+    yield made
+    await made.informers.stop()
+
+
+async def test_backends_follow_slices_also_through_an_external_name(
+    api: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def addresses(name: str) -> list[str]:
+        await asyncio.sleep(0.1)
+        return [
+            f"{each.address}:{each.port}"
+            for each in known.balancer(Destination("shop", name, 80)).rule.backends
+        ]
+
+    known = backends.Backends(api.informers, time.monotonic, lambda *_: True)
+    affinity = {"sessionAffinity": "ClientIP", "sessionAffinityConfig": {"clientIP": {"timeoutSeconds": 7}}}
+    for each in (
+        alias("inside", "web.shop.svc.cluster.local."),
+        alias("outside", "example.org."),
+        service("web", "10.96.0.5", ports=[port(80, "m")], **affinity),
+    ):
+        api.create(gvr.SERVICES, each)
+    assert (await addresses("inside"), await addresses("outside"), await addresses("none")) == (
+        [],
+        ["example.org:80"],
+        [],
+    )
+    ports, ending = (
+        [port(1, "a"), port(8080, "m"), port(2, "z"), {"name": "m"}],
+        endpoint("10.0.0.3", ready=False),
+    )
+    ending["conditions"]["serving"] = True
+    for family, address in (("IPv6", "fd00::1"), ("FQDN", "a.b")):
+        api.create(gvr.ENDPOINT_SLICES, slice_of("web", ports, endpoint(address), family=family))
+    api.create(
+        gvr.ENDPOINT_SLICES,
+        slice_of("web", ports, endpoint("10.0.0.2"), endpoint("10.0.0.1", ready=None), ending),
+    )
+    assert await addresses("inside") == await addresses("web") == ["10.0.0.1:8080", "10.0.0.2:8080"]
+    api.update(gvr.ENDPOINT_SLICES, slice_of("web", ports, endpoint("10.0.0.2", ready=False), ending))
+    assert await addresses("inside") == ["10.0.0.3:8080"]
+    first = known.balancer(Destination("shop", "web", "m"))
+    for limit, is_kept in ((6, True), (5, False)):
+        monkeypatch.setattr(backends, "MAX_SERVICES", limit)
+        await addresses(f"new-{limit}")
+        assert (known.balancer(Destination("shop", "web", "m")) is first, first.rule.affinity_timeout_s) == (
+            is_kept,
+            7,
+        )
+
+
+async def test_policies_are_read_again_when_what_they_select_has_changed(api: Any) -> None:
+    def pod(name: str, last: int, **metadata: Any) -> dict[str, Any]:
+        status = {"podIP": f"10.0.0.{last}", "podIPs": [{"ip": f"10.0.0.{last}"}, {"ip": f"fd00::{last}"}]}
+        return {
+            "metadata": {"name": name, "namespace": "x", **metadata},
+            "spec": {"containers": []},
+            "status": status,
+        }
+
+    changes = []
+    policies, peer = (
+        Policies(api.informers, lambda: changes.append(None)),
+        {"podSelector": {"matchLabels": {"a": "b"}}, "namespaceSelector": {"matchLabels": {"c": "d"}}},
+    )
+    for kind, each in (
+        (gvr.NAMESPACES, {"metadata": {"name": "x"}}),
+        (gvr.PODS, pod("server", 1)),
+        (gvr.PODS, pod("client", 2, labels={"a": "b"})),
+    ):
+        api.create(kind, each)
+    api.create(
+        gvr.NETWORK_POLICIES,
+        {
+            "metadata": {"name": "p", "namespace": "x"},
+            "spec": {"podSelector": {}, "ingress": [{"from": [peer]}]},
+        },
+    )
+    await policies.wait_synced()
+    for kind, each, is_admitted, count in (
+        (gvr.NAMESPACES, {"metadata": {"name": "x", "annotations": {"e": "f"}}}, False, 1),
+        (gvr.NAMESPACES, {"metadata": {"name": "x", "labels": {"c": "d"}}}, True, 2),
+        (gvr.PODS, pod("client", 2, labels={"a": "b"}, annotations={"e": "f"}), True, 2),
+        (gvr.PODS, pod("client", 2), False, 3),
+    ):
+        api.update(kind, each)
+        await asyncio.sleep(0.03)
+        found = [policies.admits(f"{prefix}2", Backend(f"{prefix}1", 80)) for prefix in ("10.0.0.", "fd00::")]
+        assert (found, len(changes), policies.admits("10.0.0.2", Backend("example.org", 80))) == (
+            [is_admitted] * 2,
+            count,
+            True,
+        )
+
+
+def test_which_certificate_a_name_gets(monkeypatch: pytest.MonkeyPatch) -> None:
+    def shown(name: str | None) -> Any:
+        connection = SimpleNamespace(context="the listener's")
+        assert known._choose(connection, name, None) is None
+        return connection.context
+
+    clock = Clock(10**9)
+    authority = SimpleNamespace(issue_server=lambda _, names: (*names, clock() - 10**9))
+    monkeypatch.setattr(certificates, "CertificateAuthority", SimpleNamespace(create=lambda _: authority))
+    monkeypatch.setattr(certificates, "_context", lambda pair: pair)
+    monkeypatch.setattr(certificates, "MAX_OWN", 2)
+    monkeypatch.setattr(time, "time", clock)
+    known = certificates.Certificates(None, lambda host: host != "unknown")
+    known.use({"a.b": "exact", "*.b": "one label", "**.b": "any labels"})
+    assert [shown(each) for each in ("A.b", "c.b", "e.d.c.b")] == ["exact", "one label", "any labels"]
+    assert {shown(each) for each in (None, "localhost", "unknown")} == {"the listener's"}
+    assert (known._issue("localhost"), shown("a"), shown("z")) == (
+        ("localhost", "127.0.0.1", 0),
+        ("a", 0),
+        ("z", 0),
+    )
+    half_life_s = certificates.LEAF_LIFETIME.total_seconds() / 2
+    clock.now_s += half_life_s
+    assert [shown(each)[1] for each in "azmza"] == [0, 0, half_life_s, 0, half_life_s]
+    clock.now_s += half_life_s + 1
+    assert shown("a")[1] == 2 * half_life_s + 1
+    known.use({"": "default"})
+    assert shown("a.b") == "default"

@@ -1,0 +1,160 @@
+"""What the agent of a machine keeps doing, with an API in memory and in virtual time."""
+
+from __future__ import annotations
+
+import asyncio
+import base64
+from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+from unittest.mock import AsyncMock, Mock
+
+import pytest
+
+from certs.ca import CertificateAuthority
+from control_plane.api import errors, machines, meta
+from control_plane.client.gvr import CERTIFICATE_SIGNING_REQUESTS as REQUESTS
+from control_plane.client.gvr import NODES
+from control_plane.client.informer import InformerFactory
+from node.machine import main, membership
+from node.machine.enrolment import Denied
+from node.machine.membership import Membership
+from node.machine.nodes import Settings
+from tests.control_plane.fakeapi import FakeApi
+from tests.node.machine.test_enrolment import CIDR, node
+from tests.tables import Clock, awaited, outcome
+
+OWN = Membership(1, "own", "192.0.2.1", 6443, "192.0.2.2", "10.244.100.0/24", Settings(CIDR, 1450, False, ()))
+
+
+@pytest.fixture
+async def world(virtual_time: Clock) -> AsyncIterator[Any]:
+    api, tasks = FakeApi(), []
+    informers = InformerFactory(client := api.client())
+    await informers.start()
+    yield SimpleNamespace(
+        api=api, client=client, informers=informers, run=lambda work: tasks.append(asyncio.create_task(work))
+    )
+    assert not any(each.done() for each in tasks)
+    for each in tasks:
+        each.cancel()
+    await informers.stop()
+
+
+async def test_work_follows_changes_and_is_repeated_while_one_object_fails(
+    world: Any, virtual_time: Clock
+) -> None:
+    handled, codes = [], {"a": [500, 403], "b": [404, 409, 404]}
+
+    async def handle(each: dict[str, Any]) -> None:
+        handled.append((name := meta.name_of(each), round(virtual_time() - 1000)))
+        if codes[name]:
+            raise errors.StatusError(codes[name].pop(0), "Reason", "message")
+
+    informer = world.informers.informer(NODES)
+    for name in codes:
+        world.api.create(NODES, {"metadata": {"name": name}})
+    world.run(main._follow(informer, lambda: main._each(informer, handle)))
+    await asyncio.sleep(20)
+    world.api.delete(NODES, "b")
+    await asyncio.sleep(20)
+    assert handled == [*((name, at_s) for at_s in (0, 2, 4) for name in "ab"), ("a", 20)]
+
+
+async def test_a_joined_machine_connects_to_all_others_and_keeps_their_settings(
+    world: Any, tmp_path: Path, monkeypatch: Any
+) -> None:
+    overlay, file = Mock(is_relayed=True), tmp_path / "machine.json"
+    monkeypatch.setattr(main, "Overlay", lambda *_: overlay)
+    monkeypatch.setattr(main, "HolderClient", Mock())
+    monkeypatch.setattr(main, "ImageProxy", lambda *_: AsyncMock())
+    OWN.write(file)
+    flags = "--kubeconfig=k --network-directory=n --address=192.0.2.9 --port=1 --mtu=2 --image-dir=i"
+    flags += f" --membership={file}"
+    args = main.parser().parse_args(f"{flags} --tls-cert-file=c --tls-private-key-file=k".split())
+    async with AsyncExitStack() as stack:
+        follow, _ = await main._joined(args, None, world.client, world.informers, stack)
+        world.run(follow())
+        own, settings = node("own", OWN.pod_cidr, OWN.address), Settings(CIDR, 1400, True, ("--a",))
+        own["metadata"]["annotations"][machines.SETTINGS] = settings.text()
+        for each, expected in (
+            (node("other", "10.244.99.0/24", "192.0.2.3"), [("192.0.2.1", False)]),
+            (own, [("192.0.2.1", True), ("192.0.2.3", False)]),
+        ):
+            world.api.create(NODES, each)
+            await asyncio.sleep(1)
+            assert [(peer.address, peer.is_relayed) for peer in overlay.connect.call_args.args[0]] == expected
+    annotations = meta.annotations(world.api.get(NODES, "own"))
+    assert (
+        annotations[machines.ADDRESS],
+        annotations[machines.RELAYED],
+        len(world.api.requests("PATCH")),
+    ) == ("192.0.2.9", "true", 1)
+    assert (Membership.read(file).settings, overlay.close.call_count) == (settings, 1)
+
+
+@pytest.mark.parametrize("written", [0, 2])
+def test_a_record_of_another_format_is_refused(tmp_path: Path, written: int) -> None:
+    (tmp_path / "machine.json").write_text(f'{{"format": {written}}}')
+    assert (
+        outcome(ValueError, Membership.read, tmp_path / "machine.json")
+        == f"it has format {written}, and this version of Balsa reads 1"
+    )
+
+
+async def test_a_node_that_answers_no_pings_is_reported_after_four_rounds(world: Any) -> None:
+    far = node("far", OWN.pod_cidr, OWN.address)
+    far["metadata"]["annotations"][machines.SETTINGS] = OWN.settings.text()
+    world.api.create(NODES, far)
+    events, pings, args = Mock(), Mock(), SimpleNamespace(address="192.0.2.1", port=1, mtu=1450)
+    informer = world.informers.informer(NODES)
+    await informer.wait_synced()
+    world.run(main._keep_probing(args, world.client, events, informer, pings))
+    await asyncio.sleep(1)
+    (_, small), (_, large) = (each.args for each in pings.send.call_args_list)
+    for sizes, pause_s, expected in (
+        ([], 6, []),
+        ([], 2, ["Warning", "VXLANBlocked"]),
+        ([small], 2, ["Warning", "VXLANPacketsTooLarge"]),
+        ([small, large], 4, ["Normal", "VXLANPasses"]),
+    ):
+        events.reset_mock()
+        pings.answers.return_value = {(OWN.node_ip, each) for each in sizes}
+        await asyncio.sleep(pause_s)
+        assert [word for each in events.event.call_args_list for word in each.args[1:3]] == expected
+
+
+async def test_a_certificate_is_waited_for_with_a_backoff(world: Any, virtual_time: Clock) -> None:
+    def answer(status: dict[str, Any]) -> None:
+        (request,) = (each for each in world.api.list(REQUESTS) if not each.get("status"))
+        world.api.update(REQUESTS, request | {"status": status})
+
+    loop = asyncio.get_running_loop()
+    loop.call_later(0.05, answer, {"certificate": base64.b64encode(b"signed").decode()})
+    assert (
+        (await membership.certificate(world.client, "own", {})).cert_pem,
+        round(virtual_time() - 1000, 4),
+    ) == (b"signed", 0.075)
+    loop.call_later(20, answer, {"conditions": [{"type": "Denied", "status": "True", "message": "no"}]})
+    assert await awaited(Denied, membership.certificate(world.client, "own", {})) == "no"
+    assert (20 < virtual_time() - 1000 < 21.1, len(world.api.requests("GET", "machine-"))) == (True, 29)
+
+
+async def test_the_nodes_certificate_is_renewed_until_it_is_valid(
+    world: Any, tmp_path: Path, monkeypatch: Any, virtual_time: Clock
+) -> None:
+    async def ask(*_: Any) -> Any:
+        asked.append(virtual_time() - 1000)
+        if len(asked) == 1:
+            await asyncio.Future()
+        return CertificateAuthority.create("ca").issue_server("own", ["own"])
+
+    asked: list[float] = []
+    monkeypatch.setattr(membership, "certificate", ask)
+    world.run(main._keep_certified(world.client, "own", tmp_path / "crt", tmp_path / "key"))
+    await asyncio.sleep(130)
+    (tmp_path / "crt").write_text("damaged")
+    await asyncio.sleep(130)
+    assert asked == [0, 40, 160]

@@ -1,0 +1,153 @@
+"""The service proxy of a node with namespaces: its mode, its own two ports and its metrics, in memory."""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+import json
+import socket
+import time
+from collections.abc import AsyncIterator
+from typing import Any
+
+import pytest
+
+from control_plane.client import gvr
+from control_plane.client.informer import InformerFactory
+from node.agent.times import rfc3339
+from node.network.fabric import Fabric
+from node.network.netns import NetnsNetwork
+from node.proxy import metrics
+from node.proxy.service_proxy import ServiceProxy
+from tests.control_plane.fakeapi import FakeApi
+from tests.node.dns.cluster import endpoint, port, service, slice_of
+from tests.node.network.fake_netlink import Networks
+from tests.node.network.fake_nftables import Packet
+from tests.tables import Clock
+
+
+class Node:
+    """Its listeners are Unix sockets."""
+
+    def __init__(self, networks: Networks) -> None:
+        self.api, self.sockets, self.zone = FakeApi(), {}, ""
+        self.network = NetnsNetwork(networks.directory, "a", "172.30.0.11", "10.244.1.0/24")
+        self.network.listen = self._listen
+        self.informers = InformerFactory(self.api.client())
+        self.proxy = ServiceProxy(
+            self.informers, self.network, "a", "10.96.0.0/16", zone=lambda: self.zone, mode="nftables"
+        )
+
+    async def start(self) -> None:
+        await self.network.start()
+        await self.proxy.start()
+        await self.informers.start()
+        await asyncio.sleep(0.5)
+
+    async def get(self, number: int, path: str, address: str = "127.0.0.1") -> tuple[int, Any]:
+        reader, writer = await asyncio.open_unix_connection(self.sockets[address, number].getsockname())
+        writer.write(f"GET {path} HTTP/1.0\r\n\r\n".encode())
+        head, _, body = (await reader.read()).decode().partition("\r\n\r\n")
+        writer.close()
+        return int(head.split()[1]), json.loads(body) if "json" in head else body
+
+    async def _listen(self, address: str, number: int, _kind: int) -> socket.socket:
+        self.sockets[address, number] = socket.create_server("", family=socket.AF_UNIX)
+        return self.sockets[address, number]
+
+
+@pytest.fixture
+async def node(
+    networks: Networks, virtual_time: Clock, monkeypatch: pytest.MonkeyPatch
+) -> AsyncIterator[Node]:
+    monkeypatch.setattr(time, "time", virtual_time)
+    Fabric.create(networks.directory)
+    yield (made := Node(networks))
+    await made.proxy.stop()
+    await made.informers.stop()
+
+
+@pytest.mark.parametrize(("code", "mode"), [(0, "nftables"), (errno.EOPNOTSUPP, "userspace")])
+async def test_without_nftables_the_proxy_stays_in_userspace(
+    node: Node, networks: Networks, code: int, mode: str
+) -> None:
+    networks.refuses = lambda kind, _: code if kind == 0xA00 else 0
+    await node.start()
+    assert (await node.get(10249, "/proxyMode"), "userspace is used" in node.proxy.limits) == (
+        (200, mode),
+        bool(code),
+    )
+    assert sorted(node.sockets) == [("127.0.0.1", 10249), ("127.0.0.1", 10256), ("172.30.0.11", 10256)]
+    assert [
+        (await node.get(10249, each))[0] for each in ("/healthz", "/metrics", "/metrics/slis", "/livez")
+    ] == [200, 200, 200, 404]
+    assert 'name="ping",type="healthz"} 1' in (await node.get(10249, "/metrics/slis"))[1]
+
+
+async def test_a_node_that_is_being_removed_is_alive_and_not_healthy(node: Node) -> None:
+    await node.start()
+    code, body = await node.get(10256, "/healthz", "172.30.0.11")
+    times = {"lastUpdated": "1970-01-01T00:16:40.010000Z", "currentTime": "1970-01-01T00:16:40.500000Z"}
+    assert (code, body) == (200, times | {"nodeEligible": True, "healthy": True})
+    node.api.create(
+        gvr.NODES,
+        {"metadata": {"name": "a"}, "spec": {"taints": [{"key": "ToBeDeletedByClusterAutoscaler"}]}},
+    )
+    await asyncio.sleep(1)
+    assert [(await node.get(10256, each))[0] for each in ("/healthz", "/livez", "/metrics")] == [
+        503,
+        200,
+        404,
+    ]
+
+
+async def test_a_change_that_waits_for_a_minute_is_unhealthy(node: Node) -> None:
+    await node.start()
+    node.proxy._proxier.apply = lambda _: asyncio.Future()
+    for name, pause_s, code in (("a", 59.9, 200), ("b", 0.2, 503)):
+        node.api.create(gvr.SERVICES, service(name, "10.96.0.5"))
+        await asyncio.sleep(pause_s)
+        assert (await node.get(10256, "/livez"))[0] == code
+
+
+async def test_the_time_from_a_change_to_its_rules_is_measured(node: Node) -> None:
+    def figures() -> list[float]:
+        name = "kubeproxy_network_programming_duration_seconds"
+        return [metrics.REGISTRY.get_sample_value(f"{name}_{each}") or 0 for each in ("count", "sum")]
+
+    node.api.create(gvr.ENDPOINT_SLICES, each := slice_of("web", []))
+    await node.start()
+    for number, (at_s, expected) in enumerate(
+        ((999, [0, 0]), (1001, [1, 0.51]), (1001, [0, 0]), (1000, [1, 3.51]), (2000, [1, 0]))
+    ):
+        before = figures()
+        each["metadata"]["annotations"] = {metrics.TRIGGER_TIME: rfc3339(at_s), "number": str(number)}
+        node.api.update(gvr.ENDPOINT_SLICES, each)
+        await asyncio.sleep(1)
+        assert [after - was for after, was in zip(figures(), before, strict=True)] == pytest.approx(expected)
+
+
+async def test_rules_follow_the_nodes_zone_and_its_pods_host_ports(node: Node, networks: Networks) -> None:
+    async def led(to: str) -> str:
+        await asyncio.sleep(1)
+        return networks["node/a"].nftables.run("prerouting", Packet("10.244.9.9:1", to))
+
+    hinted = [
+        endpoint(f"10.244.2.{last}") | {"hints": {"forZones": [{"name": zone}]}}
+        for last, zone in ((1, "m"), (2, "a"), (3, "z"))
+    ]
+    node.api.create(gvr.SERVICES, service("web", "10.96.0.5", ports=[port(80)]))
+    node.api.create(gvr.ENDPOINT_SLICES, slice_of("web", [port(8080)], *hinted))
+    node.api.create(gvr.NODES, {"metadata": {"name": "a"}})
+    await node.start()
+    for node.zone, last in (("z", 3), ("a", 2)):
+        node.api.update(gvr.NODES, {"metadata": {"name": "a", "labels": {"zone": node.zone}}})
+        assert await led("10.96.0.5:80") == f"dnat 10.244.2.{last}:8080"
+    spec = {"nodeName": "a", "containers": [{"name": "c", "ports": [{"containerPort": 1, "hostPort": 2}]}]}
+    status = {"phase": "Running", "podIP": "10.244.1.2", "podIPs": [{"ip": "10.244.1.2"}]}
+    node.api.create(
+        gvr.PODS, pod := {"metadata": {"name": "p", "namespace": "x"}, "spec": spec, "status": status}
+    )
+    assert await led("172.30.0.11:2") == "dnat 10.244.1.2:1"
+    node.api.update(gvr.PODS, pod | {"status": status | {"phase": "Succeeded"}})
+    assert await led("172.30.0.11:2") == "accept"

@@ -1,0 +1,165 @@
+"""Whether a container runs on an image's files or on this machine's programs: by mode, store and network."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+from unittest.mock import AsyncMock
+
+import pytest
+
+from node.images import uses
+from node.images.errors import Damaged, PullFailed, Unreachable
+from node.images.interface import PullRequest
+from node.images.store import BUILT, LOADED, PULLED, Store
+from node.runtime.interface import ImageError
+from node.runtime.process import decisions
+from node.runtime.process.images import ImageStore, PullMode
+from tests.tables import awaited
+
+APP, BASE, ID = "docker.io/library/app:latest", "docker.io/library/busybox:latest", "sha256:" + "a" * 64
+
+
+class Node:
+    def __init__(self, root: Path, mode: str, is_offline: bool = False) -> None:
+        self.store, self.failure, self.pulls = Store(root / "store"), None, []
+        self.store.create()
+        self.images = ImageStore(root / "images", self.store, PullMode(mode), is_offline, root)
+        self.client = self.images._client = SimpleNamespace(
+            pull=self._pull, take=AsyncMock(), restore=AsyncMock()
+        )
+
+    def hold(self, source: str, reference: str = APP, engine_id: str = "") -> None:
+        self.store.save(ID, {}, [], 7)
+        self.store.name(reference, ID, source=source, engine_id=engine_id)
+
+    async def _pull(self, reference: str, _secrets: Any) -> float:
+        if self.failure:
+            raise self.failure
+        self.hold(PULLED, reference)
+        return 2.5
+
+    async def get(self, reference: str = APP, has_command: bool = True) -> str:
+        found = await awaited(
+            ImageError, self.images.pull(reference, has_command, PullRequest(pulled=self.pulls.append))
+        )
+        if isinstance(found, str):
+            return found.partition(";")[0].removeprefix(f'image "{reference}" is not available on this node')
+        return (
+            ("local files" if found.is_local else "files")
+            if found.id
+            else f"programs {found.instead}".strip()
+        )
+
+
+@pytest.fixture(autouse=True)
+def _no_mirrors(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(
+        "node.images.hosts.endpoints", lambda domain, _: [SimpleNamespace(is_local=domain == "localhost")]
+    )
+
+
+DOWN, NO_COMMAND = "rpc error: code = Unknown desc = down", ", and the container has no command of its own"
+
+
+@pytest.mark.parametrize(
+    ("mode", "held", "failure", "reference", "has_command", "expected", "pulls"),
+    [
+        ("auto", "", None, APP, True, "files", 1),
+        ("auto", PULLED, None, APP, True, "files", 1),
+        ("auto", LOADED, None, APP, True, "local files", 0),
+        ("auto", BUILT, None, APP, True, "local files", 0),
+        ("auto", "", Unreachable, APP, True, "programs down", 0),
+        ("auto", "", Unreachable, BASE, False, "programs down", 0),
+        ("auto", "", Unreachable, APP, False, DOWN, 0),
+        ("auto", PULLED, Unreachable, APP, False, "files", 0),
+        ("auto", PULLED, PullFailed, APP, True, DOWN, 0),
+        ("auto", "", Damaged, APP, True, DOWN.replace("Unknown", "FailedPrecondition"), 0),
+        ("always", "", None, BASE, True, "files", 1),
+        ("always", PULLED, Unreachable, APP, True, DOWN, 0),
+        ("off", PULLED, None, APP, True, "programs", 0),
+        ("off", BUILT, None, APP, False, NO_COMMAND, 0),
+        ("off", LOADED, None, APP, False, "local files", 0),
+        ("off", "", None, BASE, False, "programs", 0),
+    ],
+)
+async def test_what_a_pull_gives(
+    tmp_path: Path,
+    mode: str,
+    held: str,
+    failure: Any,
+    reference: str,
+    has_command: bool,
+    expected: str,
+    pulls: int,
+) -> None:
+    node = Node(tmp_path, mode)
+    node.failure = failure and failure("down")
+    if held:
+        node.hold(held)
+    assert (await node.get(reference, has_command), node.pulls) == (expected, [2.5] * pulls)
+    assert uses.in_use(node.store.root) == ({ID} if "files" in expected else set())
+
+
+@pytest.mark.parametrize(
+    ("mode", "is_offline", "obstacle", "reference", "expected"),
+    [
+        ("auto", True, "", APP, "programs"),
+        ("auto", True, "", "localhost/app:1", "files"),
+        ("always", True, "", APP, "files"),
+        ("auto", False, "no overlays", APP, "programs"),
+        ("always", False, "no overlays", APP, " (no overlays), and the container needs its files"),
+    ],
+)
+async def test_who_is_asked(
+    tmp_path: Path, mode: str, is_offline: bool, obstacle: str, reference: str, expected: str
+) -> None:
+    node = Node(tmp_path, mode, is_offline)
+    node.images.obstacle = obstacle
+    assert (node.images.present(reference, True), await node.get(reference)) == (None, expected)
+    is_present = [node.images.present(reference, each) is not None for each in (True, False)]
+    assert is_present == [expected in ("files", "programs"), expected == "files"]
+
+
+async def test_the_first_decision_holds_for_all_nodes_of_a_run(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("BALSA_RUN", "m")
+    first, second = Node(tmp_path, "auto"), Node(tmp_path, "auto")
+    first.failure = Unreachable("down")
+    assert [await first.get(), await second.get(), await second.get(BASE)] == [
+        "programs down",
+        "programs down",
+        "files",
+    ]
+    assert (second.images.present(APP, True).instead, second.images.present(APP, False)) == ("down", None)
+    second.store.forget(BASE)
+    assert (await first.get(BASE), await Node(tmp_path, "always").get()) == (DOWN, "files")
+    assert [decisions.on_host(tmp_path / "images", 1, each) for each in "amz"] == [{}, {APP: "down"}, {}]
+    for session in "az":
+        monkeypatch.setenv("BALSA_RUN", session)
+        assert await Node(tmp_path, "auto").get() == "files"
+
+
+@pytest.mark.parametrize(
+    ("known", "found", "is_taken"),
+    [("", "m", True), ("m", "m", False), ("m", "a", True), ("m", "z", True), ("m", "", False)],
+)
+async def test_an_engines_image_is_taken_when_it_is_new(
+    tmp_path: Path, known: str, found: str, is_taken: bool
+) -> None:
+    node = Node(tmp_path, "auto")
+    node.images._engines = SimpleNamespace(
+        find=AsyncMock(return_value=(found, SimpleNamespace(path="/socket") if found else None))
+    )
+    if known:
+        node.hold(BUILT, engine_id=known)
+    await node.images.look(APP)
+    assert [each.args for each in node.client.take.await_args_list] == (
+        [(APP, "/socket", found)] if is_taken else []
+    )
+    node.hold(LOADED)
+    node.client.take.side_effect = AssertionError("what was loaded comes first")
+    await node.images.look(APP)
+    node.client.restore.assert_not_awaited()
