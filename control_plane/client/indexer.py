@@ -59,6 +59,9 @@ class Indexer:
     def count_by_index(self, name: str, value: str) -> int:
         return len(self._indexes[name].get(value, ()))
 
+    def index_values(self, name: str) -> set[str]:
+        return set(self._indexes[name])
+
     def put(self, obj: Obj) -> Obj | None:
         """Store it; the one it replaces, if any."""
         key = key_of(obj)

@@ -142,6 +142,9 @@ class Informer:
     def count_by_index(self, name: str, value: str) -> int:
         return self._store.count_by_index(name, value)
 
+    def index_values(self, name: str) -> set[str]:
+        return self._store.index_values(name)
+
     def __len__(self) -> int:
         return len(self._store)
 

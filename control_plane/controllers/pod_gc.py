@@ -22,6 +22,7 @@ PERIOD_S = 20.0
 NODE_GONE_QUARANTINE_S = 40.0
 OUT_OF_SERVICE_TAINT = "node.kubernetes.io/out-of-service"
 SWEEP = "sweep"
+_BY_FATE, _FINISHED, _DELETING = "fate", "finished", "deleting"
 
 
 def excess_finished(all_pods: Iterable[Object], threshold: int) -> list[Object]:
@@ -55,6 +56,10 @@ def out_of_service(all_pods: Iterable[Object], nodes: Sequence[Object]) -> list[
     return [pod for pod in all_pods if meta.is_deleting(pod) and meta.nested(pod, "spec", "nodeName") in dead]
 
 
+def _fate(pod: Object) -> list[str]:
+    return [_DELETING] if meta.is_deleting(pod) else [_FINISHED] if pods.is_finished(pod) else []
+
+
 class PodGarbageCollector(Controller):
     name = "pod-garbage-collector"
     account = "pod-garbage-collector"
@@ -64,30 +69,36 @@ class PodGarbageCollector(Controller):
         super().__init__(context)
         self.pods = self.informer(PODS)
         self.nodes = self.informer(NODES)
+        self.pods.add_index(_BY_FATE, _fate)
+        pods.index_by_node(self.pods)
         self.missing_since: dict[str, float] = {}
         self.queue.add(SWEEP)
         self.nodes.add_handler(on_delete=lambda _: self.queue.add_after(SWEEP, NODE_GONE_QUARANTINE_S))
 
     async def reconcile(self, key: str) -> float:
-        everything = self.pods.list()
+        """Look only at pods that may be garbage: going through all would stop every other loop for seconds."""
         threshold = self.context.options.terminated_pod_gc_threshold
-        for pod in excess_finished(everything, threshold):
+        if self.pods.count_by_index(_BY_FATE, _FINISHED) > threshold:
+            for pod in excess_finished(self.pods.by_index(_BY_FATE, _FINISHED), threshold):
+                await self._delete(pod)
+        deleting = self.pods.by_index(_BY_FATE, _DELETING)
+        for pod in (*never_scheduled(deleting), *out_of_service(deleting, self.nodes.list())):
             await self._delete(pod)
-        for pod in (*never_scheduled(everything), *out_of_service(everything, self.nodes.list())):
-            await self._delete(pod)
-        for pod in on_missing_nodes(everything, await self._present(everything)):
+        missing = {
+            node for node in self.pods.index_values(pods.BY_NODE) if node and not self.nodes.get("", node)
+        }
+        stranded = [pod for node in sorted(missing) for pod in self.pods.by_index(pods.BY_NODE, node)]
+        for pod in on_missing_nodes(stranded, await self._present(missing)):
             await self._delete(pod, because=f"node {pod['spec']['nodeName']} does not exist")
         return PERIOD_S
 
-    async def _present(self, everything: Iterable[Object]) -> set[str]:
-        """Nodes that are there, or have not been missing for long. One that the informer lacks is asked for."""
-        known = {meta.name_of(node) for node in self.nodes.list()}
-        missing = {pod["spec"]["nodeName"] for pod in on_missing_nodes(everything, known)}
+    async def _present(self, missing: set[str]) -> set[str]:
+        """Return those of the nodes that the informer lacks which are there, or have not been missing for long."""
         now = self.context.attention.awake_s()
         self.missing_since = {node: self.missing_since.get(node, now) for node in missing}
         young = {node for node, since in self.missing_since.items() if now - since < NODE_GONE_QUARANTINE_S}
         answers = await asyncio.gather(*(self._exists(node) for node in missing - young))
-        return known | young | {node for node, exists in zip(missing - young, answers, strict=True) if exists}
+        return young | {node for node, exists in zip(missing - young, answers, strict=True) if exists}
 
     async def _exists(self, node: str) -> bool:
         try:

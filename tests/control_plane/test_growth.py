@@ -29,21 +29,20 @@ from tests.control_plane.scheduler.build import HOST, node
 SOURCE = str(Path(control_plane.__file__).parent)
 FEW, NODES = 4, 3
 MOST_GROWTH = 1.05
-# These look at everything now and then, whatever happens.
-PERIODIC = {"node-lifecycle", "pod-garbage-collector"}
+NO_AGENT_RENEWS = "node-lifecycle"  # it would find the nodes lost
 
 
 @asynccontextmanager
 async def cluster():
     world = World()
-    world.serve((gvr.PODS, "Pod", "list watch delete"), (gvr.REPLICA_SETS, "ReplicaSet", "list watch delete"))
+    kinds = {gvr.PODS: "Pod", gvr.REPLICA_SETS: "ReplicaSet", gvr.DEPLOYMENTS: "Deployment"}
+    world.serve(*((each, kind, "list watch delete") for each, kind in kinds.items()))
     for number in range(NODES):
         made = node(f"n{number}", labels={HOST: f"n{number}"})
         made["status"]["allocatable"]["pods"] = "1000"
         world.create(gvr.NODES, made)
     client = world.client(clock=world.clock)
-    assert {each.name for each in CONTROLLERS} > PERIODIC
-    manager = Manager(client, Options(), [each for each in CONTROLLERS if each.name not in PERIODIC])
+    manager = Manager(client, Options(), [each for each in CONTROLLERS if each.name != NO_AGENT_RENEWS])
     profile = config.ProfileConfig()
     scheduler = Scheduler(client, lambda handle: {profile.scheduler_name: config.build(profile, handle)})
     informers = InformerFactory(client)
@@ -138,4 +137,16 @@ async def test_one_more_application_costs_no_more_in_a_larger_cluster(make, spac
     async with cluster() as world:
         small = await cost_beside(world, make, range(FEW), namespace_of)
         large = await cost_beside(world, make, range(FEW, 10 * FEW), namespace_of)
+    assert large.total() <= MOST_GROWTH * small.total(), (large - small).most_common(8)
+
+
+async def test_a_minute_of_rest_costs_no_more_in_a_larger_cluster() -> None:
+    costs = []
+    async with cluster() as world:
+        for numbers in (range(FEW), range(FEW, 10 * FEW)):
+            await cost_beside(world, deployment, numbers, lambda _: "space")
+            with counted_lines() as lines:
+                await world.clock.advance(60)
+            costs.append(lines)
+    small, large = costs
     assert large.total() <= MOST_GROWTH * small.total(), (large - small).most_common(8)
