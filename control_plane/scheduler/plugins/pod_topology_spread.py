@@ -192,6 +192,9 @@ class PodTopologySpread(PreFilterPlugin, FilterPlugin, ScorePlugin):
             if constraint.topology_key == HOSTNAME:
                 data.counts.append(self._counted(pod, constraint).by_node)
                 size = len(nodes) - len(data.ignored)
+            elif not self.handle.nodes.topology(constraint.topology_key):  # as in a cluster without zones
+                data.counts.append({})
+                size = 0
             else:
                 data.counts.append(self._by_value(pod, constraint, constraints, need_all_labels))
                 key = constraint.topology_key
@@ -209,8 +212,12 @@ class PodTopologySpread(PreFilterPlugin, FilterPlugin, ScorePlugin):
         totals = [0.5] * len(nodes)  # rounded half up at the end
         for constraint, counts, weight in zip(data.constraints, data.counts, data.weights, strict=True):
             key, more = constraint.topology_key, constraint.max_skew - 1
-            count = counts.get
-            if key == HOSTNAME:
+            count, known = counts.get, len(self.handle.nodes.topology(key))
+            if not known:
+                continue
+            if key == HOSTNAME and known == len(self.handle.nodes.all()):  # no node's labels need to be read
+                terms = [count(n.name, 0) * weight + more for n in nodes]
+            elif key == HOSTNAME:
                 terms = [count(n.name, 0) * weight + more if key in n.labels else 0.0 for n in nodes]
             else:
                 values = [n.labels.get(key) for n in nodes]
