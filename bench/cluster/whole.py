@@ -79,6 +79,9 @@ def _measure(cluster: Cluster, pods: int, phases: Sequence[str]) -> Figures:
                     ),
                     "memory_mib": sum(each.memory_bytes for each in result.processes) >> 20,
                     "failed": result.failed,
+                    "relists": sum(
+                        each.read_text().count("listing again") for each in home.root.glob("logs/*.log")
+                    ),
                     "restarted": sum(each.restarted for each in result.processes),
                     **{f"p99_ms of {each.name}": each.p99_ms for each in result.objectives},
                 }
