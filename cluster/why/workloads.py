@@ -124,7 +124,9 @@ def _pods_of(world: World, owner: Obj, about: str, wanted: int, ready: int) -> C
     if because:
         return Cause(about, says, because=because)
     step = f"kubectl -n {world.namespace} describe {about}"
-    return Cause(about, says, (f"{plural(max(missing, 0), 'pod')} not created yet",), do=(step,))
+    return Cause(
+        about, says, (f"{plural(missing, 'pod')} not created yet",) if missing > 0 else (), do=(step,)
+    )
 
 
 def _ended(pod: Obj) -> bool:
