@@ -41,15 +41,10 @@ class Cause:
 
 def grouped(causes: Sequence[Cause]) -> tuple[Cause, ...]:
     """Objects that fare alike are told once, with how many more there are; the others are bounded."""
-    first: dict[tuple[object, ...], Cause] = {}
-    more: dict[tuple[object, ...], int] = {}
+    alike: dict[tuple[object, ...], list[Cause]] = {}
     for cause in causes:
-        key: tuple[object, ...] = (cause.says, cause.facts, tuple(each.says for each in cause.because))
-        if key in first:
-            more[key] = more.get(key, 0) + 1
-        first.setdefault(key, cause)
-    shown = []
-    for key, cause in first.items():
-        suffix = (f"and {more[key]} more like it",) if key in more else ()
-        shown.append(replace(cause, facts=cause.facts + suffix))
-    return tuple(shown[:MAX_SHOWN])
+        alike.setdefault((cause.says, cause.facts, *(each.says for each in cause.because)), []).append(cause)
+    return tuple(
+        replace(first, facts=(*first.facts, f"and {len(more)} more like it")) if more else first
+        for first, *more in list(alike.values())[:MAX_SHOWN]
+    )

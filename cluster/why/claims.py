@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from cluster.why.cause import Cause
-from cluster.why.world import World, age
+from cluster.why.world import World, has_ended, phase, still_there
 from control_plane.api import meta, selectors
 from control_plane.api.quantity import parse_or_zero
 from control_plane.client.types import Obj
@@ -21,12 +21,11 @@ def missing(name: str) -> Cause:
 
 def explain(world: World, claim: Obj) -> Cause:
     about = f"persistentvolumeclaim/{meta.name_of(claim)}"
-    phase = (claim.get("status") or {}).get("phase")
     if meta.is_deleting(claim):
         return _deleting(world, claim, about)
-    if phase == "Bound":
+    if phase(claim) == "Bound":
         return Cause(about, f"is bound to {claim['spec'].get('volumeName')}", healthy=True)
-    if phase == "Lost":
+    if phase(claim) == "Lost":
         return Cause(
             about,
             f"has lost its volume {claim['spec'].get('volumeName')}",
@@ -49,27 +48,14 @@ def users(world: World, claim: Obj) -> list[Obj]:
 
 
 def _deleting(world: World, claim: Obj, about: str) -> Cause:
-    says = f"was deleted {age(world, claim['metadata']['deletionTimestamp'])} ago and is still there"
-    finalizers = meta.finalizers(claim)
-    using = [f"pod/{meta.name_of(pod)}" for pod in users(world, claim) if not _ended(pod)]
-    if PROTECTION in finalizers and using:
+    found = still_there(world, claim, about)
+    using = [f"pod/{meta.name_of(pod)}" for pod in users(world, claim) if not has_ended(pod)]
+    if PROTECTION in meta.finalizers(claim) and using:
         because = tuple(Cause(name, "still uses it") for name in using[:MAX_VOLUMES_SHOWN])
-        return Cause(about, says, because=because, do=(f"delete {' '.join(using[:MAX_VOLUMES_SHOWN])}",))
-    return Cause(
-        about, says, tuple(f"finalizer {each}" for each in finalizers), do=_finalizer_step(finalizers)
-    )
-
-
-def _finalizer_step(finalizers: list[str]) -> tuple[str, ...]:
-    return (
-        (f"find out why the controller that set the finalizer {finalizers[0]} does not remove it",)
-        if finalizers
-        else ()
-    )
-
-
-def _ended(pod: Obj) -> bool:
-    return (pod.get("status") or {}).get("phase") in ("Succeeded", "Failed")
+        return Cause(
+            about, found.says, because=because, do=(f"delete {' '.join(using[:MAX_VOLUMES_SHOWN])}",)
+        )
+    return found
 
 
 def _pending(world: World, claim: Obj, about: str) -> Cause:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from cluster.why import claims, pods, quotas, services, workloads
 from cluster.why.cause import Cause, grouped
-from cluster.why.world import World, age
+from cluster.why.world import World, still_there
 from control_plane.api import meta
 from control_plane.client.types import Obj
 
@@ -28,7 +28,7 @@ def explain(world: World, namespace: Obj) -> Cause:
 
 
 def _deleting(world: World, namespace: Obj, about: str) -> Cause:
-    says = f"was deleted {age(world, namespace['metadata']['deletionTimestamp'])} ago and is still there"
+    says = still_there(world, namespace, about).says
     conditions = [meta.condition(namespace, kind) or {} for kind in BLOCKING]
     facts = [
         str(each["message"]) for each in conditions if each.get("status") == "True" and each.get("message")

@@ -25,12 +25,7 @@ def explain(world: World, node: Obj) -> Cause:
     if found is not None:
         return found
     about, name = f"node/{meta.name_of(node)}", meta.name_of(node)
-    running = [
-        pod
-        for pod in world.all("allpods") or world.all("pods")
-        if pod["spec"].get("nodeName") == name
-        and (pod.get("status") or {}).get("phase") not in ("Succeeded", "Failed")
-    ]
+    running = world.pods_on(name)
     limit = int(parse_or_zero(((node.get("status") or {}).get("allocatable") or {}).get("pods")).value())
     if limit and len(running) >= limit:
         return Cause(
@@ -50,17 +45,15 @@ def trouble(world: World, node: Obj) -> Cause | None:
         return Cause(about, "is off: its machine was stopped", do=(f"balsa cloud start {name}",))
     ready = meta.condition(node, "Ready") or {}
     silence_s = world.silence_s(name, LEASES)
+    agent, step = _agent(world, node)
     if ready.get("status") != "True" and silence_s is not None:
         silent = Cause(
             f"lease/{name}", f"was not renewed for {silence_s:.0f} s: the node's agent is not running"
         )
-        agent, step = _agent(world, node)
         return Cause(about, "does not answer", because=(*agent, silent), do=(step,))
     if ready.get("status") != "True":
         message = str(ready.get("message") or "its agent has never reported")
-        agent, step = _agent(world, node)
         return Cause(about, f"is not ready ({ready.get('reason') or 'unknown'})", (message,), agent, (step,))
-    agent, step = _agent(world, node)
     if any(each.says == PAUSED for each in agent):  # which the API learns only after the node's grace period
         return Cause(about, "does not answer", because=agent, do=(step,))
     for kind in PRESSURES:

@@ -8,7 +8,7 @@ from dataclasses import replace
 
 from cluster.why import claims, images, nodes, scheduling
 from cluster.why.cause import Cause
-from cluster.why.world import World, age, plural
+from cluster.why.world import World, age, has_ended, phase, plural, still_there
 from control_plane.api import meta
 from control_plane.client.types import Obj
 
@@ -48,10 +48,9 @@ def _has_failed(container: Obj) -> bool:
 
 
 def _explain(world: World, pod: Obj) -> Cause:
-    status = pod.get("status") or {}
     if meta.is_deleting(pod):
         return _deleting(world, pod)
-    if status.get("phase") in ("Failed", "Succeeded"):
+    if has_ended(pod):
         return _ended(pod)
     if not pod["spec"].get("nodeName"):
         return scheduling.explain(world, pod)
@@ -61,10 +60,9 @@ def _explain(world: World, pod: Obj) -> Cause:
 
 def is_well(pod: Obj) -> bool:
     """Nothing needs to be said about it."""
-    phase = (pod.get("status") or {}).get("phase")
     if meta.is_deleting(pod):
         return False
-    return phase == "Succeeded" or (phase == "Running" and meta.condition_is_true(pod, "Ready"))
+    return phase(pod) == "Succeeded" or (phase(pod) == "Running" and meta.condition_is_true(pod, "Ready"))
 
 
 def _about(pod: Obj) -> str:
@@ -74,32 +72,28 @@ def _about(pod: Obj) -> str:
 def _deleting(world: World, pod: Obj) -> Cause:
     about, metadata = _about(pod), pod["metadata"]
     name, namespace = metadata["name"], metadata.get("namespace", "default")
-    says = f"was deleted {age(world, metadata['deletionTimestamp'])} ago and is still there"
+    held = still_there(world, pod, about)
     node_name = pod["spec"].get("nodeName")
     node = world.get("nodes", node_name) if node_name else None
     if node_name and node is None:
         gone = Cause(
             f"node/{node_name}", "does not exist any more, so nothing can confirm that the pod has stopped"
         )
-        return Cause(about, says, because=(gone,), do=(f"kubectl -n {namespace} delete pod {name} {FORCE}",))
+        return Cause(
+            about, held.says, because=(gone,), do=(f"kubectl -n {namespace} delete pod {name} {FORCE}",)
+        )
     if node is not None and (down := nodes.trouble(world, node)) is not None:
         step = f"repair the node; if it will not come back: kubectl -n {namespace} delete pod {name} {FORCE}"
-        return Cause(about, says, because=(down,), do=(step,))
-    if finalizers := meta.finalizers(pod):
-        facts = tuple(f"finalizer {each}" for each in finalizers)
-        return Cause(
-            about,
-            says,
-            facts,
-            do=(f"find out why the controller that set the finalizer {finalizers[0]} does not remove it",),
-        )
+        return Cause(about, held.says, because=(down,), do=(step,))
+    if meta.finalizers(pod):
+        return held
     deadline_s = meta.parse_time(metadata["deletionTimestamp"]) or world.now_s
     left_s = deadline_s - world.now_s
     if left_s > -GRACE_SLACK_S:
         text = f"its containers have {max(left_s, 0):.0f} s left to stop by themselves"
         return Cause(about, "is being deleted", (text,), do=("wait",))
     return Cause(
-        about, says, (f"its grace period ended {-left_s:.0f} s ago",), do=(f"balsa logs {node_name}",)
+        about, held.says, (f"its grace period ended {-left_s:.0f} s ago",), do=(f"balsa logs {node_name}",)
     )
 
 
@@ -108,7 +102,7 @@ def _ended(pod: Obj) -> Cause:
     if status["phase"] == "Succeeded":
         return Cause(_about(pod), "has completed successfully", healthy=True)
     reason, message = status.get("reason") or "", status.get("message") or ""
-    facts = [each for each in (message,) if each]
+    facts = [message] if message else []
     for container, state in _states(pod):
         ended = state.get("terminated") or {}
         if ended.get("exitCode"):
@@ -231,13 +225,8 @@ def _crashing(world: World, pod: Obj, container: Obj) -> Cause:
         facts.append(f"it was killed because a probe failed: {probe}")
     steps = [_log_step(pod, name, last, " --previous")]
     if last.get("reason") == "OOMKilled":
-        steps.insert(
-            0,
-            (
-                f"increase resources.limits.memory of the container {name}, or make the container use "
-                "less memory"
-            ),
-        )
+        limit = f"resources.limits.memory of the container {name}"
+        steps.insert(0, f"increase {limit}, or make the container use less memory")
     says = f"fails repeatedly: its container {name} was restarted {plural(restarts, 'time')}"
     return Cause(_about(pod), says, tuple(facts), do=tuple(steps))
 
@@ -316,7 +305,7 @@ def _setting_up(world: World, pod: Obj) -> Cause:
         for volume in pod["spec"].get("volumes") or ()
         if (name := (volume.get("persistentVolumeClaim") or {}).get("claimName"))
         and (claim := world.get("persistentvolumeclaims", name)) is not None
-        and (claim.get("status") or {}).get("phase") != "Bound"
+        and phase(claim) != "Bound"
     )
     if because:
         return Cause(about, "waits for its volumes", because=because)

@@ -23,10 +23,9 @@ def document(cause: Cause, complaints: Sequence[str] = ()) -> dict[str, Any]:
 
 def _lines(cause: Cause, depth: int) -> Iterator[str]:
     indent = "   " * depth
-    lead = "└─ " if depth else ""
-    yield f"{'   ' * (depth - 1) if depth else ''}{lead}{cause.about} {cause.says}"
-    for fact in cause.facts:
-        yield f"{indent}   {fact}" if depth else f"   {fact}"
+    lead = f"{indent[3:]}└─ " if depth else ""
+    yield f"{lead}{cause.about} {cause.says}"
+    yield from (f"{indent}   {fact}" for fact in cause.facts)
     if cause.log:
         yield f"{indent}   its log ends with:"
         yield from (f"{indent}   | {line}" for line in cause.log)

@@ -214,10 +214,8 @@ def _allocatable(node: Obj, resource: str) -> Quantity:
 
 def _free(world: World, node: Obj, resource: str) -> Quantity:
     left = _allocatable(node, resource)
-    for pod in world.all("allpods") or world.all("pods"):
-        running = (pod.get("status") or {}).get("phase") not in ("Succeeded", "Failed")
-        if running and pod["spec"].get("nodeName") == meta.name_of(node):
-            left = left - requested(pod, resource)
+    for pod in world.pods_on(meta.name_of(node)):
+        left = left - requested(pod, resource)
     return left
 
 

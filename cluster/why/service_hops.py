@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from ipaddress import ip_address
 
 from cluster.why.cause import Cause
-from cluster.why.world import World
+from cluster.why.world import World, container_ports
 from control_plane.api import meta, selectors
 from control_plane.client.types import Obj
 from control_plane.controllers.service_backends import resolve_ports
@@ -90,12 +90,7 @@ def facts(world: World, service: Obj, pods: Sequence[Obj]) -> tuple[str, ...]:
 
 def _undeclared(service: Obj, pods: Sequence[Obj]) -> list[str]:
     """Declaring ports is optional, but who declares some has rarely forgotten the one that matters."""
-    declared = {
-        port["containerPort"]
-        for pod in pods
-        for container in pod["spec"].get("containers") or ()
-        for port in container.get("ports") or ()
-    }
+    declared = {port["containerPort"] for port in container_ports(pods)}
     wanted = {port.port for pod in pods for port in resolve_ports(service, pod)}
     known = ", ".join(map(str, sorted(declared)))
     return [

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from cluster.why import external_addresses, nodes, pods, service_hops, service_names
 from cluster.why.cause import Cause, grouped
-from cluster.why.world import World, plural
+from cluster.why.world import World, container_ports, plural
 from control_plane.api import meta
 from control_plane.client.types import Obj
 
@@ -106,12 +106,7 @@ def _nobody(world: World, about: str, selector: dict[str, str]) -> Cause:
 
 def _wrong_port(service: Obj, matching: list[Obj]) -> tuple[str, ...]:
     """A targetPort by name that no container declares."""
-    names = {
-        port.get("name")
-        for pod in matching
-        for container in pod["spec"].get("containers") or ()
-        for port in container.get("ports") or ()
-    }
+    names = {port.get("name") for port in container_ports(matching)}
     wrong = [
         port["targetPort"]
         for port in service["spec"].get("ports") or ()

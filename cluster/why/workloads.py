@@ -11,7 +11,7 @@ from dataclasses import replace
 
 from cluster.why import claims, pods, quotas, service_names
 from cluster.why.cause import Cause, grouped
-from cluster.why.world import World, age, plural
+from cluster.why.world import World, age, has_ended, phase, plural, still_there
 from control_plane.api import meta
 from control_plane.client.types import Obj
 
@@ -47,16 +47,9 @@ def explain(world: World, resource: str, obj: Obj) -> Cause:
 
 
 def _deleting(world: World, obj: Obj, about: str) -> Cause:
-    says = f"was deleted {age(world, obj['metadata']['deletionTimestamp'])} ago and is still there"
-    finalizers = meta.finalizers(obj)
-    facts = tuple(f"finalizer {each}" for each in finalizers)
+    found = still_there(world, obj, about)
     because = grouped([pods.explain(world, pod) for pod in _all_pods(world, obj)])
-    steps = (
-        (f"find out why the controller that set the finalizer {finalizers[0]} does not remove it",)
-        if finalizers and not because
-        else ()
-    )
-    return Cause(about, says, facts, because, steps)
+    return replace(found, because=because, do=()) if because else found
 
 
 def _all_pods(world: World, obj: Obj) -> list[Obj]:
@@ -110,7 +103,7 @@ def _refusal_step(message: str) -> str:
 
 def _pods_of(world: World, owner: Obj, about: str, wanted: int, ready: int) -> Cause:
     """Explain how many of an owner's pods are missing, and why those that exist are not ready."""
-    owned = [pod for pod in world.owned(owner, "pods") if not _ended(pod)]
+    owned = [pod for pod in world.owned(owner, "pods") if not has_ended(pod)]
     if wanted == 0 and not owned:
         return Cause(about, "has 0 replicas", healthy=True)
     unwell = [pod for pod in owned if not pods.is_well(pod)]
@@ -127,10 +120,6 @@ def _pods_of(world: World, owner: Obj, about: str, wanted: int, ready: int) -> C
     return Cause(
         about, says, (f"{plural(missing, 'pod')} not created yet",) if missing > 0 else (), do=(step,)
     )
-
-
-def _ended(pod: Obj) -> bool:
-    return (pod.get("status") or {}).get("phase") in ("Succeeded", "Failed")
 
 
 # ---- one kind each
@@ -205,7 +194,7 @@ def _stateful_set(world: World, obj: Obj, about: str) -> Cause:
         for template in obj["spec"].get("volumeClaimTemplates") or ()
         for claim in world.all("persistentvolumeclaims")
         if meta.name_of(claim).startswith(f"{meta.name_of(template)}-{meta.name_of(obj)}-")
-        and (claim.get("status") or {}).get("phase") != "Bound"
+        and phase(claim) != "Bound"
     )
     return Cause(about, cause.says, tuple(facts), cause.because or unbound, cause.do)
 
@@ -233,18 +222,18 @@ def _job(world: World, obj: Obj, about: str) -> Cause:
     failed = meta.condition(obj, "Failed") or {}
     owned = world.owned(obj, "pods")
     if failed.get("status") == "True":
-        because = grouped([pods.explain(world, pod) for pod in owned if _failed(pod)])
+        because = grouped([pods.explain(world, pod) for pod in owned if phase(pod) == "Failed"])
         steps = () if because else (f"kubectl -n {world.namespace} describe {about}",)
         message = (str(failed.get("message")),) if failed.get("message") else ()
         return Cause(about, f"has failed: {failed.get('reason')}", message, because, steps)
     if spec.get("suspend"):
-        step = f"""kubectl -n {world.namespace} patch {about} -p '{{"spec":{{"suspend":false}}}}'"""
-        return Cause(about, "is suspended", do=(step,))
+        return _suspended(world, about)
     return _running_job(world, obj, about, owned)
 
 
-def _failed(pod: Obj) -> bool:
-    return (pod.get("status") or {}).get("phase") == "Failed"
+def _suspended(world: World, about: str) -> Cause:
+    step = f"""kubectl -n {world.namespace} patch {about} -p '{{"spec":{{"suspend":false}}}}'"""
+    return Cause(about, "is suspended", do=(step,))
 
 
 def _running_job(world: World, obj: Obj, about: str, owned: list[Obj]) -> Cause:
@@ -255,7 +244,7 @@ def _running_job(world: World, obj: Obj, about: str, owned: list[Obj]) -> Cause:
     if lost:
         facts.append(f"{plural(lost, 'pod')} failed; it gives up after {spec.get('backoffLimit', 6)}")
     unwell = [pod for pod in owned if not pods.is_well(pod)]
-    active = [pod for pod in owned if not _ended(pod)]
+    active = [pod for pod in owned if not has_ended(pod)]
     refusal = _refusal(world, obj, about, spec.get("parallelism", 1) - len(active)) if not active else None
     because = grouped([*([refusal] if refusal else []), *(pods.explain(world, pod) for pod in unwell)])
     if not because:
@@ -267,8 +256,7 @@ def _running_job(world: World, obj: Obj, about: str, owned: list[Obj]) -> Cause:
 def _cron_job(world: World, obj: Obj, about: str) -> Cause:
     spec, status = obj["spec"], obj.get("status") or {}
     if spec.get("suspend"):
-        step = f"""kubectl -n {world.namespace} patch {about} -p '{{"spec":{{"suspend":false}}}}'"""
-        return Cause(about, "is suspended", do=(step,))
+        return _suspended(world, about)
     jobs = sorted(world.owned(obj, "jobs"), key=lambda job: str(job["metadata"].get("creationTimestamp")))
     facts = [f"schedule {spec.get('schedule')}"]
     if spec.get("timeZone"):

@@ -7,6 +7,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 
 from cluster.errors import ClusterError
+from cluster.why.cause import Cause
 from control_plane.api import meta, selectors
 from control_plane.client.types import Obj
 from node.network.listening import Listening
@@ -100,6 +101,11 @@ class World:
     def owned(self, owner: Obj, resource: str) -> list[Obj]:
         return [each for each in self.all(resource) if meta.is_controlled_by(each, owner)]
 
+    def pods_on(self, node: str) -> list[Obj]:
+        """List the pods of all namespaces that hold resources of a node."""
+        pods = self.all("allpods") or self.all("pods")
+        return [each for each in pods if each["spec"].get("nodeName") == node and not has_ended(each)]
+
     def selected(self, resource: str, label_selector: Obj) -> list[Obj]:
         selector = selectors.from_label_selector(label_selector)
         return [each for each in self.all(resource) if selector.matches(meta.labels(each))]
@@ -154,3 +160,26 @@ def age(world: World, text: str | None) -> str:
 
 def plural(count: int, noun: str) -> str:
     return f"{count} {noun}" if count == 1 else f"{count} {noun}s"
+
+
+def phase(obj: Obj) -> str | None:
+    return (obj.get("status") or {}).get("phase")
+
+
+def has_ended(pod: Obj) -> bool:
+    return phase(pod) in ("Succeeded", "Failed")
+
+
+def still_there(world: World, obj: Obj, about: str) -> Cause:
+    """Explain a deleted object by its finalizers."""
+    says = f"was deleted {age(world, obj['metadata']['deletionTimestamp'])} ago and is still there"
+    names = meta.finalizers(obj)
+    steps = [
+        f"find out why the controller that set the finalizer {each} does not remove it" for each in names
+    ]
+    return Cause(about, says, tuple(f"finalizer {each}" for each in names), do=tuple(steps[:1]))
+
+
+def container_ports(pods: Sequence[Obj]) -> list[Obj]:
+    containers = (each for pod in pods for each in pod["spec"].get("containers") or ())
+    return [port for container in containers for port in container.get("ports") or ()]
