@@ -17,6 +17,7 @@ bottom, each layer imports only those below it:
     settings.py         every setting of `balsa up`, declared once
     components/         one declaration for each program that a cluster is made of
     object_names.py     KIND/NAME, as kubectl reads it
+    wording.py          numbers with their nouns
     health.py           why a cluster cannot answer
     client.py, control.py, stop.py          HTTPS to the components; the supervisor's control socket
     store_access.py     endpoints and credentials of the store, or of an existing etcd

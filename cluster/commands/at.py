@@ -10,7 +10,7 @@ from datetime import datetime
 
 from cluster.errors import ClusterError
 from cluster.home import Home
-from cluster.past import moment, states
+from cluster.past import command_runner, moment, states
 
 EXAMPLE = "balsa at -10m kubectl get pods -A"
 USAGE = f"""\
@@ -33,29 +33,16 @@ def main(words: Sequence[str]) -> int:
         print(USAGE, end="", file=sys.stdout if words else sys.stderr)
         return 0 if words else 2
     wanted = moment.parse(words[0], datetime.now().astimezone())
-    command = list(words[2:] if words[1:2] == ["--"] else words[1:])
-    if not command:
-        command = _shell(words[0])
+    command = command_runner.words_of(words[1:], EXAMPLE)
+    if list(words[1:]) in ([], ["--"]):
+        hint = f"kubectl reads the state of {words[0]} in this shell, and changes nothing. `exit` ends it."
+        print(hint, file=sys.stderr)
     home = Home.find()
     answer = states.serve(home, wanted)
-    os.environ |= {
-        "KUBECONFIG": answer["kubeconfig"],
-        "KUBECACHEDIR": str(home.past / "cache"),
-        moment.VARIABLE: f"{answer['revision']},{wanted.get('time_ms', answer['time_ms'])}",
-    }
+    os.environ |= command_runner.environment(answer["kubeconfig"], str(home.past / "cache"))
+    os.environ[moment.VARIABLE] = f"{answer['revision']},{wanted.get('time_ms', answer['time_ms'])}"
     sys.stdout.flush()
     try:
         os.execvp(command[0], command)
     except OSError as error:
         raise ClusterError(f"cannot run {shlex.quote(command[0])}: {error.strerror}") from error
-
-
-def _shell(text: str) -> list[str]:
-    """Return the user's shell as the command. Raises ClusterError without a terminal."""
-    if not (sys.stdin.isatty() and sys.stdout.isatty()):
-        raise ClusterError(f"no command is given; example: {EXAMPLE}")
-    print(
-        f"kubectl reads the state of {text} in this shell, and changes nothing. `exit` ends it.",
-        file=sys.stderr,
-    )
-    return [os.environ.get("SHELL") or "/bin/sh"]

@@ -14,6 +14,7 @@ from cluster.lifecycle import launch
 from cluster.lifecycle.progress import Progress
 from cluster.saved import save
 from cluster.state import spec_file
+from cluster.wording import counted
 
 
 def arguments(parser: ArgumentParser) -> None:
@@ -31,16 +32,10 @@ def run(args: Namespace) -> int:
         raise Interrupted("interrupted; nothing was saved") from None
     finally:
         progress.clear()
-    content = ", ".join(
-        _counted(getattr(summary, f"{each}s"), each) for each in ("object", "volume", "image")
-    )
+    content = ", ".join(counted(getattr(summary, f"{each}s"), each) for each in ("object", "volume", "image"))
     print(f"saved {content} in {args.file} ({args.file.stat().st_size / 2**20:.1f} MiB)")
-    progress.warn(f"the file holds {_counted(summary.secrets, 'Secret')}, and nothing in it is encrypted")
+    progress.warn(f"the file holds {counted(summary.secrets, 'Secret')}, and nothing in it is encrypted")
     for each in summary.left_out:
         progress.warn(f"not in the file: {each}")
     print(f"to start a copy: {hints.program()} up --name copy --from {shlex.quote(str(args.file))}")
     return 0
-
-
-def _counted(number: int, noun: str) -> str:
-    return f"{number} {noun}{'' if number == 1 else 's'}"

@@ -15,30 +15,27 @@ import re
 import sys
 import time
 from argparse import ArgumentParser, Namespace
-from collections.abc import Awaitable, Callable
 from io import BufferedReader
-from typing import TypeVar, cast
+from typing import cast
 
 import orjson
 
 from certs.files import write_atomic
 from cluster import health
-from cluster.client import ClusterClient
-from cluster.cluster_spec import ClusterSpec
 from cluster.commands.hints import as_typed
 from cluster.errors import ClusterError, StateDamaged
 from cluster.home import Home
 from cluster.lifecycle.progress import Progress
 from cluster.snapshots import DEFAULT_NAME, snapshot_file
 from cluster.snapshots.plan import Plan
-from cluster.snapshots.restore import State, States
+from cluster.snapshots.restore import State, States, with_states
 from cluster.state import spec_file, unfinished_restore
+from cluster.wording import counted
 from store.client.errors import StoreError
 from store.component.flags import parse_duration
 
 MAX_IN_MEMORY = 16
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,99}")
-T = TypeVar("T")
 
 
 def snapshot_arguments(parser: ArgumentParser) -> None:
@@ -78,16 +75,16 @@ def run_snapshot(args: Namespace) -> int:
         return 0
     home, spec = spec_file.existing()
     if args.listen:
-        _run(home, spec, _listen)
+        with_states(home, spec, _listen)
         return 0
     if unfinished_restore.snapshot(home) == args.name:
         raise ClusterError(f"this would replace the only whole copy: {unfinished_restore.warning(home)}")
     if mixture := unfinished_restore.warning(home):
         print(as_typed(f"warning: {mixture}"), file=sys.stderr)
-    state = health.guarded(home, lambda: _run(home, spec, lambda states: states.take()), api=False)
+    state = health.guarded(home, lambda: with_states(home, spec, States.take), api=False)
     write_atomic(home.snapshots / _checked(args.name), snapshot_file.encode(state))
     words = "balsa restore" if args.name == DEFAULT_NAME else f"balsa restore {args.name}"
-    print(f"recorded the state of {len(state.values)} objects; `{words}` brings it back")
+    print(f"recorded the state of {counted(len(state.values), 'object')}; `{words}` brings it back")
     return 0
 
 
@@ -96,8 +93,8 @@ def run_restore(args: Namespace) -> int:
     state = _load(home, _checked(args.name))
     health.require(home)  # once only: a restore pauses the API servers itself
     with Progress(sys.stdout, time.monotonic()).during("restoring"):
-        plan = _run(home, spec, lambda states: _restore(states, state, args.timeout, args.name))
-    print(f"brought back {plan.size} objects; {len(state.values)} are as they were")
+        plan = with_states(home, spec, lambda states: _restore(states, state, args.timeout, args.name))
+    print(f"brought back {counted(plan.size, 'object')}; {len(state.values)} are as they were")
     return 0
 
 
@@ -122,22 +119,6 @@ def _load(home: Home, name: str) -> State:
         raise StateDamaged(
             f"cannot read the snapshot {name!r}: {path} {error}; nothing was changed"
         ) from error
-
-
-def _run(home: Home, spec: ClusterSpec, work: Callable[[States], Awaitable[T]]) -> T:
-    """Run `work` with a connection to the store. Raises ClusterError."""
-
-    async def main() -> T:
-        states = States(home, ClusterClient(home, spec))
-        try:
-            return await work(states)
-        finally:
-            await states.close()
-
-    try:
-        return asyncio.run(main())
-    except StoreError as error:
-        raise ClusterError(f"the store does not answer: {error}") from error
 
 
 async def _listen(states: States) -> None:

@@ -5,12 +5,12 @@ from __future__ import annotations
 import ipaddress
 import re
 from collections.abc import Iterator
-from typing import Any
 
 from cluster.client import ClusterClient
 from cluster.cluster_spec import ClusterSpec, NodeShape, numbered
 from cluster.components import cloud_controller_manager
 from cluster.components.component import LOCAL, Component, Count, Leaf, Place, Stage
+from control_plane.api import meta
 from control_plane.cloud.local.instances import provider_id
 from node.network import addresses
 
@@ -125,7 +125,7 @@ def _ready(client: ClusterClient) -> Stage:
         answer, reason = client.api("/api/v1/nodes?labelSelector=balsa.dev/hollow!=true")
         if answer is None:
             return reason
-        ready = {each["metadata"]["name"] for each in answer["items"] if _is_ready(each)}
+        ready = {meta.name_of(each) for each in answer["items"] if meta.condition_is_true(each, "Ready")}
         others = [name for name in names if name not in ready]
         if others:
             return f"not Ready: {', '.join(others)}"
@@ -135,11 +135,6 @@ def _ready(client: ClusterClient) -> Stage:
         return f"still starting: {', '.join(starting)}" if starting else ""
 
     return Stage(f"{len(names)} node{'' if len(names) == 1 else 's'} Ready", missing)
-
-
-def _is_ready(node: dict[str, Any]) -> bool:
-    conditions = node.get("status", {}).get("conditions", [])
-    return any(each["type"] == "Ready" and each["status"] == "True" for each in conditions)
 
 
 COMPONENT = Component(

@@ -59,6 +59,7 @@ def _last_writer(metadata: Object) -> str:
 def _pod(obj: Object) -> Row:
     spec, summary = obj.get("spec") or {}, pod_table.summarize(obj)
     sidecars = sum(each.get("restartPolicy") == "Always" for each in spec.get("initContainers") or ())
+    holds_resources = meta.nested(obj, "status", "phase") not in ("Succeeded", "Failed")
     total = len(spec.get("containers") or ()) + sidecars
     return {
         "state": summary.reason,
@@ -68,12 +69,8 @@ def _pod(obj: Object) -> Row:
         "restarts": summary.restarts,
         "node": spec.get("nodeName") or "",
         "ip": (obj.get("status") or {}).get("podIP") or "",
-        "requests": amounts(pod_resources.of_pod(spec, "requests")) if _holds_resources(obj) else {},
+        "requests": amounts(pod_resources.of_pod(spec, "requests")) if holds_resources else {},
     }
-
-
-def _holds_resources(pod: Object) -> bool:
-    return (pod.get("status") or {}).get("phase") not in ("Succeeded", "Failed")
 
 
 def amounts(resources: pod_resources.Resources) -> Row:

@@ -22,21 +22,40 @@ _GREEN, _RED, _YELLOW, _DIM, _END = "\x1b[32m", "\x1b[31m", "\x1b[33m", "\x1b[2m
 _CLEAR_LINE = "\r\x1b[K"
 
 
-class Progress:
-    def __init__(self, out: TextIO, began_s: float) -> None:
+class MovingLine:
+    """The last line of a terminal, which is written again and again."""
+
+    def __init__(self, out: TextIO) -> None:
         self._out = out
-        self._began_s = began_s
         self._moves = out.isatty() and os.environ.get("TERM", "") not in ("", "dumb")
+
+    def clear(self) -> None:
+        """Erase the line before anything else is printed."""
+        self._replace("")
+
+    def _replace(self, text: str) -> None:
+        if self._moves:
+            self._write(f"{_CLEAR_LINE}{text}")
+
+    def _write(self, text: str) -> None:
+        with suppress(OSError):  # a terminal that was closed shows nothing any more
+            self._out.write(text)
+            self._out.flush()
+
+
+class Progress(MovingLine):
+    def __init__(self, out: TextIO, began_s: float) -> None:
+        super().__init__(out)
+        self._began_s = began_s
         self._colours = self._moves and not os.environ.get("NO_COLOR")
 
     def say(self, text: str) -> None:
         self._write(f"{text}\n")
 
     def waiting(self, name: str) -> None:
-        if self._moves:
-            seconds = time.monotonic() - self._began_s
-            frame = FRAMES[int(seconds * FRAMES_PER_S) % len(FRAMES)]
-            self._write(f"{_CLEAR_LINE}  {self._paint(_DIM, self._line(frame, name, seconds))}")
+        seconds = time.monotonic() - self._began_s
+        frame = FRAMES[int(seconds * FRAMES_PER_S) % len(FRAMES)]
+        self._replace(f"  {self._paint(_DIM, self._line(frame, name, seconds))}")
 
     @contextmanager
     def during(self, name: str | Callable[[], str]) -> Iterator[None]:
@@ -67,16 +86,6 @@ class Progress:
     def warn(self, text: str) -> None:
         self.clear()
         self._write(f"  {self._paint(_YELLOW, '!')} {text}\n")
-
-    def clear(self) -> None:
-        """Erase the progress line before anything else is printed."""
-        if self._moves:
-            self._write(_CLEAR_LINE)
-
-    def _write(self, text: str) -> None:
-        with suppress(OSError):  # a terminal that was closed shows nothing any more
-            self._out.write(text)
-            self._out.flush()
 
     def _line(self, mark: str, name: str, seconds: float) -> str:
         return f"{mark} {name:<{NAME_WIDTH}} {seconds:5.1f} s"

@@ -356,19 +356,16 @@ def _wait(
         for stage in readiness.stages(home, spec, timeout_s, waiting):
             reached[stage.name] = round(stage.reached_s + offset, 2)
             progress.reached(stage.name, reached[stage.name])
-    except ConnectionError as error:
+    except (ConnectionError, TimeoutError) as error:
         if _is_full(home):
             raise _no_space(home) from error
+        if isinstance(error, TimeoutError):
+            why = f"not ready after {timeout_s:.0f} s: {error}; the logs are in {home.logs}"
+            raise StartFailed(why) from error
         words = crash_loop.last_words(home, "supervisor")
         if words.endswith(STOPPED) or words == crash_loop.SILENT:
             raise StartFailed("another command stopped the cluster during its start") from error
         raise StartFailed(f"the supervisor ended: {words}") from error
-    except TimeoutError as error:
-        if _is_full(home):
-            raise _no_space(home) from error
-        raise StartFailed(
-            f"not ready after {timeout_s:.0f} s: {error}; the logs are in {home.logs}"
-        ) from error
     return reached
 
 

@@ -48,7 +48,7 @@ def start(home: Home, progress: Progress) -> str:
         if not home.is_running():
             raise StartFailed(f"the supervisor ended: {crash_loop.last_words(home, 'supervisor')}")
         try:
-            if _is_ready(_node(config, name)) and _has_started(home, config):
+            if meta.condition_is_true(_node(config, name), "Ready") and _has_started(home, config):
                 progress.done(f"{name} Ready")
                 return ""
             why = crash_loop.hopeless(home)
@@ -69,7 +69,7 @@ def trouble(home: Home) -> str:
         node = _node(config, name)
     except ClusterError as error:
         return str(error)
-    if not _is_ready(node):
+    if not meta.condition_is_true(node, "Ready"):
         return f"{name} is not Ready; see `balsa logs node`"
     cut_off = meta.condition(node, "NetworkUnavailable") or {}
     return str(cut_off.get("message", "")) if cut_off.get("status") == "True" else ""
@@ -141,10 +141,6 @@ def _has_started(home: Home, config: KubeConfig) -> bool:
                 url = f"https://127.0.0.1:{row['port']}/healthz/started"
                 return client.request("GET", url, context, None, _bearer(config))[0] == HTTPStatus.OK
     return False
-
-
-def _is_ready(node: Object) -> bool:
-    return (meta.condition(node, "Ready") or {}).get("status") == "True"
 
 
 def _node(config: KubeConfig, name: str, patch: Object | None = None) -> Object:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import errno
 import fcntl
@@ -17,14 +16,13 @@ from typing import BinaryIO
 
 from certs.files import remove_abandoned
 from cluster import health, settings
-from cluster.client import ClusterClient
 from cluster.cluster_spec import ClusterSpec
 from cluster.errors import ClusterError
 from cluster.home import Home
 from cluster.lifecycle.progress import Progress
 from cluster.saved import file, freeze, objects
 from cluster.saved.file import Image, ImageName, Index, Part
-from cluster.snapshots.restore import State, States
+from cluster.snapshots.restore import State, States, with_states
 from cluster.state import pod_rights
 from node.images import pack
 from node.images.errors import InvalidName
@@ -33,7 +31,6 @@ from node.images.manifest import architecture
 from node.images.reference import normalise
 from node.images.store import Name, Store, directory
 from node.images.stream import CHUNK_BYTES
-from store.client.errors import StoreError
 
 # Settings that are not saved.
 OF_THIS_MACHINE = (
@@ -70,7 +67,9 @@ def save(home: Home, spec: ClusterSpec, path: Path, progress: Progress) -> Summa
         out.flush()
         with freeze.frozen(home) if _found(home, DIRECTORIES, file.DIRECTORY) else contextlib.nullcontext():
             # In a child, like all that follows: this process has to keep one thread, in order to fork.
-            state = pod_rights.call(lambda: health.guarded(home, lambda: _state(home, spec), api=False))
+            state = pod_rights.call(
+                lambda: health.guarded(home, lambda: with_states(home, spec, States.lasting), api=False)
+            )
             directories, records = pod_rights.call(
                 lambda: _add_volumes(home, out, _Meter(progress, "volumes"))
             )
@@ -121,20 +120,6 @@ def _open_draft(draft: Path) -> int:
         return os.open(draft.parent, os.O_RDWR | os.O_TMPFILE | os.O_APPEND, 0o600)
     except OSError:
         return os.open(draft, os.O_RDWR | os.O_CREAT | os.O_EXCL | os.O_APPEND, 0o600)
-
-
-def _state(home: Home, spec: ClusterSpec) -> State:
-    async def read() -> State:
-        states = States(home, ClusterClient(home, spec))
-        try:
-            return await states.lasting()
-        finally:
-            await states.close()
-
-    try:
-        return asyncio.run(read())
-    except StoreError as error:
-        raise ClusterError(f"the store does not answer: {error}") from error
 
 
 def _portable(state: State) -> dict[bytes, bytes]:

@@ -9,12 +9,14 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
+from typing import TypeVar
 
 from cluster import control, health
 from cluster.client import ClusterClient
+from cluster.cluster_spec import ClusterSpec
 from cluster.errors import ClusterError, NoSuchProcess
 from cluster.home import Home
 from cluster.snapshots import plan as planning
@@ -23,6 +25,7 @@ from cluster.snapshots.plan import PODS, ROOT, Plan
 from cluster.state import unfinished_restore
 from control_plane.api import meta
 from control_plane.journal.notes import Note, NoteWriter
+from store.client.errors import StoreError
 from store.client.types import DeleteOp, KeyValue, PutOp
 
 LONGEST_PAUSE_S = 5.0
@@ -33,6 +36,7 @@ POLL_S = 0.05
 ROUNDS = 3  # to find what was under way
 END = ROOT[:-1] + b"0"
 
+T = TypeVar("T")
 Write = PutOp | DeleteOp
 
 
@@ -192,3 +196,19 @@ def _signal(home: Home, name: str, signal_name: str, for_s: float = 0.0) -> None
         control.call(home, {"op": "signal", "process": name, "signal": signal_name, "for_s": for_s})
     except NoSuchProcess:  # it has just ended, and writes nothing either
         return
+
+
+def with_states(home: Home, spec: ClusterSpec, work: Callable[[States], Awaitable[T]]) -> T:
+    """Run `work` with a connection to the store. Raises ClusterError."""
+
+    async def main() -> T:
+        states = States(home, ClusterClient(home, spec))
+        try:
+            return await work(states)
+        finally:
+            await states.close()
+
+    try:
+        return asyncio.run(main())
+    except StoreError as error:
+        raise ClusterError(f"the store does not answer: {error}") from error

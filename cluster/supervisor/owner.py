@@ -16,6 +16,7 @@ from certs.files import write_atomic
 from cluster.errors import AlreadyRunning, ClusterError
 from cluster.home import Home
 from cluster.state import layout
+from cluster.supervisor import process_table
 from node import linux
 
 
@@ -83,7 +84,4 @@ def delete_if_orphaned(home: Home, owner: Owner | None, lock: int) -> None:
 
 
 def _is_alive(pid: int) -> bool:
-    try:
-        return pid > 0 and Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] not in "ZX"
-    except OSError:
-        return False
+    return process_table.state(pid) not in ("", "Z", "X")

@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 
 from cluster.chaos.outcome import EXIT_HELD, EXIT_UNPROVEN, EXIT_VIOLATED
 from cluster.sweep.baseline import Difference
+from cluster.wording import counted
 
 SAME, LATE, DIFFERS, UNREPEATED, UNCONFIRMED, NOT_REACHED, NOT_RUN = (
     "same",
@@ -74,7 +75,7 @@ class Outcome:
             return "The operator fails without any fault"
         differing = self.count(DIFFERS)
         message = f"{differing or 'none'} differ{'s' if differing < 2 else ''} from the baseline run"
-        return f"{_counted(len(self.writes), 'write')}, {_counted(self.runs, 'run')}: {message}"
+        return f"{counted(len(self.writes), 'write')}, {counted(self.runs, 'run')}: {message}"
 
     def remarks(self) -> list[str]:
         late = f"reached the baseline state only after up to {self.slowest_recovery_s:.0f} s"
@@ -86,11 +87,7 @@ class Outcome:
             NOT_RUN: "did not fit into the budget",
         }
         return [
-            f"{_counted(self.count(verdict), 'run')} {text}"
+            f"{counted(self.count(verdict), 'run')} {text}"
             for verdict, text in remarks.items()
             if self.count(verdict)
         ]
-
-
-def _counted(number: int, noun: str) -> str:
-    return f"{number:,} {noun}{'' if number == 1 else 's'}"

@@ -5,32 +5,30 @@ docker.io/library/nginx:latest  ━━━━━━━━━━━─────
 
 from __future__ import annotations
 
-import os
 import shutil
 import time
-from contextlib import suppress
 from typing import TextIO
+
+from cluster.lifecycle.progress import MovingLine
 
 INTERVAL_S = 0.1
 WIDTH = 24
-_CLEAR_LINE = "\r\x1b[K"
 
 
-class Bar:
+class Bar(MovingLine):
     def __init__(self, out: TextIO, name: str) -> None:
-        self._out = out
+        super().__init__(out)
         self._name = name
-        self._moves = out.isatty() and os.environ.get("TERM", "") not in ("", "dumb")
         self._parts: dict[str, tuple[int, int]] = {}  # layer -> bytes that are here, of how many
         self._shown_s = 0.0
 
     def report(self, part: str, what: str, here: int, whole: int) -> None:
         """Update the progress line. A layer counts half when it is fetched, and wholly when it is unpacked."""
-        self._parts[part] = ((here if what == "downloading" else here * 2 if what == "done" else here), whole)
+        self._parts[part] = (here * 2 if what == "done" else here, whole)
         now_s = time.monotonic()
         if self._moves and now_s - self._shown_s >= INTERVAL_S:
             self._shown_s = now_s
-            self._write(f"{_CLEAR_LINE}{self.line()}")
+            self._replace(self.line())
 
     def line(self) -> str:
         whole = sum(of for _, of in self._parts.values())
@@ -40,16 +38,6 @@ class Bar:
         amount = f"{here / 2**20:.1f} of {mib(whole)}"
         room = shutil.get_terminal_size().columns - WIDTH - len(amount) - 5
         return f"{self._name[-max(room, 10) :]}  {'━' * filled}{'─' * (WIDTH - filled)}  {amount}"
-
-    def clear(self) -> None:
-        """Erase the progress line before anything else is printed."""
-        if self._moves:
-            self._write(_CLEAR_LINE)
-
-    def _write(self, text: str) -> None:
-        with suppress(OSError):  # a terminal that was closed shows nothing any more
-            self._out.write(text)
-            self._out.flush()
 
 
 def mib(size_bytes: int) -> str:

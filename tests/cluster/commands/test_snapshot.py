@@ -34,9 +34,9 @@ def test_snapshots_by_name(sim, store):
         2> balsa: there is no snapshot 'default'; `balsa snapshot` makes one
         exit 1
         $ snapshot
-        recorded the state of 1 objects; `balsa restore` brings it back
+        recorded the state of 1 object; `balsa restore` brings it back
         $ snapshot clean
-        recorded the state of 1 objects; `balsa restore clean` brings it back
+        recorded the state of 1 object; `balsa restore clean` brings it back
         $ snapshot a/b
         2> balsa: 'a/b' cannot be the name of a snapshot; use letters, digits, dots and dashes
         exit 1
@@ -45,7 +45,7 @@ def test_snapshots_by_name(sim, store):
         exit 1
     """)
     store.put(config_map("b"))
-    assert sim.balsa("restore clean") == "brought back 1 objects; 1 are as they were\n"
+    assert sim.balsa("restore clean") == "brought back 1 object; 1 are as they were\n"
     assert store.values() == config_map("a")
     assert [each[2] for each in sim.processes.signals] == ["SIGSTOP", "SIGCONT"]
     store.refusals[b"/registry/"] = StoreError("no leader")
