@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
+import pytest
+
 from cluster.why import target
 from cluster.why.cause import Cause
 from cluster.why.world import World
@@ -119,3 +121,14 @@ def check(cause: Cause, expected: str, step: str) -> None:
     assert expected in told(cause)
     assert step in " ".join(cause.next_steps())
     assert cause.healthy == (not step), "what is well needs no step, what is not has one"
+
+
+def answer(cause: Cause) -> str:
+    """The whole answer in one line: the causes, then the steps. That of a healthy object begins with "ok"."""
+    own = "; ".join([f"{cause.about} {cause.says}", *cause.facts])
+    because = "".join(f" [{answer(each)}]" for each in cause.because)
+    return ("ok: " if cause.healthy else "") + own + because + "".join(f" → {each}" for each in cause.do)
+
+
+def cases(rows: dict[str, Any]) -> pytest.MarkDecorator:
+    return pytest.mark.parametrize("case", rows.values(), ids=list(rows))

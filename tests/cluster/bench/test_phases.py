@@ -1,0 +1,102 @@
+"""`balsa bench cluster-load`, against controllers that take a known time."""
+
+import asyncio
+import json
+import re
+import time
+from pathlib import Path
+
+import pytest
+
+from cluster.bench.cluster_load import phases
+from cluster.supervisor import process_table
+from tests.cluster.simulated.servers import gvr
+from tests.tables import text
+
+RUN = "bench cluster-load --pods 12 --seconds 1"
+
+
+@pytest.fixture
+def controllers(sim, own, monkeypatch):
+    """Each Deployment gains a ready pod in every `step_s`. A single pod runs after a quarter of a second."""
+    monkeypatch.setattr(phases, "process_time", lambda: time.monotonic() / 4)
+    monkeypatch.setattr(process_table, "cpu_s", lambda _: time.monotonic() / 8)
+    monkeypatch.setattr(process_table, "pss_bytes", lambda _: 2**26)
+    hollow = {"name": "hollow", "labels": {"balsa.dev/hollow": "true"}}
+    sim.api.create(gvr("nodes"), {"metadata": hollow, "status": {"allocatable": {"pods": "110"}}})
+    handle, own.step_s = sim.handle, 0.43
+
+    def handled(method, path, *request):
+        answer = handle(method, path, *request)
+        if method in ("POST", "PATCH") and "/deployments" in path:
+            made = json.loads(answer.body)
+            for ready in range(1, made["spec"]["replicas"] + 1):
+                asyncio.get_running_loop().call_later(
+                    ready * own.step_s, report, made, ready, 1 + (method == "PATCH")
+                )
+        return answer
+
+    def report(deployment, ready, generation):
+        counts = dict.fromkeys(("replicas", "readyReplicas", "updatedReplicas", "availableReplicas"), ready)
+        deployment["metadata"].pop("resourceVersion", None)
+        sim.api.update(
+            gvr("apps/v1/deployments"), deployment | {"status": counts | {"observedGeneration": generation}}
+        )
+
+    running = {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]}
+    own.on_pod = lambda pod: own.later(0.25, pod, status=running)
+    monkeypatch.setattr(sim, "handle", handled)
+    return own
+
+
+def test_the_four_phases(sim, controllers):
+    assert re.sub("2> .*\n", "", sim.balsa(f"{RUN} --save run.json")) == text("""
+        Target: Balsa with 1 store member
+
+        WORKLOAD                        CLIENTS  PER SECOND       P50       P99       MAX  ERRORS
+        cluster-load, create, 12 pods         4        5.45   30.1 ms   70.0 ms   70.0 ms       0
+          12 pods in 2.2 s; p99 of writes 70.0 ms, of lists 70.0 ms
+          192 MiB of memory; 1 s of CPU time: store-1 0, apiserver-1 0, node-1 0
+        cluster-load, rest, 12 pods           4        3.33   30.1 ms   70.0 ms   70.0 ms       0
+          5 pods in 1.5 s; p99 of writes 70.0 ms, of lists 70.0 ms, of pod starts 280 ms
+          192 MiB of memory; 1 s of CPU time: store-1 0, apiserver-1 0, node-1 0
+        cluster-load, rollout, 12 pods        4        2.27   30.1 ms   70.0 ms   70.0 ms       0
+          5 pods in 2.2 s; p99 of writes 70.0 ms, of lists 70.0 ms
+          192 MiB of memory; 1 s of CPU time: store-1 0, apiserver-1 0, node-1 0
+        cluster-load, delete, 12 pods         4        60.0   20.0 ms   20.0 ms   20.0 ms       0
+          12 pods in 0.2 s; p99 of writes 20.0 ms, of lists 30.0 ms
+          192 MiB of memory; 0 s of CPU time: store-1 0, apiserver-1 0, node-1 0
+
+        Kubernetes' objectives were met.
+        saved: run.json
+    """)
+    create, rest, *_ = json.loads(Path("run.json").read_text())["results"]
+    assert create["series"] == [
+        {"from_s": 0.0, "to_s": 1.0, "per_s": 6.0, "failed_per_s": 0.0, "p50_ms": 30.137, "p99_ms": 70.0},
+        {"from_s": 1.0, "to_s": 2.0, "per_s": 4.0, "failed_per_s": 0.0, "p50_ms": 30.137, "p99_ms": 70.0},
+        {"from_s": 2.0, "to_s": 2.2, "per_s": 10.0, "failed_per_s": 0.0, "p50_ms": 30.0, "p99_ms": 30.0},
+    ]
+    assert (create["processes"][0], create["generator_cpu_share"], create["unsent"]) == (
+        {"name": "store-1", "cpu_s": 0.28, "memory_bytes": 67108864, "restarted": False},
+        0.25,
+        0,
+    )
+    assert (rest["succeeded"], rest["series"], rest["objectives"]) == (
+        5,
+        [],
+        [
+            {"name": "writes", "p99_ms": 70.0, "limit_ms": 1000.0},
+            {"name": "lists", "p99_ms": 70.0, "limit_ms": 30000.0},
+            {"name": "pod starts", "p99_ms": 279.957, "limit_ms": 5000.0},
+        ],
+    )
+
+
+def test_a_phase_that_stands_still_fails(sim, controllers, monkeypatch):
+    monkeypatch.setattr(phases, "STALL_S", 2.0)
+    controllers.step_s = 2.5
+    assert sim.balsa(RUN).splitlines()[-3:] == [
+        "The run did not end as planned.",
+        "cluster-load, create, 12 pods, 4 clients: it has stood at 0 of 12 pods for 2 s.",
+        "exit 1",
+    ]
