@@ -109,7 +109,7 @@ def _why_no_ending(rest: str, groups: int, shortened: bool) -> str:
         return f'embedded IPv4 address must replace the final 2 fields of the address (at "{rest}")'
     if groups > 6:
         return f'too many hex fields to fit an embedded IPv4 at the end of the address (at "{rest}")'
-    return _why_no_v4(rest)
+    return _why_no_v4(rest) or _why_wrong_length("", groups + 2, shortened)
 
 
 def _why_wrong_length(rest: str, groups: int, shortened: bool) -> str:
