@@ -18,6 +18,7 @@ import orjson
 from certs.kubeconfig import KubeConfig
 from control_plane.apiserver.messages import JSON
 from control_plane.client.transport import TokenSource
+from store.component.answers import read_up_to
 
 TIMEOUT_S = 10.0
 ATTEMPTS = 4
@@ -89,10 +90,7 @@ class ReviewClient:
         async with self._session.post(
             url, data=body, headers=headers, server_hostname=name, allow_redirects=False
         ) as response:
-            answer = await response.content.read(MAX_ANSWER_SIZE_BYTES)
-            while not response.content.at_eof() and len(answer) < MAX_ANSWER_SIZE_BYTES:
-                answer += await response.content.read(MAX_ANSWER_SIZE_BYTES - len(answer))
-            return response.status, answer
+            return response.status, await read_up_to(response.content, MAX_ANSWER_SIZE_BYTES)
 
 
 def _review(answer: bytes) -> Object:

@@ -21,6 +21,7 @@ from control_plane.api.openapi.additions import Additions, Piece
 from control_plane.api.openapi.served import built_in_definitions
 from control_plane.apiserver.aggregator.remote import AGGREGATOR, Remote, RemoteClient, user_headers
 from control_plane.apiserver.messages import JSON
+from store.component.answers import read_up_to
 
 AGGREGATED_DISCOVERY = f"{JSON};g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList"
 MAX_DOCUMENT_SIZE_BYTES = 32 * 1024 * 1024
@@ -83,9 +84,7 @@ class Fetcher:
             async with answer:
                 if answer.status != 200:
                     raise NoDocument(f"{path}: {answer.status}")
-                body = await answer.content.read(MAX_DOCUMENT_SIZE_BYTES + 1)
-                while len(body) <= MAX_DOCUMENT_SIZE_BYTES and not answer.content.at_eof():
-                    body += await answer.content.read(MAX_DOCUMENT_SIZE_BYTES + 1 - len(body))
+                body = await read_up_to(answer.content, MAX_DOCUMENT_SIZE_BYTES + 1)
         except (aiohttp.ClientError, OSError) as error:
             raise NoDocument(f"{path}: {error}") from error
         if len(body) > MAX_DOCUMENT_SIZE_BYTES:

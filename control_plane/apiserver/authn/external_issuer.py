@@ -18,6 +18,7 @@ import orjson
 from certs.tls import client_context_of
 from control_plane.apiserver.authn.interface import Unauthenticated
 from control_plane.apiserver.authn.remote_keys import KeySet, RemoteKeys
+from store.component.answers import read_up_to
 
 FETCH_TIMEOUT_S = 10.0
 MAX_DOCUMENT_SIZE_BYTES = 1024 * 1024
@@ -125,7 +126,4 @@ async def _document(session: aiohttp.ClientSession, url: str) -> dict[str, Any]:
 async def _body(session: aiohttp.ClientSession, url: str, headers: Mapping[str, str]) -> bytes:
     async with session.get(url, headers=headers) as response:
         response.raise_for_status()
-        body = await response.content.read(MAX_DOCUMENT_SIZE_BYTES)
-        while not response.content.at_eof() and len(body) < MAX_DOCUMENT_SIZE_BYTES:
-            body += await response.content.read(MAX_DOCUMENT_SIZE_BYTES - len(body))
-    return body
+        return await read_up_to(response.content, MAX_DOCUMENT_SIZE_BYTES)

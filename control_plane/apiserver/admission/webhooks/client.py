@@ -26,6 +26,7 @@ from control_plane.apiserver.admission.webhooks.configuration import Endpoint
 from control_plane.apiserver.egress import Egress
 from control_plane.apiserver.messages import JSON
 from control_plane.apiserver.tracing.context import outgoing
+from store.component.answers import read_up_to
 
 MAX_ANSWER_SIZE_BYTES = 16 * 1024 * 1024
 MAX_ERROR_CHARS = 1024
@@ -100,12 +101,7 @@ def _session_on(connector: aiohttp.TCPConnector) -> aiohttp.ClientSession:
 async def _exchange(session: aiohttp.ClientSession, url: str, body: bytes, context: ssl.SSLContext) -> bytes:
     headers = outgoing()
     async with session.post(url, data=body, headers=headers, ssl=context, allow_redirects=False) as response:
-        answer = await response.content.read(MAX_ANSWER_SIZE_BYTES + 1)
-        while len(answer) <= MAX_ANSWER_SIZE_BYTES:
-            more = await response.content.read(MAX_ANSWER_SIZE_BYTES + 1 - len(answer))
-            if not more:
-                break
-            answer += more
+        answer = await read_up_to(response.content, MAX_ANSWER_SIZE_BYTES + 1)
     if len(answer) > MAX_ANSWER_SIZE_BYTES:
         raise Unreachable(f"the answer is longer than {MAX_ANSWER_SIZE_BYTES} bytes")
     if not 200 <= response.status < 300:
