@@ -1,0 +1,137 @@
+"""The control plane's bounds are those that docs/limits.md promises, and the largest object passes every layer."""
+
+from __future__ import annotations
+
+from itertools import pairwise
+
+import pytest
+
+from certs import yaml_text
+from control_plane.api import decode, machines, patterns, selectors
+from control_plane.api.validation import config, metadata
+from control_plane.apiserver import (
+    limits,
+    messages,
+    pipeline,
+    proxied_pages,
+    proxy,
+    review_client,
+    server,
+    tunnels,
+    warning_headers,
+    wiring,
+)
+from control_plane.apiserver.admission.webhooks import client as webhooks
+from control_plane.apiserver.aggregator import documents
+from control_plane.apiserver.aggregator import proxy as aggregated
+from control_plane.apiserver.audit.options import WEBHOOK_BATCH
+from control_plane.apiserver.authn import bearer, external_issuer, token_claims, token_issuer
+from control_plane.apiserver.crd import costs, jsonpath
+from control_plane.apiserver.flowcontrol import fairness
+from control_plane.apiserver.http1 import requests
+from control_plane.apiserver.patch import json_patch
+from control_plane.apiserver.patch.apply import last_applied
+from control_plane.apiserver.storage import leases
+from control_plane.apiserver.watch_cache import cache, waiters
+from control_plane.apiserver.watch_cache import messages as kept
+from control_plane.client import leader_election, rpc, watch
+from control_plane.client.streams import takeover
+from control_plane.journal import catch_up, encoder, format, writer
+from control_plane.scheduler import extenders, waiting
+from control_plane.scheduler.dynamic_resources import allocator
+from control_plane.scheduler.dynamic_resources.requests import MAX_RESULTS
+from store.api.service import MAX_REQUEST_BYTES
+from store.client.client import REQUEST_TIMEOUT_S
+from tests.store.limits_page import figures
+
+JOURNAL = writer.Bounds()
+GROWTH = leader_election.LONGEST_TRY_S / leader_election.TRY_S
+PROMISED = {
+    "nodes of all machines together": [machines.MOST_NODES],
+    "a call of the API server to the store": [REQUEST_TIMEOUT_S, wiring.LONGEST_STORE_TIMEOUT_S],
+    "a renewal of a leader election lease": [
+        leader_election.TRY_S,
+        leader_election.LEASE_DURATION_S,
+        leader_election.LONGEST_TRY_S,
+        leader_election.LEASE_DURATION_S * GROWTH,
+    ],
+    "body of one request": [messages.MAX_BODY_SIZE_BYTES],
+    "body of a request that is passed on": [proxy.MAX_BODY_BYTES, aggregated.MAX_PROXIED_BODY_BYTES],
+    "a proxied HTML page": [proxied_pages.MAX_PAGE_BYTES],
+    "a YAML body": [yaml_text.MAX_DEPTH, yaml_text.MAX_NODES],
+    "operations of a JSON patch": [json_patch.MAX_OPERATIONS],
+    "URL and headers of a request": [
+        requests.MAX_HEAD_BYTES,
+        requests.MAX_HEADERS,
+        messages.MAX_QUERY_FIELDS,
+    ],
+    "a label or field selector": [selectors.MAX_SELECTOR_CHARS],
+    "a bearer token": [bearer.MAX_TOKEN_SIZE_BYTES],
+    "life of a service account's token": [
+        token_issuer.DEFAULT_EXPIRATION_S,
+        token_issuer.MIN_EXPIRATION_S,
+        token_claims.EXTENDED_EXPIRATION_S,
+    ],
+    "answer of a webhook": [webhooks.MAX_ANSWER_SIZE_BYTES, review_client.MAX_ANSWER_SIZE_BYTES],
+    "a document of an OIDC issuer": [
+        external_issuer.MAX_DOCUMENT_SIZE_BYTES,
+        documents.MAX_DOCUMENT_SIZE_BYTES,
+    ],
+    "a regular expression": [patterns.MAX_PROGRAM_BYTES, jsonpath.MAX_PATH_CHARS],
+    "time without a request on a connection": [server.KEEPALIVE_TIMEOUT_S],
+    "time of one request": [pipeline.REQUEST_TIMEOUT_S],
+    "requests at once": [limits.MAX_READS_IN_FLIGHT + limits.MAX_WRITES_IN_FLIGHT, fairness.MAX_WAIT_S],
+    "the journal of changes": [JOURNAL.max_age_days * writer.DAY_MS / 1000, JOURNAL.max_bytes],
+    "waiting for the journal's latest changes": [catch_up.TIMEOUT_S],
+    "changes in the watch cache": [
+        cache.HISTORY_MAX_CHANGES,
+        cache.HISTORY_MAX_BYTES,
+        cache.HISTORY_MIN_CHANGES,
+    ],
+    "objects that are kept as protobuf": [kept.MAX_BYTES],
+    "time for which events are held back": [waiters.MAX_REST_S],
+    "events |": [leases.EVENT_TTL_S],
+    "exec, attach and port-forward connections": [tunnels.MAX_TUNNELS, tunnels.IDLE_TIMEOUT_S],
+    "nesting of an object": [decode.MAX_DEPTH],
+    "audit events that wait for a webhook": [WEBHOOK_BATCH.buffer_size],
+    "warnings in one answer": [warning_headers.MAX_TOTAL_CHARS],
+    "devices tried for one claim on one node": [allocator.MAX_STEPS],
+    "devices of one claim": [MAX_RESULTS],
+    "answer of an extender": [extenders.MAX_ANSWER_BYTES],
+    "wait of a pod for its group": [waiting.MAX_WAIT_S],
+    "a message of a CSI driver": [rpc.MAX_MESSAGE_BYTES],
+}
+
+
+@pytest.mark.parametrize("what", PROMISED)
+def test_the_page_of_limits_is_true(what: str) -> None:
+    assert figures(what) == PROMISED[what]
+
+
+BODY = messages.MAX_BODY_SIZE_BYTES
+NESTED = {
+    "a Secret in base64": [config.MAX_BYTES * 4 // 3, MAX_REQUEST_BYTES, BODY],
+    "an object that a webhook replaces, in base64": [BODY * 4 // 3, webhooks.MAX_ANSWER_SIZE_BYTES],
+    "an object on its way to an informer": [BODY, watch.MAX_LINE_BYTES, cache.HISTORY_MAX_BYTES],
+    "an object in the journal": [
+        MAX_REQUEST_BYTES,
+        encoder.MAX_FRAME_VALUES_BYTES,
+        writer.SEGMENT_BYTES,
+        format.MAX_FRAME_BYTES,
+        JOURNAL.max_bytes,
+    ],
+    "a token in a request": [bearer.MAX_TOKEN_SIZE_BYTES, requests.MAX_HEAD_BYTES],
+    "a selector in a request": [3 * selectors.MAX_SELECTOR_CHARS, requests.MAX_HEAD_BYTES],
+    "a tunnel that is read": [takeover.LOW_WATER_BYTES, takeover.HIGH_WATER_BYTES],
+}
+
+
+@pytest.mark.parametrize("way", NESTED)
+def test_what_one_layer_lets_pass_fits_into_the_next(way: str) -> None:
+    assert [(inner, outer) for inner, outer in pairwise(NESTED[way]) if inner >= outer] == []
+    assert {type(each) for each in NESTED[way]} == {int}, "bounds are used to cut bytes"
+
+
+def test_those_who_count_on_a_bound_of_another_module_agree_with_it() -> None:
+    assert costs.MAX_REQUEST_BYTES == BODY, "the cost of a rule is estimated for the largest object"
+    assert last_applied.MAX_ANNOTATION_BYTES == metadata.TOTAL_ANNOTATIONS_BYTES
