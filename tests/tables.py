@@ -13,6 +13,15 @@ def parsed(value: Any) -> Any:
     return json.loads(json.dumps(value))
 
 
+def reparse(value: Any) -> None:
+    """Do the same in place, for a test that holds on to parts of the value."""
+    if isinstance(value, dict | list):
+        for key, item in value.items() if isinstance(value, dict) else enumerate(value):
+            if type(item) is str:
+                value[key] = item.encode("utf-8", "surrogatepass").decode("utf-8", "surrogatepass")
+            reparse(item)
+
+
 def text(lines: str) -> str:
     """Return a block of lines that is indented in a test as a program prints it."""
     return textwrap.dedent(lines).removeprefix("\n")

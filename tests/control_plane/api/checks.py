@@ -7,6 +7,7 @@ from typing import Any
 
 from control_plane.api.validation import validate_create, validate_update
 from tests.control_plane.api.samples import stored
+from tests.tables import parsed
 
 Object = dict[str, Any]
 FIXED = "field is immutable"
@@ -33,7 +34,7 @@ def refused_update(name: str, obj: Object, path: tuple[str, ...], value: Any) ->
     for step in path[:-1]:
         at = at[step]
     at[path[-1]] = value
-    return [str(e) for e in validate_update(kind, new, old)]
+    return [str(e) for e in validate_update(kind, parsed(new), old)]
 
 
 def check(kind: str, obj: Object, expected: list[str]) -> None:

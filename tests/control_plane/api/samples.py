@@ -8,6 +8,7 @@ from control_plane.api import decode, defaults, schema
 from control_plane.api.registry import Registry, Resource
 from control_plane.api.resources import OFF_BY_DEFAULT
 from control_plane.api.strategy import strategy_for
+from tests.tables import parsed
 
 Object = dict[str, Any]
 REGISTRY = Registry.builtin(OFF_BY_DEFAULT)
@@ -34,7 +35,7 @@ def stored(name: str, obj: Object) -> tuple[Resource, Object]:
         metadata.setdefault("namespace", "default")
     strategy_for(kind).prepare_for_create(made)
     made |= {"apiVersion": kind.api_version, "kind": kind.kind}
-    return kind, made
+    return kind, parsed(made)
 
 
 def named(name: str, **more: Any) -> Object:

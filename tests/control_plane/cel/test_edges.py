@@ -110,6 +110,44 @@ string(0.0001) == '0.0001' && string(0.00001) == '1e-05' && string(0.0000125) ==
 ('' + '%.f').format([1]) → could not parse formatting clause: error while parsing precision: error while converting
 '%d'.format([dyn('a')]) → error during formatting: decimal clause can only be used on integers, was given string
 '%f'.format([dyn('a')]) → error during formatting: fixed-point clause can only be used on doubles, was given string
+timestamp('2026-01-01T00:00:07.123999999Z').getMilliseconds() == 123 && timestamp('2026-01-01T00:00:07Z').getMilliseconds('+01:00') == 0
+timestamp(0).getHours('+01:30') == 1 && timestamp(0).getHours('01:30') == 1 && timestamp(0).getHours('-01:30') == 22 && timestamp(0).getMinutes('-01:20') == 40
+timestamp(0).getHours('UTC') == 0 && timestamp(0).getDayOfWeek() == 4 && timestamp(259200).getDayOfWeek() == 0 && timestamp(172800).getDayOfWeek() == 6
+timestamp(0).getHours('Utopia') → unknown time zone Utopia
+timestamp(0).getHours('Atlantis') → unknown time zone Atlantis
+[timestamp('2026-03-04T05:06:07Z')].all(t, [t.getFullYear(), t.getMonth(), t.getDayOfYear(), t.getDayOfMonth(), t.getDate(), t.getSeconds()] == [2026, 2, 62, 3, 4, 7])
+[timestamp('2026-02-05T05:06:07Z')].all(t, [t.getMonth(), t.getDayOfYear(), t.getDayOfMonth()] == [1, 35, 4])
+duration('1999999ns').getMilliseconds() == 1 && duration('-2ms').getMilliseconds() == -2 && duration('1000s').getMilliseconds() == 1000000
+timestamp('1970-01-01T01:37:00+01:37') == timestamp(0) && timestamp('1969-12-31T22:23:00-01:37') == timestamp(0)
+string(timestamp('2026-01-01T00:00:07.25-01:37')) == '2026-01-01T00:00:07.25-01:37' && string(timestamp('2026-01-01T00:00:00+00:01')) == '2026-01-01T00:00:00+00:01'
+string(duration('-1.5s')) == '-1.5s' && string(duration('0s')) == '0s' && string(duration('1s') - duration('3s')) == '-2s' && duration('9s') - duration('2s') == duration('7s')
+int(9223372036854774784.0) == 9223372036854774784 && int('-7') == -7 && int('+7') == 7 && uint('7') == 7u && int(timestamp('1970-01-01T00:00:07.9Z')) == 7
+int(9223372036854775808.0 + 0.0) → integer overflow
+int(1e19 + 0.0) → integer overflow
+uint('+' + '7') → type conversion error
+double(' ' + '1') → type conversion error
+double('1' + ' ') → type conversion error
+quantity('2').isInteger() && !quantity('1500m').isInteger() && !quantity('1n').isInteger() && quantity('-2k').asInteger() == -2000
+quantity('9223372036854775807').asInteger() == 9223372036854775807 && quantity('-9223372036854775807').isInteger()
+quantity('1500m').asInteger() → cannot convert value to integer
+['-2n', '-1n', '0', '1n', '2n'].map(q, sign(quantity(q))) == [-1, -1, 0, 1, 1] && quantity('5').sub(quantity('2')).add(quantity('3')).asInteger() == 6
+['1', '2', '3'].map(q, [quantity(q).isLessThan(quantity('2')), quantity(q).isGreaterThan(quantity('2'))]) == [[true, false], [false, false], [false, true]]
+['1', '2', '3'].map(q, quantity(q).compareTo(quantity('2'))) == [-1, 0, 1]
+['1.0.0', '2.0.0', '3.0.0'].map(v, [semver(v).isLessThan(semver('2.0.0')), semver(v).isGreaterThan(semver('2.0.0'))]) == [[true, false], [false, false], [false, true]]
+['2.0.0-rc', '2.0.0+b', '2.0.10'].map(v, semver(v).compareTo(semver('2.0.0'))) == [-1, 0, 1] && semver('1.2.3').major() == 1 && semver('1.2.3').minor() == 2 && semver('1.2.3').patch() == 3
+semver('1.0.0-2').isLessThan(semver('1.0.0-10')) && semver('1.0.0-10').isLessThan(semver('1.0.0-a')) && semver('1.0.0-a').isLessThan(semver('1.0.0-a.0'))
+['18446744073709551615.0.0', '1.0.0-0', '1.0.0-0a', '1.0.0-10', '1.0.0+01', '1.0.0-a.b.c'].all(v, isSemver(v))
+['18446744073709551616.0.0', '18446744073709551617.0.0', '100000000000000000000.0.0', '1.0.0-01', '1.0.0-001', '01.0.0', '1.0', '1', 'v1.0.0'].all(v, !isSemver(v))
+semver('v1', true) == semver('1.0.0') && semver('01.02', true) == semver('1.2.0') && semver('00.0.03-a', true) == semver('0.0.3-a') && semver('1.2.00-a', true) == semver('1.2.0-a')
+semver('1.2-a', true) → short version cannot contain PreRelease/Build meta data
+semver('1+a', true) → short version cannot contain PreRelease/Build meta data
+ip('224.0.0.9').isLinkLocalMulticast() && !ip('224.0.1.0').isLinkLocalMulticast() && ip('ff12::1').isLinkLocalMulticast() && !ip('ff03::1').isLinkLocalMulticast() && !ip('fe02::1').isLinkLocalMulticast()
+!ip('255.255.255.255').isGlobalUnicast() && ip('255.255.255.254').isGlobalUnicast() && ip.isCanonical('::a') && !ip.isCanonical('::A') && !ip.isCanonical('0::a')
+!cidr('0.0.0.0/0').containsCIDR('::/0') && !cidr('::/0').containsCIDR('0.0.0.0/0') && cidr('::/0').containsCIDR('::/1')
+[1, 2].slice(0, 0) == [] && [[1], [2]].flatten(0) == [[1], [2]] && 'aaa'.findAll('a', 0) == [] && 'aaa'.findAll('a', -1).size() == 3
+[1, 2].slice(0, -1) → cannot slice(0, -1), negative indexes not supported
+url('https://[::1]:80/').getPort() == '80' && url('https://[::12]:80/').getHostname() == '::12' && url('https://a/').getPort() == ''
+[1, 2].exists_one(n, n == 1) && ![1, 1].exists_one(n, n == 1) && ![2].exists_one(n, n == 1) && '\U0010ffff'.size() == 1
 """
 VALUES = {"set": SetList([1, 2]), "keyed": KeyedList([{"k": 1, "v": 0}, {"k": 2, "v": 0}], ("k",))}
 

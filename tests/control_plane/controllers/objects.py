@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from control_plane.api.meta import rfc3339
+from tests.tables import parsed
 
 Obj = dict[str, Any]
 NOW = 1_700_000_000.0
@@ -34,7 +35,9 @@ def pod(name: str, *, ready: bool = False, phase: str = "Running", node: str = "
     if "ip" in more:
         status["podIP"] = more["ip"]
         status["podIPs"] = [{"ip": more["ip"]}]
-    return {"metadata": metadata, "spec": {"nodeName": node, **more.get("spec", {})}, "status": status}
+    return parsed(
+        {"metadata": metadata, "spec": {"nodeName": node, **more.get("spec", {})}, "status": status}
+    )
 
 
 def reference(owner: Obj) -> Obj:
@@ -55,12 +58,14 @@ TEMPLATE: Obj = {
 
 
 def owner(kind: str, name: str = "web", api_version: str = "apps/v1", **spec: Any) -> Obj:
-    return {
-        "apiVersion": api_version,
-        "kind": kind,
-        "metadata": {"name": name, "namespace": "default", "uid": f"uid-{name}", "generation": 1},
-        "spec": {"selector": {"matchLabels": {"app": "web"}}, "template": TEMPLATE, **spec},
-    }
+    return parsed(
+        {
+            "apiVersion": api_version,
+            "kind": kind,
+            "metadata": {"name": name, "namespace": "default", "uid": f"uid-{name}", "generation": 1},
+            "spec": {"selector": {"matchLabels": {"app": "web"}}, "template": TEMPLATE, **spec},
+        }
+    )
 
 
 def replica_set(name: str, replicas: int, available: int | None = None, **more: Any) -> Obj:
@@ -83,12 +88,14 @@ def with_image(image: str) -> Obj:
 
 
 def node(name: str, *, ready: str = "True", taints: list[Obj] | None = None, **more: Any) -> Obj:
-    return {
-        "apiVersion": "v1",
-        "kind": "Node",
-        "metadata": {"name": name, "uid": f"uid-{name}", "labels": more.get("labels", {})},
-        "spec": {"taints": taints or [], **more.get("spec", {})},
-        "status": {
-            "conditions": [{"type": "Ready", "status": ready, "lastHeartbeatTime": more.get("beat", "")}]
-        },
-    }
+    return parsed(
+        {
+            "apiVersion": "v1",
+            "kind": "Node",
+            "metadata": {"name": name, "uid": f"uid-{name}", "labels": more.get("labels", {})},
+            "spec": {"taints": taints or [], **more.get("spec", {})},
+            "status": {
+                "conditions": [{"type": "Ready", "status": ready, "lastHeartbeatTime": more.get("beat", "")}]
+            },
+        }
+    )

@@ -22,6 +22,7 @@ from control_plane.scheduler.framework.profile import Profile
 from control_plane.scheduler.nominator import Nominator
 from control_plane.scheduler.plugins.registry import PLUGINS
 from tests.control_plane.virtual_clock import VirtualClock
+from tests.tables import reparse
 
 HOST = "kubernetes.io/hostname"
 ZONE = "topology.kubernetes.io/zone"
@@ -206,6 +207,7 @@ class World:
         self.namespaces: dict[str, dict[str, str]] = {}
         self.budgets: list[Obj] = []
         self.preempted: list[tuple[str, list[str]]] = []
+        reparse([list(nodes), list(pods)])
         for each in nodes:
             self.cache.set_node(each)
         for each in pods:
@@ -247,6 +249,7 @@ class World:
     # ---- questions
 
     def place(self, obj: Obj) -> Placement:
+        reparse(obj)
         return self.algorithm.place(self.profile, pod_info(obj))
 
     def why_not(self, obj: Obj) -> str:
@@ -261,6 +264,7 @@ class World:
 
     def feasible(self, name: str, obj: Obj, args: Mapping[str, Any] | None = None) -> dict[str, str]:
         """What one filter says, by node: "" where it passes."""
+        reparse([obj, args])
         plugin, info = self.plugin(name, args), pod_info(obj)
         state: dict[str, Any] = {}
         if hasattr(plugin, "pre_filter"):
@@ -274,6 +278,7 @@ class World:
         self, name: str, obj: Obj, args: Mapping[str, Any] | None = None, failed: Sequence[str] = ()
     ) -> dict[str, int] | None:
         """Normalized scores by node that did not fail the filters; None when the plugin skips the pod."""
+        reparse([obj, args])
         plugin, info = self.plugin(name, args), pod_info(obj)
         nodes = [each for each in self.cache.all() if each.name not in failed]
         state: dict[str, Any] = {}

@@ -12,6 +12,7 @@ from control_plane.apiserver.admission.plugin import Dependencies
 from control_plane.apiserver.authn.user import UserInfo
 from control_plane.apiserver.authz.interface import Attributes, Decision
 from tests.control_plane.apiserver.authn.fakes import FakeReader, Object
+from tests.tables import parsed, reparse
 
 ANN = UserInfo("ann")
 CREATE, UPDATE, DELETE = Operation.CREATE, Operation.UPDATE, Operation.DELETE
@@ -29,10 +30,11 @@ def request(
     dry_run: bool = False,
 ) -> AdmissionRequest:
     """`resource` is `pods`, `pods/status`, `ingresses.networking.k8s.io` …"""
-    path, _, subresource = resource.partition("/")
+    path, _, subresource = parsed(resource).partition("/")
     plural, _, group = path.partition(".")
     if not name and operation is not CREATE:
         name = (obj or old or {}).get("metadata", {}).get("name", "")
+    reparse([obj, old])
     return AdmissionRequest(
         operation, group, "v1", plural, "", subresource, namespace, name, obj, old, user, dry_run
     )

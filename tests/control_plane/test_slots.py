@@ -1,0 +1,36 @@
+"""The servers keep many small values for each object, so their dataclasses have slots instead of a dict each."""
+
+from __future__ import annotations
+
+import importlib
+from dataclasses import is_dataclass
+from functools import cached_property
+from pathlib import Path
+
+import pytest
+
+ROOT = Path(__file__).parents[2]
+
+
+def dataclasses_of(package: str) -> list[type]:
+    paths = [path for path in (ROOT / package).rglob("*.py") if "@dataclass" in path.read_text()]
+    names = [
+        ".".join(path.relative_to(ROOT).with_suffix("").parts).removesuffix(".__init__") for path in paths
+    ]
+    return [
+        each
+        for name in names
+        for each in vars(importlib.import_module(name)).values()
+        if isinstance(each, type) and is_dataclass(each) and each.__module__ == name
+    ]
+
+
+def needs_a_dict(kind: type) -> bool:
+    return any(isinstance(each, cached_property) for each in vars(kind).values())
+
+
+@pytest.mark.parametrize("package", ["certs", "store", "control_plane"])
+def test_a_dataclass_has_slots_unless_it_caches_a_property(package: str) -> None:
+    found = dataclasses_of(package)
+    assert found
+    assert [each for each in found if "__slots__" not in vars(each) and not needs_a_dict(each)] == []
