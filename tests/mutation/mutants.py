@@ -41,11 +41,12 @@ class Site(NamedTuple):
 
 
 def draw(files: list[Path], seed: int, count: int) -> list[Mutant]:
-    """Draw among all mutants of these files that compile, each with the same chance."""
+    """Draw among all mutants of these files that compile, each with the same chance. The order is random too, so a
+    run that is interrupted is still a sample."""
     gc.freeze()  # the collector would go through cosmic-ray's modules again and again
     found = [site for path in files for site in sites(path)]
     random.Random(seed).shuffle(found)
-    return sorted(islice(filter(_compiles, map(mutate, found)), count))
+    return list(islice(filter(_compiles, map(mutate, found)), count))
 
 
 def sites(path: Path) -> Iterator[Site]:
