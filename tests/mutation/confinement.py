@@ -10,6 +10,7 @@ from __future__ import annotations
 import fcntl
 import os
 import shutil
+import signal
 import socket
 import struct
 import subprocess
@@ -33,6 +34,8 @@ def has_namespaces() -> bool:
 
 def run_again() -> int:
     """Run this command in a copy of the working directory, and return its exit status."""
+    for number in (signal.SIGTERM, signal.SIGHUP):  # as after Ctrl-C, the run ends and the copy goes
+        signal.signal(number, signal.default_int_handler)
     with tempfile.TemporaryDirectory(prefix="mutants-") as scratch:
         copy = shutil.copytree(Path.cwd(), Path(scratch, "tree"), symlinks=True, ignore=NOT_COPIED)
         kept = {name: value for name, value in os.environ.items() if not name.startswith(("XDG_", "KUBE"))}
