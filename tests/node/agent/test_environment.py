@@ -146,3 +146,38 @@ def test_service_links_can_be_turned_off(links: bool, there: bool) -> None:
     env = made({}, namespace="other", enableServiceLinks=links)
     assert ("MY_DB_SERVICE_HOST" in env) is there
     assert "KUBERNETES_SERVICE_HOST" in env
+
+
+def test_each_port_of_a_service_has_variables_and_the_first_has_the_short_ones() -> None:
+    ports = [{"port": 80}, {"port": 53, "name": "my-dns", "protocol": "UDP"}, {"port": 81}]
+    service = {
+        "metadata": {"name": "a-b", "namespace": "shop"},
+        "spec": {"clusterIP": "fd00::1", "ports": ports},
+    }
+    found = environment.service_variables([service], "SHOP".lower(), True)
+    assert (found["A_B_SERVICE_PORT"], found["A_B_SERVICE_PORT_MY_DNS"]) == ("80", "53")
+    assert (found["A_B_PORT"], found["A_B_PORT_53_UDP"]) == ("tcp://[fd00::1]:80", "udp://[fd00::1]:53")
+    assert len(found) == 4 + 3 * 4
+
+
+@pytest.mark.parametrize("namespace", ["a", "DEFAULT".lower(), "shop", "z"])
+@pytest.mark.parametrize("links", [False, True])
+def test_only_the_api_server_is_linked_from_another_namespace(namespace: str, links: bool) -> None:
+    service = {"metadata": {"name": "kubernetes", "namespace": namespace}, "spec": {"clusterIP": "10.96.0.1"}}
+    headless = {"metadata": {"name": "none", "namespace": "shop"}, "spec": {"clusterIP": "None"}}
+    is_linked = namespace == "default" or (links and namespace == "shop")
+    expected = {"KUBERNETES_SERVICE_HOST": "10.96.0.1"} if is_linked else {}
+    assert environment.service_variables([headless, service], "shop", links) == expected
+
+
+@pytest.mark.parametrize(
+    ("says", "ips", "expected"),
+    [(True, ("127.1.0.2", "::1"), [("POD_IP", "127.1.0.2")]), (True, (), []), (False, ("10.244.1.2",), [])],
+)
+def test_a_pod_on_the_loopback_is_told_its_address(says: bool, ips: tuple[str, ...], expected: list) -> None:
+    sources = environment.Sources(lambda *_: None, [], ips, (), None, says_pod_ip=says)
+    assert environment.make({"metadata": {"namespace": "shop"}, "spec": {}}, {}, sources) == expected
+
+
+def test_the_names_that_a_text_refers_to() -> None:
+    assert environment.referred_to("$(ONE) $$(TWO) $THREE $(FOUR)") == ["ONE", "FOUR"]

@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import pytest
 
+from node.dns import zone
 from tests.node.dns.cluster import (
     SOA,
     FixedDirectory,
@@ -243,3 +244,33 @@ def test_a_change_is_seen() -> None:
     directory.all_services = []
     asked.forget()
     assert ask(asked, WEB).rcode().name == "NXDOMAIN"
+
+
+SIX = "1.0.0.0" + ".0" * 26 + ".d.f"
+
+
+@pytest.mark.parametrize(
+    ("name", "address"),
+    [
+        ("4.3.2.1.in-addr.arpa", "1.2.3.4"),
+        (f"{SIX}.ip6.arpa", "fd00::1"),
+        ("3.2.1.in-addr.arpa", ""),
+        ("x.3.2.1.in-addr.arpa", ""),
+        ("4.3.2.1.a.arpa", ""),
+        ("4.3.2.1.ip6.arpa", ""),
+        (f"{SIX}.in-addr.arpa", ""),
+        (f"{SIX}.z.arpa", ""),
+        (f"{SIX[2:]}.ip6.arpa", ""),
+        (f"{SIX}.0.ip6.arpa", ""),
+        (f"1{SIX[:-2]}.0.ip6.arpa", ""),
+        (f"g{SIX[1:]}.ip6.arpa", ""),
+    ],
+)
+def test_the_address_of_a_reverse_name(name: str, address: str) -> None:
+    assert zone.address_of(tuple(name.split("."))) == address
+
+
+@pytest.mark.parametrize("kind", [1, 11, 12, 13, 255])
+def test_only_pointers_are_answered_for_an_address(kind: int) -> None:
+    made = zone.Zone("cluster.local", CLUSTER, str, int)
+    assert (made.answer(("1", "1", "96", "10", "in-addr", "arpa"), kind) is not None) == (kind == 12)

@@ -1,0 +1,121 @@
+"""The files of one layer, entry by entry: sizes, owners, attributes, and the directories on their way."""
+
+from __future__ import annotations
+
+import io
+import os
+import stat
+import tarfile
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from node.images import tree
+from node.images.errors import Damaged
+from node.images.powers import Powers
+from node.images.tree import Tree
+
+
+def add(made: Tree, name: str, kind: bytes = tarfile.REGTYPE, data: bytes = b"", **more: Any) -> None:
+    entry, source = tarfile.TarInfo(name), io.BytesIO(data)
+    for key, value in {"type": kind, "size": len(data), "mode": 0o755, **more}.items():
+        setattr(entry, key, value)
+    made.add(entry, SimpleNamespace(piece=lambda size: source.read(min(size, 2))))
+
+
+@pytest.fixture
+def made(tmp_path: Path) -> Tree:
+    return Tree(str(tmp_path), Powers("user", False, "user.overlay."))
+
+
+def test_sizes_count_what_was_written(made: Tree, tmp_path: Path) -> None:
+    add(made, "plain", data=b"abc", mode=0o104751, mtime=1.5)
+    add(made, "holes", data=b"xyzw", size=9, sparse=[(1, 3), (6, 1)], mtime=-5)
+    assert (made.size_bytes, (tmp_path / "holes").read_bytes()) == (7, b"\0xyz\0\0w\0\0")
+    plain, holes = ((tmp_path / name).stat() for name in ("plain", "holes"))
+    assert (stat.S_IMODE(plain.st_mode), plain.st_mtime_ns, holes.st_mtime_ns) == (0o4751, 1_500_000_000, 0)
+
+
+@pytest.mark.parametrize("is_replaced", [False, True])
+def test_a_file_is_private_until_it_is_whole(made: Tree, tmp_path: Path, is_replaced: bool) -> None:
+    if is_replaced:
+        add(made, "cut")
+    with pytest.raises(Damaged, match="unexpected EOF"):
+        add(made, "cut", data=b"a", size=2)
+    assert stat.S_IMODE((tmp_path / "cut").stat().st_mode) == 0o600
+
+
+def test_directories_that_no_entry_describes(made: Tree, tmp_path: Path) -> None:
+    for name in (
+        "a/b/file",
+        "ab/file",
+        "gone/deep/file",
+        "gone",
+        "plain",
+        "plain/file",
+        "./x/y/../../../top",
+    ):
+        add(made, name)
+    add(made, "a", tarfile.DIRTYPE, mode=0o750, mtime=7)
+    assert made.implied == ["a/b", "ab", "plain"]
+    assert stat.S_IMODE((tmp_path / "ab").stat().st_mode) == 0o700
+    made.finish()
+    assert [stat.S_IMODE((tmp_path / name).stat().st_mode) for name in ("a", "a/b")] == [0o750, 0o755]
+    assert ((tmp_path / "a").stat().st_mtime, (tmp_path / "top").is_file()) == (7, True)
+
+
+@pytest.mark.parametrize(
+    ("target", "place"),
+    [("c", "a/b/c"), ("../c", "a/c"), ("/c", "c"), ("../../../../c", "c"), (".//!/./c", "a/b/!/c")],
+)
+def test_links_are_followed_inside_the_layer(made: Tree, tmp_path: Path, target: str, place: str) -> None:
+    add(made, "a/b/link", tarfile.SYMTYPE, linkname=target, mtime=3)
+    add(made, "a/b/link/file")
+    assert ((tmp_path / place / "file").is_file(), (tmp_path / "a/b/link").lstat().st_mtime) == (True, 3)
+
+
+def test_forty_links_are_followed(made: Tree, tmp_path: Path) -> None:
+    for number in range(41):
+        add(made, str(number), tarfile.SYMTYPE, linkname=str(number + 1))
+    add(made, "1/file")
+    assert (tmp_path / "41/file").is_file()
+    with pytest.raises(Damaged, match="too many symbolic links"):
+        add(made, "0/file")
+
+
+def test_the_number_of_entries_is_bounded(made: Tree, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(tree, "MAX_ENTRIES", 2)
+    add(made, "a")
+    add(made, "b")
+    with pytest.raises(Damaged, match="more than 2 files"):
+        add(made, "c")
+
+
+@pytest.mark.parametrize(("owner", "given"), [((5, 6), [(5, 6)]), ((5, 99), [(5, -1)]), ((99, 6), [(-1, 6)])])
+def test_owners_are_given_as_far_as_they_exist(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, owner: tuple[int, int], given: list
+) -> None:
+    def chown(_file: object, *ids: int) -> None:
+        if 99 in ids:
+            raise OSError
+        found.append(ids)
+
+    found: list[tuple[int, ...]] = []
+    monkeypatch.setattr(tree, "os", SimpleNamespace(**vars(os) | {"chown": chown, "lchown": chown}))
+    made = Tree(str(tmp_path), Powers("root", True, ""))
+    add(made, "file", uid=owner[0], gid=owner[1])
+    add(made, "link", tarfile.SYMTYPE, linkname="file", uid=1, gid=2)
+    add(made, "other", tarfile.SYMTYPE, linkname="file", uid=99)
+    assert found == [*given, (1, 2)]
+
+
+def test_only_harmless_attributes_are_kept(made: Tree, monkeypatch: pytest.MonkeyPatch) -> None:
+    kept: list[str] = []
+    monkeypatch.setattr(
+        tree, "os", SimpleNamespace(**vars(os) | {"setxattr": lambda *call: kept.append(call[1])})
+    )
+    names = ["security.apparmor", "security.capability", "security.selinux", "user.a", "user.overlay.opaque"]
+    add(made, "file", pax_headers={"user.b": "", **{f"SCHILY.xattr.{name}": "v" for name in names}})
+    assert kept == ["security.capability", "user.a"]

@@ -1,0 +1,88 @@
+"""Bounds on what containers write, and on the links that are followed in their images."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+from unittest.mock import AsyncMock
+
+import pytest
+
+from node.runtime.cri import log_rotation
+from node.runtime.process import exec_output, image_files
+from node.runtime.process.exec_output import ExecOutput
+from node.runtime.process.shim.logs import LogFile
+
+MIB = 1024 * 1024
+
+
+async def test_the_output_of_a_command_is_cut_off(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(exec_output, "MAX_OUTPUT_BYTES", 7)
+    monkeypatch.setattr(exec_output, "READ_BYTES", 3)
+    output = ExecOutput()
+    assert os.read(output.stdin, 1) == b""
+    os.write(output.stdout, b"0123456789ab")
+    os.write(output.stderr, b"e")
+    with os.fdopen(os.dup(output.stderr), "wb"):  # what the command has left behind
+        output.close()
+    output.close()
+    assert (output.out, output.err) == (b"0123456", b"e")
+
+
+@pytest.mark.parametrize("before", range(7))
+async def test_a_log_starts_over_past_ten_mebibytes_and_four_old_ones_stay(
+    tmp_path: Path, before: int
+) -> None:
+    def grow(name: str, size_bytes: int) -> Path:
+        (log := tmp_path / name / "0.log").parent.mkdir(exist_ok=True)
+        for number in range(before):
+            log.with_name(f"0.log.1{number:03}").touch()
+        with log.open("ab") as file:
+            file.truncate(size_bytes)
+        return log
+
+    def old(log: Path) -> list[str]:
+        return sorted(each.suffix for each in log.parent.glob("0.log.*"))
+
+    kept = [f".1{number:03}" for number in range(before)][-3:]
+    line_bytes = len("1970-01-01T00:00:00.000000000Z stdout F x\n")
+    own, other = grow("own", 10 * MIB - line_bytes), grow("cri", 10 * MIB - 1)
+    file, service = LogFile(str(own)), AsyncMock()
+    file.write("stdout", [("F", b"x")], 0)
+    await log_rotation.rotate(service, [("c", other)])
+    assert (own.stat().st_size, len(old(own)), len(old(other))) == (10 * MIB, before, before)
+
+    file.write("stdout", [("F", b"x")], 0)
+    file.close()
+    file.write("stdout", [("F", b"lost")], 0)
+    await log_rotation.rotate(service, [("c", grow("cri", 10 * MIB + 1))])
+    for log in (own, other):
+        assert (len(old(log)), [each for each in old(log) if len(each) == 5]) == (len(kept) + 1, kept)
+    assert (own.stat().st_size, service.call.await_count) == (0, 1)
+
+
+def test_forty_links_are_followed_in_an_image(tmp_path: Path) -> None:
+    (tmp_path / "41").touch()
+    for number in range(41):
+        (tmp_path / str(number)).symlink_to(f"/../{number + 1}")
+    assert [image_files.resolve([str(tmp_path)], name) for name in ("0", "1")] == [None, ["41"]]
+
+
+@pytest.mark.parametrize(
+    ("path", "expected"),
+    [
+        ("a/b/../b/./c", "a/b/c"),
+        ("a/b/up", "a/b"),
+        ("a/b/top/b", "a/b"),
+        ("a/b/c/d", None),
+        ("a/b/c/../..", "a"),
+    ],
+)
+def test_paths_in_an_image(tmp_path: Path, path: str, expected: str | None) -> None:
+    for layer in ("lower", "upper"):
+        (tmp_path / layer / "a/b").mkdir(parents=True)
+    (tmp_path / "lower/a/b/c").touch()
+    (tmp_path / "upper/a/b/up").symlink_to("../b")
+    (tmp_path / "upper/a/b/top").symlink_to("/a")
+    found = image_files.resolve([str(tmp_path / "lower"), str(tmp_path / "upper")], path)
+    assert found == (expected and expected.split("/"))
