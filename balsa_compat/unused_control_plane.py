@@ -125,3 +125,23 @@ def affected_services(services: Iterable[Object], *states: Object) -> list[Objec
         if selects(service)
         and any(selectors.from_set(service["spec"]["selector"]).matches(meta.labels(pod)) for pod in states)
     ]
+
+
+def create_merge_patch(source: dict[str, Any], target: dict[str, Any]) -> dict[str, Any]:
+    """The smallest merge patch that turns source into target.
+
+    Merge patch cannot express a null value, so a target that holds nulls in objects has no patch.
+    """
+    patch: dict[str, Any] = {key: None for key in source if key not in target}
+    for key, wanted in target.items():
+        if key not in source:
+            patch[key] = wanted
+            continue
+        present = source[key]
+        if isinstance(present, dict) and isinstance(wanted, dict):
+            inner = create_merge_patch(present, wanted)
+            if inner:
+                patch[key] = inner
+        elif type(present) is not type(wanted) or present != wanted:
+            patch[key] = wanted
+    return patch

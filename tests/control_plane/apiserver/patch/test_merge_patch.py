@@ -9,7 +9,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from control_plane.apiserver.patch.merge_patch import apply_merge_patch, create_merge_patch
+from balsa_compat.unused_control_plane import create_merge_patch
+from control_plane.apiserver.patch.merge_patch import apply_merge_patch
 
 
 @pytest.mark.parametrize(
