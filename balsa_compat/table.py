@@ -136,6 +136,7 @@ NAMES = {
         "situation": "cluster.state.images",
     },
     "cluster.commands.snapshot": {
+        "T": "cluster.snapshots.restore",
         "snapshot": "cluster.commands.snapshot:run_snapshot",
         "restore": "cluster.commands.snapshot:run_restore",
     },
