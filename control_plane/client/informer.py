@@ -102,7 +102,8 @@ class Informer:
         self._client = client
         self._query = watching.Query(gvr, namespace, label_selector, field_selector)
         self._query.managed_fields = transform is not drop_managed_fields and gvr != PODS
-        self._transform = (lambda obj: shared(transform(obj))) if gvr == PODS else transform
+        holds_many_pods = gvr == PODS and not field_selector.startswith("spec.nodeName=")
+        self._transform = (lambda obj: shared(transform(obj))) if holds_many_pods else transform
         self._resync_period_s = resync_period_s
         self._store = Indexer()
         self._handlers: list[_Handler] = []
