@@ -25,4 +25,4 @@ def text_of(name: Iterable[str]) -> str:
 
 
 def unplug_node(port: str) -> None:
-    links._delete_link(port)
+    links.unplug_pod(port)
