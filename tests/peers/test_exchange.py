@@ -102,13 +102,13 @@ class Application:
 
     def __init__(self, client: Client, pod_is_up) -> None:
         self._client, self._pod_is_up, self._uids = client, pod_is_up, set()
-        self._deployments = client.of("apps/v1", "deployments", "Deployment", "default")
+        deployments = client.of("apps/v1", "deployments", "Deployment", "default")
         labels = {"app": "web"}
         container = {"name": "web", "image": "busybox", "command": ["sleep", "1000"]}
         pod = {"containers": [container], "terminationGracePeriodSeconds": 0}
         template = {"metadata": {"labels": labels}, "spec": pod}
         spec = {"replicas": 0, "selector": {"matchLabels": labels}, "template": template}
-        self._deployments.create({"metadata": {"name": "web"}, "spec": spec})
+        deployments.create({"metadata": {"name": "web"}, "spec": spec})
 
     def grow(self, through: Client | None = None) -> None:
         """Add a pod, and check that the earlier ones are left alone."""
@@ -171,7 +171,7 @@ def test_kube_apiserver_serves_a_cluster_of_balsa(home: Path) -> None:
 def test_kube_apiserver_alone_serves_balsas_store_controllers_and_scheduler(home: Path) -> None:
     cluster = Programs(home, nodes=0)
     planned = cluster.balsa("up", "--dry-run").splitlines()
-    store = next(line for line in planned if line.startswith("balsa store")).split()[1:]
+    store = next(line for line in planned if line.split()[1:2] == ["store"]).split()[1:]
     with closing(Client(cluster.kubeconfig)) as client, ExitStack() as stack:
         add_node(client)
         application = Application(client, is_bound)
