@@ -31,6 +31,7 @@ from control_plane.scheduler.framework.node_info import NodeInfo
 from control_plane.scheduler.framework.pod_info import PodInfo
 from control_plane.scheduler.preemption import Candidate
 from store.component import logs
+from store.component.answers import read_up_to
 
 MAX_PRIORITY = 10
 DEFAULT_TIMEOUT_S = 5.0
@@ -208,7 +209,7 @@ class Extender:
                 where, data=orjson.dumps(body), headers=headers, server_hostname=name
             )
             async with posting as response:
-                content = await response.content.read(MAX_ANSWER_BYTES)
+                content = await read_up_to(response.content, MAX_ANSWER_BYTES)
                 if response.status != 200:
                     raise ExtenderError(f"{where}: HTTP {response.status}")
                 answer = orjson.loads(content)
