@@ -1,0 +1,82 @@
+"""From the name and port of a service to the address of a ready endpoint. Nothing is connected."""
+
+from __future__ import annotations
+
+import socket
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from control_plane.apiserver.egress import ServiceResolver, ready_endpoints
+
+Obj = dict[str, Any]
+PORTS = [{"name": "a", "port": 80}, {"name": "m", "port": 443}, {"name": "z", "port": 900}]
+
+
+def endpoints(service: str, *addresses: str) -> Obj:
+    return {
+        "metadata": {"labels": {"kubernetes.io/service-name": service}},
+        "ports": [{"name": each["name"], "port": int(str(each["port"])) + 8000} for each in PORTS],
+        "endpoints": [{"addresses": list(addresses)}],
+    }
+
+
+def resolver(spec: Obj, *slices: Obj) -> ServiceResolver:
+    reader: Any = SimpleNamespace(
+        get=lambda group, resource, space, name: (
+            {"spec": spec} if (space, name) == ("team", "hook") else None
+        ),
+        list=lambda group, resource, space: slices if space == "team" else (),
+    )
+    return ServiceResolver(reader)
+
+
+@pytest.mark.parametrize(("address", "family"), [("127.0.0.2", socket.AF_INET), ("::1", socket.AF_INET6)])
+@pytest.mark.parametrize("kind", ["ClusterIP", "NodePort"])
+@pytest.mark.parametrize("port", [80, 443, 900])
+async def test_a_service_resolves_to_its_own_endpoint(
+    address: str, family: int, kind: str, port: int
+) -> None:
+    found = await resolver({"type": kind, "ports": PORTS}, endpoints("hook", address)).resolve(
+        "hook.team.svc", port
+    )
+    numeric = socket.AI_NUMERICHOST | socket.AI_NUMERICSERV
+    where = {"host": address, "port": port + 8000, "family": family}
+    assert found == [{"hostname": "hook.team.svc", **where, "proto": 0, "flags": numeric}]
+
+
+@pytest.mark.parametrize(
+    ("host", "port", "message"),
+    [
+        ("hook.svc", 443, "hook.svc names no service"),
+        ("a.hook.team.svc", 443, "a.hook.team.svc names no service"),
+        ("other.team.svc", 443, '"other" not found'),
+        ("hook.team.svc", 444, 'no service port 444 found for service "hook"'),
+        ("hook.team.svc", 443, 'no endpoints available for service "hook"'),
+    ],
+)
+async def test_what_does_not_resolve(host: str, port: int, message: str) -> None:
+    others = [endpoints("a", "127.0.0.2"), endpoints("z", "127.0.0.3"), {"metadata": {}}]
+    with pytest.raises(OSError, match=message):
+        await resolver({"ports": PORTS}, *others).resolve(host, port)
+
+
+def test_an_external_name_keeps_the_port() -> None:
+    found = resolver({"type": "ExternalName", "externalName": "localhost"})
+    assert found.endpoint("team", "hook", 444) == ("localhost", 444)
+
+
+def test_an_endpoint_is_ready_unless_it_says_otherwise() -> None:
+    listed = [
+        {"addresses": ["127.0.0.2", "127.0.0.3"], "conditions": {"ready": True}},
+        {"addresses": ["127.0.0.4"], "conditions": {"ready": False}},
+        {"addresses": ["127.0.0.5"]},
+        {},
+    ]
+    slices: list[Obj] = [
+        {},
+        {"ports": [{"name": ""}], "endpoints": listed},
+        {"ports": [{"name": "a", "port": 1}, {"port": 2}, {"port": 3}], "endpoints": listed},
+    ]
+    assert ready_endpoints(slices, "") == [("127.0.0.2", 2), ("127.0.0.3", 2), ("127.0.0.5", 2)]
