@@ -1,0 +1,343 @@
+"""The autoscaler loop, one reconcile at a time, with each kind of metric; and its replica calculator."""
+
+from __future__ import annotations
+
+import pytest
+
+from control_plane.client.gvr import (
+    DEPLOYMENTS,
+    HORIZONTAL_POD_AUTOSCALERS,
+    PODS,
+    SERVICES,
+)
+from control_plane.controllers.podautoscaler import conditions, replicas, sources
+from control_plane.controllers.podautoscaler.loop import HorizontalPodAutoscalerController
+from control_plane.controllers.podautoscaler.replicas import Proposal, Tolerances
+from control_plane.controllers.podautoscaler.samples import MetricError, Sample
+from tests.control_plane.controllers.objects import (
+    NOW,
+    Obj,
+    owner,
+    pod,
+)
+from tests.control_plane.controllers.stepping import DELETING, Stepper, at, object_named
+from tests.tables import outcome, parsed
+
+SCALE = DEPLOYMENTS.path("default", "web", "scale")
+QUEUE = f"{sources.EXTERNAL}/namespaces/default/queue"
+EXTERNAL = {"type": "External", "external": {"metric": {"name": "queue"}, "target": {"averageValue": "10"}}}
+BROKEN = {"type": "Other"}
+AT_ONCE = {"scaleDown": {"stabilizationWindowSeconds": 0}}
+SPEC = {"containers": [{"name": name, "resources": {"requests": {"memory": "100"}}} for name in "ab"]}
+
+
+def prepare(loop: Stepper, current: int, queue: int, **spec: object) -> None:
+    target = {"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"}
+    wanted = {"scaleTargetRef": target, "minReplicas": 2, "maxReplicas": 10, "metrics": [EXTERNAL], **spec}
+    loop.add(HORIZONTAL_POD_AUTOSCALERS, object_named("web", "default", spec=wanted))
+    loop.serve((SERVICES, "Service", "get"), (DEPLOYMENTS, "Deployment", "get"))
+    scale = {
+        "spec": {"replicas": current or None},
+        "status": {"replicas": current or None, "selector": "app=web"},
+    }
+    loop.documents[SCALE] = object_named("web", "default", **scale)
+    loop.documents[QUEUE] = {"items": [{"value": str(queue - 1)}, {"value": "1"}]}
+
+
+def status_of(loop: Stepper) -> Obj:
+    return loop.one(HORIZONTAL_POD_AUTOSCALERS)["status"]
+
+
+def summary(loop: Stepper) -> str:
+    return " ".join(
+        ("" if each["status"] == "True" else "!") + each["reason"] for each in status_of(loop)["conditions"]
+    )
+
+
+@pytest.mark.parametrize(
+    ("current", "queue", "spec", "desired", "expected", "why"),
+    [
+        (4, 40, {}, 4, "ReadyForNewScale ValidMetricFound !DesiredWithinRange", ""),
+        (2, 20, {}, 2, "ReadyForNewScale ValidMetricFound !DesiredWithinRange", ""),
+        (10, 100, {}, 10, "ReadyForNewScale ValidMetricFound !DesiredWithinRange", ""),
+        (
+            4,
+            60,
+            {},
+            6,
+            "SucceededRescale ValidMetricFound !DesiredWithinRange",
+            "external metric queue({}) above target",
+        ),
+        (
+            4,
+            90,
+            {},
+            8,
+            "SucceededRescale ValidMetricFound ScaleUpLimit",
+            "external metric queue({}) above target",
+        ),
+        (4, 30, {}, 4, "ScaleDownStabilized ValidMetricFound !DesiredWithinRange", ""),
+        (
+            4,
+            30,
+            {"behavior": AT_ONCE},
+            3,
+            "SucceededRescale ValidMetricFound !DesiredWithinRange",
+            "All metrics below target",
+        ),
+        (11, 1, {}, 10, "SucceededRescale", "Current number of replicas above Spec.MaxReplicas"),
+        (1, 1, {}, 2, "SucceededRescale", "Current number of replicas below Spec.MinReplicas"),
+        (0, 30, {}, 0, "SucceededGetScale !ScalingDisabled", ""),
+        (
+            0,
+            30,
+            {"minReplicas": 0},
+            3,
+            "SucceededRescale ValidMetricFound !DesiredWithinRange",
+            "external metric queue({}) above target",
+        ),
+        (4, 30, {"metrics": []}, 4, "SucceededGetScale !NoMetrics", ""),
+        (4, 30, {"metrics": [BROKEN, EXTERNAL]}, 4, "SucceededGetScale !InvalidMetricSourceType", ""),
+        (
+            4,
+            40,
+            {"metrics": [BROKEN, EXTERNAL]},
+            4,
+            "ReadyForNewScale ValidMetricFound !DesiredWithinRange",
+            "",
+        ),
+    ],
+)
+async def test_one_decision(
+    current: int, queue: int, spec: Obj, desired: int, expected: str, why: str
+) -> None:
+    async with Stepper(HorizontalPodAutoscalerController) as loop:
+        prepare(loop, current, queue, **spec)
+        assert (await loop.step(), summary(loop)) == (15, expected)
+        assert loop.documents[SCALE]["spec"].get("replicas", 0) == desired
+        found = status_of(loop)
+        assert (found["currentReplicas"], found["desiredReplicas"]) == (current, desired)
+        assert found.get("lastScaleTime") == (at(0) if why else None)
+        rescaled = [text for _, reason, text in loop.events if reason == "SuccessfulRescale"]
+        assert rescaled == ([f"New size: {desired}; reason: {why}"] if why else [])
+
+
+@pytest.mark.parametrize(("queue", "side", "end"), [(30, "higher", "highest"), (60, "lower", "lowest")])
+async def test_stabilization_says_which_recommendation_holds(queue: int, side: str, end: str) -> None:
+    async with Stepper(HorizontalPodAutoscalerController) as loop:
+        prepare(loop, 4, queue, behavior={"scaleUp": {"stabilizationWindowSeconds": 60}})
+        await loop.step()
+        text = (
+            f"recent recommendations were {side} than current one, applying the {end} recent recommendation"
+        )
+        assert status_of(loop)["conditions"][0]["message"] == text
+        assert (await loop.step(), loop.writes) == (15, [])
+
+
+async def test_only_the_spec_wakes_an_autoscaler_and_a_deleted_one_rests() -> None:
+    async with Stepper(HorizontalPodAutoscalerController) as loop:
+        assert await loop.step() is None
+        prepare(loop, 4, 40)
+        assert await loop.woken() == ["default/web"]
+        await loop.step()
+        assert await loop.woken() == []
+        loop.edit(HORIZONTAL_POD_AUTOSCALERS, spec={"maxReplicas": 3}, metadata=DELETING)
+        assert await loop.woken() == ["default/web"]
+        assert (await loop.step(), loop.writes) == (None, [])
+
+
+async def test_a_new_kind_is_found_when_discovery_is_over_a_minute_old() -> None:
+    async with Stepper(HorizontalPodAutoscalerController) as loop:
+        prepare(loop, 4, 40)
+        loop.serve((SERVICES, "Service", "get"))
+        assert (await loop.step(), summary(loop), loop.event_reasons) == (
+            15,
+            "!FailedGetScale",
+            ["FailedGetScale"],
+        )
+        loop.serve((DEPLOYMENTS, "Deployment", "get"))
+        loop.elapsed_s = 60
+        assert (await loop.step(), summary(loop)) == (15, "!FailedGetScale")
+        loop.elapsed_s = 61
+        await loop.step()
+        assert summary(loop).startswith("ReadyForNewScale")
+
+
+async def test_a_refused_scale_is_reported() -> None:
+    async with Stepper(HorizontalPodAutoscalerController) as loop:
+        prepare(loop, 4, 40)
+        del loop.documents[SCALE]
+        assert (await loop.step(), summary(loop)) == (15, "!FailedGetScale")
+        loop.add(DEPLOYMENTS, owner("Deployment", replicas=12))
+        loop.refuse("PUT", "/scale")
+        assert (await loop.step(), summary(loop)) == ("Forbidden", "!FailedUpdateScale")
+        assert loop.events == [("Warning", "FailedRescale", "New size: 10; error: no")]
+        assert (status_of(loop)["desiredReplicas"], status_of(loop).get("lastScaleTime")) == (12, None)
+
+
+@pytest.mark.parametrize(
+    ("kind", "source", "desired", "current", "name"),
+    [
+        (
+            "Resource",
+            {"name": "memory", "target": {"averageUtilization": 50}},
+            3,
+            {"averageValue": "150", "averageUtilization": 75},
+            "memory resource utilization (percentage of request)",
+        ),
+        (
+            "Resource",
+            {"name": "memory", "target": {"averageValue": "60"}},
+            5,
+            {"averageValue": "150"},
+            "memory resource",
+        ),
+        (
+            "ContainerResource",
+            {"name": "memory", "container": "a", "target": {"averageUtilization": 50}},
+            4,
+            {"averageValue": "100", "averageUtilization": 100},
+            "memory container resource utilization (percentage of request)",
+        ),
+        (
+            "Pods",
+            {"metric": {"name": "hits"}, "target": {"averageValue": "10"}},
+            3,
+            {"averageValue": "15"},
+            "pods metric hits",
+        ),
+        (
+            "Object",
+            {
+                "metric": {"name": "hits"},
+                "describedObject": {"kind": "Service", "name": "s"},
+                "target": {"value": "10"},
+            },
+            5,
+            {"value": "25"},
+            "Service metric hits",
+        ),
+    ],
+)
+async def test_each_kind_of_metric(kind: str, source: Obj, desired: int, current: Obj, name: str) -> None:
+    field = kind[0].lower() + kind[1:]
+    async with Stepper(HorizontalPodAutoscalerController) as loop:
+        prepare(loop, 2, 1, metrics=[{"type": kind, field: source}])
+        loop.add(
+            PODS,
+            *(pod(each, ready=True, spec=SPEC) for each in "pq"),
+            pod("r", ready=True, spec=SPEC, deleting=True),
+        )
+        usage = [
+            {"name": "a", "usage": {"memory": "100"}},
+            {"name": "b", "usage": {"memory": "50"}},
+            {"name": "c", "usage": {}},
+        ]
+        custom = f"{sources.CUSTOM}/namespaces/default"
+        loop.documents |= {
+            f"{sources.RESOURCE}/namespaces/default/pods": {
+                "items": [object_named(each, containers=usage) for each in "pq"]
+            },
+            f"{custom}/pods/*/hits": {
+                "items": [
+                    {"describedObject": {"name": "p"}, "value": "10"},
+                    {"describedObject": {"name": "q"}, "value": "20"},
+                ]
+            },
+            f"{custom}/services/s/hits": {"items": [{"value": "25"}, {"value": "99"}]},
+        }
+        await loop.step()
+        assert [text for *_, text in loop.events] == [f"New size: {desired}; reason: {name} above target"]
+        (found,) = status_of(loop)["currentMetrics"]
+        assert (found["type"], found[field]["current"]) == (kind, current)
+        for path in [each for each in loop.documents if "metrics.k8s.io" in each]:
+            loop.documents[path] = {}
+        await loop.step()
+        assert loop.event_reasons == [f"FailedGet{kind}Metric"]
+
+
+@pytest.mark.parametrize(
+    ("window", "window_s"),
+    [({"window": "1m30s"}, 90), ({"windowSeconds": 20}, 20), ({"window": "soon"}, 60), ({}, 60)],
+)
+async def test_a_sample_has_its_time_and_window(window: Obj, window_s: float) -> None:
+    async with Stepper(HorizontalPodAutoscalerController) as loop:
+        items = [{"describedObject": {"name": "p"}, "value": "2", "timestamp": at(-5), **window}]
+        loop.documents[f"{sources.CUSTOM}/namespaces/default/pods/*/hits"] = {"items": items}
+        assert await loop.controller.sources.pods("default", "", {"name": "hits"}) == {
+            "p": Sample(2000, NOW - 5, window_s)
+        }
+
+
+def proposed(current: int, used: list[int | str], target: int) -> int | str:
+    """Propose for pods that request 200 each; in place of a measurement, a pod may have its phase."""
+    spec = {"containers": [{"name": "c", "resources": {"requests": {"memory": "200m"}}}]}
+    pods = [
+        pod(f"p{number}", phase=each if isinstance(each, str) else "Running", spec=spec)
+        for number, each in enumerate(used)
+    ]
+    samples = {f"p{number}": Sample(each) for number, each in enumerate(used) if isinstance(each, int)}
+    found = outcome(
+        MetricError, replicas.by_utilization, current, target, pods, samples, "memory", "", Tolerances(), NOW
+    )
+    return found if isinstance(found, str) else found.replicas
+
+
+@pytest.mark.parametrize(
+    ("current", "used", "target", "expected"),
+    [
+        pytest.param(2, [110, 110], 50, 2, id="upper edge of the tolerance"),
+        pytest.param(2, [112, 112], 50, 3, id="above it"),
+        pytest.param(20, [90] * 20, 50, 20, id="lower edge of the tolerance"),
+        pytest.param(20, [88] * 20, 50, 18, id="below it"),
+        pytest.param(3, [300, 300, "Running"], 50, 6, id="missing is idle on the way up"),
+        pytest.param(3, [300, 300, "Pending"], 50, 6, id="unready is idle on the way up"),
+        pytest.param(2, [120, "Pending"], 50, 2, id="unready turns the way up round"),
+        pytest.param(2, [120, "Running"], 50, 2, id="missing turns the way up round"),
+        pytest.param(4, [20, 20, 20, "Running"], 50, 3, id="missing uses its request on the way down"),
+        pytest.param(4, [20, 20, 20, "Running"], 200, 2, id="or the target if that is more"),
+        pytest.param(2, [80, "Running"], 50, 2, id="missing turns the way down round"),
+        pytest.param(4, [40, 40, "Pending", "Pending"], 50, 1, id="unready is left out on the way down"),
+        pytest.param(5, [20, 20, 20, "Running", "Pending"], 50, 3, id="also beside a missing one"),
+        pytest.param(2, [20, 20, 20, "Running"], 50, 2, id="low use never adds replicas"),
+        pytest.param(9, [300, 300, "Running"], 50, 9, id="high use never removes replicas"),
+        pytest.param(3, [200, 200, "Failed"], 50, 4, id="failed is ignored"),
+        pytest.param(1, ["Running"], 50, replicas.NO_SAMPLES, id="no samples"),
+    ],
+)
+def test_replicas_by_utilization(current: int, used: list, target: int, expected: int | str) -> None:
+    assert proposed(current, used, target) == expected
+
+
+@pytest.mark.parametrize(
+    ("current", "ready", "measured", "expected"),
+    [(0, 0, 250, 3), (4, 3, 250, 8), (4, 3, 105, 4), (1, 1, 105, 1), (4, 4, 50, 2)],
+)
+def test_replicas_by_one_value(current: int, ready: int, measured: int, expected: int) -> None:
+    assert replicas.by_value(current, ready, measured, 100, Tolerances()) == Proposal(
+        expected, None, measured
+    )
+
+
+@pytest.mark.parametrize(
+    ("current", "measured", "expected", "share"),
+    [(0, 250, 3, 250), (4, 430, 4, 107), (4, 450, 5, 112), (4, 250, 3, 62)],
+)
+def test_replicas_by_a_shared_value(current: int, measured: int, expected: int, share: int) -> None:
+    assert replicas.by_share(current, measured, 100, Tolerances()) == Proposal(expected, None, share)
+
+
+@pytest.mark.parametrize("before", [True, False])
+@pytest.mark.parametrize("after", [True, False])
+def test_a_condition_keeps_its_place_and_is_dated_by_its_status(before: bool, after: bool) -> None:
+    old: list[Obj] = []
+    for type_ in ("Aa", "Bb", "Cc"):
+        old = parsed(conditions.put(old, type_, before, "Old", "", NOW - 9))
+    new = {
+        "type": "Bb",
+        "status": str(after),
+        "reason": "New",
+        "message": "",
+        "lastTransitionTime": at(-9 if before == after else 0),
+    }
+    assert conditions.put(old, "Bb", after, "New", "", NOW) == [old[0], new, old[2]]

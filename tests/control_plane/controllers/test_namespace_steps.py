@@ -1,0 +1,263 @@
+"""The small loops that fill, empty and guard namespaces, one reconcile at a time."""
+
+from __future__ import annotations
+
+import base64
+
+import pytest
+
+from control_plane.api import meta
+from control_plane.client.gvr import (
+    CERTIFICATE_SIGNING_REQUESTS,
+    CLUSTER_ROLES,
+    CONFIGMAPS,
+    IP_ADDRESSES,
+    NAMESPACES,
+    NODES,
+    PODS,
+    SECRETS,
+    SERVICE_ACCOUNTS,
+    SERVICE_CIDRS,
+    SERVICES,
+)
+from control_plane.controllers import bootstrap_tokens, service_cidr
+from control_plane.controllers.certificates.cleaner import CertificateCleaner
+from control_plane.controllers.clusterrole_aggregation import ClusterRoleAggregationController
+from control_plane.controllers.namespace import NamespaceController
+from control_plane.controllers.root_ca import CONFIG_MAP, RootCAPublisher
+from control_plane.controllers.serviceaccount import ServiceAccountController
+from tests.control_plane.controllers.objects import (
+    Obj,
+    node,
+    pod,
+)
+from tests.control_plane.controllers.stepping import DELETING, Stepper, at, object_named
+
+FILLERS = pytest.mark.parametrize(
+    ("controller", "gvr", "name"),
+    [(ServiceAccountController, SERVICE_ACCOUNTS, "default"), (RootCAPublisher, CONFIGMAPS, CONFIG_MAP)],
+)
+
+
+def ending(loop: Stepper) -> None:
+    loop.serve(
+        (SECRETS, "Secret", "list delete"),
+        (PODS, "Pod", "list delete deletecollection"),
+        (SERVICES, "Service", "list"),
+        (NODES, "Node", "list delete"),
+    )
+    loop.add(
+        NAMESPACES, object_named("default", metadata=DELETING, spec={"finalizers": ["a", "kubernetes", "z"]})
+    )
+
+
+def complaints(loop: Stepper) -> list[str]:
+    return [
+        each["message"]
+        for each in loop.one(NAMESPACES, "default")["status"]["conditions"]
+        if each["status"] == "True"
+    ]
+
+
+async def test_a_namespace_is_emptied_of_pods_first_and_then_let_go() -> None:
+    async with Stepper(NamespaceController) as loop:
+        assert await loop.step("default") is None
+        ending(loop)
+        loop.add(PODS, pod("p"), pod("q"))
+        loop.add(NODES, node("n1"))
+        loop.add(SERVICES, object_named("s", "default"))
+        loop.add(
+            SECRETS, *(object_named(name, "default", metadata={"finalizers": ["held"]}) for name in "ab")
+        )
+        assert (await loop.step("default"), loop.writes) == (
+            1,
+            ["DELETE pods", "PUT namespaces default status"],
+        )
+        assert complaints(loop) == ["Some resources are remaining: pods. has 2 resource instances"]
+        loop.elapsed_s = 5
+        assert (await loop.step("default"), loop.writes) == (1, [])
+        loop.drop(PODS, "p")
+        loop.drop(PODS, "q")
+        assert (await loop.step("default"), loop.writes[:2]) == (
+            0.5,
+            ["DELETE secrets a", "DELETE secrets b"],
+        )
+        assert complaints(loop) == [
+            "Some resources are remaining: secrets. has 2 resource instances",
+            "Some content in the namespace has finalizers remaining: held in 2 resource instances",
+        ]
+        assert [
+            each["lastTransitionTime"] for each in loop.one(NAMESPACES, "default")["status"]["conditions"]
+        ] == [at(0)] * 4 + [at(5)]
+        loop.drop(SECRETS, "a")
+        loop.drop(SECRETS, "b")
+        assert (await loop.step("default"), loop.writes) == (None, ["PUT namespaces default finalize"])
+        assert loop.one(NAMESPACES, "default")["spec"] == {"finalizers": ["a", "z"]}
+
+
+async def test_a_namespace_stays_while_its_content_cannot_be_seen() -> None:
+    async with Stepper(NamespaceController) as loop:
+        ending(loop)
+        loop.refuse("GET", "secrets")
+        assert (await loop.step("default"), complaints(loop)) == (
+            0.5,
+            ["Failed to delete all resource types, no"],
+        )
+        del loop.documents["/api"]
+        loop.refuse("GET", "/api")
+        assert (await loop.step("default"), complaints(loop)) == (
+            0.5,
+            ["Discovery failed for some groups: no"],
+        )
+
+
+@FILLERS
+async def test_what_every_namespace_has_comes_back(controller: type, gvr, name: str) -> None:
+    async with Stepper(controller, root_ca_pem="pem") as loop:
+        loop.add(
+            NAMESPACES,
+            object_named("default", status={"phase": "Active"}),
+            object_named("going", metadata=DELETING),
+            object_named("ending", status={"phase": "Terminating"}),
+        )
+        for key in ("going", "ending", "gone"):
+            assert (await loop.step(key), loop.writes) == (None, [])
+        for refusal, answer in (("NotFound", None), ("AlreadyExists", None), ("Forbidden", "Forbidden")):
+            loop.refuse("POST", gvr.resource, refusal)
+            assert await loop.step("default") == answer
+        await loop.step("default")
+        assert (await loop.step("default"), loop.writes, loop.names(gvr)) == (None, [], [name])
+        await loop.woken()
+        loop.drop(gvr, name)
+        assert await loop.woken() == ["default"]
+
+
+@pytest.mark.parametrize(("pem", "expected"), [("new", "new"), ("", "old")])
+async def test_the_root_certificate_is_put_right(pem: str, expected: str) -> None:
+    async with Stepper(RootCAPublisher, root_ca_pem=pem) as loop:
+        loop.add(NAMESPACES, object_named("default"))
+        loop.add(CONFIGMAPS, object_named(CONFIG_MAP, "default", data={"ca.crt": "old"}))
+        await loop.step("default")
+        assert loop.one(CONFIGMAPS, CONFIG_MAP)["data"] == {"ca.crt": expected}
+
+
+def token(patch: Obj) -> Obj:
+    data = {"token-id": "abcdef", "token-secret": "0123", "usage-bootstrap-signing": "true", **patch}
+    encoded = {key: base64.b64encode(text.encode("latin-1")).decode() for key, text in data.items()}
+    return object_named("t", "kube-system", type=bootstrap_tokens.TOKEN_TYPE, data=encoded)
+
+
+@pytest.mark.parametrize(
+    ("expiration", "wait_s", "left"),
+    [("", None, ["t"]), (at(1), 1, ["t"]), (at(0), None, []), (at(-9), None, []), ("soon", None, [])],
+)
+async def test_an_expired_token_is_deleted(expiration: str, wait_s: int | None, left: list[str]) -> None:
+    async with Stepper(bootstrap_tokens.TokenCleaner) as loop:
+        assert await loop.step("kube-system/t") is None
+        loop.add(SECRETS, token({"expiration": expiration}))
+        assert (await loop.step("kube-system/t"), loop.names(SECRETS)) == (wait_s, left)
+
+
+@pytest.mark.parametrize(
+    ("patch", "signs"),
+    [
+        ({}, True),
+        ({"expiration": at(1)}, True),
+        ({"expiration": at(0)}, False),
+        ({"usage-bootstrap-signing": "false"}, False),
+        ({"usage-bootstrap-signing": "yes"}, False),
+        ({"token-id": ""}, False),
+        ({"token-secret": "\xff"}, False),
+    ],
+)
+async def test_only_usable_tokens_sign_the_cluster_info(patch: Obj, signs: bool) -> None:
+    async with Stepper(bootstrap_tokens.BootstrapSigner) as loop:
+        loop.add(SECRETS, token(patch))
+        (key,) = await loop.woken()
+        assert await loop.step(key) is None
+        loop.add(
+            CONFIGMAPS,
+            object_named("cluster-info", "kube-public", data={"kubeconfig": "x", "jws-kubeconfig-old": "y"}),
+        )
+        await loop.step(key)
+        assert list(loop.list(CONFIGMAPS)[0]["data"]) == (
+            ["kubeconfig", "jws-kubeconfig-abcdef"] if signs else ["kubeconfig"]
+        )
+        assert (await loop.step(key), loop.writes) == (None, [])
+
+
+@pytest.mark.parametrize(
+    ("age_s", "condition", "certificate", "wait_s"),
+    [
+        (0, "", "", 3600),
+        (86399, "", "", 1),
+        (86400, "", "", None),
+        (3599, "Denied", "", 1),
+        (3600, "Failed", "", None),
+        (3600, "Approved", "", 3600),
+        (3599, "Approved", "AAAA", 1),
+        (3600, "Approved", "AAAA", None),
+    ],
+)
+async def test_old_certificate_requests_are_deleted(
+    age_s: int, condition: str, certificate: str, wait_s: int | None
+) -> None:
+    async with Stepper(CertificateCleaner) as loop:
+        assert await loop.step("r") is None
+        status = {
+            "certificate": certificate,
+            "conditions": [{"type": condition, "lastUpdateTime": at(-age_s)}],
+        }
+        loop.add(
+            CERTIFICATE_SIGNING_REQUESTS,
+            object_named("r", metadata={"creationTimestamp": at(-age_s)}, status=status),
+        )
+        assert (await loop.step("r"), bool(loop.writes)) == (wait_s, wait_s is None)
+
+
+async def test_a_service_range_stays_while_only_it_covers_an_address() -> None:
+    async with Stepper(service_cidr.ServiceCIDRController) as loop:
+        assert await loop.step("r") is None
+        loop.add(
+            SERVICE_CIDRS,
+            object_named("r", spec={"cidrs": ["10.0.0.0/24"]}),
+            object_named("s", spec={"cidrs": ["10.0.0.0/25"]}),
+        )
+        loop.add(IP_ADDRESSES, *(object_named(each) for each in ("10.0.0.1", "10.0.0.200", "10.0.1.1")))
+        assert (await loop.step("r"), loop.writes) == (
+            None,
+            ["PUT servicecidrs r", "PATCH servicecidrs r status"],
+        )
+        assert (await loop.step("r"), loop.writes) == (None, [])
+        loop.edit(SERVICE_CIDRS, "r", metadata={**DELETING, "finalizers": ["a", service_cidr.FINALIZER, "z"]})
+        assert await loop.step("r") == 5
+        assert [
+            (each["status"], each["reason"]) for each in loop.one(SERVICE_CIDRS, "r")["status"]["conditions"]
+        ] == [("False", "Terminating")]
+        await loop.woken()
+        loop.drop(IP_ADDRESSES, "10.0.0.200")
+        assert (await loop.woken(), await loop.step("r")) == (["r"], None)
+        assert meta.finalizers(loop.one(SERVICE_CIDRS, "r")) == ["a", "z"]
+        assert (await loop.step("r"), loop.writes) == (None, [])
+
+
+async def test_an_aggregated_role_has_each_rule_of_the_others_once() -> None:
+    def role(name: str, *verbs: str, **patch: object) -> Obj:
+        return object_named(
+            name, metadata={"labels": {"in": "yes"}}, rules=[{"verbs": [each]} for each in verbs], **patch
+        )
+
+    async with Stepper(ClusterRoleAggregationController) as loop:
+        rule = {"clusterRoleSelectors": [{"matchLabels": {"in": "yes"}}]}
+        loop.add(
+            CLUSTER_ROLES,
+            role("z", "get", "watch"),
+            role("m", "own", aggregationRule=rule),
+            role("a", "list", "get"),
+            object_named("b", rules=[{"verbs": ["*"]}]),
+        )
+        assert await loop.woken() == ["m"]
+        await loop.step("m")
+        assert loop.one(CLUSTER_ROLES, "m")["rules"] == role("m", "list", "get", "watch")["rules"]
+        for key in ("m", "a", "gone"):
+            assert (await loop.step(key), loop.writes) == (None, [])
