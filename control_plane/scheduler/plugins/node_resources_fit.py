@@ -82,9 +82,17 @@ class NodeResourcesFit(FilterPlugin, ScorePlugin):
         freed = Action.DELETE | Action.UPDATE_POD_SCALE_DOWN
         return (
             Interest(ClusterEvent(Kind.ASSIGNED_POD, freed), _freed),
-            Interest(ClusterEvent(Kind.NODE, Action.ADD | Action.UPDATE_NODE_ALLOCATABLE), _fits),
+            Interest(ClusterEvent(Kind.NODE, Action.ADD | Action.UPDATE_NODE_ALLOCATABLE), self._fits),
             Interest(ClusterEvent(Kind.DEVICE_CLASS, Action.ADD | Action.UPDATE_OTHER)),
         )
+
+    def _fits(self, pod: PodInfo, old: Obj | None, new: Obj | None) -> bool:
+        """Whether the node could hold the pod if it were empty: what is on it is left to the filter."""
+        if new is None:
+            return True
+        node = NodeInfo(meta.name_of(new))
+        node.set_node(new)
+        return self.filter({}, pod, node) is None
 
     def _is_ignored(self, name: str) -> bool:
         return name in self._ignored or ("/" in name and name.split("/", 1)[0] in self._ignored_groups)
@@ -116,14 +124,3 @@ def _freed(pod: PodInfo, old: Obj | None, new: Obj | None) -> bool:
     before, after = pod_info(old).requests, pod_info(new).requests
     names = ("cpu", "memory", "ephemeral-storage", *pod.requests.scalars)
     return any(pod.requests.get(name) and after.get(name) < before.get(name) for name in names)
-
-
-def _fits(pod: PodInfo, old: Obj | None, new: Obj | None) -> bool:
-    """Whether the node could hold the pod if it were empty: what is on it is left to the filter."""
-    if new is None:
-        return True
-    node = NodeInfo(meta.name_of(new))
-    node.set_node(new)
-    asked, has = pod.requests, node.allocatable
-    names = ("cpu", "memory", "ephemeral-storage", *asked.scalars)
-    return node.allowed_pods > 0 and all(asked.get(name) <= has.get(name) for name in names)

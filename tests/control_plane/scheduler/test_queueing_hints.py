@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -294,4 +295,14 @@ def test_claims_of_others_do_not_help_a_pod_whose_own_is_not_made_yet() -> None:
     waiting = pod(resourceClaims=[{"name": "c", "resourceClaimTemplateName": "template"}])
     assert not is_woken(
         "DynamicResources", waiting, ClusterEvent(Kind.RESOURCE_CLAIM, Action.ADD), new=claim("c")
+    )
+
+
+@pytest.mark.parametrize(("offered", "expected"), [({}, True), ({"widget": "1"}, False)])
+def test_devices_may_stand_for_what_a_new_node_does_not_offer(offered: Obj, expected: bool) -> None:
+    world = World()
+    world.devices = SimpleNamespace(backing={"widget": "class"})
+    event = ClusterEvent(Kind.NODE, Action.ADD)
+    assert (
+        is_woken(FIT, asking(cpu="1", widget="2"), event, new=node("n", **offered), world=world) is expected
     )
