@@ -116,7 +116,7 @@ def test_what_a_pod_uses(tmp_path: Path, monkeypatch, kind: str) -> None:
         directory.mkdir(parents=True)
         for name in names:
             (directory / name).write_bytes(b"x" * 5000)
-    monkeypatch.setattr(usage, "_mounts", lambda pid: [("/data", kind, "0:1")] if pid == 10 else [])
+    monkeypatch.setattr(usage, "_mounts", lambda pid: [("/data", kind, "0:1", True)] if pid == 10 else [])
     monkeypatch.setattr(
         os, "statvfs", {"/proc/10/root/data": SimpleNamespace(f_blocks=10, f_bfree=3, f_frsize=100)}.get
     )
