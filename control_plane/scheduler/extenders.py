@@ -214,7 +214,7 @@ class Extender:
                     raise ExtenderError(f"{where}: HTTP {response.status}")
                 answer = orjson.loads(content)
         except (aiohttp.ClientError, OSError, ValueError, CertsError) as error:
-            raise ExtenderError(f"{where}: {error or type(error).__name__}") from error
+            raise ExtenderError(f"{where}: {str(error) or type(error).__name__}") from error
         return {"items": answer} if isinstance(answer, list) else _lower(answer or {})
 
     def _opened(self) -> aiohttp.ClientSession:
