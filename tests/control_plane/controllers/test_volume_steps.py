@@ -1,0 +1,265 @@
+"""The loops that bind, make, protect and attach volumes, one reconcile at a time."""
+
+from __future__ import annotations
+
+import pytest
+
+from control_plane.api import meta
+from control_plane.client.gvr import (
+    CSI_DRIVERS,
+    NODES,
+    PERSISTENT_VOLUME_CLAIMS,
+    PERSISTENT_VOLUMES,
+    PODS,
+    STORAGE_CLASSES,
+    VOLUME_ATTACHMENTS,
+)
+from control_plane.controllers.volumes import attachments, claims, local_path, protection
+from control_plane.controllers.volumes.attach_detach import AttachDetachController
+from control_plane.controllers.volumes.binder import PersistentVolumeBinder
+from control_plane.controllers.volumes.ephemeral import EphemeralVolumeController
+from tests.control_plane.controllers.objects import (
+    Obj,
+    node,
+    owner,
+    pod,
+    reference,
+)
+from tests.control_plane.controllers.stepping import DELETING, Stepper, at, changed, object_named
+
+CLAIMS, VOLUMES = PERSISTENT_VOLUME_CLAIMS, PERSISTENT_VOLUMES
+WEB = ["default/web"]
+USES = {"volumes": [{"name": "d", "persistentVolumeClaim": {"claimName": "web"}}]}
+EPHEMERAL = {
+    "volumes": [
+        {"name": "e"},
+        {"name": "d", "ephemeral": {"volumeClaimTemplate": {"metadata": {"labels": {"a": "b"}}}}},
+    ]
+}
+BOUND = {"annotations": {claims.BIND_COMPLETED: "yes"}}
+
+
+def claim(**spec: object) -> Obj:
+    usual = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
+    return object_named("web", "default", spec=changed(usual, **spec))
+
+
+def volume(**spec: object) -> Obj:
+    usual = {"accessModes": ["ReadWriteOnce"], "capacity": {"storage": "1Gi"}}
+    return object_named("v", spec=changed(usual, **spec), status={"phase": "Available"})
+
+
+def reserved(uid: str = "uid-web", name: str = "web", **spec: object) -> Obj:
+    return volume(claimRef={"namespace": "default", "name": name, "uid": uid}, **spec)
+
+
+def phase(loop: Stepper) -> str:
+    return loop.one(CLAIMS)["status"]["phase"]
+
+
+@pytest.mark.parametrize(
+    ("spec", "volumes", "wait_s", "expected", "reasons"),
+    [
+        ({}, [], 15, "Pending", ["FailedBinding"]),
+        ({}, [volume()], None, "Bound", []),
+        ({"volumeName": "v"}, [], None, "Pending", []),
+        ({"volumeName": "v"}, [volume()], None, "Bound", []),
+        ({"volumeName": "v"}, [reserved()], None, "Bound", []),
+        ({"volumeName": "v"}, [reserved("x", "other")], 15, "Pending", ["FailedBinding"]),
+        ({"volumeName": "v"}, [volume(capacity={"storage": "1Mi"})], 15, "Pending", ["VolumeMismatch"]),
+        ({"storageClassName": "gone"}, [], 15, "Pending", ["ProvisioningFailed"]),
+        ({"storageClassName": "manual"}, [], None, "Pending", []),
+        ({"storageClassName": "local"}, [], None, "Pending", []),
+        ({"storageClassName": "a"}, [], None, "Pending", ["ExternalProvisioning"]),
+        (
+            {"storageClassName": "late"},
+            [volume(storageClassName="late")],
+            None,
+            "Pending",
+            ["WaitForFirstConsumer"],
+        ),
+        ({"storageClassName": "late"}, [reserved(storageClassName="late")], None, "Bound", []),
+    ],
+)
+async def test_a_new_claim(
+    spec: Obj, volumes: list[Obj], wait_s: int | None, expected: str, reasons: list[str]
+) -> None:
+    async with Stepper(PersistentVolumeBinder) as loop:
+        provisioners = {
+            "manual": "kubernetes.io/no-provisioner",
+            "local": local_path.PROVISIONER,
+            "a": "a.example",
+        }
+        loop.add(
+            STORAGE_CLASSES, *(object_named(name, provisioner=each) for name, each in provisioners.items())
+        )
+        loop.add(
+            STORAGE_CLASSES,
+            object_named("late", provisioner="z.example", volumeBindingMode="WaitForFirstConsumer"),
+        )
+        loop.add(VOLUMES, *volumes)
+        loop.add(CLAIMS, claim(**spec))
+        assert (await loop.step(), phase(loop), loop.event_reasons) == (wait_s, expected, reasons)
+        assert (await loop.step(), loop.writes) == (wait_s, [])
+
+
+async def test_a_bound_pod_chooses_the_node_of_a_claim_that_waits() -> None:
+    async with Stepper(PersistentVolumeBinder) as loop:
+        loop.add(
+            STORAGE_CLASSES,
+            object_named("late", provisioner="z.example", volumeBindingMode="WaitForFirstConsumer"),
+        )
+        loop.add(NODES, node("n1"), node("n2"))
+        loop.add(CLAIMS, claim(storageClassName="late"))
+        await loop.woken()
+        loop.add(PODS, pod("a", node="", spec=USES))
+        assert await loop.woken() == []
+        loop.add(PODS, pod("b", deleting=True, spec=USES), pod("c", node="n2", spec=USES))
+        assert await loop.woken() == WEB
+        await loop.step()
+        annotations = meta.annotations(loop.one(CLAIMS))
+        assert (annotations[claims.SELECTED_NODE], annotations[claims.STORAGE_PROVISIONER]) == (
+            "n2",
+            "z.example",
+        )
+
+
+@pytest.mark.parametrize(
+    ("name", "volumes", "expected", "text"),
+    [
+        ("v", [volume()], "Bound", ""),
+        ("v", [reserved("")], "Bound", ""),
+        ("v", [reserved("x")], "Lost", "Two claims"),
+        ("v", [], "Lost", "lost its PersistentVolume"),
+        (None, [], "Lost", "lost reference"),
+    ],
+)
+async def test_a_claim_that_was_bound(name: str | None, volumes: list[Obj], expected: str, text: str) -> None:
+    async with Stepper(PersistentVolumeBinder) as loop:
+        loop.hold(VOLUMES)
+        loop.add(VOLUMES, *volumes)
+        loop.add(CLAIMS, changed(claim(volumeName=name), metadata=BOUND, status={"phase": "Pending"}))
+        assert (await loop.step(), phase(loop)) == (None, expected)
+        assert [text in message for *_, message in loop.events] == ([True] if text else [])
+        assert (await loop.step(), loop.writes, loop.events) == (None, [], [])
+
+
+async def test_what_wakes_the_binder() -> None:
+    async with Stepper(PersistentVolumeBinder) as loop:
+        loop.add(CLAIMS, claim(), changed(claim(), metadata={"name": "bound", **BOUND}))
+        await loop.woken()
+        loop.add(VOLUMES, changed(reserved(), status={"phase": "Pending"}))
+        assert await loop.woken() == ["v"]
+        loop.edit(VOLUMES, "v", status={"phase": "Available"})
+        assert await loop.woken() == [*WEB, "v"]
+        loop.add(STORAGE_CLASSES, object_named("c"))
+        assert await loop.woken() == WEB
+        loop.edit(CLAIMS, metadata=DELETING)
+        assert await loop.woken() == [*WEB, "v"]
+        assert (await loop.step(), loop.writes) == (None, [])
+        loop.drop(VOLUMES, "v")
+        assert (await loop.woken(), await loop.step("v")) == ([*WEB, "v"], None)
+
+
+async def test_an_ephemeral_claim_is_made_once_and_again_when_it_is_lost() -> None:
+    async with Stepper(EphemeralVolumeController) as loop:
+        loop.add(PODS, pod("web", spec=EPHEMERAL), pod("plain", spec=USES))
+        assert await loop.woken() == WEB
+        loop.refuse("POST", "claims")
+        assert (await loop.step(), loop.event_reasons) == ("Forbidden", ["EphemeralVolumeCreateFailed"])
+        await loop.step()
+        assert meta.labels(loop.one(CLAIMS, "web-d")) == {"a": "b"}
+        assert (await loop.step(), loop.writes, loop.events) == (None, [], [])
+        loop.drop(CLAIMS, "web-d")
+        assert await loop.woken() == WEB
+        for kind in ("Job", "StatefulSet"):
+            loop.add(
+                CLAIMS,
+                object_named(
+                    "web-d", "default", metadata={"ownerReferences": [reference(owner(kind, "other"))]}
+                ),
+            )
+            assert (await loop.step(), loop.event_reasons) == (None, ["EphemeralVolumeConflict"])
+            loop.drop(CLAIMS, "web-d")
+            assert await loop.woken() == []
+        loop.edit(PODS, metadata=DELETING)
+        assert (await loop.step(), loop.writes) == (None, [])
+
+
+@pytest.mark.parametrize(
+    ("patch", "is_used"),
+    [
+        ({}, True),
+        ({"spec": {"nodeName": ""}}, False),
+        ({"metadata": {"uid": "other"}}, False),
+        ({"metadata": {**DELETING, "deletionGracePeriodSeconds": 1}}, True),
+        ({"metadata": {**DELETING, "deletionGracePeriodSeconds": 0}}, False),
+    ],
+)
+@pytest.mark.parametrize("lags", [False, True])
+async def test_an_ephemeral_claim_is_protected_until_its_pod_is_shut_down(
+    patch: Obj, is_used: bool, lags: bool
+) -> None:
+    async with Stepper(protection.ClaimProtectionController) as loop:
+        if lags:
+            loop.hold(PODS)
+        loop.add(PODS, changed(pod("web", spec=EPHEMERAL), **patch))
+        metadata = {
+            **DELETING,
+            "finalizers": [protection.CLAIM_FINALIZER],
+            "ownerReferences": [reference(owner("Pod"))],
+        }
+        loop.add(CLAIMS, object_named("web-d", "default", metadata=metadata))
+        await loop.step("default/web-d")
+        assert bool(loop.writes) != is_used
+
+
+def add_user(loop: Stepper) -> None:
+    loop.add(NODES, changed(node("n1"), metadata={"annotations": {attachments.MANAGED: "true"}}))
+    loop.add(VOLUMES, reserved(csi={"driver": "disk", "volumeHandle": "h"}))
+    loop.add(CLAIMS, claim(volumeName="v"))
+    loop.add(PODS, pod("web", spec=USES), pod("unplaced", node="", spec=USES))
+
+
+async def test_pods_and_the_node_hear_how_an_attachment_goes() -> None:
+    async with Stepper(AttachDetachController) as loop:
+        add_user(loop)
+        for refusal, answer in (("Forbidden", "Forbidden"), ("AlreadyExists", None)):
+            loop.refuse("POST", "volumeattachments", refusal)
+            assert await loop.step("v") == answer
+        await loop.step("v")
+        (name,) = loop.names(VOLUME_ATTACHMENTS)
+        assert (await loop.step("nodes/n1"), loop.writes) == (None, [])
+        await loop.woken()
+        for status in (
+            {"attachError": {"message": "b"}},
+            {"attachError": {"time": at(1)}},
+            {"attachError": {"message": "a"}},
+            {"attached": True, "attachError": None},
+            {"attachmentMetadata": {}},
+        ):
+            loop.edit(VOLUME_ATTACHMENTS, name, status=status)
+            assert await loop.woken() == ["nodes/n1", "v"]
+        assert loop.event_reasons == ["FailedAttachVolume", "FailedAttachVolume", "SuccessfulAttachVolume"]
+        await loop.step("nodes/n1")
+        assert loop.one(NODES, "n1")["status"]["volumesAttached"] == [
+            {"name": "kubernetes.io/csi/disk^h", "devicePath": ""}
+        ]
+        loop.drop(PODS)
+        await loop.step("v")
+        assert loop.writes == ["PATCH nodes n1 status", f"DELETE volumeattachments {name}"]
+
+
+async def test_what_wakes_attach_detach() -> None:
+    async with Stepper(AttachDetachController) as loop:
+        add_user(loop)
+        await loop.woken()
+        loop.edit(NODES, "n1", status=node("n1", beat=at(0))["status"])
+        loop.add(CSI_DRIVERS, object_named("other"))
+        assert await loop.woken() == []
+        loop.edit(NODES, "n1", status={"volumesInUse": ["x"]})
+        assert await loop.woken() == ["nodes/n1", "v"]
+        loop.add(CSI_DRIVERS, object_named("disk"))
+        assert await loop.woken() == ["v"]
+        loop.edit(CLAIMS, spec={"volumeName": "w"})
+        assert (await loop.woken(), await loop.step("v"), loop.writes) == (["w"], None, [])
