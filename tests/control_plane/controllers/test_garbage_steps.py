@@ -1,0 +1,110 @@
+"""The garbage collector, one reconcile at a time."""
+
+from __future__ import annotations
+
+import pytest
+
+from control_plane.api import meta
+from control_plane.client.gvr import (
+    JOBS,
+    PODS,
+    SECRETS,
+)
+from control_plane.controllers.garbage_collector.loop import GarbageCollector
+from tests.control_plane.controllers.objects import (
+    Obj,
+    owner,
+    pod,
+    reference,
+)
+from tests.control_plane.controllers.stepping import DELETING, Stepper, changed
+
+VERBS = "list watch delete"
+FOREGROUND = {**DELETING, "finalizers": ["a", "foregroundDeletion", "z"]}
+
+
+async def watching(loop: Stepper) -> None:
+    """Let it see pods and jobs, by the informers that other loops would have."""
+    loop.serve((PODS, "Pod", VERBS), (JOBS, "Job", VERBS), (SECRETS, "Secret", "list watch"))
+    for gvr in (PODS, JOBS):
+        await loop.controller.context.informers.informer(gvr).wait_synced()
+    await loop.step("sync")
+
+
+def job(name: str = "web", **metadata: object) -> Obj:
+    return changed(owner("Job", name, "batch/v1"), metadata=metadata)
+
+
+async def test_kinds_are_looked_for_less_often_after_half_a_minute() -> None:
+    async with Stepper(GarbageCollector) as loop:
+        await watching(loop)
+        assert sorted(loop.controller.kinds) == [("batch/v1", "Job"), ("v1", "Pod")]
+        assert await loop.step("sync") == 5
+        loop.clock.freeze(30)
+        assert await loop.step("sync") == 30
+
+
+@pytest.mark.parametrize(("uid", "stays"), [("uid-web", True), ("a", False), ("z", False), (None, False)])
+async def test_an_owner_that_no_monitor_shows_is_read_from_the_api(uid: str | None, stays: bool) -> None:
+    async with Stepper(GarbageCollector) as loop:
+        await watching(loop)
+        loop.hold(JOBS)
+        if uid:
+            loop.add(JOBS, job(uid=uid))
+        loop.add(PODS, pod("p", owner=job(), node=""))
+        loop.refuse("GET", "/jobs/web")
+        assert await loop.step("uid-p") == "Forbidden"
+        assert await loop.step("uid-web") == (5 if stays else None)
+        assert (await loop.step("uid-p"), bool(loop.names(PODS))) == (None, stays)
+
+
+@pytest.mark.parametrize(
+    ("refusal", "answer"), [("NotFound", None), ("Conflict", "Conflict"), ("Forbidden", "Forbidden")]
+)
+async def test_only_garbage_that_is_gone_needs_no_other_try(refusal: str, answer: str | None) -> None:
+    async with Stepper(GarbageCollector) as loop:
+        await watching(loop)
+        loop.add(PODS, pod("p", owner=job()))
+        loop.refuse("DELETE", "pods", refusal)
+        assert await loop.step("uid-p") == answer
+
+
+async def test_a_dependent_with_another_owner_only_loses_the_reference() -> None:
+    async with Stepper(GarbageCollector) as loop:
+        await watching(loop)
+        loop.add(JOBS, job())
+        loop.add(
+            PODS, changed(pod("p"), metadata={"ownerReferences": [reference(job()), reference(job("gone"))]})
+        )
+        await loop.step("uid-p")
+        assert meta.owner_references(loop.one(PODS, "p")) == [reference(job())]
+        assert (await loop.step("uid-p"), loop.writes) == (None, [])
+
+
+async def test_an_owner_in_the_foreground_waits_for_its_dependents() -> None:
+    async with Stepper(GarbageCollector) as loop:
+        await watching(loop)
+        loop.add(JOBS, job(**FOREGROUND))
+        loop.add(PODS, pod("p", owner=job(), node=""))
+        await loop.woken()
+        assert (await loop.step("uid-web"), loop.writes, await loop.woken()) == (None, [], ["uid-p"])
+        assert (await loop.step("uid-p"), loop.writes) == (None, ["DELETE pods p"])
+        await loop.step("uid-web")
+        assert meta.finalizers(loop.one(JOBS)) == ["a", "z"]
+
+
+async def test_orphaning_also_frees_dependents_that_no_monitor_has_shown() -> None:
+    async with Stepper(GarbageCollector) as loop:
+        await watching(loop)
+        loop.add(JOBS, job())
+        loop.add(PODS, pod("p", owner=job()))
+        assert (await loop.step("orphan:uid-web"), loop.writes) == (None, [])
+        loop.hold(PODS)
+        loop.add(PODS, pod("q", owner=job()), pod("r", owner=job("a")), pod("s", owner=job("z")))
+        loop.edit(JOBS, metadata={**DELETING, "finalizers": ["orphan"]})
+        assert "orphan:uid-web" in await loop.woken()
+        await loop.step("orphan:uid-web")
+        assert (sorted(loop.writes), loop.names(JOBS)) == (
+            ["PATCH jobs web", "PATCH pods p", "PATCH pods q"],
+            [],
+        )
