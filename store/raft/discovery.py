@@ -42,7 +42,7 @@ async def discover(config: RaftConfig) -> Join:
                     return join
                 lagging = join
             except (OSError, EOFError, ProtocolError) as error:
-                why = f"{url}: {error or type(error).__name__}"
+                why = f"{url}: {str(error) or type(error).__name__}"
         await asyncio.sleep(PAUSE_S)
     if lagging is not None:
         return lagging  # nobody knows of it: the storage says what is to be done
