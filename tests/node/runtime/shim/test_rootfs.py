@@ -285,9 +285,7 @@ def test_what_cannot_have_an_overlay_is_shown_child_by_child(kernel: Kernel, fil
     )
 
 
-@pytest.mark.parametrize(
-    ("owner", "expected"), [(65534, {"lib", "lib/app"}), (65533, set()), (65535, set())], ids=str
-)
+@pytest.mark.parametrize(("owner", "expected"), [(65534, {"lib", "lib/app"}), (65533, set()), (65535, set())])
 def test_directories_of_an_unmapped_owner_become_ours_on_the_way_to_a_volume(
     kernel: Kernel, files: Files, owner: int, expected: set[str]
 ) -> None:
