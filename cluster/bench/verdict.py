@@ -107,7 +107,7 @@ def _doubts(result: Result) -> Iterator[str]:
         )
     if result.faults and MISSING in result.errors:
         yield f"{result.errors[MISSING]:,} events had not reached their watchers by the end"
-    if result.latency_ms and not result.succeeded:
+    if result.latency_ms and not result.succeeded and not result.step.phase:
         yield "no answer came within the time; it takes more --seconds"
 
 
