@@ -1,7 +1,8 @@
 """`balsa bench cluster-load` on a default cluster of Balsa and on Kubernetes, both with Balsa's simulated nodes.
 
 Kubernetes has one etcd and one process of each kind, with the limits of its clients lifted. Memory and CPU time are
-of all processes of either side, the simulated nodes included, and without the load generator.
+of all processes of either side, the simulated nodes included, and without the load generator. Relists are
+counted for Balsa only, from its logs.
 """
 
 from __future__ import annotations
