@@ -31,8 +31,7 @@ class SelectorTable(Generic[V]):
         self.remove(name)
         if selector.nothing:
             return
-        demanded = [(each.key, *each.values) for each in selector.requirements if each.operator == "="]
-        keys, values = tuple(key for key, _ in demanded), tuple(text for _, text in demanded)
+        keys, values = demanded_labels(selector)
         self._places[name] = namespace, keys, values
         by_values = self._namespaces.setdefault(namespace, {}).setdefault(keys, {})
         by_values.setdefault(values, {})[name] = selector, value
@@ -49,6 +48,12 @@ class SelectorTable(Generic[V]):
             del by_keys[keys]
         if not by_keys:
             del self._namespaces[namespace]
+
+
+def demanded_labels(selector: LabelSelector) -> tuple[tuple[str, ...], tuple[str, ...]]:
+    """Return the keys for which a selector demands one value, and those values."""
+    demanded = [(each.key, *each.values) for each in selector.requirements if each.operator == "="]
+    return tuple(key for key, _ in demanded), tuple(value for _, value in demanded)
 
 
 def label_entries(namespace: str, labels: Mapping[str, str]) -> list[str]:

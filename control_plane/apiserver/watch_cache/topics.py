@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Hashable, Iterable, Iterator, Mapping
 from typing import NamedTuple
 
+from control_plane.api.selector_table import demanded_labels
 from control_plane.api.selectors import LabelSelector
 from control_plane.apiserver.watch_cache.entry import Change, Entry, FieldsOf
 from control_plane.apiserver.watch_cache.waiters import EVERYTHING
@@ -37,10 +38,8 @@ class Topics:
     def of_labels(self, prefix: str, selector: LabelSelector, fields_of: FieldsOf) -> Hashable:
         """Return the topic of a selector, which is the prefix if it demands no single value."""
         self._fields_of = fields_of
-        demanded = [(each.key, *each.values) for each in selector.requirements if each.operator == "="]
-        if not demanded:
-            return prefix
-        return LabelTopic(prefix, tuple(key for key, _ in demanded), tuple(value for _, value in demanded))
+        keys, values = demanded_labels(selector)
+        return LabelTopic(prefix, keys, values) if keys else prefix
 
     def expect(self, topic: Hashable) -> None:
         """Note a topic before it is waited for."""

@@ -1,7 +1,7 @@
 """Who waits for the next change of one cache, and when they are woken.
 
-A watcher waits for a topic: see `topics`. Other changes cost it nothing, and
-when it is woken it is told the position of the first change that concerns it.
+A watcher waits for a topic: see `topics`. Other changes cost it nothing, and when it is woken it is told the
+position of the first change that concerns it.
 
 Waking a watcher costs a TLS record and a system call, however many events it gets. So a crowd that has just been
 served rests for a multiple of the time that serving it took, and then gets all that has happened meanwhile in one
