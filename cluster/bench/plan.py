@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 from difflib import get_close_matches
 
 from cluster.errors import ClusterError
+from cluster.wording import counted
 
 STORE, API = "store", "api"
 PROTOBUF, JSON, TABLE = ENCODINGS = ("protobuf", "json", "table")
@@ -92,22 +93,18 @@ class Step:
         words = (
             self.workload,
             self.phase,
-            _counted(self.pods, "pod") if self.pods else "",
+            counted(self.pods, "pod") if self.pods else "",
             self.kind if self.kind != usual.kind else "",
             self.encoding if not is_store or self.encoding != usual.encoding else "",
             f"{self.size_bytes:,} B" if self.size_bytes != usual.size_bytes else "",
-            _counted(self.objects, "object") if self.objects != usual.objects else "",
-            _counted(self.watchers, "watcher") if self.watchers else "",
+            counted(self.objects, "object") if self.objects != usual.objects else "",
+            counted(self.watchers, "watcher") if self.watchers else "",
             f"at {self.rate:g}/s" if self.rate else "",
         )
         return ", ".join(filter(None, words))
 
     def __str__(self) -> str:
         return f"{self.title}, {self.clients} client{'' if self.clients == 1 else 's'}"
-
-
-def _counted(number: int, noun: str) -> str:
-    return f"{number:,} {noun}{'' if number == 1 else 's'}"
 
 
 def step(name: str) -> Step:
