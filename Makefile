@@ -81,7 +81,7 @@ test-upgrade: .venv/.dev ## open what earlier releases have stored; needs the gi
 
 # Status 5 is that ARGS chose no test of that tier.
 test-all: .venv/.dev ## run all four tiers, one after the other
-	@failed=; for tier in quick integration e2e upgrade; do \
+	@export BALSA_TEST_EVERY_KUBECTL=1; failed=; for tier in quick integration e2e upgrade; do \
 		case $$tier in quick|integration) workers="$(PARALLEL)" ;; *) workers= ;; esac; \
 		$(BIN)/pytest --tier=$$tier --all-tiers $$workers $(ARGS) || [ $$? = 5 ] || failed="$$failed $$tier"; \
 	done; [ -z "$$failed" ] || { echo "tiers that failed:$$failed" >&2; exit 1; }

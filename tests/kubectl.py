@@ -14,6 +14,9 @@ from typing import Any
 import pytest
 
 TIMEOUT_S = 60
+EVERY_VERSION = "BALSA_TEST_EVERY_KUBECTL"  # `make test-all` sets it
+# Go's garbage collector takes a fifth of the CPU time of a kubectl that runs for a moment.
+LITTLE_GC = {"GOGC": "off", "GOMEMLIMIT": "256MiB"}
 
 COPY = ("cp",) if os.geteuid() == 0 else ("cp", "--no-preserve")
 """Pods of an ordinary user know one owner of files, and tar inside them cannot give files to another."""
@@ -44,6 +47,11 @@ def oldest_and_newest() -> list[Path]:
     return every if len(every) < 2 else [every[0], every[-1]]
 
 
+def for_commands() -> list[Path]:
+    """Choose the binaries for tests of commands that all versions send alike: the oldest joins only on request."""
+    return oldest_and_newest() if os.environ.get(EVERY_VERSION) else found()[-1:]
+
+
 @dataclass(frozen=True, slots=True)
 class Kubectl:
     """One binary against one cluster, in one namespace."""
@@ -56,7 +64,7 @@ class Kubectl:
     def run(
         self, *words: str, input: str | None = None, timeout_s: float = TIMEOUT_S
     ) -> subprocess.CompletedProcess[str]:
-        environment = {**os.environ, "KUBECONFIG": str(self.kubeconfig)}
+        environment = {**os.environ, **LITTLE_GC, "KUBECONFIG": str(self.kubeconfig)}
         command = [str(self.binary), f"--cache-dir={self.cache}", f"--namespace={self.namespace}", *words]
         return subprocess.run(
             command,

@@ -105,9 +105,9 @@ def _wait_for_namespaces_to_end(cluster: Cluster) -> None:
 _numbers = itertools.count(1)
 
 
-@pytest.fixture(params=kubectls.oldest_and_newest(), ids=lambda path: path.name)
+@pytest.fixture(params=kubectls.for_commands(), ids=lambda path: path.name)
 def kubectl(request: pytest.FixtureRequest, cluster: Cluster, tmp_path: Path) -> Iterator[Kubectl]:
-    """The oldest and the newest kubectl at hand, each in a namespace of its own."""
+    """Each kubectl that is to be tried, in a namespace of its own."""
     yield from namespace_for(cluster, tmp_path, request.param)
 
 

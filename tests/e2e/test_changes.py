@@ -107,7 +107,7 @@ class Client:
         self._thread.join()
 
     def _run(self) -> None:
-        while not self._ended.wait(0.01):
+        while not self._ended.wait(0.05):  # each request has a TLS handshake
             try:
                 answer = get(
                     f"{self._cluster.spec.server()}/api/v1/namespaces/default", self._cluster.api_context

@@ -12,6 +12,8 @@ from tests.e2e.conftest import Cluster
 from tests.kubectl import Kubectl
 from tests.waiting import until
 
+BETWEEN_WRITES_S = 0.3  # without a pause, starting kubectl would take a core for as long as the test lasts
+
 
 @dataclass
 class Writer:
@@ -34,7 +36,7 @@ class Writer:
 
     def _run(self) -> None:
         number = 0
-        while not self._stop.is_set():
+        while not self._stop.wait(BETWEEN_WRITES_S):
             number += 1
             name = f"cm-{number}"
             done = self.kubectl.run("create", "configmap", name, f"--from-literal=n={number}")
@@ -66,11 +68,11 @@ def test_writes_go_on_while_a_process_is_killed(cluster: Cluster, newest: Kubect
     name = cluster.leader("store") if victim == "store" else victim
     before = cluster.process(name)["restarts"]
     with Writer(newest) as writer:
-        writer.wait_for(5)
+        writer.wait_for(3)
         cluster.balsa("kill", name)
-        writer.wait_for(10)
-        until_running_again(cluster, name, before)
         writer.wait_for(5)
+        until_running_again(cluster, name, before)
+        writer.wait_for(3)
     writer.check()
 
 

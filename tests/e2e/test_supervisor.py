@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from bench.failover import table
+from bench.failover import clients, table
 from bench.failover.balsa import Balsa
 from bench.former.code import PACKAGES, ROOT, Code
 from cluster import control
@@ -55,6 +55,12 @@ class Checkout(Cluster):
         """Return what has failed for the clients."""
         [row] = asyncio.run(table.measure(self.faults.api, self.web, {"": fault}, 1)).values()
         return {**row.failed, **row.broken, **({"events": row.wrong_events} if row.wrong_events else {})}
+
+
+@pytest.fixture(autouse=True)
+def fewer_requests(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Thirty clients at the benchmark's pace would slow the restarts on a busy machine to a third."""
+    monkeypatch.setattr(clients, "INTERVAL_S", 0.4)
 
 
 @pytest.fixture(scope="module")

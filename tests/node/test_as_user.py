@@ -20,6 +20,7 @@ ROOT = Path(__file__).resolve().parents[2]
 USER = "nobody"
 TIMEOUT_S = 900  # for 800 tests, which take three minutes on a busy machine
 HERE = "tests/node"
+NEEDS_ROOT = f"{HERE}/runtime/cri"  # for containerd
 UNPACKING = f"{HERE}/images/test_unpack.py"
 
 
@@ -56,7 +57,9 @@ def _as_user(command: list[str], prefix: Sequence[str] = ()) -> subprocess.Compl
             [f"{HERE}/runtime", f"{HERE}/network", f"{HERE}/proxy", f"{HERE}/dns", UNPACKING],
             id="user-namespace-of-the-cluster",
         ),
-        pytest.param([], [f"{HERE}/runtime", UNPACKING], id="user-namespace-of-each-pod"),
+        pytest.param(
+            [], ["--tier=integration", f"{HERE}/runtime", UNPACKING], id="user-namespace-of-each-pod"
+        ),
     ],
 )
 def test_as_an_ordinary_user(enter: list[str], suites: list[str], request: pytest.FixtureRequest) -> None:
@@ -66,7 +69,7 @@ def test_as_an_ordinary_user(enter: list[str], suites: list[str], request: pytes
         pytest.skip("this is a user namespace already")
     if not (ROOT / HERE).exists():
         pytest.skip("the tests are not in a checkout")
-    options = ["-q", "-p", "no:cacheprovider", "-p", "no:cov"]
+    options = ["-q", "-p", "no:cacheprovider", "-p", "no:cov", f"--ignore={NEEDS_ROOT}"]
     options += ["--fail-on-skip"] * request.config.getoption("fail_on_skip")
     done = _as_user([*_python(), "-m", "tests.node.as_user", *enter, *options, *suites])
     if "user namespaces cannot be used" in done.stderr:

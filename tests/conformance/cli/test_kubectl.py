@@ -17,14 +17,14 @@ import pytest
 from tests.conformance.client import Client
 from tests.conformance.workload import SERVE, pod_spec, template
 from tests.e2e.conftest import Cluster
-from tests.kubectl import Kubectl, found, oldest_and_newest
+from tests.kubectl import Kubectl, for_commands, found
 from tests.waiting import until
 
 Object = dict[str, Any]
 LABELS = {"app": "agnhost", "role": "primary"}
 
 
-@pytest.fixture(params=oldest_and_newest(), ids=lambda path: path.name)
+@pytest.fixture(params=for_commands(), ids=lambda path: path.name)
 def kubectl(request: pytest.FixtureRequest, cluster: Cluster, tmp_path: Path, namespace: str) -> Kubectl:
     return Kubectl(request.param, cluster.kubeconfig, tmp_path / "cache", namespace)
 

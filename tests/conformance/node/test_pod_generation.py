@@ -71,7 +71,6 @@ def test_many_updates(client: Client, namespace: str) -> None:
     of = pods_in(client, namespace)
     made(of, pod("pod-generation", activeDeadlineSeconds=5000))
     for number in range(UPDATES):
-        left = 5000 - 1 - number
-        of.change("pod-generation", lambda obj, left=left: obj["spec"].update(activeDeadlineSeconds=left))
+        of.patch("pod-generation", {"spec": {"activeDeadlineSeconds": 5000 - 1 - number}})
     observed(of, "pod-generation", UPDATES + 1)
     assert of.get("pod-generation")["metadata"]["generation"] == UPDATES + 1

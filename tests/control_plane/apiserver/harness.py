@@ -26,7 +26,7 @@ from typing import Any
 from certs import tls
 from tests import fork_server
 from tests.control_plane.apiserver.preparation import Answer, make_certificates, server_flags, store_flags
-from tests.kubectl import newest
+from tests.kubectl import LITTLE_GC, newest
 from tests.ports import free_port
 from tests.waiting import until
 
@@ -207,6 +207,7 @@ class Harness:
             timeout=60,
             env={
                 **os.environ,
+                **LITTLE_GC,
                 "KUBECONFIG": str(self.directory / "pki" / f"{user}.kubeconfig"),
                 "HOME": str(home),
             },

@@ -12,7 +12,7 @@ from tests.e2e.tunnels.box import BOX
 from tests.kubectl import Kubectl
 from tests.waiting import until
 
-GENERATIONS = ("kubectl.1.27", "kubectl.1.29", "kubectl.1.30")  # and the newest: each speaks differently
+GENERATIONS = ("kubectl.1.27", "kubectl.1.30")  # and the newest: WebSocket for nothing, for exec, and for all
 
 
 def generations() -> list[Path]:

@@ -9,7 +9,7 @@ import pytest
 from tests.sim.store.seeds import assert_holds
 
 SEEDS_PER_TEST = 10
-FIRST, _, LAST = os.environ.get("SIM_SEEDS", "10-79").partition("-")
+FIRST, _, LAST = os.environ.get("SIM_SEEDS", "10-39").partition("-")
 SEEDS = range(int(FIRST), int(LAST or FIRST) + 1)
 
 

@@ -15,9 +15,9 @@ import pytest
 from tests.control_plane.apiserver.crd.conftest import Custom
 from tests.control_plane.apiserver.crd.samples import spec_schema, with_schema
 from tests.control_plane.apiserver.harness import Harness
-from tests.kubectl import oldest_and_newest
+from tests.kubectl import for_commands
 
-pytestmark = pytest.mark.skipif(not oldest_and_newest(), reason="no kubectl on this machine")
+pytestmark = pytest.mark.skipif(not for_commands(), reason="no kubectl on this machine")
 
 Object = dict[str, Any]
 Kubectl = Callable[..., subprocess.CompletedProcess[str]]
@@ -76,7 +76,7 @@ def crd(request: pytest.FixtureRequest, custom: Custom) -> Object:
     return {**made, "free": request.param == "free"}
 
 
-@pytest.fixture(params=oldest_and_newest(), ids=lambda path: path.name)
+@pytest.fixture(params=for_commands(), ids=lambda path: path.name)
 def kubectl(request: pytest.FixtureRequest, api: Harness, namespace: str) -> Kubectl:
     def run(*arguments: str, stdin: str = "", check: bool = True) -> subprocess.CompletedProcess[str]:
         return api.kubectl(f"-n={namespace}", *arguments, binary=request.param, stdin=stdin, check=check)
