@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from itertools import pairwise
-
 import pytest
 
 from certs import yaml_text
@@ -12,12 +10,14 @@ from control_plane.api.validation import config, metadata
 from control_plane.apiserver import (
     limits,
     messages,
+    negotiation,
     pipeline,
     proxied_pages,
     proxy,
     review_client,
     server,
     tunnels,
+    turns,
     warning_headers,
     wiring,
 )
@@ -26,23 +26,30 @@ from control_plane.apiserver.aggregator import documents
 from control_plane.apiserver.aggregator import proxy as aggregated
 from control_plane.apiserver.audit.options import WEBHOOK_BATCH
 from control_plane.apiserver.authn import bearer, external_issuer, token_claims, token_issuer
-from control_plane.apiserver.crd import costs, jsonpath
+from control_plane.apiserver.crd import costs, jsonpath, schemas
 from control_plane.apiserver.flowcontrol import fairness
-from control_plane.apiserver.http1 import requests
+from control_plane.apiserver.handlers import list as lists
+from control_plane.apiserver.handlers import watch as watches
+from control_plane.apiserver.http1 import connection, requests, wire
 from control_plane.apiserver.patch import json_patch
 from control_plane.apiserver.patch.apply import last_applied
-from control_plane.apiserver.storage import leases
-from control_plane.apiserver.watch_cache import cache, waiters
+from control_plane.apiserver.recording import options as recording
+from control_plane.apiserver.storage import leases, migration
+from control_plane.apiserver.watch_cache import cache, page_size, waiters
 from control_plane.apiserver.watch_cache import messages as kept
 from control_plane.client import leader_election, rpc, watch
-from control_plane.client.streams import takeover
+from control_plane.client.streams import duplex, takeover
+from control_plane.client.streams.spdy import connection as spdy
+from control_plane.client.streams.spdy import frames, headers, session
 from control_plane.journal import catch_up, encoder, format, writer
 from control_plane.scheduler import extenders, waiting
 from control_plane.scheduler.dynamic_resources import allocator
 from control_plane.scheduler.dynamic_resources.requests import MAX_RESULTS
 from store.api.service import MAX_REQUEST_BYTES
 from store.client.client import REQUEST_TIMEOUT_S
-from tests.store.limits_page import figures
+from store.component.http_connection import MAX_RESPONSE_BYTES
+from store.component.tls_layer import RECORD_BYTES
+from tests.store.limits_page import figures, misfits
 
 JOURNAL = writer.Bounds()
 GROWTH = leader_election.LONGEST_TRY_S / leader_election.TRY_S
@@ -122,14 +129,50 @@ NESTED = {
     ],
     "a token in a request": [bearer.MAX_TOKEN_SIZE_BYTES, requests.MAX_HEAD_BYTES],
     "a selector in a request": [3 * selectors.MAX_SELECTOR_CHARS, requests.MAX_HEAD_BYTES],
+    "a list that is sent": [
+        RECORD_BYTES,
+        negotiation.GZIP_THRESHOLD_BYTES,
+        lists.JOINED_BYTES,
+        pipeline.GZIP_IN_THREAD_BYTES,
+        page_size.PAGE_BYTES,
+        MAX_RESPONSE_BYTES,
+    ],
+    "a list that is packed": [RECORD_BYTES, negotiation.GZIP_CHUNK_BYTES, turns.TURN_BYTES, BODY],
+    "a long answer that is encrypted": [RECORD_BYTES, connection.PIECE_BYTES, BODY],
+    "a body that is received": [RECORD_BYTES, wire.HIGH_WATER_BYTES, BODY],
+    "events that are sent": [
+        RECORD_BYTES,
+        watches.BATCH_SIZE_BYTES,
+        cache.DECODED_MAX_BYTES,
+        watch.MAX_LINE_BYTES,
+    ],
+    "objects that move to other keys": [
+        metadata.TOTAL_ANNOTATIONS_BYTES,
+        migration.BATCH_BYTES,
+        MAX_REQUEST_BYTES,
+    ],
+    "a definition among those in use": [BODY, schemas.IN_USE_BYTES, JOURNAL.max_bytes],
+    "the smallest journal": [metadata.TOTAL_ANNOTATIONS_BYTES, recording.MIN_BYTES, JOURNAL.max_bytes],
+    "the head of a tunnel": [bearer.MAX_TOKEN_SIZE_BYTES, tunnels.MAX_HEAD_BYTES, requests.MAX_HEAD_BYTES],
+    "the headers of a SPDY stream": [
+        bearer.MAX_TOKEN_SIZE_BYTES,
+        headers.MAX_BLOCK_BYTES,
+        session.MAX_UNREAD_BYTES,
+    ],
+    "the data of a SPDY stream": [
+        RECORD_BYTES,
+        spdy.WINDOW_STEP_BYTES,
+        duplex.CHUNK_SIZE_BYTES,
+        session.MAX_UNREAD_BYTES,
+        frames.MAX_DATA_BYTES,
+    ],
     "a tunnel that is read": [takeover.LOW_WATER_BYTES, takeover.HIGH_WATER_BYTES],
 }
 
 
 @pytest.mark.parametrize("way", NESTED)
 def test_what_one_layer_lets_pass_fits_into_the_next(way: str) -> None:
-    assert [(inner, outer) for inner, outer in pairwise(NESTED[way]) if inner >= outer] == []
-    assert {type(each) for each in NESTED[way]} == {int}, "bounds are used to cut bytes"
+    assert misfits(NESTED[way]) == []
 
 
 def test_those_who_count_on_a_bound_of_another_module_agree_with_it() -> None:

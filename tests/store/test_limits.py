@@ -2,24 +2,46 @@
 
 from __future__ import annotations
 
-from itertools import pairwise
-
 import pytest
 
-from store.api import channel, http1_parser, json_gateway, json_streams, service, sessions, watch_session
+from store.api import (
+    channel,
+    http1_parser,
+    json_gateway,
+    json_streams,
+    service,
+    sessions,
+    snapshot_file,
+    watch_session,
+)
 from store.api.grpc import call, connection, header_block, sender, server
 from store.auth import tokens
+from store.bbolt import pages, writer
 from store.client import channel_frames, fence, transport
-from store.component import http2_frames, http_connection
+from store.component import (
+    data_protocol,
+    dictionary,
+    http2_frames,
+    http_connection,
+    http_parser,
+    http_syntax,
+    tls_layer,
+)
 from store.lease.table import MAX_LEASES
 from store.mvcc import snapshot as key_snapshot
 from store.mvcc.txn import MAX_TXN_OPS
-from store.raft import codec, config, record, snapshot
+from store.raft import codec, config, disk, log, record, segment_file, snapshot, stretch
 from store.watch import hub, stream
-from tests.store.limits_page import figures
+from tests.store.limits_page import figures, misfits
 
 RAFT = config.Limits()
 PROMISED = {
+    "the election timeout of a store member": [
+        config.ELECTION_TIMEOUT_S,
+        config.ELECTION_TIMEOUT_S * stretch.MOST_STRETCH,
+        service.Limits().request_timeout_s,
+    ],
+    "speed at which a snapshot is written": [RAFT.snapshot_bytes_per_s],
     "all data, which are kept in memory": [service.QUOTA_BYTES],
     "one request": [service.MAX_REQUEST_BYTES],
     "operations in one transaction": [MAX_TXN_OPS],
@@ -79,6 +101,52 @@ NESTED = {
     ],
     "entries on their way to a follower": [RAFT.append_bytes, RAFT.window_bytes, RAFT.outbox_bytes],
     "a chunk of a snapshot": [key_snapshot.CHUNK_BYTES, REQUEST, snapshot.MAX_FRAME_BYTES],
+    "a snapshot on its way to a follower": [
+        RAFT.snapshot_chunk_bytes,
+        RAFT.snapshot_chunk_bytes * RAFT.snapshot_window,
+        RAFT.outbox_bytes,
+    ],
+    "a snapshot on its way to the disk": [
+        key_snapshot.CHUNK_BYTES,
+        snapshot.MAX_META_BYTES,
+        snapshot.SYNC_EVERY_BYTES,
+        snapshot.CUT_BYTES,
+        service.QUOTA_BYTES,
+    ],
+    "a snapshot on its way to a client": [
+        pages.PAGE_BYTES,
+        writer.NODE_BYTES,
+        snapshot_file.BLOB_BYTES,
+        snapshot_file.READ_BYTES,
+        call.MAX_MESSAGE_BYTES,
+    ],
+    "entries on their way to the disk": [
+        segment_file.BLOCK_BYTES,
+        segment_file.SMALL_WRITE_BYTES,
+        segment_file.BUFFER_BYTES,
+        RAFT.batch_bytes,
+        RAFT.segment_bytes,
+        RAFT.snapshot_wal_bytes,
+    ],
+    "entries that are packed in memory": [
+        dictionary.DICTIONARY_BYTES,
+        log.BLOCK_BYTES,
+        log.PLAIN_BYTES,
+        RAFT.segment_bytes,
+    ],
+    "the head of an answer": [
+        tls_layer.RECORD_BYTES,
+        http_syntax.MAX_TRAILER_BYTES,
+        http_parser.MAX_HEAD_BYTES,
+        data_protocol.BUFFER_BYTES,
+        http_connection.STREAM_LOW_WATER_BYTES,
+    ],
+    "events on their way to a watcher": [
+        tls_layer.PIECE_BYTES,
+        watch_session.WRITE_BYTES,
+        watch_session.FRAGMENT_BYTES,
+        stream.MAX_OUTBOX_BYTES,
+    ],
     "a stream that is read": [
         http_connection.STREAM_LOW_WATER_BYTES,
         http_connection.STREAM_HIGH_WATER_BYTES,
@@ -90,5 +158,9 @@ NESTED = {
 
 @pytest.mark.parametrize("way", NESTED)
 def test_what_one_layer_lets_pass_fits_into_the_next(way: str) -> None:
-    assert [(inner, outer) for inner, outer in pairwise(NESTED[way]) if inner >= outer] == []
-    assert {type(each) for each in NESTED[way]} == {int}, "bounds are used to cut bytes"
+    assert misfits(NESTED[way]) == []
+
+
+def test_the_log_is_written_in_whole_blocks() -> None:
+    sizes = [segment_file.BUFFER_BYTES, segment_file.ZEROS_BYTES, disk.BULK_BYTES, RAFT.segment_bytes]
+    assert [each for each in sizes if each % 4096 or not 4096 <= each <= service.QUOTA_BYTES] == []

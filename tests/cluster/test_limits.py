@@ -1,0 +1,121 @@
+"""The bounds of the commands are those that docs/limits.md promises."""
+
+from __future__ import annotations
+
+import pytest
+
+from cluster import control
+from cluster.bench import budget, chores, grpc, http1, key_space, namespace, tally
+from cluster.chaos import changes, outcome, plan, probes, store_check
+from cluster.cluster_file import reader
+from cluster.commands import bench, kubeconfig
+from cluster.components import component, hollow_node
+from cluster.dashboard import past, sessions
+from cluster.faults import cable, kinds, slow_cable
+from cluster.lifecycle import crash_loop, manifests, up
+from cluster.log_view import lines, remote
+from cluster.past import journals
+from cluster.saved import file, load, objects
+from cluster.snapshots import restore
+from cluster.supervisor import loop, watchdog
+from cluster.sweep import faults, injection, programs, sweep
+from node.network.links import MTU_BYTES
+from store.api.service import MAX_REQUEST_BYTES, QUOTA_BYTES
+from store.component.overload import MOST_SLOWDOWN
+from store.raft import late
+from tests.store.limits_page import figures, misfits
+
+PROMISED = {
+    "processes of one kind": [component.MAX_PROCESSES],
+    "life of a kubeconfig": [kubeconfig.USUAL_S, kubeconfig.LONGEST_S],
+    "logins to the dashboard": [
+        sessions.MAX_LINKS,
+        sessions.LINK_LIFETIME_S,
+        sessions.MAX_SESSIONS,
+        sessions.SESSION_LIFETIME_S,
+    ],
+    "lines of a container on another machine": [remote.MAX_LINES],
+    "simulated nodes": [hollow_node.MAX_NODES],
+    "a cluster file |": [reader.MAX_BYTES],
+    "wait of a cluster file's manifest": [manifests.WAIT_S],
+    "a saved cluster": [
+        file.MAX_OBJECTS_BYTES,
+        objects.MAX_OBJECT_BYTES,
+        load.MAX_VOLUME_BYTES,
+        file.MAX_INDEX_BYTES,
+    ],
+    "log of a process": [loop.LOG_SIZE_LIMIT_BYTES],
+    "restarts of a process": [loop.RESTART_DELAY_S, loop.RESTART_DELAY_LIMIT_S],
+    "silence of a process": [watchdog._SILENT_S],
+    "each stage of `balsa up`": [up.START_TIMEOUT_S, MOST_SLOWDOWN],
+    "the journal in an export": [journals.MAX_COPY_BYTES],
+    "changes in the dashboard": [past.MAX_AUTHORED, past.MAX_HISTORY],
+    "a run; one fault": [plan.MAX_MINUTES * 60, plan.MAX_ROUNDS, kinds.MAX_LEASE_S],
+    "faults in a round": [plan.MAX_AT_ONCE, plan.MAX_CHECKS, kinds.MAX_DELAY_S],
+    "offset of a clock": [kinds.MAX_OFFSET_S],
+    "body of an answer that an HTTP check reads": [probes.MAX_BODY_BYTES],
+    "outages of one check": [outcome.MAX_OUTAGES],
+    "changes of pods and nodes": [changes.MAX_MARKS],
+    "operations of the store in one history": [store_check.FULL_OPERATIONS],
+    "what a slow network holds back": [slow_cable.MAX_HELD_BYTES, late.MAX_WAITING],
+    "writes of one run": [injection.MAX_WRITES],
+    "changes of the scenario": [faults.MAX_BREAKS],
+    "repeated runs that wait": [sweep.WAITS_IN_VAIN],
+    "what one measurement writes": [budget.LIMIT_BYTES],
+    "clients; watchers": [bench.MAX_CLIENTS, bench.MAX_CLIENTS, bench.MAX_SIZE_BYTES],
+    "objects or pods": [bench.MAX_OBJECTS, bench.MAX_RATE, bench.MAX_SECONDS, bench.MAX_WRITE_BYTES],
+    "an answer that the generator keeps": [http1.MAX_BODY_BYTES, grpc.MAX_MESSAGE_BYTES],
+    "points in a chart": [tally.MAX_SLICES, tally.MAX_ERROR_KINDS],
+    "retries of a request of the cleanup": [chores.RETRY_S, namespace.REMOVAL_TIMEOUT_S],
+}
+
+
+def test_the_page_of_limits_is_true() -> None:
+    assert {what: figures(what) for what in PROMISED} == PROMISED
+
+
+PATH_BYTES = 4096
+NESTED = {
+    "the status of the largest cluster": [
+        PATH_BYTES,
+        control.REQUEST_SIZE_LIMIT_BYTES,
+        control.REQUEST_SIZE_LIMIT_BYTES * component.MAX_PROCESSES,
+        control.ANSWER_SIZE_LIMIT_BYTES,
+        QUOTA_BYTES,
+    ],
+    "an object in a saved cluster": [
+        MAX_REQUEST_BYTES,
+        objects.MAX_OBJECT_BYTES,
+        file._MAX_ENTRY_BYTES,
+        file.MAX_OBJECTS_BYTES,
+    ],
+    "writes of the tools": [
+        PATH_BYTES,
+        key_space.FILL_BYTES,
+        restore.MAX_TRANSACTION_BYTES,
+        MAX_REQUEST_BYTES,
+    ],
+    "a frame on a slow network": [
+        MTU_BYTES,
+        slow_cable.MAX_FRAME_BYTES,
+        cable.BUFFER_BYTES,
+        slow_cable.MAX_HELD_BYTES,
+    ],
+    "the last words of a process": [
+        PATH_BYTES,
+        programs.LOG_BYTES,
+        crash_loop.TAIL_BYTES,
+        up.MIN_FREE_BYTES,
+        loop.LOG_SIZE_LIMIT_BYTES,
+    ],
+    "a log that is read backwards": [PATH_BYTES, lines.BLOCK_BYTES, loop.LOG_SIZE_LIMIT_BYTES],
+}
+
+
+@pytest.mark.parametrize("way", NESTED)
+def test_what_one_layer_lets_pass_fits_into_the_next(way: str) -> None:
+    assert misfits(NESTED[way]) == []
+
+
+def test_those_who_count_on_the_quota_of_the_store_agree_with_it() -> None:
+    assert key_space.DEFAULT_QUOTA_BYTES == file.MAX_OBJECTS_BYTES == QUOTA_BYTES
