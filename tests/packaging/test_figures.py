@@ -1,0 +1,100 @@
+"""The times and sizes that the manual states are those of the code. docs/limits.md has tests of its own."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from tests.constants import constant
+
+DOCS = Path(__file__).parents[2] / "docs"
+KIB, MIB, MINUTE, DAY = 2**10, 2**20, 60, 86400
+
+# page → words on it → the value that they state, and the constant that has it
+STATED = {
+    "configuration.md": {
+        "on the node for two minutes": (2 * MINUTE, "cluster.lifecycle.node_removal:DRAIN_TIMEOUT_S"),
+        "0.6 of a CPU core": (0.6, "cluster.supervisor.autoscale:BUSY"),
+        "CPU core for five seconds": (5, "cluster.supervisor.autoscale:ADD_AFTER_S"),
+        "all the work for a minute": (MINUTE, "cluster.supervisor.autoscale:DRAIN_AFTER_S"),
+    },
+    "machines.md": {
+        "four times a second": (0.25, "node.runtime.process.shim.memory_watch:MIN_INTERVAL_S"),
+        "down to every 2 s": (2, "node.runtime.process.shim.memory_watch:MAX_INTERVAL_S"),
+    },
+    "networking.md": {"10,000 is added": (10_000, "control_plane.cloud.local.load_balancers:STEP")},
+    "security.md": {
+        "| 10 years |": (3650 * DAY, "certs.ca:CA_LIFETIME"),
+        "the wall clock every 30 s": (30, "cluster.supervisor.loop:HOUSEKEEPING_S"),
+    },
+    "store.md": {
+        "Beyond 4 MiB of data": (4 * MIB, "store.mvcc.compression:SMALL_STORE_BYTES"),
+        "values of 512 bytes or more": (512, "store.mvcc.compression:SMALL_VALUE_BYTES"),
+        "three times as long as recent answers": (3, "store.component.timeouts:HEADROOM"),
+        "up to 2 s, before it asks another": (2, "store.client.failover:READ_ATTEMPT_S"),
+        "has not answered for a second": (1, "store.client.failover:_BRIEF_ATTEMPT_S"),
+        "a heartbeat every 100 ms": (0.1, "store.raft.config:HEARTBEAT_INTERVAL_S"),
+        "segments of 16 MiB": (16 * MIB, "store.raft.config:Limits.segment_bytes"),
+        "64 MiB of WAL": (64 * MIB, "store.raft.config:Limits.snapshot_wal_bytes"),
+    },
+    "test-kit.md": {
+        "up to 20 s, so a test can kill": (20, "balsa_cluster.api:PATIENCE_S"),
+        "takes longer than 300 s": (300, "balsa_cluster.balsa:TIMEOUT_S"),
+    },
+    "troubleshooting.md": {"pause for up to 5 s": (5, "cluster.snapshots.restore:LONGEST_PAUSE_S")},
+    "guides/benchmarking.md": {
+        "for 2.5 s each": (2.5, "cluster.bench.plan:TOUR_SECONDS"),
+        "Each namespace gets 3,000 pods": (3000, "cluster.bench.cluster_load.shape:NAMESPACE_PODS"),
+        "8 KiB of room for each pod": (8 * KIB, "cluster.bench.cluster_load.phases:POD_BYTES"),
+        "a value 256 B": (256, "cluster.bench.plan:VALUE_BYTES"),
+        "a ConfigMap 1 KiB": (KIB, "cluster.bench.objects:CONFIG_MAP_BYTES"),
+        "`timeout` (10 s;": (10, "cluster.bench.connection:REQUEST_TIMEOUT_S"),
+        "60 s for a list": (60, "cluster.bench.loads.api:LIST_TIMEOUT_S"),
+        "a quarter of the space": (0.25, "cluster.bench.budget:ROOM_SHARE"),
+    },
+    "guides/chaos.md": {
+        "silent for 40 seconds": (
+            40,
+            "control_plane.controllers.context:Options.node_monitor_grace_period_s",
+        ),
+        "20 times a second": (0.05, "cluster.chaos.store_check:PAUSE_S"),
+        "silent for half a second": (0.5, "node.proxy.userspace_tcp:PATIENCE_S"),
+    },
+    "guides/dashboard.md": {
+        "their CPU time, once a second": (1, "cluster.dashboard.machine:INTERVAL_S"),
+        "20 times a second": (0.05, "cluster.dashboard.probe:INTERVAL_S"),
+        "the last ten minutes are kept": (10 * MINUTE, "cluster.dashboard.machine:MAX_LOADS"),
+    },
+    "guides/debugging.md": {"a week by default": (7 * DAY, "node.agent.ended_logs:KEEP_S")},
+    "guides/ingress.md": {"that number plus 10,000": (10_000, "node.ingress.doors:STEP")},
+    "guides/operators.md": {
+        "which is 2 s": (2, "cluster.sweep.settings:Settings.settle_s"),
+        "70 s, for a late retry": (70, "cluster.sweep.settings:Settings.patience_s"),
+    },
+    "guides/restarts.md": {
+        "have waited for 0.2 s": (0.2, "node.proxy.shared_listener:_NEGLECT_S"),
+        "does so after 1 s": (1, "node.proxy.shared_listener:_STICKY_NEGLECT_S"),
+        "under a fault; after a minute": (MINUTE, "cluster.supervisor.rolling:TIMEOUT_S"),
+        "For 1 s, every answer says": (1, "node.ingress.server:PARTING_S"),
+        "get 7 s more": (7, "node.ingress.main:DRAIN_S"),
+    },
+    "guides/several-machines.md": {
+        "repeats the test every 2 s": (2, "node.machine.reachability:INTERVAL_S"),
+        "the network's MTU minus 50": (50, "node.network.overlay.peers:OVERHEAD_BYTES"),
+        "an MTU of 1,500 bytes": (1500 - 50, "cluster.cluster_spec:MTU_BYTES"),
+    },
+    "guides/time-travel.md": {
+        "| one a minute |": (MINUTE, "control_plane.apiserver.recording.follower:HEARTBEAT_INTERVAL_S"),
+        "writes the journal, once a second": (1, "control_plane.apiserver.recording.recorder:FLUSH_S"),
+    },
+}
+
+
+@pytest.mark.parametrize("page", STATED)
+def test_the_figures_of_a_page(page: str) -> None:
+    text = " ".join((DOCS / page).read_text().split())
+    assert [words for words in STATED[page] if words not in text] == []
+    assert {name: constant(name) for _, name in STATED[page].values()} == {
+        name: value for value, name in STATED[page].values()
+    }
