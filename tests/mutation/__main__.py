@@ -44,8 +44,10 @@ def main() -> int:
         print(f"left out, since it fails without a mutant: {test}")
 
     verdicts: Counter[str] = Counter()
+    test_texts = {path: path.read_text() for path in sorted(Path("tests").rglob("test_*.py"))}
     for number, mutant in enumerate(drawn):
-        verdict, detail = _try(mutant, selection.choose(survey, number, mutant.path, args.budget))
+        naming = probes.naming(mutant, test_texts)
+        verdict, detail = _try(mutant, selection.choose(survey, number, mutant.path, args.budget, naming))
         verdicts[verdict] += 1
         print(f"{verdict:<9} {mutant}  {detail}", flush=True)
     print(_summary(verdicts, args.seed))

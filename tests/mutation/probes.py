@@ -102,6 +102,16 @@ def with_probes(texts: Mapping[Path, str], mutants: list[Mutant], hits_file: str
     return {path: _unparse(tree, before, hits_file) for path, tree in trees.items()}
 
 
+def naming(mutant: Mutant, texts: Mapping[Path, str]) -> list[str]:
+    """Find the files that name a mutated constant. A test that only reads it calls no function with a probe."""
+    around = _statements_around(ast.parse(mutant.path.read_text()), mutant)
+    if any(isinstance(each, FUNCTIONS) for each in around) or not (names := _defined(around[-1:])):
+        return []
+    module = mutant.path.parent.name if mutant.path.stem == "__init__" else mutant.path.stem
+    patterns = [re.compile(rf"\b(?:{each})\b") for each in ("|".join(names), module, mutant.path.parts[0])]
+    return [str(path) for path, text in texts.items() if all(each.search(text) for each in patterns)]
+
+
 def _statements_around(tree: ast.Module, mutant: Mutant) -> list[ast.stmt]:
     """Return those that span the mutant's line, the outermost first."""
 

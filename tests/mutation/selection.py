@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from pathlib import Path
 from typing import NamedTuple
 
@@ -10,6 +11,7 @@ from tests.mutation.runner import Survey
 
 SMOKE = "tests/smoke/"
 FILE_S = 0.1  # to import a file of tests
+TABLE_S = 1  # a file that names a mutated constant, and takes no longer than this, runs first
 NEARER = 4  # a test is preferred to one that is so many times quicker, and one folder further from the mutant
 
 
@@ -20,10 +22,10 @@ class Choice(NamedTuple):
     reaching: int
 
 
-def choose(survey: Survey, number: int, path: Path, budget_s: float) -> Choice:
+def choose(survey: Survey, number: int, path: Path, budget_s: float, naming: Sequence[str] = ()) -> Choice:
     ranked = [
         test
-        for group in _reaching(survey, number, path)
+        for group in (_tables(survey, naming), *_reaching(survey, number, path))
         for test in sorted(group, key=lambda each: (_cost(survey, each, path), each))
     ]
     ranked = list(dict.fromkeys(ranked))
@@ -38,6 +40,13 @@ def choose(survey: Survey, number: int, path: Path, budget_s: float) -> Choice:
     rest = {test: seconds for each in others for test, seconds in each.items()}
     smoke = {test: survey.seconds[test] for test in ranked if test.startswith(SMOKE)}
     return Choice([each for each in (first, rest, smoke) if each], len(ranked))
+
+
+def _tables(survey: Survey, files: Sequence[str]) -> set[str]:
+    by_file = ([each for each in survey.seconds if each.startswith(f"{file}::")] for file in files)
+    return {
+        test for tests in by_file if sum(survey.seconds[each] for each in tests) <= TABLE_S for test in tests
+    }
 
 
 def _reaching(survey: Survey, number: int, path: Path) -> list[set[str]]:

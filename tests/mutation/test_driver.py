@@ -66,3 +66,24 @@ SECONDS = {NEAR: 0.1, SLOW: 4.0, FAR: 0.1, SMOKE: 20.0}
 def test_the_rounds_of_a_mutant(reaching: list[str], budget_s: float, rounds: list[list[str]]) -> None:
     survey = Survey(SECONDS, {Probe.STATEMENT.of(1): reaching})
     assert [list(each) for each in selection.choose(survey, 1, PATH, budget_s).rounds] == rounds
+
+
+@pytest.mark.parametrize(("line", "expected"), [(3, ["reads"]), (6, [])], ids=["a constant", "in a function"])
+def test_the_files_that_name_a_mutant(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, line: int, expected: list
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    PATH.parent.mkdir()
+    PATH.write_text(SOURCE)
+    texts = {
+        Path("reads"): "from shop import prices\nassert prices.LIMIT == prices.net(10)",
+        Path("has a longer name"): "from shop.prices import LIMITS",
+        Path("has another module"): "from shop.stock import LIMIT",
+    }
+    assert probes.naming(Mutant(PATH, line, 0, "", ""), texts) == expected
+
+
+def test_a_quick_file_that_names_a_constant_runs_first() -> None:
+    survey = Survey(SECONDS, {Probe.USE.of(1): [NEAR]})
+    choice = selection.choose(survey, 1, PATH, 1, ["tests/bank/test_x.py", "tests/shop/test_prices.py"])
+    assert [list(each) for each in choice.rounds] == [[FAR], [NEAR]]
