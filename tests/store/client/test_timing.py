@@ -1,0 +1,160 @@
+"""When the client gives a member up, and what it learns from slow answers. Time is virtual."""
+
+from __future__ import annotations
+
+import asyncio
+from types import SimpleNamespace
+
+import pytest
+
+from store.client import OutcomeUnknown, Unavailable, failover
+from store.client import channel_frames as frames
+from store.client.channel import Channel, Overdue
+from store.client.endpoints import ConnectFailed, Endpoint, Endpoints
+from store.component import overload
+from tests.tables import awaited
+
+pytestmark = pytest.mark.usefixtures("virtual_time")
+
+LOST, NO_LEADER, SILENT = (0, OutcomeUnknown("closed")), (0, Unavailable("no leader", 14)), (1000, "late")
+ERRORS = (OutcomeUnknown, Unavailable)
+
+
+def now_s() -> float:
+    return asyncio.get_running_loop().time()
+
+
+class Store:
+    """Each member answers after so many seconds with its outcome. A call has 7 s."""
+
+    def __init__(self, *scripts: tuple[float, object]) -> None:
+        self.endpoints = Endpoints([f"http://m{number}" for number in range(len(scripts))], None)
+        self.endpoints._preferred = 0
+        self.failover = failover.Failover(self.endpoints, 7.0, 60.0)
+        self.scripts, self.began_s = scripts, now_s()
+        self.attempts: list[tuple[int, float, float]] = []  # the member, when it is asked, and until when
+
+    async def attempt(self, endpoint: Endpoint, number: int, now: float, limit: float) -> object:
+        assert number in (0, len(self.attempts))
+        member = self.endpoints.all.index(endpoint)
+        self.attempts.append((member, round(now - self.began_s, 2), round(limit - self.began_s, 2)))
+        delay_s, outcome = self.scripts[member]
+        await asyncio.sleep(min(delay_s, limit - now))
+        if delay_s > limit - now:
+            raise OutcomeUnknown("no answer in time")
+        if isinstance(outcome, Exception):
+            raise outcome
+        return outcome
+
+    async def call(self, kind: str) -> tuple[object, float]:
+        if kind in ("read", "named"):
+            call = self.failover.repeat(self.attempt, is_write=kind == "named")
+        else:
+            call = self.failover.once(self.attempt, is_brief=kind == "brief")
+        return await awaited(ERRORS, call), round(now_s() - self.began_s, 2)
+
+
+@pytest.fixture(autouse=True)
+def _fixed_jitter(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(failover, "random", SimpleNamespace(random=lambda: 0.6))
+
+
+LATE = "no answer in time"
+# the kind of call, the members, their attempts, and the outcome with its time
+CALLS = {
+    "a read leaves silent members": (
+        "read",
+        [SILENT, SILENT, (0.1, "c")],
+        [(0, 0, 2), (1, 0.2, 2.2), (2, 0.4, 2.4)],
+        ("c", 0.5),
+    ),
+    "a read waits for the only member": ("read", [SILENT], [(0, 0, 7)], (LATE, 7)),
+    "a named write has twice the time": ("named", [SILENT], [(0, 0, 7), (0, 7.01, 14)], (LATE, 14)),
+    "a write waits for its member": ("write", [SILENT, (0, "b")], [(0, 0, 7)], (LATE, 7)),
+    "a write that nobody took moves on": (
+        "write",
+        [NO_LEADER, (0.5, "b")],
+        [(0, 0, 7), (1, 0, 7)],
+        ("b", 0.5),
+    ),
+    "a brief write has a second": ("brief", [SILENT, (0, "b")], [(0, 0, 1)], (LATE, 1)),
+    "unless there is no other member": ("brief", [SILENT], [(0, 0, 7)], (LATE, 7)),
+}
+
+
+@pytest.mark.parametrize("name", CALLS)
+async def test_the_attempts_of_a_call(name: str) -> None:
+    kind, scripts, attempts, outcome = CALLS[name]
+    store = Store(*scripts)
+    assert (await store.call(kind), store.attempts) == (outcome, attempts)
+
+
+@pytest.mark.parametrize("kind", ["read", "named", "write"])
+async def test_a_call_without_a_quorum_ends_with_its_timeout(kind: str) -> None:
+    store = Store(NO_LEADER, NO_LEADER)
+    assert (await store.call(kind))[1] == 7
+    assert [member for member, _, _ in store.attempts[:4]] == [0, 1, 0, 1]
+    assert store.failover.timeout_s == 7
+
+
+async def test_the_backoff_grows_with_each_round_up_to_a_fifth_of_a_second() -> None:
+    backoff_s = Store(LOST, LOST, LOST).failover.backoff_s
+    pauses_s = [backoff_s(each) / 0.8 for each in (1, 2, 3, 4, 6, 9, 21, 24, 30_000)]
+    assert pauses_s == pytest.approx([0, 0, 0.015, 0, 0.0225, 0.03375, 0.170859375, 0.2, 0.2])
+
+
+async def test_a_member_that_was_down_gets_a_hundredth_of_a_second() -> None:
+    store = Store(SILENT, (0, "b"), (0, "c"))
+    store.endpoints.all[0].is_down = True
+    assert await store.call("read") == ("b", 0.01)
+
+
+@pytest.mark.parametrize(("took_s", "silence_s"), [(0.06, 0.2), (0.07, 0.21), (0.5, 1.5), (3, 2)])
+async def test_silence_is_three_times_what_an_answer_took(took_s: float, silence_s: float) -> None:
+    store = Store((took_s, "a"))
+    await store.call("write")
+    assert store.failover.silence.seconds == pytest.approx(silence_s, abs=1e-3)
+    assert store.failover.overdue_at(0, 1001) == pytest.approx(1001 + silence_s, abs=1e-3)
+    assert store.failover.overdue_at(1, 1001) == float("inf")
+
+
+async def test_an_overloaded_machine_gets_more_time(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(overload, "slowdown", lambda: 3.0)
+    store, limits_s = Store(SILENT, SILENT), []
+    for kind, script in [("write", SILENT), ("write", (4, "a")), ("read", (0, "a")), ("brief", (1.5, "a"))]:
+        store.scripts, store.began_s, store.attempts = (script, script), now_s(), []
+        await store.call(kind)
+        limits_s.append((store.attempts[0][2], round(store.failover.timeout_s, 2)))
+    assert limits_s == [(7, 14), (14, 12), (3.43, 9), (9, 7)]
+
+
+def test_the_time_for_a_connection_grows_with_each_round() -> None:
+    three, one = Endpoints(["http://a", "http://b", "http://c"], None), Endpoints(["http://a"], None)
+    assert [three.patience_s(each) for each in (0, 2, 3, 5, 6, 9, 100)] == [0.08, 0.08, 0.3, 0.3, 1, 2, 2]
+    assert one.patience_s(0) == 2
+
+
+@pytest.mark.parametrize(("heard_for_s", "waited_s"), [(0, 0.75), (1.6, 3), (100, 5.25)])
+async def test_a_member_that_answers_others_is_waited_for(heard_for_s: float, waited_s: float) -> None:
+    endpoint, began_s = Endpoint("http://a", None), now_s()
+    endpoint.open = asyncio.Event().wait
+    endpoint.last_heard = began_s + heard_for_s - 0.01
+    with pytest.raises(ConnectFailed, match=r"no connection within 0\.75 s"):
+        await endpoint.acquire(0.75)
+    assert round(now_s() - began_s, 2) == waited_s
+    await endpoint.close()
+
+
+async def test_a_call_on_a_channel_is_overdue_then_slow_then_lost() -> None:
+    began_s, happened = now_s(), []
+
+    def note(what: str) -> None:
+        happened.append((what, round(now_s() - began_s, 2)))
+
+    transport = SimpleNamespace(set_protocol=id, write=id, is_closing=bool, abort=lambda: note("aborted"))
+    channel = Channel(transport, "http://a", lambda _: note("slow"))
+    with pytest.raises(Overdue) as overdue:
+        await channel.send(frames.CALL, b"", began_s, began_s + 3, began_s + 0.2)
+    note("overdue")
+    assert await awaited(OutcomeUnknown, overdue.value.answer) == "http://a: no answer in time"
+    assert (happened, channel.retired) == ([("overdue", 0.2), ("slow", 0.5), ("aborted", 3)], True)
