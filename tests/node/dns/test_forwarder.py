@@ -112,14 +112,15 @@ async def ask(resolver: Resolver, name: str = NAME, kind: str = "A", **options: 
 
 async def test_asked_once_and_kept(start) -> None:
     server, clock = await start(NameServer(f"{NAME} 300 IN A 192.0.2.1")), Clock()
+    clock.now_s = 3.0
     asked = asking(server, clock=clock)
     answers = await asyncio.gather(*(ask(asked, name) for name in (NAME, NAME, NAME.upper())))
     names = [NAME, NAME, NAME.upper()]
     assert [lines(each.answer) for each in answers] == [[f"{name} 300 A 192.0.2.1"] for name in names]
-    clock.now_s = 10.0
+    clock.now_s = 13.0
     assert lines((await ask(asked)).answer) == [f"{NAME} 290 A 192.0.2.1"]
     assert server.asked == [f"{NAME} A"]
-    clock.now_s = MAX_AGE_S + 1
+    clock.now_s = 3 + MAX_AGE_S
     await ask(asked)
     assert len(server.asked) == 2
 
