@@ -1,10 +1,11 @@
-"""What `balsa save` says and leaves when it cannot write its file."""
+"""What `balsa save` says while it writes its file, and what it leaves when it cannot."""
 
 from __future__ import annotations
 
 import errno
 import os
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -34,3 +35,23 @@ def test_nothing_is_there_until_the_file_is_whole(tmp_path):
         assert list(tmp_path.iterdir()) == []
     assert (list(tmp_path.iterdir()), path.read_bytes()) == ([path], b"whole")
     assert path.stat().st_mode & 0o777 == 0o600
+
+
+def test_progress_is_shown_every_four_mib() -> None:
+    shown: list[str] = []
+    meter = save._Meter(SimpleNamespace(waiting=shown.append), "volumes")
+    for size_bytes in (3 * 2**20, 2**20 - 1, 1, 3 * 2**20, 10 * 2**20, 2**20):
+        meter(size_bytes)
+    assert shown == ["volumes: 4 MiB", "volumes: 17 MiB"]
+
+
+def test_a_named_draft_is_new_and_private(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(os, "O_TMPFILE", os.O_DIRECTORY)  # what a kernel without it makes of the flag
+    with os.fdopen(save._open_draft(tmp_path / "draft"), "r+b", buffering=0) as file:
+        for text in (b"one ", b"two"):
+            file.write(text)
+            file.seek(0)
+        assert file.read() == b"one two"
+    assert (tmp_path / "draft").stat().st_mode == 0o100600
+    with pytest.raises(FileExistsError):
+        save._open_draft(tmp_path / "draft")
