@@ -240,3 +240,19 @@ def test_the_defaults_are_those_of(program: str) -> None:
     wanted = {name: float(number) * UNITS[unit] for number, unit, names in rows for name in names.split()}
     assert len(wanted) == TABLES[program].count(":"), "a row is malformed"
     assert {name: constant(name) for name in wanted} == wanted
+
+
+PROMETHEUS = "0.005 0.01 0.025 0.05 0.1 0.25 0.5 1 2.5 5 10"
+DOUBLING = "0.001 0.002 0.004 0.008 0.016 0.032 0.064 0.128 0.256 0.512 1.024 2.048 4.096 8.192"
+BUCKETS = {
+    "node.agent.metrics:SECONDS": PROMETHEUS,
+    "store.api.calls:BOUNDS_S": PROMETHEUS,
+    "store.raft.measured:SYNC_BOUNDS_S": DOUBLING,
+    "store.raft.measured:ROUND_TRIP_BOUNDS_S": " ".join(str(2**each / 10_000) for each in range(16)),
+    "node.proxy.metrics:_SYNC_S": f"{DOUBLING} 16.384",
+}
+
+
+def test_the_buckets_that_alerts_select() -> None:
+    wanted = {name: [float(each) for each in bounds.split()] for name, bounds in BUCKETS.items()}
+    assert {name: [round(each, 9) for each in constant(name)] for name in BUCKETS} == wanted

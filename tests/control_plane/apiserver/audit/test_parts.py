@@ -179,3 +179,12 @@ async def test_a_full_buffer_drops_and_a_stop_sends_what_is_left() -> None:
     assert lost == [(1, "audit buffer queue blocked")]
     await buffer.drain(5.0)
     assert sent == [b"a", b"b"]
+
+
+@pytest.mark.parametrize(("last", "files"), [(0, 1), (1, 2)])
+def test_a_file_is_filled_to_its_last_byte(tmp_path: Path, last: int, files: int) -> None:
+    file = LogFile(FileOptions(str(tmp_path / "audit.log"), max_size_mib=3), lambda: 1_000_000.5)
+    for size in (1001, 3 * 1024 * 1024 - 1002 - 1 - 100, 99 + last):
+        file.write(b"x" * size)
+    file.close()
+    assert len([*tmp_path.iterdir()]) == files

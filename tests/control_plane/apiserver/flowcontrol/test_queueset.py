@@ -159,3 +159,21 @@ def test_hands_are_of_different_cards_and_spread() -> None:
 @pytest.mark.parametrize(("deck", "hand", "fits"), [(128, 8, True), (64, 6, True), (128, 9, False)], ids=str)
 def test_entropy(deck: int, hand: int, fits: bool) -> None:
     assert (entropy_bits(deck, hand) <= MAX_ENTROPY_BITS) is fits
+
+
+def test_the_time_in_a_queue_is_measured() -> None:
+    level = QueueSet(1, 5, 1, 1.0)
+    first, served, refused = ticket(), ticket(), ticket()
+    for each, now_s in ((first, 1.0), (served, 1.5), (refused, 1.75)):
+        level.start(each, (0,), now_s)
+    level.cancel(refused, 4.0, timed_out=True)
+    level.finish(first, 5.0)
+    assert (served.tally.waited_s.total, refused.tally.refused_after_s.total) == (3.5, 2.25)
+
+
+def test_empty_queues_of_a_hand_are_taken_in_turn() -> None:
+    level, taken = QueueSet(8, 5, 9, 0.0), []
+    for _ in range(4):
+        level.start(each := ticket(), (2, 5, 7), 0.0)
+        taken.append(each.queue.index)
+    assert taken == [5, 7, 2, 5]
