@@ -416,7 +416,11 @@ NAMES = {
         "usable": "node.proxy.endpoints",
         "PROTOCOLS": "control_plane.api.protocols:FORWARDED",
     },
-    "node.proxy.service_proxy": {"Running": "node.proxy.userspace", "HOST_ADDRESS": "node.network.addresses"},
+    "node.proxy.service_proxy": {
+        "Running": "node.proxy.userspace",
+        "HOST_ADDRESS": "node.network.addresses",
+        "service_of_slice": "node.proxy.slices",
+    },
     "node.proxy.userspace_udp": {
         "UdpListener.received": "balsa_compat.node",
         "UdpListener.answer": "balsa_compat.node",

@@ -7,10 +7,10 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 
-from control_plane.client.gvr import ENDPOINT_SLICES, SERVICES
+from control_plane.client.gvr import SERVICES
 from control_plane.client.informer import InformerFactory
 from node.dns.zone import Object
-from node.proxy.service_proxy import BY_SERVICE, service_of_slice
+from node.proxy.slices import BY_SERVICE, slices_of
 
 BY_ADDRESS = "address"
 
@@ -18,8 +18,7 @@ BY_ADDRESS = "address"
 class InformedDirectory:
     def __init__(self, informers: InformerFactory) -> None:
         self._services = informers.informer(SERVICES)
-        self._slices = informers.informer(ENDPOINT_SLICES)
-        self._slices.add_index(BY_SERVICE, service_of_slice)
+        self._slices = slices_of(informers)
 
     def on_change(self, forget: Callable[[], None]) -> None:
         for informer in (self._services, self._slices):

@@ -8,14 +8,14 @@ import re
 from collections.abc import Callable, Iterable
 from typing import Any
 
-from control_plane.client.gvr import ENDPOINT_SLICES, SERVICES
+from control_plane.client.gvr import SERVICES
 from control_plane.client.informer import Informer, InformerFactory
 from node.dns.names import CLUSTER_DOMAIN
 from node.ingress.routes import Destination
 from node.proxy.balancer import Balancer
-from node.proxy.rules import DEFAULT_AFFINITY_TIMEOUT_S, SERVICE_NAME_LABEL, Backend, Rule
+from node.proxy.rules import DEFAULT_AFFINITY_TIMEOUT_S, Backend, Rule
+from node.proxy.slices import BY_SERVICE, service_of_slice, slices_of
 
-BY_SERVICE = "service"
 MAX_SERVICES = 10_000  # that are remembered
 HTTP2 = ("kubernetes.io/h2c", "h2c", "grpc")  # values of appProtocol
 _OF_SERVICE = re.compile(rf"([^.]+)\.([^.]+)\.svc(?:\.{re.escape(CLUSTER_DOMAIN)})?")
@@ -29,8 +29,7 @@ class Backends:
         self._now_s = now_s
         self._admits = admits
         self._services: Informer = informers.informer(SERVICES)
-        self._slices: Informer = informers.informer(ENDPOINT_SLICES)
-        self._slices.add_index(BY_SERVICE, _service_of)
+        self._slices: Informer = slices_of(informers)
         self._balancers: dict[str, dict[int | str, Balancer]] = {}  # by service and port
         self._aliases: dict[str, set[str]] = {}  # by service: the ExternalName services that name it
         self._services.add_handler(self._changed, lambda _, new: self._changed(new), self._changed)
@@ -73,11 +72,11 @@ class Backends:
         self._renew(f"{service['metadata']['namespace']}/{service['metadata']['name']}")
 
     def _slice_changed(self, each: Object) -> None:
-        for service in _service_of(each):
+        for service in service_of_slice(each):
             self._renew(service)
 
     def _slice_moved(self, old: Object, new: Object) -> None:
-        for service in {*_service_of(old), *_service_of(new)}:
+        for service in {*service_of_slice(old), *service_of_slice(new)}:
             self._renew(service)
 
 
@@ -133,8 +132,3 @@ def _affinity_timeout_s(spec: Object) -> int:
         return 0
     client_ip = (spec.get("sessionAffinityConfig") or {}).get("clientIP") or {}
     return int(client_ip.get("timeoutSeconds") or DEFAULT_AFFINITY_TIMEOUT_S)
-
-
-def _service_of(each: Object) -> list[str]:
-    name = (each["metadata"].get("labels") or {}).get(SERVICE_NAME_LABEL)
-    return [f"{each['metadata']['namespace']}/{name}"] if name else []

@@ -26,6 +26,7 @@ from node.ingress.from_ingress import Problem, Served
 from node.ingress.gateway.controller import GatewayController
 from node.ingress.router import Router
 from node.ingress.routes import Route, Table
+from node.network.pacing import paced
 from store.component import logs
 
 DELAY_S = 0.02  # changes come in groups
@@ -98,7 +99,8 @@ class IngressController:
             await asyncio.sleep(DELAY_S)
             self._wake.clear()
             try:
-                await self.sync()
+                async with paced():
+                    await self.sync()
             except (StatusError, ConnectionFailed) as error:
                 log.warning("cannot write a status", error=str(error))
                 self._wake.set()

@@ -9,5 +9,6 @@ egress/                 connections that leave the cluster
 overlay/                VXLAN between the fabrics of several machines
 policy/                 NetworkPolicies: who may reach whom
 netfilter/              the kernel's packet filter
+pacing.py               the rest after a costly sync of the proxy, the policies or the ingress
 relay.py, datagrams.py  copying between sockets, for egress and for the service proxy
 """

@@ -3,6 +3,8 @@
 endpoints.py        which endpoints of a service count on this node                                  (pure)
 rules.py            services and their endpoints -> the table: listeners, and where they lead         (pure)
 pod_ports.py        the same for the host ports of pods                                              (pure)
+merged.py           what all of them want, as one table that knows what has changed                  (pure)
+slices.py           what the node keeps of EndpointSlices
 service_proxy.py    follows the API, and has the table applied by a proxier:
 
 userspace.py        listens, and copies connections (userspace_tcp.py, userspace_udp.py, balancer.py)

@@ -7,6 +7,7 @@ at loopback addresses, and endpoints outside the cluster, which are reached thro
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from functools import partial
@@ -62,6 +63,7 @@ class Nftables:
         self._inside = (*ranges, *(network for each in places for network in each.nodes), *_gateways())
         self._table: dict[Listener, Rule] = {}
         self._rest: dict[Listener, Rule] = {}  # what is not led by the kernel
+        self._rest_in_node: dict[str, set[Listener]] = defaultdict(set)  # of those, by family
 
     async def start(self) -> None:
         """Raises FilterError and OSError where the kernel lacks something; then `clean_up` is due."""
@@ -69,9 +71,14 @@ class Nftables:
             await self._in_node(each.start)
         await self._network.lead_pods_through_node()
 
-    async def apply(self, table: Table) -> dict[Listener, str]:
-        changes = self._divide(table)
-        failed = await self._userspace.apply(self._rest)
+    async def apply(self, table: Table, changed: Iterable[Listener] | None = None) -> dict[Listener, str]:
+        if changed is None:
+            changed = (
+                each for each in {**self._table, **table} if self._table.get(each) is not table.get(each)
+            )
+        listeners = list(changed)
+        changes = self._divide(table, listeners)
+        failed = await self._userspace.apply(self._rest, listeners)
         for family, kernel in self._kernel.items():
             failed |= await self._change(kernel, changes[family], self._sockets(family))
         return failed
@@ -84,25 +91,29 @@ class Nftables:
 
     # ---- who serves what
 
-    def _divide(self, table: Table) -> dict[str, Change]:
-        """What has changed for the kernel, by family."""
+    def _divide(self, table: Table, listeners: Iterable[Listener]) -> dict[str, Change]:
+        """Return what has changed for the kernel, by family."""
         changes = {family: Change({}, {}) for family in self._kernel}
-        gone = [listener for listener in self._table if listener not in table]
-        come = {listener: rule for listener, rule in table.items() if self._table.get(listener) is not rule}
-        for listener in (*gone, *come):
+        for listener in listeners:
             self._table.pop(listener, None)
             self._rest.pop(listener, None)
+            self._rest_in_node[listener.family].discard(listener)
             kernel = self._kernel.get(listener.family)
             if kernel is not None and listener in kernel.table:
                 changes[listener.family].gone[listener] = kernel.table[listener]
-        for listener, rule in come.items():
-            self._table[listener] = rule
-            is_led = self._is_for_kernel(listener, rule)
-            if is_led:
+            if (rule := table.get(listener)) is not None and self._assign(listener, rule):
                 changes[listener.family].come[listener] = rule
-            if not is_led or is_loopback(listener.address):
-                self._rest[listener] = rule
         return changes
+
+    def _assign(self, listener: Listener, rule: Rule) -> bool:
+        """Note who serves a listener. Return whether the kernel does."""
+        self._table[listener] = rule
+        is_led = self._is_for_kernel(listener, rule)
+        if not is_led or is_loopback(listener.address):
+            self._rest[listener] = rule
+            if not listener.on_host and listener.protocol in FORWARDED:
+                self._rest_in_node[listener.family].add(listener)
+        return is_led
 
     def _is_for_kernel(self, listener: Listener, rule: Rule) -> bool:
         if listener.on_host or listener.protocol not in FORWARDED or len(rule.backends) > MAX_BACKENDS:
@@ -117,8 +128,8 @@ class Nftables:
 
     def _sockets(self, family: str) -> set[Listener]:
         """Return the listeners of this node's programs at addresses of services."""
-        served = (*self._own(), *(each for each in self._rest if not each.on_host))
-        return {each for each in served if each.family == family and each.protocol in FORWARDED}
+        own = {each for each in self._own() if each.family == family and each.protocol in FORWARDED}
+        return own | self._rest_in_node[family]
 
     # ---- in force
 

@@ -49,6 +49,8 @@ class Refusals:
                     self._in_force[family] = wanted
 
     def _forbidden(self, table: Table, clients: list[str], family: str) -> Iterator[bytes]:
+        if not clients:
+            return
         served = (
             each for each in table if each.protocol == "TCP" and each.family == family and not each.on_host
         )

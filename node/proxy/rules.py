@@ -37,7 +37,7 @@ Object = dict[str, Any]
 
 
 class Listener(NamedTuple):
-    """A tuple, because every change hashes all listeners of the node."""
+    """A tuple, because it is hashed often."""
 
     address: str
     port: int

@@ -1,8 +1,8 @@
 """Keeps what the node serves equal to what Services, EndpointSlices and the node's own pods ask for.
 
-Changes mark their service; the marked ones are recomputed together after SYNC_DELAY_S, into one table of listeners
-and where they lead. How the table gets into force is the proxier's part (userspace.py, nftables.py). What it cannot
-serve is tried again every RETRY_S.
+Changes mark their service; the marked ones are recomputed together after SYNC_DELAY_S, in one table of listeners
+and where they lead. The proxier (userspace.py, nftables.py) is told which listeners have changed, and puts them
+into force. What it cannot serve is tried again every RETRY_S.
 """
 
 from __future__ import annotations
@@ -15,29 +15,31 @@ from pathlib import Path
 from typing import Any, Protocol
 
 from control_plane.client.events import WARNING, EventRecorder
-from control_plane.client.gvr import ENDPOINT_SLICES, NODES, PODS, SERVICES
+from control_plane.client.gvr import NODES, PODS, SERVICES
 from control_plane.client.informer import Informer, InformerFactory
 from node.network.errors import FilterError
 from node.network.held_sockets import HeldSockets
 from node.network.interface import Network
+from node.network.pacing import paced
 from node.network.policy.gate import PolicyGate
 from node.proxy import metrics, nftables, pod_ports, rules
 from node.proxy.host_ports import HostOwner, TakenPort
 from node.proxy.local_addresses import LocalAddresses
+from node.proxy.merged import Merged
 from node.proxy.nftables import Nftables
 from node.proxy.refusals import Refusals
 from node.proxy.rules import Listener, Rule, Table, Where
+from node.proxy.slices import BY_SERVICE, service_of_slice, slices_of
 from node.proxy.status import Progress, StatusServer
 from node.proxy.userspace import Userspace
 from store.component import logs
 
 SYNC_DELAY_S = 0.01
-REST_FACTOR, MIN_REST_S, MAX_REST_S = 9, 0.05, 1.0  # kube-proxy's minSyncPeriod is a second too
 RETRY_S = 2.0
 PORT_TAKEN = "FailedToListenOnHost"
-BY_SERVICE = "service"
 LOOPBACK = "127.0.0.1"
 USERSPACE, NFTABLES = "userspace", "nftables"
+_OF_SERVICE, _OF_POD = "1", "2"  # who has a listener that both want
 
 Key = tuple[str, str]  # namespace, name of a Service
 log = logs.get("proxy")
@@ -46,8 +48,8 @@ log = logs.get("proxy")
 class Proxier(Protocol):
     """How the table gets into force: what the node does with a connection to a listener."""
 
-    async def apply(self, table: Table) -> dict[Listener, str]:
-        """Returns what cannot be served, and why; it is tried again."""
+    async def apply(self, table: Table, changed: Iterable[Listener] | None = None) -> dict[Listener, str]:
+        """Return what cannot be served, and why; it is tried again. `changed`: all that may differ from before."""
 
     def end_forbidden(self) -> None:
         """NetworkPolicies have changed."""
@@ -106,14 +108,12 @@ class ServiceProxy:
         self._refusals = Refusals(network, policies.admits) if policies is not None else None
         self._node: Informer = informers.informer(NODES, field_selector=f"metadata.name={node_name}")
         self._known_zone = ""
-        self._external: dict[Key, frozenset[str]] = {}  # the addresses of those services that have such
+        self._external: Merged[str, None] = Merged()  # addresses that the node takes one by one
         self._services: Informer = informers.informer(SERVICES)
-        self._slices: Informer = informers.informer(ENDPOINT_SLICES)
-        self._slices.add_index(BY_SERVICE, service_of_slice)
+        self._slices: Informer = slices_of(informers)
         self._pods: Informer = informers.informer(PODS, field_selector=f"spec.nodeName={node_name}")
-        self._of_pods: dict[Key, dict[Listener, Rule]] = {}  # their host ports
-        self._wanted: dict[Key, dict[Listener, Rule]] = {}
-        self._table: dict[Listener, Rule] = {}
+        self._wanted: Merged[Listener, Rule] = Merged()
+        self._unapplied: dict[Listener, None] = {}  # outlasts a sync that fails
         self._failed: dict[Listener, str] = {}
         self._events = events
         self._taken: list[TakenPort] = []
@@ -141,7 +141,7 @@ class ServiceProxy:
         loop = asyncio.get_running_loop()
         self._tasks.append(loop.create_task(self._run()))
         if self._owner is not None:
-            self._tasks.append(loop.create_task(self._owner.run(self._wake.set)))
+            self._tasks.append(loop.create_task(self._owner.run(self._mark_all)))
         self._wake.set()  # a stand-in serves without a service too
 
     async def stop(self) -> None:
@@ -180,7 +180,8 @@ class ServiceProxy:
 
     def listeners(self) -> dict[Listener, Rule]:
         """What is served now."""
-        return {listener: rule for listener, rule in self._table.items() if listener not in self._failed}
+        unserved = self._failed | self._unapplied
+        return {listener: rule for listener, rule in self._wanted.table.items() if listener not in unserved}
 
     def failures(self) -> dict[Listener, str]:
         """What cannot be listened on, and why; it is tried again."""
@@ -194,8 +195,11 @@ class ServiceProxy:
     def _node_changed(self, *_: object) -> None:
         if self._zone() != self._known_zone:
             self._known_zone = self._zone()
-            for service in self._services.list():
-                self._service_changed(service)
+            self._mark_all()
+
+    def _mark_all(self) -> None:
+        for service in self._services.list():
+            self._service_changed(service)
 
     def _policies_changed(self) -> None:
         self._proxier.end_forbidden()
@@ -220,14 +224,8 @@ class ServiceProxy:
         self._set_host_ports(pod, {})
 
     def _set_host_ports(self, pod: dict[str, Any], found: dict[Listener, Rule]) -> None:
-        key = (pod["metadata"]["namespace"], pod["metadata"]["name"])
-        if found == self._of_pods.get(key, {}):
-            return
-        if found:
-            self._of_pods[key] = found
-        else:
-            del self._of_pods[key]
-        self._wake.set()
+        if self._wanted.put((_OF_POD, pod["metadata"]["namespace"], pod["metadata"]["name"]), found):
+            self._wake.set()
 
     def _mark(self, key: Key) -> None:
         self._dirty.add(key)
@@ -249,14 +247,11 @@ class ServiceProxy:
                     await self._wake.wait()
             await asyncio.sleep(SYNC_DELAY_S)
             self._wake.clear()
-            began_s = time.thread_time()
-            try:
-                await self.sync()
-            except Exception:
-                log.exception("sync failed")
-            # A sync goes through all services. With thousands, the rest keeps it to a tenth of a core.
-            if (rest_s := min(REST_FACTOR * (time.thread_time() - began_s), MAX_REST_S)) > MIN_REST_S:
-                await asyncio.sleep(rest_s)
+            async with paced():
+                try:
+                    await self.sync()
+                except Exception:
+                    log.exception("sync failed")
 
     async def sync(self) -> None:
         began_s, triggers, self._triggers = time.time(), self._triggers, {}
@@ -273,26 +268,28 @@ class ServiceProxy:
         where = self._where()
         for key in dirty:
             self._recompute(key, where)
-        await self._addresses.hold({address for each in self._external.values() for address in each})
-        wanted = self._merged()
+        self._external.settle()
+        await self._addresses.hold(self._external.table.keys())
+        self._unapplied |= dict.fromkeys(self._wanted.settle())
+        wanted = self._wanted.table
         if self._stand_in is not None:
             await self._stand_in.give_way(wanted)
         if self._refusals is not None and self._policies is not None and self._policies.has_had_policies:
             await self._refusals.apply(wanted)
-        failed = await self._proxier.apply(wanted)
+        failed = await self._proxier.apply(wanted, self._unapplied)
         if self._stand_in is not None:
             failed |= await self._stand_in.stand_in(wanted)
-        self._table, self._failed = wanted, failed
+        self._unapplied, self._failed = {}, failed
         self._report_taken()
 
     def _report_taken(self) -> None:
         """Tell of the host's ports that cannot be had: their clients reach somebody else, and notice nothing."""
-        taken = []
+        taken, table = [], self._wanted.table
         for listener, error in self._failed.items():
-            if listener in self._table and (
+            if listener in table and (
                 self._owns_host() if listener.on_host else listener.address == LOOPBACK
             ):
-                namespace, _, name = self._table[listener].service.partition(":")[0].partition("/")
+                namespace, _, name = table[listener].service.partition(":")[0].partition("/")
                 taken.append(TakenPort(namespace, name, *listener[:3], error))
         if taken == self._taken:
             return
@@ -311,28 +308,20 @@ class ServiceProxy:
 
     def _recompute(self, key: Key, where: Where) -> None:
         service = self._services.get(*key)
-        self._wanted.pop(key, None)
-        self._external.pop(key, None)
-        if service is None:
-            return
-        if found := rules.for_service(service, self._slices.by_index(BY_SERVICE, "/".join(key)), where):
-            self._wanted[key] = found
-        if external := self._addresses.external(rules.addresses_of(service)):
-            self._external[key] = external
+        slices = self._slices.by_index(BY_SERVICE, "/".join(key))
+        found = rules.for_service(service, slices, where) if service else {}
+        self._wanted.put((_OF_SERVICE, *key), self._served_here(found))
+        addresses = rules.addresses_of(service) if service else set()
+        self._external.put(key, dict.fromkeys(self._addresses.external(addresses)))
 
-    def _merged(self) -> dict[Listener, Rule]:
-        """When two services want the same address and port, the first by name has it; pods come last."""
-        merged: dict[Listener, Rule] = {}
-        for key in sorted(self._wanted):
-            for listener, rule in self._wanted[key].items():
-                if not listener.on_host or self._serves_on_host(listener):
-                    merged.setdefault(listener, rule)
-                if listener.on_host and listener.address == LOOPBACK and self._listens_on_host():
-                    merged |= {listener._replace(address=each): rule for each in self._external_ips}
-        for key in sorted(self._of_pods):
-            for listener, rule in self._of_pods[key].items():
-                merged.setdefault(listener, rule)
-        return merged
+    def _served_here(self, wanted: Table) -> Table:
+        served: dict[Listener, Rule] = {}
+        for listener, rule in wanted.items():
+            if not listener.on_host or self._serves_on_host(listener):
+                served.setdefault(listener, rule)
+            if listener.on_host and listener.address == LOOPBACK and self._listens_on_host():
+                served |= {listener._replace(address=each): rule for each in self._external_ips}
+        return served
 
     def _serves_on_host(self, listener: Listener) -> bool:
         """On the loopback network the node's own address may be the host's already."""
@@ -343,9 +332,3 @@ class ServiceProxy:
 
     def _owns_host(self) -> bool:
         return self._owner is not None and self._owner.owns
-
-
-def service_of_slice(each: dict[str, Any]) -> list[str]:
-    metadata = each["metadata"]
-    name = (metadata.get("labels") or {}).get(rules.SERVICE_NAME_LABEL)
-    return [f"{metadata['namespace']}/{name}"] if name else []

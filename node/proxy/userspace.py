@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import socket
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from functools import partial
 from typing import Protocol
 
@@ -69,6 +69,7 @@ class Userspace:
         self._running: dict[Listener, Running] = {}
         self._closing: set[Running] = set()  # no longer listening, their connections go on
         self._failed: dict[Listener, str] = {}
+        self._sticky: dict[tuple[str, str], dict[Listener, Balancer]] = {}  # by service port and family
 
     async def take_over(self) -> None:
         """Go on with the connections that the previous agent has left."""
@@ -85,28 +86,41 @@ class Userspace:
         for pair in handover.take(self._handover[1]):
             await left.attach(pair)
 
-    async def apply(self, table: Table) -> dict[Listener, str]:
-        for listener in [each for each in self._running if each not in table]:
-            await self._close(self._running.pop(listener))
-            if listener.on_host and self._held is not None:
-                await self._held.release(listener.address, listener.port, _kind(listener))
-        self._failed = {listener: why for listener, why in self._failed.items() if listener in table}
-        for listener, rule in table.items():
+    async def apply(self, table: Table, changed: Iterable[Listener] | None = None) -> dict[Listener, str]:
+        listeners = dict.fromkeys((*self._running, *table) if changed is None else changed) | self._failed
+        for listener in [each for each in listeners if each not in table]:
+            await self._remove(listener)
+        for listener in [each for each in listeners if each in table]:
             running = self._running.get(listener)
             if running is None:
-                await self._open(listener, rule)
-            elif running.balancer.rule is not rule:
-                running.balancer.update(rule)
-        self._share_affinity()
+                await self._open(listener, table[listener])
+            elif running.balancer.rule is not table[listener]:
+                self._unshare_affinity(listener, running.balancer)
+                running.balancer.update(table[listener])
+                self._share_affinity(listener, running.balancer)
         return dict(self._failed)
 
-    def _share_affinity(self) -> None:
-        first: dict[tuple[str, str], Balancer] = {}
-        for listener, running in self._running.items():
-            if (rule := running.balancer.rule).affinity_timeout_s:
-                running.balancer.share_clients(
-                    first.setdefault((rule.service, listener.family), running.balancer)
-                )
+    async def _remove(self, listener: Listener) -> None:
+        self._failed.pop(listener, None)
+        if (running := self._running.pop(listener, None)) is None:
+            return
+        self._unshare_affinity(listener, running.balancer)
+        await self._close(running)
+        if listener.on_host and self._held is not None:
+            await self._held.release(listener.address, listener.port, _kind(listener))
+
+    def _share_affinity(self, listener: Listener, balancer: Balancer) -> None:
+        if balancer.rule.affinity_timeout_s:
+            together = self._sticky.setdefault((balancer.rule.service, listener.family), {})
+            balancer.share_clients(next(iter(together.values()), balancer))
+            together[listener] = balancer
+
+    def _unshare_affinity(self, listener: Listener, balancer: Balancer) -> None:
+        if balancer.rule.affinity_timeout_s:
+            key = balancer.rule.service, listener.family
+            del self._sticky[key][listener]
+            if not self._sticky[key]:
+                del self._sticky[key]
 
     def end_forbidden(self) -> None:
         for running in (*self._running.values(), *self._closing):
@@ -127,6 +141,7 @@ class Userspace:
             running.abort()
         self._running.clear()
         self._closing.clear()
+        self._sticky.clear()
 
     async def _close(self, running: Running) -> None:
         await running.close()
@@ -156,6 +171,7 @@ class Userspace:
             return
         self._failed.pop(listener, None)
         self._running[listener] = running
+        self._share_affinity(listener, balancer)
 
     async def _socket(self, listener: Listener) -> socket.socket:
         kind = _kind(listener)

@@ -6,14 +6,11 @@ The cost is the number of source lines that run, so no clock is asked.
 from __future__ import annotations
 
 import asyncio
-import sys
 from collections import Counter
-from contextlib import asynccontextmanager, contextmanager
-from pathlib import Path
+from contextlib import asynccontextmanager
 
 import pytest
 
-import control_plane
 from control_plane.client import gvr
 from control_plane.client.informer import InformerFactory
 from control_plane.controllers.context import Options
@@ -25,10 +22,9 @@ from node.hollow.behaviour import Defaults
 from node.hollow.pods import HollowPods
 from tests.control_plane.controllers.running import World
 from tests.control_plane.scheduler.build import HOST, node
+from tests.growth import assert_no_growth, counted_lines
 
-SOURCE = str(Path(control_plane.__file__).parent)
 FEW, NODES = 4, 3
-MOST_GROWTH = 1.05
 NO_AGENT_RENEWS = "node-lifecycle"  # it would find the nodes lost
 
 
@@ -92,22 +88,6 @@ def anti_affinity(world: World, namespace: str, name: str) -> None:
     workload(world, gvr.REPLICA_SETS, namespace, name, {"affinity": affinity}, replicas=NODES)
 
 
-@contextmanager
-def counted_lines():
-    lines: Counter[str] = Counter()
-
-    def count(frame, event, _):
-        lines[frame.f_code.co_qualname] += event == "line"
-        return count
-
-    before = sys.gettrace()
-    sys.settrace(lambda frame, *_: count if frame.f_code.co_filename.startswith(SOURCE) else None)
-    try:
-        yield lines
-    finally:
-        sys.settrace(before)
-
-
 def ready_endpoints(world: World, namespace: str, name: str) -> int:
     subsets = (world.get(gvr.ENDPOINTS, name, namespace) or {}).get("subsets", ())
     return sum(len(each.get("addresses", ())) for each in subsets)
@@ -137,7 +117,7 @@ async def test_one_more_application_costs_no_more_in_a_larger_cluster(make, spac
     async with cluster() as world:
         small = await cost_beside(world, make, range(FEW), namespace_of)
         large = await cost_beside(world, make, range(FEW, 10 * FEW), namespace_of)
-    assert large.total() <= MOST_GROWTH * small.total(), (large - small).most_common(8)
+    assert_no_growth(small, large)
 
 
 async def test_a_minute_of_rest_costs_no_more_in_a_larger_cluster() -> None:
@@ -148,5 +128,4 @@ async def test_a_minute_of_rest_costs_no_more_in_a_larger_cluster() -> None:
             with counted_lines() as lines:
                 await world.clock.advance(60)
             costs.append(lines)
-    small, large = costs
-    assert large.total() <= MOST_GROWTH * small.total(), (large - small).most_common(8)
+    assert_no_growth(*costs)

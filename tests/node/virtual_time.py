@@ -42,6 +42,7 @@ async def virtual_time() -> AsyncIterator[Clock]:
 
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(time, "monotonic", clock)
+        patch.setattr(time, "thread_time", clock)  # or a loop would rest longer on a slow machine
         patch.setattr(loop._selector, "select", jump)
         patch.setattr(loop, "run_in_executor", at_once)
         yield clock

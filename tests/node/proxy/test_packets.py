@@ -64,7 +64,7 @@ class Node:
         )
         return names.get(outcome, outcome)
 
-    async def _serve(self, table: dict[Listener, Rule]) -> dict[Listener, str]:
+    async def _serve(self, table: dict[Listener, Rule], _changed: object) -> dict[Listener, str]:
         self.in_userspace = set(table)
         return {}
 

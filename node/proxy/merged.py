@@ -1,0 +1,46 @@
+"""One table from what many owners want, kept up to date at the cost of what changes. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Hashable, Mapping
+from typing import Generic, TypeVar
+
+K = TypeVar("K", bound=Hashable)
+V = TypeVar("V")
+_Owner = tuple[str, ...]
+
+
+class Merged(Generic[K, V]):
+    """Where several want the same key, the owner that sorts first has it. Bounded by what the owners want."""
+
+    def __init__(self) -> None:
+        self.table: dict[K, V] = {}  # changes only in `settle`, so it can be read across awaits
+        self._wanted: dict[_Owner, Mapping[K, V]] = {}
+        self._owners: dict[K, list[_Owner]] = {}
+        self._touched: dict[K, None] = {}
+
+    def put(self, owner: _Owner, wanted: Mapping[K, V]) -> bool:
+        """Replace what an owner wants. Return whether that is a change."""
+        before = self._wanted.get(owner, {})
+        if wanted == before:
+            return False
+        for key in before:
+            self._owners[key].remove(owner)
+        for key in wanted:
+            self._owners.setdefault(key, []).append(owner)
+        self._touched |= dict.fromkeys((*before, *wanted))
+        self._wanted[owner] = wanted
+        if not wanted:
+            del self._wanted[owner]
+        return True
+
+    def settle(self) -> list[K]:
+        """Bring `table` up to date. Return the keys that may have changed."""
+        touched, self._touched = list(self._touched), {}
+        for key in touched:
+            if owners := self._owners[key]:
+                self.table[key] = self._wanted[min(owners)][key]
+            else:
+                del self._owners[key]
+                self.table.pop(key, None)
+        return touched

@@ -1,0 +1,39 @@
+"""The EndpointSlices of the whole cluster, as the proxy and the DNS server of a node keep them."""
+
+from __future__ import annotations
+
+import sys
+from typing import Any
+
+from control_plane.client.gvr import ENDPOINT_SLICES
+from control_plane.client.informer import Informer, InformerFactory
+from node.proxy.rules import SERVICE_NAME_LABEL
+
+BY_SERVICE = "service"
+_READY = {"ready": True, "serving": True, "terminating": False}
+
+
+def slices_of(informers: InformerFactory) -> Informer:
+    informer = informers.informer(ENDPOINT_SLICES, transform=_slimmed)
+    informer.add_index(BY_SERVICE, service_of_slice)
+    return informer
+
+
+def service_of_slice(each: dict[str, Any]) -> list[str]:
+    metadata = each["metadata"]
+    name = (metadata.get("labels") or {}).get(SERVICE_NAME_LABEL)
+    return [f"{metadata['namespace']}/{name}"] if name else []
+
+
+def _slimmed(each: dict[str, Any]) -> dict[str, Any]:
+    """Drop what no node reads and share what repeats: every node has an endpoint for each pod of the cluster."""
+    for key in ("managedFields", "ownerReferences"):
+        each["metadata"].pop(key, None)
+    for endpoint in each.get("endpoints") or ():
+        endpoint.pop("targetRef", None)
+        if endpoint.get("conditions") == _READY:
+            endpoint["conditions"] = _READY
+        for key in ("nodeName", "zone"):
+            if endpoint.get(key):
+                endpoint[key] = sys.intern(endpoint[key])
+    return each
