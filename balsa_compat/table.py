@@ -412,6 +412,11 @@ NAMES = {
         "MAX_CHUNK_LINE_BYTES": "store.component.http_syntax",
     },
     "node.network.links": {"unplug_node": "balsa_compat.unused_node"},
+    "node.network.policy.family": {
+        "Family.renew": "balsa_compat.network_policy",
+        "Family.newcomers": "balsa_compat.network_policy",
+    },
+    "node.network.policy.table": {"*": "node.network.policy.model"},
     "node.proxy.rules": {
         "usable": "node.proxy.endpoints",
         "PROTOCOLS": "control_plane.api.protocols:FORWARDED",

@@ -14,7 +14,8 @@ from typing import Any
 from control_plane.api import meta
 from control_plane.client import gvr
 from control_plane.client.client import Client
-from node.network.policy.table import Pod, Table
+from node.network.policy.model import Pod
+from node.network.policy.table import Table
 
 Object = dict[str, Any]
 Server = tuple[str, str, int]  # address, protocol, port

@@ -12,7 +12,8 @@ from control_plane.api import meta, selectors
 from control_plane.client.types import Obj
 from control_plane.controllers.service_backends import resolve_ports
 from node.network.listening import WAITING
-from node.network.policy.table import EGRESS, INGRESS, Pod, Table
+from node.network.policy.model import EGRESS, INGRESS, Pod
+from node.network.policy.table import Table
 
 MACHINE = "127.0.0.1"  # the address that policies see of every client on this machine
 

@@ -1,6 +1,6 @@
 """Keeps the packet filters of this node's pods equal to what NetworkPolicies say.
 
-Whatever changes (policies, labels, addresses) leads to one new table after DELAY_S; pods whose filters differ get
+Whatever changes (policies, labels, addresses) is put into the table after DELAY_S; pods whose filters differ get
 new rules, each in one step. A new pod has its filter before its first container starts. What the kernel refuses is
 told by an event at each policy, and tried again every RETRY_S.
 """
@@ -23,10 +23,13 @@ from node.network.interface import Network, PodNetwork
 from node.network.namespaces import Visitor
 from node.network.netfilter import connections
 from node.network.netfilter.batch import Batch
-from node.network.policy import led, newcomers, rules
+from node.network.pacing import paced
+from node.network.policy import led, rules
 from node.network.policy.family import NODE_PORTS, Family
+from node.network.policy.feed import Feed
+from node.network.policy.model import OPEN, Address, Openings, Walls, what_counts
+from node.network.policy.newcomers import Newcomers
 from node.network.policy.surroundings import Surroundings
-from node.network.policy.table import OPEN, Address, Openings, Pod, Walls, what_counts
 from store.component import logs
 
 DELAY_S = 0.01
@@ -51,15 +54,13 @@ class Enforcer:
         """`judges_led`: whether the node itself leads connections to services."""
         self._filters_led = judges_led
         self._led: list[dict[Address, Openings]] = []  # the node's filters, by family
-        self._newcomers: object = None  # what the node's table of them was made from
         self._network = network
         self._surroundings = surroundings
         self._changed = changed
         self._policies = policies
-        self._pods = informers.informer(PODS, transform=what_counts, optional=True)
-        self._namespaces = informers.informer(NAMESPACES, optional=True)
         self._visitor = Visitor()
         self.families = _families(network, surroundings)
+        self._newcomers = [Newcomers(each) for each in self.families]
         self._open = (OPEN,) * len(self.families)
         self._built: dict[str, tuple[Walls, ...]] = {}  # by sandbox, in the order of families
         self._unknown = None if surroundings.marker.exists() else self._open  # those of other sandboxes
@@ -67,8 +68,9 @@ class Enforcer:
         self._one_at_a_time = asyncio.Lock()
         self._wake = asyncio.Event()
         self.has_tables = asyncio.Event()  # until then, `admits` knows no policy
-        self._pods.add_handler(self._one_changed, self._pod_changed, self._one_changed)
-        self._namespaces.add_handler(self._one_changed, self._namespace_changed, self._one_changed)
+        pods = informers.informer(PODS, transform=what_counts, optional=True)
+        namespaces = informers.informer(NAMESPACES, optional=True)
+        self._feed = Feed([each.table for each in self.families], policies, pods, namespaces, self.mark)
         self._task = asyncio.get_running_loop().create_task(self._run())
 
     async def close(self) -> None:
@@ -89,45 +91,31 @@ class Enforcer:
             return
         for each in self.families:
             each.starts(pod, network.ips)
-        await self._known()
+        await self._feed.wait_synced()
         await self.sync()
-
-    # ---- events
-
-    def _one_changed(self, _: Object) -> None:
-        self.mark()
-
-    def _pod_changed(self, old: Object, new: Object) -> None:
-        if any(Pod.of(old, "", each.version) != Pod.of(new, "", each.version) for each in self.families):
-            self.mark()
-
-    def _namespace_changed(self, old: Object, new: Object) -> None:
-        if old["metadata"].get("labels") != new["metadata"].get("labels"):
-            self.mark()
 
     # ---- from the API to the kernel
 
-    async def _known(self) -> None:
-        for each in (self._policies, self._pods, self._namespaces):
-            await each.wait_synced()
-
     async def _run(self) -> None:
-        await self._known()
+        await self._feed.wait_synced()
         while True:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(RETRY_S if self._problem else None):
                     await self._wake.wait()
             await asyncio.sleep(DELAY_S)
             self._wake.clear()
-            try:
-                await self.sync()
-            except Exception:
-                log.exception("cannot enforce network policies")
+            async with paced():
+                try:
+                    await self.sync()
+                except Exception:
+                    log.exception("cannot enforce network policies")
 
     async def sync(self) -> None:
         async with self._one_at_a_time:
+            await self._feed.apply()
             local = await self._network.allocated()
-            self._renew_tables([pod.ips for pod in local.values()])
+            for family in self.families:
+                family.settle([pod.ips for pod in local.values()], self._surroundings.name_servers())
             self.has_tables.set()
             wanted = {
                 name: tuple(each.walls(pod.ips) for each in self.families) for name, pod in local.items()
@@ -169,14 +157,17 @@ class Enforcer:
 
     async def _spare_newcomers(self, local: Sequence[Sequence[str]]) -> None:
         """After the pods' own rules, so that a client is refused only by rules that know it."""
-        wanted = [each.newcomers(local) for each in self.families]
-        if wanted != self._newcomers and not self._problem:
-            batches = [
-                newcomers.table(*each, of.version) for each, of in zip(wanted, self.families, strict=True)
-            ]
+        if self._problem:
+            return
+        pairs = zip(self._newcomers, self.families, strict=True)
+        if batches := [batch for each, family in pairs for batch in each.changes(family.isolated(local))]:
             assert self._network.host_netns_path is not None
-            await self._visitor.run_in(self._network.host_netns_path, partial(_commit, batches, False))
-            self._newcomers = wanted
+            try:
+                await self._visitor.run_in(self._network.host_netns_path, partial(_commit, batches, False))
+            except BaseException:
+                for each in self._newcomers:
+                    each.forget()
+                raise
 
     def _batches(self, sides: tuple[Walls, ...]) -> list[Batch]:
         return [rules.table(each, of.version) for each, of in zip(sides, self.families, strict=True)]
@@ -202,14 +193,6 @@ class Enforcer:
             for policy in self._policies.list():
                 self._surroundings.has_no_effect(policy, problem)
         self._problem = problem
-
-    def _renew_tables(self, local: Sequence[Sequence[str]]) -> None:
-        namespaces = {
-            each["metadata"]["name"]: each["metadata"].get("labels") or {} for each in self._namespaces.list()
-        }
-        policies, pods = self._policies.list(), self._pods.list()
-        for each in self.families:
-            each.renew(policies, pods, namespaces, local, self._surroundings.name_servers())
 
 
 def _families(network: Network, surroundings: Surroundings) -> list[Family]:

@@ -5,27 +5,22 @@ Nodes are let in everywhere. They speak for pods that use services, and ask the 
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 from ipaddress import ip_address, ip_network
 from typing import Any
 
+from control_plane.api.selectors import from_set
 from node.network.addresses import without
-from node.network.policy.table import (
-    OPEN,
-    Address,
-    Network,
-    Opening,
-    Openings,
-    Pod,
-    Ports,
-    Table,
-    Walls,
-)
+from node.network.policy.model import OPEN, Address, Network, Opening, Openings, Pod, Ports, Walls
+from node.network.policy.table import Table
 
 NODE_PORTS = (Ports("TCP", 30000, 32767), Ports("UDP", 30000, 32767))
 DNS_NAMESPACE, DNS_LABELS = "kube-system", {"k8s-app": "kube-dns"}
 DNS_PORTS = {("dns", "UDP"): 53, ("dns-tcp", "TCP"): 53}
+
+_STARTING, _NAME_SERVER = "starting", "name server"  # keys in the table, each with an address
+_NO_TABLE = Table((), (), {})
 
 Object = dict[str, Any]
 
@@ -38,10 +33,19 @@ class Family:
     gateway: Address
     services: Network
     balancers: tuple[Network, ...] = ()
-    table: Table = field(default_factory=lambda: Table((), (), {}))
+    table: Table = _NO_TABLE
     _starting: dict[Address, Pod] = field(default_factory=dict)  # until the API knows their addresses
-    _pods: frozenset[Address] = frozenset()
+    _servers: tuple[Pod, ...] = ()
     _asking: tuple[Network, ...] = ()  # addresses where the service proxy asks the table itself
+
+    def __post_init__(self) -> None:
+        if self.table is _NO_TABLE:
+            self.table = Table((), (), {}, self.trusted, self.version)
+
+    @property
+    def trusted(self) -> tuple[Network, ...]:
+        """Who is let in everywhere."""
+        return self.nodes, ip_network(self.gateway), self.services
 
     @property
     def version(self) -> int:
@@ -59,32 +63,24 @@ class Family:
         if starting is not None:
             self._starting[starting.address] = starting
 
-    def renew(
-        self,
-        policies: Iterable[Object],
-        pods: Iterable[Object],
-        namespaces: Mapping[str, Mapping[str, str]],
-        local: Iterable[Iterable[str]],
-        name_servers: Iterable[str],
-    ) -> None:
-        """`local`: the addresses of each pod of this node. `name_servers`: where the node itself answers DNS."""
-        found = [pod for each in pods if (pod := Pod.of(each, version=self.version)) is not None]
-        known, here = {pod.address for pod in found}, {self.own(each) for each in local}
-        self._starting = {
-            address: pod
-            for address, pod in self._starting.items()
-            if address in here and address not in known
-        }
-        found += self._starting.values()
-        self._pods = frozenset(pod.address for pod in found)
-        servers = self._name_servers(found, name_servers)
-        self._asking = tuple(without(self.services, *(ip_network(each.address) for each in servers)))
-        nodes = (self.nodes, ip_network(self.gateway), self.services)
-        self.table = Table(policies, (*found, *servers), namespaces, nodes, self.version)
+    def settle(self, local: Iterable[Iterable[str]], name_servers: Iterable[str]) -> None:
+        """Add to the table what only this node knows. `local`: the addresses of each of its pods. `name_servers`:
+        where it answers DNS itself."""
+        here = {self.own(each) for each in local}
+        for address in list(self._starting):
+            key = _STARTING, address
+            if address not in here or any(each != key for each in self.table.keys_at(address)):
+                del self._starting[address]
+            self.table.put_pod(key, self._starting.get(address))
+        previous, self._servers = self._servers, tuple(self._name_servers(name_servers))
+        servers = {each.address: each for each in self._servers}
+        for each in (*previous, *self._servers):
+            self.table.put_pod((_NAME_SERVER, each.address), servers.get(each.address))
+        self._asking = tuple(without(self.services, *(ip_network(each.address) for each in self._servers)))
 
-    def _name_servers(self, pods: Iterable[Pod], addresses: Iterable[str]) -> list[Pod]:
+    def _name_servers(self, addresses: Iterable[str]) -> list[Pod]:
         """For policies, this node's DNS is the pods that answer elsewhere. Where there are such, it does not."""
-        if any(pod.namespace == DNS_NAMESPACE and pod.labels.items() >= DNS_LABELS.items() for pod in pods):
+        if any(pod.name for pod in self.table.selected(DNS_NAMESPACE, from_set(DNS_LABELS))):
             return []
         found = {ip_address(each) for each in addresses}
         mine = sorted((each for each in found if each.version == self.version), key=int)
@@ -95,21 +91,17 @@ class Family:
         found = {address: self.table.walls(address).egress for each in pods if (address := self.own(each))}
         return {address: openings for address, openings in found.items() if openings is not None}
 
-    def newcomers(
-        self, pods: Iterable[Iterable[str]]
-    ) -> tuple[frozenset[Address], frozenset[Address | Network]]:
-        """Return which of these pods are isolated for ingress and, if any is, all clients that are known."""
+    def isolated(self, pods: Iterable[Iterable[str]]) -> frozenset[Address]:
+        """Return which of these pods are isolated for ingress."""
         addresses = filter(None, map(self.own, pods))
-        isolated = frozenset(each for each in addresses if self.table.walls(each).ingress is not None)
-        return isolated, frozenset((*self._pods, self.nodes, self.services) if isolated else ())
+        return frozenset(each for each in addresses if self.table.walls(each).ingress is not None)
 
     def walls(self, addresses: Iterable[str]) -> Walls:
         """Return the rules of the pod with these addresses. Nodes may enter: they check before they forward."""
         address = self.own(addresses)
         isolation = self.table.walls(address) if address is not None else OPEN
         if isolation.ingress is not None:
-            nodes = (self.nodes, ip_network(self.gateway), self.services)
-            isolation = replace(isolation, ingress=(Opening(blocks=nodes), *isolation.ingress))
+            isolation = replace(isolation, ingress=(Opening(blocks=self.trusted), *isolation.ingress))
         if isolation.egress is not None:
             services = Opening(blocks=(*self._asking, *self.balancers))
             node_ports = Opening(blocks=(self.nodes,), ports=NODE_PORTS)

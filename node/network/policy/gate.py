@@ -31,7 +31,7 @@ class PolicyGate:
 
     def start(self) -> None:
         """The network has started."""
-        self._policies.add_handler(self._added, lambda _, new: self._added(new), self._deleted)
+        self._policies.add_handler(self._added, lambda _, new: self._added(new))
         if self._network.name == "netns" and self._surroundings.marker.exists():
             self._enforce().mark()
 
@@ -77,10 +77,6 @@ class PolicyGate:
             self._enforce().mark()
         else:
             self._surroundings.has_no_effect(policy, ON_LOOPBACK)
-
-    def _deleted(self, _: Object) -> None:
-        if self._enforcer is not None:
-            self._enforcer.mark()
 
     def _enforce(self) -> Enforcer:
         if self._enforcer is None:

@@ -26,7 +26,7 @@ from node.network.netfilter.expressions import (
     verdict,
 )
 from node.network.policy import rules
-from node.network.policy.table import Address, Network, Openings, Ports
+from node.network.policy.model import Address, Network, Openings, Ports
 
 TABLE = "balsa-policy-led"
 

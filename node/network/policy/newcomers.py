@@ -8,36 +8,77 @@ it does where forbidden packets are dropped. Clients that are known are still re
 from __future__ import annotations
 
 import socket
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
 
-from node.network.netfilter.batch import IPV4, IPV6, Batch, Hook
+from node.network.netfilter.batch import ADDRESS, IPV4, IPV6, Batch, Hook
 from node.network.netfilter.expressions import (
     TRANSPORT_HEADER,
     UNEQUAL,
+    WORDS,
     Verdict,
     compare,
     destination,
     in_set,
+    is_known,
     mask,
     payload,
     protocol,
     source,
     verdict,
 )
-from node.network.policy.table import Address, Network
+from node.network.policy.family import Family
+from node.network.policy.model import Address, Network
 
 TABLE = "balsa-policy-newcomers"
 TCP_FLAGS, RST = 13, b"\x04"
+_ADDRESSES_A_BATCH = 2000  # more might not fit into one
+
+
+class Newcomers:
+    """The node's table of one family, which changes by the addresses that came or went."""
+
+    def __init__(self, family: Family) -> None:
+        self._family = family
+        self._isolated: frozenset[Address] | None = None  # as in the kernel; None: unknown
+
+    def changes(self, isolated: frozenset[Address]) -> list[Batch]:
+        """Return what is to be committed. If that fails, `forget` is due."""
+        family, pods = self._family, self._family.table
+        before, self._isolated = self._isolated, isolated
+        moved, pods.came_or_went = pods.came_or_went or set(), set() if isolated else None
+        if not before or not isolated:
+            if before == isolated:
+                return []
+            made = table(isolated, (family.nodes, family.services), family.version)
+            return [made, *self._entries("pods", (), list(pods.addresses()) if isolated else ())]
+        come = {each for each in moved if pods.keys_at(each)}
+        return [
+            *self._entries("pods", moved - come, come),
+            *self._entries("isolated", before - isolated, isolated - before),
+        ]
+
+    def forget(self) -> None:
+        self._isolated = None
+
+    def _entries(self, name: str, gone: Collection[Address], come: Collection[Address]) -> Iterator[Batch]:
+        old, new = [each.packed for each in gone], [each.packed for each in come]
+        for start in range(0, max(len(old), len(new)), _ADDRESSES_A_BATCH):
+            batch, some = _batch(self._family.version), slice(start, start + _ADDRESSES_A_BATCH)
+            batch.delete_entries(TABLE, name, old[some])
+            batch.add_entries(TABLE, name, dict.fromkeys(new[some], b""))
+            yield batch
 
 
 def table(isolated: Collection[Address], known: Collection[Address | Network], version: int) -> Batch:
     """Replace the node's table. `isolated`: its pods that a policy isolates for ingress."""
-    batch = Batch(IPV6 if version == 6 else IPV4)
+    batch = _batch(version)
     if not isolated:
         batch.delete_table(TABLE)
         return batch
     batch.renew_table(TABLE)
-    batch.add_set(TABLE, "isolated", isolated)
+    batch.add_map(TABLE, "isolated", (ADDRESS,))
+    batch.add_entries(TABLE, "isolated", {each.packed: b"" for each in isolated})
+    batch.add_map(TABLE, "pods", (ADDRESS,))
     batch.add_set(TABLE, "known", known)
     batch.add_chain(TABLE, "forward", Hook.FORWARD)
     is_reset = (
@@ -47,10 +88,16 @@ def table(isolated: Collection[Address], known: Collection[Address | Network], v
         compare(b"\0", UNEQUAL),
     )
     between = (
-        source(batch.family),
-        in_set("isolated"),
+        source(batch.family, WORDS),
+        is_known("isolated", WORDS),
+        destination(batch.family, WORDS),
+        is_known("pods", WORDS, inverted=True),
         destination(batch.family),
         in_set("known", inverted=True),
     )
     batch.add_rule(TABLE, "forward", *is_reset, *between, verdict(Verdict.DROP))
     return batch
+
+
+def _batch(version: int) -> Batch:
+    return Batch(IPV6 if version == 6 else IPV4)

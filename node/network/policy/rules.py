@@ -32,7 +32,7 @@ from node.network.netfilter.expressions import (
     to_loopback,
     verdict,
 )
-from node.network.policy.table import ANYWHERE, OPEN, Address, Network, Opening, Openings, Walls
+from node.network.policy.model import ANYWHERE, OPEN, Address, Network, Opening, Openings, Walls
 
 TABLE = "balsa-policy"
 QUESTIONS_OF_NEIGHBOURS = 130, 143  # types of ICMPv6: of multicast groups, routers and neighbours

@@ -14,7 +14,7 @@ from node.network.fabric import Fabric
 from node.network.namespaces import run_in, socket_in
 from node.network.policy import led
 from node.network.policy.family import NODE_PORTS
-from node.network.policy.table import Opening
+from node.network.policy.model import Opening
 from tests.node.proxy.town import OUTSIDE, PORT, REFUSED, Town, ask_from
 
 SERVICE, NODE_1, NODE_2 = "10.96.0.5", "172.30.0.11", "172.30.0.12"

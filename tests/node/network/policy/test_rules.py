@@ -15,7 +15,7 @@ from node.network.namespaces import run_in, socket_in
 from node.network.netfilter import connections
 from node.network.netfilter.connections import Connection
 from node.network.policy import rules
-from node.network.policy.table import OPEN, Opening, Ports, Walls
+from node.network.policy.model import OPEN, Opening, Ports, Walls
 from tests.node.network.egress.conftest import connect, datagram_client
 from tests.node.network.test_ipv6 import needs_ipv6, node_of, second_of
 

@@ -9,7 +9,8 @@ from typing import Any
 
 import pytest
 
-from node.network.policy.table import Pod, Table
+from node.network.policy.model import Pod
+from node.network.policy.table import Table
 
 Object = dict[str, Any]
 

@@ -1,0 +1,74 @@
+"""Carries what has changed in the API into tables, one object at a time."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Any
+
+from control_plane.client.indexer import Key, key_of
+from control_plane.client.informer import EVENTS_PER_TURN, Informer
+from node.network.policy.model import Pod
+from node.network.policy.table import Table
+
+_Object = dict[str, Any]
+_Changed = dict[Key, None]  # in the order of the events; bounded by the objects since the last `apply`
+
+
+class Feed:
+    def __init__(
+        self,
+        tables: Sequence[Table],
+        policies: Informer,
+        pods: Informer,
+        namespaces: Informer,
+        wake: Callable[[], None],
+    ) -> None:
+        """`wake` is called when `apply` has something to do."""
+        self._tables = tables
+        self._wake = wake
+        self._policies, self._pods, self._namespaces = policies, pods, namespaces
+        self._changed_policies = self._follow(policies, lambda each: each["spec"])
+        self._changed_pods = self._follow(pods, self._as_policies_see)
+        self._changed_namespaces = self._follow(namespaces, _labels)
+
+    async def wait_synced(self) -> None:
+        for each in (self._policies, self._pods, self._namespaces):
+            await each.wait_synced()
+
+    async def apply(self) -> None:
+        """Put in the changes so far. Policies come last and at once, so that none meets only some of the pods."""
+        for count, key in enumerate(list(self._changed_pods), 1):
+            del self._changed_pods[key]
+            pod = self._pods.get(*key)
+            for table in self._tables:
+                table.put_pod(key, Pod.of(pod, version=table.version) if pod else None)
+            if count % EVENTS_PER_TURN == 0:
+                await asyncio.sleep(0)
+        while self._changed_namespaces:
+            key, _ = self._changed_namespaces.popitem()
+            namespace = self._namespaces.get(*key)
+            for table in self._tables:
+                table.put_namespace(key[1], _labels(namespace) if namespace else None)
+        while self._changed_policies:
+            key, _ = self._changed_policies.popitem()
+            for table in self._tables:
+                table.put_policy(key, self._policies.get(*key))
+
+    def _follow(self, informer: Informer, essence: Callable[[_Object], object]) -> _Changed:
+        changed: _Changed = {}
+        mark = partial(self._mark, changed)
+        informer.add_handler(mark, lambda old, new: mark(new) if essence(old) != essence(new) else None, mark)
+        return changed
+
+    def _mark(self, changed: _Changed, obj: _Object) -> None:
+        changed[key_of(obj)] = None
+        self._wake()
+
+    def _as_policies_see(self, pod: _Object) -> list[Pod | None]:
+        return [Pod.of(pod, version=each.version) for each in self._tables]
+
+
+def _labels(obj: _Object) -> dict[str, str]:
+    return obj["metadata"].get("labels") or {}

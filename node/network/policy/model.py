@@ -1,0 +1,105 @@
+"""What NetworkPolicies know of a pod, and what they open to it. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_address
+from typing import Any
+
+Address = IPv4Address | IPv6Address
+Network = IPv4Network | IPv6Network
+
+ANYWHERE: Mapping[int, tuple[Network, ...]] = {  # by IP version
+    4: (IPv4Network("0.0.0.0/0"),),
+    6: (IPv6Network("::/0"),),
+}
+LAST_PORT = 65535
+INGRESS, EGRESS = "Ingress", "Egress"
+ENDED = ("Succeeded", "Failed")
+
+Object = Mapping[str, Any]
+
+
+@dataclass(frozen=True, slots=True)
+class Pod:
+    """What policies know of one."""
+
+    namespace: str
+    name: str
+    address: Address
+    labels: Mapping[str, str] = field(default_factory=dict)
+    ports: Mapping[tuple[str, str], int] = field(default_factory=dict)  # by name and protocol
+
+    @classmethod
+    def of(cls, pod: Object, address: str = "", version: int = 4) -> Pod | None:
+        """None for those that have no address of their own in this IP version."""
+        metadata, spec, status = pod["metadata"], pod["spec"], pod.get("status") or {}
+        address = address or _address_of(status, version)
+        if not address or spec.get("hostNetwork") or status.get("phase") in ENDED:
+            return None
+        ports = {
+            (port["name"], port.get("protocol", "TCP")): port["containerPort"]
+            for container in (*(spec.get("initContainers") or ()), *spec["containers"])
+            for port in container.get("ports") or ()
+            if port.get("name")
+        }
+        labels = metadata.get("labels") or {}
+        return cls(metadata["namespace"], metadata["name"], ip_address(address), labels, ports)
+
+
+def _address_of(status: Object, version: int) -> str:
+    addresses = [each["ip"] for each in status.get("podIPs") or ()] or [status.get("podIP") or ""]
+    return next((each for each in addresses if each and (":" in each) == (version == 6)), "")
+
+
+@dataclass(frozen=True, slots=True)
+class Ports:
+    protocol: str
+    first: int = 0
+    last: int = LAST_PORT
+
+
+@dataclass(frozen=True, slots=True)
+class Opening:
+    """For the other side's addresses, and the server's ports; None: every port and protocol."""
+
+    pods: frozenset[Address] = frozenset()
+    blocks: tuple[Network, ...] = ()
+    ports: tuple[Ports, ...] | None = None
+
+    def admits(self, other: Address, protocol: str, port: int) -> bool:
+        if self.ports is not None and not any(
+            each.protocol == protocol and each.first <= port <= each.last for each in self.ports
+        ):
+            return False
+        return other in self.pods or any(other in block for block in self.blocks)
+
+
+Openings = tuple[Opening, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class Walls:
+    """What may enter and leave one pod; None: it is not isolated in that direction."""
+
+    ingress: Openings | None = None
+    egress: Openings | None = None
+
+
+OPEN = Walls()
+
+
+def what_counts(pod: Object) -> dict[str, Any]:
+    """Strip a pod down to what policies need, since all pods of the cluster are cached."""
+    metadata, spec, status = pod["metadata"], pod["spec"], pod.get("status") or {}
+    keys = ("namespace", "name", "uid", "resourceVersion", "labels")
+    groups = {
+        group: [{"ports": each["ports"]} for each in spec.get(group) or () if each.get("ports")]
+        for group in ("initContainers", "containers")
+    }
+    return {
+        "metadata": {key: metadata[key] for key in keys if key in metadata},
+        "spec": {"hostNetwork": spec.get("hostNetwork", False), **groups},
+        "status": {key: status[key] for key in ("podIP", "podIPs", "phase") if key in status},
+    }

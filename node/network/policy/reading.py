@@ -1,0 +1,111 @@
+"""From one NetworkPolicy to its openings. Pure."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import cached_property
+from ipaddress import IPv4Network, ip_network
+
+from control_plane.api.selectors import LabelSelector, from_label_selector
+from node.network.addresses import API_SERVERS, of_api_server, without
+from node.network.policy.model import (
+    ANYWHERE,
+    EGRESS,
+    INGRESS,
+    Address,
+    Network,
+    Object,
+    Opening,
+    Openings,
+    Pod,
+    Ports,
+)
+
+_FIRST_API_SERVER = IPv4Network(of_api_server(1))
+_Select = Callable[[Object, "Policy"], Iterable[Pod]]  # the pods of one of a policy's peers
+
+
+class Policy:
+    """One, read once for all pods that it selects."""
+
+    def __init__(self, policy: Object, select: _Select, version: int) -> None:
+        self._spec: Object = policy["spec"]
+        self.namespace: str = policy["metadata"]["namespace"]
+        self._select = select
+        self._version = version
+        self.selector: LabelSelector = from_label_selector(self._spec.get("podSelector") or {})
+        usual = (INGRESS, EGRESS) if self._spec.get("egress") else (INGRESS,)
+        self.types: Sequence[str] = self._spec.get("policyTypes") or usual
+
+    def forget_peers(self) -> None:
+        """Select the pods again when they are next needed."""
+        for name in ("egress", "_sources"):
+            vars(self).pop(name, None)
+
+    def ingress(self, pod: Pod) -> Iterator[Opening]:
+        """Named ports are the pod's own."""
+        for rule, (pods, blocks) in zip(self._spec.get("ingress") or (), self._sources, strict=True):
+            wanted = rule.get("ports")
+            ports = tuple(_ports(wanted, pod)) if wanted else None
+            if ports != ():
+                yield Opening(pods, blocks, ports)
+
+    @cached_property
+    def egress(self) -> Openings:
+        """Named ports are those of the pods that are reached: each may give the name to another number."""
+        return tuple(
+            opening for rule in self._spec.get("egress") or () for opening in self._egress_rule(rule)
+        )
+
+    def _egress_rule(self, rule: Object) -> Iterator[Opening]:
+        wanted = rule.get("ports")
+        pods, blocks = self._peers(rule.get("to"))
+        numbers = tuple(_ports(wanted)) if wanted else None
+        if numbers != ():
+            yield Opening(frozenset(each.address for each in pods), blocks, numbers)
+        named = [each for each in wanted or () if isinstance(each.get("port"), str)]
+        if not named:
+            return
+        if blocks == ANYWHERE[self._version]:
+            pods = tuple(self._select({"namespaceSelector": {}}, self))
+        having: dict[tuple[Ports, ...], set[Address]] = defaultdict(set)
+        for pod in pods:
+            having[tuple(_ports(named, pod))].add(pod.address)
+        yield from (Opening(frozenset(each), (), ports) for ports, each in having.items() if ports)
+
+    @cached_property
+    def _sources(self) -> list[tuple[frozenset[Address], tuple[Network, ...]]]:
+        peers = [self._peers(rule.get("from")) for rule in self._spec.get("ingress") or ()]
+        return [(frozenset(each.address for each in pods), blocks) for pods, blocks in peers]
+
+    def _peers(self, peers: Sequence[Object] | None) -> tuple[tuple[Pod, ...], tuple[Network, ...]]:
+        if not peers:
+            return (), ANYWHERE[self._version]
+        given = [peer["ipBlock"] for peer in peers if peer.get("ipBlock")]
+        blocks = tuple(part for each in given for part in _block(each, self._version))
+        selecting = (peer for peer in peers if not peer.get("ipBlock"))
+        return tuple(pod for peer in selecting for pod in self._select(peer, self)), blocks
+
+
+def _ports(wanted: Iterable[Object], pod: Pod | None = None) -> Iterator[Ports]:
+    """Names that the pod does not have are no port; without a pod, no name is."""
+    for each in wanted:
+        protocol, port = each.get("protocol") or "TCP", each.get("port")
+        if isinstance(port, str):
+            port = pod.ports.get((port, protocol)) if pod is not None else None
+            if port is None:
+                continue
+        if port is None:
+            yield Ports(protocol)
+        else:
+            yield Ports(protocol, port, each.get("endPort") or port)
+
+
+def _block(block: Object, version: int) -> list[Network]:
+    """What is left of it without its exceptions. Nobody in a table has an address of the other version."""
+    whole = ip_network(block["cidr"], strict=False)
+    holes = [ip_network(each, strict=False) for each in block.get("except") or ()]
+    if whole == _FIRST_API_SERVER and version == 4:  # a connection to the API may be led to any of them
+        return [whole, *API_SERVERS]
+    return without(whole, *holes) if whole.version == version else []
