@@ -36,14 +36,13 @@ def explain(world: World, claim: Obj) -> Cause:
 
 def users(world: World, claim: Obj) -> list[Obj]:
     """The pods that mount it."""
-    name = meta.name_of(claim)
+    return list(world.having("pods", _mounted, meta.name_of(claim)))
+
+
+def _mounted(pod: Obj) -> list[str | None]:
     return [
-        pod
-        for pod in world.all("pods")
-        if any(
-            (volume.get("persistentVolumeClaim") or {}).get("claimName") == name
-            for volume in pod["spec"].get("volumes") or ()
-        )
+        (each.get("persistentVolumeClaim") or {}).get("claimName")
+        for each in pod["spec"].get("volumes") or ()
     ]
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import time
+from collections.abc import Callable
 
 from certs.kubeconfig import KubeConfig
 from cluster import health
@@ -12,7 +13,8 @@ from cluster.home import Home
 from cluster.lifecycle import crash_loop
 from cluster.state import images
 from cluster.why import nodes
-from cluster.why.world import Process, World
+from cluster.why.world import Process, World, phase
+from control_plane.api import meta
 from control_plane.api.errors import StatusError
 from control_plane.client import gvr
 from control_plane.client.client import Client
@@ -65,7 +67,9 @@ async def fetch(home: Home, config: KubeConfig, namespace: str, at_s: float | No
 
     async def read(name: str, which: GVR, within: str) -> None:
         try:
-            objects[name] = await _all(client, which, within)
+            objects[name] = await _all(
+                client, which, within, _outline if name == "allpods" else lambda each: each
+            )
         except StatusError as error:
             unseen[name] = error.message
 
@@ -94,12 +98,20 @@ async def fetch(home: Home, config: KubeConfig, namespace: str, at_s: float | No
     return world
 
 
-async def _all(client: Client, which: GVR, namespace: str) -> list[Obj]:
+async def _all(client: Client, which: GVR, namespace: str, kept: Callable[[Obj], Obj]) -> list[Obj]:
     items: list[Obj] = []
     token = ""
     while True:
         page = await client.list(which, namespace, limit=PAGE, continue_token=token)
-        items += page.items
+        items += map(kept, page.items)
         token = page.continue_token
         if not token:
             return items
+
+
+def _outline(pod: Obj) -> Obj:
+    """Keep only what a pod takes of its node: all pods of a large cluster would fill gigabytes."""
+    spec = {key: pod["spec"][key] for key in ("nodeName", "overhead") if key in pod["spec"]}
+    for kind in ("containers", "initContainers"):
+        spec[kind] = [{"resources": each.get("resources")} for each in pod["spec"].get(kind) or ()]
+    return {"metadata": {"name": meta.name_of(pod)}, "spec": spec, "status": {"phase": phase(pod)}}

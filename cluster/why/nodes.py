@@ -68,7 +68,7 @@ def trouble(world: World, node: Obj) -> Cause | None:
 def cut_off(world: World, pods: list[Obj]) -> tuple[Cause, ...]:
     """Explain the nodes of these pods that the pod network does not reach."""
     used = {each["spec"].get("nodeName") for each in pods}
-    nodes = (each for each in world.all("nodes") if meta.name_of(each) in used)
+    nodes = filter(None, (world.get("nodes", name) for name in sorted(filter(None, used))))
     return tuple(explain(world, each) for each in nodes if meta.condition_is_true(each, "NetworkUnavailable"))
 
 

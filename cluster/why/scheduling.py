@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Sequence
+from functools import partial
 
 from cluster.why import claims
 from cluster.why.cause import Cause
@@ -77,13 +78,15 @@ def _group(world: World, pod: Obj, about: str) -> Cause | None:
     group = group_of(pod)
     if group is None:
         return None
-    there = sum(
-        (other := group_of(each)) is not None and other.name == group.name for each in world.all("pods")
-    )
+    there = len(world.having("pods", _group_name, group.name))
     if there >= group.min_member:
         return None
     says = f"waits for its group {group.name}: {there} of the {group.min_member} pods that it needs exist"
     return Cause(about, says, do=("create the other pods of the group, or lower min-member",))
+
+
+def _group_name(pod: Obj) -> list[str]:
+    return [group.name] if (group := group_of(pod)) is not None else []
 
 
 def _gates(gates: Sequence[str]) -> str:
@@ -104,7 +107,7 @@ def _refused(world: World, pod: Obj, message: str) -> Cause:
     for reason in reasons(message):
         because += _claims_behind(world, pod, reason)
         facts.append(reason)
-        fact, step = _about(world, pod, reason)
+        fact, step = world.once((_bare(reason), _demands(pod)), partial(_about, world, pod, reason))
         facts += [f"  {fact}"] if fact else []
         steps += [step] if step else []
     if (nominated := (pod.get("status") or {}).get("nominatedNodeName")) and message:
@@ -129,6 +132,15 @@ def reasons(message: str) -> list[str]:
 def _bare(reason: str) -> str:
     match = _COUNTED.match(reason)
     return match[2] if match else reason
+
+
+def _demands(pod: Obj) -> str:
+    """Return all that `_about` reads of a pod. It reads every node, and the pods of one template get one answer."""
+    spec = pod["spec"]
+    sizes = [
+        [each.get("resources") for each in spec.get(kind) or ()] for kind in ("containers", "initContainers")
+    ]
+    return repr((sizes, *(spec.get(each) for each in ("overhead", "tolerations", "nodeSelector"))))
 
 
 def _about(world: World, pod: Obj, reason: str) -> tuple[str, str]:
@@ -189,7 +201,9 @@ def _selector(world: World, pod: Obj) -> tuple[str, str]:
 
 def _shortage(world: World, pod: Obj, resource: str) -> tuple[str, str]:
     asked = requested(pod, resource)
-    free = {meta.name_of(node): _free(world, node, resource) for node in world.all("nodes")}
+    free = world.once(
+        (_free, resource), lambda: {name: _free(world, node, resource) for name, node in _named(world)}
+    )
     largest = {name: _allocatable(node, resource) for name, node in _named(world)}
     if not free:
         return "", ""

@@ -9,6 +9,7 @@ from ipaddress import ip_address
 from cluster.why.cause import Cause
 from cluster.why.world import World, container_ports
 from control_plane.api import meta, selectors
+from control_plane.api.selector_table import SelectorTable
 from control_plane.client.types import Obj
 from control_plane.controllers.service_backends import resolve_ports
 from node.network.listening import WAITING
@@ -83,8 +84,7 @@ def facts(world: World, service: Obj, pods: Sequence[Obj]) -> tuple[str, ...]:
     limits = [f"only clients that networkpolicy/{name} admits reach its pods" for name in sorted(policies)]
     limits += [
         f"networkpolicy/{meta.name_of(each)} limits what clients of this namespace reach, DNS included"
-        for each in world.all("networkpolicies")
-        if EGRESS in (each["spec"].get("policyTypes") or ())
+        for each in world.having("networkpolicies", _types, EGRESS)
     ]
     return (*_undeclared(service, [each for each in pods if not _is_seen(world, each)]), *limits)
 
@@ -103,12 +103,25 @@ def _undeclared(service: Obj, pods: Sequence[Obj]) -> list[str]:
 
 def _policies(world: World, pod: Obj) -> list[Obj]:
     """Those that say who reaches the pod."""
-    return [
-        each
-        for each in world.all("networkpolicies")
-        if INGRESS in (each["spec"].get("policyTypes") or (INGRESS,))
-        and selectors.from_label_selector(each["spec"].get("podSelector") or {}).matches(meta.labels(pod))
-    ]
+    table = world.once(_ingress_policies, lambda: _ingress_policies(world))
+    return [policy for _, policy in sorted(table.selecting("", meta.labels(pod)))]
+
+
+def _ingress_policies(world: World) -> SelectorTable[tuple[int, Obj]]:
+    table: SelectorTable[tuple[int, Obj]] = SelectorTable()
+    for number, each in enumerate(world.all("networkpolicies")):
+        if INGRESS in (each["spec"].get("policyTypes") or (INGRESS,)):
+            table.put(
+                number,
+                "",
+                selectors.from_label_selector(each["spec"].get("podSelector") or {}),
+                (number, each),
+            )
+    return table
+
+
+def _types(policy: Obj) -> Sequence[str]:
+    return policy["spec"].get("policyTypes") or ()
 
 
 def _opens(policy: Obj, pod: Obj, protocol: str, number: int) -> bool:

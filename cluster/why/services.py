@@ -10,6 +10,7 @@ from cluster.why.world import World, container_ports, plural
 from control_plane.api import meta
 from control_plane.client.types import Obj
 
+_MAX_SIMILAR = 3
 SERVICE_NAME = "kubernetes.io/service-name"
 
 
@@ -78,8 +79,7 @@ def _taken_ports(world: World, service: Obj) -> Cause | None:
 
 
 def _ready_endpoints(world: World, service: Obj) -> int:
-    name = meta.name_of(service)
-    slices = [each for each in world.all("endpointslices") if meta.labels(each).get(SERVICE_NAME) == name]
+    slices = world.selected("endpointslices", {"matchLabels": {SERVICE_NAME: meta.name_of(service)}})
     endpoints = [endpoint for each in slices for endpoint in each.get("endpoints") or ()]
     return sum((each.get("conditions") or {}).get("ready") is not False for each in endpoints)
 
@@ -100,8 +100,10 @@ def _nobody(world: World, about: str, selector: dict[str, str]) -> Cause:
         if len(off) < len(selector) or any(key in labels for key in off):
             shown = ", ".join(f"{key}={labels.get(key, '(not set)')}" for key in off)
             facts.append(f"the labels of pod/{meta.name_of(pod)} are similar: {shown}")
+            if len(facts) == _MAX_SIMILAR:
+                break
     step = f"give the pods the labels {wanted}, or correct the selector"
-    return Cause(about, f"selects {wanted}: no pod has that", tuple(facts[:3]), do=(step,))
+    return Cause(about, f"selects {wanted}: no pod has that", tuple(facts), do=(step,))
 
 
 def _wrong_port(service: Obj, matching: list[Obj]) -> tuple[str, ...]:

@@ -3,15 +3,19 @@ processes. Pure."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
+from typing import Any, TypeVar
 
 from cluster.errors import ClusterError
 from cluster.why.cause import Cause
 from control_plane.api import meta, selectors
+from control_plane.api.selector_table import label_entries, selector_entries
 from control_plane.client.types import Obj
 from node.network.listening import Listening
 from node.proxy.host_ports import TakenPort
+
+_T = TypeVar("_T")
 
 STALE_LEASES = 2  # a holder that has not renewed for so many durations is gone
 KINDS = {
@@ -74,6 +78,7 @@ class World:
         self.unseen: Mapping[str, str] = {}  # by resource, why it could not be read
         self.is_present = True  # of the past, the processes are not known
         self._objects = objects
+        self._computed: dict[Hashable, Any] = {}  # bounded by the questions of one command
         self._by_name = {
             resource: {meta.name_of(each): each for each in each_kind}
             for resource, each_kind in objects.items()
@@ -98,27 +103,47 @@ class World:
         """Whether it could be read: what is not there and what may not be seen are two things."""
         return resource in self._objects
 
+    def once(self, question: Hashable, compute: Callable[[], _T]) -> _T:
+        """Compute only once what would read all objects again for each of many."""
+        if question not in self._computed:
+            self._computed[question] = compute()
+        answer: _T = self._computed[question]
+        return answer
+
+    def having(self, resource: str, keys_of: Callable[[Obj], Iterable[Hashable]], key: Hashable) -> list[Obj]:
+        """Look up objects in an index, which is made once for each function. Raises CannotSee."""
+
+        def index() -> dict[Hashable, list[Obj]]:
+            found: dict[Hashable, list[Obj]] = {}
+            for each in self.all(resource):
+                for one in set(keys_of(each)):
+                    found.setdefault(one, []).append(each)
+            return found
+
+        return self.once((resource, keys_of), index).get(key, [])
+
     def owned(self, owner: Obj, resource: str) -> list[Obj]:
-        return [each for each in self.all(resource) if meta.is_controlled_by(each, owner)]
+        return list(self.having(resource, _controller, meta.uid_of(owner)))
 
     def pods_on(self, node: str) -> list[Obj]:
         """List the pods of all namespaces that hold resources of a node."""
-        pods = self.all("allpods") or self.all("pods")
-        return [each for each in pods if each["spec"].get("nodeName") == node and not has_ended(each)]
+        on_node = self.having("allpods" if self.all("allpods") else "pods", _node, node)
+        return [each for each in on_node if not has_ended(each)]
 
     def selected(self, resource: str, label_selector: Obj) -> list[Obj]:
         selector = selectors.from_label_selector(label_selector)
-        return [each for each in self.all(resource) if selector.matches(meta.labels(each))]
+        demanded = (each[0] for each in selector_entries("", selector) if len(each) == 1)
+        narrowest = min(
+            (self.having(resource, _labels, each) for each in demanded), key=len, default=self.all(resource)
+        )
+        return [each for each in narrowest if selector.matches(meta.labels(each))]
 
     def events(self, obj: Obj, *reasons: str) -> list[Obj]:
         """About it, the latest first."""
         uid, name = meta.uid_of(obj), meta.name_of(obj)
-        found = []
-        for event in self.all("events"):
-            about = event.get("involvedObject") or {}
-            same = about.get("uid") == uid if uid and about.get("uid") else about.get("name") == name
-            if same and (not reasons or event.get("reason") in reasons):
-                found.append(event)
+        keys = [("uid", uid), ("no uid", name)] if uid else [("name", name)]
+        about = (event for key in keys for event in self.having("events", _involved, key))
+        found = [event for event in about if not reasons or event.get("reason") in reasons]
         return sorted(found, key=event_time_s, reverse=True)
 
     def last_message(self, obj: Obj, *reasons: str) -> str:
@@ -126,10 +151,7 @@ class World:
         return str(events[0].get("message", "")).strip() if events else ""
 
     def lease(self, name: str, namespace: str) -> Obj | None:
-        for each in self.all("leases"):
-            if (meta.name_of(each), meta.namespace_of(each)) == (name, namespace):
-                return each
-        return None
+        return next(iter(self.having("leases", _place, (namespace, name))), None)
 
     def silence_s(self, name: str, namespace: str) -> float | None:
         """For how long the lease's holder has been silent beyond doubt; None: it is alive, or unknown."""
@@ -139,6 +161,30 @@ class World:
             return None
         age_s = self.now_s - renewed_s
         return age_s if age_s > STALE_LEASES * int(spec.get("leaseDurationSeconds") or 15) else None
+
+
+def _controller(obj: Obj) -> list[str | None]:
+    controller = meta.controller_of(obj)
+    return [controller.get("uid")] if controller else []
+
+
+def _node(pod: Obj) -> list[str | None]:
+    return [pod["spec"].get("nodeName")]
+
+
+def _labels(obj: Obj) -> list[str]:
+    return label_entries("", meta.labels(obj))
+
+
+def _place(obj: Obj) -> list[tuple[str, str]]:
+    return [(meta.namespace_of(obj), meta.name_of(obj))]
+
+
+def _involved(event: Obj) -> list[tuple[str, str | None]]:
+    """The name counts only where the event or the object has no uid."""
+    about = event.get("involvedObject") or {}
+    name = about.get("name")
+    return [("uid", about["uid"]) if about.get("uid") else ("no uid", name), ("name", name)]
 
 
 def event_time_s(event: Obj) -> float:
