@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 from collections.abc import Callable, Sequence
+from functools import partial
 from pathlib import Path
 
 from certs.errors import CertsError
@@ -88,8 +89,12 @@ class _LocalCloud:
 
     def service(self, context: Context) -> Controller:
         services = context.informers.informer(SERVICES)
-        addresses = self._args.load_balancer_range
-        return ServiceController(context, LocalLoadBalancers(addresses, services.list, faults=self._faults))
+        services.add_index("type", lambda each: [each["spec"].get("type", "")])
+        addresses, balanced = (
+            self._args.load_balancer_range,
+            partial(services.by_index, "type", "LoadBalancer"),
+        )
+        return ServiceController(context, LocalLoadBalancers(addresses, balanced, faults=self._faults))
 
     def route(self, context: Context) -> Controller:
         args = self._args

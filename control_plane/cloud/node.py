@@ -82,6 +82,7 @@ class CloudNodeController(Controller):
         self._asked_s: dict[str, float] = {}  # by uid
         self.nodes = self.informer(NODES)
         self.reconcile_each(self.nodes)
+        self.nodes.add_handler(on_delete=self._forget)
 
     async def reconcile(self, key: str) -> float | None:
         node = named(self.nodes, key)
@@ -100,7 +101,8 @@ class CloudNodeController(Controller):
         instance = await self._instances.describe(node)
         if instance is None:
             return None
-        self._remember(uid, now_s)
+        if self.nodes.get("", meta.name_of(node)) is not None:  # it may have gone meanwhile
+            self._asked_s[uid] = now_s
         wanted = initialized(node, instance)
         wanted = moved(wanted, instance)
         if wanted is not node:
@@ -111,7 +113,5 @@ class CloudNodeController(Controller):
             await self.client.update(NODES, {**node, "status": status}, "status")
         return self._update_period_s
 
-    def _remember(self, uid: str, now_s: float) -> None:
-        there = {meta.uid_of(each) for each in self.nodes.list()}
-        self._asked_s = {known: at for known, at in self._asked_s.items() if known in there}
-        self._asked_s[uid] = now_s
+    def _forget(self, node: Object) -> None:
+        self._asked_s.pop(meta.uid_of(node), None)

@@ -120,9 +120,11 @@ class RouteController(Controller):
             each.version == destination.version and each.overlaps(destination) for each in self._cluster
         )
 
-    def _seen(self, _: Object) -> None:
-        self.queue.add(ALL)
+    def _seen(self, node: Object) -> None:
+        """A look reads all nodes, so those of others, which may be thousands, wait for the next period."""
+        if self._instances.owns(node):
+            self.queue.add(ALL)
 
     def _changed(self, old: Object, new: Object) -> None:
-        if wanted(old) != wanted(new):
-            self.queue.add(ALL)
+        if wanted(old) != wanted(new) or not self._instances.owns(old):
+            self._seen(new)

@@ -58,7 +58,7 @@ class LocalLoadBalancers:
         refusal: Refusal = refusal,
         faults: Faults | None = None,
     ) -> None:
-        """`services`: all of the cluster, whose addresses are taken."""
+        """`services`: at least all of the type LoadBalancer, whose addresses are taken."""
         self._addresses = addresses
         self._services = services
         self._refusal = refusal

@@ -28,6 +28,7 @@ from control_plane.controllers.volumes import claims
 
 COMING_RETRY_S = 0.2
 DESCRIPTION = "@description"  # a key: no object has such a name
+_BY_VOLUME = "volume"
 
 
 class VolumeController(Controller):
@@ -41,6 +42,7 @@ class VolumeController(Controller):
         self.claims = self.informer(PERSISTENT_VOLUME_CLAIMS)
         self.volumes = self.informer(PERSISTENT_VOLUMES)
         self.attachments = self.informer(VOLUME_ATTACHMENTS)
+        self.attachments.add_index(_BY_VOLUME, lambda each: [plan.volume_of(each)])
         self.reconcile_each(self.claims)
         self.reconcile_each(self.volumes)
         self.attachments.add_handler(on_delete=lambda each: self.queue.add(plan.volume_of(each)))
@@ -142,7 +144,7 @@ class VolumeController(Controller):
 
     async def _volume(self, volume: Object) -> float | None:
         name = meta.name_of(volume)
-        if any(plan.volume_of(each) == name for each in self.attachments.list()):
+        if self.attachments.count_by_index(_BY_VOLUME, name):
             return None  # the end of the last one brings us back
         if plan.is_to_end(volume):
             try:
