@@ -161,9 +161,11 @@ class NodeAuthorizer:
                 return pod is not None and _on_node(pod, node)
             case "configmaps" if self._configures_node(node, a.namespace, a.name):
                 return True
-            case "secrets" if self._secret_of_volume(node, a.namespace, a.name):
-                return True
-        return self._pod_refers(node, a.namespace, a.resource, a.name)
+        if self._pod_refers(node, a.namespace, a.resource, a.name):
+            return True
+        return a.resource == "secrets" and self._secret_of_volume(
+            node, a.namespace, a.name
+        )  # reads all volumes
 
     def _pod_refers(self, node: str, namespace: str, resource: str, name: str) -> bool:
         return any(
