@@ -13,19 +13,20 @@ from dataclasses import dataclass, field
 from control_plane.api import meta
 from control_plane.api.errors import StatusError, is_invalid, is_not_found
 from control_plane.api.meta import Object
+from control_plane.api.selector_table import label_entries, selector_entries
 from control_plane.api.selectors import LabelSelector
 from control_plane.client.client import Client
 from control_plane.client.gvr import GVR
 from control_plane.client.informer import Informer
 
 BY_OWNER = "controller uid"
-ORPHANS = "namespace of orphans"
+ORPHANS = "namespace or label of orphans"
 
 
 def index_by_owner(informer: Informer) -> None:
     """Make `children` cheap on this informer."""
     informer.add_index(BY_OWNER, owner_uid)
-    informer.add_index(ORPHANS, _orphan_namespace)
+    informer.add_index(ORPHANS, _orphan_entries)
 
 
 def children(informer: Informer, owner: Object) -> list[Object]:
@@ -33,9 +34,26 @@ def children(informer: Informer, owner: Object) -> list[Object]:
     return list(informer.by_index(BY_OWNER, meta.uid_of(owner)))
 
 
-def candidates(informer: Informer, owner: Object) -> list[Object]:
-    """What `owner` controls, and the orphans of its namespace."""
-    return [*children(informer, owner), *informer.by_index(ORPHANS, meta.namespace_of(owner))]
+def candidates(informer: Informer, owner: Object, selector: LabelSelector | None = None) -> list[Object]:
+    """Return what `owner` controls, and the orphans of its namespace: with a selector, those that it matches."""
+    namespace = meta.namespace_of(owner)
+    free = (
+        informer.by_index(ORPHANS, namespace) if selector is None else orphans(informer, namespace, selector)
+    )
+    return [*children(informer, owner), *free]
+
+
+def orphans(informer: Informer, namespace: str, selector: LabelSelector) -> list[Object]:
+    """Look up what has no controller and matches."""
+    if not informer.count_by_index(ORPHANS, namespace):
+        return []
+
+    def count(entries: list[str]) -> int:
+        return sum(informer.count_by_index(ORPHANS, each) for each in entries)
+
+    narrowest = min(selector_entries(namespace, selector), key=count, default=[namespace])
+    found = (obj for entry in narrowest for obj in informer.by_index(ORPHANS, entry))
+    return [obj for obj in found if selector.matches(meta.labels(obj))]
 
 
 @dataclass(frozen=True, slots=True)
@@ -114,5 +132,7 @@ def owner_uid(obj: Object) -> list[str]:
     return [controller["uid"]] if controller else []
 
 
-def _orphan_namespace(obj: Object) -> list[str]:
-    return [] if meta.controller_of(obj) else [meta.namespace_of(obj)]
+def _orphan_entries(obj: Object) -> list[str]:
+    if meta.controller_of(obj):
+        return []
+    return [meta.namespace_of(obj), *label_entries(meta.namespace_of(obj), meta.labels(obj))]

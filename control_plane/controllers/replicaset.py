@@ -120,13 +120,14 @@ class ReplicaController(Controller):
         return selectors.from_label_selector(meta.nested(owner, "spec", "selector"))
 
     async def _owned(self, owner: Object) -> list[Object]:
+        selector = self.selector(owner)
         return await ownership.claim(
             self.client,
             PODS,
             self.gvr,
             owner,
-            self.selector(owner),
-            ownership.candidates(self.pods, owner),
+            selector,
+            ownership.candidates(self.pods, owner, selector),
             may_adopt=pods.is_active,
         )
 

@@ -16,14 +16,16 @@ from control_plane.controllers import node_fit, ownership, pods, revisions
 from control_plane.controllers.context import NORMAL, WARNING, Context
 from control_plane.controllers.controller import Controller, named
 from control_plane.controllers.daemonset.patience import Patience
-from control_plane.controllers.daemonset.plan import Plan, plan
+from control_plane.controllers.daemonset.plan import Plan, by_node, plan
 from control_plane.controllers.daemonset.status import status
-from control_plane.controllers.daemonset.update import HASH_LABEL, min_ready_s, target_node
+from control_plane.controllers.daemonset.tally import Tally
+from control_plane.controllers.daemonset.update import HASH_LABEL, at_once, min_ready_s, target_node
 from control_plane.controllers.expectations import LOOK_AGAIN_S
 from control_plane.controllers.pod_control import PodControl
 
 TEMPLATE_GENERATION = "deprecated.daemonset.template.generation"
 GENERATION_LABEL = "pod-template-generation"
+_OF_DAEMON_SET = "daemon set and node or revision"
 
 
 def pod_for(daemon_set: Object, node: str, digest: str) -> Object:
@@ -47,6 +49,13 @@ def _bound_to(affinity: Object, node: str) -> Object:
     return affinity
 
 
+def _entries(pod: Object) -> list[str]:
+    owner = meta.controller_of(pod)
+    if owner is None or owner["kind"] != "DaemonSet":
+        return []
+    return [f"{owner['uid']}/{target_node(pod)}", f"{owner['uid']}#{meta.labels(pod).get(HASH_LABEL, '')}"]
+
+
 class DaemonSetController(Controller):
     name = "daemonset"
     account = "daemon-set-controller"
@@ -61,32 +70,38 @@ class DaemonSetController(Controller):
         self.pod_control = PodControl(self, self.pods)
         self.expectations = self.pod_control.expectations
         self.patience = Patience()
+        self._tallies: dict[str, Tally] = {}  # by key, of the sets that there are
+        self.pods.add_index(_OF_DAEMON_SET, _entries)
         ownership.index_by_owner(self.pods)
         ownership.index_by_owner(self.revisions)
         self.reconcile_each(self.daemon_sets)
         self.daemon_sets.add_handler(on_delete=lambda gone: self.patience.forget(meta.uid_of(gone)))
-        self.reconcile_owner(self.pods, "DaemonSet")
-        self.nodes.add_handler(
-            lambda _: self._enqueue_all(), self._node_changed, lambda _: self._enqueue_all()
-        )
+        self.pods.add_handler(self._pods_seen, self._pods_seen, self._pods_seen)
+        self.nodes.add_handler(self._node_seen, self._node_changed, self._node_seen)
 
     async def reconcile(self, key: str) -> float | None:
         daemon_set = named(self.daemon_sets, key)
         if daemon_set is None:
             self.expectations.forget(key)
+            self._tallies.pop(key, None)
             return None
         if meta.is_deleting(daemon_set):
             return None
-        nodes = list(self.nodes.list())
-        owned = await self._owned(daemon_set)
-        digest = await self._revision(daemon_set, owned)
+        digest = await self._revision(daemon_set)
+        tally, orphans = self._tally(key, daemon_set, digest), self._orphans(daemon_set)
+        for pod in orphans:
+            tally.touch(target_node(pod))
+        names, quiet = tally.open(at_once(daemon_set, len(self.nodes)))
+        nodes = [node for name in names if (node := self.nodes.get("", name)) is not None]
+        owned = await self._owned(daemon_set, names, orphans)
         now = self.context.now()
         fresh, wait_s = self.expectations.satisfied(key, owned), None
         if fresh:
-            planned = plan(daemon_set, nodes, owned, digest, now)
+            planned = plan(daemon_set, nodes, owned, digest, now, quiet)
             wait_s = self._end(daemon_set, planned, now)
+            _close(tally, names, nodes, owned, planned, now)
             await self._carry_out(key, daemon_set, planned, digest)
-        wanted = status(daemon_set, nodes, owned, digest, now)
+        wanted = status(daemon_set, nodes, owned, digest, now, quiet)
         if wanted != (daemon_set.get("status") or {}):
             await self.client.update(DAEMON_SETS, {**daemon_set, "status": wanted}, "status")
         if not fresh:
@@ -113,19 +128,38 @@ class DaemonSetController(Controller):
                 self.record(daemon_set, NORMAL, "SucceededDaemonPod", text)
         return min(waits, default=None)
 
-    async def _owned(self, daemon_set: Object) -> list[Object]:
+    def _tally(self, key: str, daemon_set: Object, digest: str) -> Tally:
+        if key not in self._tallies or not self._tallies[key].is_for(daemon_set, digest):
+            with_pods = map(target_node, ownership.children(self.pods, daemon_set))
+            self._tallies[key] = Tally(
+                daemon_set, digest, (*map(meta.name_of, self.nodes.list()), *with_pods)
+            )
+        return self._tallies[key]
+
+    def _orphans(self, daemon_set: Object) -> list[Object]:
         selector = selectors.from_label_selector(daemon_set["spec"]["selector"])
-        candidates = ownership.candidates(self.pods, daemon_set)
+        return ownership.orphans(self.pods, meta.namespace_of(daemon_set), selector)
+
+    async def _owned(self, daemon_set: Object, nodes: Sequence[str], orphans: list[Object]) -> list[Object]:
+        """Return the set's pods on these nodes."""
+        selector, uid = selectors.from_label_selector(daemon_set["spec"]["selector"]), meta.uid_of(daemon_set)
+        candidates = [
+            pod for node in nodes for pod in self.pods.by_index(_OF_DAEMON_SET, f"{uid}/{node}")
+        ] + orphans
         return await ownership.claim(self.client, PODS, DAEMON_SETS, daemon_set, selector, candidates)
 
-    async def _revision(self, daemon_set: Object, owned: Sequence[Object]) -> str:
+    async def _revision(self, daemon_set: Object) -> str:
         """The digest of the newest revision, which is recorded first."""
         history = ownership.children(self.revisions, daemon_set)
         current = await revisions.newest(
             self.client, DAEMON_SETS, daemon_set, history, revisions.of_daemon_set
         )
-        in_use = {meta.labels(pod).get(HASH_LABEL, "") for pod in owned}
-        unused = [each for each in history if revisions.digest_of(each) not in in_use]
+        entry = f"{meta.uid_of(daemon_set)}#"
+        unused = [
+            each
+            for each in history
+            if not self.pods.count_by_index(_OF_DAEMON_SET, entry + revisions.digest_of(each))
+        ]
         for old in revisions.to_clean_up(daemon_set, unused, current):
             await self.client.delete(
                 CONTROLLER_REVISIONS, meta.name_of(old), meta.namespace_of(old), uid=meta.uid_of(old)
@@ -141,10 +175,39 @@ class DaemonSetController(Controller):
         if first := error or failure:
             raise first
 
+    def _pods_seen(self, *versions: Object) -> None:
+        for pod in versions:
+            if (owner := meta.controller_of(pod)) is not None and owner["kind"] == "DaemonSet":
+                self._touch(f"{meta.namespace_of(pod)}/{owner['name']}", target_node(pod))
+
     def _node_changed(self, old: Object, new: Object) -> None:
         if node_fit.placement_facts(old) != node_fit.placement_facts(new):
-            self._enqueue_all()
+            self._node_seen(new)
 
-    def _enqueue_all(self) -> None:
+    def _node_seen(self, node: Object) -> None:
         for daemon_set in self.daemon_sets.list():
-            self.enqueue(daemon_set)
+            self._touch(meta.key_of(daemon_set), meta.name_of(node))
+
+    def _touch(self, key: str, node: str) -> None:
+        if key in self._tallies:
+            self._tallies[key].touch(node)
+        self.queue.add(key)
+
+
+def _close(
+    tally: Tally,
+    names: Sequence[str],
+    nodes: Sequence[Object],
+    owned: Sequence[Object],
+    planned: Plan,
+    now: float,
+) -> None:
+    """A node whose pod is being deleted stays open, since the expectation of that is checked against its pods."""
+    there, placed, going = (
+        {meta.name_of(each): each for each in nodes},
+        by_node(owned),
+        by_node(planned.delete),
+    )
+    for name in reversed(names):
+        if name not in going:
+            tally.close(name, there.get(name), placed.get(name, ()), now)

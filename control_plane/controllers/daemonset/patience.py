@@ -18,11 +18,10 @@ class Patience:
         delay_s, since = self._delays.get(key, (0.0, now))
         if now - since < delay_s:
             return since + delay_s - now
-        self._delays = {
-            each: (delay, at) for each, (delay, at) in self._delays.items() if now - at <= 2 * LIMIT_S
-        }
-        grown_s = min(delay_s * 2, LIMIT_S) if key in self._delays else FIRST_S
-        self._delays[key] = (grown_s, now)
+        while self._delays and now - next(iter(self._delays.values()))[1] > 2 * LIMIT_S:
+            del self._delays[next(iter(self._delays))]
+        grown_s = min(delay_s * 2, LIMIT_S) if self._delays.pop(key, None) else FIRST_S
+        self._delays[key] = (grown_s, now)  # last, so that the oldest is always first
         return 0.0
 
     def forget(self, uid: str) -> None:

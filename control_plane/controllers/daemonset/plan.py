@@ -9,7 +9,14 @@ from control_plane.api import meta
 from control_plane.api.meta import Object
 from control_plane.controllers import node_fit, pods
 from control_plane.controllers.daemonset import update
-from control_plane.controllers.daemonset.update import is_current, min_ready_s, surges, target_node
+from control_plane.controllers.daemonset.update import (
+    NONE_QUIET,
+    Quiet,
+    is_current,
+    min_ready_s,
+    surges,
+    target_node,
+)
 
 
 @dataclass(slots=True)
@@ -29,7 +36,12 @@ def by_node(owned: Sequence[Object]) -> dict[str, list[Object]]:
 
 
 def plan(
-    daemon_set: Object, nodes: Sequence[Object], owned: Sequence[Object], digest: str, now: float
+    daemon_set: Object,
+    nodes: Sequence[Object],
+    owned: Sequence[Object],
+    digest: str,
+    now: float,
+    quiet: Quiet = NONE_QUIET,
 ) -> Plan:
     """What to make and remove now. `digest`: of the newest revision."""
     placed = by_node(owned)
@@ -47,7 +59,7 @@ def plan(
             for node in nodes
             if node_fit.should_run(daemon_set["spec"]["template"], node)[0]
         ]
-        create, delete = update.plan(daemon_set, fitting, staying, digest, now)
+        create, delete = update.plan(daemon_set, fitting, staying, digest, now, quiet)
         planned.create += create
         planned.delete += delete
     return planned

@@ -9,15 +9,25 @@ from control_plane.api import meta
 from control_plane.api.meta import Object
 from control_plane.controllers import node_fit, pods
 from control_plane.controllers.daemonset.plan import by_node
-from control_plane.controllers.daemonset.update import is_current, min_ready_s
+from control_plane.controllers.daemonset.update import NONE_QUIET, Quiet, is_current, min_ready_s
 
 
 def status(
-    daemon_set: Object, nodes: Sequence[Object], owned: Sequence[Object], digest: str, now: float
+    daemon_set: Object,
+    nodes: Sequence[Object],
+    owned: Sequence[Object],
+    digest: str,
+    now: float,
+    quiet: Quiet = NONE_QUIET,
 ) -> dict[str, Any]:
     """A node counts by its oldest pod, also while that one is going."""
     placed = by_node([pod for pod in owned if not (meta.is_deleting(pod) and pods.is_finished(pod))])
-    counts = dict.fromkeys(("desired", "current", "misscheduled", "ready", "available", "updated"), 0)
+    counts = {
+        **dict.fromkeys(("desired", "current"), sum(quiet)),
+        **dict.fromkeys(("ready", "available"), quiet.done + quiet.old),
+        "updated": quiet.done + quiet.starting,
+        "misscheduled": 0,
+    }
     for node in nodes:
         on_node = placed.get(meta.name_of(node), [])
         if not node_fit.should_run(daemon_set["spec"]["template"], node)[0]:

@@ -5,6 +5,7 @@ costs nothing."""
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
+from typing import NamedTuple
 
 from control_plane.api import meta
 from control_plane.api.meta import Object
@@ -15,6 +16,17 @@ HASH_LABEL = revisions.HASH_LABEL
 
 _Predicate = Callable[[Object], bool]
 Pair = tuple[Object | None, Object | None]  # of an old revision, of the newest
+
+
+class Quiet(NamedTuple):
+    """How many nodes that should run a daemon, and have one pod, are left out of a plan."""
+
+    done: int = 0  # of the newest revision, and available
+    starting: int = 0  # of the newest revision, and not ready
+    old: int = 0  # available
+
+
+NONE_QUIET = Quiet()
 
 
 def target_node(pod: Object) -> str:
@@ -46,8 +58,21 @@ def surges(daemon_set: Object) -> bool:
     return _rolling(daemon_set).get("maxSurge") not in (None, 0, "0", "0%")
 
 
+def at_once(daemon_set: Object, nodes: int) -> int:
+    """Return on how many of so many nodes a rollout may be under way."""
+    rolling = _rolling(daemon_set)
+    return resolve(
+        rolling["maxSurge"] if surges(daemon_set) else rolling.get("maxUnavailable", 1), nodes, up=True
+    )
+
+
 def plan(
-    daemon_set: Object, nodes: Sequence[str], staying: Mapping[str, Sequence[Object]], digest: str, now: float
+    daemon_set: Object,
+    nodes: Sequence[str],
+    staying: Mapping[str, Sequence[Object]],
+    digest: str,
+    now: float,
+    quiet: Quiet = NONE_QUIET,
 ) -> tuple[list[str], list[Object]]:
     """(nodes for a new pod, pods to delete). `nodes`: that should run a daemon; `staying`: their pods."""
     pairs = {node: _pair(staying.get(node, ()), digest) for node in nodes}
@@ -56,11 +81,10 @@ def plan(
     def available(pod: Object) -> bool:
         return pods.is_available(pod, ready_s, now)
 
-    rolling = _rolling(daemon_set)
+    limit = at_once(daemon_set, len(nodes) + sum(quiet))
     if surges(daemon_set):
-        return _surge(pairs, available, resolve(rolling["maxSurge"], len(nodes), up=True))
-    limit = resolve(rolling.get("maxUnavailable", 1), len(nodes), up=True)
-    return [], _replace(pairs, available, limit)
+        return _surge(pairs, available, limit)
+    return [], _replace(pairs, available, limit - quiet.starting)
 
 
 def _rolling(daemon_set: Object) -> Object:

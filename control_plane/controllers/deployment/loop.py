@@ -69,13 +69,14 @@ class DeploymentController(Controller):
         return wait_s
 
     async def _look(self, deployment: Object) -> Rollout:
+        selector = selectors.from_label_selector(deployment["spec"]["selector"])
         sets = await ownership.claim(
             self.client,
             REPLICA_SETS,
             DEPLOYMENTS,
             deployment,
-            selectors.from_label_selector(deployment["spec"]["selector"]),
-            ownership.candidates(self.sets, deployment),
+            selector,
+            ownership.candidates(self.sets, deployment, selector),
         )
         new = revision.find_new(deployment, sets)
         return Rollout(deployment, new, [each for each in revision.by_age(sets) if each is not new], [])

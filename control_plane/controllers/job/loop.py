@@ -85,7 +85,7 @@ class JobController(Controller):
 
     async def _owned(self, job: Object) -> list[Object]:
         selector = selectors.from_label_selector(job["spec"].get("selector"))
-        candidates = ownership.candidates(self.pods, job)
+        candidates = ownership.candidates(self.pods, job, selector)
         return await ownership.claim(
             self.client, PODS, JOBS, job, selector, candidates, pods.is_active, [FINALIZER]
         )
