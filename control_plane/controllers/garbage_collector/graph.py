@@ -94,6 +94,7 @@ class Graph:
         if node is None:
             node = self.nodes[identity.uid] = Node(identity, virtual=False)
         was_deleting, old_owners, was_virtual = node.deleting, node.owners, node.virtual
+        was_foreground = node.foreground
         node.identity, node.virtual = identity, False
         node.owners = list(meta.owner_references(obj))
         node.deleting = meta.is_deleting(obj)
@@ -106,7 +107,9 @@ class Graph:
         if node.orphaning:
             changed.orphan.add(identity.uid)
         if node.foreground:
-            changed.look |= {identity.uid} | node.dependents
+            changed.look.add(identity.uid)
+        if node.foreground and not was_foreground:
+            changed.look |= node.dependents
         if node.deleting and not was_deleting:
             changed.look |= self._waiting_owners(node)
         return changed
@@ -128,6 +131,11 @@ class Graph:
         node = self.nodes.get(uid)
         return [self.nodes[each] for each in node.dependents if each in self.nodes] if node else []
 
+    def is_blocked(self, owner: Node) -> bool:
+        return any(
+            each in self.nodes and self.nodes[each].blocks(owner.identity) for each in owner.dependents
+        )
+
     def _link(self, node: Node, old_owners: Iterable[Object], changed: Changed) -> None:
         before = {each["uid"]: each for each in old_owners}
         after = {each["uid"]: each for each in node.owners}
@@ -142,6 +150,8 @@ class Graph:
                 _compare(node, owner, changed)
             if owner.foreground:
                 changed.look.add(uid)
+                if node.blocks(owner.identity) and not node.deleting:
+                    changed.look.add(node.identity.uid)
         changed.look |= {
             uid for uid in set(before) - set(after) if uid in self.nodes and self.nodes[uid].foreground
         }

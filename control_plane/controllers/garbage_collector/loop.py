@@ -229,13 +229,8 @@ class GarbageCollector(Controller):
 
     async def _finish_foreground(self, node: Node) -> None:
         """Wait for the dependents that block; when none is left, let the owner go."""
-        dependents = self.graph.dependents(node.identity.uid)
-        blocking = [each for each in dependents if each.blocks(node.identity)]
-        if blocking:
-            for each in blocking:
-                self.queue.add(each.identity.uid)
-            return
-        await self._drop_finalizer(node.identity, FOREGROUND)
+        if not self.graph.is_blocked(node):
+            await self._drop_finalizer(node.identity, FOREGROUND)
 
     async def _orphan_dependents(self, uid: str) -> None:
         node = self.graph.nodes.get(uid)

@@ -86,8 +86,8 @@ async def test_an_owner_in_the_foreground_waits_for_its_dependents() -> None:
         await watching(loop)
         loop.add(JOBS, job(**FOREGROUND))
         loop.add(PODS, pod("p", owner=job(), node=""))
-        await loop.woken()
-        assert (await loop.step("uid-web"), loop.writes, await loop.woken()) == (None, [], ["uid-p"])
+        assert "uid-p" in await loop.woken()
+        assert (await loop.step("uid-web"), loop.writes, await loop.woken()) == (None, [], [])
         assert (await loop.step("uid-p"), loop.writes) == (None, ["DELETE pods p"])
         await loop.step("uid-web")
         assert meta.finalizers(loop.one(JOBS)) == ["a", "z"]
