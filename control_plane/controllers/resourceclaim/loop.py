@@ -14,6 +14,7 @@ from control_plane.controllers.resourceclaim import plan
 BY_CLAIM = "resource claim"
 BY_POD = "pod"  # by uid: its owner, and those it is reserved for
 POD, CLAIM = "pods/", "claims/"
+_BY_TEMPLATE = "resource claim template"
 
 
 class ResourceClaimController(Controller):
@@ -27,6 +28,7 @@ class ResourceClaimController(Controller):
         self.claims = self.informer(RESOURCE_CLAIMS)
         self.templates = self.informer(RESOURCE_CLAIM_TEMPLATES)
         self.pods.add_index(BY_CLAIM, lambda pod: list(plan.used(pod)))
+        self.pods.add_index(_BY_TEMPLATE, _templates)
         self.claims.add_index(BY_POD, lambda claim: [each["uid"] for each in _users(claim)])
         self.pods.add_handler(
             on_add=self._pod_seen, on_update=lambda _, new: self._pod_seen(new), on_delete=self._pod_gone
@@ -168,10 +170,13 @@ class ResourceClaimController(Controller):
 
     def _template_seen(self, template: Object) -> None:
         """Pods that waited for it."""
-        for pod in self.pods.list(meta.namespace_of(template)):
-            asks = (each.get("resourceClaimTemplateName") for each in plan.entries(pod))
-            if meta.name_of(template) in asks:
-                self.queue.add(POD + meta.key_of(pod))
+        for pod in self.pods.by_index(_BY_TEMPLATE, meta.key_of(template)):
+            self.queue.add(POD + meta.key_of(pod))
+
+
+def _templates(pod: Object) -> list[str]:
+    names = (each.get("resourceClaimTemplateName") for each in plan.entries(pod))
+    return [f"{meta.namespace_of(pod)}/{name}" for name in names if name]
 
 
 def _users(claim: Object) -> list[Object]:

@@ -25,10 +25,13 @@ WORDS = Words(
     not_deleted="Delete Pod {pod} in StatefulSet {owner} failed error: {error}",
 )
 
+_BY_CLAIM_PREFIX = "claim prefix"
+
 
 class StatefulSetController(Controller):
     name = "statefulset"
     account = "statefulset-controller"
+    is_paced = True
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)
@@ -40,6 +43,7 @@ class StatefulSetController(Controller):
         self.expectations = self.pod_control.expectations
         ownership.index_by_owner(self.pods)
         ownership.index_by_owner(self.revisions)
+        self.sets.add_index(_BY_CLAIM_PREFIX, _claim_prefixes)
         self.reconcile_each(self.sets)
         self.reconcile_owner(self.pods, "StatefulSet")
         self.claims.add_handler(on_add=self._claim_came_or_went, on_delete=self._claim_came_or_went)
@@ -74,7 +78,7 @@ class StatefulSetController(Controller):
             STATEFUL_SETS,
             stateful_set,
             selector,
-            ownership.candidates(self.pods, stateful_set),
+            ownership.candidates(self.pods, stateful_set, selector),
             may_adopt=lambda pod: identity.ordinal(stateful_set, pod) is not None,
         )
 
@@ -173,10 +177,11 @@ class StatefulSetController(Controller):
 
     def _claim_came_or_went(self, claim: Object) -> None:
         """A new one may need an owner. A pod may have waited for one to go, or may need another."""
-        for stateful_set in self.sets.list(meta.namespace_of(claim)):
-            prefixes = (
-                f"{meta.name_of(each)}-{meta.name_of(stateful_set)}-"
-                for each in identity.claim_templates(stateful_set)
-            )
-            if meta.name_of(claim).startswith(tuple(prefixes)):
-                self.enqueue(stateful_set)
+        for stateful_set in self.sets.by_index(_BY_CLAIM_PREFIX, meta.key_of(claim).rpartition("-")[0]):
+            self.enqueue(stateful_set)
+
+
+def _claim_prefixes(stateful_set: Object) -> list[str]:
+    """Return the keys of its claims, without their ordinals."""
+    namespace, name = meta.namespace_of(stateful_set), meta.name_of(stateful_set)
+    return [f"{namespace}/{meta.name_of(each)}-{name}" for each in identity.claim_templates(stateful_set)]

@@ -83,7 +83,8 @@ class AttachDetachController(Controller):
         now = (
             self.context.attention.awake_s()
         )  # a node that unmounts for long is waited for as long as we look
-        nodes = {meta.name_of(each): each for each in self.nodes.list()}
+        names = {each["spec"].get("nodeName", "") for each in (*users, *found)}
+        nodes = {name: there for name in names if (there := self.nodes.get("", name)) is not None}
         since = self._unwanted(key, users, found, now)
         wanted = attachments.plan(volume, users, found, nodes, since, now)
         self._tell(key, users, wanted.refused)

@@ -23,6 +23,7 @@ from control_plane.controllers.volumes.volume_side import VolumeSide
 
 RESYNC_S = 15.0
 BY_CLAIM = "claim"
+_RESERVED_FOR, _FREE_IN_CLASS, _WAITING = "reserved for", "free in class", "waiting"
 WAITING_FOR_PROVISIONER = (
     "Waiting for a volume to be created either by the external provisioner '{}' or manually by the system "
     "administrator. If volume creation is delayed, please verify that the provisioner is running and correctly "
@@ -43,6 +44,13 @@ class PersistentVolumeBinder(Controller):
         self.nodes = self.informer(NODES)
         self.pods = self.informer(PODS)
         self.pods.add_index(BY_CLAIM, claim_keys)
+        self.volumes.add_index(_RESERVED_FOR, lambda each: [_claim_key(each)] if _is_reserved(each) else [])
+        self.volumes.add_index(
+            _FREE_IN_CLASS, lambda each: [] if _is_reserved(each) else [claims.class_of(each)]
+        )
+        self.claims.add_index(
+            _WAITING, lambda each: [] if claims.BIND_COMPLETED in meta.annotations(each) else [_WAITING]
+        )
         self.side = VolumeSide(self.client, self.record, context.now, self.claims)
         self.reconcile_each(self.claims)
         self.reconcile_each(self.volumes)
@@ -108,12 +116,16 @@ class PersistentVolumeBinder(Controller):
 
     def _match(self, claim: Object, storage_class: Object | None) -> Object | None:
         """Find a volume for a claim. If its class waits for a consumer: one reserved for it, or at that node."""
-        volumes = self.volumes.list()
+        reserved = self._reserved_for(claim)
+        volumes = reserved + self.volumes.by_index(_FREE_IN_CLASS, claims.class_of(claim))
         if not claims.waits_for_consumer(claim, storage_class):
             return claims.find(claim, volumes)
-        reserved = [each for each in volumes if claims.refers_to(each, claim)]
         node = self._consumer_node(claim)
         return claims.find(claim, reserved) or (claims.find(claim, volumes, node) if node else None)
+
+    def _reserved_for(self, claim: Object) -> list[Object]:
+        named_so = self.volumes.by_index(_RESERVED_FOR, meta.key_of(claim))
+        return [each for each in named_so if claims.refers_to(each, claim)]
 
     def _consumer_node(self, claim: Object) -> Object | None:
         """Return the node of a consumer that is bound already: by hand, or by a scheduler that knows no volumes."""
@@ -219,9 +231,8 @@ class PersistentVolumeBinder(Controller):
         if name := claim["spec"].get("volumeName"):
             self.queue.add(name)
         else:  # one may be reserved for it
-            for volume in self.volumes.list():
-                if claims.refers_to(volume, claim):
-                    self.enqueue(volume)
+            for volume in self._reserved_for(claim):
+                self.enqueue(volume)
 
     def _volume_seen(self, volume: Object) -> None:
         if meta.nested(volume, "status", "phase") == "Available":
@@ -235,9 +246,8 @@ class PersistentVolumeBinder(Controller):
         self._enqueue_waiting()
 
     def _enqueue_waiting(self) -> None:
-        for claim in self.claims.list():
-            if claims.BIND_COMPLETED not in meta.annotations(claim):
-                self.enqueue(claim)
+        for claim in self.claims.by_index(_WAITING, _WAITING):
+            self.enqueue(claim)
 
     def _pod_seen(self, pod: Object) -> None:
         if not pod["spec"].get("nodeName"):
@@ -246,6 +256,10 @@ class PersistentVolumeBinder(Controller):
             claim = named(self.claims, key)
             if claim is not None and claims.BIND_COMPLETED not in meta.annotations(claim):
                 self.queue.add(key)
+
+
+def _is_reserved(volume: Object) -> bool:
+    return volume["spec"].get("claimRef") is not None
 
 
 def _claim_key(volume: Object) -> str:

@@ -12,6 +12,7 @@ from control_plane.controllers.volumes.binder import BY_CLAIM, claim_keys
 
 CLAIM_FINALIZER = "kubernetes.io/pvc-protection"
 VOLUME_FINALIZER = "kubernetes.io/pv-protection"
+_DELETING_IN = "deleting in namespace"
 
 
 def uses(pod: Object, claim: Object) -> bool:
@@ -40,6 +41,11 @@ class ClaimProtectionController(Controller):
         self.claims = self.informer(PERSISTENT_VOLUME_CLAIMS)
         self.pods = self.informer(PODS)
         self.pods.add_index(BY_CLAIM, claim_keys)
+        self._unused: set[str] = set()  # uids of deleted claims, by the API's word; until they are gone
+        self.claims.add_index(
+            _DELETING_IN, lambda each: [meta.namespace_of(each)] if meta.is_deleting(each) else []
+        )
+        self.claims.add_handler(on_delete=lambda claim: self._unused.discard(meta.uid_of(claim)))
         self.reconcile_each(self.claims)
         self.pods.add_handler(on_update=self._pod_changed, on_delete=self._pod_gone)
 
@@ -59,8 +65,25 @@ class ClaimProtectionController(Controller):
         """The informer may lag: before the last guard goes, the API is asked."""
         if any(uses(pod, claim) for pod in self.pods.by_index(BY_CLAIM, meta.key_of(claim))):
             return True
-        listed = await self.client.list(PODS, meta.namespace_of(claim))
-        return any(uses(pod, claim) for pod in listed.items)
+        if meta.uid_of(claim) in self._unused:
+            return False
+        return meta.uid_of(claim) not in await self._find_unused(claim)
+
+    async def _find_unused(self, claim: Object) -> set[str]:
+        """One list answers for all claims of the namespace that were deleted before it: those get no new users."""
+        deleted = [claim, *self.claims.by_index(_DELETING_IN, meta.namespace_of(claim))]
+        users: dict[str, list[Object]] = {}
+        for pod in (await self.client.list(PODS, meta.namespace_of(claim))).items:
+            for key in claim_keys(pod):
+                users.setdefault(key, []).append(pod)
+        unused = {
+            meta.uid_of(each)
+            for each in deleted
+            if not any(uses(pod, each) for pod in users.get(meta.key_of(each), ()))
+        }
+        still_there = self.claims.by_index(_DELETING_IN, meta.namespace_of(claim))
+        self._unused |= unused.intersection(map(meta.uid_of, still_there))
+        return unused
 
     def _pod_changed(self, _: Object, pod: Object) -> None:
         if _is_shut_down(pod):

@@ -15,6 +15,7 @@ from control_plane.controllers.controller import Controller, named
 from control_plane.controllers.volumes import claims, local_path
 
 RESYNC_S = 15.0
+_BY_HOSTNAME, _DELETING = "hostname", "deleting"
 
 
 class LocalPathProvisioner(Controller):
@@ -31,6 +32,8 @@ class LocalPathProvisioner(Controller):
         self.volumes = self.informer(PERSISTENT_VOLUMES)
         self.classes = self.informer(STORAGE_CLASSES)
         self.nodes = self.informer(NODES)
+        self.nodes.add_index(_BY_HOSTNAME, lambda each: [meta.labels(each).get(local_path.HOSTNAME, "")])
+        self.volumes.add_index(_DELETING, lambda each: [_DELETING] if meta.is_deleting(each) else [])
         self.reconcile_each(self.claims)
         self.reconcile_each(self.volumes)
         self.nodes.add_handler(on_update=self._node_changed, on_delete=self._node_gone)
@@ -122,9 +125,7 @@ class LocalPathProvisioner(Controller):
     async def _let_go(self, volume: Object) -> float | None:
         """Release a deleted volume whose data is gone, or is to stay."""
         hostname = local_path.hostname_of(volume)
-        node = next(
-            (n for n in self.nodes.list() if meta.labels(n).get(local_path.HOSTNAME) == hostname), None
-        )
+        node = next(iter(self.nodes.by_index(_BY_HOSTNAME, hostname)), None) if hostname else None
         wait_s = local_path.may_go_in_s(volume, node, self.context.now())
         if wait_s != 0:
             return wait_s
@@ -138,6 +139,5 @@ class LocalPathProvisioner(Controller):
             self.queue.add(name)
 
     def _node_gone(self, _: Object) -> None:
-        for volume in self.volumes.list():
-            if meta.is_deleting(volume):
-                self.enqueue(volume)
+        for volume in self.volumes.by_index(_DELETING, _DELETING):
+            self.enqueue(volume)
