@@ -352,9 +352,11 @@ NAMES = {
     "control_plane.controllers.cronjob.schedule": {"parse_duration_s": "balsa_compat.api"},
     "control_plane.controllers.main": {"CRASH_DELAY_S": "control_plane.controllers.manager"},
     "control_plane.controllers.node_fit": {"matches_node": "control_plane.api.placement:belongs"},
+    "control_plane.controllers.node_ipam": {"choose": "balsa_compat.unused_control_plane"},
     "control_plane.controllers.revisions": {"new": "balsa_compat.api:new_revision"},
     "control_plane.controllers.service_backends": {"affected_services": "balsa_compat.unused_control_plane"},
     "control_plane.controllers.taint_eviction": {"tolerates": "balsa_compat.api"},
+    "control_plane.controllers.topology_hints": {"shares": "balsa_compat.unused_control_plane"},
     "control_plane.controllers.volumes.expander": {"wants_more": "control_plane.controllers.volumes.claims"},
     "control_plane.journal.samples": {"*": "store.component.dictionary"},
     "control_plane.scheduler.cache": {
@@ -421,11 +423,7 @@ NAMES = {
         "usable": "node.proxy.endpoints",
         "PROTOCOLS": "control_plane.api.protocols:FORWARDED",
     },
-    "node.proxy.service_proxy": {
-        "Running": "node.proxy.userspace",
-        "HOST_ADDRESS": "node.network.addresses",
-        "service_of_slice": "node.proxy.slices",
-    },
+    "node.proxy.service_proxy": {"Running": "node.proxy.userspace", "HOST_ADDRESS": "node.network.addresses"},
     "node.proxy.userspace_udp": {
         "UdpListener.received": "balsa_compat.node",
         "UdpListener.answer": "balsa_compat.node",

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import time
+from collections import Counter
 from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, Any
 
@@ -145,3 +146,18 @@ def create_merge_patch(source: dict[str, Any], target: dict[str, Any]) -> dict[s
         elif type(present) is not type(wanted) or present != wanted:
             patch[key] = wanted
     return patch
+
+
+def choose(cluster: Any, mask_size: int, taken: Iterable[Any]) -> Any:
+    from control_plane.controllers.node_ipam import Ranges
+
+    ranges = Ranges(cluster, mask_size)
+    for each in taken:
+        ranges.take(each)
+    return ranges.first_free()
+
+
+def shares(nodes: Iterable[Object]) -> Any:
+    from control_plane.controllers.topology_hints import part, shares_of
+
+    return shares_of(Counter(filter(None, map(part, nodes))))

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import itertools
+from collections import Counter
 from collections.abc import Awaitable, Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
@@ -22,6 +23,7 @@ from control_plane.controllers.deployment.revision import template_hash
 from control_plane.controllers.endpoint_packing import pack
 from control_plane.controllers.endpoints import target_ref
 from control_plane.controllers.expectations import LOOK_AGAIN_S, Expectations
+from control_plane.controllers.pods import BY_NODE, index_by_node
 from control_plane.controllers.service_backends import Backend, Port
 from control_plane.controllers.service_follower import ServiceFollower
 
@@ -33,6 +35,7 @@ ZONE_LABEL = "topology.kubernetes.io/zone"
 RESERVED_LABELS = frozenset((SERVICE_LABEL, MANAGED_BY_LABEL, HEADLESS_LABEL))
 LOOK_FOR_NODES_S = 5.0
 BY_SERVICE = "service"
+_AUTO = "topology mode auto"
 ZONES = "zones"  # a key, of no service
 
 
@@ -209,9 +212,11 @@ class EndpointSliceController(ServiceFollower):
         self.expectations = Expectations(self.slices)
         self.shares: topology_hints.Shares | None = None
         self.changes = trigger_times.TriggerTimes()
-        self.nodes.add_handler(
-            lambda _: self.queue.add(ZONES), self._node_changed, lambda _: self.queue.add(ZONES)
-        )
+        self._parts: Counter[tuple[str, int]] = Counter()  # how many nodes add so much to a zone
+        self._part_of: dict[str, tuple[str, int]] = {}  # by node
+        self.services.add_index(_AUTO, lambda each: [_AUTO] if topology_hints.is_auto(each) else [])
+        index_by_node(self.pods)
+        self.nodes.add_handler(self._node_seen, self._node_changed, lambda node: self._weigh(node, None))
 
     async def reconcile(self, key: str) -> float | None:
         if key == ZONES:
@@ -265,22 +270,34 @@ class EndpointSliceController(ServiceFollower):
         nodes = (self.nodes.get("", pod["spec"].get("nodeName", "")) for pod in pods)
         return {meta.name_of(node): meta.labels(node).get(ZONE_LABEL, "") for node in nodes if node}
 
+    def _node_seen(self, node: Object) -> None:
+        self._weigh(node, topology_hints.part(node))
+
     def _node_changed(self, old: Object, new: Object) -> None:
-        if topology_hints.part(old) != topology_hints.part(new):
-            self.queue.add(ZONES)
+        self._node_seen(new)
         if meta.labels(old).get(ZONE_LABEL) != meta.labels(new).get(ZONE_LABEL):
-            for each in self.slices.list():
-                if any(one.get("nodeName") == meta.name_of(new) for one in each.get("endpoints") or ()):
-                    self._slice_changed(each)
+            for pod in self.pods.by_index(BY_NODE, meta.name_of(new)):
+                self._pod_seen(pod)
+
+    def _weigh(self, node: Object, part: tuple[str, int] | None) -> None:
+        before = self._part_of.pop(meta.name_of(node), None)
+        if part is not None:
+            self._part_of[meta.name_of(node)] = part
+            self._parts[part] += 1
+        if before is not None:
+            self._parts[before] -= 1
+            if not self._parts[before]:
+                del self._parts[before]
+        if part != before:
+            self.queue.add(ZONES)
 
     def _weigh_zones(self) -> None:
         """Zones that grow or shrink move the endpoints of services that follow them."""
-        shares = topology_hints.shares(self.nodes.list())
+        shares = topology_hints.shares_of(self._parts)
         if shares != self.shares:
             self.shares = shares
-            for service in self.services.list():
-                if topology_hints.is_auto(service):
-                    self.enqueue(service)
+            for service in self.services.by_index(_AUTO, _AUTO):
+                self.enqueue(service)
 
     def _slice_changed(self, slice_: Object) -> None:
         for key in _service_key(slice_):

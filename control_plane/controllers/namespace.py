@@ -22,6 +22,7 @@ from control_plane.controllers.discovery import Served, served_resources
 FINALIZER = "kubernetes"
 LOOK_AGAIN_S = 0.5
 LOOK_AGAIN_FOR_PODS_S = 1.0
+_LISTED_A_SECOND = 5000  # each look lists all that is left, so a large namespace is looked at less often
 GVR_NOT_DELETABLE = frozenset({("", "bindings"), ("authorization.k8s.io", "localsubjectaccessreviews")})
 
 
@@ -58,7 +59,8 @@ class NamespaceController(Controller):
             await self._finalize(namespace)
             return None
         await self._report(namespace, remaining)
-        return LOOK_AGAIN_FOR_PODS_S if "pods." in remaining.counts else LOOK_AGAIN_S
+        least_s = LOOK_AGAIN_FOR_PODS_S if "pods." in remaining.counts else LOOK_AGAIN_S
+        return max(least_s, sum(remaining.counts.values()) / _LISTED_A_SECOND)
 
     async def _empty(self, namespace: str) -> Remaining:
         remaining = Remaining()

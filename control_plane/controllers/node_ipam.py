@@ -6,8 +6,10 @@ have; a range is free again when its node has gone.
 
 from __future__ import annotations
 
+import heapq
 import ipaddress
-from collections.abc import Iterable, Iterator
+from collections import Counter
+from collections.abc import Iterator
 
 from control_plane.api import meta
 from control_plane.api.meta import Object
@@ -25,15 +27,52 @@ def ranges_of(node: Object) -> list[str]:
     return list(spec.get("podCIDRs") or ([spec["podCIDR"]] if spec.get("podCIDR") else []))
 
 
-def choose(cluster: Network, mask_size: int, taken: Iterable[Network]) -> Network | None:
-    """The first range that overlaps none that is taken; None when there is none."""
-    busy = sorted((each for each in taken if each.version == cluster.version), key=lambda each: int(each[0]))
-    for candidate in _candidates(cluster, mask_size):
-        while busy and int(busy[0][-1]) < int(candidate[0]):
-            busy.pop(0)
-        if not busy or int(busy[0][0]) > int(candidate[-1]):
-            return candidate
-    return None
+class Ranges:
+    """The ranges of one size in a cluster's, and which are taken. Bounded by the nodes that there were at once."""
+
+    def __init__(self, cluster: Network, mask_size: int) -> None:
+        self._cluster, self._mask_size = cluster, mask_size
+        self._taken: Counter[Network] = Counter()  # none is smaller than a range
+        self._prefix_lengths: set[int] = set()
+        self._next: Network | None  # all before it are taken, or among the released ones
+        self._search_again()
+
+    def take(self, network: Network) -> None:
+        if (covered := self._covered(network)) is not None:
+            self._taken[covered] += 1
+            self._prefix_lengths.add(covered.prefixlen)
+
+    def release(self, network: Network) -> None:
+        if (covered := self._covered(network)) is None:
+            return
+        self._taken[covered] -= 1
+        if not self._taken[covered]:
+            del self._taken[covered]
+            if covered.prefixlen < self._mask_size:
+                self._search_again()
+            elif self._next is None or int(covered[0]) < int(self._next[0]):
+                heapq.heappush(self._released, (int(covered[0]), covered))
+
+    def first_free(self) -> Network | None:
+        """Return the first range that overlaps none that is taken."""
+        while self._released and self._is_taken(self._released[0][1]):
+            heapq.heappop(self._released)
+        while not self._released and self._next is not None and self._is_taken(self._next):
+            self._next = next(self._later, None)
+        return self._released[0][1] if self._released else self._next
+
+    def _search_again(self) -> None:
+        self._later = _candidates(self._cluster, self._mask_size)
+        self._next = next(self._later, None)
+        self._released: list[tuple[int, Network]] = []
+
+    def _covered(self, network: Network) -> Network | None:
+        if network.version != self._cluster.version or not network.overlaps(self._cluster):
+            return None
+        return network.supernet(new_prefix=min(network.prefixlen, self._mask_size))
+
+    def _is_taken(self, candidate: Network) -> bool:
+        return any(candidate.supernet(new_prefix=each) in self._taken for each in self._prefix_lengths)
 
 
 def _candidates(cluster: Network, mask_size: int) -> Iterator[Network]:
@@ -51,36 +90,45 @@ class NodeIpamController(Controller):
         options = context.options
         self.nodes = self.informer(NODES)
         self.clusters = [ipaddress.ip_network(each) for each in options.cluster_cidr.split(",") if each]
-        self._given: dict[str, list[Network]] = {}  # by node, until the informer shows it
-        if options.allocate_node_cidrs and self.clusters:
-            self.reconcile_each(self.nodes)
+        self._ranges = [
+            Ranges(each, self._mask_size(each)) for each in self.clusters if options.allocate_node_cidrs
+        ]
+        self._held: dict[str, list[Network]] = {}  # by node, also before the informer shows it
+        if self._ranges:
+            self.nodes.add_handler(self._seen, lambda _, new: self._seen(new), self._gone)
 
     async def reconcile(self, key: str) -> float | None:
         node = named(self.nodes, key)
-        if node is None or ranges_of(node):
-            self._given.pop(key, None)
+        if node is None or ranges_of(node) or meta.is_deleting(node):
             return None
-        if meta.is_deleting(node):
-            return None
-        chosen = self._given.get(key) or self._choose()
-        if not chosen:
+        chosen = self._held.get(key) or [free for each in self._ranges if (free := each.first_free())]
+        if len(chosen) < len(self._ranges):
             self.record(node, WARNING, "CIDRNotAvailable", f"Node {key} status is now: CIDRNotAvailable")
             return RETRY_S
-        self._given[key] = chosen
+        self._hold(key, chosen)
         names = [str(each) for each in chosen]
         patch = {"metadata": {"uid": meta.uid_of(node)}, "spec": {"podCIDR": names[0], "podCIDRs": names}}
         await self.client.patch(NODES, key, patch)
         return None
 
-    def _choose(self) -> list[Network]:
-        taken = [ipaddress.ip_network(each) for node in self.nodes.list() for each in ranges_of(node)]
-        taken += [network for given in self._given.values() for network in given]
-        found = []
-        for cluster in self.clusters:
-            wanted = self.context.options.node_cidr_mask_sizes.get(cluster.version)
-            size = max(wanted or DEFAULT_MASK_SIZE[cluster.version], cluster.prefixlen)
-            network = choose(cluster, size, taken)
-            if network is None:
-                return []
-            found.append(network)
-        return found
+    def _seen(self, node: Object) -> None:
+        if found := ranges_of(node):
+            self._hold(meta.name_of(node), [ipaddress.ip_network(each, strict=False) for each in found])
+        self.enqueue(node)
+
+    def _gone(self, node: Object) -> None:
+        self._hold(meta.name_of(node), [])
+
+    def _hold(self, node: str, networks: list[Network]) -> None:
+        before = self._held.pop(node, [])
+        for ranges in self._ranges:
+            for each in networks:
+                ranges.take(each)
+            for each in before:
+                ranges.release(each)
+        if networks:
+            self._held[node] = networks
+
+    def _mask_size(self, cluster: Network) -> int:
+        wanted = self.context.options.node_cidr_mask_sizes.get(cluster.version)
+        return max(wanted or DEFAULT_MASK_SIZE[cluster.version], cluster.prefixlen)

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import math
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 
 from control_plane.api import meta
 from control_plane.api.meta import Object
@@ -40,13 +40,13 @@ def part(node: Object) -> tuple[str, int] | None:
     return meta.labels(node).get(ZONE, ""), cpu
 
 
-def shares(nodes: Iterable[Object]) -> Shares | None:
-    """None when they cannot be told, or there is only one zone."""
+def shares_of(parts: Mapping[tuple[str, int], int]) -> Shares | None:
+    """`parts`: how many nodes have each. None when the shares cannot be told, or there is only one zone."""
     millis: Counter[str] = Counter()
-    for zone, cpu in filter(None, map(part, nodes)):
+    for (zone, cpu), nodes in parts.items():
         if not cpu or not zone:
             return None
-        millis[zone] += cpu
+        millis[zone] += cpu * nodes
     total = sum(millis.values())
     return {zone: cpu / total for zone, cpu in sorted(millis.items())} if len(millis) > 1 else None
 

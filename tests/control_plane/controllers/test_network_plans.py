@@ -117,13 +117,17 @@ def test_the_ready_condition_is_written_once() -> None:
 )
 def test_a_chosen_range_overlaps_none(taken: list[str]) -> None:
     networks = [ipaddress.ip_network(each) for each in taken]
-    chosen = node_ipam.choose(ipaddress.ip_network("10.0.0.0/24"), 27, networks)
-    free = [
-        each
-        for each in ipaddress.ip_network("10.0.0.0/24").subnets(new_prefix=27)
-        if not any(each.overlaps(other) for other in networks if other.version == 4)
-    ]
-    assert chosen == (free[0] if free else None)
+    cluster = ipaddress.ip_network("10.0.0.0/24")
+    ranges, held = node_ipam.Ranges(cluster, 27), []
+    for is_taken, network in [(is_taken, each) for is_taken in (True, False) for each in networks]:
+        if is_taken:
+            held.append(network)
+            ranges.take(network)
+        else:
+            held.remove(network)
+            ranges.release(network)
+        free = (each for each in cluster.subnets(new_prefix=27) if not any(map(each.overlaps, held)))
+        assert ranges.first_free() == next(free, None)
 
 
 async def test_nodes_get_ranges_of_their_own() -> None:

@@ -11,7 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from control_plane.controllers import topology_hints
-from control_plane.controllers.topology_hints import OVERLOAD, ZONE, add, shares
+from control_plane.controllers.topology_hints import OVERLOAD, ZONE, add, part, shares_of
 from tests.control_plane.controllers.objects import Obj
 from tests.control_plane.controllers.objects import node as any_node
 
@@ -62,7 +62,7 @@ CONTROL_PLANE = {"node-role.kubernetes.io/control-plane": ""}
     ],
 )
 def test_shares(nodes: list[Obj], expected: dict[str, float] | None) -> None:
-    assert shares(nodes) == expected
+    assert shares_of(Counter(filter(None, map(part, nodes)))) == expected
 
 
 THIRDS = {"a": 1 / 3, "b": 1 / 3, "c": 1 / 3}
