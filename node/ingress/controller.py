@@ -101,11 +101,12 @@ class IngressController:
             try:
                 async with paced():
                     await self.sync()
+                    self._is_ready = True
             except (StatusError, ConnectionFailed) as error:
                 log.warning("cannot write a status", error=str(error))
                 self._wake.set()
                 await asyncio.sleep(1.0)
-            self._is_ready = True
+                self._is_ready = True
 
     async def sync(self) -> None:
         classes = self._classes.list()
