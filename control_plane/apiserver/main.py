@@ -35,7 +35,7 @@ log = logs.get(COMPONENT)
 
 
 def main(argv: list[str]) -> int:
-    return run(COMPONENT, parser(), argv, _main)
+    return run(COMPONENT, parser(), argv, _main, works_in_batches=True)
 
 
 def preload() -> None:

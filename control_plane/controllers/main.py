@@ -31,7 +31,7 @@ DEFAULT_PORT = 10257
 
 
 def main(argv: list[str]) -> int:
-    return process.run(COMPONENT, parser(), argv, _main)
+    return process.run(COMPONENT, parser(), argv, _main, works_in_batches=True)
 
 
 @cache

@@ -68,7 +68,7 @@ def parser() -> Parser:
 
 
 def main(argv: list[str]) -> int:
-    return process.run("scheduler", parser(), argv, run)
+    return process.run("scheduler", parser(), argv, run, works_in_batches=True)
 
 
 async def run(args: argparse.Namespace, lifecycle: Lifecycle) -> None:

@@ -31,7 +31,7 @@ log = logs.get("hollow")
 
 
 def main(argv: list[str]) -> int:
-    return process.run("hollow-node", parser(), argv, _run)
+    return process.run("hollow-node", parser(), argv, _run, works_in_batches=True)
 
 
 def parser() -> Parser:

@@ -62,7 +62,7 @@ def main(argv: list[str]) -> int:
     if argv and argv[0] in COMMANDS:
         command = importlib.import_module(COMMANDS[argv[0]])  # no member needs it
         return int(command.main(argv[1:]))
-    return process.run("store", parser(), argv, serve)
+    return process.run("store", parser(), argv, serve, works_in_batches=True)
 
 
 async def serve(args: argparse.Namespace, lifecycle: Lifecycle) -> None:

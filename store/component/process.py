@@ -21,7 +21,7 @@ from typing import Any
 
 import uvloop
 
-from store.component import faults, logs, watchdog
+from store.component import faults, logs, time_slices, watchdog
 from store.component.flags import Parser
 from store.component.ticks import until_tick
 
@@ -64,14 +64,17 @@ class Lifecycle:
 Main = Callable[[argparse.Namespace, Lifecycle], Coroutine[None, None, None]]
 
 
-def run(component: str, parser: Parser, argv: Sequence[str], main: Main) -> int:
+def run(
+    component: str, parser: Parser, argv: Sequence[str], main: Main, *, works_in_batches: bool = False
+) -> int:
+    """`works_in_batches`: it gets long time slices while it is busy. Not for a process that starts others."""
     args = parser.parse(argv)
     logs.setup(args.v, args.log_format)
     log = logs.get(component)
     allow_open_files()
     gc.set_threshold(*COLLECT_AFTER)
     try:
-        uvloop.run(_supervised(args, main))
+        uvloop.run(_supervised(args, main, works_in_batches))
     except FatalError as error:
         log.error("cannot go on", reason=error)
         return error.status
@@ -91,7 +94,7 @@ def allow_open_files() -> None:
         resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
 
 
-async def _supervised(args: argparse.Namespace, main: Main) -> None:
+async def _supervised(args: argparse.Namespace, main: Main, works_in_batches: bool) -> None:
     lifecycle = Lifecycle()
     loop = asyncio.get_running_loop()
 
@@ -106,6 +109,8 @@ async def _supervised(args: argparse.Namespace, main: Main) -> None:
     loop.set_exception_handler(_unhandled)
     faults.listen()
     watchdog.start()
+    if works_in_batches:
+        time_slices.follow_load()
     task = asyncio.create_task(main(args, lifecycle))
     waiter = asyncio.create_task(lifecycle.stopping.wait())
     await asyncio.wait([task, waiter], return_when=asyncio.FIRST_COMPLETED)
