@@ -23,7 +23,9 @@ from control_plane.apiserver.authn import token_claims as rules
 from control_plane.apiserver.authn.interface import TokenResult, Unauthenticated
 from control_plane.apiserver.authn.token_signatures import TokenSignatures, issuer_of
 from control_plane.apiserver.authn.token_usage import TokenUsage
-from control_plane.apiserver.authn.user import service_account
+from control_plane.apiserver.authn.user import UserInfo, service_account
+
+_MAX_READ_TOKENS = 512
 
 
 class ServiceAccountAuthenticator:
@@ -44,12 +46,14 @@ class ServiceAccountAuthenticator:
         self._reader = reader
         self._clock = clock
         self._usage = usage
+        self._read_claims: dict[int, tuple[Mapping[str, Any], rules.BoundToken, UserInfo]] = {}
 
     async def authenticate_token(self, token: str, audiences: Sequence[str]) -> TokenResult | None:
-        issuer = issuer_of(token)
+        claims = self._signatures.remembered(token)
+        issuer = issuer_of(token) if claims is None else claims.get("iss")
         if issuer not in self._issuers and issuer != LEGACY_ISSUER:
             return None
-        claims = self._signatures.verify(token)
+        claims = claims or self._signatures.verify(token)
         if claims is None:
             raise Unauthenticated("invalid signature of a service account token")
         wanted = tuple(audiences) or self._api_audiences
@@ -62,7 +66,7 @@ class ServiceAccountAuthenticator:
         audiences = rules.audiences_of(claims) or self._api_audiences
         matching = rules.matching_audiences(audiences, wanted)
         rules.check_times(claims, now_s)
-        token = rules.BoundToken.read(claims)
+        token, user = self._read(claims)
         rules.check_account(
             await self._get("serviceaccounts", token.namespace, token.account.name), token, now_s
         )
@@ -75,7 +79,21 @@ class ServiceAccountAuthenticator:
         elif token.node is not None:  # beside a pod the node is told, not checked: it may go first
             node = await self._get("nodes", "", token.node.name)
             rules.check_bound_object("node", node, token.node, now_s)
-        return TokenResult(token.user(), matching)
+        return TokenResult(user, matching)
+
+    def _read(self, claims: Mapping[str, Any]) -> tuple[rules.BoundToken, UserInfo]:
+        """Read a bound token once: `TokenSignatures` gives the very same claims for it again."""
+        known = self._read_claims.get(id(claims))
+        if known is None:
+            if len(self._read_claims) >= _MAX_READ_TOKENS:
+                self._read_claims.clear()
+            token = rules.BoundToken.read(claims)
+            known = self._read_claims[id(claims)] = (
+                claims,
+                token,
+                token.user(),
+            )  # kept, so that the ID is too
+        return known[1], known[2]
 
     async def _legacy(self, text: str, claims: Mapping[str, Any], wanted: Sequence[str]) -> TokenResult:
         token = rules.LegacyToken.read(claims)

@@ -41,17 +41,21 @@ class TokenSignatures:
 
     def verify(self, token: str) -> Mapping[str, Any] | None:
         """The claims of the token if one of the keys signed it, else None."""
-        digest = hashlib.sha256(token.encode()).digest()
-        known = self._good.get(digest)
-        if known is not None:
-            self._good.move_to_end(digest)
+        if (known := self.remembered(token)) is not None:
             return known
         claims = self._verify(token)
         if claims is not None:
-            self._good[digest] = claims
+            self._good[_digest(token)] = claims
             if len(self._good) > self._max_remembered:
                 self._good.popitem(last=False)
         return claims
+
+    def remembered(self, token: str) -> Mapping[str, Any] | None:
+        """Return the claims of a token that has been verified before."""
+        known = self._good.get(digest := _digest(token))
+        if known is not None:
+            self._good.move_to_end(digest)
+        return known
 
     def _verify(self, token: str) -> Mapping[str, Any] | None:
         wanted = _header(token).get("kid")
@@ -78,6 +82,10 @@ def issuer_of(token: str) -> str | None:
         return None
     issuer = claims.get("iss") if isinstance(claims, dict) else None
     return issuer if isinstance(issuer, str) else None
+
+
+def _digest(token: str) -> bytes:
+    return hashlib.sha256(token.encode()).digest()
 
 
 def _header(token: str) -> Mapping[str, Any]:
