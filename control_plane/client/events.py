@@ -53,6 +53,7 @@ class EventRecorder:
         self, client: Client, component: str, host: str = "", busy: Callable[[], bool] | None = None
     ) -> None:
         self._client = client
+        self._writer = client.without_answers()
         self._is_busy = busy or self._has_much_under_way
         self._source = {"component": component, **({"host": host} if host else {})}
         self._component = component
@@ -184,12 +185,12 @@ class EventRecorder:
         namespace = event["metadata"]["namespace"]
         if patch is not None:
             try:
-                await self._client.patch(EVENTS, event["metadata"]["name"], patch, namespace)
+                await self._writer.patch(EVENTS, event["metadata"]["name"], patch, namespace)
                 return
             except StatusError as error:
                 if not is_not_found(error):  # it has outlived its time: it is rewritten
                     raise
-        await self._client.create(EVENTS, event, namespace)
+        await self._writer.create(EVENTS, event, namespace)
 
 
 def reference(obj: Obj) -> Obj:
