@@ -83,3 +83,40 @@ def test_the_log_is_forgotten_and_its_files_removed_a_piece_at_a_time() -> None:
     for _ in compaction.removing():
         files.append(len(a.disk.list(Path("/A/member/wal"))))
     assert [before - after for before, after in pairwise(files)] == [1] * (files[0] - 1)
+
+
+@pytest.mark.parametrize(
+    ("held_kib", "state_kib", "written_kib", "shrinks"),
+    [
+        pytest.param(513, 0, 255, True, id="a quiet log"),
+        pytest.param(512, 0, 255, False, id="too little to free"),
+        pytest.param(513, 0, 256, False, id="a busy log"),
+        pytest.param(1001, 4000, 0, True, id="more than a quarter of the state"),
+        pytest.param(1000, 4000, 0, False, id="a much larger state"),
+    ],
+)
+def test_a_quiet_member_frees_its_log(held_kib: int, state_kib: int, written_kib: int, shrinks: bool) -> None:
+    made = compaction(MIB, 300_001)
+    made.shrink_if_quiet(0)
+    made._log.entries = [(bytes(1024), 0, 0)] * held_kib
+    made._log.appended_bytes += written_kib * 1024
+    made.shrink_if_quiet(state_kib * 1024)
+    assert made.due(2) == shrinks
+
+
+@pytest.mark.parametrize(
+    ("entry_bytes", "is_quiet", "kept"),
+    [(10, False, 5000), (8192, False, 4096), (8193, False, 4095), (64, True, 1024)],
+)
+def test_what_is_kept_for_slow_followers(entry_bytes: int, is_quiet: bool, kept: int) -> None:
+    """5,000 entries, within half of the WAL between two snapshots; of a quiet log, 64 KiB."""
+    made = compaction(MIB, 0)
+    made.snapshot_index, made._shrinks, made._config.catch_up_entries = 9000, is_quiet, 5000
+    made._log = log = SimpleNamespace(base_index=1, replaced=[], entry_bytes=lambda _: entry_bytes)
+    log.compact, log.wal = (
+        lambda index: setattr(log, "base_index", index),
+        SimpleNamespace(detach=lambda _: []),
+    )
+    for _ in made.forgetting():
+        pass
+    assert 9000 - log.base_index == kept
