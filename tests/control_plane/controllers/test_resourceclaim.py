@@ -327,3 +327,13 @@ def _check(world: World) -> None:
         for who in plan.reserved_for(each):
             assert who["name"] in pods
             assert not plan.is_done(pods[who["name"]])
+
+
+async def test_a_claim_that_was_deleted_is_made_again(world: World) -> None:
+    world.api.create(RESOURCE_CLAIM_TEMPLATES, TEMPLATE)
+    world.api.create(PODS, pod("p", FROM_TEMPLATE))
+    await world.turn()
+    (name,) = world.claims()
+    world.api.delete(RESOURCE_CLAIMS, name, "default")
+    await world.turn()
+    assert len(world.claims()) == 1
