@@ -97,7 +97,7 @@ def _slice_ports(ports: Sequence[Mapping[str, Any]]) -> str:
     """Numbers where they are set, else the names."""
     if not ports:
         return UNSET
-    shown = [str(port["port"]) if port.get("port") is not None else "*" for port in ports]
+    shown = [str(port["port"]) if port.get("port") is not None else port.get("name") or "*" for port in ports]
     return first_few(shown, len(shown), _SHOWN)
 
 

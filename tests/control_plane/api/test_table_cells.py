@@ -90,8 +90,8 @@ NETWORKING = {
     """,
     "endpointslices.discovery.k8s.io": """
         => | <unset> | <unset> | 5m
-        ports: [{port: 80}, {}], endpoints: [{addresses: [a, b, c, d]}, {addresses: [e, f, g]}]
-            => | 80,* | a,b,c + 4 more... | 5m
+        ports: [{name: a, port: 80}, {name: b}, {}], endpoints: [{addresses: [a, b, c, d]}, {addresses: [e, f, g]}]
+            => | 80,b,* | a,b,c + 4 more... | 5m
     """,
     "ingresses.networking.k8s.io": """
         => <none> | * | | 80 | 5m
