@@ -11,6 +11,7 @@ from control_plane.api.body import BodyError, parse_json, parse_yaml
 from control_plane.api.decode import DecodeError, decode, strict_error
 from control_plane.api.schema import Node
 from tests.control_plane.api import samples
+from tests.tables import outcome
 
 
 def node(group: str, version: str, kind: str) -> Node:
@@ -302,3 +303,28 @@ def test_custom_schemas_give_the_same_nodes() -> None:
     items = root.child("spec").child("items")  # type: ignore[union-attr]
     assert items is not None
     assert items.list_map_keys == ("key",)
+
+
+@pytest.mark.parametrize(("field", "bits"), [("priority", 32), ("activeDeadlineSeconds", 64), ("port", 32)])
+def test_the_ends_of_an_integers_range(field: str, bits: int) -> None:
+    def fits(number: int) -> bool:
+        probed = {"containers": [{"livenessProbe": {"tcpSocket": {"port": number}}}]}
+        spec = {"unknown": 1, **(probed if field == "port" else {field: number})}
+        return not isinstance(outcome(DecodeError, decode, node("", "v1", "Pod"), {"spec": spec}), str)
+
+    end = 2 ** (bits - 1)
+    assert [fits(each) for each in (-end - 1, -end, end - 1, end, end + 1)] == [
+        False,
+        True,
+        True,
+        False,
+        False,
+    ]
+
+
+@pytest.mark.parametrize(
+    ("text", "at"), [("YWJjZA", 4), ("YWJjZGVmZ", 8), ("YWJjZGVmZ2hpams", 12), ("YWJjZ!==", 5)]
+)
+def test_where_base64_goes_wrong(text: str, at: int) -> None:
+    with pytest.raises(DecodeError, match=f"illegal base64 data at input byte {at}$"):
+        decode(node("", "v1", "Secret"), {"data": {"a": text}})

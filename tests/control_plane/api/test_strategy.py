@@ -305,3 +305,21 @@ def test_events_convert_both_ways() -> None:
     assert new["note"] == "m"
     assert new["deprecatedCount"] == 2
     assert convert(new, "v1") == core
+
+
+def test_a_write_of_the_status_neither_adds_nor_removes_a_spec() -> None:
+    found, old = stored("deployments.apps", samples.workload())
+    new = {"metadata": deepcopy(old["metadata"]), "other": 1, "status": {"replicas": 1}}
+    strategy_for(found).prepare_for_status_update(new, old)
+    assert (new["spec"], "other" in new) == (old["spec"], False)
+
+
+def test_a_new_template_of_a_daemon_set_raises_both_generations() -> None:
+    found, old = stored("daemonsets.apps", samples.workload())
+    generations = []
+    for spec in ({"template": {}}, {"template": {}}, None, {"template": {"spec": {}}}):
+        new = {"metadata": deepcopy(old["metadata"]), **({"spec": spec} if spec else {})}
+        strategy_for(found).prepare_for_update(new, old)
+        old, metadata = new, new["metadata"]
+        generations.append((metadata["generation"], *metadata["annotations"].values()))
+    assert generations == [(2, "2"), (2, "2"), (3, "3"), (4, "4")]
