@@ -14,11 +14,12 @@ from node.agent.errors import VolumeError
 from node.agent.pod_spec import Obj
 from node.agent.references import Ref
 from node.agent.tokens import Token
-from node.agent.volumes import atomic_writer
+from node.agent.volumes import atomic_writer, subpath
 from node.agent.volumes.interface import Services
 from node.agent.volumes.manager import VolumeManager
 from node.agent.volumes.payload import File
 from tests.node.agent.conftest import make_pod
+from tests.tables import outcome
 
 CONFIG = {"metadata": {"name": "settings"}, "data": {"a": "1", "b": "2"}, "binaryData": {"c": "Aw=="}}
 SECRET = {"metadata": {"name": "keys"}, "data": {"password": "c2VjcmV0"}}
@@ -327,3 +328,11 @@ async def test_a_sub_path_is_found_and_made_where_the_sandbox_has_the_volume(
     (made,) = cluster.manager.mounts(pod, pod["spec"]["containers"][0], {}, {volume: memory})
     assert (made.container_path, made.host_path) == ("/etc/app", str(volume / "a/b"))
     assert stat.S_IMODE((memory / "a/b").stat().st_mode) == 0o1777
+
+
+@pytest.mark.parametrize(("links", "is_followed"), [(40, True), (41, False)])
+def test_a_sub_path_follows_forty_links(tmp_path: Path, links: int, is_followed: bool) -> None:
+    for number in range(links):
+        (tmp_path / str(number)).symlink_to(str(number + 1))
+    found = outcome(VolumeError, subpath._without_links, tmp_path, tmp_path, "0")
+    assert found == (Path("40") if is_followed else "subPath '0' is outside of its volume")
