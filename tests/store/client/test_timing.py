@@ -158,3 +158,23 @@ async def test_a_call_on_a_channel_is_overdue_then_slow_then_lost() -> None:
     note("overdue")
     assert await awaited(OutcomeUnknown, overdue.value.answer) == "http://a: no answer in time"
     assert (happened, channel.retired) == ([("overdue", 0.2), ("slow", 0.5), ("aborted", 3)], True)
+
+
+async def test_the_time_of_a_brief_write_follows_its_answers(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(overload, "slowdown", lambda: 3.0)
+    store, limits_s = Store(SILENT, SILENT), []
+    for script in (SILENT, (1.5, "a"), (0, "a"), (0, "a")):
+        store.scripts, store.began_s, store.attempts = (script, script), now_s(), []
+        await store.call("brief")
+        limits_s.append(store.attempts[0][2])
+    assert limits_s == [1, 2, 4.5, 3.38]
+
+
+@pytest.mark.parametrize(("slowdown", "timeout_s"), [(1, 7), (1.5, 10.5)])
+async def test_one_silent_member_raises_the_timeout_only_by_the_machines_load(
+    monkeypatch: pytest.MonkeyPatch, slowdown: float, timeout_s: float
+) -> None:
+    monkeypatch.setattr(overload, "slowdown", lambda: slowdown)
+    store = Store(SILENT, SILENT)
+    await store.call("brief")
+    assert store.failover.timeout_s == timeout_s
