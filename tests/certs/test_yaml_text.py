@@ -167,3 +167,20 @@ def test_settings_are_as_they_were_typed() -> None:
 def test_settings_that_are_not_guessed(raw: bytes, complaint: str) -> None:
     with pytest.raises(yaml.YAMLError, match=complaint):
         load_settings(raw)
+
+
+@pytest.mark.parametrize(("opening", "closing"), [("[", "]"), ("{a: ", "}")], ids=["lists", "mappings"])
+def test_250_levels_are_read(opening: str, closing: str) -> None:
+    assert load(f"{opening * 250}1{closing * 250}")
+    with pytest.raises(yaml.YAMLError, match="exceeded max depth"):
+        load(f"{opening * 251}1{closing * 251}")
+
+
+def test_aliases_may_expand_to_400_000_nodes() -> None:
+    def document(before: int) -> str:
+        """An anchor of 1,000 nodes with 398 aliases, in a list that begins with so many scalars."""
+        return f"[{'1, ' * before}&a [{'1, ' * 999}], {'*a, ' * 398}]"
+
+    assert len(load(document(999))) == 999 + 399
+    with pytest.raises(yaml.YAMLError, match="excessive aliasing"):
+        load(document(1000))

@@ -55,3 +55,10 @@ async def test_requests_and_failures_are_counted() -> None:
     with pytest.raises(Unavailable):
         await measured("update", KEY, fails())
     assert [each.values[LABELS] for each in counted] == [before[0] + 2, before[1] + 1]
+
+
+async def test_the_time_of_a_request_is_observed(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(metrics.STORE_DURATIONS, "values", {})
+    monkeypatch.setattr("control_plane.apiserver.storage.measuring.perf_counter", iter([1.5, 4.0]).__next__)
+    await measured("update", KEY, sent())
+    assert metrics.STORE_DURATIONS.values[LABELS].total == 2.5
