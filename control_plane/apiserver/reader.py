@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from typing import Any
 
 from control_plane.api import errors, field_order, meta
 from control_plane.api.registry import Registry, Resource
-from control_plane.apiserver import patch_schema
+from control_plane.apiserver import patch_schema, selection
 from control_plane.apiserver.patch.apply import track
 from control_plane.apiserver.storage import keys
 from control_plane.apiserver.storage.objects import Changed, Objects
@@ -35,6 +35,11 @@ class CacheReader:
 
     def list(self, group: str, resource: str, namespace: str = "") -> Sequence[Object]:
         return self._feed.cache(group, resource).objects(namespace and keys.item_prefix(namespace))
+
+    def pods_on(self, node: str, namespace: str) -> Iterable[Object]:
+        cache, fields_of = self._feed.cache("", "pods"), selection.fields_of(self._resource("", "pods"))
+        entries = cache.entries_on(node, fields_of, namespace and keys.item_prefix(namespace), "")
+        return filter(None, (cache.object(item) for item, _ in entries))
 
     async def get_live(self, group: str, resource: str, namespace: str, name: str) -> Object | None:
         """Read an object from the store, past the cache. Raises StoreError."""

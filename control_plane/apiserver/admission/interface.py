@@ -6,7 +6,7 @@ The chain calls every plugin's `mutate` in order, then the object is validated, 
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Any, Protocol
@@ -61,6 +61,9 @@ class Reader(Protocol):
     def get(self, group: str, resource: str, namespace: str, name: str) -> Object | None: ...
 
     def list(self, group: str, resource: str, namespace: str = "") -> Sequence[Object]: ...
+
+    def pods_on(self, node: str, namespace: str) -> Iterable[Object]:
+        """Look up the pods of a namespace that are bound to a node."""
 
     async def get_live(self, group: str, resource: str, namespace: str, name: str) -> Object | None: ...
 

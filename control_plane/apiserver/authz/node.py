@@ -2,7 +2,7 @@
 
 Whose node it is comes from the user name `system:node:<name>` in group `system:nodes`. For secrets, config
 maps, claims, volumes and tokens the question is whether a pod on that node refers to the object; it is
-answered from the pods of the object's namespace as the watch cache has them, with no graph to keep. The rest
+answered from that node's pods, which the watch cache looks up, with no graph to keep. The rest
 is the fixed rules of `system:node`. Admission (NodeRestriction) checks what only the object tells.
 """
 
@@ -169,8 +169,7 @@ class NodeAuthorizer:
 
     def _pod_refers(self, node: str, namespace: str, resource: str, name: str) -> bool:
         return any(
-            _on_node(pod, node) and pod_references.refers(pod, resource, name)
-            for pod in self._reader.list("", "pods", namespace)
+            pod_references.refers(pod, resource, name) for pod in self._reader.pods_on(node, namespace)
         )
 
     def _volume_related(self, node: str, name: str) -> bool:

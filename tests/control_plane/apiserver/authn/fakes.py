@@ -37,6 +37,11 @@ class FakeReader:
             return [o for o in found if o["metadata"].get("namespace") == namespace]
         return self._lists.setdefault((group, resource), tuple(found))
 
+    def pods_on(self, node: str, namespace: str) -> Iterable[Object]:
+        return [
+            each for each in self.list("", "pods", namespace) if each.get("spec", {}).get("nodeName") == node
+        ]
+
     async def catch_up(self) -> None:
         for resource, found in self.late:
             self.add(resource, found)
