@@ -7,11 +7,12 @@ takes the group over with its APIService, as with any other aggregated group.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from typing import Any
 
 from control_plane.api import errors, meta, selectors
 from control_plane.api.registry import Resource
+from control_plane.apiserver import selection
 from control_plane.apiserver.core import Context
 from control_plane.apiserver.handlers import respond
 from control_plane.apiserver.messages import Response
@@ -50,7 +51,7 @@ def handler(resource: Resource) -> Handler | None:
 
 
 async def _nodes(ctx: Context) -> Response:
-    nodes = _selected(ctx, ctx.core.feed.cache("", "nodes").objects(keys.item_prefix("")))
+    nodes = _selected(ctx, "nodes")
     if ctx.info.name and not nodes:
         raise errors.not_found(GROUP, "nodes", ctx.info.name)
     usages = await _usages(ctx, nodes)
@@ -63,12 +64,13 @@ async def _nodes(ctx: Context) -> Response:
 
 
 async def _pods(ctx: Context) -> Response:
-    pods = _selected(ctx, ctx.core.feed.cache("", "pods").objects(keys.item_prefix(ctx.info.namespace)))
+    pods = _selected(ctx, "pods")
     if ctx.info.name and not pods:
         raise errors.not_found(GROUP, "pods", ctx.info.name)
     names = {meta.nested(pod, "spec", "nodeName", default="") for pod in pods}
-    nodes = ctx.core.feed.cache("", "nodes").objects(keys.item_prefix(""))
-    usages = await _usages(ctx, [node for node in nodes if meta.name_of(node) in names])
+    usages = await _usages(
+        ctx, list(filter(None, map(ctx.core.feed.cache("", "nodes").object, sorted(names))))
+    )
     found = {(pod.namespace, pod.name): (pod, usage) for usage in usages.values() for pod in usage.pods}
     offset_s = _wall_offset_s(ctx)
     shown = [
@@ -79,19 +81,25 @@ async def _pods(ctx: Context) -> Response:
     return _answer(ctx, shown)
 
 
-def _selected(ctx: Context, objects: Iterable[Object]) -> list[Object]:
-    if ctx.info.verb == "get":
-        return [each for each in objects if meta.name_of(each) == ctx.info.name]
+def _selected(ctx: Context, plural: str) -> list[Object]:
+    """Decode only the objects that the request means: each autoscaler asks for its few pods four times a minute."""
+    cache, resource = ctx.core.feed.cache("", plural), ctx.core.registry.find("", plural)
+    if ctx.info.verb == "get" or resource is None:
+        return list(filter(None, [cache.object(keys.item(ctx.info.namespace, ctx.info.name))]))
     try:
         labels = selectors.parse_labels(ctx.request.first("labelSelector"))
         fields = selectors.parse_fields(ctx.request.first("fieldSelector"))
     except selectors.SelectorError as error:
         raise errors.bad_request(str(error)) from error
+    fields_of = selection.fields_of(ctx.core.registry.storage(resource))
+    entries = cache.entries(keys.item_prefix(ctx.info.namespace))
+    labelled = (
+        cache.object(item) for item, entry in entries if labels.matches(entry.selectable(fields_of)[0])
+    )
     return [
         each
-        for each in objects
-        if labels.matches(meta.labels(each))
-        and fields.matches(
+        for each in filter(None, labelled)
+        if fields.matches(
             {"metadata.name": meta.name_of(each), "metadata.namespace": meta.namespace_of(each)}
         )
     ]
@@ -99,9 +107,7 @@ def _selected(ctx: Context, objects: Iterable[Object]) -> list[Object]:
 
 async def _usages(ctx: Context, nodes: list[Object]) -> dict[str, NodeUsage]:
     core = ctx.core
-    core.usages.keep(
-        {meta.name_of(each) for each in core.feed.cache("", "nodes").objects(keys.item_prefix(""))}
-    )
+    core.usages.keep(core.feed.cache("", "nodes"))
     return await core.usages.of(nodes, core.kubelet)
 
 

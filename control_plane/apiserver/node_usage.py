@@ -8,7 +8,7 @@ metrics-server does). A node that does not answer, or is known not to, is left o
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping, Sequence
+from collections.abc import Container, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -111,9 +111,9 @@ class NodeUsages:
         found = await asyncio.gather(*(self._of_one(node, kubelet) for node in nodes))
         return {name: each for name, each in zip(names, found, strict=True) if each is not None}
 
-    def keep(self, names: set[str]) -> None:
+    def keep(self, names: Container[str]) -> None:
         """Forget nodes that are gone."""
-        for gone in self._known.keys() - names:
+        for gone in [name for name in self._known if name not in names]:
             del self._known[gone]
 
     async def _of_one(self, node: Object, kubelet: KubeletClient) -> NodeUsage | None:
