@@ -64,6 +64,7 @@ class ResourceCache:
         self._decoded: dict[str, tuple[int, Object]] = {}
         self._decoded_bytes = 0
         self._all: tuple[int, tuple[Object, ...]] | None = None
+        self._all_was_read = False
         self._messages = Messages()
         self._most_entries = 0
 
@@ -123,17 +124,16 @@ class ResourceCache:
         return self._messages.of(item, raw, entry is not None and entry.raw is raw)
 
     def objects(self, prefix: str = "") -> tuple[Object, ...]:
-        """Shared objects in key order. Without a prefix the same tuple is returned until something changes,
-        unless there is too much of it to keep."""
+        """Shared objects in key order. Without a prefix the same tuple is returned until something changes; a
+        large one only as long as somebody asks for it between two calls of `tidy`."""
         if not self._entries:
             return ()
         if prefix:
             return tuple(obj for item, _ in self.entries(prefix) if (obj := self.object(item)) is not None)
         if self._all is None or self._all[0] != self.changed_at:
             found = tuple(obj for item in self._entries if (obj := self.object(item)) is not None)
-            if len(self._decoded) < len(found):
-                return found
             self._all = (self.changed_at, found)
+        self._all_was_read = True
         return self._all[1]
 
     # --- watching
@@ -202,6 +202,9 @@ class ResourceCache:
         self._forget_old()
         self.topics.expect_only(self._waiters.by_topic)
         self.last_batch = (None, 0, b"")
+        if self._all is not None and len(self._all[1]) > len(self._decoded) and not self._all_was_read:
+            self._all = None
+        self._all_was_read = False
         if len(self._entries) < self._most_entries // 4:  # a dict never shrinks
             self._entries, self._most_entries = SortedDict(self._entries), 0
             self._messages, self._decoded, self._decoded_bytes, self._all = Messages(), {}, 0, None

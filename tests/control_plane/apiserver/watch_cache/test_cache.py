@@ -139,3 +139,18 @@ async def test_a_cache_at_rest_forgets_its_history_too() -> None:
     now[0] += module.HISTORY_MAX_AGE_S
     cache.tidy()
     assert cache.floor == 1000 - module.HISTORY_MIN_CHANGES
+
+
+def test_a_list_too_large_to_keep_stays_the_same_while_it_is_asked_for(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """RBAC tells by the tuple's identity whether it has to index all bindings again."""
+    monkeypatch.setattr(module, "DECODED_MAX_BYTES", 1)
+    cache = filled("a", "b")
+    listed = cache.objects()
+    for _ in range(2):
+        cache.tidy()
+        assert cache.objects() is listed
+    cache.tidy()
+    cache.tidy()
+    assert cache.objects() is not listed
