@@ -19,10 +19,10 @@ from bench.cluster.load import cpu
 from certs.kubeconfig import KubeConfig
 from cluster import control
 from cluster.bench import loads, objects, targets
-from cluster.bench.connection import LOST, Failed
+from cluster.bench.connection import LOST, Failed, Server
 from cluster.bench.generator import Load
 from cluster.bench.http1 import HttpClient
-from cluster.bench.loads import api_stream
+from cluster.bench.loads import api, api_stream
 from cluster.bench.loads.watching import Watcher, Watchers
 from cluster.bench.namespace import Namespace
 from cluster.bench.plan import CONFIG_MAP, JSON, Step
@@ -98,6 +98,23 @@ class Target:
             yield
         finally:
             await watchers.close()
+
+
+async def measure_cheap_watch(target: Target, seconds: float) -> Result:
+    """Measure one writer beside watchers that only search each line for its time stamp, so that the server is the
+    limit."""
+    step = of_config_maps("api-watch", watchers=WATCHERS)
+    load = api.Watch(target.namespace, step, _search_lines)
+    load.numbers = target.numbers
+    return await generator.measure(load, step, seconds)
+
+
+async def _search_lines(server: Server, path: str, object_bytes: int, watcher: Watcher) -> None:
+    async with api_stream.opened(server, f"{path}&resourceVersion={watcher.position}") as stream:
+        watcher.is_open()
+        async for line in stream:
+            watcher.saw(line)
+    raise Failed(LOST)
 
 
 async def _measure(target: Target) -> dict[str, Any]:

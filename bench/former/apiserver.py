@@ -12,12 +12,13 @@ from typing import Any
 import uvloop
 
 from bench import generator
-from bench.apiserver.load import Target, of_config_maps
+from bench.apiserver.load import Target, measure_cheap_watch, of_config_maps
 from bench.former import code, kubernetes
 from bench.former.code import Code
 from bench.former.turns import Figures, compare
 from bench.generator import step
 from cluster.bench.plan import JSON, PROTOBUF, TABLE, Step
+from cluster.bench.result import Result
 from cluster.home import Home
 
 ROUNDS = 3
@@ -61,7 +62,7 @@ def _one_member(codes: dict[str, Code], in_turns: Compare) -> dict[str, Figures]
         targets = {name: Target(home) for name, home in homes.items()}
         for name, each in ROWS.items():
             figures |= in_turns(targets, partial(_requests, name, each))
-        return figures
+        return figures | in_turns(targets, _cheap_watch)
 
 
 def _lists(homes: dict[str, Home], in_turns: Compare) -> dict[str, Figures]:
@@ -94,9 +95,17 @@ def _three_members(version: Code) -> Figures:
 
 
 def _requests(name: str, of: Step, target: Target) -> Figures:
-    found = uvloop.run(target.measure(of, DURATION_S))
+    return _figures(name, uvloop.run(target.measure(of, DURATION_S)))
+
+
+def _cheap_watch(target: Target) -> Figures:
+    found = uvloop.run(measure_cheap_watch(target, DURATION_S))
+    return _figures("ConfigMap events, 100 watchers with cheap readers", found)
+
+
+def _figures(name: str, found: Result) -> Figures:
     assert not found.errors, f"{name}: {found.errors}"
     figures = {f"{name} (per s)": found.per_s, f"{name} (p99, ms)": found.latency_ms["p99"]}
     return figures | (
-        {f"{name} (generator's share of a core)": found.generator_cpu_share} if of.watchers else {}
+        {f"{name} (generator's share of a core)": found.generator_cpu_share} if found.step.watchers else {}
     )

@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable, Coroutine
 from functools import partial
 from time import monotonic
+from typing import Any
 
 import orjson
 
 from cluster.bench import objects, plan
-from cluster.bench.connection import REQUEST_TIMEOUT_S
+from cluster.bench.connection import REQUEST_TIMEOUT_S, Server
 from cluster.bench.generator import Load
 from cluster.bench.http1 import JSON, HttpClient
 from cluster.bench.loads import api_stream
-from cluster.bench.loads.watching import Watchers
+from cluster.bench.loads.watching import Watcher, Watchers
 from cluster.bench.namespace import Namespace
 from cluster.bench.objects import Template
 from cluster.bench.plan import Step
@@ -26,6 +28,8 @@ ACCEPT = {
 STRATEGIC_MERGE, APPLY = "application/strategic-merge-patch+json", "application/apply-patch+yaml"
 LIST_TIMEOUT_S = 60.0
 STORED_PER_SENT = 4  # defaults and managed fields double an object, and its deletion may write it again
+
+_Reader = Callable[[Server, str, int, Watcher], Coroutine[Any, Any, None]]
 
 
 class ApiLoad(Load[HttpClient]):
@@ -124,9 +128,11 @@ class Watch(Create):
     unit = "events"
     counts_itself = True
 
-    def __init__(self, namespace: Namespace, step: Step) -> None:
+    def __init__(self, namespace: Namespace, step: Step, follow: _Reader | None = None) -> None:
         super().__init__(namespace, step)
-        follow = api_stream.follow_protobuf if step.encoding == plan.PROTOBUF else api_stream.follow_json
+        follow = follow or (
+            api_stream.follow_protobuf if step.encoding == plan.PROTOBUF else api_stream.follow_json
+        )
         path = f"{self._collection}?watch=true"
         self._watchers = Watchers(self, partial(follow, namespace.server, path, self._object_bytes))
 
