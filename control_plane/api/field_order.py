@@ -42,20 +42,21 @@ def _entry_in_order(entry: Any) -> Any:
 
 def _reordered(given: bytes) -> bytes | None:
     """Return the set's JSON in order; None if it is."""
-    wanted = orjson.dumps(_sorted(orjson.loads(given)))
+    wanted = orjson.dumps(in_order(orjson.loads(given)))
     return None if wanted == given else wanted
 
 
 _remembered = lru_cache(maxsize=REMEMBERED_SETS)(_reordered)
 
 
-def _sorted(tree: Any) -> Any:
+def in_order(tree: Any) -> Any:
+    """Return a set with its keys in order."""
     if not tree or not isinstance(tree, dict):
         return tree
     keys = sorted(tree)
     if not keys[-1].startswith("f:"):  # names of fields, which most are, sort as texts
         keys.sort(key=_rank)
-    return {key: _sorted(below) if (below := tree[key]) else below for key in keys}
+    return {key: in_order(below) if (below := tree[key]) else below for key in keys}
 
 
 def _rank(key: str) -> tuple[int, Any]:

@@ -27,6 +27,7 @@ from control_plane.api.validation.registry import (
     problems,
     spec_of,
 )
+from control_plane.api.validation.replicas import OncePerTemplate
 from control_plane.api.validation.stop_signals import stop_signals
 
 _RESTART_POLICIES = ("Always", "OnFailure", "Never")
@@ -43,7 +44,7 @@ def pod(obj: Object) -> Errors:
     spec, meta = spec_of(obj), obj.get("metadata") or {}
     annotations = meta.get("annotations") or {}
     yield from pod_annotations.meanings("metadata.annotations", annotations, spec)
-    yield from pod_spec("spec", spec)
+    yield from _spec_of_replica("spec", spec)
     yield from containers.only_in_pods("spec", spec)
     yield from volumes.only_in_pods("spec.volumes", spec, meta.get("name", ""))
     if pod_annotations.MIRROR in annotations and spec.get("resourceClaims"):
@@ -114,6 +115,9 @@ def pod_spec(path: str, spec: Mapping[str, Any]) -> Errors:
         yield from one_of(f"{path}.preemptionPolicy", policy, _PREEMPTION)
     if overhead := spec.get("overhead"):
         yield from resources.requirements(f"{path}.overhead", {"limits": overhead})
+
+
+_spec_of_replica = OncePerTemplate(pod_spec)
 
 
 def _names(path: str, spec: Mapping[str, Any]) -> Errors:

@@ -9,9 +9,12 @@ subresource is ignored.
 from __future__ import annotations
 
 from collections.abc import Mapping
+from functools import lru_cache
 from typing import Any
 
-from control_plane.api import meta
+import orjson
+
+from control_plane.api import field_order, meta
 from control_plane.api.schema import Node
 from control_plane.apiserver.patch.apply import trees
 from control_plane.apiserver.patch.apply.trees import Tree
@@ -26,6 +29,7 @@ Changes = Mapping[str, Change]  # by version
 APPLY, UPDATE = "Apply", "Update"
 MAX_UPDATE_MANAGERS = 10  # kube-apiserver's limit; the oldest are merged, those of each version into one
 ANCIENT = "ancient-changes"
+_MAX_SPECS, _MAX_SPEC_BYTES = 64, 16 * 1024
 
 UNMANAGED_METADATA = frozenset(
     {
@@ -59,7 +63,7 @@ def track_create(
     metadata = new["metadata"]
     sent = metadata.pop("managedFields", None)
     try:
-        owned = fields_of({key: value for key, value in new.items() if key != reset}, node)
+        owned = _fields_of_new({key: value for key, value in new.items() if key != reset}, node)
     except (MalformedPatch, RecursionError):
         return  # a list that breaks its own rules is for validation to refuse
     entries = _disowned(sent, owned, {}) if _is_list_of_entries(sent) else []
@@ -67,6 +71,23 @@ def track_create(
         entries.append(_entry((manager, UPDATE, new["apiVersion"], subresource), owned, now))
     if entries:
         metadata["managedFields"] = in_places(entries)
+
+
+def _fields_of_new(obj: Object, node: Node | None) -> Tree:
+    """Replicas share the set of their spec, which is most of a pod. `obj` is a copy, and loses its spec."""
+    if (
+        obj.get("kind") != "Pod"
+        or len(spec := orjson.dumps(obj.get("spec"))) > _MAX_SPEC_BYTES
+        or "spec" not in obj
+    ):
+        return fields_of(obj, node)
+    del obj["spec"]
+    return dict(sorted((field_order.in_order(fields_of(obj, node)) | _fields_of_spec(spec, node)).items()))
+
+
+@lru_cache(maxsize=_MAX_SPECS)
+def _fields_of_spec(spec: bytes, node: Node | None) -> Tree:
+    return field_order.in_order(trees.created({"spec": orjson.loads(spec)}, node))
 
 
 async def track(

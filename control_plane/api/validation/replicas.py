@@ -1,0 +1,47 @@
+"""Checks of a pod's spec that need not be repeated for the next replica of its template.
+
+Replicas have the same spec, except for the random name of their token's volume. Only a spec without findings is
+remembered, so every finding is worded for the spec at hand.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from typing import Any, Generic, TypeVar
+
+import orjson
+
+T = TypeVar("T")
+Spec = Mapping[str, Any]
+
+_MAX_SPECS = 64
+_MAX_SPEC_BYTES = 16 * 1024
+_TOKEN_VOLUME = re.compile(rb'"kube-api-access-[a-z0-9]{5}"')
+
+
+class OncePerTemplate(Generic[T]):
+    """`check` may depend on nothing but the spec; the path only goes into its findings."""
+
+    def __init__(self, check: Callable[[str, Spec], Iterable[T]]) -> None:
+        self._check = check
+        self._passed: set[bytes] = set()
+
+    def __call__(self, path: str, spec: Spec) -> Iterator[T]:
+        if (key := _template_of(spec)) in self._passed:
+            return
+        findings = list(self._check(path, spec))
+        if not findings and len(key) <= _MAX_SPEC_BYTES:
+            if len(self._passed) >= _MAX_SPECS:
+                self._passed.clear()
+            self._passed.add(key)
+        yield from findings
+
+
+def _template_of(spec: Spec) -> bytes:
+    """Return the JSON, with a byte that no JSON has in place of that name, unless something else begins like it."""
+    whole = orjson.dumps(spec)
+    if not (name := _TOKEN_VOLUME.search(whole)):
+        return whole
+    renamed = whole.replace(name[0], b"\0")
+    return whole if b"kube-api-access-" in renamed else renamed
