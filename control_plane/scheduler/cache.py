@@ -46,6 +46,7 @@ class Cache:
         self._images: dict[str, int] = {}
         self._terms: SelectorTable[str] = SelectorTable()  # the UIDs of the pods that have them
         self._topologies: dict[str, Mapping[str, int]] = {}
+        self._label_values: dict[str, Mapping[str, str]] = {}
         self._counters = Counters(self._labels_of, self._pods)
 
     # ---- what cycles read
@@ -82,8 +83,13 @@ class Cache:
         """The values of this label, and how many nodes have each."""
         values = self._topologies.get(key)
         if values is None:
-            found = (node.labels[key] for node in self.all() if key in node.labels)
-            values = self._topologies[key] = Tally(found)
+            values = self._topologies[key] = Tally(self.label_values(key).values())
+        return values
+
+    def label_values(self, key: str) -> Mapping[str, str]:
+        values = self._label_values.get(key)
+        if values is None:
+            values = self._label_values[key] = {n.name: n.labels[key] for n in self.all() if key in n.labels}
         return values
 
     def matching(self, namespace: str, selector: LabelSelector, terminating: bool = False) -> Counter:
@@ -210,6 +216,7 @@ class Cache:
     def _labels_changed(self) -> None:
         self._counters.forget_totals()
         self._topologies.clear()
+        self._label_values.clear()
 
     def _reorder(self) -> None:
         self._order_stale = True

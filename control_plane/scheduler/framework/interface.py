@@ -80,6 +80,9 @@ class Nodes(Protocol):
     def topology(self, key: str) -> Mapping[str, int]:
         """The values that nodes have for this label, and how many nodes have each."""
 
+    def label_values(self, key: str) -> Mapping[str, str]:
+        """Return the value of this label by the name of each node that has it."""
+
     def matching(self, namespace: str, selector: LabelSelector, terminating: bool = False) -> PodCounts:
         """Pods of the namespace that match, on request with those being deleted; kept up to date, so that
         asking again is cheap."""

@@ -14,9 +14,10 @@ taints) makes its cycle look at all nodes.
 
 from __future__ import annotations
 
+import itertools
 import math
 import operator
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -42,6 +43,7 @@ REASON = unschedulable("node(s) didn't match pod topology spread constraints")
 REASON_LABEL = unresolvable("node(s) didn't match pod topology spread constraints (missing required label)")
 HARD, SOFT = "DoNotSchedule", "ScheduleAnyway"
 HONOR = "Honor"
+_NAME = operator.attrgetter("name")
 SYSTEM_DEFAULTS: tuple[Obj, ...] = (
     {"maxSkew": 3, "topologyKey": HOSTNAME, "whenUnsatisfiable": SOFT},
     {"maxSkew": 5, "topologyKey": ZONE, "whenUnsatisfiable": SOFT},
@@ -197,8 +199,9 @@ class PodTopologySpread(PreFilterPlugin, FilterPlugin, ScorePlugin):
                 size = 0
             else:
                 data.counts.append(self._by_value(pod, constraint, constraints, need_all_labels))
-                key = constraint.topology_key
-                size = len({node.labels.get(key, "") for node in nodes if node.name not in data.ignored})
+                names = itertools.filterfalse(data.ignored.__contains__, map(_NAME, nodes))
+                values = self.handle.nodes.label_values(constraint.topology_key)
+                size = len(set(map(values.get, names, itertools.repeat(""))))
             data.weights.append(math.log(size + 2))
         state[f"{self.name}/score"] = data
         return None
@@ -209,24 +212,32 @@ class PodTopologySpread(PreFilterPlugin, FilterPlugin, ScorePlugin):
 
     def score_all(self, state: CycleState, pod: PodInfo, nodes: Sequence[NodeInfo]) -> list[int]:
         data: _Scoring = state[f"{self.name}/score"]
-        totals = [0.5] * len(nodes)  # rounded half up at the end
+        totals, names = [0.5] * len(nodes), list(map(_NAME, nodes))  # rounded half up at the end
         for constraint, counts, weight in zip(data.constraints, data.counts, data.weights, strict=True):
-            key, more = constraint.topology_key, constraint.max_skew - 1
-            count, known = counts.get, len(self.handle.nodes.topology(key))
-            if not known:
-                continue
-            if key == HOSTNAME and known == len(self.handle.nodes.all()):  # no node's labels need to be read
-                terms = [count(n.name, 0) * weight + more for n in nodes]
-            elif key == HOSTNAME:
-                terms = [count(n.name, 0) * weight + more if key in n.labels else 0.0 for n in nodes]
-            else:
-                values = [n.labels.get(key) for n in nodes]
-                terms = [0.0 if v is None else count(v, 0) * weight + more for v in values]
-            totals = list(map(operator.add, totals, terms))
+            totals = list(map(operator.add, totals, self._terms(constraint, counts, weight, names)))
         scores = list(map(math.floor, totals))
         if data.ignored:
             return [0 if n.name in data.ignored else s for n, s in zip(nodes, scores, strict=True)]
         return scores
+
+    def _terms(
+        self, constraint: Constraint, counts: Mapping[str, int], weight: float, names: list[str]
+    ) -> Iterable[float]:
+        """Look up what a constraint adds for each node. There are hundreds of nodes, and few values with pods."""
+        key, more = constraint.topology_key, constraint.max_skew - 1
+        values = self.handle.nodes.label_values(key)
+        if key != HOSTNAME:
+            terms: dict[str | None, float] = {
+                each: counts.get(each, 0) * weight + more
+                for each in set(map(values.get, names))
+                if each is not None
+            }
+            return map(terms.get, map(values.get, names), itertools.repeat(0.0))
+        if len(values) < len(self.handle.nodes.all()) or len(counts) > len(names):
+            return [counts.get(name, 0) * weight + more if name in values else 0.0 for name in names]
+        return map(
+            {name: count * weight + more for name, count in counts.items()}.get, names, itertools.repeat(more)
+        )
 
     def normalize(
         self, state: CycleState, pod: PodInfo, nodes: Sequence[NodeInfo], scores: list[int]
