@@ -34,6 +34,7 @@ class Controller(ABC):
         self.context = context
         client = context.client_for(self.account)
         self.client = client.named(f"{client.user_agent}/{self.name}")  # manages fields as the program
+        self.writer = self.client.without_answers()
         self.record = context.recorder(self.client, self.source or f"{self.name}-controller")
         self.queue: WorkQueue[str] = WorkQueue(
             context.client.clock, max_delay_s=RETRY_LIMIT_S, name=self.name

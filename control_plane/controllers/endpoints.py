@@ -126,11 +126,11 @@ class EndpointsController(ServiceFollower):
         if current is None:
             await self._create(wanted)
         else:
-            await self.client.update(ENDPOINTS, wanted)
+            await self.writer.update(ENDPOINTS, wanted)
 
     async def _create(self, wanted: Object) -> None:
         try:
-            await self.client.create(ENDPOINTS, wanted)
+            await self.writer.create(ENDPOINTS, wanted)
         except StatusError as error:
             if is_already_exists(error):
                 raise

@@ -68,7 +68,7 @@ class PodControl:
         """Delete a pod, and record an event on its owner. Raises StatusError."""
         name, namespace, uid = meta.name_of(pod), meta.namespace_of(pod), meta.uid_of(pod)
         try:
-            await self._controller.client.delete(PODS, name, namespace, uid=uid)
+            await self._controller.writer.delete(PODS, name, namespace, uid=uid)
         except StatusError as error:
             if is_not_found(error):
                 return

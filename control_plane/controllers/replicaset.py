@@ -153,7 +153,7 @@ class ReplicaController(Controller):
     async def _update_status(self, owner: Object, wanted: dict[str, Any]) -> None:
         if wanted == (owner.get("status") or {}):
             return
-        await self.client.update(self.gvr, {**owner, "status": wanted}, "status")
+        await self.writer.update(self.gvr, {**owner, "status": wanted}, "status")
 
     def _orphan_seen(self, pod: Object) -> None:
         """A pod without a controller may be adopted by any owner whose selector it matches."""

@@ -256,7 +256,7 @@ class DeploymentController(Controller):
 
     async def _write_status(self, deployment: Object, wanted: dict[str, Any]) -> None:
         with missing_is_fine():
-            await self.client.update(DEPLOYMENTS, {**deployment, "status": wanted}, "status")
+            await self.writer.update(DEPLOYMENTS, {**deployment, "status": wanted}, "status")
 
     async def _copy_revision(self, rollout: Rollout) -> None:
         """The deployment carries the revision of its new set, as `kubectl rollout` reads it. Written through the
