@@ -138,6 +138,11 @@ class ClusterLoad:
                     gone.count = self._pods - sum(left.values())
                     await asyncio.sleep(DELETION_POLL_S / max(len(left), 1) ** 0.5)
 
+    async def _count_pods(self) -> int:
+        """Controllers may be busy creating the pods of a large load for minutes before they report any as ready."""
+        with HttpClient(self._server, timeout_s=TIMEOUT_S) as client:
+            return sum([await namespace.count(client, "pod") for namespace in self.namespaces])
+
     def _pods_in(self, namespace: int) -> int:
         return min(shape.NAMESPACE_PODS, self._pods - namespace * shape.NAMESPACE_PODS)
 
@@ -155,7 +160,7 @@ class ClusterLoad:
         probing = (probes.write(config_map), probes.list(self.namespaces[0].collection("deployment")))
         tasks = [asyncio.ensure_future(each) for each in (*works, *probing)]
         try:
-            most, moved_s = 0, monotonic()
+            most, existing, moved_s = 0, 0, monotonic()
             while not (ends_with.done() if ends_with else done.count >= pods or self._stop.is_set()):
                 self.doing = f"{done.count:,} of {pods:,} pods" if pods else "starting single pods"
                 await asyncio.sleep(POLL_S)
@@ -164,7 +169,10 @@ class ClusterLoad:
                 if done.count > most or ends_with:
                     most, moved_s = done.count, monotonic()
                 elif monotonic() - moved_s > STALL_S:
-                    raise Failed(f"it has stood at {self.doing} for {STALL_S:.0f} s")
+                    before, existing = existing, await self._count_pods()
+                    if existing == before:
+                        raise Failed(f"it has stood at {self.doing} for {STALL_S:.0f} s")
+                    moved_s = monotonic()
             probes.mark(done.count, is_last=True)
         finally:
             await cancel(*tasks)
