@@ -13,6 +13,7 @@ from collections.abc import Callable, Coroutine
 from typing import Any
 
 from store.component import logs
+from store.raft.codec import SESSIONS_VERSION
 from store.raft.interface import StateMachine, Stopped
 from store.raft.replica import Replica
 from store.raft.snapshot import SnapshotStore
@@ -74,7 +75,8 @@ class Background:
         loop = asyncio.get_running_loop()
         meta = self._replica.snapshot_meta()
         view = self._machine.snapshot()
-        writer = await loop.run_in_executor(None, self._snapshots.write, meta)
+        may_compress = self._replica.greeter.version() >= SESSIONS_VERSION
+        writer = await loop.run_in_executor(None, self._snapshots.write, meta, may_compress)
         try:
             began, written = loop.time(), 0
             for chunk in view.chunks():

@@ -4,6 +4,9 @@
     frame    = length:u32 crc32:u32 data          (length > 0)
     end      = 0:u32 crc32:u32                    (of all data together)
 
+In version 2, the data of each frame is compressed with zstd. It is written only once the state is large: three
+members on one disk would otherwise write gigabytes at the same time, and delay every sync of their logs.
+
 A file with the final name is complete: it was synced before it was renamed, and the directory after. A file aside
 (`.tmp`, `.part`) belongs to the process that began it and is removed at the next start; there is one writer, no
 forked child, so two cannot share one (stock defect B5). The newest file is kept, the older ones go, but for those
@@ -17,15 +20,18 @@ import zlib
 from collections import Counter
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 import msgpack
+import zstandard
 
 from store.raft.disk import Disk, File, Reader
 from store.raft.errors import Corrupted
 from store.raft.membership import Membership
 
-VERSION = 1
+VERSION, _COMPRESSED_VERSION = 1, 2
+_COMPRESS_ABOVE_BYTES = 16 * 1024 * 1024
 MAGIC = b"BALSASNP"
 SUFFIX = ".snap"
 WRITING_SUFFIX = ".tmp"
@@ -67,6 +73,7 @@ class SnapshotStore:
             if name.endswith((WRITING_SUFFIX, RECEIVING_SUFFIX)):
                 disk.remove(directory / name)
         self._size_bytes = 0
+        self._plain_bytes: dict[Path, int] = {}  # of the snapshots that were written or read
         self._readers: Counter[Path] = Counter()
         newest = self.latest()
         if newest is not None:
@@ -79,14 +86,21 @@ class SnapshotStore:
 
     @property
     def size_bytes(self) -> int:
-        """The size of the newest snapshot; 0 without one."""
+        """The size of the newest snapshot without compression; 0 without one."""
         return self._size_bytes
 
     def path(self, index: int, term: int) -> Path:
         return self._directory / f"{term:016x}-{index:016x}{SUFFIX}"
 
-    def write(self, meta: SnapshotMeta) -> SnapshotWriter:
-        return SnapshotWriter(self._disk, self.path(meta.index, meta.term), meta)
+    def write(self, meta: SnapshotMeta, may_compress: bool = False) -> SnapshotWriter:
+        """`may_compress`: every member reads version 2."""
+        path = self.path(meta.index, meta.term)
+        compresses = may_compress and self._size_bytes > _COMPRESS_ABOVE_BYTES
+        return SnapshotWriter(self._disk, path, meta, partial(self._measured, path) if compresses else None)
+
+    def _measured(self, path: Path, plain_bytes: int) -> None:
+        self._plain_bytes[path] = plain_bytes
+        self._size_bytes = max(self._size_bytes, plain_bytes)
 
     def receive(self, index: int, term: int) -> IncomingSnapshot:
         return IncomingSnapshot(self._disk, self.path(index, term))
@@ -114,8 +128,8 @@ class SnapshotStore:
         """The state's pieces, each checked before it is handed out. Raises Corrupted."""
         reader = self._disk.reader(path)
         try:
-            _, offset = _read_header(path, reader)
-            whole = 0
+            _, offset, version = _read_header(path, reader)
+            whole = plain_bytes = 0
             while True:
                 length, crc = _FRAME.unpack(_exactly(path, reader, offset, _FRAME.size))
                 if length == 0:
@@ -126,6 +140,9 @@ class SnapshotStore:
                 if zlib.crc32(data) != crc:
                     raise Corrupted(path, offset, "a piece does not match its checksum")
                 whole = zlib.crc32(data, whole)
+                if version == _COMPRESSED_VERSION:
+                    data = _decompressed(path, offset, data)
+                    self._measured(path, plain_bytes := plain_bytes + len(data))
                 offset += _FRAME.size + length
                 yield data
             if whole != crc:
@@ -139,7 +156,8 @@ class SnapshotStore:
     def pruning(self, keep: Path) -> Iterator[None]:
         """`keep` is the newest: remove every other that nobody reads, a part at each `next`. May run in a
         thread."""
-        self._size_bytes = self._disk.size(keep)
+        self._size_bytes = self._plain_bytes.get(keep) or self._disk.size(keep)
+        self._plain_bytes = {keep: self._size_bytes}
         for name in self._disk.list(self._directory):
             path = self._directory / name
             if name.endswith(SUFFIX) and name != keep.name and path not in self._readers:
@@ -173,20 +191,27 @@ class _KnownReader:
 class SnapshotWriter:
     """Writes one snapshot a piece at a time. Its calls may run in a thread, one after another."""
 
-    def __init__(self, disk: Disk, path: Path, meta: SnapshotMeta) -> None:
+    def __init__(
+        self, disk: Disk, path: Path, meta: SnapshotMeta, compressed: Callable[[int], None] | None = None
+    ) -> None:
+        """With `compressed` it writes version 2, and tells that function the plain size at the end."""
         self._disk = disk
         self.path = path
         self._aside = path.with_suffix(WRITING_SUFFIX)
-        self._crc = 0
+        self._compressed = compressed
+        self._crc = self._plain_bytes = 0
         self._unsynced_bytes = 0
         self._file = disk.create(self._aside)
-        packed = meta.pack()
-        self._file.write(_HEADER.pack(MAGIC, VERSION, 0, len(packed), zlib.crc32(packed)) + packed)
+        packed, version = meta.pack(), _COMPRESSED_VERSION if compressed else VERSION
+        self._file.write(_HEADER.pack(MAGIC, version, 0, len(packed), zlib.crc32(packed)) + packed)
 
     def write(self, data: bytes) -> None:
         """Add a piece. Syncs now and then, so that no sync has much to do."""
         if not data:
             return
+        if self._compressed:
+            self._plain_bytes += len(data)
+            data = zstandard.compress(data, level=1)
         assert len(data) <= MAX_FRAME_BYTES, f"a piece of {len(data)} bytes"
         self._file.write(_FRAME.pack(len(data), zlib.crc32(data)))
         self._file.write(data)
@@ -200,6 +225,8 @@ class SnapshotWriter:
         """The file has its final name, durably, when this returns."""
         self._file.write(_FRAME.pack(0, self._crc))
         _publish(self._disk, self._file, self._aside, self.path)
+        if self._compressed:
+            self._compressed(self._plain_bytes)
 
     def abort(self) -> None:
         self._file.close()
@@ -249,21 +276,33 @@ def _index_of(name: str) -> int:
     return int(name.removesuffix(SUFFIX).split("-")[1], 16)
 
 
-def _read_header(path: Path, reader: Reader) -> tuple[SnapshotMeta, int]:
+def _read_header(path: Path, reader: Reader) -> tuple[SnapshotMeta, int, int]:
+    """Return what it says, where it ends, and the version of the file."""
     magic, version, _, length, crc = _HEADER.unpack(_exactly(path, reader, 0, _HEADER.size))
     if magic != MAGIC:
         raise Corrupted(path, 0, "not a snapshot")
-    if version != VERSION:
-        raise Corrupted(path, 0, f"written by version {version} of the format; this is version {VERSION}")
+    if version not in (VERSION, _COMPRESSED_VERSION):
+        raise Corrupted(
+            path, 0, f"written by version {version} of the format; this is version {_COMPRESSED_VERSION}"
+        )
     if length > MAX_META_BYTES:
         raise Corrupted(path, 0, f"a head of {length} bytes")
     packed = _exactly(path, reader, _HEADER.size, length)
     if zlib.crc32(packed) != crc:
         raise Corrupted(path, _HEADER.size, "the head does not match its checksum")
     try:
-        return SnapshotMeta.unpack(packed), _HEADER.size + length
+        return SnapshotMeta.unpack(packed), _HEADER.size + length, version
     except (ValueError, TypeError, msgpack.UnpackException) as error:  # an empty head's checksum is 0
         raise Corrupted(path, _HEADER.size, "the head cannot be read") from error
+
+
+def _decompressed(path: Path, offset: int, data: bytes) -> bytes:
+    try:
+        if 0 < zstandard.frame_content_size(data) <= MAX_FRAME_BYTES:
+            return zstandard.decompress(data)
+    except zstandard.ZstdError as error:
+        raise Corrupted(path, offset, "a piece cannot be decompressed") from error
+    raise Corrupted(path, offset, "a piece has no size, or too large a one")
 
 
 def _exactly(path: Path, reader: Reader, offset: int, size: int) -> bytes:
