@@ -43,6 +43,10 @@ DRIVERS = {  # name: module or module:function, and what it measures
         "6,000 pods in Deployments on 200 simulated nodes, beside Kubernetes and etcd from the PATH",
     ),
     "cluster-growth": ("bench.cluster.whole:run_growth", "CPU time for a pod among 3,000 and among 30,000"),
+    "cluster-largest": (
+        "bench.cluster.whole:run_largest",
+        "150,000 pods on 5,000 simulated nodes, and a killed leader among them; BENCH_PODS changes the size",
+    ),
     "definitions": ("bench.cluster.definitions", "what many CustomResourceDefinitions cost"),
     "journal": ("bench.cluster.journal", "what the journal costs, and how quickly `balsa at` answers"),
     "kit": ("bench.cluster.kit", "the time that the test kit adds to a test"),

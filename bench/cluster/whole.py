@@ -1,30 +1,44 @@
 """`balsa bench cluster-load` on a default cluster of Balsa and on Kubernetes, both with Balsa's simulated nodes.
 
 Kubernetes has one etcd and one process of each kind, with the limits of its clients lifted. Memory and CPU time are
-of all processes of either side, the simulated nodes included, and without the load generator. Relists are
+of all processes of either side, the simulated nodes included, and without the load generator. Signs of overload are
 counted for Balsa only, from its logs.
 """
 
 from __future__ import annotations
 
 import asyncio
+import os
 import sys
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
+from typing import Any
 
 import uvloop
 
+from bench.failover import table
+from bench.failover.balsa import Balsa
 from bench.former import kubernetes
 from bench.former.code import Code, alone
 from cluster.bench import owner, plan, targets
 from cluster.bench.cluster_load.phases import ClusterLoad
-from cluster.bench.namespace import Namespace
+from cluster.bench.connection import Server
+from cluster.bench.namespace import Namespace, pages
 from cluster.components import hollow_node
 from cluster.home import Home
 from cluster.state import spec_file
 
 NODES, PODS, PODS_PER_NODE = 200, 6000, 30
+LARGEST_PODS = int(os.environ.get("BENCH_PODS", 150_000))
+LARGEST_QUOTA = f"--flag=store=--quota-backend-bytes={8 * 2**30}"  # as etcd is given for such clusters
+KILL = "kill the store's leader"
 REST_S = 10.0
+OF_OVERLOAD = {  # since the start, as the logs have them
+    "relists": "listing again",
+    "late leases": "lease not renewed in time",
+    "lost leases": "lease lost",
+    "elections, the first included": "standing for election",
+}
 LIFTED = ("--kube-api-qps=5000", "--kube-api-burst=5000")
 
 Figures = dict[str, dict[str, float]]
@@ -49,6 +63,17 @@ def run_growth() -> dict[str, Figures]:
             with _balsa(code, pods // PODS_PER_NODE) as cluster:
                 found[name] = _measure(cluster, pods, (plan.CREATE, plan.REST))
     return {**found, "large / small": _ratios(found["large"], found["small"])}
+
+
+def run_largest() -> dict[str, Any]:
+    """Fill the cluster, then kill the store's leader under clients that never send a request twice."""
+    with alone() as versions:
+        [code] = versions.values()
+        with _balsa(code, LARGEST_PODS // PODS_PER_NODE, LARGEST_QUOTA) as cluster:
+            found = _measure(cluster, LARGEST_PODS, (plan.CREATE, plan.REST))
+            faults = Balsa(cluster[0])
+            rows = asyncio.run(table.measure(faults.api, {}, {KILL: faults.faults()[KILL]}, 1))
+    return {**found, KILL: rows[KILL].figures()}
 
 
 def _ratios(ours: Figures, theirs: Figures) -> Figures:
@@ -80,9 +105,8 @@ def _measure(cluster: Cluster, pods: int, phases: Sequence[str]) -> Figures:
                     ),
                     "memory_mib": sum(each.memory_bytes for each in result.processes) >> 20,
                     "failed": result.failed,
-                    "relists": sum(
-                        each.read_text().count("listing again") for each in home.root.glob("logs/*.log")
-                    ),
+                    **{name: _logged(home, line) for name, line in OF_OVERLOAD.items()},
+                    "nodes that turned NotReady": await _count_not_ready(namespace.server),
                     "restarted": sum(each.restarted for each in result.processes),
                     **{f"p99_ms of {each.name}": each.p99_ms for each in result.objectives},
                 }
@@ -96,10 +120,19 @@ def _measure(cluster: Cluster, pods: int, phases: Sequence[str]) -> Figures:
     return uvloop.run(measure())
 
 
+async def _count_not_ready(server: Server) -> int:
+    events = "/api/v1/namespaces/default/events?fieldSelector=reason%3DNodeNotReady"
+    return sum([len(page["items"] or ()) async for page in pages(server, events)])
+
+
+def _logged(home: Home, line: str) -> int:
+    return sum(each.read_text().count(line) for each in home.root.glob("logs/*.log"))
+
+
 @contextmanager
-def _balsa(code: Code, nodes: int) -> Iterator[Cluster]:
+def _balsa(code: Code, nodes: int, *flags: str) -> Iterator[Cluster]:
     with code.home() as home:
-        code.balsa(home, "up", f"--hollow-nodes={nodes}")
+        code.balsa(home, "up", f"--hollow-nodes={nodes}", *flags)
         yield home, lambda: code.pids(home)
 
 
