@@ -17,6 +17,7 @@ from sortedcontainers import SortedDict
 
 from control_plane.apiserver.watch_cache.entry import Change, Entry, FieldsOf, Normal, NormalizedEntry
 from control_plane.apiserver.watch_cache.messages import Messages
+from control_plane.apiserver.watch_cache.packing import Packer
 from control_plane.apiserver.watch_cache.topics import Topics
 from control_plane.apiserver.watch_cache.waiters import EVERYTHING, Waiters
 
@@ -66,6 +67,7 @@ class ResourceCache:
         self._all: tuple[int, tuple[Object, ...]] | None = None
         self._all_was_read = False
         self._messages = Messages()
+        self._packer = Packer()
         self._most_entries = 0
 
     # --- reading
@@ -73,7 +75,7 @@ class ResourceCache:
     def __len__(self) -> int:
         return len(self._entries)
 
-    def __contains__(self, item: str) -> bool:
+    def __contains__(self, item: Any) -> bool:
         return item in self._entries
 
     def get(self, item: str) -> Entry | None:
@@ -190,6 +192,8 @@ class ResourceCache:
             self._waiters.changed(self.topics.of_change(change), self.end)
         self._history.append(change)
         self._history_bytes += change.size_bytes()
+        if previous is not None:
+            self._packer.replaced(item, previous)
         if len(self._history) > HISTORY_MAX_CHANGES or self._history_bytes > HISTORY_MAX_BYTES:
             self._trim()
 
@@ -200,6 +204,8 @@ class ResourceCache:
     def tidy(self) -> None:
         """Call now and then: free what a cache that has come to rest still holds."""
         self._forget_old()
+        if len(self._history) <= HISTORY_MIN_CHANGES:
+            self._packer = Packer()
         self.topics.expect_only(self._waiters.by_topic)
         self.last_batch = (None, 0, b"")
         if self._all is not None and len(self._all[1]) > len(self._decoded) and not self._all_was_read:

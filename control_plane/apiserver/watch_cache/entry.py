@@ -22,7 +22,8 @@ ADDED, MODIFIED, DELETED = "ADDED", "MODIFIED", "DELETED"
 
 
 class Entry:
-    __slots__ = ("_selectable", "raw", "revision")
+    __slots__ = ("_packed", "_selectable", "raw", "revision")
+    _packed: tuple[bytes, Callable[[bytes], bytes]]
 
     def __init__(self, raw: bytes, revision: int) -> None:
         self.raw = raw
@@ -44,6 +45,21 @@ class Entry:
             obj = shared(fields_of.read(self.raw)) if isinstance(fields_of, Fields) else self.object()
             self._selectable = (fields_of, obj["metadata"].get("labels") or {}, fields_of(obj))
         return self._selectable[1:]
+
+    def pack(self, packed: bytes, unpack: Callable[[bytes], bytes]) -> None:
+        """Hold the bytes compressed from now on. Two changes and any running list may refer to this entry, so it
+        changes in place; and by its class, so that `raw` stays a plain attribute of all other entries."""
+        del self.raw
+        self._packed, self._selectable, self.__class__ = (packed, unpack), None, _PackedEntry
+
+
+class _PackedEntry(Entry):
+    __slots__ = ()
+
+    @property
+    def raw(self) -> bytes:  # type: ignore[override]
+        packed, unpack = self._packed
+        return unpack(packed)
 
 
 class Normal:
@@ -100,7 +116,7 @@ class NormalizedEntry(Entry):
 class Change:
     """An event of the history: `entry` is the new state (None once deleted), `previous` the old one."""
 
-    __slots__ = ("_frames", "entry", "item", "previous", "revision")
+    __slots__ = ("_frames", "_size_bytes", "entry", "item", "previous", "revision")
 
     def __init__(self, item: str, revision: int, entry: Entry | None, previous: Entry | None) -> None:
         assert entry is not None or previous is not None
@@ -109,6 +125,7 @@ class Change:
         self.entry = entry
         self.previous = previous
         self._frames: dict[str, bytes] | None = None
+        self._size_bytes = 0
 
     @property
     def type(self) -> str:
@@ -140,8 +157,9 @@ class Change:
         return found
 
     def size_bytes(self) -> int:
-        """What keeping this change costs, roughly."""
-        return len((self.entry or self.previous).raw)  # type: ignore[union-attr]
+        """What keeping this change costs, roughly, before it is compressed."""
+        self._size_bytes = self._size_bytes or len((self.entry or self.previous).raw)  # type: ignore[union-attr]
+        return self._size_bytes
 
 
 def encode_frame(event_type: str, raw: bytes) -> bytes:

@@ -87,7 +87,8 @@ def _fields_of_new(obj: Object, node: Node | None) -> Tree:
 
 @lru_cache(maxsize=_MAX_SPECS)
 def _fields_of_spec(spec: bytes, node: Node | None) -> Tree:
-    return field_order.in_order(trees.created({"spec": orjson.loads(spec)}, node))
+    fields: Tree = field_order.in_order(trees.created({"spec": orjson.loads(spec)}, node))
+    return fields
 
 
 async def track(

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import tracemalloc
+import zlib
 
 import pytest
 
@@ -154,3 +156,18 @@ def test_a_list_too_large_to_keep_stays_the_same_while_it_is_asked_for(
     cache.tidy()
     cache.tidy()
     assert cache.objects() is not listed
+
+
+def test_earlier_states_are_compressed_and_read_as_they_were() -> None:
+    cache, sent = ResourceCache(), []
+    tracemalloc.start()
+    for revision in range(1, 601):
+        state = entry("a", revision, step=str(revision), padding="pod " * 4096)
+        sent.append(zlib.crc32(state.raw))
+        cache.apply("a", state, revision)
+    held_bytes = tracemalloc.get_traced_memory()[0]
+    tracemalloc.stop()
+    assert held_bytes < 600 * len(state.raw) / 4
+    history = cache.read(cache.position_after(0), 600)
+    assert [zlib.crc32(each.raw(MODIFIED)) for each in history] == sent
+    assert history[1].previous.selectable(lambda obj: {})[0]["step"] == "1"
