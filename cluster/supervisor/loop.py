@@ -50,6 +50,7 @@ STOP_GRACE_S = 10.0
 HOUSEKEEPING_S = 30.0
 LOG_SIZE_LIMIT_BYTES = 16 * 1024 * 1024
 _ERROR_DELAY_S = 0.5  # after a turn of the loop that has failed
+_STARTED_FIRST = ("store", "apiserver")
 _ALONE_PARTING = 0.25  # of the usual time, for a process whose clients have nobody else to go to
 
 log = logs.get("supervisor")
@@ -117,14 +118,20 @@ class Supervisor:
         run = self.facts.setdefault("run", decisions.session_of(os.getpid()))
         os.environ[decisions.SESSION_VARIABLE] = run
         self.facts.pop("code", None)
-        if not self.exec_:
-            fork.import_all(dict.fromkeys(each.process.component for each in self.children.values()))
-        for child in self.children.values():
+        # The store elects a leader and the API servers fill it while the rest is imported.
+        first = [each for each in self.children.values() if each.process.component in _STARTED_FIRST]
+        for wave in (first, [each for each in self.children.values() if each not in first]):
+            self._take_on(wave, is_upgrade)
+        self.facts["code"] = source.identify()
+
+    def _take_on(self, children: list[Child], is_upgrade: bool) -> None:
+        if children and not self.exec_:
+            fork.import_all(dict.fromkeys(each.process.component for each in children))
+        for child in children:
             if child.handles is not None:
                 self.selector.register(child.handles.pidfd, selectors.EVENT_READ)
             elif not is_upgrade:
                 self._start(child)
-        self.facts["code"] = source.identify()
 
     def _turn(self) -> None:
         self._checkpoint()
