@@ -112,8 +112,11 @@ async def measure_cheap_watch(target: Target, seconds: float) -> Result:
 async def _search_lines(server: Server, path: str, object_bytes: int, watcher: Watcher) -> None:
     async with api_stream.opened(server, f"{path}&resourceVersion={watcher.position}") as stream:
         watcher.is_open()
-        async for line in stream:
-            watcher.saw(line)
+        rest = b""
+        while piece := await stream.readany():
+            *lines, rest = (rest + piece).split(b"\n")
+            for line in lines:
+                watcher.saw(line)
     raise Failed(LOST)
 
 
