@@ -1,7 +1,7 @@
 """An answer as the messages of a WebSocket, for clients that cannot read a body as it comes (RFC 6455).
 
-Only what flows to the client is of use; what it sends is read for its end. The subprotocol says whether messages
-are binary or base64 in text.
+Only what flows to the client is of use; what it sends is read for pings and for its end. The subprotocol says
+whether messages are binary or base64 in text.
 """
 
 from __future__ import annotations
@@ -21,7 +21,9 @@ _GUID = b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11"
 _BASE64 = "base64.binary.k8s.io"
 _PROTOCOLS = ("", "binary.k8s.io", _BASE64)
 _BEARER_PREFIX = "base64url.bearer.authorization.k8s.io."
-_FINAL_TEXT, _FINAL_BINARY = 0x81, 0x82
+_FINAL_TEXT, _FINAL_BINARY, _FINAL_PONG = 0x81, 0x82, 0x8A
+_CLOSE, _PING = 8, 9
+_MAX_FRAME_BYTES = 64 * 1024  # of a client, which has nothing to say
 _CLOSED_WELL = b"\x88\x02\x03\xe8"  # 1000
 
 
@@ -31,10 +33,41 @@ def is_asked_for(request: Request) -> bool:
 
 def answer(request: Request, produce: Callable[[Write], Awaitable[None]]) -> Response:
     """Raises StatusError BadRequest for a handshake that is none."""
+    protocol = _chosen(request)
+    return _upgraded(request, protocol, produce, lambda piece: frame(piece, in_text=protocol == _BASE64))
+
+
+def answer_watch(request: Request, produce: Callable[[Write], Awaitable[None]], is_json: bool) -> Response:
+    """Send each event as one message: lines of JSON as text, and protobuf without the length before it. As in
+    Kubernetes, a single subprotocol is agreed to whatever its name. Raises StatusError BadRequest."""
+    offers = _offers(request)
+    if len(offers) > 1:
+        raise errors.bad_request(f"a watch takes one subprotocol at most: {' '.join(offers)}")
+    return _upgraded(request, "".join(offers), produce, _text_events if is_json else _binary_events)
+
+
+def _text_events(events: bytes) -> bytes:
+    return b"".join([_message(_FINAL_TEXT, line + b"\n") for line in events.split(b"\n")[:-1]])
+
+
+def _binary_events(events: bytes) -> bytes:
+    messages, start = [], 0
+    while start < len(events):
+        end = start + 4 + int.from_bytes(events[start : start + 4], "big")
+        messages.append(_message(_FINAL_BINARY, events[start + 4 : end]))
+        start = end
+    return b"".join(messages)
+
+
+def _upgraded(
+    request: Request,
+    protocol: str,
+    produce: Callable[[Write], Awaitable[None]],
+    framed: Callable[[bytes], bytes],
+) -> Response:
     key = request.headers.get("Sec-WebSocket-Key", "")
     if not key or request.headers.get("Sec-WebSocket-Version") != "13":
         raise errors.bad_request("not a WebSocket handshake")
-    protocol = _chosen(request)
     lines = ["HTTP/1.1 101 Switching Protocols", "Upgrade: websocket", "Connection: Upgrade"]
     lines.append(f"Sec-WebSocket-Accept: {_accept(key)}")
     if protocol:
@@ -45,7 +78,7 @@ def answer(request: Request, produce: Callable[[Write], Awaitable[None]]) -> Res
         await client.write(head)
 
         async def write(piece: bytes) -> None:
-            await client.write(frame(piece, in_text=protocol == _BASE64))
+            await client.write(framed(piece))
 
         async def send() -> None:
             await produce(write)
@@ -57,8 +90,11 @@ def answer(request: Request, produce: Callable[[Write], Awaitable[None]]) -> Res
 
 
 def frame(piece: bytes, in_text: bool) -> bytes:
-    content = b64encode(piece) if in_text else piece
-    size, first = len(content), _FINAL_TEXT if in_text else _FINAL_BINARY
+    return _message(_FINAL_TEXT, b64encode(piece)) if in_text else _message(_FINAL_BINARY, piece)
+
+
+def _message(first: int, content: bytes) -> bytes:
+    size = len(content)
     if size < 126:
         return bytes((first, size)) + content
     if size < 1 << 16:
@@ -66,9 +102,13 @@ def frame(piece: bytes, in_text: bool) -> bytes:
     return bytes((first, 127)) + size.to_bytes(8, "big") + content
 
 
-def _chosen(request: Request) -> str:
+def _offers(request: Request) -> list[str]:
     words = offered([request.headers.get(WEBSOCKET_PROTOCOL, "")])
-    offers = [each for each in words if not each.startswith(_BEARER_PREFIX)]
+    return [each for each in words if not each.startswith(_BEARER_PREFIX)]
+
+
+def _chosen(request: Request) -> str:
+    offers = _offers(request)
     known = [each for each in offers if each in _PROTOCOLS]
     if offers and not known:
         raise errors.bad_request(f"none of the subprotocols is known: {' '.join(offers)}")
@@ -80,5 +120,31 @@ def _accept(key: str) -> str:
 
 
 async def _ended(client: Duplex) -> None:
-    while await client.read():
-        pass
+    """Answer the client's pings and skip its messages, until it closes the WebSocket."""
+    received = b""
+    while piece := await client.read():
+        received += piece
+        while found := _next_frame(received):
+            opcode, content, received = found
+            if opcode == _CLOSE:
+                await client.write(_CLOSED_WELL)
+                return
+            if opcode == _PING:
+                await client.write(_message(_FINAL_PONG, content))
+        if len(received) > _MAX_FRAME_BYTES:
+            return
+
+
+def _next_frame(received: bytes) -> tuple[int, bytes, bytes] | None:
+    """Return the opcode and, if it is short, the content of a client's frame, and what follows it; None until it is
+    whole."""
+    if len(received) < 2:
+        return None
+    size = received[1] & 0x7F
+    start = 2 + {126: 2, 127: 8}.get(size, 0) + 4  # a client's frames are masked
+    mask = received[start - 4 : start]
+    end = start + (size if size < 126 else int.from_bytes(received[2 : start - 4], "big"))
+    if len(received) < end:
+        return None
+    content = bytes(each ^ mask[at % 4] for at, each in enumerate(received[start:end])) if size < 126 else b""
+    return received[0] & 0x0F, content, received[end:]

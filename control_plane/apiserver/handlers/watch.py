@@ -20,7 +20,7 @@ from typing import Any
 
 from control_plane.api import errors
 from control_plane.api.errors import StatusError
-from control_plane.apiserver import codecs, conversion, metrics, tables
+from control_plane.apiserver import codecs, conversion, metrics, tables, websocket
 from control_plane.apiserver.core import Context
 from control_plane.apiserver.handlers import respond
 from control_plane.apiserver.handlers.list import selection_of
@@ -30,7 +30,7 @@ from control_plane.apiserver.handlers.options import (
     list_options,
     parse_resource_version,
 )
-from control_plane.apiserver.messages import Response, Write
+from control_plane.apiserver.messages import JSON, Response, Stream, Write
 from control_plane.apiserver.negotiation import Target
 from control_plane.apiserver.selection import Selection
 from control_plane.apiserver.storage import codec
@@ -77,12 +77,18 @@ async def watch(ctx: Context) -> Response:
         start = await _start(ctx, options, version, chosen)
     except StatusError as error:
         failure = encoder.error(error)
-        return Response(200, content_type=encoder.content_type, stream=lambda write: write(failure))
+        return _streamed(ctx, encoder, lambda write: write(failure), {})
     interval_s = _preferred_interval_s(ctx)
     session = Session(ctx, options, chosen, encoder, start, interval_s or BOOKMARK_INTERVAL_S)
     headers = {"Preference-Applied": f"bookmarks={interval_s}"} if interval_s else {}
+    return _streamed(ctx, encoder, session.run, headers)
+
+
+def _streamed(ctx: Context, encoder: Encoder, stream: Stream, headers: dict[str, str]) -> Response:
+    if websocket.is_asked_for(ctx.request):
+        return websocket.answer_watch(ctx.request, stream, is_json=encoder.content_type == JSON)
     return Response(
-        200, content_type=encoder.content_type, headers=headers, stream=session.run, warnings=ctx.warnings
+        200, content_type=encoder.content_type, headers=headers, stream=stream, warnings=ctx.warnings
     )
 
 

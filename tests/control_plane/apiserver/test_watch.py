@@ -10,8 +10,10 @@ from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from typing import Any
 
+import aiohttp
 import pytest
 
+from cluster.bench.etcd import read_bytes
 from control_plane.api import protobuf
 from tests.control_plane.apiserver.harness import Harness
 
@@ -263,3 +265,32 @@ def test_many_watchers_see_every_change_once_and_in_order(api: Harness, path: st
         thread.join(20)
     expected = [("ADDED", f"c{index}") for index in range(changes)]
     assert all(mine == expected for mine in seen)
+
+
+@pytest.mark.parametrize("accept", ["application/json", protobuf.MEDIA_TYPE])
+async def test_a_watch_by_websocket_has_a_message_for_each_event(
+    api: Harness, namespace: str, accept: str
+) -> None:
+    path = f"/api/v1/namespaces/{namespace}/configmaps"
+    for name in ("a", "b"):
+        api.create(path, {"metadata": {"name": name}, "data": {"text": "two\nlines" * 20}})
+    async with (
+        aiohttp.ClientSession(headers={"Accept": accept}) as session,
+        session.ws_connect(
+            f"{api.server}{path}?watch=true", ssl=api.context(), protocols=["any"], autoping=False
+        ) as socket,
+    ):
+        messages = [await socket.receive(), await socket.receive()]
+        api.request("DELETE", f"{path}/a")
+        messages.append(await socket.receive())
+        assert socket.protocol == "any"
+        await socket.send_str("ignored" * 100)
+        await socket.ping(b"there?")
+        assert (await socket.receive())[:2] == (aiohttp.WSMsgType.PONG, b"there?")
+    assert socket.close_code == 1000
+    if accept == protobuf.MEDIA_TYPE:
+        assert {each.type for each in messages} == {aiohttp.WSMsgType.BINARY}
+        assert [read_bytes(each.data, 1) for each in messages] == [b"ADDED", b"ADDED", b"DELETED"]
+    else:
+        assert {each.type for each in messages} == {aiohttp.WSMsgType.TEXT}
+        assert [shown(each.json()) for each in messages] == [("ADDED", "a"), ("ADDED", "b"), ("DELETED", "a")]
