@@ -69,7 +69,8 @@ class ServiceResolver(AbstractResolver):
         """Nothing is kept."""
 
     def endpoint(self, namespace: str, name: str, port: int) -> tuple[str, int]:
-        """Address and port of one endpoint. Raises StatusError: NotFound, ServiceUnavailable."""
+        """Address and port of one endpoint, of the service's first family if possible: many servers listen on no
+        other. Raises StatusError: NotFound, ServiceUnavailable."""
         service = self._reader.get("", "services", namespace, name)
         if service is None:
             raise errors.not_found("", "service", name)
@@ -80,7 +81,11 @@ class ServiceResolver(AbstractResolver):
         if wanted is None:
             why = f"no service port {port} found for service {errors.quote(name)}"
             raise errors.service_unavailable(why)
-        found = ready_endpoints(self._slices(namespace, name), str(wanted.get("name") or ""))
+        slices, port_name = self._slices(namespace, name), str(wanted.get("name") or "")
+        of_first_family = [
+            each for each in slices if each.get("addressType") in (spec.get("ipFamilies") or ())[:1]
+        ]
+        found = ready_endpoints(of_first_family, port_name) or ready_endpoints(slices, port_name)
         if not found:
             raise errors.service_unavailable(f"no endpoints available for service {errors.quote(name)}")
         return self._random.choice(found)

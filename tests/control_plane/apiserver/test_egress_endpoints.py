@@ -80,3 +80,20 @@ def test_an_endpoint_is_ready_unless_it_says_otherwise() -> None:
         {"ports": [{"name": "a", "port": 1}, {"port": 2}, {"port": 3}], "endpoints": listed},
     ]
     assert ready_endpoints(slices, "") == [("127.0.0.2", 2), ("127.0.0.3", 2), ("127.0.0.5", 2)]
+
+
+@pytest.mark.parametrize(
+    ("families", "of_ipv4", "expected"),
+    [
+        (["IPv4", "IPv6"], ["127.0.0.2"], "127.0.0.2"),
+        (["IPv6", "IPv4"], ["127.0.0.2"], "::1"),
+        (["IPv4", "IPv6"], [], "::1"),
+    ],
+)
+def test_the_first_family_is_preferred(families: list[str], of_ipv4: list[str], expected: str) -> None:
+    slices = (
+        endpoints("hook", "::1") | {"addressType": "IPv6"},
+        endpoints("hook", *of_ipv4) | {"addressType": "IPv4"},
+    )
+    made = resolver({"ports": PORTS, "ipFamilies": families}, *slices)
+    assert {made.endpoint("team", "hook", 443)[0] for _ in range(40)} == {expected}
