@@ -39,6 +39,7 @@ async def create_object(ctx: Context, obj: Object, options: WriteOptions) -> Obj
         ctx, Operation.CREATE, obj, None, options.dry_run, _options_object(options), metadata.get("name", "")
     )
     await ctx.core.admission.mutate(request)
+    write.check_admitted_namespace(ctx, obj)
     field_order.put_in_order(obj)
     has_version = metadata.get("resourceVersion") not in (None, "", "0") and ctx.info.verb == "create"
     lifecycle.begin(obj, ctx.core.new_uid(), ctx.core.clock())

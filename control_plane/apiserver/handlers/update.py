@@ -78,6 +78,7 @@ async def plan(
     if is_whole:  # what admission and the strategy add is not the writer's
         await managers.record(ctx, new, old, options)
     await ctx.core.admission.mutate(request)
+    write.check_admitted_namespace(ctx, new)
     lifecycle.carry_over(new, old)
     rules.prepare_for_update(ctx, new, old)
     if not is_whole:  # only the strategy knows what a subresource lets through

@@ -74,6 +74,14 @@ def check_namespace(ctx: Context, obj: Object) -> None:
         )
 
 
+def check_admitted_namespace(ctx: Context, obj: Object) -> None:
+    """A webhook or a policy may have changed it. Raises StatusError BadRequest."""
+    if ctx.resource.namespaced:
+        check_namespace(ctx, obj)
+    else:
+        obj["metadata"].pop("namespace", None)
+
+
 def admission_request(
     ctx: Context,
     operation: Operation,

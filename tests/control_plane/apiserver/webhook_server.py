@@ -39,7 +39,10 @@ class _Handler(BaseHTTPRequestHandler):
         owner.paths.append(self.path)
         owner.headers.append(dict(self.headers))
         status, body = owner.respond(sent)
+        status, headers = owner.first_answers.pop(0) if owner.first_answers else (status, {})
         self.send_response(status)
+        for name, value in headers.items():
+            self.send_header(name, value)
         self.send_header("Content-Type", "application/json")
         self.send_header("Content-Length", str(len(body)))
         self.end_headers()
@@ -66,6 +69,7 @@ class WebhookServer:
         self.whole: Callable[[Object], tuple[int, bytes]] | None = (
             None  # instead of `answer`: status and body
         )
+        self.first_answers: list[tuple[int, dict[str, str]]] = []  # status and headers of the next answers
         self.documents: dict[str, Object | str] = {}  # what a GET of a path answers: an object, or text
         self.reviews: list[Object] = []
         self.paths: list[str] = []

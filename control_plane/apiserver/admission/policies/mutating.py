@@ -13,8 +13,10 @@ from typing import Any
 import orjson
 
 from control_plane import cel
-from control_plane.api.decode import DecodeError
+from control_plane.api import errors
+from control_plane.api.decode import DecodeError, decode
 from control_plane.api.errors import StatusError
+from control_plane.api.schema import lookup
 from control_plane.apiserver import patch_schema
 from control_plane.apiserver.admission import resource_rules
 from control_plane.apiserver.admission.interface import AdmissionRequest
@@ -24,6 +26,7 @@ from control_plane.apiserver.admission.policies.conditions import ConditionFaile
 from control_plane.apiserver.admission.policies.configuration import Binding, Policies, Policy
 from control_plane.apiserver.admission.policies.matching import Matcher, Misconfigured
 from control_plane.apiserver.admission.policies.patches import (
+    JSON_PATCH,
     BadMutation,
     Mutation,
     compile_mutation,
@@ -140,6 +143,8 @@ class MutatingAdmissionPolicy(Plugin):
         shown = values["object"]
         try:
             changed = patched(shown, mutation.patch_type, result, schema)
+            if mutation.patch_type == JSON_PATCH:
+                _refuse_unknown_fields(changed, view)
             await self._versions.put_back(deepcopy(changed), request, view)
         except DecodeError as error:
             raise BadMutation(str(error)) from error
@@ -165,3 +170,11 @@ def denial(request: AdmissionRequest, problems: list[str]) -> StatusError:
     error.reason = "Invalid"
     error.details = {**(error.details or {}), "causes": [{"message": each} for each in problems]}
     return error
+
+
+def _refuse_unknown_fields(obj: Object, view: View) -> None:
+    """Kubernetes decodes a built-in kind strictly after a JSON patch, whatever the policy's failurePolicy says.
+    Raises StatusError InternalError, DecodeError."""
+    is_custom = view.resource is not None and view.resource.custom
+    if not is_custom and (node := lookup(*view.gvk)) and (unknown := decode(node, deepcopy(obj)).unknown):
+        raise errors.internal(f"strict decoding error: {', '.join(unknown)}")

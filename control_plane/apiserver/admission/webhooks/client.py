@@ -12,9 +12,10 @@ import base64
 import binascii
 import os
 import posixpath
+import re
 import ssl
-from functools import lru_cache
-from urllib.parse import urlsplit
+from functools import lru_cache, partial
+from urllib.parse import urljoin, urlsplit
 
 import aiohttp
 import orjson
@@ -31,6 +32,9 @@ from store.component.answers import read_up_to
 MAX_ANSWER_SIZE_BYTES = 16 * 1024 * 1024
 MAX_ERROR_CHARS = 1024
 MAX_CONTEXTS = 256
+_MAX_REQUESTS = 10  # of redirects, and of retries after Retry-After, as in Go's clients
+_REDIRECTS = (307, 308)  # the others turn a POST into a GET
+_SECONDS = re.compile(r"[0-9]{1,9}")
 
 Object = dict[str, object]
 
@@ -73,11 +77,21 @@ class WebhookClient:
 
     async def _post(self, endpoint: Endpoint, url: str, body: bytes) -> bytes:
         context, session = _context(endpoint.ca_bundle), self._session(endpoint)
-        try:
-            return await _exchange(session, url, body, context)
-        except aiohttp.ServerDisconnectedError:
-            # A connection that was idle has been closed by the other side just as we used it.
-            return await _exchange(session, url, body, context)
+        redirects = retries = 0
+        while True:
+            response, answer = await _exchange(session, url, body, context)
+            wait = response.headers.get("Retry-After", "")
+            if response.status in _REDIRECTS and "Location" in response.headers:
+                if (redirects := redirects + 1) == _MAX_REQUESTS:
+                    raise Unreachable(f"stopped after {_MAX_REQUESTS} redirects")
+                url = _redirected(url, response.headers["Location"])
+            elif _may_pass(response.status) and _SECONDS.fullmatch(wait) and retries < _MAX_REQUESTS:
+                retries += 1
+                await asyncio.sleep(int(wait))
+            elif 200 <= response.status < 300:
+                return answer
+            else:
+                raise Unreachable(_meaning(response.status, answer))
 
     def _session(self, endpoint: Endpoint) -> aiohttp.ClientSession:
         if endpoint.service is not None:
@@ -98,15 +112,39 @@ def _session_on(connector: aiohttp.TCPConnector) -> aiohttp.ClientSession:
     )
 
 
-async def _exchange(session: aiohttp.ClientSession, url: str, body: bytes, context: ssl.SSLContext) -> bytes:
-    headers = outgoing()
-    async with session.post(url, data=body, headers=headers, ssl=context, allow_redirects=False) as response:
+async def _exchange(
+    session: aiohttp.ClientSession, url: str, body: bytes, context: ssl.SSLContext
+) -> tuple[aiohttp.ClientResponse, bytes]:
+    post = partial(session.post, url, data=body, headers=outgoing(), ssl=context, allow_redirects=False)
+    try:
+        response = await post()
+    except aiohttp.ServerDisconnectedError:
+        # A connection that was idle has been closed by the other side just as we used it.
+        response = await post()
+    async with response:
         answer = await read_up_to(response.content, MAX_ANSWER_SIZE_BYTES + 1)
     if len(answer) > MAX_ANSWER_SIZE_BYTES:
         raise Unreachable(f"the answer is longer than {MAX_ANSWER_SIZE_BYTES} bytes")
-    if not 200 <= response.status < 300:
-        raise Unreachable(_meaning(response.status, answer))
-    return answer
+    return response, answer
+
+
+def _may_pass(code: int) -> bool:
+    return code == 429 or code >= 500
+
+
+def _redirected(url: str, location: str) -> str:
+    """Follow a redirect only on the same server: a review may hold a Secret. Raises Unreachable."""
+    try:
+        before, after = urlsplit(url), urlsplit(target := urljoin(url, location))
+        if (after.scheme, after.hostname, after.port or 443) == (
+            "https",
+            before.hostname,
+            before.port or 443,
+        ):
+            return target
+    except ValueError:
+        pass
+    raise Unreachable(f"the redirect to {quote(location[:MAX_ERROR_CHARS])} leaves the webhook's server")
 
 
 def _meaning(code: int, body: bytes) -> str:

@@ -136,9 +136,12 @@ def _check(review: Object, response: Object, uid: str, mutating: bool) -> None:
 
 def _patch(response: Object) -> Sequence[Any]:
     try:
-        patch = orjson.loads(base64.b64decode(response["patch"], validate=True))
-    except (binascii.Error, TypeError, ValueError) as error:
+        encoded = response["patch"].replace("\r", "").replace("\n", "")  # Go's decoder skips line breaks
+        patch = orjson.loads(base64.b64decode(encoded, validate=True))
+    except (AttributeError, binascii.Error, ValueError) as error:
         raise BadAnswer(f"received undecodable patch in webhook response: {error}") from error
+    if patch is None:  # what Go writes for a slice without elements
+        return ()
     if not isinstance(patch, list):
         raise BadAnswer("received undecodable patch in webhook response: not a list")
     return patch

@@ -385,3 +385,14 @@ def test_conditions_of_webhooks(api: Harness, namespace: str) -> None:
         assert answer.body["details"]["causes"][0]["field"] == "webhooks[0].matchConditions[0].expression"
     finally:
         api.request("DELETE", f"{path}/{namespace}")
+
+
+def test_a_json_patch_that_adds_an_unknown_field(api: Harness, namespace: str, apply: Any) -> None:
+    expression = '[JSONPatch{op: "add", path: "/nodeSelector", value: "x"}]'
+    mutation = {"patchType": "JSONPatch", "jsonPatch": {"expression": expression}}
+    apply("mutating", {"mutations": [mutation], "reinvocationPolicy": "Never", "failurePolicy": "Ignore"})
+    answer = until(lambda: try_to_create(api, namespace, {"k": "v"}), wanted=refused)
+    assert (answer.status, answer.body["message"]) == (
+        500,
+        'Internal error occurred: strict decoding error: unknown field "nodeSelector"',
+    )

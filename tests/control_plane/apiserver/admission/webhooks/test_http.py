@@ -374,3 +374,61 @@ def test_it_cannot_lock_itself_out(api: Harness, namespace: str, configure: Any)
     configure("validating", {**nobody, "rules": [all_of_it], "namespaceSelector": {}})
     path = f"{BASE}/validatingwebhookconfigurations/{namespace}"
     assert api.request("DELETE", path).status == 200
+
+
+def until_asked(api: Harness, namespace: str, server: WebhookServer) -> None:
+    until(lambda: create(api, namespace, config_map("probe"), "?dryRun=All") and server.reviews)
+    server.paths.clear()
+
+
+@pytest.mark.parametrize(
+    ("first_answers", "status", "paths"),
+    [
+        pytest.param([(307, {"Location": "/check/"})], 201, ["/check", "/check/"], id="307"),
+        pytest.param([(308, {"Location": "other"})], 201, ["/check", "/other"], id="308"),
+        pytest.param([(302, {"Location": "/check/"})], 500, ["/check"], id="302"),
+        pytest.param([(307, {"Location": "/check"})] * 10, 500, ["/check"] * 10, id="redirects without end"),
+        pytest.param([(307, {"Location": "http://127.0.0.1:PORT/"})], 500, ["/check"], id="to plain HTTP"),
+        pytest.param([(307, {"Location": "https://localhost:PORT/"})], 500, ["/check"], id="to another host"),
+        pytest.param([(429, {"Retry-After": "0"})], 201, ["/check"] * 2, id="429 with Retry-After"),
+        pytest.param([(503, {"Retry-After": "0"})] * 11, 500, ["/check"] * 11, id="retries without end"),
+        pytest.param([(429, {})], 500, ["/check"], id="429 without Retry-After"),
+        pytest.param([(400, {"Retry-After": "0"})], 500, ["/check"], id="400 with Retry-After"),
+    ],
+)
+def test_redirects_and_retries(
+    api: Harness, namespace: str, server: WebhookServer, configure: Any, first_answers, status, paths
+) -> None:
+    configure("validating", {"clientConfig": server.client("/check")})
+    until_asked(api, namespace, server)
+    server.first_answers = [
+        (code, {name: value.replace("PORT", str(server.port)) for name, value in headers.items()})
+        for code, headers in first_answers
+    ]
+    assert create(api, namespace, config_map("a")).status == status
+    assert [each.partition("?")[0] for each in server.paths] == paths
+
+
+def test_patches_as_go_reads_them(
+    api: Harness, namespace: str, server: WebhookServer, configure: Any
+) -> None:
+    configure("mutating", {"clientConfig": server.client()})
+    until_asked(api, namespace, server)
+    whole = patch({"op": "add", "path": "/data/added", "value": "yes"})
+    broken = f"{whole['patch'][:10]}\r\n{whole['patch'][10:]}\n"
+    for name, encoded, data in (("null", "bnVsbA==", {}), ("in-lines", broken, {"added": "yes"})):
+        server.answer = lambda request, encoded=encoded: {**whole, "patch": encoded}
+        assert create(api, namespace, config_map(name)).body["data"] == {"k": "v", **data}
+
+
+def test_a_patch_cannot_move_an_object(
+    api: Harness, namespace: str, server: WebhookServer, configure: Any
+) -> None:
+    configure("mutating", {"clientConfig": server.client()})
+    until_asked(api, namespace, server)
+    stored = create(api, namespace, config_map("a")).body
+    server.answer = lambda request: patch(
+        {"op": "replace", "path": "/metadata/namespace", "value": "default"}
+    )
+    assert create(api, namespace, config_map("b")).status == 400
+    assert api.request("PUT", f"/api/v1/namespaces/{namespace}/configmaps/a", stored).status == 400
