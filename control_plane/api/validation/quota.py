@@ -19,13 +19,16 @@ from control_plane.api.validation.registry import (
 
 _STANDARD = resources.COMPUTE | resources.COUNTED | {"requests.storage"}
 _POD_COUNT = {"pods"}
+_OF_PODS = _POD_COUNT | {
+    f"{side}{name}" for name in ("cpu", "memory") for side in ("", "limits.", "requests.")
+}
 _SCOPES: Mapping[str, set[str]] = {
     "BestEffort": _POD_COUNT,
-    "CrossNamespacePodAffinity": _POD_COUNT | resources.COMPUTE,
-    "NotBestEffort": _POD_COUNT | resources.COMPUTE,
-    "NotTerminating": _POD_COUNT | resources.COMPUTE,
-    "PriorityClass": _POD_COUNT | resources.COMPUTE,
-    "Terminating": _POD_COUNT | resources.COMPUTE,
+    "CrossNamespacePodAffinity": _OF_PODS,
+    "NotBestEffort": _OF_PODS,
+    "NotTerminating": _OF_PODS,
+    "PriorityClass": _OF_PODS,
+    "Terminating": _OF_PODS,
     "VolumeAttributesClass": {"persistentvolumeclaims", "requests.storage"},
 }
 """What each scope can be used with."""

@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from control_plane.api.validation import quota
 from tests.control_plane.api.checks import refused, with_spec
 
 Object = dict[str, Any]
@@ -68,3 +69,9 @@ REFUSED: list[Any] = [
 @pytest.mark.parametrize(("name", "obj", "expected"), REFUSED)
 def test_refused(name: str, obj: Object, expected: list[str]) -> None:
     assert refused(name, obj) == expected
+
+
+def test_ephemeral_storage_goes_with_no_scope() -> None:
+    spec = {"hard": {"requests.ephemeral-storage": "1Gi", "limits.cpu": "1"}, "scopes": ["Terminating"]}
+    [found] = quota.resource_quota({"spec": spec})
+    assert str(found).endswith("unsupported scope applied to resource")
