@@ -102,7 +102,10 @@ def _add_finished(job: Object, owned: Sequence[Object], counted: Counted) -> Non
         if has_succeeded(pod):
             _add_success(job, pod, counted, known)
         elif has_failed(job, pod):
-            _add_failure(job, pod, counted, known)
+            if not (meta.is_deleting(pod) and meta.condition_is_true(job, "SuccessCriteriaMet")):
+                _add_failure(
+                    job, pod, counted, known
+                )  # not a pod that was stopped because the job has succeeded
         else:
             continue
         counted.release.append(pod)

@@ -246,3 +246,10 @@ def test_a_terminating_pod_is_replaced_only_when_it_is_gone_if_the_job_says_so()
         counted = counting.count(wanted, owned)
         made = plan._keep_going(wanted, owned, [], counted, NOW + 1000).create
         assert (len(made), counting.total(counted, "failed")) == (missing, failed)
+
+
+@pytest.mark.parametrize(("ending", "failed"), [("SuccessCriteriaMet", 0), ("FailureTarget", 1)])
+def test_a_pod_that_is_stopped_after_the_job_has_succeeded_is_no_failure(ending: str, failed: int) -> None:
+    wanted = job({"conditions": [{"type": ending, "status": "True"}]})
+    counted = counting.count(wanted, [stopped := job_pod("a", "Failed", deleting=True)])
+    assert (counting.total(counted, "failed"), counted.release) == (failed, [stopped])
