@@ -67,6 +67,13 @@ class VolumeController(Controller):
         storage_class = await self.client.find(STORAGE_CLASSES, claims.class_of(claim))
         if storage_class is None or not plan.is_asked(claim, storage_class):
             return None
+        if claims.is_left_to_populator(claim):
+            self.record(claim, NORMAL, "Provisioning", claims.POPULATOR_WILL_PROVISION)
+            return None
+        if why := claims.data_source_refusal(claim):
+            text = f'failed to provision volume with StorageClass "{meta.name_of(storage_class)}": {why}'
+            self.record(claim, WARNING, "ProvisioningFailed", text)
+            return None
         return await self._provision(claim, storage_class)
 
     def _is_ours(self, volume: Object) -> bool:

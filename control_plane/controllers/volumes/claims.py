@@ -23,6 +23,8 @@ STORAGE_PROVISIONER = "volume.kubernetes.io/storage-provisioner"
 BETA_STORAGE_PROVISIONER = "volume.beta.kubernetes.io/storage-provisioner"
 BETA_CLASS = "volume.beta.kubernetes.io/storage-class"
 DEFAULT_CLASS = "storageclass.kubernetes.io/is-default-class"
+POPULATOR_WILL_PROVISION = "Assuming an external populator will provision the volume"
+_COPIED_BY_PROVISIONERS = (("", "PersistentVolumeClaim"), ("snapshot.storage.k8s.io", "VolumeSnapshot"))
 
 
 def class_of(obj: Object) -> str:
@@ -185,3 +187,19 @@ def status(claim: Object, phase: str, volume: Object | None = None) -> dict[str,
     if old.get("phase") != "Bound" or not old.get("capacity"):
         shown["capacity"] = dict(volume["spec"].get("capacity") or {})
     return shown
+
+
+def is_left_to_populator(claim: Object) -> bool:
+    """Tell whether the claim's data source is of a kind that a controller of its own fills the volume from."""
+    source = _data_source(claim)
+    return bool(source) and (source.get("apiGroup") or "", source.get("kind")) not in _COPIED_BY_PROVISIONERS
+
+
+def data_source_refusal(claim: Object) -> str:
+    """Say why a provisioner that copies nothing makes no volume for it; an empty one would pass for the copy."""
+    source = _data_source(claim)
+    return f"this provisioner cannot fill a volume from {source['kind']} {source['name']}" if source else ""
+
+
+def _data_source(claim: Object) -> Object:
+    return claim["spec"].get("dataSourceRef") or claim["spec"].get("dataSource") or {}

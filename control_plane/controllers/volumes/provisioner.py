@@ -64,6 +64,9 @@ class LocalPathProvisioner(Controller):
         )
 
     async def _provision(self, claim: Object, storage_class: Object) -> float | None:
+        if claims.is_left_to_populator(claim):
+            self.record(claim, NORMAL, "Provisioning", claims.POPULATOR_WILL_PROVISION)
+            return None
         node, why = await self._node_for(claim)
         if node is None:
             text = f'failed to provision volume with StorageClass "{meta.name_of(storage_class)}": {why}'
@@ -82,7 +85,7 @@ class LocalPathProvisioner(Controller):
 
     async def _node_for(self, claim: Object) -> tuple[Object | None, str]:
         """Where the volume will be, and why not."""
-        if why := local_path.refusal(claim):
+        if why := local_path.refusal(claim) or claims.data_source_refusal(claim):
             return None, why
         name = meta.annotations(claim).get(claims.SELECTED_NODE)
         if not name:

@@ -157,6 +157,9 @@ async def test_a_cloud_that_takes_its_time(machine: Machine) -> None:
     [
         pytest.param({"accessModes": ["ReadWriteMany"]}, "one node at a time", id="shared"),
         pytest.param({"volumeMode": "Block"}, "not block devices", id="block"),
+        pytest.param(
+            {"dataSource": {"kind": "PersistentVolumeClaim", "name": "a"}}, "cannot fill", id="a clone"
+        ),
     ],
 )
 async def test_what_disks_are_not(machine: Machine, spec: dict[str, Any], why: str) -> None:

@@ -31,6 +31,7 @@ from control_plane.controllers.volumes import (
     volumes,
 )
 from tests.control_plane.controllers.objects import Obj, node
+from tests.control_plane.controllers.stepping import Stepper
 from tests.control_plane.fakeapi import FakeApi
 from tests.control_plane.virtual_clock import VirtualClock
 
@@ -274,6 +275,24 @@ async def test_the_provisioner_alone_beside_another_binder() -> None:
         world.api.update(PERSISTENT_VOLUMES, {**made, "status": {"phase": "Released"}})
         await world.clock.advance(20)
         assert world.volume("pvc-uid-c") == {}
+
+
+@pytest.mark.parametrize(
+    ("source", "reason"),
+    [
+        ({"kind": "PersistentVolumeClaim"}, "ProvisioningFailed"),
+        ({"apiGroup": "a.b", "kind": "Seed"}, "Provisioning"),
+    ],
+)
+async def test_a_claim_with_a_data_source_gets_no_empty_volume(source: Obj, reason: str) -> None:
+    asks = {claims.STORAGE_PROVISIONER: local_path.PROVISIONER, claims.SELECTED_NODE: "n1"}
+    async with Stepper(LocalPathProvisioner) as loop:
+        loop.add(NODES, node("n1"))
+        loop.add(STORAGE_CLASSES, STANDARD)
+        wanted = claim(storageClassName="standard", annotations=asks, dataSourceRef={**source, "name": "a"})
+        loop.add(PERSISTENT_VOLUME_CLAIMS, wanted)
+        await loop.step("default/c")
+        assert (loop.writes, loop.event_reasons) == ([], [reason])
 
 
 def test_loops_of_our_own_do_not_wait_for_a_kube_controller_manager() -> None:
