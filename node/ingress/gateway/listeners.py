@@ -102,7 +102,20 @@ def _read_one(gateway: Object, spec: Object, grants: Grants, pair: FindPair) -> 
         listener.problems["ResolvedRefs"] = Condition("ResolvedRefs", "InvalidRouteKinds", False, text)
     if scheme == "https":
         _read_certificates(listener, spec.get("tls") or {}, grants, pair)
+    if scheme == "https" and _validates_clients(gateway, spec):
+        text = "client certificates cannot be validated here, so this listener serves nobody"
+        listener.problems["Accepted"] = Condition("Accepted", "UnsupportedValue", False, text)
     return listener
+
+
+def _validates_clients(gateway: Object, spec: Object) -> bool:
+    """An entry for the port replaces the Gateway's default. `frontendValidation` is from before Gateway API 1.4."""
+    frontend = (gateway["spec"].get("tls") or {}).get("frontend") or {}
+    of_port = (
+        each.get("tls") or {} for each in frontend.get("perPort") or () if each["port"] == spec["port"]
+    )
+    chosen = next(of_port, frontend.get("default") or {})
+    return bool(chosen.get("validation") or (spec.get("tls") or {}).get("frontendValidation"))
 
 
 def _kinds(spec: Object) -> tuple[tuple[Kind, ...], str]:

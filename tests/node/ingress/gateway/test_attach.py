@@ -249,3 +249,34 @@ def test_a_listener_has_its_hostname_for_itself() -> None:
     served = serve([gateway(*listeners)], routes)
     urls = "b.com/api", "x.a.com/api", "x.a.com/", "shop.a.com/api"
     assert [leads_to(served, url) for url in urls] == ["web", "api", "", ""]
+
+
+VALIDATION = {"validation": {"caCertificateRefs": [{"group": "", "kind": "ConfigMap", "name": "ca"}]}}
+
+
+@pytest.mark.parametrize(
+    ("frontend", "own", "is_served"),
+    [
+        pytest.param({}, {}, True, id="none"),
+        pytest.param({"default": VALIDATION}, {}, False, id="by default"),
+        pytest.param(
+            {"default": {}, "perPort": [{"port": 443, "tls": VALIDATION}]}, {}, False, id="of its port"
+        ),
+        pytest.param(
+            {"default": {}, "perPort": [{"port": 444, "tls": VALIDATION}]}, {}, True, id="of another port"
+        ),
+        pytest.param(
+            {"default": VALIDATION, "perPort": [{"port": 443, "tls": {}}]}, {}, True, id="but for its port"
+        ),
+        pytest.param({}, {"frontendValidation": VALIDATION["validation"]}, False, id="in the earlier form"),
+    ],
+)
+def test_a_listener_that_demands_client_certificates_serves_nobody(frontend, own, is_served: bool) -> None:
+    made = gateway(
+        listener(), listener("https", 443, "HTTPS", tls={"certificateRefs": [{"name": "tls"}], **own})
+    )
+    made["spec"]["tls"] = {"frontend": frontend}
+    served = serve([made], [route()], secrets={("apps", "tls"): PAIR})
+    assert sorted(port for port, routes in served.routes.items() if routes) == (
+        [80, 443] if is_served else [80]
+    )
