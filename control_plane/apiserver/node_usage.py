@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Container, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 import aiohttp
@@ -22,6 +22,7 @@ from store.component.overload import stretched
 
 MAX_AGE_S = 15.0
 FIRST_INTERVAL_S = 1.0
+_MAX_WINDOW_S = 60.0  # over which CPU time is averaged
 ANSWER_TIMEOUT_S = 5.0
 CONCURRENT_NODES = 32
 NS_PER_S = 1_000_000_000
@@ -127,16 +128,27 @@ class NodeUsages:
         return known.usage
 
     async def _look(self, known: _Known, node: Object, kubelet: KubeletClient) -> None:
-        known.usage = None
+        known.usage, now_s = None, asyncio.get_running_loop().time()
         try:
-            if known.reading is None:
+            if known.reading is None or now_s - known.reading.at_s > _MAX_WINDOW_S:
                 known.reading = await _ask(node, kubelet)
                 await asyncio.sleep(FIRST_INTERVAL_S)
             before, known.reading = known.reading, await _ask(node, kubelet)
+            found = usage(before, known.reading)
+            if known.reading.used.keys() - before.used.keys():  # a new container has no rate yet
+                await asyncio.sleep(FIRST_INTERVAL_S)
+                found = _with_new_pods(found, usage(known.reading, await _ask(node, kubelet)))
         except (StatusError, aiohttp.ClientError, TimeoutError, ValueError, KeyError, TypeError):
             known.reading = None  # it is asked again the next time
             return
-        known.usage = usage(before, known.reading)
+        known.usage = found
+
+
+def _with_new_pods(found: NodeUsage, later: NodeUsage) -> NodeUsage:
+    """The others keep their longer window, which says more."""
+    names = {(each.namespace, each.name) for each in found.pods}
+    new = [each for each in later.pods if (each.namespace, each.name) not in names]
+    return replace(found, pods=[*found.pods, *new])
 
 
 def _is_out_of_reach(node: Object) -> bool:

@@ -7,7 +7,8 @@ long as their parent runs; usage per second is the difference between two looks.
 from __future__ import annotations
 
 import os
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -26,6 +27,7 @@ class Process:
     parent: int
     cpu_ns: int
     memory_bytes: int
+    pid: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,13 +52,26 @@ def _read(pid: str) -> Process | None:
         return None
     fields = stat[stat.rindex(b")") + 2 :].split()
     ticks = sum(int(fields[index]) for index in (11, 12, 13, 14))
-    return Process(int(fields[1]), ticks * NS // TICKS_PER_S, int(fields[21]) * PAGE_BYTES)
+    return Process(int(fields[1]), ticks * NS // TICKS_PER_S, int(fields[21]) * PAGE_BYTES, int(pid))
 
 
 def usage_of(root: int, processes: Mapping[int, Process]) -> Usage:
     """Sum the usage of `root` and everything below it."""
     found = [processes[pid] for pid in family_of(root, children_of(processes))] if root in processes else []
-    return Usage(sum(each.cpu_ns for each in found), sum(each.memory_bytes for each in found), len(found))
+    return Usage(sum(each.cpu_ns for each in found), memory_bytes(found), len(found))
+
+
+def memory_bytes(family: Sequence[Process]) -> int:
+    """Count a page once, as a cgroup does, however many forks share it."""
+    return sum(_proportional_bytes(each) if len(family) > 1 else each.memory_bytes for each in family)
+
+
+def _proportional_bytes(process: Process) -> int:
+    with suppress(OSError), Path(f"/proc/{process.pid}/smaps_rollup").open("rb") as file:
+        for line in file:
+            if line.startswith(b"Pss:"):
+                return int(line.split()[1]) * 1024
+    return process.memory_bytes
 
 
 def children_of(processes: Mapping[int, Process]) -> dict[int, list[int]]:

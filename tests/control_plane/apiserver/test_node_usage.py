@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import asyncio
 from typing import Any
 
-from control_plane.apiserver import metrics_api
+from control_plane.apiserver import metrics_api, node_usage
 from control_plane.apiserver.node_usage import PodUsage, Usage, read, usage
 
 S = 1_000_000_000
@@ -47,3 +48,23 @@ def test_the_shape_that_clients_read() -> None:
     assert shown["containers"] == [{"name": "a", "usage": {"cpu": "66666666n", "memory": "2Ki"}}]
     assert (shown["timestamp"], shown["window"]) == ("2023-11-14T22:13:35Z", "15.000s")
     assert shown["metadata"]["labels"] == {"app": "x"}
+
+
+async def test_a_new_pod_has_figures_at_once_and_old_readings_are_not_used(monkeypatch) -> None:
+    now_s = asyncio.get_running_loop().time()
+    earlier = [(301, 0, "old"), (300, 1, "old"), (31, 1, "old"), (30, 1, "old")]
+    readings = [
+        read(summary(cpu_s, **{name: {"a": cpu_s} for name in pods.split()}), now_s - age_s)
+        for age_s, cpu_s, pods in [*earlier, (0, 16, "old new"), (-1, 17, "old new")]
+    ]
+
+    async def ask(*_) -> node_usage.Reading:
+        return readings.pop(0)
+
+    monkeypatch.setattr(node_usage, "_ask", ask)
+    monkeypatch.setattr(node_usage, "FIRST_INTERVAL_S", 0)
+    usages, found = node_usage.NodeUsages(), []
+    for _ in range(3):
+        pods = (await usages.of([{"metadata": {"name": "n"}}], None))["n"].pods
+        found.append({each.name: round(each.containers["a"].nano_cores / S, 3) for each in pods})
+    assert found == [{"old": 1}, {"old": 0}, {"old": 0.5, "new": 1}]

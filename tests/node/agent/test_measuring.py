@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import os
+import subprocess
+import sys
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -125,3 +127,15 @@ def test_what_a_pod_uses(tmp_path: Path, monkeypatch, kind: str) -> None:
     assert used.containers == {"a": ContainerUse(120, tree(logs)[0], 50, 2), "b": ContainerUse(3, 0, 0, 1)}
     expected = ({"v": 700}, {"v"}, 6) if kind == "tmpfs" else ({"v": tree(volume)[0]}, set(), 9)
     assert (used.volumes, used.memory_volumes, used.inodes) == expected
+
+
+def test_memory_that_forks_share_counts_once(monkeypatch) -> None:
+    monkeypatch.undo()
+    program = "import os; a = b'x' * (30 << 20); os.fork(); os.fork(); os.write(1, b'.'); os.read(0, 1)"
+    with subprocess.Popen(
+        [sys.executable, "-IS", "-c", program], stdin=subprocess.PIPE, stdout=subprocess.PIPE
+    ) as run:
+        assert run.stdout.read(4) == b"...."
+        used = stats.usage_of(run.pid, stats.read_processes())
+        run.communicate()
+    assert 30 << 20 < used.memory_bytes < 60 << 20
