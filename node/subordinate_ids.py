@@ -10,7 +10,7 @@ from __future__ import annotations
 import os
 import pwd
 import shutil
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -45,13 +45,28 @@ def find() -> Ranges:
     except KeyError:
         name = str(uid)
     given = [_read(Path(path)) for path in FILES]
-    uids, gids = (tuple(each for user, each in found if user in (name, str(uid))) for found in given)
+    uids, gids = (_distinct(each for user, each in found if user in (name, str(uid))) for found in given)
     if absent := [path for path, own in zip(FILES, (uids, gids), strict=True) if not own]:
         missing = f"there is no range of users for {name} in {' and '.join(absent)}"
         return Ranges(missing=missing, remedy=_usermod(name, [each for found in given for _, each in found]))
     if any(shutil.which(each) is None for each in HELPERS):
         return Ranges(missing="newuidmap is not installed", remedy="sudo apt install uidmap")
     return Ranges(uids, gids)
+
+
+def _distinct(ranges: Iterable[Range]) -> tuple[Range, ...]:
+    """Leave out the IDs that an earlier range has, which the kernel would refuse. The order stays, since files are
+    owned by the IDs that it gives."""
+    kept: list[Range] = []
+    for first, count in ranges:
+        end = first + count
+        for taken, size in sorted(kept):
+            if first < min(taken, end):
+                kept.append((first, min(taken, end) - first))
+            first = max(first, taken + size)
+        if first < end:
+            kept.append((first, end - first))
+    return tuple(kept)
 
 
 def _read(path: Path) -> list[tuple[str, Range]]:

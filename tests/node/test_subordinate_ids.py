@@ -27,6 +27,13 @@ BOTH = f"other:100000:65536\n{ME}:200000:1000\n{os.getuid()}:300000:10\n{ME}:odd
             id="ranges",
         ),
         pytest.param(
+            f"{ME}:200:100\n{os.getuid()}:200:100\n",
+            f"{ME}:200:100\n{ME}:150:200\n{ME}:500:1\n",
+            True,
+            Ranges(((200, 100),), ((200, 100), (150, 50), (300, 50), (500, 1))),
+            id="listed-twice",
+        ),
+        pytest.param(
             BOTH,
             "other:100000:65536\n",
             True,

@@ -55,6 +55,8 @@ def build(
     if image.layers and host.isolation.without_overlays:
         raise CreateError(f"image {image.reference!r} cannot run: {host.isolation.obstacle_to_images}")
     identity = identity_of(config, image)
+    ids = own_users.COUNT if first_user else host.isolation.ids
+    _check_ids(identity, ids, has_own_users=bool(first_user))
     plan = host.limiter.plan(container_id, config.resources, sandbox.uid)
     return {
         "argv": argv_of(config, image),
@@ -70,7 +72,7 @@ def build(
         "one_user": _one_user(host.isolation, identity) if image.layers else "",
         "apparmor": "" if config.security.privileged else config.security.apparmor,
         "isolated": host.isolation.isolated,
-        "ids": own_users.COUNT if first_user else host.isolation.ids,
+        "ids": ids,
         "first_user": first_user,
         "host_pid": sandbox.host_pid,
         "host_ipc": sandbox.host_ipc,
@@ -158,6 +160,17 @@ def _seccomp(config: ContainerConfig) -> str:
         return b64encode(profile.load(Path(wanted))).decode()
     except (OSError, ValueError) as error:
         raise CreateError(f"cannot load seccomp profile {wanted!r}: {error}") from error
+
+
+def _check_ids(identity: Identity, ids: int, has_own_users: bool) -> None:
+    """Refuse an ID beyond the mapped ones: the container would own root's files, or lose a group. Where only one
+    user is mapped, every ID stands for that one. Raises CreateError."""
+    wanted = max(identity.uid, identity.gid, *identity.groups)
+    if 1 < ids <= wanted:
+        cause = "the pod has hostUsers: false" if has_own_users else "see /etc/subuid and /etc/subgid"
+        raise CreateError(
+            f"user or group {wanted} does not exist: only the IDs 0 to {ids - 1} are mapped ({cause})"
+        )
 
 
 def _one_user(isolation: Isolation, identity: Identity) -> str:

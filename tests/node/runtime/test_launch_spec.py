@@ -235,3 +235,18 @@ async def test_the_size_of_what_a_running_container_has_written(
     found = [await size(Isolation(True)), await size(ISOLATED)]
     assert found == ([DiskUsage(700, 14), DiskUsage(59, 4)] if state == "running" else [DiskUsage(0, 0)] * 2)
     assert await size(Isolation(False)) == await size(Isolation(True), pid=8) == DiskUsage(0, 0)
+
+
+@pytest.mark.parametrize("field", ["run_as_user", "run_as_group", "supplemental_groups"])
+def test_an_id_beyond_the_subordinate_range_is_refused(build: Any, field: str) -> None:
+    def with_id(number: int, ids: int) -> Any:
+        return build(
+            Isolation(True, ids=ids), **{field: [7, number] if field == "supplemental_groups" else number}
+        )
+
+    with pytest.raises(
+        CreateError, match="user or group 65537 does not exist: only the IDs 0 to 65536 are mapped"
+    ):
+        with_id(65537, ids=65537)
+    assert with_id(65536, ids=65537)["ids"] == 65537
+    assert with_id(65537, ids=1)["ids"] == 1
