@@ -282,7 +282,8 @@ def lacks_default_profile(spec: dict[str, Any], pid: int) -> bool:
 
 
 def _reset_signals() -> None:
-    for number in (signal.SIGPIPE, signal.SIGXFSZ, signal.SIGCHLD, signal.SIGHUP, signal.SIGINT):
+    """Python ignores some signals, and a shell ignores others in the commands that it runs in the background."""
+    for number in signal.valid_signals() - {signal.SIGKILL, signal.SIGSTOP}:
         signal.signal(number, signal.SIG_DFL)
     signal.pthread_sigmask(signal.SIG_SETMASK, ())
 

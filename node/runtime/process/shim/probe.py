@@ -82,7 +82,9 @@ def _overlays(place: str, options: str) -> dict[str, Any]:
 
 def _overlay_problem(prefix: str, options: str) -> str:
     """Mount an overlay of new directories and write to it. Return what went wrong, if anything did."""
-    lower, upper, work, target = (f"{prefix}-{each}" for each in ("lower", "upper", "work", "all"))
+    os.chdir(os.path.dirname(prefix))  # a comma or a colon in its path would break the options
+    name = os.path.basename(prefix)
+    lower, upper, work, target = (f"{name}-{each}" for each in ("lower", "upper", "work", "all"))
     for path in (lower, upper, work, target):
         os.mkdir(path)
     try:

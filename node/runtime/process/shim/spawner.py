@@ -111,8 +111,18 @@ def _enter_namespaces(directory: str, config: dict[str, Any]) -> None:
     for path, size_bytes, group in config["memory_volumes"]:
         _mount_memory(path, size_bytes, group)
     for name, value in config["sysctls"].items():
+        _set_sysctl(name, value)
+
+
+def _set_sysctl(name: str, value: str) -> None:
+    """The kernel takes no range of groups that reaches beyond those of our user namespace. Raises OSError."""
+    if name == "net.ipv4.ping_group_range" and len(ends := value.split()) == 2 and ends[1].isdecimal():
+        value = f"{ends[0]} {min(int(ends[1]), max(linux.mapped_ids() - 1, 0))}"
+    try:
         with contextlib.suppress(FileNotFoundError), open("/proc/sys/" + name.replace(".", "/"), "w") as file:
             file.write(value)
+    except OSError as error:
+        raise OSError(f"cannot set the sysctl {name} to {value!r}: {error.strerror}") from error
 
 
 def _mount_memory(path: str, size_bytes: int, group: int) -> None:

@@ -57,7 +57,9 @@ def test_a_program_starts_with_its_streams_and_the_default_signals(kernel: Kerne
     )
     assert kernel.settings["death_signal"] == signal.SIGKILL
     assert kernel.settings["signal_mask"] == (signal.SIG_SETMASK, ())
-    assert (kernel.signals[signal.SIGPIPE], kernel.signals[signal.SIGINT]) == (signal.SIG_DFL, signal.SIG_DFL)
+    assert {kernel.signals[each] for each in (signal.SIGPIPE, signal.SIGINT, signal.SIGQUIT)} == {
+        signal.SIG_DFL
+    }
 
 
 @pytest.mark.parametrize(

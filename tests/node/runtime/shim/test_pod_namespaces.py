@@ -91,6 +91,20 @@ def test_all_that_a_pod_may_ask_for(kernel: Kernel, spawn: Callable) -> None:
     assert held == [kernel.files["/proc/9"], kernel.files[f"/proc/{CHILD}/ns/user"]]
 
 
+def test_the_groups_that_may_ping_end_with_the_mapped_ones(
+    kernel: Kernel, spawn: Callable, monkeypatch
+) -> None:
+    monkeypatch.setattr(spawner.linux, "mapped_ids", lambda: 65537)
+    kernel.files.put({(path := "/proc/sys/net/ipv4/ping_group_range"): "1 0"})
+    spawn(sysctls={"net.ipv4.ping_group_range": "0 2147483647"})
+    assert kernel.files[path].read_text() == "0 65536"
+
+
+def test_a_sysctl_that_cannot_be_set_is_named() -> None:
+    with pytest.raises(OSError, match=r"^cannot set the sysctl net\.core to '1': "):
+        spawner._set_sysctl("net.core", "1")
+
+
 def test_a_pod_that_is_not_isolated_has_no_namespaces(kernel: Kernel, spawn: Callable) -> None:
     assert spawn(isolated=False, share_pid=True).pause_pid == 0
     assert kernel.namespaces == set()
@@ -123,7 +137,7 @@ def test_a_shim_that_cannot_start_says_why(kernel: Kernel, spawn: Callable) -> N
         pytest.param("user:[4026532000]", (), ",userxattr,volatile", True, {}, id="a user namespace"),
         pytest.param("user:[1]", ("volatile",), ",userxattr", True, {}, id="before Linux 5.10"),
         pytest.param(
-            "user:[1]", ("/0-", "/1-"), ",userxattr", False, {"without_overlays": ""}, id="on an overlay"
+            "user:[1]", ("=0-", "=1-"), ",userxattr", False, {"without_overlays": ""}, id="on an overlay"
         ),
         pytest.param(
             "user:[1]", ("upper",), ",userxattr", False, {"without_overlays": "Invalid argument"}, id="none"
@@ -147,6 +161,14 @@ def test_the_probe_finds_out_how_overlays_can_be_mounted(
     assert (kernel.cloned, kernel.namespaces) == ([{"pid", "mnt"}], {"uts", "ipc", "mnt", "pid"})
     assert (kernel.propagation, kernel.exit_code) == ("private", 0)
     assert list(kernel.files.table("/probe").values()) == ["tmpfs nodev,ro", "proc ro"]
+
+
+def test_the_probe_keeps_its_directory_out_of_mount_options(kernel: Kernel) -> None:
+    kernel.files.put({"/a,b/": ""})
+    kernel.refuses = lambda *call: errno.ENOENT if "upperdir=/a,b" in str(call[-1]) else 0
+    with kernel:
+        probe.probe("/a,b")
+    assert "without_overlays" not in json.loads(kernel.written(0))
 
 
 def test_the_probe_reports_a_proc_that_cannot_be_mounted(kernel: Kernel) -> None:
