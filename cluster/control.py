@@ -8,6 +8,7 @@ nothing is installed any more.
 
 from __future__ import annotations
 
+import errno
 import json
 import socket
 import time
@@ -256,7 +257,16 @@ def listen(home: Home) -> socket.socket:
     """The supervisor's end. Only the holder of the lock calls it, so that an old socket file is stale."""
     home.control.unlink(missing_ok=True)
     listener = socket.socket(socket.AF_UNIX)
-    listener.bind(str(home.control))
+    try:
+        listener.bind(str(home.control))
+    except OSError as error:
+        listener.close()
+        if error.errno not in (errno.EOPNOTSUPP, errno.EPERM):
+            raise
+        raise ClusterError(
+            f"the file system of {home.root} holds no Unix sockets, like Windows' drives in WSL; "
+            "`balsa up --name NAME` keeps the cluster in your home directory, or set BALSA_HOME"
+        ) from error
     listener.listen(BACKLOG)
     listener.setblocking(False)
     return listener

@@ -160,9 +160,15 @@ def advice(home: Home) -> list[str]:
     """Return what to type next."""
     kubectl = _kubectl()
     remarks = [f"# kubectl {kubectl.how}: {each}" for each in kubectl.but]
+    if ":" in str(home.kubeconfig):
+        return [*remarks, "# KUBECONFIG is a list, and cannot hold a path with a colon", _with_flag(home)]
     variables = {"KUBECONFIG": str(home.kubeconfig), **selection.variables(home)}
     assignments = " ".join(f"{name}={shlex.quote(value)}" for name, value in variables.items())
     return [f"export {assignments}", *remarks, "kubectl get nodes"]
+
+
+def _with_flag(home: Home) -> str:
+    return shlex.join(["kubectl", "--kubeconfig", str(home.kubeconfig), "get", "nodes"])
 
 
 def _dry_run(home: Home, request: ChangeRequest, of_file: list[str]) -> int:

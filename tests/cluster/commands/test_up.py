@@ -3,12 +3,14 @@
 import errno
 import os
 import signal
+from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
 
 from cluster.commands import up as up_command
 from cluster.commands.doctor.finding import Finding
+from cluster.home import Home
 from cluster.state import images, intents, pki
 from tests.cluster.simulated.cluster import SMALL, names_in
 from tests.tables import text
@@ -363,3 +365,8 @@ def test_a_cluster_file_with_manifests(sim):
     assert (sim.names("configmaps"), sim.names("namespaces")) == (["a"], ["b"])
     file.write_text("manifests: [a.yaml]")
     assert "✓ 1 object applied" in sim.balsa("up -f balsa.yaml")
+
+
+def test_a_path_with_a_colon_is_not_put_into_a_list(monkeypatch):
+    monkeypatch.setattr(up_command, "_kubectl", lambda: Finding("kubectl", "is there"))
+    assert up_command.advice(Home(Path("/a:b")))[1:] == ["kubectl --kubeconfig /a:b/kubeconfig get nodes"]
