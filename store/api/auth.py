@@ -17,7 +17,7 @@ from store.auth import messages as m
 from store.auth import passwords
 from store.auth.messages import Permission
 from store.auth.table import AuthTable
-from store.auth.tokens import TokenTable, digest, new_token
+from store.auth.tokens import TOKEN_TTL_S, TokenTable, digest, new_token
 
 MAX_PASSWORD_CHECKS = 2  # at a time: each takes 16 MiB and 50 ms of a core
 MAX_PASSWORD_BYTES = 1024
@@ -28,9 +28,9 @@ T = TypeVar("T")
 class TokenKeeper:
     """The state machine's observer: this member's tokens and their time."""
 
-    def __init__(self, now: Callable[[], float]) -> None:
+    def __init__(self, now: Callable[[], float], ttl_s: float = TOKEN_TTL_S) -> None:
         self._now = now
-        self._table = TokenTable()
+        self._table = TokenTable(ttl_s)
 
     def assigned(self, user: str, token_digest: bytes) -> None:
         self._table.assign(user, token_digest, self._now())

@@ -11,15 +11,18 @@ from urllib.parse import urlsplit
 
 from store.api.grpc.keepalive import MIN_TIME_S
 from store.api.service import MAX_REQUEST_BYTES, QUOTA_BYTES
+from store.auth.tokens import TOKEN_TTL_S
 from store.component.flags import Parser, parse_duration
 from store.component.process import FatalError
 from store.mvcc.txn import MAX_TXN_OPS
 from store.raft.disk import OsDisk
 from store.raft.storage import has_log
 
+_LOG_LEVELS = ("debug", "info", "warn", "error", "panic", "fatal")
 _TEXT = """\
 Run one member of a key-value store that has etcd's v3 API and is replicated by Raft. All members of a cluster need
 the same --initial-cluster and --initial-cluster-token. The --name is the common name of the peer certificate.
+As with etcd, a flag can also be set by its variable, such as ETCD_DATA_DIR; the command line takes precedence.
 
 Commands about stores, each with its own --help: certs, snapshot, status, verify."""
 
@@ -30,7 +33,45 @@ def parser() -> Parser:
     _member_flags(parser)
     _tls_flags(parser)
     _tuning_flags(parser)
+    _other_flags_of_etcd(parser)
     return parser
+
+
+def of_environment(environment: Mapping[str, str]) -> list[str]:
+    """Turn variables such as ETCD_DATA_DIR into flags, as etcd does; those that name no flag are left alone."""
+    flags = (each for each in parser()._option_string_actions if each.startswith("--") and each != "--help")
+    variables = {flag: f"ETCD_{flag[2:].upper().replace('-', '_')}" for flag in flags}
+    return [f"{flag}={environment[name]}" for flag, name in variables.items() if environment.get(name)]
+
+
+def _other_flags_of_etcd(parser: Parser) -> None:
+    add = parser.add_argument
+    add(
+        "--auth-token-ttl",
+        type=int,
+        default=int(TOKEN_TTL_S),
+        metavar="SECONDS",
+        help="how long an unused token is valid",
+    )
+    add(
+        "--log-level",
+        dest="v",
+        type=_verbosity,
+        default=argparse.SUPPRESS,
+        metavar="|".join(_LOG_LEVELS),
+        help="etcd's name for -v; debug includes debug messages, and the others do not",
+    )
+    add(
+        "--logger",
+        choices=["zap", "capnslog"],
+        help="accepted as by etcd, and without effect; see --log-format",
+    )
+
+
+def _verbosity(level: str) -> int:
+    if level not in _LOG_LEVELS:
+        raise argparse.ArgumentTypeError(f"{level!r} is none of {', '.join(_LOG_LEVELS)}")
+    return 4 if level == "debug" else 2
 
 
 def _member_flags(parser: Parser) -> None:

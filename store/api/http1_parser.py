@@ -140,4 +140,6 @@ def _parse_head(raw: bytes) -> Request:
     connection = head.headers.get(b"connection", b"").lower()
     keep_alive = b"keep-alive" in connection if head.is_http_10 else b"close" not in connection
     path, _, query = head.target.partition(b"?")
+    if path.startswith(b"/v3beta/"):  # etcd still serves it, and clients such as etcd3gw use it
+        path = path.replace(b"beta", b"", 1)
     return Request(head.method, path, head.headers, b"", keep_alive, query, head.length or 0)

@@ -38,7 +38,7 @@ from store.api.probes import Probes
 from store.api.recovery import advice, advice_after
 from store.api.service import VERSION, Limits, StoreService
 from store.client import channel_frames
-from store.component import logs, process, tls_layer
+from store.component import logs, process, tls_layer, watchdog
 from store.component.process import FatalError, Lifecycle
 from store.raft import Corrupted, Forgotten, RaftConfig, RaftNode, StorageError
 from store.raft.measured import MeasuredDisk, PeerStats
@@ -62,6 +62,8 @@ def main(argv: list[str]) -> int:
     if argv and argv[0] in COMMANDS:
         command = importlib.import_module(COMMANDS[argv[0]])  # no member needs it
         return int(command.main(argv[1:]))
+    if watchdog.VARIABLE not in os.environ:  # a cluster's members do not follow the shell that started it
+        argv = [*flags.of_environment(os.environ), *argv]
     return process.run("store", parser(), argv, serve, works_in_batches=True)
 
 
@@ -90,7 +92,7 @@ async def _serve(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
     client_tls, reloaders = _contexts(args)
     loop = asyncio.get_running_loop()
     leases = LeaseKeeper(loop.time)
-    tokens = TokenKeeper(loop.time)
+    tokens = TokenKeeper(loop.time, args.auth_token_ttl)
     machine = StoreMachine(leases, tokens)
     disk = MeasuredDisk()
     engine = RaftNode(

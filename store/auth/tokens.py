@@ -14,7 +14,8 @@ MAX_TOKENS = 100_000
 
 
 class TokenTable:
-    def __init__(self) -> None:
+    def __init__(self, ttl_s: float = TOKEN_TTL_S) -> None:
+        self._ttl_s = ttl_s
         self._tokens: dict[bytes, tuple[str, float]] = {}  # digest → (user, deadline), oldest first
 
     def __len__(self) -> int:
@@ -24,7 +25,7 @@ class TokenTable:
         self._drop_expired(now)
         while len(self._tokens) >= MAX_TOKENS:
             del self._tokens[next(iter(self._tokens))]
-        self._tokens[token_digest] = user, now + TOKEN_TTL_S
+        self._tokens[token_digest] = user, now + self._ttl_s
 
     def user(self, token: str, now: float) -> str | None:
         """Whose token it is, if it still counts; its time begins again."""
@@ -32,7 +33,7 @@ class TokenTable:
         found = self._tokens.pop(key, None)
         if found is None or found[1] <= now:
             return None
-        self._tokens[key] = found[0], now + TOKEN_TTL_S
+        self._tokens[key] = found[0], now + self._ttl_s
         return found[0]
 
     def drop_user(self, user: str) -> None:

@@ -99,3 +99,17 @@ async def test_a_start_that_fails_leaves_the_port_free(tmp_path, tls) -> None:
         await member.start()
         status, why = await member.ended()
     assert (status, why.startswith(f"cannot listen on 127.0.0.1:{member.port}: ")) == (1, True)
+
+
+def test_etcds_variables_are_flags_that_the_command_line_overrides() -> None:
+    variables = {
+        "ETCD_DATA_DIR": "/d",
+        "ETCD_NAME": "a",
+        "ETCD_VERSION": "3.6",
+        "ETCD_HELP": "1",
+        "ETCD_KEY_FILE": "",
+    }
+    more = {"ETCD_LOG_LEVEL": "debug", "ETCD_LOGGER": "zap", "ETCD_AUTH_TOKEN_TTL": "9"}
+    args = flags.parser().parse([*flags.of_environment(variables | more), "--name=b"])
+    assert (str(args.data_dir), args.name, args.v, args.auth_token_ttl) == ("/d", "b", 4, 9)
+    assert parse("--log-level=warn").v == parse("").v

@@ -42,6 +42,7 @@ def summary(events: list[Event]) -> list[object]:
 
 GOOD = {
     "get": (b"GET /health HTTP/1.1\r\nHost: x\r\n\r\n", [(b"GET", b"/health", b"", True)]),
+    "etcd's older path": (b"GET /v3beta/kv/range HTTP/1.1\r\n\r\n", [(b"GET", b"/v3/kv/range", b"", True)]),
     "the query is apart": (b"GET /health?a=b HTTP/1.1\r\n\r\n", [(b"GET", b"/health", b"", True)]),
     "post": (
         b"POST /v3/kv/put HTTP/1.1\r\ncontent-LENGTH: 2\r\n\r\n{}",
