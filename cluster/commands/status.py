@@ -40,6 +40,9 @@ def run(args: Namespace) -> int:
     taken = host_ports.taken(home.nodes / host_ports.LOCK)
     absent, mixture = instances.remarks(home), unfinished_restore.warning(home)
     members, of_etcd = _etcd(home, spec)
+    problem = problem or next(
+        (f"the etcd reports: {each['alarms']}" for each in members if "alarms" in each), ""
+    )
     if args.output in output.FOR_PROGRAMS:
         document = {
             **status,

@@ -150,7 +150,8 @@ def members(access: StoreAccess) -> list[dict[str, object]]:
             if status.leader
             else "without a leader"
         )
-        return {"endpoint": url, "role": role, "version": status.version, "size_bytes": status.db_size_bytes}
+        found = {"endpoint": url, "role": role, "version": status.version, "size_bytes": status.db_size_bytes}
+        return {**found, "alarms": "; ".join(status.errors)} if status.errors else found
 
     async def everyone(client: StoreClient) -> list[dict[str, object]]:
         return await asyncio.gather(*(one(client, url) for url in access.endpoints))
@@ -161,4 +162,5 @@ def members(access: StoreAccess) -> list[dict[str, object]]:
 def shown(member: dict[str, object]) -> str:
     if not member["role"]:
         return f"{member['endpoint']} does not answer: {member['error']}"
-    return f"{member['endpoint']} is {member['role']}, version {member['version']}"
+    alarms = f", and reports: {member['alarms']}" if "alarms" in member else ""
+    return f"{member['endpoint']} is {member['role']}, version {member['version']}{alarms}"

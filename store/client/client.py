@@ -11,6 +11,7 @@ from __future__ import annotations
 import asyncio
 import ssl
 from collections.abc import Sequence
+from functools import partial
 from types import TracebackType
 from typing import Any
 
@@ -278,7 +279,12 @@ class StoreClient:
     async def _ask(
         self, endpoint: Endpoint, path: str, request: dict[str, Any], timeout_s: float = REQUEST_TIMEOUT_S
     ) -> bytes:
-        response = await self._transport.ask(endpoint, "POST", path, codec.encode(request), timeout_s)
+        """Ask one member. A login needs a leader, so one is made only if it wants a user, as etcd 3.6 does."""
+        send = partial(self._transport.ask, endpoint, "POST", path, codec.encode(request), timeout_s)
+        response = await send()
+        log_in = partial(self._transport.authorization, endpoint, timeout_s, is_renewed=True)
+        if response.status != 200 and await log_in():
+            response = await send()
         if response.status != 200:
             raise error_of(response.status, response.body)
         return response.body

@@ -231,6 +231,7 @@ def _etcd(home: Home) -> Iterator[Finding]:
     members = etcd.members(StoreAccess.of(home, spec))
     silent = [etcd.shown(each) for each in members if not each["role"]]
     how = f"{len(members) - len(silent)} of {len(members)} endpoints answer; the prefix is {spec.etcd_prefix}"
+    silent += [etcd.shown(each) for each in members if "alarms" in each]
     try:
         etcd.require(home, spec)
     except ClusterError as error:

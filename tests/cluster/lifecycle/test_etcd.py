@@ -136,6 +136,12 @@ def test_each_member_describes_itself(store: MemoryStore) -> None:
     ]
 
 
+def test_a_full_etcd_is_not_shown_as_healthy(store: MemoryStore) -> None:
+    store.statuses[SERVER] = status(member_id=1, leader=1, errors=("alarm:NOSPACE",))
+    (member,) = etcd.members(StoreAccess(SERVER))
+    assert etcd.shown(member) == f"{SERVER} is leader, version 3.6.0, and reports: alarm:NOSPACE"
+
+
 def test_an_etcd_gets_two_and_a_half_seconds(store: MemoryStore, home: Home, monkeypatch) -> None:
     monkeypatch.setattr(etcd, "stretched", stretched := Mock(return_value=1))
     etcd.release(home, SPEC)

@@ -12,6 +12,7 @@ import pytest
 
 from store.client import InvalidArgument, LeaseNotFound, OutcomeUnknown, PermissionDenied, StoreClient
 from store.client.errors import StoreError, TooManyRequests, Unavailable, from_reason
+from store.client.login import Login
 from tests.store.client.test_failover import Member, answer, serving
 from tests.store.conftest import TlsFiles, needs_etcd, real_etcd
 
@@ -43,6 +44,15 @@ async def test_a_lease_that_is_gone() -> None:
     async with serving(Member(answer(200, b'{"result":{"ID":"7"}}\n'))) as urls, StoreClient(urls) as client:
         with pytest.raises(LeaseNotFound):
             await client.lease_keep_alive(7)
+
+
+async def test_a_status_is_asked_again_with_a_login_only_where_one_is_wanted() -> None:
+    refusal = answer(400, b'{"code":3,"message":"etcdserver: user name is empty"}')
+    status = answer(200, b'{"header":{},"version":"3.6.13"}')
+    member = Member(status, refusal, answer(200, b'{"token":"t"}'), status)
+    async with serving(member) as urls, StoreClient(urls, login=Login("a", "b")) as client:
+        assert [(await client.status(urls[0])).version for _ in range(2)] == ["3.6.13"] * 2
+        assert len(member.requests) == 4
 
 
 REFUSED = {
