@@ -17,6 +17,8 @@ from certs import tls, yaml_text
 from certs.errors import Unreadable
 from certs.files import write_atomic
 
+_NOT_HONOURED = ("as", "as-uid", "as-groups", "as-user-extra", "auth-provider", "proxy-url")
+
 
 @dataclass(frozen=True, slots=True)
 class KubeConfig:
@@ -34,6 +36,7 @@ class KubeConfig:
     plugin: dict[str, Any] | None = field(
         default=None, compare=False
     )  # the user's `exec`; nothing here runs it
+    ignored: tuple[str, ...] = field(default=(), compare=False)  # keys that choose another user or route
 
     @classmethod
     def load(cls, path: str | os.PathLike[str], context: str = "") -> KubeConfig:
@@ -112,6 +115,7 @@ def _from_document(document: dict[str, Any], path: Path, chosen: str) -> KubeCon
         server_name=cluster.get("tls-server-name", ""),
         insecure=cluster.get("insecure-skip-tls-verify") is True,
         plugin=user.get("exec"),
+        ignored=tuple(key for key in _NOT_HONOURED if user.get(key) or cluster.get(key)),
     )
 
 

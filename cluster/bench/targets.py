@@ -5,6 +5,7 @@ No variable of the environment chooses a target. KUBECONFIG often names a cluste
 
 from __future__ import annotations
 
+import base64
 import os
 import ssl
 import subprocess
@@ -71,6 +72,10 @@ def kubernetes(path: Path, context: str = "") -> Server:
     """Read a kubeconfig as kubectl does, and run its credential plugin if it has one. Raises ClusterError."""
     try:
         config = KubeConfig.load(path, context)
+        if config.ignored:
+            raise ClusterError(
+                f"the kubeconfig sets {' and '.join(config.ignored)}, which balsa bench cannot honour"
+            )
         config = replace(config, server=_url(config.server, "https"))
         server = api_server(_with_credentials(config, path.parent))
         server.make_tls()
@@ -118,7 +123,7 @@ def _with_credentials(config: KubeConfig, directory: Path) -> KubeConfig:
     if not config.plugin or config.token or config.cert_data:
         return config
     try:
-        status = _run_plugin(config.plugin, config.server, directory)
+        status = _run_plugin(config.plugin, config, directory)
         return replace(
             config,
             token=status.get("token", ""),
@@ -129,11 +134,11 @@ def _with_credentials(config: KubeConfig, directory: Path) -> KubeConfig:
         raise ClusterError(f"the credential plugin of the kubeconfig has failed: {error}") from error
 
 
-def _run_plugin(plugin: dict[str, Any], server: str, directory: Path) -> Any:
+def _run_plugin(plugin: dict[str, Any], config: KubeConfig, directory: Path) -> Any:
     """Return the status of the ExecCredential that a plugin prints."""
     spec = {
         "interactive": os.isatty(0),
-        **({"cluster": {"server": server}} if plugin.get("provideClusterInfo") else {}),
+        **({"cluster": _cluster_info(config)} if plugin.get("provideClusterInfo") else {}),
     }
     info = {"apiVersion": plugin["apiVersion"], "kind": "ExecCredential", "spec": spec}
     variables = {each["name"]: each["value"] for each in plugin.get("env") or ()}
@@ -146,3 +151,13 @@ def _run_plugin(plugin: dict[str, Any], server: str, directory: Path) -> Any:
         check=True,
     )
     return orjson.loads(done.stdout)["status"]
+
+
+def _cluster_info(config: KubeConfig) -> dict[str, Any]:
+    info = {
+        "server": config.server,
+        "tls-server-name": config.server_name,
+        "insecure-skip-tls-verify": config.insecure,
+        "certificate-authority-data": base64.b64encode(config.ca_data).decode(),
+    }
+    return {key: value for key, value in info.items() if value}

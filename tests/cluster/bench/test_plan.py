@@ -84,7 +84,10 @@ def test_no_variable_chooses_the_target(tmp_path: Path, monkeypatch: pytest.Monk
 
 def kubeconfig(directory: Path, user: dict) -> Path:
     document = {
-        "clusters": [{"name": each, "cluster": {"server": f"https://127.0.0.1:1/{each}"}} for each in "ab"],
+        "clusters": [
+            {"name": each, "cluster": {"server": f"https://127.0.0.1:1/{each}", "tls-server-name": each}}
+            for each in "ab"
+        ],
         "users": [{"name": "me", "user": user}],
         "contexts": [{"name": each, "context": {"cluster": each, "user": "me"}} for each in "ab"],
         "current-context": "a",
@@ -111,6 +114,19 @@ def test_a_context_and_its_credential_plugin(tmp_path: Path) -> None:
         targets.kubernetes(tmp_path / "config", "c")
     with pytest.raises(ClusterError, match="credential plugin"):
         targets.kubernetes(kubeconfig(tmp_path, {"exec": {**plugin, "args": ["-c", "exit 1"]}}))
+
+
+def test_a_plugin_that_asks_is_told_about_the_cluster(tmp_path: Path) -> None:
+    script = f"""echo "$KUBERNETES_EXEC_INFO" > {tmp_path}/info; echo '{{"status": {{"token": "t"}}}}'"""
+    plugin = {"apiVersion": "v1", "command": "sh", "args": ["-c", script], "provideClusterInfo": True}
+    targets.kubernetes(kubeconfig(tmp_path, {"exec": plugin}), "b")
+    reported = json.loads((tmp_path / "info").read_text())["spec"]["cluster"]
+    assert reported == {"server": "https://127.0.0.1:1/b", "tls-server-name": "b"}
+
+
+def test_a_kubeconfig_that_acts_as_another_user_is_refused(tmp_path: Path) -> None:
+    with pytest.raises(ClusterError, match="sets as, which balsa bench cannot honour"):
+        targets.kubernetes(kubeconfig(tmp_path, {"token": "admin", "as": "viewer"}))
 
 
 def test_an_endpoint_is_checked() -> None:
