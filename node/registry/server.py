@@ -71,13 +71,13 @@ class _Api:
         return web.json_response({}, headers={"Docker-Distribution-API-Version": "registry/2.0"})
 
     async def _catalog(self, request: web.Request) -> web.Response:
-        return web.json_response({"repositories": _page(request, list(self._repositories.tags()))})
+        return _page(request, "repositories", list(self._repositories.tags()))
 
     async def _tags(self, request: web.Request) -> web.Response:
         repository = request.match_info["repository"]
         if (tags := self._repositories.tags().get(repository)) is None:
             raise Refused(404, "NAME_UNKNOWN", f"there is no repository {repository}")
-        return web.json_response({"name": repository, "tags": _page(request, tags)})
+        return _page(request, "tags", tags, name=repository)
 
     async def _get_manifest(self, request: web.Request) -> web.Response:
         digest, content = self._repositories.manifest(**request.match_info)
@@ -147,7 +147,11 @@ def _created(request: web.Request, kind: str, digest: str) -> web.Response:
     return web.Response(status=201, headers={"Location": location, DIGEST: digest})
 
 
-def _page(request: web.Request, names: list[str]) -> list[str]:
+def _page(request: web.Request, key: str, names: list[str], **more: str) -> web.Response:
     after = [each for each in sorted(names) if each > request.query.get("last", "")]
     size = request.query.get("n", "")
-    return after[: int(size)] if size.isdecimal() and len(size) < 10 else after
+    shown = after[: int(size)] if size.isdecimal() and len(size) < 10 else after
+    answer = web.json_response({**more, key: shown})
+    if 0 < len(shown) < len(after):
+        answer.headers["Link"] = f'<{request.rel_url.with_query(n=len(shown), last=shown[-1])}>; rel="next"'
+    return answer

@@ -65,6 +65,17 @@ async def test_a_pushed_image_is_here_and_can_be_pulled(client, store, tmp_path)
     assert json.loads((await client.ask("GET", "/v2/team/shop/tags/list"))[1])["tags"] == ["dev"]
 
 
+async def test_a_page_of_tags_links_to_the_next(client):
+    for tag in "abc":
+        await client.push(IMAGE, tag)
+    pages, url = [], f"http://{client.host}/v2/team/shop/tags/list?n=2"
+    while url:
+        async with client.session.get(url) as answer:
+            pages.append((await answer.json())["tags"])
+            url = answer.links.get("next", {}).get("url")
+    assert pages == [["a", "b"], ["c"]]
+
+
 async def test_its_blobs_go_with_it(client, store):
     await client.push(IMAGE)
     store.remove_unused(IMAGE.id)
