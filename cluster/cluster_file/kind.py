@@ -145,11 +145,11 @@ def _networking(section: Entry, found: Description) -> None:
         if entry.is_scalar and entry.text() in USUAL.get(key, ()):
             continue
         if key in NETWORKING:
-            text, *others = entry.text().split(",")
+            text, *others = sorted(entry.text().split(","), key=lambda each: ":" in each)
             if (value := _value(entry, NETWORKING[key], text, found)) is not None:
                 found.chosen[NETWORKING[key]] = value
             if others:
-                found.warnings.append(entry.about("only the first range is used: those of IPv6 are fixed"))
+                found.warnings.append(entry.about("only the range of IPv4 is used: those of IPv6 are fixed"))
         else:
             _ignore(entry, found, WHY_NOT.get(key, ""))
 
@@ -173,7 +173,7 @@ def _runtime_config(section: Entry, found: Description) -> None:
     known = (*map("/".join, resources.OFF_BY_DEFAULT), *ALL_OPTIONAL_APIS)
     kept = []
     for name, entry in section.fields().items():
-        if not isinstance(wanted := yaml_text.resolve(entry.text()), bool):
+        if not isinstance(wanted := yaml_text.resolve(entry.text() or "true"), bool):
             entry.fail(f"expected true or false, not {entry.text()!r}")
         if name in known:
             kept.append(f"{name}={str(wanted).lower()}")

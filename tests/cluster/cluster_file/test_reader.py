@@ -140,6 +140,19 @@ def test_a_bad_file_starts_nothing(tmp_path, monkeypatch, capsys, text, expected
     assert not (tmp_path / "home/cluster.json").exists()
 
 
+def test_the_ipv4_range_of_kinds_file_counts_wherever_it_stands(read):
+    first, second = (
+        read(f"{KIND}networking: {{podSubnet: '{each}'}}")
+        for each in ("10.9.0.0/16,fd00::/56", "fd00::/56,10.9.0.0/16")
+    )
+    assert "10.9.0.0/16" in str(second.chosen) == str(first.chosen)
+
+
+def test_an_api_without_a_value_is_on(read):
+    found = read(f"{KIND}runtimeConfig: {{resource.k8s.io/v1beta2: ''}}")
+    assert found.chosen["flags"] == {"apiserver": ["--runtime-config=resource.k8s.io/v1beta2=true"]}
+
+
 def test_an_api_of_kinds_file_that_balsa_lacks_is_a_warning(read):
     apis = {"api/alpha": "true", "apps/v1": "true", "resource.k8s.io/v1beta2": True, "batch/v1": False}
     found = read(f"{KIND}runtimeConfig: {json.dumps(apis)}")
