@@ -84,7 +84,10 @@ def _hold_login() -> int | None:
         return None
     reader, writer = os.pipe()
     with contextlib.suppress(OSError):
-        os.posix_spawnp("cat", ["balsa-login"], {}, file_actions=[(os.POSIX_SPAWN_DUP2, reader, 0)])
+        # Not `cat` under this name: where coreutils are one binary, the name chooses the program.
+        os.posix_spawnp(
+            "sh", ["sh", "-c", "read _", "balsa-login"], {}, file_actions=[(os.POSIX_SPAWN_DUP2, reader, 0)]
+        )
     os.close(reader)
     os.set_inheritable(writer, True)  # an upgrade executes new code
     return writer
