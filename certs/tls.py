@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import re
 import ssl
 from collections.abc import Sequence
 from contextlib import suppress
@@ -21,6 +22,7 @@ from certs.key_exchange import choose_curves
 RELOAD_INTERVAL_S = 30.0
 
 StrPath = str | os.PathLike[str]
+_CERTIFICATE = re.compile(r"-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----")
 
 
 def preload() -> None:
@@ -85,15 +87,23 @@ def client_context_of(ca_pem: str | bytes = b"") -> ssl.SSLContext:
     choose_curves(context)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
+    context.hostname_checks_common_name = False  # Go wants a subject alternative name
     if not ca_pem:
         context.load_default_certs()
         return context
     text = ca_pem if isinstance(ca_pem, str) else ca_pem.decode("utf-8", "replace")
-    try:  # comments between certificates may be in any language, OpenSSL's text is ASCII
-        context.load_verify_locations(cadata=text.encode("ascii", "ignore").decode())
-    except (ssl.SSLError, ValueError) as error:
-        raise Unreadable("unable to load root certificates: unable to parse bytes as PEM block") from error
+    if not [block for block in _CERTIFICATE.findall(text) if _trust(context, block)]:
+        raise Unreadable("unable to load root certificates: unable to parse bytes as PEM block")
     return context
+
+
+def _trust(context: ssl.SSLContext, block: str) -> bool:
+    """Like Go, pass over a block that cannot be read."""
+    try:
+        context.load_verify_locations(cadata=block.encode("ascii", "ignore").decode())
+    except (ssl.SSLError, ValueError):
+        return False
+    return True
 
 
 class Reloader:

@@ -63,8 +63,17 @@ async def test_a_client_takes_any_certificate_as_an_anchor(tmp_path: Path, ancho
     (tmp_path / "ca.crt").write_bytes(anchor.pem)
     assert await shown(server, client_context(tmp_path / "ca.crt")) == ()
     assert await shown(server, client_context_of("# Autorité\n" + anchor.pem.decode())) == ()
+    unreadable = b"-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n"
+    assert await shown(server, client_context_of(unreadable + STRANGER.pem + anchor.pem)) == ()
     with pytest.raises(ssl.SSLCertVerificationError):
         await shown(server, client_context_of(issue("root", ca=True).pem))
+
+
+async def test_a_common_name_names_no_server(tmp_path: Path) -> None:
+    issue("localhost", ROOT).write(tmp_path / "server.pem")
+    server = server_context(tmp_path / "server.pem", tmp_path / "server.pem")
+    with pytest.raises(ssl.SSLCertVerificationError, match="Hostname mismatch"):
+        await shown(server, client_context_of(ROOT.pem))
 
 
 @pytest.mark.parametrize("anchor", [ROOT, MIDDLE, USER], ids=["root", "intermediate", "the client's own"])
