@@ -19,7 +19,7 @@ from collections.abc import Callable, Sequence
 from functools import cache
 from typing import Any, Protocol
 
-from aiohttp import TCPConnector
+from aiohttp import TCPConnector, ThreadedResolver
 from aiohttp.abc import AbstractResolver, ResolveResult
 
 from control_plane.api import errors
@@ -31,6 +31,7 @@ MAX_CONNECTIONS_PER_HOST = 64
 KEEPALIVE_S = 30.0
 CONNECT_TIMEOUT_S = 10.0
 SERVICE_SUFFIX = ".svc"
+_HOST_NAME = "host.balsa.internal"
 
 Object = dict[str, Any]
 AddrInfo = tuple[Any, ...]
@@ -131,6 +132,17 @@ def _resolved(host: str, address: str, port: int) -> ResolveResult:
     raise ValueError(address)
 
 
+class _HostResolver(ThreadedResolver):
+    """Knows the name that pods have for this machine too, so that one URL serves them and the API server."""
+
+    async def resolve(
+        self, host: str, port: int = 0, family: socket.AddressFamily = socket.AF_INET
+    ) -> list[ResolveResult]:
+        if host == _HOST_NAME:
+            return [_resolved(host, "127.0.0.1", port)]
+        return await super().resolve(host, port, family)
+
+
 class Egress:
     """Makes the connectors of HTTP clients. `namespace` is the path of the cluster's network namespace; "" where
     the cluster shares the host's network."""
@@ -193,7 +205,10 @@ class Egress:
     def to_urls(self) -> TCPConnector:
         """For URLs that a configuration names: over the host's network."""
         return TCPConnector(
-            limit=MAX_CONNECTIONS, limit_per_host=MAX_CONNECTIONS_PER_HOST, keepalive_timeout=KEEPALIVE_S
+            resolver=_HostResolver(),
+            limit=MAX_CONNECTIONS,
+            limit_per_host=MAX_CONNECTIONS_PER_HOST,
+            keepalive_timeout=KEEPALIVE_S,
         )
 
     def _socket_factory(self) -> Callable[[AddrInfo], socket.socket] | None:

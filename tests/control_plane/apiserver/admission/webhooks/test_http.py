@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import re
 import time
 from collections.abc import Callable, Iterator
 from typing import Any
 
 import pytest
 
+from node.dns.names import HOST_NAME
 from tests.control_plane.apiserver.harness import Answer, Harness
 from tests.control_plane.apiserver.webhook_server import WebhookServer, patch
 from tests.ports import free_port
@@ -203,6 +205,15 @@ def test_a_stranger_answers(api: Harness, namespace: str, server: WebhookServer,
         answer = until(lambda: create(api, namespace, config_map("a"), "?dryRun=All"), wanted=refused)
     assert "x509: certificate signed by unknown authority" in answer.body["message"]
     assert server.reviews == []
+
+
+def test_a_url_may_name_this_machine_as_pods_do(api: Harness, namespace: str, configure: Any) -> None:
+    with WebhookServer([HOST_NAME]) as mine:
+        mine.answer = lambda request: {"allowed": False, "status": {"message": "from my machine"}}
+        url = re.sub(r"//[^:]+", f"//{HOST_NAME}", mine.url("/"))
+        configure("validating", {"clientConfig": {"url": url, "caBundle": mine.ca_bundle}})
+        answer = until(lambda: create(api, namespace, config_map("a"), "?dryRun=All"), wanted=refused)
+    assert "from my machine" in answer.body["message"]
 
 
 def test_it_takes_too_long(api: Harness, namespace: str, server: WebhookServer, configure: Any) -> None:
