@@ -363,6 +363,7 @@ def effective_capabilities() -> int:
     return 0
 
 
+CAP_CHOWN = 0
 CAP_SYS_ADMIN = 21
 CAP_NET_ADMIN = 12
 

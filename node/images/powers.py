@@ -33,7 +33,9 @@ def current() -> Powers:
     is_host = ranges == [(0, 0, 0xFFFFFFFF)]
     if is_host and os.geteuid() == 0 and linux.is_capable(linux.CAP_SYS_ADMIN):
         return Powers("root", True, "trusted.overlay.")
-    if not is_host and os.geteuid() == 0 and sum(size for *_, size in ranges) >= MANY_IDS:
+    # Ubuntu's AppArmor lets a user namespace be made, and denies its capabilities afterwards.
+    is_its_root = not is_host and os.geteuid() == 0 and linux.is_capable(linux.CAP_CHOWN)
+    if is_its_root and sum(size for *_, size in ranges) >= MANY_IDS:
         name = hashlib.sha256(repr(ranges).encode()).hexdigest()[:12]
         return Powers(f"ids-{name}", True, "user.overlay.")
     return Powers("user", False, "user.overlay.")

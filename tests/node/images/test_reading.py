@@ -121,10 +121,11 @@ def test_room_on_disk(
         ("0 0 4294967295", 0, [21], ("root", True, "trusted.overlay.")),
         ("0 0 4294967295", 0, [], ("user", False, "user.overlay.")),
         ("0 0 4294967295", 1, [21], ("user", False, "user.overlay.")),
-        ("0 1000 1", 0, [21], ("user", False, "user.overlay.")),
-        ("0 1000 1\n1 100000 1", 0, [21], ("ids-", True, "user.overlay.")),
-        ("0 0 9", 0, [21], ("ids-", True, "user.overlay.")),
-        ("0 0 9", 1, [21], ("user", False, "user.overlay.")),
+        ("0 1000 1", 0, [0], ("user", False, "user.overlay.")),
+        ("0 1000 1\n1 100000 1", 0, [0], ("ids-", True, "user.overlay.")),
+        ("0 0 9", 0, [0], ("ids-", True, "user.overlay.")),
+        ("0 0 9", 0, [], ("user", False, "user.overlay.")),
+        ("0 0 9", 1, [0], ("user", False, "user.overlay.")),
     ],
 )
 def test_powers(kernel: Kernel, uid_map: str, uid: int, held: list[int], expected: tuple[Any, ...]) -> None:
