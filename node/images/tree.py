@@ -26,6 +26,7 @@ OPAQUE = ".wh..wh..opq"
 MAX_LINKS = 40  # followed for one path, as in the kernel
 MAX_ENTRIES = 4_000_000
 UNFIT = "the file system of the images' directory cannot keep what a layer deletes; $BALSA_IMAGES names another one"
+_MIN_HOLE_BYTES = 16 * 1024
 _XATTR = "SCHILY.xattr."
 _WRITABLE = 0o700  # of a directory, while its files are written
 _NANO = 1_000_000_000
@@ -269,13 +270,21 @@ def _parts(name: str) -> list[str]:
 
 
 def _copy(file: int, data: LayerStream, size: int) -> None:
+    """Long runs of zeros become holes: a saved volume may hold sparse files, and its archive does not mark them."""
     while size:
         piece = data.piece(size)
         if not piece:
             raise Damaged("unexpected EOF")
         size -= len(piece)
+        if size and _is_hole(piece):  # the last piece gives the file its size
+            os.lseek(file, len(piece), os.SEEK_CUR)
+            continue
         while piece:
             piece = piece[os.write(file, piece) :]
+
+
+def _is_hole(piece: memoryview) -> bool:
+    return len(piece) >= _MIN_HOLE_BYTES and not any(piece[:64]) and bytes(piece) == bytes(len(piece))
 
 
 def _chown(file: int | str, entry: tarfile.TarInfo) -> None:

@@ -38,6 +38,15 @@ def test_sizes_count_what_was_written(made: Tree, tmp_path: Path) -> None:
     assert (stat.S_IMODE(plain.st_mode), plain.st_mtime_ns, holes.st_mtime_ns) == (0o4751, 1_500_000_000, 0)
 
 
+def test_long_runs_of_zeros_take_no_room(made: Tree, tmp_path: Path) -> None:
+    content = bytes(300_000) + b"x" + bytes(4 << 20)
+    entry, source = tarfile.TarInfo("disk"), io.BytesIO(content)
+    entry.size = len(content)
+    made.add(entry, SimpleNamespace(piece=lambda size: source.read(min(size, 1 << 16))))
+    assert (tmp_path / "disk").read_bytes() == content
+    assert (tmp_path / "disk").stat().st_blocks * 512 < 1 << 20
+
+
 @pytest.mark.parametrize("is_replaced", [False, True])
 def test_a_file_is_private_until_it_is_whole(made: Tree, tmp_path: Path, is_replaced: bool) -> None:
     if is_replaced:
