@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import fcntl
 import hashlib
+import json
 import os
 import re
 import secrets
@@ -32,6 +33,9 @@ MAX_UPLOADS = 1000  # that are begun and not finished
 MAX_PARTS = 10_000  # that a manifest refers to, directly or through others
 UPLOAD, WAITING = "upload-", "pushed-"
 _UPLOAD_ID = re.compile(r"[0-9a-f]{32}")
+# The tag of an image's SBOM, signature or list of referrers, in a registry without the referrers API.
+_ATTACHMENT = re.compile(r":sha256-[0-9a-f]{64}(\.\w+)?$")
+_EMPTY_TAR = bytes(1024)
 
 
 class Refused(Exception):
@@ -118,16 +122,25 @@ class Repositories:
         waits for its index. Raises PullFailed."""
         files = dict(self._parts(digest))
         try:
-            image = _image(digest, files)
-        except NotFound:
-            if must_run:
+            image_id = await archive.keep(self._store, _image(digest, files), is_loaded=False)
+        except PullFailed as error:
+            if _ATTACHMENT.search(name):
+                image_id = await archive.keep(self._store, self._placeholder(digest), is_loaded=False)
+            elif isinstance(error, NotFound) and not must_run:
+                return
+            else:
                 raise
-            return
-        image_id = await archive.keep(self._store, image, is_loaded=False)
         self._store.keep_blobs(image_id, files)
         for each, file in files.items():
             file.replace(self._store.pushed_blob(each))
         self._store.name(name, image_id, digest)
+
+    def _placeholder(self, digest: str) -> archive.Found:
+        """Make an empty image to hold the blobs of something that cannot run, since the store names only images."""
+        layer = f"sha256:{hashlib.sha256(_EMPTY_TAR).hexdigest()}"
+        write_atomic(file := self._waiting(layer), _EMPTY_TAR)
+        config = {"comment": f"holds {digest}", "rootfs": {"diff_ids": [layer]}}
+        return archive.Found((), json.dumps(config).encode(), (Part(file, 0, len(_EMPTY_TAR)),))
 
     def _parts(self, top: str) -> Iterator[tuple[str, Path]]:
         """Yield a manifest and all that it refers to, by digest. Raises Damaged."""

@@ -14,7 +14,7 @@ from node.images.stream import CHUNK_BYTES
 from node.images.unpack import MAX_LAYER_BYTES
 from node.registry.repositories import MAX_DOCUMENT_BYTES, Refused, Repositories
 
-HOSTS = ("localhost", "127.0.0.1", HOST_NAME)
+HOSTS = ("localhost", "127.0.0.1", HOST_NAME, "host.docker.internal")
 DIGEST = "Docker-Content-Digest"
 SHUTDOWN_S = 1.0
 

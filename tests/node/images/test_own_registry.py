@@ -102,6 +102,18 @@ async def test_an_index_with_an_attestation(client, store):
     assert await client.ask("GET", "/v2/team/shop/manifests/dev") == (200, index)
 
 
+@pytest.mark.parametrize("suffix", ["", ".sbom"])
+async def test_what_is_attached_to_an_image_is_kept_though_it_cannot_run(client, store, suffix):
+    sbom, tag = Image([b"{}"]), IMAGE.digest.replace(":", "-") + suffix
+    assert (await client.push(sbom, tag))[0] == 201
+    store.sweep()
+    assert await client.ask("GET", f"/v2/team/shop/manifests/{tag}") == (200, sbom.blobs[sbom.digest])
+    assert store.pushed_blob(sbom.packed_layers[0]).exists()
+    assert await client.push(sbom, "dev") == (400, "MANIFEST_INVALID")
+    await client.push(IMAGE, tag)
+    assert store.find(f"{client.host}/team/shop:{tag}").id == IMAGE.id
+
+
 async def test_what_is_wrong_is_refused(client, store):
     manifest, wrong = IMAGE.blobs[IMAGE.digest], digest(b"other")
     _, upload = await client.ask("POST", "/v2/shop/blobs/uploads/")
