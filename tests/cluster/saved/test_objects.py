@@ -43,6 +43,14 @@ def test_an_encrypted_object_is_refused():
         objects.portable({b"/registry/secrets/a/b": b"k8s:enc:aescbc:v1:key:..."})
 
 
+def test_an_object_beyond_the_limit_is_refused():
+    value = b'{"metadata":{"name":"b"},"data":{"a":"%s"}}' % (b"x" * 100)
+    largest = value.replace(b"x", b"x" * (1 + objects.MAX_OBJECT_BYTES - len(value)), 1)
+    assert objects.decoded(b"/registry/configmaps/a/b", largest)["metadata"]["name"] == "b"
+    with pytest.raises(objects.Unreadable):
+        objects.decoded(b"/registry/configmaps/a/b", largest.replace(b"x", b"xx", 1))
+
+
 def test_images_are_found_in_templates_volumes_and_custom_resources():
     pod = {"containers": [{"image": "a"}], "volumes": [{"image": {"reference": "b"}}]}
     values = {

@@ -10,7 +10,7 @@ import pytest
 
 from store.raft.disk import FaultyDisk, OsDisk
 from store.raft.errors import Corrupted, DiskFailed
-from store.raft.log import FIRST
+from store.raft.log import FIRST, RaftLog
 from store.raft.record import HEADER_BYTES, SECTOR_BYTES
 from store.raft.wal import Wal, WalState
 from tests.store.raft.memory_disk import MemoryDisk, PowerLoss
@@ -34,6 +34,16 @@ def reopen(disk: MemoryDisk, segment_bytes: int = 1 << 20) -> WalState:
 
 def indexes(state: WalState) -> list[int]:
     return [index for _, index, _ in state.entries[1:]]
+
+
+def test_a_vote_holds_messages_back_until_it_is_synced() -> None:
+    create(disk := MemoryDisk()).sync()
+    log = RaftLog(*Wal.open(disk, DIRECTORY, 1 << 20))
+    log.set_hard_state(3, 77)
+    assert log.promised
+    log.sync()
+    log.set_hard_state(3, 77)
+    assert not log.promised
 
 
 def test_what_was_synced_is_there_after_a_crash_and_what_was_not_is_gone() -> None:
