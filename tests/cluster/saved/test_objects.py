@@ -44,7 +44,7 @@ def test_an_encrypted_object_is_refused():
 
 
 def test_an_object_beyond_the_limit_is_refused():
-    value = b'{"metadata":{"name":"b"},"data":{"a":"%s"}}' % (b"x" * 100)
+    value = b'{"apiVersion":"v1","kind":"ConfigMap","metadata":{"name":"b"},"data":{"a":"%s"}}' % (b"x" * 100)
     largest = value.replace(b"x", b"x" * (1 + objects.MAX_OBJECT_BYTES - len(value)), 1)
     assert objects.decoded(b"/registry/configmaps/a/b", largest)["metadata"]["name"] == "b"
     with pytest.raises(objects.Unreadable):
