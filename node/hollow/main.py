@@ -88,7 +88,7 @@ async def _run(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
         informers = InformerFactory(client)
         nodes = HollowNodes(client, informers, names(args.name_prefix, args.count), shape, VERSION)
         defaults = Defaults(args.start_delay, args.run_duration, args.stop_delay)
-        pods = HollowPods(client, informers, nodes.address_of, nodes.is_silent, defaults)
+        pods = HollowPods(client, informers, nodes.address_of, nodes.is_silent, defaults, nodes.is_ready)
         health = health_server(args, ready={"nodes": nodes.missing})
         if health is not None:
             await health.start()

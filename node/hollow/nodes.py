@@ -41,7 +41,7 @@ ZONE_LABEL = "topology.kubernetes.io/zone"
 NOT_READY, SILENT = PREFIX + "not-ready", PREFIX + "silent"
 LEASE_NAMESPACE = "kube-node-lease"
 WORKERS = 16
-RENEWERS = 32
+RENEWERS = 96  # 5,000 nodes renew 250 leases a second, and a write may take 0.3 s in a busy cluster
 RENEWAL_TICK_S = 0.5  # what is due within it goes out together, so that the store commits it together
 MAX_RETRY_S = 5.0
 REPORT_INTERVAL_S = 300.0
@@ -112,6 +112,10 @@ class HollowNodes:
         node = self._informer.get("", name)
         return node is not None and said(node, SILENT) == "true"
 
+    def is_ready(self, name: str) -> bool:
+        node = self._informer.get("", name)
+        return node is not None and not said(node, NOT_READY) and _shows(node, "")
+
     # ---- object and status
 
     async def _keep_status(self, name: str) -> float | None:
@@ -134,12 +138,15 @@ class HollowNodes:
         else:
             return due_s - now_s
         self._is_registered(name)
-        return self._spread_s(REPORT_INTERVAL_S)
+        return self._reported_s[name] - now_s + self._spread_s(REPORT_INTERVAL_S)
 
     def _is_registered(self, name: str) -> None:
+        reported_s = self._client.clock.monotonic()
         if name not in self._reported_s:
             self._renewals.add(name)
-        self._reported_s[name] = self._client.clock.monotonic()
+            # As kubelets do, so that nodes which have started together do not report together ever after.
+            reported_s += (self._client.random() - 0.5) * REPORT_INTERVAL_S
+        self._reported_s[name] = reported_s
 
     async def _register(self, name: str) -> None:
         wanted = node_object.make(self._settings(name), self._machine(), Health(), self._client.clock.wall())

@@ -38,11 +38,12 @@ class HollowPods:
         address_of: Callable[[str], str | None],
         is_silent: Callable[[str], bool],
         defaults: Defaults,
+        is_ready: Callable[[str], bool] = lambda _: True,
     ) -> None:
         """`address_of`: of a node by its name; None when it is not ours."""
         self._client, self._writer = client, client.without_answers()
         self._address_of = address_of
-        self._is_silent = is_silent
+        self._is_silent, self._is_ready = is_silent, is_ready
         self._defaults = defaults
         self._pods: dict[str, HollowPod] = {}  # by uid
         self._queue: WorkQueue[str] = WorkQueue(client.clock, max_delay_s=MAX_RETRY_S)
@@ -83,6 +84,8 @@ class HollowPods:
             each.behaviour = behaviour.of(obj, self._defaults)
             each.version += 1
             self._queue.add(uid(obj))
+        if slim.MARKED in obj:
+            self._queue.add(uid(obj))
         each.pod = obj
 
     def _deleted(self, obj: Obj) -> None:
@@ -97,8 +100,13 @@ class HollowPods:
         if self._is_silent(each.pod["spec"]["nodeName"]):
             return SILENT_CHECK_S
         due_s = pod.step(each, self._client.clock.wall())
+        if slim.MARKED in each.pod and self._is_ready(each.pod["spec"]["nodeName"]):
+            each.pod = {key: value for key, value in each.pod.items() if key != slim.MARKED}
+            each.version += 1
         if each.version != each.written:
             await self._write(each)
+        if slim.MARKED in each.pod:
+            return SILENT_CHECK_S
         return None if due_s is None else max(due_s - self._client.clock.wall(), 0.0)
 
     async def _write(self, each: HollowPod) -> None:

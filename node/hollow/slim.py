@@ -8,6 +8,7 @@ from typing import Any
 from node.agent.pod_spec import Obj
 from node.hollow.behaviour import PREFIX
 
+MARKED = "marked"  # a key of pods that the node controller has made not ready, because their node was not
 _METADATA = (
     "name",
     "namespace",
@@ -29,7 +30,11 @@ def pod(obj: Obj) -> Obj:
     for key in ("containers", "initContainers"):
         if spec.get(key):
             kept[key] = [_picked(container, _CONTAINER) for container in spec[key]]
-    return {"metadata": _metadata(obj), "spec": kept, "status": _picked(status, _STATUS)}
+    made: Obj = {"metadata": _metadata(obj), "spec": kept, "status": _picked(status, _STATUS)}
+    holds = {each["type"]: each["status"] == "True" for each in status.get("conditions") or ()}
+    if holds.get("ContainersReady") and not holds.get("Ready"):
+        made[MARKED] = True
+    return made
 
 
 def node(obj: Obj) -> Obj:

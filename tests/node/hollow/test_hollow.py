@@ -26,7 +26,7 @@ async def playing(api: FakeApi, clock: VirtualClock, count: int = 2) -> AsyncIte
     client = api.client(clock=clock)
     informers = InformerFactory(client)
     nodes = HollowNodes(client, informers, names("hollow-", count), Shape(), "v1")
-    pods = HollowPods(client, informers, nodes.address_of, nodes.is_silent, Defaults())
+    pods = HollowPods(client, informers, nodes.address_of, nodes.is_silent, Defaults(), nodes.is_ready)
     await informers.start()
     tasks = [asyncio.create_task(nodes.run()), asyncio.create_task(pods.run())]
     try:
@@ -92,6 +92,26 @@ async def test_a_node_fails_on_request() -> None:
         api.update(NODES, node)
         await clock.advance(1)
         assert ready(api, "hollow-0001") == "True"
+
+
+async def test_the_pods_of_a_node_that_has_come_back_are_ready_again() -> None:
+    api, clock = FakeApi(), VirtualClock()
+
+    async def pod_is_ready_after(annotations: dict[str, str]) -> bool:
+        node = api.get(NODES, "hollow-0001") or {}
+        node["metadata"]["annotations"] = annotations
+        api.update(NODES, node)
+        await clock.advance(3)
+        return meta.condition_is_true(api.get(PODS, "p", SPACE), "Ready")
+
+    async with playing(api, clock):
+        api.create(PODS, pod("p"))
+        assert await pod_is_ready_after(tired := {PREFIX + "not-ready": "tired"})
+        marked = api.get(PODS, "p", SPACE)
+        meta.condition(marked, "Ready")["status"] = "False"  # as the node controller does
+        api.update(PODS, marked)
+        assert not await pod_is_ready_after(tired)
+        assert await pod_is_ready_after({})
 
 
 async def test_a_silent_node_says_nothing() -> None:

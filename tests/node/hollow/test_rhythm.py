@@ -23,10 +23,10 @@ from tests.tables import Clock
 
 @pytest.mark.parametrize(
     ("random", "renewals_s", "report_s"),
-    [(0.0, [9.75, 19.5], 285), (0.6, [10.25, 20.5], 303), (1.0, [10.75, 21.5], 315)],
+    [(0.0, [10, 20], [150, 450]), (0.6, [10.5, 21], [333]), (1.0, [11, 22], [465])],
 )
 async def test_leases_are_renewed_on_a_grid_and_the_status_every_five_minutes(
-    virtual_time: Clock, random: float, renewals_s: list[float], report_s: int
+    virtual_time: Clock, random: float, renewals_s: list[float], report_s: list[int]
 ) -> None:
     api, writes = FakeApi(), {"POST": [], "PUT": [], "PATCH": []}
     client, handle = api.client(), api.handle
@@ -38,11 +38,11 @@ async def test_leases_are_renewed_on_a_grid_and_the_status_every_five_minutes(
     assert nodes.missing() == "1 of 1 nodes are not registered"
     await informers.start()
     task = asyncio.create_task(nodes.run())
-    await asyncio.sleep(320)
+    await asyncio.sleep(470)
     task.cancel()
     await informers.stop()
     assert [each - writes["POST"][-1] for each in writes["PUT"][:2]] == pytest.approx(renewals_s)
-    assert (writes["PATCH"], nodes.missing()) == (pytest.approx([max(report_s, 300)], abs=0.01), None)
+    assert (writes["PATCH"], nodes.missing()) == (pytest.approx(report_s, abs=0.01), None)
 
 
 def test_the_shape_of_hollow_nodes() -> None:

@@ -229,7 +229,9 @@ async def _nodes(client: Client) -> None:
     informers = InformerFactory(client)
     shape = Shape(cpus=6)
     nodes = HollowNodes(client, informers, names("node-", NODE_COUNT), shape, "sim")
-    pods = HollowPods(client, informers, nodes.address_of, nodes.is_silent, Defaults(start_delay_s=0.5))
+    pods = HollowPods(
+        client, informers, nodes.address_of, nodes.is_silent, Defaults(start_delay_s=0.5), nodes.is_ready
+    )
     await informers.start()
     try:
         async with asyncio.TaskGroup() as group:
