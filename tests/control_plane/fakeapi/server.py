@@ -219,7 +219,7 @@ class FakeApi(Store):
         return self.write(where, new)
 
     def _patch(self, where: Where, patch: Any, content_type: str) -> Obj:
-        if "apply" in content_type and self.find(where) is None:
+        if "apply" in content_type and not where.subresource and self.find(where) is None:
             return self._create(where, patch)
         old = self._get(where)
         if "json-patch" in content_type:
