@@ -8,7 +8,7 @@ logged with its traceback.
 
 A paced key rests after each reconcile, for a multiple of the time that it took. A reconcile reads all of an owner's
 pods, so without the rest, n pods that start would cost n reconciles of n pods each. It also makes a loop write less
-often when the API server is slow. In a small or quiet cluster, the rest lasts a few milliseconds.
+often when the API server is slow. Keys rest only while their loop is busy, so a small workload is never held up.
 """
 
 from __future__ import annotations
@@ -28,6 +28,7 @@ Reconcile = Callable[[K], Awaitable[float | None]]
 OnDuty = Callable[[], Awaitable[None]]
 REST_FACTOR = 5
 MIN_REST_S, MAX_REST_S = 0.002, 1.0
+BURST_S = 3.0  # of reconciling, which a loop that has been idle does without a rest
 MALFORMED = frozenset({400, 405, 406, 415})
 
 log = logs.get("workers")
@@ -43,10 +44,10 @@ async def run_workers(
 ) -> None:
     """Until the queue is shut down and drained. Cancelled, it stops between two awaits of the reconciler.
     `on_duty` is awaited before each key is looked at."""
-    complaints = Complaints[K](name)
+    complaints, pace = Complaints[K](name), _Pace() if is_paced else None
     async with asyncio.TaskGroup() as group:
         for number in range(workers):
-            work = _worker(queue, reconcile, complaints, on_duty, is_paced)
+            work = _worker(queue, reconcile, complaints, on_duty, pace)
             group.create_task(work, name=f"{name} worker {number}")
 
 
@@ -55,7 +56,7 @@ async def _worker(
     reconcile: Reconcile[K],
     complaints: Complaints[K],
     on_duty: OnDuty | None,
-    is_paced: bool,
+    pace: _Pace | None,
 ) -> None:
     while True:
         try:
@@ -78,8 +79,22 @@ async def _worker(
                 queue.add_after(key, again_s)
         finally:
             reconciles.end(number)
-            rest_s = min(REST_FACTOR * (queue.now_s() - began_s), MAX_REST_S)
-            queue.done(key, rest_s if is_paced and rest_s >= MIN_REST_S else 0.0)
+            queue.done(key, pace.rest_s(began_s, queue.now_s()) if pace else 0.0)
+
+
+class _Pace:
+    """A leaky bucket of the time that a loop spends on reconciles. Its keys rest while it is full."""
+
+    def __init__(self) -> None:
+        self._level_s = 0.0
+        self._measured_s = 0.0
+
+    def rest_s(self, began_s: float, ended_s: float) -> float:
+        leaked_s = (ended_s - self._measured_s) / (1 + REST_FACTOR)
+        self._level_s = min(max(self._level_s - leaked_s, 0.0) + ended_s - began_s, 2 * BURST_S)
+        self._measured_s = ended_s
+        rest_s = min(REST_FACTOR * (ended_s - began_s), MAX_REST_S)
+        return rest_s if self._level_s > BURST_S and rest_s >= MIN_REST_S else 0.0
 
 
 class Complaints(Generic[K]):

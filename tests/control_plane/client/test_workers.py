@@ -8,6 +8,7 @@ import logging
 import pytest
 
 from control_plane.api import errors
+from control_plane.client import workers
 from control_plane.client.errors import ConnectionFailed, NotLeading
 from control_plane.client.workers import run_workers
 from control_plane.client.workqueue import WorkQueue
@@ -97,8 +98,9 @@ async def test_what_is_refused_again_after_a_success_is_said_again(caplog: pytes
     ids=["five times as long", "a second at most", "not paced", "no time taken"],
 )
 async def test_a_paced_key_rests_after_each_reconcile(
-    is_paced: bool, takes_s: float, expected_s: list[float]
+    monkeypatch: pytest.MonkeyPatch, is_paced: bool, takes_s: float, expected_s: list[float]
 ) -> None:
+    monkeypatch.setattr(workers, "BURST_S", 0.1)
     clock, began_s = VirtualClock(), {"busy": [], "other": []}
     queue = WorkQueue[str](clock)
 
@@ -114,3 +116,22 @@ async def test_a_paced_key_rests_after_each_reconcile(
     await clock.advance(10)
     working.cancel()
     assert began_s == {"busy": expected_s, "other": [takes_s]}
+
+
+async def test_keys_rest_only_while_their_loop_is_busy() -> None:
+    clock, began_s = VirtualClock(), []
+    queue = WorkQueue[str](clock)
+
+    async def reconcile(key: str) -> None:
+        began_s.append(clock.monotonic())
+        if len(began_s) % 9:
+            queue.add(key)
+        await clock.sleep(0.5)
+
+    working = asyncio.ensure_future(run_workers(queue, reconcile, 1, is_paced=True))
+    for _ in range(2):
+        queue.add("key")
+        await clock.advance(60)
+    working.cancel()
+    burst_s = [0, 0.5, 1, 1.5, 2, 2.5, 3, 3.5, 5]
+    assert began_s == burst_s + [60 + each for each in burst_s]
