@@ -66,8 +66,7 @@ def test_a_stateful_set_keeps_its_data_and_its_volumes_go_with_their_claims(newe
     ]  # fmt: skip
     assert {each["status"]["capacity"]["storage"] for each in claims} == {"1Mi"}
     newest("delete", "pod", "db-0")
-    newest("wait", "--for=condition=Ready", "pod/db-0", "--timeout=40s")
-    until(lambda: newest("logs", "db-0") == "db-0\ndb-0\n", "what it wrote before")
+    until(lambda: newest.run("logs", "db-0").stdout == "db-0\ndb-0\n", "what it wrote before", 40)
     newest("delete", "pvc", "data-db-1", "--wait=false")
     assert newest.json("get", "pvc", "data-db-1")["status"]["phase"] == "Bound"  # it is in use
     newest("delete", "statefulset", "db")
@@ -301,7 +300,7 @@ spec:
   maxReplicas: 3
   metrics:
   - type: Resource
-    resource: {name: memory, target: {type: AverageValue, averageValue: 100Ki}}
+    resource: {name: memory, target: {type: AverageValue, averageValue: 1Ki}}
 """
 
 

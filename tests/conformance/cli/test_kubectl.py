@@ -120,6 +120,7 @@ def test_describe(kubectl: Kubectl) -> None:
         r"QoS Class:\s+BestEffort",
     ):
         assert re.search(line, reported), reported
+    until(lambda: "1 current" in kubectl("describe", "rc", "agnhost-primary"), "the controller's status")
     reported = kubectl("describe", "rc", "agnhost-primary")
     for line in (
         r"Name:\s+agnhost-primary",
