@@ -1,8 +1,8 @@
 """A test's event loop does not end in the middle of a TLS shutdown.
 
 A TLS connection that was closed stays open until the peer has answered. If the loop ends before that, the garbage
-collector finds the socket during some later test, and fails that test with a ResourceWarning. A connection that nobody
-has closed still gets its warning.
+collector finds the socket during some later test, and fails that test with a ResourceWarning. A connection that
+nobody has closed still gets its warning.
 """
 
 import asyncio
