@@ -94,6 +94,11 @@ def encode_bare(obj: Object) -> bytes:
     return protobuf_plan.encode(_required(obj.get("apiVersion", ""), obj.get("kind", "")), obj)
 
 
+def encode_json(api_version: str, kind: str, text: bytes) -> bytes:
+    """Do what `encode_bare` does, for the JSON of an object of this kind."""
+    return protobuf_plan.encode_json(_required(api_version, kind), text)
+
+
 def list_parts(head: Object, messages: Sequence[bytes]) -> list[bytes]:
     """Return the parts of a list's body, from the list without items and what `encode_bare` has made of those."""
     api_version, kind = head["apiVersion"], head["kind"]

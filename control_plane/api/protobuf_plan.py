@@ -11,8 +11,11 @@ from enum import IntEnum
 from functools import cache, partial
 from typing import Any
 
+import orjson
+
 from control_plane.api import native
 from control_plane.api import protobuf_wire as wire
+from control_plane.api.protobuf_special import FIELDS_V1
 
 FieldPlan = tuple[str, int, int, int, bool, Any]  # name, number, kind, shape, drop_empty, nested
 Plan = tuple[dict[str, FieldPlan], list[FieldPlan | None], list[FieldPlan]]  # by name, by number, inlined
@@ -31,6 +34,15 @@ def encode(message: wire.Message, obj: Any) -> bytes:
         if made is not NotImplemented:
             return made
     return wire.encode(message, obj)
+
+
+def encode_json(message: wire.Message, text: bytes) -> bytes:
+    """Encode an object's JSON. The extension does so without making Python's objects of it."""
+    if native.extension is not None and not message.special:
+        made: bytes = native.extension.encode_json(plan_of(message), text, orjson.loads)
+        if made is not NotImplemented:
+            return made
+    return encode(message, orjson.loads(text))
 
 
 def decode(message: wire.Message, data: bytes) -> Any:
@@ -82,7 +94,7 @@ def _kind(field: wire.Field, made: dict[str, Plan]) -> tuple[Kind, Any]:
     if field.message is None:
         return _KINDS.get(field.type, Kind.UNSUPPORTED), None
     if field.message.special:
-        return Kind.SPECIAL, _codec(field.message)
+        return Kind.SPECIAL, (*_codec(field.message), field.message.name == FIELDS_V1)
     return Kind.MESSAGE, _make(field.message, made)
 
 

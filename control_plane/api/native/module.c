@@ -3,6 +3,7 @@
 
 static PyMethodDef functions[] = {
     {"encode_message", encode_message, METH_VARARGS, "Do what protobuf_wire.encode does."},
+    {"encode_json", encode_json, METH_VARARGS, "Do what protobuf_wire.encode does with the value of a JSON text."},
     {"decode_message", decode_message, METH_VARARGS, "Do what protobuf_wire.decode does."},
     {"normalize", normalize, METH_VARARGS, "Do what decode.decode does."},
     {"created_fields", created_fields, METH_VARARGS, "Do what trees.created does."},

@@ -6,7 +6,7 @@ enum { BY_NAME, BY_NUMBER, INLINED };                     /* the members of a me
 enum { NAME, NUMBER, KIND, SHAPE, DROP_EMPTY, NESTED };   /* the members of a field's */
 enum { STRING, INTEGER, BOOLEAN, MESSAGE, SCALAR, SPECIAL, UNSUPPORTED };
 enum { SINGLE, REPEATED, MAP, INLINE };
-enum { ENCODER, DECODER }; /* what NESTED holds for SCALAR and SPECIAL */
+enum { ENCODER, DECODER, HOLDS_JSON }; /* what NESTED holds for SCALAR and SPECIAL; only SPECIAL has the last */
 enum { WIRE_VARINT = 0, WIRE_BYTES = 2 };
 enum { ENTRY_KEY = 1, ENTRY_VALUE = 2 };
 

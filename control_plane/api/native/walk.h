@@ -14,6 +14,7 @@
 #define MAX_DEPTH 64 /* below Python's limits, so that it is Python that refuses */
 
 PyObject *encode_message(PyObject *module, PyObject *args);
+PyObject *encode_json(PyObject *module, PyObject *args);
 PyObject *decode_message(PyObject *module, PyObject *args);
 PyObject *normalize(PyObject *module, PyObject *args);
 PyObject *created_fields(PyObject *module, PyObject *args);

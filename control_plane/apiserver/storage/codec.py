@@ -70,6 +70,17 @@ def without_kind(raw: bytes) -> memoryview:
     return memoryview(raw)[raw.index(_METADATA) :]
 
 
+def kind_of(raw: bytes) -> tuple[str, str]:
+    """Return the apiVersion and the kind of `raw` (as `with_revision` made it)."""
+    return _kind_in(raw[: raw.index(_METADATA)])
+
+
+@lru_cache(maxsize=1024)
+def _kind_in(head: bytes) -> tuple[str, str]:
+    begun = orjson.loads(head.removesuffix(b",") + b"}")
+    return begun["apiVersion"], begun["kind"]
+
+
 def encode_with_revision(obj: Object, revision: int) -> bytes:
     stored = encode(obj)
     return _spliced(stored, stored.index(_METADATA), revision)

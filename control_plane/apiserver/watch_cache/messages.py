@@ -18,7 +18,7 @@ class Messages:
         known = self._by_item.get(item)
         if known is not None and known[0] is raw:
             return known[1]
-        message = protobuf.encode_bare(codec.decode(raw))
+        message = protobuf.encode_json(*codec.kind_of(raw), raw)
         if is_current and self._size_bytes + len(message) <= MAX_BYTES:
             self.forget(item)
             self._by_item[item] = (raw, message)

@@ -7,6 +7,7 @@ import os
 import random
 import subprocess
 import sys
+from functools import partial
 from pathlib import Path
 
 import orjson
@@ -70,8 +71,13 @@ def assert_agree(work, value):
         assert with_extension == outcome(work, value)
 
 
+def from_json(obj):
+    return protobuf.encode_json(obj["apiVersion"], obj["kind"], orjson.dumps(obj))
+
+
 def assert_all_agree(node, obj):
     assert_agree(protobuf.encode, obj)
+    assert_agree(from_json, obj)
     assert_agree(lambda each: decode(node, each), obj)
     assert_agree(lambda each: trees.created(each, node), obj)
 
@@ -93,6 +99,7 @@ def test_an_ordinary_pod_is_not_left_to_python():
     plan, stored = protobuf_plan.plan_of(MESSAGE), decode(NODE, POD).object
     data = protobuf_wire.encode(MESSAGE, stored)
     assert native.extension.encode_message(plan, stored) == data
+    assert native.extension.encode_json(plan, orjson.dumps(stored), orjson.loads) == data
     assert native.extension.decode_message(plan, data) == protobuf_wire.decode(MESSAGE, data, 0)
     assert native.extension.normalize(NODE, stored, lambda _, value: value) == stored
     assert "f:spec" in native.extension.created_fields(stored, NODE, element_key)
@@ -122,6 +129,32 @@ def test_damaged_messages():
     data, rng = protobuf_wire.encode(MESSAGE, POD), random.Random(1)
     for _ in range(1000):
         assert_agree(protobuf.decode, protobuf.enveloped("v1", "Pod", damaged(data, rng)))
+
+
+def test_damaged_json_is_not_read_beyond_its_end():
+    """It is not checked for being JSON, since it is the server's own. `make fuzz` looks at the memory."""
+    plan, text, rng = protobuf_plan.plan_of(MESSAGE), orjson.dumps(POD), random.Random(1)
+    for size in range(len(text)):
+        assert native.extension.encode_json(plan, text[:size], orjson.loads) is NotImplemented
+    for _ in range(3000):
+        at = rng.randrange(len(text))
+        changed = text[:at] + bytes([rng.choice(b'"\\{}[],:-0n\xff')]) + text[at + 1 :]
+        outcome(partial(protobuf.encode_json, "v1", "Pod"), changed)
+
+
+@pytest.mark.parametrize(
+    "metadata",
+    [
+        '{"name":"a\\"b\\n\\u00e9","labels":{"k\\"":"v"}}',
+        '{"n\\u0061me":"a"}',
+        '{"name": "a", "finalizers": [ "b" ]}',
+        '{"generation":-9223372036854775808}',
+        '{"generation":-17,"labels":{},"finalizers":[],"uid":null,"unknown":[{"a":"]"}]}',
+        '{"generation":1e3}',
+    ],
+)
+def test_json_in_other_spellings(metadata):
+    assert_agree(partial(protobuf.encode_json, "v1", "Pod"), f'{{"metadata":{metadata}}}'.encode())
 
 
 @pytest.mark.parametrize("depth", [20, 60, 120, 300])
@@ -163,6 +196,7 @@ def test_nothing_leaks_where_a_walk_ends_or_gives_up():
             outcome(protobuf.decode, data.replace(b"node", b"\xff\xff\xff\xff"))
             for obj in map(orjson.loads, inputs):
                 outcome(protobuf.encode, obj)
+                outcome(from_json, obj)
                 outcome(lambda each: decode(NODE, each), obj)
                 outcome(lambda each: trees.created(each, NODE), obj)
         gc.collect()

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import random
 
+import orjson
 import pytest
 
 from control_plane.api import native, protobuf_plan, protobuf_wire
@@ -83,6 +84,7 @@ def assert_both_ways(obj: dict, data: bytes) -> None:
     if native.extension is not None:  # called directly, since its callers fall back on Python
         plan = protobuf_plan.plan_of(message)
         agree["encoded in C"] = native.extension.encode_message(plan, obj) == data
+        agree["from JSON in C"] = native.extension.encode_json(plan, orjson.dumps(obj), orjson.loads) == data
         agree["decoded in C"] = native.extension.decode_message(plan, data) == obj
     assert all(agree.values()), f"a message of {len(data)} bytes: {agree}"
 
