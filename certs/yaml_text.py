@@ -47,6 +47,7 @@ _SEPARATOR = re.compile(r"^\ufeff?---[ \t\r]*(?:#.*)?\n", re.MULTILINE)
 _DIRECTIVES = re.compile(r"(?:(?:[%#].*|\r)?\n)*")  # what may stand before a separator and is no document
 _SPACE = re.compile(r"\s*")
 _Base: Any = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
+_BaseDumper: Any = getattr(yaml, "CSafeDumper", yaml.SafeDumper)
 
 
 class BadYaml(yaml.YAMLError):
@@ -197,10 +198,10 @@ class _SettingsLoader(Loader):
             raise _refusal(event, f"the key {name!r} is given twice")
 
 
-class _Dumper(yaml.SafeDumper):
+class _Dumper(_BaseDumper):  # type: ignore[misc]
     def resolve(self, kind: Any, value: Any, implicit: Any) -> Any:
         """Make the emitter quote a string that is none to go-yaml."""
-        tag = super().resolve(kind, value, implicit)  # type: ignore[no-untyped-call]
+        tag = super().resolve(kind, value, implicit)
         is_plain_string = kind is yaml.ScalarNode and implicit[0] and tag == f"{_TAG}str"
         return None if is_plain_string and resolve(value) is not value else tag
 
