@@ -7,6 +7,7 @@ the one of Balsa.
 
 from __future__ import annotations
 
+import gc
 import sys
 from pathlib import Path
 
@@ -21,7 +22,9 @@ def main() -> int:
     hook.leave_out()
     from cluster.cli import main as run
 
-    return run()
+    status = run()
+    gc.freeze()  # or Python would search all that was imported for garbage, as the process ends
+    return status
 
 
 if __name__ == "__main__":  # how the test kit starts it: by its path, whatever Python finds by name

@@ -7,6 +7,7 @@ files. Sizes and times of modification are quicker to read, and decide alone whe
 from __future__ import annotations
 
 import hashlib
+import io
 import os
 from collections.abc import Iterator
 from contextlib import suppress
@@ -45,8 +46,8 @@ def _stamp(root: Path) -> str:
 def _digest(root: Path) -> str:
     found = hashlib.blake2b(digest_size=_DIGEST_BYTES)
     for path in _files(root):
-        with suppress(OSError):
-            found.update(os.fsencode(path.removeprefix(str(root))) + b"\0" + Path(path).read_bytes())
+        with suppress(OSError), io.FileIO(path) as file:
+            found.update(os.fsencode(path.removeprefix(str(root))) + b"\0" + file.readall())
     return found.hexdigest()
 
 

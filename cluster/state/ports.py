@@ -18,7 +18,7 @@ def free_ports(count: int, besides: Iterable[int] = ()) -> list[int]:
     the kernel's ephemeral range."""
     held: list[socket.socket] = []
     free = sorted(set(LASTING) - set(besides))
-    drawn = iter(random.sample(free, len(free)))
+    drawn = (free.pop(random.randrange(len(free))) for _ in range(len(free)))  # noqa: S311
     try:
         while len(held) < count:
             each = socket.socket()

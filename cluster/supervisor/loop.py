@@ -21,6 +21,7 @@ import socket
 import time
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
+from itertools import groupby
 from typing import Any, cast
 
 from cluster import control, source
@@ -118,14 +119,12 @@ class Supervisor:
         run = self.facts.setdefault("run", decisions.session_of(os.getpid()))
         os.environ[decisions.SESSION_VARIABLE] = run
         self.facts.pop("code", None)
-        # The store elects a leader and the API servers fill it while the rest is imported.
-        first = [each for each in self.children.values() if each.process.component in _STARTED_FIRST]
-        for wave in (first, [each for each in self.children.values() if each not in first]):
-            self._take_on(wave, is_upgrade)
+        for _, wave in groupby(sorted(self.children.values(), key=_wave), _wave):
+            self._take_on(list(wave), is_upgrade)
         self.facts["code"] = source.identify()
 
     def _take_on(self, children: list[Child], is_upgrade: bool) -> None:
-        if children and not self.exec_:
+        if not self.exec_:
             fork.import_all(dict.fromkeys(each.process.component for each in children))
         for child in children:
             if child.handles is not None:
@@ -569,6 +568,12 @@ class Supervisor:
             _bound_log(self.home, child.process.name)
         _bound_log(self.home, "supervisor")
         self.housekeeping()
+
+
+def _wave(child: Child) -> int:
+    """The store elects a leader, and then the API servers fill it, while the next components are imported."""
+    component = child.process.component
+    return _STARTED_FIRST.index(component) if component in _STARTED_FIRST else len(_STARTED_FIRST)
 
 
 def _kill(child: Child, number: signal.Signals) -> None:
