@@ -135,8 +135,9 @@ class Pool:
             raise
 
     def _doubted_since(self) -> float:
-        late = next(filter(self._is_late, reversed(self._sent.values())), 0.0)
-        return max(late, self._unanswered)
+        if not self._sent or not self._is_late(next(iter(self._sent.values()))):  # the oldest is first
+            return self._unanswered
+        return max(next(filter(self._is_late, reversed(self._sent.values()))), self._unanswered)
 
     def _is_late(self, sent: float) -> bool:
         return self._time() - sent >= self._doubt.seconds
