@@ -23,6 +23,7 @@ FINALIZER = "kubernetes"
 LOOK_AGAIN_S = 0.5
 LOOK_AGAIN_FOR_PODS_S = 1.0
 _LISTED_A_SECOND = 5000  # each look lists all that is left, so a large namespace is looked at less often
+_SAMPLE = 20  # objects, which mostly suffice to see that a collection has to be deleted
 GVR_NOT_DELETABLE = frozenset({("", "bindings"), ("authorization.k8s.io", "localsubjectaccessreviews")})
 
 
@@ -80,10 +81,13 @@ class NamespaceController(Controller):
 
     async def _empty_of(self, namespace: str, served: Served, remaining: Remaining) -> None:
         client = self.client.metadata_only()
-        objects = (await client.list(served.gvr, namespace)).items
-        # Deleting again takes away the garbage collector's finalizers, and does nothing else.
-        if present := [each for each in objects if meta.finalizers(each) or not meta.is_deleting(each)]:
-            if "deletecollection" in served.verbs:
+        in_one_request = "deletecollection" in served.verbs
+        first = await client.list(served.gvr, namespace, limit=_SAMPLE if in_one_request else 0)
+        objects = first.items
+        if first.continue_token and not any(map(_needs_deleting, objects)):
+            objects = (await client.list(served.gvr, namespace)).items
+        if present := list(filter(_needs_deleting, objects)):
+            if in_one_request:
                 await self.client.without_answers().delete_collection(
                     served.gvr, namespace, propagation="Background"
                 )
@@ -108,6 +112,11 @@ class NamespaceController(Controller):
         if wanted != meta.nested(namespace, "status", "conditions"):
             status = {**(namespace.get("status") or {}), "conditions": wanted}
             await self.client.update(NAMESPACES, {**namespace, "status": status}, "status")
+
+
+def _needs_deleting(obj: Object) -> bool:
+    """Deleting again takes away the garbage collector's finalizers, and does nothing else."""
+    return bool(meta.finalizers(obj)) or not meta.is_deleting(obj)
 
 
 def in_order(resources: Iterable[Served]) -> list[Served]:

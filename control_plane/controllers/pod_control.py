@@ -14,7 +14,7 @@ from typing import Literal
 from control_plane.api import meta
 from control_plane.api.errors import StatusError, is_already_exists, is_not_found
 from control_plane.api.meta import Object
-from control_plane.client.gvr import PODS
+from control_plane.client.gvr import NAMESPACES, PODS
 from control_plane.client.informer import Informer
 from control_plane.controllers import batch
 from control_plane.controllers.context import NORMAL, WARNING
@@ -40,6 +40,7 @@ class PodControl:
     def __init__(self, controller: Controller, pods: Informer, words: Words | None = None) -> None:
         self._controller = controller
         self._words = words or Words()
+        self._namespaces = controller.informer(NAMESPACES)
         self.expectations = Expectations(pods)
 
     async def create(self, key: str, owner: Object, pod: Object) -> None:
@@ -61,6 +62,9 @@ class PodControl:
         def create(number: int) -> Awaitable[None]:
             return self.create(key, owner, make(number))
 
+        namespace = self._namespaces.get("", meta.namespace_of(owner))
+        if namespace is not None and _goes_with(namespace, owner):
+            return None
         _, error = await batch.slow_start(min(count, batch.BURST), create)
         return None if error is None or namespace_is_going(error) else error
 
@@ -95,6 +99,12 @@ class PodControl:
     ) -> None:
         text = words.format(pod=meta.name_of(pod), owner=meta.name_of(owner), error=error)
         self._controller.record(owner, kind, reason, text)
+
+
+def _goes_with(namespace: Object, owner: Object) -> bool:
+    """An owner that is newer than the deletion may be in a new namespace of that name, which we have not seen."""
+    began = meta.nested(namespace, "metadata", "deletionTimestamp", default="")
+    return bool(began > meta.nested(owner, "metadata", "creationTimestamp", default=began))
 
 
 def first_failure(results: Iterable[object]) -> BaseException | None:

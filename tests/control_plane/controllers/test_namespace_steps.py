@@ -15,6 +15,7 @@ from control_plane.client.gvr import (
     NAMESPACES,
     NODES,
     PODS,
+    REPLICA_SETS,
     SECRETS,
     SERVICE_ACCOUNTS,
     SERVICE_CIDRS,
@@ -24,6 +25,7 @@ from control_plane.controllers import bootstrap_tokens, service_cidr
 from control_plane.controllers.certificates.cleaner import CertificateCleaner
 from control_plane.controllers.clusterrole_aggregation import ClusterRoleAggregationController
 from control_plane.controllers.namespace import NamespaceController
+from control_plane.controllers.replicaset import ReplicaSetController
 from control_plane.controllers.root_ca import CONFIG_MAP, RootCAPublisher
 from control_plane.controllers.serviceaccount import ServiceAccountController
 from tests.control_plane.controllers.objects import (
@@ -31,7 +33,7 @@ from tests.control_plane.controllers.objects import (
     node,
     pod,
 )
-from tests.control_plane.controllers.stepping import DELETING, Stepper, at, object_named
+from tests.control_plane.controllers.stepping import DELETING, Stepper, at, changed, object_named
 
 FILLERS = pytest.mark.parametrize(
     ("controller", "gvr", "name"),
@@ -261,3 +263,32 @@ async def test_an_aggregated_role_has_each_rule_of_the_others_once() -> None:
         assert loop.one(CLUSTER_ROLES, "m")["rules"] == role("m", "list", "get", "watch")["rules"]
         for key in ("m", "a", "gone"):
             assert (await loop.step(key), loop.writes) == (None, [])
+
+
+async def test_what_is_not_deleted_yet_is_found_behind_much_that_is() -> None:
+    async with Stepper(NamespaceController) as loop:
+        ending(loop)
+        going = {"deletionTimestamp": at(30), "deletionGracePeriodSeconds": 30}
+        loop.add(PODS, *(changed(pod(f"a-{number}"), metadata=going) for number in range(30)))
+        await loop.step("default")
+        assert loop.writes == ["PUT namespaces default status"]
+        assert complaints(loop) == ["Some resources are remaining: pods. has 30 resource instances"]
+        loop.add(PODS, pod("z"))
+        await loop.step("default")
+        assert loop.writes[0] == "DELETE pods"
+
+
+@pytest.mark.parametrize(("deleted_s", "creates"), [(60, False), (-(10**6), True)])
+async def test_no_pod_is_asked_for_in_a_namespace_that_is_being_deleted(
+    deleted_s: int, creates: bool
+) -> None:
+    """A set that is newer than the deletion is in a new namespace, which the controller has not seen yet."""
+    async with Stepper(ReplicaSetController) as loop:
+        loop.add(
+            NAMESPACES, object_named("default", metadata=DELETING | {"deletionTimestamp": at(deleted_s)})
+        )
+        template = {"metadata": {"labels": {"a": "b"}}, "spec": {"containers": [{"name": "c"}]}}
+        spec = {"replicas": 1, "selector": {"matchLabels": {"a": "b"}}, "template": template}
+        loop.add(REPLICA_SETS, object_named("web", "default", spec=spec))
+        await loop.step()
+        assert ("POST pods" in loop.writes) == creates
