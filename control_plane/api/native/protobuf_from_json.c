@@ -24,15 +24,24 @@ typedef struct Level {
     const struct Level *outer;
 } Level;
 
+/* A field's plan, with its numbers unpacked. */
+typedef struct {
+    PyObject *plan;
+    long number, kind, shape;
+} Field;
+
 /* The field that was last found for each hash of a message and a name. Making a str of each name would take longer
  * than all the rest. */
 static struct {
-    PyObject *by_name, *field;
+    PyObject *by_name;
+    const char *name;
+    Py_ssize_t size;
+    Field field;
 } found[SLOTS];
 
 static int put_object(Walk *walk, PyObject *plan, const Level *outer, Span *text, int depth);
 
-static int take(Span *text, const char *word)
+static inline int take(Span *text, const char *word)
 {
     size_t size = strlen(word);
     if ((size_t)(text->end - text->at) < size || memcmp(text->at, word, size))
@@ -42,16 +51,17 @@ static int take(Span *text, const char *word)
 }
 
 /* Move past the closing quote of a string that has begun. Tell whether it has escapes, or return -1. */
-static int skip_string(Span *text)
+static inline int skip_string(Span *text)
 {
     int has_escapes = 0;
-    while (text->at < text->end) {
-        char each = *text->at++;
-        if (each == '"')
+    for (const char *at = text->at; at < text->end; at++) {
+        if (*at == '"') {
+            text->at = at + 1;
             return has_escapes;
-        if (each == '\\' && text->at < text->end) {
+        }
+        if (*at == '\\') {
             has_escapes = 1;
-            text->at++;
+            at += at + 1 < text->end;
         }
     }
     return -1;
@@ -60,13 +70,15 @@ static int skip_string(Span *text)
 /* Move to the comma or the bracket after a value. */
 static int skip_value(Span *text)
 {
-    for (size_t open = 0; text->at < text->end;) {
-        char each = *text->at;
+    Span rest = *text;
+    for (size_t open = 0; rest.at < rest.end;) {
+        char each = *rest.at++;
         int closes = each == '}' || each == ']';
-        if (!open && (closes || each == ','))
+        if (!open && (closes || each == ',')) {
+            text->at = rest.at - 1;
             return 0;
-        text->at++;
-        if (each == '"' && skip_string(text) < 0)
+        }
+        if (each == '"' && skip_string(&rest) < 0)
             return -1;
         open += (each == '{' || each == '[') - closes;
     }
@@ -74,7 +86,7 @@ static int skip_value(Span *text)
 }
 
 /* Take a string without escapes. If there is none, the text stays as it is. */
-static int take_plain(Span *text, Span *content)
+static inline int take_plain(Span *text, Span *content)
 {
     Span rest = *text;
     if (!take(&rest, "\""))
@@ -100,28 +112,29 @@ static int take_integer(Span *text, int64_t *number)
     return 1;
 }
 
-/* Return the borrowed field of a name. NULL without an exception means that the message has none. */
-static PyObject *field_of(PyObject *by_name, Span name)
+/* Return the field of a name. It has no plan if the message has no such field, or if an exception is set. */
+static Field field_of(PyObject *by_name, Span name)
 {
-    Py_ssize_t size = name.end - name.at, known_size;
+    Py_ssize_t size = name.end - name.at;
     size_t hash = (uintptr_t)by_name >> 4;
-    for (const char *each = name.at; each < name.end; each++)
-        hash = hash * 31 + (uint8_t)*each;
+    if (size)
+        hash += size * 31 + (uint8_t)name.at[0] * 127 + (uint8_t)name.at[size / 2] * 523 + (uint8_t)name.end[-1] * 1031;
     size_t slot = hash % SLOTS;
-    if (found[slot].by_name == by_name) {
-        const char *known = PyUnicode_AsUTF8AndSize(MEMBER(found[slot].field, NAME), &known_size);
-        if (known && known_size == size && !memcmp(known, name.at, size))
-            return found[slot].field;
-    }
+    if (found[slot].by_name == by_name && found[slot].size == size && !memcmp(found[slot].name, name.at, size))
+        return found[slot].field;
     PyObject *key = PyUnicode_DecodeUTF8(name.at, size, "replace");
-    PyObject *field = key ? PyDict_GetItem(by_name, key) : NULL;
+    PyObject *plan = key ? PyDict_GetItem(by_name, key) : NULL;
+    const char *spelled = plan ? PyUnicode_AsUTF8AndSize(MEMBER(plan, NAME), &size) : NULL;
     Py_XDECREF(key);
-    if (field) {
-        PyObject *before = found[slot].by_name;
-        found[slot].by_name = Py_NewRef(by_name); /* which keeps the field alive, and the address taken */
-        found[slot].field = field;
-        Py_XDECREF(before);
-    }
+    if (!spelled)
+        return (Field){NULL, 0, 0, 0};
+    Field field = {plan, number_of(plan, NUMBER), number_of(plan, KIND), number_of(plan, SHAPE)};
+    PyObject *before = found[slot].by_name;
+    found[slot].by_name = Py_NewRef(by_name); /* which keeps the field and its name alive */
+    found[slot].name = spelled;
+    found[slot].size = size;
+    found[slot].field = field;
+    Py_XDECREF(before);
     return field;
 }
 
@@ -158,10 +171,10 @@ static int put_as_json(Buffer *out, long number, Span *text)
     return close_nested(out, start);
 }
 
-static int put_one(Walk *walk, long number, PyObject *field, Span *text, int depth)
+static int put_one(Walk *walk, long number, const Field *field, Span *text, int depth)
 {
     Buffer *out = &walk->out;
-    long kind = number_of(field, KIND);
+    long kind = field->kind;
     Span plain;
     int64_t integer;
     if (kind == STRING && take_plain(text, &plain))
@@ -170,15 +183,17 @@ static int put_one(Walk *walk, long number, PyObject *field, Span *text, int dep
         return put_head(out, number, WIRE_VARINT, (uint64_t)integer);
     if (kind == BOOLEAN && ((integer = take(text, "true")) || take(text, "false")))
         return put_head(out, number, WIRE_VARINT, integer);
-    if (kind == SPECIAL && MEMBER(MEMBER(field, NESTED), HOLDS_JSON) == Py_True)
+    if (kind == SPECIAL && MEMBER(MEMBER(field->plan, NESTED), HOLDS_JSON) == Py_True)
         return put_as_json(out, number, text);
     if (kind != MESSAGE)
-        return put_parsed(walk, number, field, text, depth);
+        return put_parsed(walk, number, field->plan, text, depth);
     size_t start = open_nested(out, number);
-    return !start || put_object(walk, MEMBER(field, NESTED), NULL, text, depth + 1) < 0 ? -1 : close_nested(out, start);
+    if (!start || put_object(walk, MEMBER(field->plan, NESTED), NULL, text, depth + 1) < 0)
+        return -1;
+    return close_nested(out, start);
 }
 
-static int put_entry(Walk *walk, long number, PyObject *field, Span *text, int depth)
+static int put_entry(Walk *walk, long number, const Field *field, Span *text, int depth)
 {
     Span key;
     size_t start = open_nested(&walk->out, number);
@@ -189,9 +204,9 @@ static int put_entry(Walk *walk, long number, PyObject *field, Span *text, int d
     return close_nested(&walk->out, start);
 }
 
-static int put_field(Walk *walk, PyObject *field, Span *text, int depth)
+static int put_field(Walk *walk, const Field *field, Span *text, int depth)
 {
-    long number = number_of(field, NUMBER), shape = number_of(field, SHAPE);
+    long number = field->number, shape = field->shape;
     if (shape != MAP && shape != REPEATED)
         return put_one(walk, number, field, text, depth);
     const char *closing = shape == MAP ? "}" : "]";
@@ -213,12 +228,12 @@ static int put_member(Walk *walk, const Level *level, Span *text, int depth)
         return -1;
     if (take(text, "null"))
         return 0;
-    PyObject *field = field_of(level->by_name, name);
-    for (const Level *outer = level->outer; field && outer; outer = outer->outer)
-        if (field_of(outer->by_name, name))
-            field = NULL;
-    if (field)
-        return put_field(walk, field, text, depth);
+    Field field = field_of(level->by_name, name);
+    for (const Level *outer = level->outer; field.plan && outer; outer = outer->outer)
+        if (field_of(outer->by_name, name).plan)
+            field.plan = NULL;
+    if (field.plan)
+        return put_field(walk, &field, text, depth);
     return PyErr_Occurred() ? -1 : skip_value(text);
 }
 
@@ -250,7 +265,7 @@ static int put_object(Walk *walk, PyObject *plan, const Level *outer, Span *text
             return -1;
     }
     PyObject *inlined = MEMBER(plan, INLINED);
-    for (Py_ssize_t at = 0; at < PyList_Size(inlined); at++)
+    for (Py_ssize_t at = 0, count = PyList_Size(inlined); at < count; at++)
         if (put_inlined(walk, PyList_GetItem(inlined, at), &level, whole, depth) < 0)
             return -1;
     return 0;

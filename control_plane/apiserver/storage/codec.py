@@ -71,8 +71,12 @@ def without_kind(raw: bytes) -> memoryview:
 
 
 def kind_of(raw: bytes) -> tuple[str, str]:
-    """Return the apiVersion and the kind of `raw` (as `with_revision` made it)."""
-    return _kind_in(raw[: raw.index(_METADATA)])
+    """Return the apiVersion and the kind in an object's JSON."""
+    at = raw.find(_METADATA, 0, _HEAD_SIZE_BYTES)
+    if at > 0 and _is_ours(head := raw[:at]):
+        return _kind_in(head)
+    obj = decode(raw)
+    return obj.get("apiVersion", ""), obj.get("kind", "")
 
 
 @lru_cache(maxsize=1024)
