@@ -20,7 +20,7 @@ from store.component.deadlines import Alarm
 
 EVERYTHING = ""
 CROWD = 16  # watchers
-REST_FACTOR = 2.0  # more gives more events per second, and a longer p99
+REST_FACTOR = 3.0  # more gives more events per second, and a longer p99
 MAX_REST_S = 0.1
 TIMEOUT_SLACK_S = 0.05  # waits that end this close together end at once: each look goes through all of them
 
