@@ -13,7 +13,7 @@ key.
 
 from __future__ import annotations
 
-from bisect import bisect_right
+from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Iterator
 from heapq import merge
 from itertools import islice
@@ -83,6 +83,15 @@ class KeyIndex:
             return None
         record = entry.records[position - 1]
         return record if record.version else None
+
+    def since(self, key: bytes, revision: int, limit: int) -> list[KeptRecord]:
+        """Return up to `limit` changes of a key from a revision on, which must be later than the compacted one."""
+        entry = self._shard(key).get(key)
+        if entry is None:
+            return []
+        records = entry.records if isinstance(entry, _History) else [entry]
+        position = bisect_left(records, revision, key=_mod_revision)
+        return records[position : position + limit]
 
     def live_keys(self, key: bytes, end: bytes) -> Iterator[bytes]:
         """The live keys of [key, end) in order; `end` b"" means the one key."""

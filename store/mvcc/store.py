@@ -113,9 +113,17 @@ class MvccStore:
 
     def history(self, start_revision: int, limit: int) -> list[Record]:
         """About `limit` changes from a revision on, never a part of a revision. Raises Compacted."""
+        return [each.plain() for each in self.kept_history(start_revision, limit)]
+
+    def kept_history(self, start_revision: int, limit: int, key: bytes | None = None) -> list[KeptRecord]:
+        """Return `history` without decompressing it. With `key`, changes of other keys may be left out."""
         if start_revision < self.compact_revision:
             raise Compacted
-        return [each.plain() for each in self.log.whole_revisions(self.log.position(start_revision), limit)]
+        if (
+            key is not None and start_revision > self.compact_revision
+        ):  # only the log has a deletion at that one
+            return self.index.since(key, start_revision, limit)
+        return self.log.whole_revisions(self.log.position(start_revision), limit)
 
     def previous(self, record: Record) -> Record | None:
         """What was live just before a change; None also when that is compacted."""

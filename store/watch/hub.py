@@ -18,7 +18,7 @@ from collections.abc import Callable, Sequence
 from typing import Protocol
 
 from store.mvcc.errors import Compacted
-from store.mvcc.messages import Event, Record
+from store.mvcc.messages import Event, KeptRecord, Record
 from store.watch.stream import Batch, Spec, Watcher, WatchResponse, WatchStream, make_batch
 
 SYNC_CHANGES = 2000  # looked at for one watcher in one go
@@ -37,7 +37,7 @@ class History(Protocol):
     @property
     def compact_revision(self) -> int: ...
 
-    def history(self, start_revision: int, limit: int) -> list[Record]: ...
+    def kept_history(self, start_revision: int, limit: int, key: bytes | None = None) -> list[KeptRecord]: ...
 
     def previous(self, record: Record) -> Record | None: ...
 
@@ -180,16 +180,19 @@ class WatchHub:
     def _catch_up(self, watcher: Watcher) -> int:
         """Give a watcher the next piece of history, and its place among the synced or at the end of the
         queue."""
+        spec = watcher.spec
+        # The watcher of a quiet key resumes from long ago, and must not cost a busy store all that happened since.
+        only_key = None if spec.range_end else spec.key
         try:
-            changes = self._store.history(watcher.next_revision, SYNC_CHANGES)
+            changes = self._store.kept_history(watcher.next_revision, SYNC_CHANGES, only_key)
         except Compacted:
             self._cancel_compacted(watcher)
             return 0
         now = self._store.revision
         reached = changes[-1].mod_revision if len(changes) >= SYNC_CHANGES else now
-        wanted = [record for record in changes if watcher.spec.wants(record)]
+        wanted = [record.plain() for record in changes if spec.wants(record)]
         if wanted:
-            prev_kv = watcher.spec.prev_kv
+            prev_kv = spec.prev_kv
             events = [Event(record, self._store.previous(record) if prev_kv else None) for record in wanted]
             watcher.notified = True
             batch = make_batch(events, prev_kv)
@@ -199,7 +202,7 @@ class WatchHub:
             self._add_synced(watcher)
         else:
             watcher.stream.unsynced[watcher] = None
-        return len(changes)
+        return max(1, len(changes))
 
     def _cancel_compacted(self, watcher: Watcher) -> None:
         self._remove(watcher.stream, watcher.id)

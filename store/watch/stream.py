@@ -11,7 +11,7 @@ from collections.abc import Callable
 
 import msgspec
 
-from store.mvcc.messages import Event, Record
+from store.mvcc.messages import Event, KeptRecord
 from store.mvcc.query import in_range
 
 MAX_OUTBOX_EVENTS = 4096  # per stream; beyond it watchers become unsynced
@@ -28,7 +28,7 @@ class Spec(msgspec.Struct, frozen=True):
     no_put: bool = False
     no_delete: bool = False
 
-    def wants(self, record: Record) -> bool:
+    def wants(self, record: KeptRecord) -> bool:
         if self.no_delete and record.version == 0:
             return False
         if self.no_put and record.version:

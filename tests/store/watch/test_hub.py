@@ -7,7 +7,15 @@ import pytest
 from hypothesis import given, settings
 
 from store.lease.table import LeaseTable
-from store.mvcc.messages import CompactionRequest, DeleteRangeRequest, PutRequest, RequestOp, TxnRequest
+from store.mvcc import compression
+from store.mvcc.messages import (
+    CompactionRequest,
+    CompressedRecord,
+    DeleteRangeRequest,
+    PutRequest,
+    RequestOp,
+    TxnRequest,
+)
 from store.mvcc.store import MvccStore
 from store.watch import hub as hub_module
 from store.watch import stream as stream_module
@@ -297,3 +305,33 @@ def test_every_watcher_gets_every_change_once_in_order(
             assert seen == ["created", *wanted]
     finally:
         stream_module.MAX_OUTBOX_EVENTS, hub_module.SYNC_CHANGES = old
+
+
+@pytest.mark.parametrize("start", [3, 4, 5])
+def test_the_watcher_of_one_key_catches_up_across_a_compaction(bench: Bench, start: int) -> None:
+    bench.put(b"a")
+    bench.delete(b"a")
+    bench.put(b"a", b"b")
+    bench.delete(b"a")
+    bench.compact(3)
+    bench.hub.create(bench.stream, Spec(b"a"), start, False)
+    assert told(bench.drain()) == ["created", *["-a@3", "+a@4", "-a@5"][start - 3 :]]
+
+
+def test_the_watcher_of_a_quiet_key_does_not_read_the_changes_of_others(bench: Bench, monkeypatch) -> None:
+    for key in [b"quiet", *[b"busy"] * 100, b"quiet", b"busy"]:
+        bench.put(key)
+    seen, wants = [], Spec.wants
+    monkeypatch.setattr(Spec, "wants", lambda spec, record: seen.append(record.key) or wants(spec, record))
+    bench.hub.create(bench.stream, Spec(b"quiet"), 3, False)
+    assert (told(bench.drain()), seen) == (["created", "+quiet@103"], [b"quiet"])
+
+
+def test_catching_up_decompresses_only_what_the_watcher_wants(bench: Bench, monkeypatch) -> None:
+    monkeypatch.setattr(compression, "SMALL_STORE_BYTES", 0)
+    for key in (b"a1", b"b1", b"a2", b"b2"):
+        bench.store.put(PutRequest(key, b"value" * 1000))
+    seen, plain = [], CompressedRecord.plain
+    monkeypatch.setattr(CompressedRecord, "plain", lambda record: seen.append(record.key) or plain(record))
+    bench.hub.create(bench.stream, Spec(b"b", b"c"), 1, False)
+    assert (told(bench.drain()), seen) == (["created", "+b1@3", "+b2@5"], [b"b1", b"b2"])
