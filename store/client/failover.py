@@ -10,6 +10,9 @@
 (*) Not if another attempt of that write may be applied. Then it goes on, for twice the usual time, and ends in
 OutcomeUnknown. So Unavailable always means that nothing was applied.
 
+A store that serves other calls is busy and not gone, so the time of a named write counts from the last of those, up
+to the longest timeout.
+
 Overload must not multiply calls. A call has at most one attempt under way at each member; a member that serves
 other calls is not silent; and the time that counts as silence follows the time that answers take. When a call meets
 silence until its deadline, later calls get more time, and each attempt of a read in proportion.
@@ -49,6 +52,7 @@ when nothing can have been applied."""
 class Failover:
     def __init__(self, endpoints: Endpoints, request_timeout_s: float, longest_timeout_s: float) -> None:
         self.endpoints = endpoints
+        self.longest_timeout_s = longest_timeout_s
         self.silence = AdaptiveTimeout(SILENCE_S, LONGEST_SILENCE_S)
         self._timeout = AdaptiveTimeout(request_timeout_s, longest_timeout_s)
         self._brief = AdaptiveTimeout(_BRIEF_ATTEMPT_S, max(request_timeout_s, longest_timeout_s))
@@ -198,7 +202,11 @@ class _Race(Generic[T]):
 
     @property
     def _deadline(self) -> float:
-        return self._began + self._timeout_s * (2 if self._is_in_doubt else 1)
+        usual = self._began + self._timeout_s * (2 if self._is_in_doubt else 1)
+        if not self._is_write:
+            return usual
+        served_at = max(each.served_at for each in self._failover.endpoints.all)
+        return max(usual, min(served_at + self._timeout_s, self._began + self._failover.longest_timeout_s))
 
     def _next_at(self) -> float:
         """Return when the next attempt is due."""

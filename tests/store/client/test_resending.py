@@ -107,3 +107,18 @@ def test_a_store_that_is_slow_throughout_soon_gets_each_write_once():
 
     run(writers())
     assert store.attempts <= 16 * (3 + 19)
+
+
+@pytest.mark.parametrize(("refused_for_s", "outcome"), [(20, str), (70, OutcomeUnknown | Unavailable)])
+def test_a_write_goes_on_while_the_store_serves_others_up_to_the_longest_timeout(refused_for_s, outcome):
+    store, others = Store(*[(0.5, NO_LEADER)] * 3), Store(*[(1, "other")] * 3)
+    others.endpoints, others.failover = store.endpoints, store.failover
+
+    async def work():
+        write = asyncio.ensure_future(store.write())
+        for _ in range(refused_for_s):
+            await others.write()
+        store.scripts = [(0, "written")] * 3
+        return (await asyncio.gather(write, return_exceptions=True))[0]
+
+    assert isinstance(run(work()), outcome)
