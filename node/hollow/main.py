@@ -84,9 +84,9 @@ async def _run(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
         shape = _shape(args)
     except (CertsError, ValueError) as error:
         raise FatalError(str(error)) from error
-    async with client:
+    async with client, client.apart() as heartbeats:  # which must not wait behind the writes of pods
         informers = InformerFactory(client)
-        nodes = HollowNodes(client, informers, names(args.name_prefix, args.count), shape, VERSION)
+        nodes = HollowNodes(heartbeats, informers, names(args.name_prefix, args.count), shape, VERSION)
         defaults = Defaults(args.start_delay, args.run_duration, args.stop_delay)
         pods = HollowPods(client, informers, nodes.address_of, nodes.is_silent, defaults, nodes.is_ready)
         health = health_server(args, ready={"nodes": nodes.missing})
