@@ -22,6 +22,7 @@ from typing import Any
 import uvloop
 
 from store.component import faults, logs, time_slices, watchdog
+from store.component.collector import Freezer
 from store.component.flags import Parser
 from store.component.ticks import until_tick
 
@@ -35,6 +36,7 @@ CLOSED = "the handler is closed"
 # default, takes most of the time of decoding a long list.
 COLLECT_AFTER = (10_000, 20, 50)
 _malloc_trim = getattr(ctypes.CDLL(None), "malloc_trim", None)
+_freezer = Freezer()
 
 
 class FatalError(Exception):
@@ -73,6 +75,7 @@ def run(
     log = logs.get(component)
     allow_open_files()
     gc.set_threshold(*COLLECT_AFTER)
+    gc.callbacks.append(_freezer.on_collection)
     try:
         uvloop.run(_supervised(args, main, works_in_batches))
     except FatalError as error:
@@ -81,6 +84,8 @@ def run(
     except Exception:
         log.exception("failed")
         return 1
+    finally:
+        gc.callbacks.remove(_freezer.on_collection)
     log.info("stopped")
     return 0
 
@@ -126,10 +131,11 @@ async def _supervised(args: argparse.Namespace, main: Main, works_in_batches: bo
 
 def _return_free_memory() -> None:
     """glibc keeps what a start or another burst has needed."""
+    _freezer.thaw_if_small()
     if _malloc_trim is not None:
         _malloc_trim(0)
-        loop = asyncio.get_running_loop()
-        loop.call_later(until_tick(TRIM_INTERVAL_S, loop.time()), _return_free_memory)
+    loop = asyncio.get_running_loop()
+    loop.call_later(until_tick(TRIM_INTERVAL_S, loop.time()), _return_free_memory)
 
 
 def _unhandled(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:

@@ -1,0 +1,34 @@
+"""Keeps Python's garbage collector from stalling a process with a large heap.
+
+A full collection visits every object, which takes seconds with 150,000 pods in a cache; meanwhile no lease is
+renewed. So in a large heap, what has survived the middle generation is frozen: no collection looks at it again.
+Reference counts still free it. Only a cycle that was live at that moment stays, and only until the heap is small
+again.
+"""
+
+from __future__ import annotations
+
+import gc
+import sys
+
+_LARGE_HEAP_BLOCKS = 2_000_000  # about 200 MiB, which a full collection visits in half a second
+_MIDDLE_GENERATION = 1
+
+
+class Freezer:
+    def __init__(self) -> None:
+        self._has_frozen = False
+
+    def on_collection(self, phase: str, info: dict[str, int]) -> None:
+        """Freeze the survivors of a large heap. This is a callback for `gc.callbacks`."""
+        is_due = phase == "stop" and info["generation"] == _MIDDLE_GENERATION
+        if is_due and sys.getallocatedblocks() > _LARGE_HEAP_BLOCKS:
+            gc.freeze()
+            self._has_frozen = True
+
+    def thaw_if_small(self) -> None:
+        """Collect what was frozen, once that is cheap."""
+        if self._has_frozen and sys.getallocatedblocks() < _LARGE_HEAP_BLOCKS // 2:
+            self._has_frozen = False
+            gc.unfreeze()
+            gc.collect()

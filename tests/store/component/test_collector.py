@@ -1,0 +1,45 @@
+"""When the survivors of a collection are frozen, and when they are looked at again."""
+
+from __future__ import annotations
+
+import gc
+import sys
+
+import pytest
+
+from store.component.collector import Freezer
+
+
+@pytest.fixture
+def calls(monkeypatch):
+    made = []
+    for name in ("freeze", "unfreeze", "collect"):
+        monkeypatch.setattr(gc, name, lambda name=name: made.append(name))
+    return made
+
+
+@pytest.mark.parametrize(
+    ("blocks", "phase", "generation", "expected"),
+    [
+        (3_000_000, "stop", 1, ["freeze"]),
+        (1_900_000, "stop", 1, []),
+        (3_000_000, "start", 1, []),
+        (3_000_000, "stop", 0, []),
+    ],
+)
+def test_only_survivors_of_a_large_heap_are_frozen(calls, monkeypatch, blocks, phase, generation, expected):
+    monkeypatch.setattr(sys, "getallocatedblocks", lambda: blocks)
+    Freezer().on_collection(phase, {"generation": generation})
+    assert calls == expected
+
+
+def test_what_was_frozen_is_collected_once_when_the_heap_is_small_again(calls, monkeypatch):
+    freezer, sizes = Freezer(), iter([3_000_000, 1_500_000, 900_000])
+    monkeypatch.setattr(sys, "getallocatedblocks", lambda: next(sizes))
+    freezer.thaw_if_small()
+    freezer.on_collection("stop", {"generation": 1})
+    freezer.thaw_if_small()
+    assert calls == ["freeze"]
+    freezer.thaw_if_small()
+    freezer.thaw_if_small()
+    assert calls == ["freeze", "unfreeze", "collect"]
