@@ -20,7 +20,7 @@ from typing import Any, BinaryIO
 from certs.files import write_atomic
 from node.images import disk, manifest, packed, stream, tar
 from node.images.concurrency import all_or_none, locked
-from node.images.errors import Damaged, ImagesError
+from node.images.errors import Damaged, ImagesError, NotFound, Unusable
 from node.images.manifest import Descriptor, Manifest
 from node.images.reference import normalise
 from node.images.store import BUILT, LOADED, Store
@@ -75,6 +75,19 @@ class Archive:
             raise Damaged(f"the archive's list of images is not valid: {error}") from error
         raise Damaged(f"{NO_ARCHIVE}: it has neither manifest.json nor index.json")
 
+    def runnable(self) -> Found:
+        """Return the image that an engine has exported. Raises Unusable if it cannot run here."""
+        wanted = f"linux/{manifest.architecture()}"
+        try:
+            images = self.images()
+        except NotFound as error:
+            raise Unusable(f"it is not for {wanted}") from error
+        if not images:
+            raise Damaged("the archive has no images")
+        if platform := manifest.foreign_platform(manifest.config_of(images[0].config)):
+            raise Unusable(f"it is for {platform}, not for {wanted}")
+        return images[0]
+
     def _of_docker(self, entry: dict[str, Any]) -> Found:
         try:
             layers = tuple(self._part(each) for each in entry["Layers"])
@@ -128,7 +141,7 @@ class Archive:
             if isinstance(member, Part):
                 return member
             path = member
-        raise Damaged(f"the archive has no {name}")
+        raise Unusable(f"the archive has no {name}")
 
 
 def _members(file: Path) -> Iterator[tuple[str, Part | str]]:
@@ -170,7 +183,7 @@ async def load(
         with _plain(store, file) as plain:
             archive = Archive(plain)
             try:
-                found = archive.images()
+                found = [archive.runnable()] if engine_id else archive.images()
                 is_loaded = not engine_id
                 return [
                     Loaded(await keep(store, image, report, is_loaded), _name(store, image, each, engine_id))

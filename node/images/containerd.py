@@ -11,7 +11,7 @@ import shutil
 import subprocess
 from pathlib import Path
 
-from node.images.errors import EngineFailed, PullFailed
+from node.images.errors import EngineFailed, PullFailed, Unusable
 from node.images.manifest import architecture
 
 SOCKET = Path("/run/containerd/containerd.sock")
@@ -53,6 +53,11 @@ class Containerd:
             self._run(
                 found[0], "export", "--platform", platform, str(target), reference, timeout_s=EXPORT_TIMEOUT_S
             )
+        except subprocess.CalledProcessError as error:
+            reason = error.stderr.strip()
+            if reason.endswith("not found"):  # a blob, or the manifest for this platform
+                raise Unusable(reason) from error
+            raise PullFailed(f"containerd does not give the image: {reason or error}") from error
         except (OSError, subprocess.SubprocessError) as error:
             raise PullFailed(f"containerd does not give the image: {error}") from error
 

@@ -8,7 +8,8 @@ Docker and Podman speak the Engine API on a unix socket, of which two calls are 
 
 `identify` is asked whenever a container is made. A socket that takes no connection is no engine. One that does is
 waited for, and if it stays silent the container does not start: an older image, or a stranger's of the same name,
-would run in place of what the user has built.
+would run in place of what the user has built. Only an image that cannot run here is passed over: Docker with
+containerd's store may hold one without its layers, and `docker pull --platform` brings those of other processors.
 """
 
 from __future__ import annotations
@@ -17,30 +18,33 @@ import asyncio
 import http.client
 import json
 import os
+import re
 import socket
 import threading
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from concurrent.futures import Future
 from contextlib import closing, contextmanager
 from http import HTTPStatus
 from pathlib import Path
-from typing import Any, Protocol
+from typing import Any, NamedTuple, Protocol
 from urllib.parse import quote
 
 from node.images import disk, docker_context
 from node.images.containerd import SOCKET, Containerd
-from node.images.errors import EngineFailed, PullFailed
+from node.images.errors import EngineFailed, PullFailed, Unusable
 from node.images.reference import DOCKER
 
 TIMEOUT_S = 60.0  # systemd starts Podman's service, and often Docker's, at the first connection
 EXPORT_TIMEOUT_S = 600.0  # without a byte of an archive: a large one is collected before it is sent
 SILENCE_S = 5.0  # after a timeout, those who queued meanwhile get the same error without waiting again
+PASS_OVER_S = 300.0  # then it is exported again: a pull may have mended it without changing its id
 MAX_ANSWER_BYTES = 1 << 20
 MAX_REASON_BYTES = 512
 CHUNK_BYTES = 1 << 20
 UNIX = "unix://"
 SWITCH = "BALSA_ENGINES"
+_MISSING_BLOB = re.compile(r"content digest \S+ not found")  # containerd's words, which Docker passes on
 
 
 class Engine(Protocol):
@@ -53,12 +57,50 @@ class Engine(Protocol):
         """Write the image as an archive. Raises PullFailed."""
 
 
+class _PassedOver(NamedTuple):
+    id: str
+    why: str
+    until_s: float
+
+
 class Finder:
     """Asks engines in their order, one question at a time, so that a silent one holds a single thread."""
 
     def __init__(self, engines: Sequence[Engine]) -> None:
         self._engines = engines
         self._asking = asyncio.Lock()
+        self._passed_over: dict[tuple[str, Path], _PassedOver] = {}  # by reference and socket
+
+    async def take(self, reference: str, use: Callable[[str, Engine], Awaitable[None]]) -> bool:
+        """Call `use` with the id and the engine of the first image for which it does not raise Unusable; return
+        whether there was one. Raises EngineFailed, and what `use` raises besides."""
+        for _ in self._engines:
+            found, engine = await self.find(reference)
+            if engine is None:
+                break
+            try:
+                await use(found, engine)
+            except Unusable as error:
+                passed = _PassedOver(found, str(error), time.monotonic() + PASS_OVER_S)
+                self._passed_over = {**self._still_passed_over(), (reference, engine.path): passed}
+            else:
+                return True
+        return False
+
+    def passed_over(self, reference: str) -> str:
+        """Say which images of this name were passed over, as the end of an error message."""
+        return "".join(
+            f"; the image of this name in the engine at {path} was passed over: {each.why}"
+            for (name, path), each in self._still_passed_over().items()
+            if name == reference
+        )
+
+    def _still_passed_over(self) -> dict[tuple[str, Path], _PassedOver]:
+        return {key: each for key, each in self._passed_over.items() if each.until_s > time.monotonic()}
+
+    def _usable_id(self, engine: Engine, reference: str) -> str:
+        found, passed = engine.identify(reference), self._still_passed_over().get((reference, engine.path))
+        return "" if passed and passed.id == found else found
 
     async def find(self, reference: str) -> tuple[str, Engine | None]:
         """Return the image's id and the first engine that has it, or ("", None). Raises EngineFailed."""
@@ -72,7 +114,7 @@ class Finder:
             return await asyncio.wrap_future(answer)
 
     def _ask(self, reference: str, answer: Future[tuple[str, Engine | None]]) -> None:
-        having = ((found, each) for each in self._engines if (found := each.identify(reference)))
+        having = ((found, each) for each in self._engines if (found := self._usable_id(each, reference)))
         try:
             answer.set_result(next(having, ("", None)))
         except EngineFailed as error:
@@ -127,8 +169,10 @@ class Docker:
                     if answer.status == HTTPStatus.OK:
                         yield answer
                         return
+                    reason = answer.read(MAX_REASON_BYTES).decode(errors="replace").strip()
+                    if what == "get" and _MISSING_BLOB.search(reason):
+                        raise Unusable(reason)
                     if answer.status >= HTTPStatus.INTERNAL_SERVER_ERROR:
-                        reason = answer.read(MAX_REASON_BYTES).decode(errors="replace").strip()
                         raise EngineFailed(f"the engine at {self.path} answered {answer.status}: {reason}")
         raise _Absent(f"it has no such image ({answer.status})")
 

@@ -6,6 +6,7 @@ ImagesError
 │   ├── EngineFailed      an engine of this machine is there, but does not say whether it has the image
 │   ├── NotFound          there is no such image there
 │   └── Damaged           what came is not what its digest says, or is no image at all
+│       └── Unusable      an exported image lacks some of its blobs, or is for another processor
 ├── InvalidName           this is no name of an image
 ├── InUse                 an image that containers run on cannot be removed
 └── StoreError            the store of images on this machine cannot be used
@@ -35,6 +36,9 @@ class NotFound(PullFailed):
 
 class Damaged(PullFailed):
     code = "FailedPrecondition"
+
+
+class Unusable(Damaged): ...
 
 
 class InvalidName(ImagesError): ...

@@ -99,6 +99,12 @@ def config_of(data: bytes) -> dict[str, Any]:
     return document
 
 
+def foreign_platform(config: dict[str, Any]) -> str:
+    """Return the platform of an image that is not for this machine; else nothing. Some tools name none."""
+    named = (config.get("os") or "linux", config.get("architecture") or architecture())
+    return "" if named == ("linux", architecture()) else f"{named[0]}/{named[1]}"
+
+
 def diff_ids(config: dict[str, Any], layers: int) -> list[str]:
     """The digests of the unpacked layers, as the configuration has them. Raises Damaged."""
     found = (config.get("rootfs") or {}).get("diff_ids")

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Sequence
+from functools import partial
 from pathlib import Path
 
 from node.images import hosts
@@ -19,7 +20,7 @@ from node.images.engines import Engine, Finder
 from node.images.errors import ImagesError, InUse, PullFailed, Unreachable
 from node.images.interface import NOBODY, HeldImage, PullMode, PullRequest
 from node.images.reference import repository, split
-from node.images.store import BUILT, LOADED, PULLED, Store
+from node.images.store import BUILT, LOADED, PULLED, Name, Store
 from node.images.uses import Uses
 from node.runtime.interface import ImageError
 from node.runtime.process import set_images
@@ -90,7 +91,8 @@ class ImageStore:
         lacks = "needs its files" if has_command else "has no command of its own"
         raise ImageError(
             "ErrImagePull",
-            f'image "{reference}" is not available on this node{reason}, and the container {lacks}; {HINT}',
+            f'image "{reference}" is not available on this node{reason}, and the container {lacks}; {HINT}'
+            + self._engines.passed_over(reference),
         )
 
     def volume(self, image: str) -> Image | None:
@@ -151,16 +153,17 @@ class ImageStore:
                 await self._restore(reference, known.id)
             return
         try:
-            await self._take(reference, known.engine_id if known else "")
+            is_taken = await self._engines.take(reference, partial(self._take, reference, known))
         except ImagesError as error:
             raise _error(error) from error
+        if not is_taken and self._engines.passed_over(reference) and self._held(reference, (BUILT,)):
+            self._store.forget(reference)  # or an earlier build would run in its place
 
-    async def _take(self, reference: str, known_id: str) -> None:
+    async def _take(self, reference: str, known: Name | None, engine_id: str, engine: Engine) -> None:
         assert self._client is not None
         assert self._store is not None
-        found, engine = await self._engines.find(reference)
-        if engine is not None and (found != known_id or self._store.find(reference) is None):
-            await self._client.take(reference, engine.path, found)
+        if known is None or known.engine_id != engine_id or self._store.find(reference) is None:
+            await self._client.take(reference, engine.path, engine_id)
 
     async def _restore(self, reference: str, image_id: str) -> None:
         assert self._client is not None
@@ -185,10 +188,10 @@ class ImageStore:
             seconds = await self._client.pull(reference, request.secrets)
         except Unreachable as error:
             if not self._does_without(reference, has_command, error):
-                raise _error(error) from error
+                raise _error(error, self._engines.passed_over(reference)) from error
             return self.resolve(image, has_command)
         except ImagesError as error:
-            raise _error(error) from error
+            raise _error(error, self._engines.passed_over(reference)) from error
         if self._mode is PullMode.AUTO and self._decisions.settle(reference, REGISTRY).source == HOST:
             return self.resolve(image, has_command)  # another node was earlier, and reached nobody
         request.pulled(seconds)
@@ -248,7 +251,7 @@ def _only_a_name(reference: str, decision: Decision | None) -> Image:
     return on_host_files(reference, {}, True, decision.why if decision else "")
 
 
-def _error(error: ImagesError) -> ImageError:
+def _error(error: ImagesError, remark: str = "") -> ImageError:
     """As kubelet passes on what containerd answers."""
     code = error.code if isinstance(error, PullFailed) else "Unknown"
-    return ImageError("ErrImagePull", f"rpc error: code = {code} desc = {error}")
+    return ImageError("ErrImagePull", f"rpc error: code = {code} desc = {error}{remark}")

@@ -52,10 +52,11 @@ class Image:
     blobs: dict[str, bytes] = field(default_factory=dict)
     id: str = ""
     digest: str = ""
+    processor: str = architecture()
 
     def __post_init__(self) -> None:
         config = {
-            "architecture": architecture(),
+            "architecture": self.processor,
             "os": "linux",
             "config": self.config,
             "rootfs": {"type": "layers", "diff_ids": [digest(each) for each in self.layers]},

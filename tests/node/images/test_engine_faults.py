@@ -7,21 +7,24 @@ import hashlib
 import json
 import os
 import socket
+import time
 from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from aiohttp import web
 
 from node.images import containerd, engines
-from node.images.errors import EngineFailed
+from node.images.errors import EngineFailed, PullFailed, Unusable
 from node.images.interface import PullMode
 from node.images.store import Store
 from node.runtime.cri.containerd.local_images import LocalImages
 from node.runtime.interface import ImageError
 from node.runtime.process.images import ImageStore
 from tests.node.images.build import Image, layer
-from tests.node.images.test_engines import FakeDocker
+from tests.node.images.registry import Registry
+from tests.node.images.test_engines import CTR, FakeDocker, saved
 
 NAME = "docker.io/library/shop:dev"
 
@@ -36,7 +39,10 @@ class TroubledDocker(FakeDocker):
         return self.description if self.description is not None else await super()._describe(request)
 
     async def _save(self, request: web.Request) -> web.Response:
-        return self.archive if self.archive is not None else await super()._save(request)
+        if self.archive is None:
+            return await super()._save(request)
+        self.given += 1
+        return web.Response(status=self.archive.status, body=self.archive.body)
 
 
 @pytest.fixture
@@ -119,6 +125,89 @@ async def test_the_old_image_does_not_run_when_the_new_one_cannot_be_exported(
             await images.look("shop:dev")
     finally:
         await images.close()
+
+
+BUILT, FOREIGN = Image([layer(("version", b"built"))]), Image([layer(("a", b"x"))], processor="s390x")
+UNUSABLE = {  # the status and body of an export, and what is said of it
+    "a layer is missing": (200, saved(NAME, BUILT, without="layer-0.tar"), "the archive has no layer-0.tar"),
+    "another processor": (200, saved(NAME, FOREIGN), "it is for linux/s390x"),
+    "no export": (404, b'{"message": "content digest sha256:0a: not found"}', "sha256:0a: not found"),
+}
+
+
+@pytest.mark.parametrize("case", UNUSABLE)
+async def test_an_image_that_cannot_run_here_is_passed_over(
+    tmp_path: Path, store: Store, docker: TroubledDocker, registry: Registry, case: str
+) -> None:
+    (status, body, why), name = UNUSABLE[case], f"{registry.host}/shop:dev"
+    images = node(tmp_path, store, docker.path)
+    try:
+        docker.images[name] = Image([layer(("version", b"old"))])
+        await images.look(name)
+        docker.images[name], docker.archive = FOREIGN, web.Response(status=status, body=body)
+        await images.look(name)
+        assert images.find(name) is None, "the earlier build does not run in its place"
+        with pytest.raises(ImageError, match=f"not found.*{docker.path} was passed over: .*{why}"):
+            await images.pull(name, has_command=False)
+        registry.push("shop:dev", public := Image([layer(("version", b"public"))]))
+        await images.look(name)
+        assert (await images.pull(name, has_command=False)).id == public.id
+        assert docker.given == 2, "what was passed over is not exported for every container"
+        docker.images[name], docker.archive = BUILT, None
+        await images.look(name)
+        assert images.volume(name).id == BUILT.id
+    finally:
+        await images.close()
+
+
+async def test_the_next_engine_is_asked_and_the_first_again_later(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    class Engine:
+        def __init__(self, name: str) -> None:
+            self.path = tmp_path / name
+
+        def identify(self, _: str) -> str:
+            return self.path.name
+
+    async def use(image_id: str, _: object) -> None:
+        tried.append(image_id)
+        if image_id == "broken":
+            raise Unusable("it lacks a layer")
+
+    tried: list[str] = []
+    finder = engines.Finder([Engine("broken"), Engine("whole")])
+    assert [await finder.take(NAME, use) for _ in range(2)] == [True, True]
+    later_s = time.monotonic() + engines.PASS_OVER_S
+    monkeypatch.setattr(engines, "time", SimpleNamespace(monotonic=lambda: later_s))
+    await finder.take(NAME, use)
+    assert tried == ["broken", "whole", "whole", "broken", "whole"]
+
+
+async def test_containerd_is_not_given_an_image_of_another_processor(
+    store: Store, docker: TroubledDocker
+) -> None:
+    async def nothing(*_: object) -> str:
+        return ""
+
+    docker.images[NAME] = FOREIGN
+    assert not await LocalImages(store, [engines.at(docker.path)], pytest.fail).supply(NAME, nothing)
+
+
+@pytest.mark.parametrize(
+    ("said", "kind"), [("content digest sha256:0a: not found", Unusable), ("disk is full", PullFailed)]
+)
+def test_why_containerd_cannot_export(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, said: str, kind: type[Exception]
+) -> None:
+    (tmp_path / "ctr").write_text(
+        CTR.replace('cp {0}/image.tar "$9"', f"echo {said} >&2; exit 1").format(tmp_path)
+    )
+    (tmp_path / "ctr").chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=os.pathsep)
+    with pytest.raises(PullFailed, match=said) as raised:
+        containerd.Containerd(tmp_path / "ctr").export(NAME, tmp_path / "out.tar")
+    assert raised.type is kind
 
 
 def test_a_socket_that_takes_no_connection_is_no_engine(tmp_path: Path) -> None:

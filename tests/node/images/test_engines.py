@@ -19,11 +19,12 @@ from node.runtime.process.images import ImageStore
 from tests.node.images.build import Image, layer
 
 
-def saved(name: str, image: Image) -> bytes:
+def saved(name: str, image: Image, without: str = "") -> bytes:
     """As `docker save` writes it."""
     layers = {f"layer-{number}.tar": data for number, data in enumerate(image.layers)}
     manifest = [{"Config": "config.json", "RepoTags": [name], "Layers": list(layers)}]
     files = {**layers, "config.json": image.blobs[image.id], "manifest.json": json.dumps(manifest).encode()}
+    files.pop(without, None)
     out = io.BytesIO()
     with tarfile.open(fileobj=out, mode="w") as archive:
         for each, data in files.items():

@@ -28,6 +28,7 @@ async def test_pushed_and_built_images_go_to_machines_alone(store: Store, client
     pushed, built = (Image([layer(("file", each))]) for each in (b"pushed", b"built"))
     await client.push(pushed)
     engine = SimpleNamespace(
+        path=tmp_path,
         identify=lambda name: built.id if name == normalise("built") else "",
         export=lambda name, target: target.write_bytes(saved(name, built)),
     )

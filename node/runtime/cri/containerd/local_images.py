@@ -13,13 +13,14 @@ import json
 import tarfile
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import closing
+from functools import partial
 from pathlib import Path
 
 from node.images import manifest
 from node.images.archive import Archive, Found, image_id_of
 from node.images.concurrency import locked
 from node.images.engines import Engine, Finder
-from node.images.errors import Damaged, EngineFailed, ImagesError
+from node.images.errors import EngineFailed, ImagesError
 from node.images.store import LOADED, Store
 from node.images.unpacker import Part
 from node.runtime.interface import ImageError, RuntimeError_
@@ -41,29 +42,25 @@ class LocalImages:
     async def supply(self, reference: str, present_id: Callable[[], Awaitable[str]]) -> bool:
         """Whether this machine has the image; if so, containerd has the same now. `present_id` asks what containerd
         has under the name. Raises ImageError."""
-        source_id, engine = await self._source_of(reference)
-        if not source_id:
-            return False
+        name, supply = self._store.name_of(reference), partial(self._supply, reference, present_id)
+        try:
+            if name is not None and name.source == LOADED:
+                await supply(name.id, None)
+                return True
+            return await self._engines.take(reference, supply)
+        except EngineFailed as error:
+            raise ImageError("ErrImagePull", str(error)) from error
+        except (ImagesError, OSError, RuntimeError_) as error:
+            raise ImageError("ErrImagePull", f'failed to import image "{reference}": {error}') from error
+
+    async def _supply(
+        self, reference: str, present_id: Callable[[], Awaitable[str]], source_id: str, engine: Engine | None
+    ) -> None:
         async with self._giving:
             present = await present_id()
             if present != source_id and self._ids.get(reference) != (source_id, present):
-                try:
-                    self._ids[reference] = (source_id, await self._give(reference, source_id, engine))
-                    await _listed(self._ids[reference][1], present_id)
-                except (ImagesError, OSError, RuntimeError_) as error:
-                    raise ImageError(
-                        "ErrImagePull", f'failed to import image "{reference}": {error}'
-                    ) from error
-        return True
-
-    async def _source_of(self, reference: str) -> tuple[str, Engine | None]:
-        name = self._store.name_of(reference)
-        if name is not None and name.source == LOADED:
-            return name.id, None
-        try:
-            return await self._engines.find(reference)
-        except EngineFailed as error:
-            raise ImageError("ErrImagePull", str(error)) from error
+                self._ids[reference] = (source_id, await self._give(reference, source_id, engine))
+                await _listed(self._ids[reference][1], present_id)
 
     async def _give(self, reference: str, source_id: str, engine: Engine | None) -> str:
         self._store.create()
@@ -99,9 +96,7 @@ async def _listed(image_id: str, present_id: Callable[[], Awaitable[str]]) -> No
 def _exported(engine: Engine, reference: str, file: Path) -> Found:
     engine.export(reference, file)
     with closing(Archive(file)) as archive:
-        for image in archive.images():
-            return image
-    raise Damaged("the archive has no images")
+        return archive.runnable()
 
 
 def _write(image: Found, reference: str, file: Path) -> None:
