@@ -1,4 +1,4 @@
-"""Which seeds the generated tests take: their own few, or those that `BALSA_SEEDS=A:B` names, from A to before B."""
+"""The seeds of generated tests: their own few, or with `BALSA_SEEDS=A:B` those from A to before B."""
 
 from __future__ import annotations
 
