@@ -26,7 +26,7 @@ import json
 import os
 import secrets
 import time
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Any
@@ -43,6 +43,7 @@ from store.component import user_directories
 VARIABLE = "BALSA_IMAGES"
 SPOOLED, PUSHED = "archive-", "pushed-"
 OWN_NAMES = ".names"
+_NEVER_THERE = f"{DIRECTORIES}missing"  # among the layers of an image that is only reserved
 
 
 def directory(environment: Mapping[str, str] = os.environ) -> Path:
@@ -165,6 +166,12 @@ class Store:
         document = {"config": config.get("config") or {}, "layers": layers, "size_bytes": size_bytes}
         document |= {"created": config.get("created") or "", "at_s": time.time()}
         self._update(image_id, document)
+
+    def reserve(self, image_id: str, diff_ids: Sequence[str], size_bytes: int) -> None:
+        """Record an image that is not whole until it is saved, so that it can have names and blobs before."""
+        if self.document(image_id) is None:
+            layers = [*map(hex_of, diff_ids), _NEVER_THERE]
+            self._update(image_id, {"config": {}, "layers": layers, "size_bytes": size_bytes})
 
     def keep_blobs(self, image_id: str, digests: Iterable[str]) -> None:
         """Keep these files of `packed` for as long as the image."""

@@ -2,6 +2,10 @@
 
 A tag is a name of the store. A blob waits in `blobs/` until a manifest makes it part of an image; the store removes
 it after a day if none does. From then on it lies in `packed/`, and goes with its image.
+
+A push is answered when its image is unpacked, or else after ANSWER_WITHIN_S. The name then stands for an image that
+is not whole, so a node pulls it from here, and that pull waits for the layers that are being unpacked. A Helm chart
+or another artifact is held as an image that never becomes whole.
 """
 
 from __future__ import annotations
@@ -9,7 +13,6 @@ from __future__ import annotations
 import asyncio
 import fcntl
 import hashlib
-import json
 import os
 import re
 import secrets
@@ -27,15 +30,20 @@ from node.images.manifest import Descriptor
 from node.images.reference import normalise, split
 from node.images.store import Store
 from node.images.unpacker import Part
+from store.component import logs
 
 MAX_DOCUMENT_BYTES = 4 << 20  # of a manifest or a configuration
 MAX_UPLOADS = 1000  # that are begun and not finished
 MAX_PARTS = 10_000  # that a manifest refers to, directly or through others
+MAX_UNPACKING = 64  # images that wait to be unpacked
+ANSWER_WITHIN_S = 15.0  # containerd, and so Docker, gives up on an answer after 30 s
 UPLOAD, WAITING = "upload-", "pushed-"
 _UPLOAD_ID = re.compile(r"[0-9a-f]{32}")
 # The tag of an image's SBOM, signature or list of referrers, in a registry without the referrers API.
 _ATTACHMENT = re.compile(r":sha256-[0-9a-f]{64}(\.\w+)?$")
-_EMPTY_TAR = bytes(1024)
+_IMAGE_CONFIGS = ("", f"{manifest.OCI}.config.v1+json", "application/vnd.docker.container.image.v1+json")
+
+log = logs.get("registry")
 
 
 class Refused(Exception):
@@ -51,7 +59,14 @@ class Repositories:
 
     def __init__(self, store: Store, host: str) -> None:
         self._store, self._host = store, host
-        self._keeping = asyncio.Lock()  # images may share the blobs that are moved
+        self._turn = asyncio.Lock()  # to unpack: each image takes all processors
+        self._unpacking: set[asyncio.Task[None]] = set()
+
+    async def close(self) -> None:
+        """Stop unpacking. The first pull of such an image finishes it."""
+        for task in (tasks := list(self._unpacking)):
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
 
     # ---- blobs
 
@@ -93,8 +108,9 @@ class Repositories:
 
     def manifest(self, repository: str, reference: str) -> tuple[str, bytes]:
         """Return the digest and content of a manifest, by tag or digest."""
-        digest = reference
-        if ":" not in reference:
+        if ":" in reference:
+            digest = reference if self._holds(repository, reference) else ""
+        else:
             name = self._store.name_of(self.image_name(repository, reference))
             digest = name.digest.partition("@")[2] if name else ""
         file = self.blob(digest) if digest else None
@@ -103,44 +119,80 @@ class Repositories:
                 return digest, content
         raise Refused(404, "MANIFEST_UNKNOWN", f"there is no {repository}:{reference}")
 
+    def _holds(self, repository: str, digest: str) -> bool:
+        """Report whether a manifest is in this repository, or waits for its index. A client that finds one which
+        only another repository has would not push it, and so not give it its new name."""
+        if self._waiting(digest).exists() or self._store.name_of(name := self.image_name(repository, digest)):
+            return True
+        prefix = name.removesuffix(digest)
+        ids = {each.id for each in self._store.names() if each.name.startswith(prefix)}
+        return any(hex_of(digest) in (self._store.document(each) or {}).get("blobs", ()) for each in ids)
+
     async def put_manifest(self, repository: str, reference: str, content: bytes) -> str:
         """Store a manifest, and the image that it makes; return its digest."""
         name, digest = self.image_name(repository, reference), f"sha256:{hashlib.sha256(content).hexdigest()}"
         if ":" in reference and reference != digest:
             raise Refused(400, "DIGEST_INVALID", f"the content has the digest {digest}")
-        async with self._keeping, locked(self._store.lock_file, fcntl.LOCK_SH):
+        if len(self._unpacking) >= MAX_UNPACKING:
+            raise Refused(429, "TOOMANYREQUESTS", f"{MAX_UNPACKING} images wait to be unpacked")
+        async with locked(self._store.lock_file, fcntl.LOCK_SH):
             write_atomic(self._waiting(digest), content)
             try:
-                await self._keep(name, digest, must_run=reference != digest)
+                await self._keep(name, digest, has_tag=reference != digest)
             except PullFailed as error:
                 self._waiting(digest).unlink(missing_ok=True)
                 raise Refused(400, "MANIFEST_INVALID", str(error)) from error
+            except Refused:
+                self._waiting(digest).unlink(missing_ok=True)
+                raise
         return digest
 
-    async def _keep(self, name: str, digest: str, must_run: bool) -> None:
-        """Unpack the image. What is pushed by digest may be for another platform or an attestation; that only
-        waits for its index. Raises PullFailed."""
-        files = dict(self._parts(digest))
+    async def _keep(self, name: str, digest: str, has_tag: bool) -> None:
+        """Give the manifest its name. What is pushed by digest may be for another platform, or be attached to an
+        image; that only waits for its index. Raises PullFailed."""
+        files = {each: self._linked(each, file) for each, file in dict(self._parts(digest)).items()}
+        image_id, diff_ids = digest, []
         try:
-            image_id = await archive.keep(self._store, _image(digest, files), is_loaded=False)
-        except PullFailed as error:
-            if _ATTACHMENT.search(name):
-                image_id = await archive.keep(self._store, self._placeholder(digest), is_loaded=False)
-            elif isinstance(error, NotFound) and not must_run:
+            if image := _image(digest, files):
+                layers = manifest.diff_ids(manifest.config_of(image.config), len(image.layers))
+                await self._unpack_for_a_while(name, image)
+                image_id, diff_ids = archive.image_id_of(image), layers
+            elif not has_tag and "subject" in manifest.document_of(_read(files[digest])):
                 return
-            else:
+        except PullFailed as error:
+            if isinstance(error, NotFound) and not has_tag:
+                return
+            if not _ATTACHMENT.search(name):
                 raise
+        self._store.reserve(image_id, diff_ids, sum(each.stat().st_size for each in files.values()))
         self._store.keep_blobs(image_id, files)
-        for each, file in files.items():
-            file.replace(self._store.pushed_blob(each))
         self._store.name(name, image_id, digest)
+        for each in files:
+            self._waiting(each).unlink(missing_ok=True)
 
-    def _placeholder(self, digest: str) -> archive.Found:
-        """Make an empty image to hold the blobs of something that cannot run, since the store names only images."""
-        layer = f"sha256:{hashlib.sha256(_EMPTY_TAR).hexdigest()}"
-        write_atomic(file := self._waiting(layer), _EMPTY_TAR)
-        config = {"comment": f"holds {digest}", "rootfs": {"diff_ids": [layer]}}
-        return archive.Found((), json.dumps(config).encode(), (Part(file, 0, len(_EMPTY_TAR)),))
+    def _linked(self, digest: str, file: Path) -> Path:
+        """Give a blob its lasting name too, under which it can be read while another push takes it over."""
+        with suppress(FileExistsError):
+            self._store.pushed_blob(digest).hardlink_to(file)
+        return self._store.pushed_blob(digest)
+
+    async def _unpack_for_a_while(self, name: str, image: archive.Found) -> None:
+        """Wait until it is unpacked, or go on behind the answer. Raises PullFailed."""
+
+        async def unpack() -> None:
+            async with locked(self._store.lock_file, fcntl.LOCK_SH), self._turn:
+                await archive.keep(self._store, image, is_loaded=False)
+
+        def ended(_: object) -> None:
+            self._unpacking.discard(task)
+            if not task.cancelled() and (error := task.exception()):
+                log.warning("cannot unpack a pushed image", image=name, reason=error)
+
+        self._unpacking.add(task := asyncio.create_task(unpack()))
+        task.add_done_callback(ended)
+        await asyncio.wait([task], timeout=ANSWER_WITHIN_S)
+        if task.done():
+            task.result()
 
     def _parts(self, top: str) -> Iterator[tuple[str, Path]]:
         """Yield a manifest and all that it refers to, by digest. Raises Damaged."""
@@ -185,17 +237,20 @@ def _references(file: Path) -> list[tuple[str, bool]]:
         raise Damaged("this is not the manifest of an image") from error
 
 
-def _image(digest: str, files: dict[str, Path]) -> archive.Found:
-    """Find the image for this machine. Raises NotFound if there is none, PullFailed."""
+def _image(digest: str, files: dict[str, Path]) -> archive.Found | None:
+    """Find the image for this machine; None for an artifact. Raises NotFound if there is none, PullFailed."""
     for _ in range(manifest.MAX_INDEX_DEPTH):
         found = manifest.parse(_read(files[digest]))
         if isinstance(found, Descriptor):
             digest = found.digest
             continue
+        if found.config.media_type not in _IMAGE_CONFIGS:
+            return None
         config = _read(files[found.config.digest])
-        platform = [manifest.document_of(config).get(each) for each in ("os", "architecture")]
-        if platform not in (["linux", manifest.architecture()], ["", ""]):  # some tools name none
-            raise NotFound(f"this registry takes only container images for linux/{manifest.architecture()}")
+        if platform := manifest.foreign_platform(manifest.document_of(config)):
+            raise NotFound(
+                f"this image is for {platform}, and this machine is linux/{manifest.architecture()}"
+            )
         layers = [files[each.digest] for each in found.layers]
         return archive.Found((), config, tuple(Part(each, 0, each.stat().st_size) for each in layers))
     raise Damaged("the index of the image refers to other indexes only")

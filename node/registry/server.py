@@ -23,6 +23,7 @@ async def start(repositories: Repositories, port: int) -> web.AppRunner:
     """Listen on loopback. Raises OSError."""
     application = web.Application(middlewares=[_guard], client_max_size=MAX_DOCUMENT_BYTES)
     application.add_routes(_Api(repositories).routes())
+    application.on_cleanup.append(lambda _: repositories.close())
     runner = web.AppRunner(application, access_log=None, shutdown_timeout=SHUTDOWN_S, auto_decompress=False)
     await runner.setup()
     await web.TCPSite(runner, "127.0.0.1", port).start()

@@ -4,17 +4,20 @@ from __future__ import annotations
 
 import json
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import aiohttp
 import pytest
 
 from cluster.state import ports
+from node.images.concurrency import locked
 from node.images.manifest import architecture
 from node.images.pull import Puller
 from node.images.store import Store
-from node.registry import server
+from node.registry import repositories, server
 from node.registry.repositories import Repositories
 from tests.node.images.build import Image, digest, layer
+from tests.waiting import eventually
 
 
 class Client:
@@ -112,6 +115,64 @@ async def test_what_is_attached_to_an_image_is_kept_though_it_cannot_run(client,
     assert await client.push(sbom, "dev") == (400, "MANIFEST_INVALID")
     await client.push(IMAGE, tag)
     assert store.find(f"{client.host}/team/shop:{tag}").id == IMAGE.id
+
+
+def chart(**more):
+    made = Image([b"no tar"])
+    config = {**made.add(b'{"name": "shop"}'), "mediaType": "application/vnd.cncf.helm.config.v1+json"}
+    del made.blobs[made.digest]
+    made.digest = made.add(json.dumps({**made.manifest, "config": config, **more}).encode())["digest"]
+    return made
+
+
+async def test_a_chart_is_kept_and_is_no_image_to_run(client, store):
+    made, name = chart(), f"{client.host}/team/shop:1.0.0"
+    assert (await client.push(made, "1.0.0"))[0] == 201
+    store.sweep()
+    assert await client.ask("GET", "/v2/team/shop/manifests/1.0.0") == (200, made.blobs[made.digest])
+    assert (await client.ask("GET", f"/v2/team/shop/blobs/{made.packed_layers[0]}"))[0] == 200
+    assert store.find(name) is None
+    store.remove_unused(store.name_of(name).id)
+    assert not store.pushed_blob(made.packed_layers[0]).exists()
+
+
+async def test_an_artifact_without_a_tag_is_named_unless_it_waits_for_a_list_of_referrers(client, store):
+    alone, attached = chart(), chart(subject=IMAGE.describe(IMAGE.digest))
+    for each in (alone, attached):
+        assert (await client.push(each, each.digest))[0] == 201
+        assert (await client.ask("GET", f"/v2/team/shop/manifests/{each.digest}"))[0] == 200
+    assert [each.name for each in store.names()] == [f"{client.host}/team/shop@{alone.digest}"]
+
+
+async def test_a_manifest_is_found_only_in_its_own_repository(client, store):
+    await client.push(IMAGE, IMAGE.digest)
+    elsewhere = f"/v2/other/manifests/{IMAGE.digest}"
+    assert await client.ask("GET", elsewhere) == (404, "MANIFEST_UNKNOWN")
+    index = json.dumps({"schemaVersion": 2, "manifests": [IMAGE.describe(IMAGE.digest)]}).encode()
+    await client.ask("PUT", "/v2/other/manifests/dev", index)
+    assert (await client.ask("GET", elsewhere))[0] == 200
+
+
+async def test_a_slow_image_is_unpacked_behind_the_answer(client, store, monkeypatch):
+    name, newer = f"{client.host}/team/shop:dev", Image([layer(("menu", b"coffee"))])
+    await client.push(IMAGE)
+    monkeypatch.setattr(repositories, "ANSWER_WITHIN_S", 0)
+    monkeypatch.setattr(repositories, "MAX_UNPACKING", 1)
+    async with locked(store.lock_of(digest(newer.layers[0]))):
+        assert (await client.push(newer))[0] == 201
+        assert store.find(name) is None, "the earlier image does not run in its place"
+        assert await client.ask("GET", "/v2/team/shop/manifests/dev") == (200, newer.blobs[newer.digest])
+        assert await client.push(IMAGE, "more") == (429, "TOOMANYREQUESTS")
+    found = await eventually(lambda: store.find(name), "the image")
+    assert Path(found.layers[0], "menu").read_text() == "coffee"
+
+
+async def test_a_pull_finishes_what_the_registry_has_not_unpacked(client, store, puller, monkeypatch):
+    monkeypatch.setattr(Repositories, "_unpack_for_a_while", AsyncMock())
+    await client.push(IMAGE)
+    store.sweep()
+    assert (await puller.pull(f"{client.host}/team/shop:dev")).config == {"Cmd": ["serve"]}
+    assert store.pushed_blob(IMAGE.digest).exists()
 
 
 async def test_what_is_wrong_is_refused(client, store):
