@@ -18,6 +18,7 @@ from certs.errors import Unreadable
 from certs.files import write_atomic
 
 _NOT_HONOURED = ("as", "as-uid", "as-groups", "as-user-extra", "auth-provider", "proxy-url")
+_FOR_PLUGINS = "client.authentication.k8s.io/exec"
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,6 +38,7 @@ class KubeConfig:
         default=None, compare=False
     )  # the user's `exec`; nothing here runs it
     ignored: tuple[str, ...] = field(default=(), compare=False)  # keys that choose another user or route
+    plugin_config: Any = field(default=None, compare=False)  # what the cluster's entry has for the plugin
 
     @classmethod
     def load(cls, path: str | os.PathLike[str], context: str = "") -> KubeConfig:
@@ -116,6 +118,10 @@ def _from_document(document: dict[str, Any], path: Path, chosen: str) -> KubeCon
         insecure=cluster.get("insecure-skip-tls-verify") is True,
         plugin=user.get("exec"),
         ignored=tuple(key for key in _NOT_HONOURED if user.get(key) or cluster.get(key)),
+        plugin_config=next(
+            (each["extension"] for each in cluster.get("extensions") or () if each["name"] == _FOR_PLUGINS),
+            None,
+        ),
     )
 
 

@@ -14,6 +14,7 @@ import time
 from collections.abc import Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass
+from http import HTTPStatus
 from pathlib import Path
 from time import monotonic
 from typing import Any, Generic, Self, TypeVar
@@ -22,6 +23,7 @@ from cluster.bench.connection import Client, Failed
 from cluster.bench.tally import Tally
 
 BACKOFF_S = 0.02  # after a failure in a closed loop, which would otherwise spin on a refused connection
+THROTTLED_S = 1.0  # after 429 Too Many Requests: the least that an API server's Retry-After asks for
 STOP_GRACE_S = 1.0  # for the requests that are under way when a run is interrupted
 
 C = TypeVar("C", bound=Client[Any])
@@ -164,7 +166,8 @@ class Generator:
                 await load.request(client, next(load.numbers), began_s)
             except Failed as error:
                 tally.fail(error.kind, monotonic())
-                await asyncio.sleep(0 if rate else BACKOFF_S)
+                pause_s = THROTTLED_S if error.code == HTTPStatus.TOO_MANY_REQUESTS else BACKOFF_S
+                await asyncio.sleep(0 if rate else min(pause_s, tally.to_s - monotonic()))
             else:
                 if not load.counts_itself:
                     tally.succeed(began_s, client.answered_s())

@@ -87,6 +87,14 @@ def pod_to_schedule(run: str) -> Object:
     return pod
 
 
+def restricted(pod: Object) -> Object:
+    """Make a pod meet the Pod Security Standard `restricted`."""
+    spec, confined = pod["spec"], {"allowPrivilegeEscalation": False, "capabilities": {"drop": ["ALL"]}}
+    context = {"runAsNonRoot": True, "runAsUser": 65535, "seccompProfile": {"type": "RuntimeDefault"}}
+    containers = [{**each, "securityContext": confined} for each in spec["containers"]]
+    return {**pod, "spec": {**spec, "securityContext": context, "containers": containers}}
+
+
 def _metadata(run: str) -> Object:
     return {"name": _NAME, "labels": {LABEL: run}, "annotations": {STAMP: _SENT}}
 

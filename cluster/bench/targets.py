@@ -9,11 +9,12 @@ import base64
 import os
 import ssl
 import subprocess
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
+from urllib.request import getproxies_environment, proxy_bypass
 
 import orjson
 
@@ -83,6 +84,21 @@ def kubernetes(path: Path, context: str = "") -> Server:
         raise ClusterError(str(error)) from error
     server.renew_token = lambda: api_server(_with_credentials(config, path.parent)).token
     return server
+
+
+def warnings(api: Server, writes: bool) -> Iterator[str]:
+    """Yield what somebody should know before a run on a Kubernetes that is not Balsa's own."""
+    address = urlsplit(api.urls[0])
+    is_local = address.hostname in ("localhost", "::1") or (address.hostname or "").startswith("127.")
+    if is_local:
+        return
+    if address.scheme in getproxies_environment() and not proxy_bypass(address.netloc):
+        yield f"{address.scheme.upper()}_PROXY is set, but balsa bench connects to {address.netloc} directly"
+    if writes:
+        yield (
+            f"this run writes to {address.netloc} as fast as it is answered, up to tens of thousands of objects, "
+            "which every webhook and watcher there has to take; --rate and --max-write limit it"
+        )
 
 
 def api_server(config: KubeConfig) -> Server:
@@ -159,5 +175,6 @@ def _cluster_info(config: KubeConfig) -> dict[str, Any]:
         "tls-server-name": config.server_name,
         "insecure-skip-tls-verify": config.insecure,
         "certificate-authority-data": base64.b64encode(config.ca_data).decode(),
+        "config": config.plugin_config,
     }
     return {key: value for key, value in info.items() if value}

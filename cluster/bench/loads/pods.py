@@ -45,7 +45,7 @@ class PodLoad(Load[HttpClient]):
     def __init__(self, namespace: Namespace, pod: Object) -> None:
         super().__init__()
         self._server, self._collection = namespace.server, namespace.collection("pod")
-        self._template = Template(pod)
+        self._pod, self._template = pod, Template(pod)
         self._awaited: dict[str, Awaited] = {}
         self._watchers = Watchers(self, self._follow)
 
@@ -61,7 +61,14 @@ class PodLoad(Load[HttpClient]):
         if nodes and not nodes["items"]:
             raise Failed("the cluster has no node")
         await self._watchers.open(1, await api_stream.resource_version(self._server, self._collection))
-        await super().prepare()
+        try:
+            await super().prepare()
+        except Failed as error:
+            if error.code != FORBIDDEN or "PodSecurity" not in str(error):
+                raise
+            # Only where it is asked for: a seccomp filter and another user are part of what is measured.
+            self._template = Template(objects.restricted(self._pod))
+            await super().prepare()
 
     async def request(self, client: HttpClient, number: int, began_s: float) -> None:
         name = objects.name(number)

@@ -63,6 +63,11 @@ def measure(args: Namespace) -> int:
             f"This machine was busy at the start: a load of {outcome.load_average:.1f} on {outcome.cores} cores."
         )
     screen = _Screen(args.output in output.FOR_PROGRAMS, text.Table(settings.steps, baseline), target.name)
+    if args.kubeconfig and target.api:
+        names = {each.workload for each in settings.steps} - {"api-get"}
+        writes = any(plan.WORKLOADS[each].side == API for each in names)
+        for warning in targets.warnings(target.api, writes):
+            print(f"warning: {warning}", file=sys.stderr)
 
     def show(measured: Result) -> None:
         measured.compared = result.compare(measured, baseline) if baseline else None

@@ -5,6 +5,7 @@ import re
 import sys
 
 from cluster.bench.connection import Failed
+from control_plane.apiserver.admission.pod_security_standards import levels
 from tests.cluster.bench.servers import RUN
 from tests.tables import text
 
@@ -303,3 +304,17 @@ def test_results_are_saved_and_compared(sim, servers):
         ("Latency p99", "70.0 ms", "baseline 70.0 ms"),
         ("Errors", "0", "none"),
     ]
+
+
+def test_pods_are_confined_where_pod_security_asks_for_it(sim, own, monkeypatch):
+    def admitting(method, path, headers, body):
+        if method == "POST" and path.endswith("/pods"):
+            pod = json.loads(body)
+            if levels.evaluate("restricted", 99, pod["metadata"], pod["spec"]):
+                raise Failed("HTTP 403", 'violates PodSecurity "restricted:latest"', 403)
+        return handle(method, path, headers, body)
+
+    handle = sim.handle
+    monkeypatch.setattr(sim, "handle", admitting)
+    own.on_pod = lambda pod: own.later(0.1, pod, spec=pod["spec"] | {"nodeName": "node-1"})
+    assert "Measured without errors." in sim.balsa(f"bench scheduling {SHORT}")

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from cluster.bench import objects
+from cluster.bench import generator, objects
 from cluster.bench.connection import Client, Failed
 from cluster.bench.generator import Generator, Load, Pace
 from cluster.bench.loads import watching
@@ -103,3 +103,13 @@ async def test_a_broken_watch_is_resumed_and_missing_events_are_counted(
     await watchers.settle()
     await watchers.close()
     assert load.tally.errors == {"watch: cut": 1, "event missing": 3}
+
+
+@pytest.mark.usefixtures("virtual_time")
+@pytest.mark.parametrize(("code", "sent"), [(429, 3), (500, 126)])
+async def test_a_client_that_is_throttled_slows_down(monkeypatch, code: int, sent: int) -> None:
+    async def refuse(_: int) -> None:
+        raise Failed("refused", code=code)
+
+    monkeypatch.setattr(generator, "monotonic", asyncio.get_running_loop().time)
+    assert (await Generator(Scripted(refuse), Pace(1, 2.51)).run()).sent == sent

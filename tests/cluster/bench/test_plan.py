@@ -129,6 +129,35 @@ def test_a_kubeconfig_that_acts_as_another_user_is_refused(tmp_path: Path) -> No
         targets.kubernetes(kubeconfig(tmp_path, {"token": "admin", "as": "viewer"}))
 
 
+def test_a_plugin_gets_what_the_clusters_entry_has_for_it(tmp_path: Path) -> None:
+    script = f"""echo "$KUBERNETES_EXEC_INFO" > {tmp_path}/info; echo '{{"status": {{"token": "t"}}}}'"""
+    plugin = {"apiVersion": "v1", "command": "sh", "args": ["-c", script], "provideClusterInfo": True}
+    document = json.loads((file := kubeconfig(tmp_path, {"exec": plugin})).read_text())
+    document["clusters"][0]["cluster"]["extensions"] = [
+        {"name": each, "extension": {"for": each}} for each in ("other", "client.authentication.k8s.io/exec")
+    ]
+    file.write_text(json.dumps(document))
+    targets.kubernetes(file)
+    reported = json.loads((tmp_path / "info").read_text())["spec"]["cluster"]
+    assert reported["config"] == {"for": "client.authentication.k8s.io/exec"}
+
+
+@pytest.mark.parametrize(
+    ("host", "writes", "expected"),
+    [
+        ("127.0.0.1", True, []),
+        ("far.example", False, ["HTTPS_PROXY is set"]),
+        ("near.example", False, []),
+        ("near.example", True, ["this run writes to"]),
+    ],
+)
+def test_what_is_said_before_a_run_on_another_machine(monkeypatch, host, writes, expected) -> None:
+    monkeypatch.setenv("https_proxy", "http://proxy.example")
+    monkeypatch.setenv("no_proxy", "near.example")
+    said = targets.warnings(targets.etcd([f"https://{host}:6443"]), writes)
+    assert [each[:18] for each in said] == expected
+
+
 def test_an_endpoint_is_checked() -> None:
     assert targets.etcd(["127.0.0.1:2379"]).urls == ["http://127.0.0.1:2379"]
     with pytest.raises(BadUsage):
