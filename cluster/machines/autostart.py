@@ -63,7 +63,8 @@ def unit(home: Home, environment: Mapping[str, str]) -> str:
     kept = {name: environment[name] for name in KEPT_VARIABLES if name in environment} | {
         HOME_VARIABLE: home.root
     }
-    command = [sys.executable, "-c", fork.BOOT, str(fork.SOURCE_ROOT)]
+    # SELinux lets systemd execute nothing in a home directory. A service, once it runs, may.
+    command = ["/usr/bin/env", sys.executable, "-c", fork.BOOT, str(fork.SOURCE_ROOT)]
     return UNIT.format(
         environment=" ".join(_quoted(f"{name}={value}") for name, value in kept.items()),
         command=" ".join(_quoted(each).replace("$", "$$") for each in command),

@@ -100,3 +100,10 @@ def test_a_path_stays_text_in_the_systemd_unit() -> None:
     lines = autostart.unit(Home(Path('/a "b"/100%\nExecStart=evil')), {"SECRET": "1"}).splitlines()
     assert 'Environment="BALSA_HOME=/a \\"b\\"/100%%\\nExecStart=evil"' in lines
     assert sum(each.startswith("ExecStart") for each in lines) == 1
+
+
+def test_systemd_itself_executes_nothing_in_a_home_directory(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(autostart.sys, "executable", "/root/.local/bin/python")
+    lines = autostart.unit(Home(Path("/a")), {}).splitlines()
+    commands = [each.partition("=")[2].split()[:2] for each in lines if each.startswith("Exec")]
+    assert commands == [['"/usr/bin/env"', '"/root/.local/bin/python"']] * 2
