@@ -13,4 +13,5 @@ values             meta, field_order, copying, sharing, names, quantity, selecto
 rules of kinds     placement, pod_resources, pod_templates, profiles, quota/, flowcontrol, device_taints,
                    service_accounts, legacy_tokens, ingress_classes, ingress_status, load_balancers, kubelet_port,
                    machines, remote_nodes
+what Balsa acts on support/
 """

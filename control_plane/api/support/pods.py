@@ -1,0 +1,230 @@
+"""The fields of a Pod, on a node of Balsa. The scheduler and admission act on some of them."""
+
+from __future__ import annotations
+
+import re
+
+from control_plane.api.support import storage
+from control_plane.api.support.table import (
+    LABEL_SELECTOR,
+    Finding,
+    Nothing,
+    Object,
+    Only,
+    Unsupported,
+    each_of,
+    fields,
+    find,
+    values,
+)
+
+OWN_RUNTIME = "process"
+BY_CRI = Only("with a runtime by CRI")
+CONTAINERD_1 = Only("with containerd 1")
+_KUBELET_DIRECTORY = re.compile(r"/var/lib/kubelet(/|$)")
+
+
+def in_pod(pod: Object, runtime: str, version: str) -> list[Finding]:
+    """`runtime` and its `version` are those of the pod's node."""
+    given = [] if runtime == OWN_RUNTIME else [BY_CRI]
+    if runtime == "containerd" and re.match(r"v?1\.", version):
+        given.append(CONTAINERD_1)
+    return find(POD, pod, given)
+
+
+def _is_not_of_driver(mount: Object, pod: Object) -> bool:
+    """The agent itself fetches what a storage driver mounts below the kubelet's directory."""
+    volumes = (each for each in pod["spec"].get("volumes") or () if each["name"] == mount["name"])
+    return not any(_KUBELET_DIRECTORY.match((each.get("hostPath") or {}).get("path", "")) for each in volumes)
+
+
+_GATE_IS_OFF = Nothing("its feature gate is off, so it is dropped")
+_NAME = fields("name")
+_FIELD = fields("apiVersion fieldPath")
+_RESOURCE_FIELD = fields("containerName divisor resource")
+_RESOURCES = fields("limits requests", claims=fields("name request"))
+
+# ---- security
+
+_PROFILE = fields("localhostProfile", type=values("Localhost RuntimeDefault Unconfined"))
+_OF_BOTH_CONTEXTS = {
+    "appArmorProfile": _PROFILE,
+    "seccompProfile": _PROFILE,
+    # Kubernetes runs such a pod on a node without SELinux too, and its conformance tests have some.
+    "seLinuxOptions": Unsupported("containers get no SELinux label, as on any node without SELinux"),
+    "windowsOptions": Nothing("it is for Windows"),
+}
+_CONTAINER_SECURITY = fields(
+    "allowPrivilegeEscalation privileged readOnlyRootFilesystem runAsGroup runAsNonRoot runAsUser",
+    capabilities=fields("add drop"),
+    procMount=values("Default Unmasked"),
+    **_OF_BOTH_CONTEXTS,
+)
+_POD_SECURITY = fields(
+    "fsGroup runAsGroup runAsNonRoot runAsUser supplementalGroups",
+    fsGroupChangePolicy=values("Always OnRootMismatch"),
+    seLinuxChangePolicy=Nothing("volumes are not labelled on a node without SELinux"),
+    supplementalGroupsPolicy=values(
+        "Merge",
+        Strict=Unsupported("the runtime would add the image's groups", protects=True, only=CONTAINERD_1),
+    ),
+    sysctls=fields("name value"),
+    **_OF_BOTH_CONTEXTS,
+)
+
+# ---- containers
+
+_EXEC = fields("command")
+_HTTP_GET = fields("host path port", httpHeaders=fields("name value"), scheme=values("HTTP HTTPS"))
+_PROBE = fields(
+    "failureThreshold initialDelaySeconds periodSeconds successThreshold terminationGracePeriodSeconds "
+    "timeoutSeconds",
+    exec=_EXEC,
+    grpc=fields("port service"),
+    httpGet=_HTTP_GET,
+    tcpSocket=fields("host port"),
+)
+_HOOK = fields(exec=_EXEC, httpGet=_HTTP_GET, sleep=fields("seconds"), tcpSocket=Nothing("such a hook fails"))
+_KEY = fields("key name optional")
+_NOT_PROPAGATED = Unsupported(
+    "a container has the mounts that its volume had when it started, and its own reach nobody",
+    only=Only("except for a storage driver's /var/lib/kubelet", _is_not_of_driver),
+)
+_CONTAINER = fields(
+    "args command image name stdin stdinOnce terminationMessagePath tty workingDir",
+    env=fields(
+        "name value",
+        valueFrom=fields(
+            configMapKeyRef=_KEY,
+            fieldRef=_FIELD,
+            fileKeyRef=fields("key optional path volumeName"),
+            resourceFieldRef=_RESOURCE_FIELD,
+            secretKeyRef=_KEY,
+        ),
+    ),
+    envFrom=fields("prefix", **each_of("configMapRef secretRef", fields("name optional"))),
+    imagePullPolicy=values("Always IfNotPresent Never"),
+    lifecycle=fields(
+        postStart=_HOOK,
+        preStop=_HOOK,
+        stopSignal=Unsupported("the image's stop signal is used", only=CONTAINERD_1),
+    ),
+    ports=fields(
+        "containerPort hostIP hostPort name",
+        protocol=values(
+            "TCP UDP",
+            SCTP=Unsupported(
+                "host ports forward TCP and UDP",
+                only=Only(
+                    "with a hostPort",
+                    lambda port, pod: bool(port.get("hostPort")) and not pod["spec"].get("hostNetwork"),
+                ),
+            ),
+        ),
+    ),
+    resizePolicy=fields("resourceName", restartPolicy=values("NotRequired RestartContainer")),
+    resources=_RESOURCES,
+    restartPolicy=values("Always Never OnFailure"),
+    restartPolicyRules=fields(
+        action=values("Restart RestartAllContainers"), exitCodes=fields("values", operator=values("In NotIn"))
+    ),
+    securityContext=_CONTAINER_SECURITY,
+    terminationMessagePolicy=values("FallbackToLogsOnError File"),
+    volumeDevices=fields("devicePath name"),
+    volumeMounts=fields(
+        "mountPath name readOnly subPath subPathExpr",
+        mountPropagation=values("None", **each_of("HostToContainer Bidirectional", _NOT_PROPAGATED)),
+        recursiveReadOnly=values(
+            "Disabled IfPossible",
+            Enabled=Unsupported("mounts below the volume would stay writable", protects=True, only=BY_CRI),
+        ),
+    ),
+    **each_of("livenessProbe readinessProbe startupProbe", _PROBE),
+)
+
+# ---- volumes
+
+_ITEMS = fields("key mode path")
+_DOWNWARD_ITEMS = fields("mode path", fieldRef=_FIELD, resourceFieldRef=_RESOURCE_FIELD)
+_VOLUME = fields(
+    "name",
+    configMap=fields("defaultMode name optional", items=_ITEMS),
+    csi=fields("driver fsType readOnly volumeAttributes", nodePublishSecretRef=_NAME),
+    downwardAPI=fields("defaultMode", items=_DOWNWARD_ITEMS),
+    emptyDir=fields(
+        "sizeLimit",
+        medium=values("Memory", **{"HugePages*": Unsupported("nodes have no huge pages", is_needed=True)}),
+    ),
+    ephemeral=fields(volumeClaimTemplate=fields("metadata", spec=storage.CLAIM_TEMPLATE)),
+    gitRepo=Nothing("the kubelet has no such plugin any more, so the pod does not start"),
+    hostPath=storage.HOST_PATH,
+    image=fields("reference", pullPolicy=values("Always IfNotPresent Never")),
+    persistentVolumeClaim=fields("claimName readOnly"),
+    projected=fields(
+        "defaultMode",
+        sources=fields(
+            clusterTrustBundle=fields("name optional path signerName", labelSelector=LABEL_SELECTOR),
+            downwardAPI=fields(items=_DOWNWARD_ITEMS),
+            podCertificate=_GATE_IS_OFF,
+            serviceAccountToken=fields("audience expirationSeconds path"),
+            **each_of("configMap secret", fields("name optional", items=_ITEMS)),
+        ),
+    ),
+    secret=fields("defaultMode optional secretName", items=_ITEMS),
+    **storage.IN_TREE_VOLUMES,
+)
+
+# ---- placement
+
+_POD_TERM = fields(
+    "matchLabelKeys mismatchLabelKeys namespaces topologyKey",
+    **each_of("labelSelector namespaceSelector", LABEL_SELECTOR),
+)
+_POD_AFFINITY = fields(
+    preferredDuringSchedulingIgnoredDuringExecution=fields("weight", podAffinityTerm=_POD_TERM),
+    requiredDuringSchedulingIgnoredDuringExecution=_POD_TERM,
+)
+_NODE_AFFINITY = fields(
+    preferredDuringSchedulingIgnoredDuringExecution=fields("weight", preference=storage.NODE_SELECTOR_TERM),
+    requiredDuringSchedulingIgnoredDuringExecution=storage.NODE_SELECTOR,
+)
+
+POD = fields(
+    spec=fields(
+        "activeDeadlineSeconds automountServiceAccountToken enableServiceLinks hostIPC hostNetwork hostPID hostUsers "
+        "hostname hostnameOverride nodeName nodeSelector overhead priority priorityClassName runtimeClassName "
+        "schedulerName serviceAccount serviceAccountName setHostnameAsFQDN shareProcessNamespace subdomain "
+        "terminationGracePeriodSeconds",
+        affinity=fields(
+            nodeAffinity=_NODE_AFFINITY, podAffinity=_POD_AFFINITY, podAntiAffinity=_POD_AFFINITY
+        ),
+        containers=_CONTAINER,
+        dnsConfig=fields("nameservers searches", options=fields("name value")),
+        dnsPolicy=values("ClusterFirst ClusterFirstWithHostNet Default None"),
+        ephemeralContainers=fields("targetContainerName", **_CONTAINER.fields),
+        hostAliases=fields("hostnames ip"),
+        imagePullSecrets=_NAME,
+        initContainers=_CONTAINER,
+        os=_NAME,
+        preemptionPolicy=values("Never PreemptLowerPriority"),
+        readinessGates=fields("conditionType"),
+        resourceClaims=fields("name resourceClaimName resourceClaimTemplateName"),
+        resources=_RESOURCES,
+        restartPolicy=values("Always Never OnFailure"),
+        schedulingGates=_NAME,
+        schedulingGroup=_GATE_IS_OFF,
+        securityContext=_POD_SECURITY,
+        tolerations=fields(
+            "key tolerationSeconds value",
+            effect=values("NoExecute NoSchedule PreferNoSchedule"),
+            operator=values("Equal Exists Gt Lt"),
+        ),
+        topologySpreadConstraints=fields(
+            "matchLabelKeys maxSkew minDomains topologyKey",
+            labelSelector=LABEL_SELECTOR,
+            whenUnsatisfiable=values("DoNotSchedule ScheduleAnyway"),
+            **each_of("nodeAffinityPolicy nodeTaintsPolicy", values("Honor Ignore")),
+        ),
+        volumes=_VOLUME,
+    )
+)

@@ -1,0 +1,147 @@
+"""A table says of every field of a kind: acted on, nothing to do in Kubernetes either, or not supported. Pure.
+
+It has the shape of the object, without its lists. `Nothing` and `Unsupported` cover all that is below them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from dataclasses import dataclass, field
+from fnmatch import fnmatchcase
+from typing import Any
+
+REASON = "UnsupportedField"  # of the events and conditions that report one
+
+Object = dict[str, Any]
+
+
+@dataclass(frozen=True, slots=True)
+class Nothing:
+    """Kubernetes does nothing with it either, on a node or in a cluster like this one."""
+
+    why: str
+
+
+@dataclass(frozen=True, slots=True)
+class Only:
+    """The case in which a field is unsupported; in all others it is acted on. `holds` gets the struct that has the
+    field, and the whole object. Without it, whoever asks says that the case is given."""
+
+    text: str
+    holds: Callable[[Object, Object], bool] | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Unsupported:
+    """`protects`: nothing is served without it. `is_needed`: nothing can be served without it."""
+
+    why: str
+    protects: bool = False
+    is_needed: bool = False
+    only: Only | None = None
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class Acted:
+    """`values`: those of an enumeration, or patterns for the items of a list or the keys of a map, where the first
+    that matches counts. `suspects`: the fields that lead to something unsupported; no other is ever looked at."""
+
+    fields: Mapping[str, Entry] = field(default_factory=dict)
+    values: Mapping[str, Entry] = field(default_factory=dict)
+    suspects: Mapping[str, Entry] = field(default_factory=dict)
+
+
+Entry = Acted | Nothing | Unsupported
+
+
+def fields(acted: str = "", /, **others: Entry) -> Acted:
+    """Describe a struct: the names of the plain fields that are acted on, and an entry for each other one."""
+    every = {**dict.fromkeys(acted.split(), Acted()), **others}
+    return Acted(every, suspects={name: each for name, each in every.items() if _is_suspect(each)})
+
+
+def values(acted: str = "", /, **others: Entry) -> Acted:
+    """Describe the values of a field: those that are acted on, and an entry for each other one."""
+    return Acted(values={**dict.fromkeys(acted.split(), Acted()), **others})
+
+
+def each_of(names: str, entry: Entry) -> dict[str, Entry]:
+    return dict.fromkeys(names.split(), entry)
+
+
+def _is_suspect(entry: Entry) -> bool:
+    if isinstance(entry, Acted):
+        return bool(entry.suspects) or any(map(_is_suspect, entry.values.values()))
+    return isinstance(entry, Unsupported)
+
+
+LABEL_SELECTOR = fields("matchLabels", matchExpressions=fields("key operator values"))
+_UNKNOWN = Unsupported("this version of Balsa does not know it")
+
+
+@dataclass(frozen=True, slots=True)
+class Finding:
+    """One use of what is not supported. `value` is empty where the field counts, whatever it holds."""
+
+    path: str
+    value: str
+    entry: Unsupported
+
+    def __str__(self) -> str:
+        what = f"{self.value} in {self.path}" if self.value else self.path
+        return f"{what} is not supported: {self.entry.why}"
+
+
+def find(table: Entry, obj: Object, given: Collection[Only] = ()) -> list[Finding]:
+    """List the unsupported fields that an object uses. `given`: the cases that the object does not show."""
+    return list(_Search(obj, given, has_unknown=False).below(table, obj, obj, ""))
+
+
+def find_in_custom(table: Entry, kind: str, obj: Object) -> list[Finding]:
+    """Do the same for a custom resource. Its definition may be newer than the table, so what is unknown counts."""
+    if not isinstance(table, Acted):
+        return [Finding(kind, "", table)] if isinstance(table, Unsupported) else []
+    return list(_Search(obj, (), has_unknown=True).below(table.fields["spec"], obj.get("spec"), obj, "spec"))
+
+
+def refusal(findings: Iterable[Finding]) -> str:
+    """Say why an object with these is not served; empty: it is."""
+    return "; ".join(str(each) for each in findings if each.entry.protects)
+
+
+@dataclass(frozen=True, slots=True)
+class _Search:
+    whole: Object
+    given: Collection[Only]
+    has_unknown: bool
+
+    def below(self, entry: Entry, value: Any, parent: Object, path: str) -> Iterator[Finding]:
+        if not value or isinstance(entry, Nothing):
+            return
+        if isinstance(entry, Unsupported):
+            if self._counts(entry, parent):
+                yield Finding(path, "", entry)
+        elif entry.values:
+            yield from self._in_values(entry, value, parent, path)
+        elif entry.fields and isinstance(value, list):
+            for index, item in enumerate(value):
+                yield from self.below(entry, item, parent, f"{path}[{index}]")
+        elif entry.fields and isinstance(value, dict):
+            known = entry.fields if self.has_unknown else entry.suspects
+            for name, inner in value.items():
+                if self.has_unknown or name in known:
+                    yield from self.below(
+                        known.get(name, _UNKNOWN), inner, value, f"{path}.{name}".lstrip(".")
+                    )
+
+    def _in_values(self, entry: Acted, value: Any, parent: Object, path: str) -> Iterator[Finding]:
+        for text in map(str, value if isinstance(value, list | dict) else (value,)):
+            matching = (each for pattern, each in entry.values.items() if fnmatchcase(text, pattern))
+            found = entry.values.get(text) or next(matching, None)
+            if isinstance(found, Unsupported) and self._counts(found, parent):
+                yield Finding(path, text, found)
+
+    def _counts(self, entry: Unsupported, parent: Object) -> bool:
+        if entry.only is None or entry.only in self.given:
+            return True
+        return entry.only.holds is not None and entry.only.holds(parent, self.whole)
