@@ -102,9 +102,13 @@ async def _pods(source: Object, target: Target, sources: MetricSources) -> Found
 
 async def _object(source: Object, target: Target, sources: MetricSources, resolve: Resolve) -> Found:
     described = source["describedObject"]
+    field = {"Value": "value", "AverageValue": "averageValue"}.get(source["target"]["type"], "")
+    if source["target"].get(field) is None:  # here the type decides, whichever values are given
+        text = "invalid object metric source: neither a value target nor an average value target was set"
+        raise MetricError("FailedGetObjectMetric", text)
     resource = await resolve(described.get("apiVersion", "v1"), described["kind"])
     measured = await sources.object(target.namespace, resource, described["name"], source["metric"])
-    found, current = _whole(source["target"], measured, target)
+    found, current = _whole({field: source["target"][field]}, measured, target)
     status = {"metric": source["metric"], "describedObject": described, "current": current}
     name = f"{described['kind']} metric {source['metric']['name']}"
     return Found(found.replicas, name, {"type": "Object", "object": status})

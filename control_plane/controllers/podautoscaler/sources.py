@@ -55,7 +55,9 @@ class MetricSources:
 
     async def object(self, namespace: str, resource: str, name: str, metric: Object) -> int:
         """`resource`: plural and group, services or ingresses.networking.k8s.io."""
-        path = f"{CUSTOM}/namespaces/{quote(namespace)}/{resource}/{quote(name)}/{quote(metric['name'])}"
+        # A Namespace is always the autoscaler's own, whichever it names.
+        described = "metrics" if resource == "namespaces" else f"{resource}/{quote(name)}"
+        path = f"{CUSTOM}/namespaces/{quote(namespace)}/{described}/{quote(metric['name'])}"
         query = {"metricLabelSelector": _selector(metric)}
         items = await self._items(path, query, "FailedGetObjectMetric", "custom metrics API")
         if not items:

@@ -7,6 +7,7 @@ import pytest
 from control_plane.client.gvr import (
     DEPLOYMENTS,
     HORIZONTAL_POD_AUTOSCALERS,
+    NAMESPACES,
     PODS,
     SERVICES,
 )
@@ -35,7 +36,9 @@ def prepare(loop: Stepper, current: int, queue: int, **spec: object) -> None:
     target = {"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"}
     wanted = {"scaleTargetRef": target, "minReplicas": 2, "maxReplicas": 10, "metrics": [EXTERNAL], **spec}
     loop.add(HORIZONTAL_POD_AUTOSCALERS, object_named("web", "default", spec=wanted))
-    loop.serve((SERVICES, "Service", "get"), (DEPLOYMENTS, "Deployment", "get"))
+    loop.serve(
+        (SERVICES, "Service", "get"), (NAMESPACES, "Namespace", "get"), (DEPLOYMENTS, "Deployment", "get")
+    )
     scale = {
         "spec": {"replicas": current or None},
         "status": {"replicas": current or None, "selector": "app=web"},
@@ -211,11 +214,22 @@ async def test_a_refused_scale_is_reported() -> None:
             {
                 "metric": {"name": "hits"},
                 "describedObject": {"kind": "Service", "name": "s"},
-                "target": {"value": "10"},
+                "target": {"type": "Value", "value": "10", "averageValue": "25"},
             },
             5,
             {"value": "25"},
             "Service metric hits",
+        ),
+        (
+            "Object",
+            {
+                "metric": {"name": "hits"},
+                "describedObject": {"kind": "Namespace", "name": "another"},
+                "target": {"type": "Value", "value": "10"},
+            },
+            3,
+            {"value": "15"},
+            "Namespace metric hits",
         ),
     ],
 )
@@ -244,6 +258,7 @@ async def test_each_kind_of_metric(kind: str, source: Obj, desired: int, current
                     {"describedObject": {"name": "q"}, "value": "20"},
                 ]
             },
+            f"{custom}/metrics/hits": {"items": [{"value": "15"}]},
             f"{custom}/services/s/hits": {"items": [{"value": "25"}, {"value": "99"}]},
         }
         await loop.step()

@@ -183,7 +183,7 @@ SERVICE = {"apiVersion": "v1", "kind": "Service", "name": "s"}
         pytest.param({"type": "Pods", "pods": {"metric": {"name": "q"}, "target": {"averageValue": "1"}}}, 4,
                      "pods metric q", {"averageValue": "2"}, id="pods"),
         pytest.param({"type": "Object", "object": {"metric": {"name": "q"}, "describedObject": SERVICE,
-                                                   "target": {"value": "10"}}}, 6,
+                                                   "target": {"type": "Value", "value": "10"}}}, 6,
                      "Service metric q", {"value": "30"}, id="object"),
         pytest.param({"type": "External", "external": {"metric": {"name": "q"}, "target": {"averageValue": "10"}}},
                      5, "external metric q({})", {"averageValue": "25"}, id="external"),
