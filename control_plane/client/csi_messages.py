@@ -22,9 +22,12 @@ MountVolume: fs_type=1 mount_flags:*=2 volume_mount_group=3
 AccessMode: mode:int=1
 VolumeCapability: block:Nothing=1 mount:MountVolume=2 access_mode:AccessMode=3
 Topology: segments:map=1
-Volume: capacity_bytes:int=1 volume_id=2 volume_context:map=3 accessible_topology:Topology*=5
+VolumeSource: volume_id=1
+VolumeContentSource: snapshot:Nothing=1 volume:VolumeSource=2
+Volume: capacity_bytes:int=1 volume_id=2 volume_context:map=3 content_source:VolumeContentSource=4
+ accessible_topology:Topology*=5
 CreateVolumeRequest: name=1 capacity_range:CapacityRange=2 volume_capabilities:VolumeCapability*=3 parameters:map=4
- secrets:map=5
+ secrets:map=5 volume_content_source:VolumeContentSource=6
 CreateVolumeResponse: volume:Volume=1
 DeleteVolumeRequest: volume_id=1
 ControllerPublishVolumeRequest: volume_id=1 node_id=2 volume_capability:VolumeCapability=3 readonly:bool=4

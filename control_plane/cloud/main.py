@@ -25,6 +25,7 @@ from control_plane.cloud.route import RouteController
 from control_plane.cloud.service import ServiceController
 from control_plane.cloud.volumes.attacher import VolumeAttachmentController
 from control_plane.cloud.volumes.driver import DriverClient
+from control_plane.cloud.volumes.local_clones import LocalCloneController
 from control_plane.cloud.volumes.provisioner import VolumeController
 from control_plane.controllers.context import Context, Options
 from control_plane.controllers.controller import Controller
@@ -65,7 +66,7 @@ def _wanted(
         "cloud-node-lifecycle-controller": [of.node_lifecycle],
         "service-lb-controller": [of.service],
         "node-route-controller": [of.route] if has_routes else [],
-        "volume-controller": [of.volume, of.volume_attachment] if args.disk_directory else [],
+        "volume-controller": [of.volume, of.volume_attachment, of.local_clone] if args.disk_directory else [],
     }
     return [each for name in CONTROLLERS if name in args.controllers for each in made[name]]
 
@@ -108,6 +109,10 @@ class _LocalCloud:
 
     def volume_attachment(self, context: Context) -> Controller:
         return VolumeAttachmentController(context, self._driver(context))
+
+    def local_clone(self, context: Context) -> Controller:
+        nodes = self._args.node_directory or Path()
+        return LocalCloneController(context, nodes, self._disks.disks.drafts, self._instances.owns)
 
     def _driver(self, context: Context) -> DriverClient:
         nodes = context.informers.informer(NODES)

@@ -49,6 +49,7 @@ from control_plane.controllers.volumes import (
     LocalPathProvisioner,
     PersistentVolumeBinder,
     PersistentVolumeExpander,
+    UnsupportedStorageController,
     VolumeAttributesClassProtectionController,
     VolumeProtectionController,
 )
@@ -82,6 +83,7 @@ CONTROLLERS: tuple[type[Controller], ...] = (
     ResourceQuotaController,
     PersistentVolumeBinder,
     LocalPathProvisioner,
+    UnsupportedStorageController,
     PersistentVolumeExpander,
     AttachDetachController,
     EphemeralVolumeController,

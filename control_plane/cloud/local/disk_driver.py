@@ -8,22 +8,25 @@ It starts with the first volume that somebody wants of it.
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Awaitable, Callable, Iterable
 from pathlib import Path
 from typing import Any
 
+from control_plane.api.support import storage
 from control_plane.client.csi_messages import CSI, REGISTRATION
 from control_plane.client.rpc import Fields
 from control_plane.cloud.csi import server
 from control_plane.cloud.csi.server import Method, Refused
 from control_plane.cloud.local import mounts
-from control_plane.cloud.local.disks import Disks, InUse, NoDisk
+from control_plane.cloud.local.disks import Disk, Disks, InUse, NoDisk
 from control_plane.cloud.local.state import VOLUME, Faults
 from control_plane.cloud.provider import CloudError, NotYet
 
-NAME, VERSION, STORAGE_CLASS = "disk.balsa.dev", "1.0.0", "balsa-disk"
+NAME, VERSION, STORAGE_CLASS = storage.DISK, "1.0.0", "balsa-disk"
 SINGLE_NODE = {1, 2, 6, 7}  # values of AccessMode.Mode
 CREATES, PUBLISHES, EXPANDS, SEVERAL_WRITERS = 1, 2, 9, 13  # ControllerServiceCapability
+_CLONES = 7
 DEFAULT_SIZE_BYTES = 1 << 30
 NO_RIGHT = (
     "this cluster may not mount anything, see `balsa doctor`; volumes of the class standard need no right to"
@@ -61,6 +64,9 @@ class DiskDriver:
         self._may_mount = may_mount
         self._server: Any = None
         self._of_nodes: dict[str, list[Any]] = {}
+        self._copies: dict[
+            str, tuple[str, asyncio.Task[Disk]]
+        ] = {}  # under way, by new disk: with the source
 
     async def start(self) -> None:
         """Start serving CSI, unless that is done. Raises ImportError, OSError."""
@@ -105,7 +111,7 @@ class DiskDriver:
     # ---- volumes
 
     def _controller(self) -> dict[str, Method]:
-        abilities = (CREATES, PUBLISHES, EXPANDS, SEVERAL_WRITERS)
+        abilities = (CREATES, PUBLISHES, _CLONES, EXPANDS, SEVERAL_WRITERS)
         able = {"capabilities": [{"rpc": {"type": each}} for each in abilities]}
         calls: dict[str, tuple[str, Work]] = {
             "CreateVolume": ("CreateVolumeResponse", self._create),
@@ -131,13 +137,32 @@ class DiskDriver:
         limits = asked.get("capacity_range") or {}
         wanted = limits.get("required_bytes") or limits.get("limit_bytes") or DEFAULT_SIZE_BYTES
         self._faults.meet(VOLUME, asked["name"])
-        disk = self.disks.create(asked["name"], wanted)
+        source = asked.get("volume_content_source")
+        disk = (
+            await self._clone(asked["name"], wanted, source)
+            if source
+            else self.disks.create(asked["name"], wanted)
+        )
         self._faults.forget(VOLUME, asked["name"])
         if disk.size_bytes < wanted or 0 < limits.get("limit_bytes", 0) < disk.size_bytes:
             raise Refused("ALREADY_EXISTS", f"disk {disk.id} exists with another size")
-        return {"volume": {"volume_id": disk.id, "capacity_bytes": disk.size_bytes}}
+        copied = {"content_source": source} if source else {}
+        return {"volume": {"volume_id": disk.id, "capacity_bytes": disk.size_bytes, **copied}}
+
+    async def _clone(self, name: str, size_bytes: int, content: Fields) -> Disk:
+        """The copy goes on when its caller gives up, and the next call waits for the same one."""
+        if "volume" not in content:
+            raise Refused("INVALID_ARGUMENT", "disks have no snapshots")
+        if name not in self._copies:
+            source = _given(content["volume"], "volume_id")
+            task = asyncio.create_task(asyncio.to_thread(self.disks.clone, name, size_bytes, source))
+            task.add_done_callback(lambda _: self._copies.pop(name))
+            self._copies[name] = source, task
+        return await asyncio.shield(self._copies[name][1])
 
     async def _delete(self, asked: Fields) -> Fields:
+        if any(source == asked.get("volume_id") for source, _ in self._copies.values()):
+            raise InUse(f"disk {asked['volume_id']} is being copied")
         self.disks.delete(asked.get("volume_id", ""))
         return {}
 

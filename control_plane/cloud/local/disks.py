@@ -2,22 +2,24 @@
 
     DIRECTORY/<id>/disk.json    size, and the node that it is attached to
     DIRECTORY/<id>/data/        what pods see
+    DIRECTORY/.drafts/          copies that are under way
 
 The size is only a number, as with other directories.
 """
 
 from __future__ import annotations
 
-import os
 import re
 import shutil
 from collections.abc import Iterator
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 
 import msgspec
 
 from certs.files import write_atomic
+from control_plane.cloud.local import tree_copy
 from control_plane.cloud.provider import CloudError
 
 RECORD, DATA = "disk.json", "data"
@@ -38,17 +40,10 @@ class Disk:
     node: str = ""  # empty: it is attached to none
 
 
-def _open_folders(data: Path) -> None:
-    """Those that are closed to their owner keep their entries. Links lead out of the disk."""
-    for folder, folders, _ in os.walk(data):
-        for each in (Path(folder, name) for name in folders):
-            if not each.is_symlink():
-                each.chmod(0o700)
-
-
 class Disks:
     def __init__(self, directory: Path) -> None:
         self._directory = directory
+        self.drafts = tree_copy.Drafts(directory / ".drafts")
 
     def all(self) -> Iterator[Disk]:
         for record in sorted(self._directory.glob(f"*/{RECORD}")):
@@ -72,6 +67,16 @@ class Disks:
             data.mkdir(parents=True, exist_ok=True)
             data.chmod(MODE)
             return self._write(Disk(name, size_bytes))
+
+    def clone(self, name: str, size_bytes: int, source: str) -> Disk:
+        """Create a disk with the data of another one. Blocks. Raises NoDisk, CloudError, OSError."""
+        with suppress(NoDisk):
+            return self.get(name)
+        draft = self.drafts.copy(self.data(self.get(source).id), name)
+        tree_copy.discard(self.data(name))  # of an attempt that ended before its record
+        self._place(name).mkdir(exist_ok=True)
+        draft.rename(self.data(name))
+        return self._write(Disk(name, size_bytes))
 
     def attach(self, disk: str, node: str) -> None:
         """Attach a disk to a node. Raises NoDisk, InUse."""
@@ -102,8 +107,7 @@ class Disks:
         except NoDisk:
             return
         try:
-            _open_folders(self.data(disk))
-            shutil.rmtree(self.data(disk))
+            tree_copy.discard(self.data(disk))
             shutil.rmtree(self._place(disk))
         except OSError as error:
             raise CloudError(f"cannot delete disk {disk}: {error.strerror}: {error.filename}") from error

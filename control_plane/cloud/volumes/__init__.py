@@ -3,5 +3,6 @@
 plan.py          the objects, pure
 driver.py        asks the driver, by CSI; the first question starts it
 provisioner.py   makes, grows and deletes volumes
+local_clones.py  copies volumes of the class standard, which has no driver
 attacher.py      attaches them to nodes
 """

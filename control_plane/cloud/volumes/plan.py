@@ -38,7 +38,9 @@ def capabilities(spec: Mapping[str, Any], fs_type: str = "") -> list[dict[str, A
     return [{**kind, "access_mode": {"mode": MODES.get(mode, 0)}} for mode in spec.get("accessModes") or ()]
 
 
-def create_request(claim: Object, storage_class: Object) -> dict[str, Any]:
+def create_request(claim: Object, storage_class: Object, original: Object | None = None) -> dict[str, Any]:
+    """`original`: the volume that the new one is a copy of."""
+    source = {"volume": {"volume_id": original["spec"]["csi"]["volumeHandle"]}} if original else None
     parameters = storage_class.get("parameters") or {}
     spec = {**claim["spec"], "mountOptions": storage_class.get("mountOptions")}
     return {
@@ -46,6 +48,7 @@ def create_request(claim: Object, storage_class: Object) -> dict[str, Any]:
         "capacity_range": {"required_bytes": claims.requested(claim).value()},
         "volume_capabilities": capabilities(spec, parameters.get(FS_TYPE, DEFAULT_FS_TYPE)),
         "parameters": {key: value for key, value in parameters.items() if not key.startswith(RESERVED)},
+        **({"volume_content_source": source} if source else {}),
     }
 
 
@@ -73,6 +76,8 @@ def volume(claim: Object, storage_class: Object, driver: str, made: Mapping[str,
     }
     if options := storage_class.get("mountOptions"):
         spec["mountOptions"] = list(options)
+    if affinity := claims.topology(storage_class):
+        spec["nodeAffinity"] = affinity
     return {
         "apiVersion": "v1",
         "kind": "PersistentVolume",

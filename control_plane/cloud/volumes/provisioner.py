@@ -14,6 +14,7 @@ from control_plane.client.gvr import (
     CSI_DRIVERS,
     CSI_NODES,
     GVR,
+    NODES,
     PERSISTENT_VOLUME_CLAIMS,
     PERSISTENT_VOLUMES,
     STORAGE_CLASSES,
@@ -24,7 +25,7 @@ from control_plane.cloud.volumes import plan
 from control_plane.cloud.volumes.driver import BUSY_RETRY_S, RETRY_S, UNDER_WAY, DriverClient
 from control_plane.controllers.context import NORMAL, WARNING, Context
 from control_plane.controllers.controller import Controller, named
-from control_plane.controllers.volumes import claims
+from control_plane.controllers.volumes import claims, clones
 
 COMING_RETRY_S = 0.2
 DESCRIPTION = "@description"  # a key: no object has such a name
@@ -70,11 +71,23 @@ class VolumeController(Controller):
         if claims.is_left_to_populator(claim):
             self.record(claim, NORMAL, "Provisioning", claims.POPULATOR_WILL_PROVISION)
             return None
-        if why := claims.data_source_refusal(claim):
-            text = f'failed to provision volume with StorageClass "{meta.name_of(storage_class)}": {why}'
-            self.record(claim, WARNING, "ProvisioningFailed", text)
-            return None
+        if why := await self._refusal(claim, storage_class):
+            self.record(claim, WARNING, "ProvisioningFailed", claims.failure(storage_class, why))
+            return RETRY_S
         return await self._provision(claim, storage_class)
+
+    async def _refusal(self, claim: Object, storage_class: Object) -> str:
+        name = meta.annotations(claim).get(claims.SELECTED_NODE)
+        node = await self.client.find(NODES, name) if name and claims.topology(storage_class) else None
+        why = claims.refusal(claim, storage_class, node)
+        if not why and clones.source_name(claim):
+            return clones.refusal(claim, *self._source(claim), self._driver.name)
+        return why
+
+    def _source(self, claim: Object) -> tuple[Object | None, Object | None]:
+        """Look up the claim that this one is a clone of, and its volume."""
+        source = self.claims.get(meta.namespace_of(claim), clones.source_name(claim))
+        return source, self.volumes.get("", meta.nested(source or {}, "spec", "volumeName", default=""))
 
     def _is_ours(self, volume: Object) -> bool:
         return bool(meta.nested(volume, "spec", "csi", "driver") == self._driver.name)
@@ -93,21 +106,18 @@ class VolumeController(Controller):
 
     async def _provision(self, claim: Object, storage_class: Object) -> float | None:
         uid, is_told = meta.uid_of(claim), meta.uid_of(claim) in self._reported
+        request = plan.create_request(claim, storage_class, self._source(claim)[1])
         try:
             if await self._is_coming(meta.annotations(claim).get(claims.SELECTED_NODE, "")):
                 return COMING_RETRY_S
             if not is_told:
                 text = f'External provisioner is provisioning volume for claim "{meta.key_of(claim)}"'
                 self.record(claim, NORMAL, "Provisioning", text)
-            request = plan.create_request(claim, storage_class)
             made = await self._driver.call("CreateVolume", request, "CreateVolumeResponse")
         except CallFailed as error:
             is_under_way = error.code == UNDER_WAY
             if not (is_under_way and is_told):
-                text = (
-                    f'failed to provision volume with StorageClass "{meta.name_of(storage_class)}": {error}'
-                )
-                self.record(claim, WARNING, "ProvisioningFailed", text)
+                self.record(claim, WARNING, "ProvisioningFailed", claims.failure(storage_class, str(error)))
             self._reported.add(uid)
             return BUSY_RETRY_S if is_under_way else RETRY_S
         self._reported.discard(uid)

@@ -3,7 +3,8 @@
 claims.py       which volume fits a claim; the parts of a binding, as objects (pure)
 volumes.py      what becomes of a volume, seen from its side (pure)
 local_path.py   the volumes of our own provisioner: directories of a node (pure)
-volume_side.py  carries that out
+clones.py       when a claim can be a copy of another one (pure)
+volume_side.py  carries out what volumes.py says
 binder.py       the loop: persistentvolume-binder, from the claim's side
 attachments.py  which CSI volumes are to be attached where (pure)
 attach_detach.py  the loop: VolumeAttachments, and what nodes are told of them
@@ -12,6 +13,7 @@ provisioner.py  the loop: local-path-provisioner, which makes, grows and deletes
 expander.py     a bound claim that asks for more than another provisioner gave it
 protection.py   the finalizers of claims and volumes in use
 ephemeral.py    claims of pods with ephemeral volumes
+unsupported.py  the loop: events for fields that have no effect here
 """
 
 from control_plane.controllers.volumes.attach_detach import AttachDetachController
@@ -21,6 +23,7 @@ from control_plane.controllers.volumes.ephemeral import EphemeralVolumeControlle
 from control_plane.controllers.volumes.expander import PersistentVolumeExpander
 from control_plane.controllers.volumes.protection import ClaimProtectionController, VolumeProtectionController
 from control_plane.controllers.volumes.provisioner import LocalPathProvisioner
+from control_plane.controllers.volumes.unsupported import UnsupportedStorageController
 
 __all__ = [
     "AttachDetachController",
@@ -29,6 +32,7 @@ __all__ = [
     "LocalPathProvisioner",
     "PersistentVolumeBinder",
     "PersistentVolumeExpander",
+    "UnsupportedStorageController",
     "VolumeAttributesClassProtectionController",
     "VolumeProtectionController",
 ]

@@ -14,6 +14,7 @@ from typing import Any
 from control_plane.api import meta, placement, quantity, selectors
 from control_plane.api.meta import Object
 from control_plane.api.quantity import Quantity
+from control_plane.api.support import storage, table
 
 BIND_COMPLETED = "pv.kubernetes.io/bind-completed"
 BOUND_BY_CONTROLLER = "pv.kubernetes.io/bound-by-controller"
@@ -82,6 +83,8 @@ def mismatch(volume: Object, claim: Object) -> str:
         return "requested PV is too small"
     if class_of(volume) != class_of(claim):
         return "storageClassName does not match"
+    if _attributes_class(volume) != _attributes_class(claim):
+        return "volumeAttributesClassName does not match"
     if _mode(volume) != _mode(claim):
         return "incompatible volumeMode"
     if not _offers_access(volume, claim):
@@ -124,6 +127,10 @@ def _satisfies(volume: Object, claim: Object) -> bool:
 
 def _mode(obj: Object) -> str:
     return obj["spec"].get("volumeMode") or "Filesystem"
+
+
+def _attributes_class(obj: Object) -> str:
+    return obj["spec"].get("volumeAttributesClassName") or ""
 
 
 def _offers_access(volume: Object, claim: Object) -> bool:
@@ -186,20 +193,48 @@ def status(claim: Object, phase: str, volume: Object | None = None) -> dict[str,
     shown = {**old, "phase": phase, "accessModes": list(volume["spec"].get("accessModes") or ())}
     if old.get("phase") != "Bound" or not old.get("capacity"):
         shown["capacity"] = dict(volume["spec"].get("capacity") or {})
+    if old.get("phase") != "Bound" and _attributes_class(volume):  # later changes are the resizer's to report
+        shown["currentVolumeAttributesClassName"] = _attributes_class(volume)
     return shown
 
 
 def is_left_to_populator(claim: Object) -> bool:
     """Tell whether the claim's data source is of a kind that a controller of its own fills the volume from."""
-    source = _data_source(claim)
+    source = data_source(claim)
     return bool(source) and (source.get("apiGroup") or "", source.get("kind")) not in _COPIED_BY_PROVISIONERS
 
 
-def data_source_refusal(claim: Object) -> str:
-    """Say why a provisioner that copies nothing makes no volume for it; an empty one would pass for the copy."""
-    source = _data_source(claim)
-    return f"this provisioner cannot fill a volume from {source['kind']} {source['name']}" if source else ""
-
-
-def _data_source(claim: Object) -> Object:
+def data_source(claim: Object) -> Object:
     return claim["spec"].get("dataSourceRef") or claim["spec"].get("dataSource") or {}
+
+
+# ---- for the built-in provisioners
+
+
+def refusal(claim: Object, storage_class: Object, node: Object | None = None) -> str:
+    """Say why no volume is made for the claim, at that node if it has one; empty: it is."""
+    needed = (each for each in table.find(storage.PERSISTENT_VOLUME_CLAIM, claim) if each.entry.is_needed)
+    if why := str(next(needed, "")) or table.refusal(table.find(storage.STORAGE_CLASS, storage_class)):
+        return why
+    if node is not None and not allowed_nodes(storage_class, [node]):
+        return f'node "{meta.name_of(node)}" is not in the allowedTopologies of the class'
+    return ""
+
+
+def failure(storage_class: Object, why: str) -> str:
+    """Return the message of the event ProvisioningFailed."""
+    return f'failed to provision volume with StorageClass "{meta.name_of(storage_class)}": {why}'
+
+
+def topology(storage_class: Object) -> Object | None:
+    """Return the class's `allowedTopologies` as the `nodeAffinity` of a volume; None: all nodes are allowed."""
+    terms = [
+        {"matchExpressions": [{**each, "operator": "In"} for each in term.get("matchLabelExpressions") or ()]}
+        for term in storage_class.get("allowedTopologies") or ()
+    ]
+    return {"required": {"nodeSelectorTerms": terms}} if terms else None
+
+
+def allowed_nodes(storage_class: Object, nodes: Iterable[Object]) -> list[Object]:
+    volume = {"spec": {"nodeAffinity": topology(storage_class)}}
+    return [each for each in nodes if reachable_from(volume, each)]

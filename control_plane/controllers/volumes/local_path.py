@@ -11,16 +11,17 @@ from collections.abc import Sequence
 
 from control_plane.api import meta
 from control_plane.api.meta import Object
+from control_plane.api.support import storage
 from control_plane.controllers.volumes import claims
 
-PROVISIONER = "balsa.dev/local-path"
+PROVISIONER = storage.LOCAL_PATH
 ROOT_ANNOTATION = "balsa.dev/local-volumes"
 HELD_ANNOTATION = "balsa.dev/held-volumes"
 FINALIZER = "balsa.dev/local-path"
 DEFAULT_ROOT = "/var/lib/balsa/local-volumes"
 REPORT_DELAY_S = 5.0  # by then a node has said that it holds a volume
 HOSTNAME = "kubernetes.io/hostname"
-ACCESS_MODES = frozenset({"ReadWriteOnce", "ReadWriteOncePod"})
+NO_NODE = "no node that the class allows is ready to hold the volume"
 
 
 def volume_name(claim: Object) -> str:
@@ -28,14 +29,8 @@ def volume_name(claim: Object) -> str:
 
 
 def refusal(claim: Object) -> str:
-    """Why this provisioner cannot make what the claim asks for; "" if it can."""
-    if (claim["spec"].get("volumeMode") or "Filesystem") != "Filesystem":
-        return f"{PROVISIONER} does not support block volume provisioning"
-    if claim["spec"].get("selector"):
-        return "claim.Spec.Selector is not supported"
-    if not set(claim["spec"].get("accessModes") or ()) <= ACCESS_MODES:
-        return "only ReadWriteOnce and ReadWriteOncePod are supported: the volume is a directory of one node"
-    return ""
+    """Say why this provisioner cannot make what the claim asks for, in any class; "" if it can."""
+    return claims.refusal(claim, {})
 
 
 def choose_node(claim: Object, nodes: Sequence[Object]) -> Object | None:

@@ -12,7 +12,7 @@ from control_plane.api.meta import Object
 from control_plane.client.gvr import NODES, PERSISTENT_VOLUME_CLAIMS, PERSISTENT_VOLUMES, STORAGE_CLASSES
 from control_plane.controllers.context import NORMAL, WARNING, Context
 from control_plane.controllers.controller import Controller, named
-from control_plane.controllers.volumes import claims, local_path
+from control_plane.controllers.volumes import claims, clones, local_path
 
 RESYNC_S = 15.0
 _BY_HOSTNAME, _DELETING = "hostname", "deleting"
@@ -67,11 +67,15 @@ class LocalPathProvisioner(Controller):
         if claims.is_left_to_populator(claim):
             self.record(claim, NORMAL, "Provisioning", claims.POPULATOR_WILL_PROVISION)
             return None
-        node, why = await self._node_for(claim)
-        if node is None:
-            text = f'failed to provision volume with StorageClass "{meta.name_of(storage_class)}": {why}'
-            self.record(claim, WARNING, "ProvisioningFailed", text)
+        node, why = await self._node_for(claim, storage_class)
+        if why := why or claims.refusal(claim, storage_class, node):
+            self.record(claim, WARNING, "ProvisioningFailed", claims.failure(storage_class, why))
             return RESYNC_S
+        assert node is not None
+        if source := clones.source_name(claim):
+            text = f"Waiting for the cloud-controller-manager to copy the claim {source}"
+            self.record(claim, NORMAL, "Provisioning", text)
+            return None
         volume = local_path.make_volume(claim, storage_class, node)
         try:
             await self.client.create(PERSISTENT_VOLUMES, volume)
@@ -83,14 +87,14 @@ class LocalPathProvisioner(Controller):
             self.record(claim, NORMAL, "ProvisioningSucceeded", text)
         return None
 
-    async def _node_for(self, claim: Object) -> tuple[Object | None, str]:
+    async def _node_for(self, claim: Object, storage_class: Object) -> tuple[Object | None, str]:
         """Where the volume will be, and why not."""
-        if why := local_path.refusal(claim) or claims.data_source_refusal(claim):
+        if why := local_path.refusal(claim):
             return None, why
         name = meta.annotations(claim).get(claims.SELECTED_NODE)
         if not name:
-            chosen = local_path.choose_node(claim, self.nodes.list())
-            return chosen, "" if chosen else "no node is ready to hold the volume"
+            chosen = local_path.choose_node(claim, claims.allowed_nodes(storage_class, self.nodes.list()))
+            return chosen, "" if chosen else local_path.NO_NODE
         node = self.nodes.get("", name)
         if node is not None:
             return node, ""

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+import threading
 from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass
 from pathlib import Path
@@ -13,6 +15,7 @@ from control_plane.client.csi_messages import CSI
 from control_plane.client.gvr import (
     CSI_NODES,
     GVR,
+    NODES,
     PERSISTENT_VOLUME_CLAIMS,
     PERSISTENT_VOLUMES,
     STORAGE_CLASSES,
@@ -156,9 +159,14 @@ async def test_a_cloud_that_takes_its_time(machine: Machine) -> None:
     ("spec", "why"),
     [
         pytest.param({"accessModes": ["ReadWriteMany"]}, "one node at a time", id="shared"),
-        pytest.param({"volumeMode": "Block"}, "not block devices", id="block"),
+        pytest.param({"volumeMode": "Block"}, "are directories", id="block"),
         pytest.param(
-            {"dataSource": {"kind": "PersistentVolumeClaim", "name": "a"}}, "cannot fill", id="a clone"
+            {"dataSource": {"kind": "PersistentVolumeClaim", "name": "a"}},
+            "does not exist",
+            id="a clone of nothing",
+        ),
+        pytest.param(
+            {"selector": {"matchLabels": {"a": "b"}}}, "spec.selector is not supported", id="selector"
         ),
     ],
 )
@@ -166,6 +174,55 @@ async def test_what_disks_are_not(machine: Machine, spec: dict[str, Any], why: s
     claim(machine.sky, **spec)
     await machine.until(lambda: "ProvisioningFailed" in machine.sky.reasons())
     assert why in machine.sky.message("ProvisioningFailed")
+
+
+async def test_a_clone_has_the_data_of_its_source_and_the_topology_of_its_class(machine: Machine) -> None:
+    api, zone = machine.sky.api, {"key": "zone", "values": ["a"]}
+    zoned = {
+        "metadata": {"name": "zoned"},
+        "provisioner": NAME,
+        "allowedTopologies": [{"matchLabelExpressions": [zone]}],
+    }
+    api.create(STORAGE_CLASSES, zoned)
+    machine.disks.create("d", GIB)
+    (machine.disks.data("d") / "file").write_text("seed")
+    seed = {"metadata": {"namespace": "default", "name": "seed"}, "spec": {"volumeName": "v"}}
+    api.create(PERSISTENT_VOLUME_CLAIMS, {**seed, "status": {"phase": "Bound"}})
+    spec = {"csi": {"driver": NAME, "volumeHandle": "d"}, "claimRef": seed["metadata"]}
+    api.create(PERSISTENT_VOLUMES, {"metadata": {"name": "v"}, "spec": spec})
+    api.create(NODES, {"metadata": {"name": "node-1", "labels": {"zone": "b"}}, "spec": {}})
+    claim(machine.sky, storageClassName="zoned", dataSource={"kind": "PersistentVolumeClaim", "name": "seed"})
+    await machine.until(lambda: "ProvisioningFailed" in machine.sky.reasons())
+    assert "allowedTopologies" in machine.sky.message("ProvisioningFailed")
+    api.update(NODES, {"metadata": {"name": "node-1", "labels": {"zone": "a"}}, "spec": {}})
+    volume = await machine.until(lambda: machine.find(PERSISTENT_VOLUMES, "pvc-u1"))
+    assert (machine.disks.data("pvc-u1") / "file").read_text() == "seed"
+    (term,) = volume["spec"]["nodeAffinity"]["required"]["nodeSelectorTerms"]
+    assert term == {"matchExpressions": [{**zone, "operator": "In"}]}
+
+
+async def test_a_disk_is_not_deleted_while_it_is_copied(
+    machine: Machine, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    machine.disks.create("d", GIB)
+    began, may_go_on, copy = threading.Event(), threading.Event(), machine.disks.drafts.copy
+
+    def slow_copy(source: Path, name: str) -> Path:
+        began.set()
+        may_go_on.wait(30)
+        return copy(source, name)
+
+    monkeypatch.setattr(machine.disks.drafts, "copy", slow_copy)
+    client = DriverClient(machine.driver, list)
+    request = {"name": "e", "volume_content_source": {"volume": {"volume_id": "d"}}}
+    cloning = asyncio.create_task(client.call("CreateVolume", request, "CreateVolumeResponse"))
+    await asyncio.to_thread(began.wait, 30)
+    with pytest.raises(CallFailed, match="is being copied"):
+        await client.call("DeleteVolume", {"volume_id": "d"})
+    may_go_on.set()
+    assert (await cloning)["volume"]["volume_id"] == "e"
+    await client.call("DeleteVolume", {"volume_id": "d"})
+    await client.close()
 
 
 async def test_the_node_service(machine: Machine, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

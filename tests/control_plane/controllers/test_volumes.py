@@ -280,7 +280,7 @@ async def test_the_provisioner_alone_beside_another_binder() -> None:
 @pytest.mark.parametrize(
     ("source", "reason"),
     [
-        ({"kind": "PersistentVolumeClaim"}, "ProvisioningFailed"),
+        ({"kind": "PersistentVolumeClaim"}, "Provisioning"),
         ({"apiGroup": "a.b", "kind": "Seed"}, "Provisioning"),
     ],
 )

@@ -1,0 +1,129 @@
+"""local-clone: makes those volumes of `balsa.dev/local-path` that begin as a copy of another claim's.
+
+The provisioner itself touches no file. This process has the directories of all nodes of this machine, so it copies
+from one to another before it creates the volume: a claim that is bound has its data, and the source may go.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from pathlib import Path
+
+from control_plane.api import meta
+from control_plane.api.errors import StatusError, is_already_exists
+from control_plane.api.meta import Object
+from control_plane.client.gvr import NODES, PERSISTENT_VOLUME_CLAIMS, PERSISTENT_VOLUMES, STORAGE_CLASSES
+from control_plane.cloud.local import tree_copy
+from control_plane.cloud.provider import CloudError
+from control_plane.cloud.volumes import plan
+from control_plane.cloud.volumes.driver import RETRY_S
+from control_plane.controllers.context import NORMAL, WARNING, Context
+from control_plane.controllers.controller import Controller, named
+from control_plane.controllers.volumes import claims, clones, local_path
+
+_DIRECTORY = "local-volumes"  # in that of a node
+
+
+class LocalCloneController(Controller):
+    name = "local-clone"
+    source = local_path.PROVISIONER
+    account = "cloud-volume-controller"
+    workers = 1
+
+    def __init__(
+        self, context: Context, nodes: Path, drafts: tree_copy.Drafts, owns: Callable[[Object], bool]
+    ) -> None:
+        """`nodes`: the directory with those of the nodes. `owns`: whether a node is one of this machine."""
+        super().__init__(context)
+        self._directory = nodes
+        self._drafts = drafts
+        self._owns = owns
+        self.claims = self.informer(PERSISTENT_VOLUME_CLAIMS)
+        self.volumes = self.informer(PERSISTENT_VOLUMES)
+        self.nodes = self.informer(NODES)
+        self.claims.add_handler(self._seen, lambda _, new: self._seen(new))
+
+    def _seen(self, claim: Object) -> None:
+        if clones.source_name(claim):
+            self.enqueue(claim)
+
+    async def reconcile(self, key: str) -> float | None:
+        claim = named(self.claims, key)
+        if claim is None or meta.annotations(claim).get(claims.STORAGE_PROVISIONER) != local_path.PROVISIONER:
+            return None
+        if not clones.source_name(claim) or self.volumes.get("", local_path.volume_name(claim)) is not None:
+            return None
+        storage_class = await self.client.find(STORAGE_CLASSES, claims.class_of(claim))
+        if storage_class is None or not plan.is_asked(claim, storage_class):
+            return None
+        try:
+            await self._clone(claim, storage_class)
+        except CloudError as error:
+            self.record(claim, WARNING, "ProvisioningFailed", claims.failure(storage_class, str(error)))
+            return RETRY_S
+        return None
+
+    async def _clone(self, claim: Object, storage_class: Object) -> None:
+        """Copy the data, then create the volume. Raises CloudError."""
+        node = self._node_for(claim, storage_class)
+        source = self.claims.get(meta.namespace_of(claim), clones.source_name(claim))
+        original = self.volumes.get("", meta.nested(source or {}, "spec", "volumeName", default=""))
+        why = claims.refusal(claim, storage_class, node)
+        if why := why or clones.refusal(claim, source, original, local_path.PROVISIONER):
+            raise CloudError(why)
+        assert source is not None
+        assert original is not None
+        volume = local_path.make_volume(claim, storage_class, node)
+        data, target = self._data_of(original), self._data_of(volume)
+        if data.is_dir() and not target.is_dir():  # a volume that was never mounted has no directory
+            await self._copy(source, data, target)
+        try:
+            await self.client.create(PERSISTENT_VOLUMES, volume)
+        except StatusError as error:
+            if not is_already_exists(error):
+                raise
+        else:
+            text = (
+                f"Successfully provisioned volume {meta.name_of(volume)} as a copy of {meta.name_of(source)}"
+            )
+            self.record(claim, NORMAL, "ProvisioningSucceeded", text)
+
+    def _node_for(self, claim: Object, storage_class: Object) -> Object:
+        if name := meta.annotations(claim).get(claims.SELECTED_NODE):
+            node = self.nodes.get("", name)
+        else:
+            ours = [each for each in self.nodes.list() if self._owns(each)]
+            node = local_path.choose_node(claim, claims.allowed_nodes(storage_class, ours))
+        if node is None:
+            raise CloudError(f'node "{name}" not found' if name else local_path.NO_NODE)
+        return node
+
+    def _data_of(self, volume: Object) -> Path:
+        """Return a volume's directory. Its path comes from the API, and must be one of a node of this machine."""
+        path = Path(meta.nested(volume, "spec", "hostPath", "path", default="/"))
+        name = path.parent.parent.name
+        node = self.nodes.get("", name)
+        if (
+            node is None
+            or not self._owns(node)
+            or path != self._directory / name / _DIRECTORY / meta.name_of(volume)
+        ):
+            where = local_path.hostname_of(volume)
+            raise CloudError(
+                f"claims are cloned among the nodes that `balsa up` starts, and {where} is not one"
+            )
+        return path
+
+    async def _copy(self, source: Object, data: Path, target: Path) -> None:
+        draft = await asyncio.to_thread(self._drafts.copy, data, target.name)
+        name = meta.name_of(source)
+        now = await self.client.find(PERSISTENT_VOLUME_CLAIMS, name, meta.namespace_of(source))
+        try:
+            if now is None or meta.uid_of(now) != meta.uid_of(source):  # data is deleted only after its claim
+                await asyncio.to_thread(tree_copy.discard, draft)
+                raise CloudError(f"the claim {name} was deleted while it was copied")
+            target.parent.mkdir(exist_ok=True)
+            draft.rename(target)
+        except OSError as error:
+            raise CloudError(f"cannot make {target}: {error.strerror}") from error
