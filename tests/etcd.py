@@ -7,6 +7,7 @@ import os
 import shutil
 import subprocess
 from pathlib import Path
+from urllib.request import Request, urlopen
 
 import pytest
 
@@ -16,10 +17,10 @@ from tests.waiting import until
 
 
 class Etcd:
-    def __init__(self, directory: Path, size: int = 1, *, tls: bool = True) -> None:
-        if not (shutil.which("etcd") and shutil.which("etcdctl")):
+    def __init__(self, directory: Path, size: int = 1, *, tls: bool = True, program: str = "etcd") -> None:
+        if not (shutil.which(program) and shutil.which("etcdctl")):
             pytest.skip("no etcd on this machine")
-        self._directory, self._tls, self._user = directory, tls, []
+        self._directory, self._tls, self._user, self._program = directory, tls, [], program
         self.urls = [f"http{'s' * tls}://127.0.0.1:{free_port()}" for _ in range(size)]
         self._peers = [f"http://127.0.0.1:{free_port()}" for _ in range(size)]
         directory.mkdir(parents=True, exist_ok=True)
@@ -48,7 +49,7 @@ class Etcd:
         if self._tls:
             flags += [f"--cert-file={here}/etcd.crt", f"--key-file={here}/etcd.key"]
             flags.append(f"--trusted-ca-file={here}/ca.crt")
-        return subprocess.Popen(["etcd", *flags], stderr=subprocess.DEVNULL)
+        return subprocess.Popen([self._program, *flags], stderr=subprocess.DEVNULL)
 
     def flags(self) -> list[str]:
         """Return those of `balsa up`."""
@@ -81,3 +82,15 @@ class Etcd:
         ):  # fmt: skip
             self.ctl(*command.split())
         self._user = ["--user=root:root"]
+
+    def raise_alarm(self) -> None:
+        """Raise NOSPACE, as a member does at its quota. It needs `add_user`, and no TLS."""
+
+        def post(path: str, body: dict, **headers: str) -> dict:
+            request = Request(f"{self.urls[0]}/v3/{path}", json.dumps(body).encode(), headers)
+            with urlopen(request) as answer:
+                return json.load(answer)
+
+        login = post("auth/authenticate", {"name": "root", "password": "root"})
+        alarm = {"action": "ACTIVATE", "alarm": "NOSPACE", "memberID": login["header"]["member_id"]}
+        post("maintenance/alarm", alarm, Authorization=login["token"])

@@ -30,6 +30,7 @@ MARK = (ETCD_PREFIX + MARK_SUFFIX).encode()
 MOVING = f"{ETCD_PREFIX}.balsa_moving".encode()
 OLDEST = (3, 4)
 TIMEOUT_S = 2.5
+_NO_REVISION = 2**62  # etcd checks the permission first, and then refuses a revision of the future
 CAUSES = {  # a part of an error, and what it means
     "CERTIFICATE_VERIFY_FAILED": "its certificate does not fit --etcd-cafile, or the name in its URL",
     "WRONG_VERSION_NUMBER": "it speaks no TLS; begin its URL with http://",
@@ -121,6 +122,31 @@ async def _check_outer(home: Home, spec: ClusterSpec) -> None:
 def _check_version(status: StatusResponse) -> None:
     if tuple(map(int, re.findall(r"\d+", status.version)[:2])) < OLDEST:
         raise ClusterError(f"{status.endpoint} is etcd {status.version}, and Balsa needs 3.4 or newer")
+
+
+def compaction_warning(home: Home, spec: ClusterSpec) -> str:
+    """Return a warning if the API servers are to compact the etcd and may not; else nothing."""
+    intervals = (each.partition("=") for each in spec.flags.get("apiserver", ()))
+    is_off = any(
+        name == "--etcd-compaction-interval" and not value.strip("0ms") for name, _, value in intervals
+    )
+    if not spec.etcd_user or is_off:
+        return ""
+
+    async def may_compact(client: StoreClient) -> bool:
+        try:
+            await client.compact(_NO_REVISION)
+        except StoreError as error:
+            return not isinstance(error, PermissionDenied)
+        return True
+
+    if ask(StoreAccess.of(home, spec), may_compact):
+        return ""
+    return (
+        f"the etcd lets only the role root compact, and {spec.etcd_user} lacks it, so its history grows until its "
+        "quota stops all clients; start it with --auto-compaction-retention=10m, and add "
+        "--flag apiserver=--etcd-compaction-interval=0 here"
+    )
 
 
 def release(home: Home, spec: ClusterSpec) -> None:

@@ -275,6 +275,11 @@ def _finish(
         progress.warn(f"the cluster has IPv4 only: {why}")
     if mixture := unfinished_restore.warning(home):
         progress.warn(mixture)
+    if spec.etcd_user:
+        from cluster.lifecycle import etcd
+
+        if growth := etcd.compaction_warning(home, spec):
+            progress.warn(growth)
     declared.publish(home, stored, spec)
     if stored is not None:
         spec = unfinished.finish_resize(home, spec, request, began, progress)

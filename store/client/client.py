@@ -11,15 +11,16 @@ from __future__ import annotations
 import asyncio
 import ssl
 from collections.abc import Sequence
+from contextlib import suppress
 from functools import partial
 from types import TracebackType
 from typing import Any
 
-from store.client import channel_codec, codec
+from store.client import channel_codec, codec, public_status
 from store.client import types as t
 from store.client.channel_codec import Done, WriteOp
 from store.client.endpoints import Endpoint
-from store.client.errors import LeaseNotFound, StoreError
+from store.client.errors import LeaseNotFound, PermissionDenied, StoreError
 from store.client.lease import LeaseKeeper
 from store.client.login import Login
 from store.client.prefix import Renaming
@@ -249,11 +250,9 @@ class StoreClient:
             if endpoint and candidate.url != endpoint:
                 continue
             try:
-                body = await self._ask(candidate, "/v3/maintenance/status", {}, timeout_s)
+                return await self._status_of(candidate, timeout_s)
             except StoreError as error:
                 failure = error
-            else:
-                return _status(candidate.url, codec.decode(codec.StatusBody, body))
         raise failure or ValueError(f"{endpoint} is no endpoint of this client")
 
     async def hash_kv(self, endpoint: str, revision: int = 0) -> tuple[int, int]:
@@ -269,6 +268,23 @@ class StoreClient:
         raise ValueError(f"{endpoint} is no endpoint of this client")
 
     # -- helpers --
+
+    async def _status_of(self, member: Endpoint, timeout_s: float) -> t.StatusResponse:
+        ask = partial(self._ask, member, request={}, timeout_s=timeout_s)
+        try:
+            return _status(member.url, codec.decode(codec.StatusBody, await ask("/v3/maintenance/status")))
+        except PermissionDenied as refusal:
+            if "permission denied" not in refusal.message:
+                raise
+            header, alarms = codec.decode(codec.HeaderOnly, await ask("/v3/kv/txn")).header, []
+            metrics = await self._transport.ask(member, "GET", "/metrics", b"", timeout_s)
+            with suppress(StoreError):  # it needs a leader
+                alarms = public_status.alarms(await ask("/v3/maintenance/alarm"))
+            if found := public_status.status(
+                member.url, header, metrics.body.decode(errors="replace"), alarms
+            ):
+                return found
+            raise
 
     async def _read(self, path: str, request: dict[str, Any]) -> bytes:
         return await self._transport.call(path, codec.encode(request), idempotent=True)

@@ -236,4 +236,6 @@ def _etcd(home: Home) -> Iterator[Finding]:
         etcd.require(home, spec)
     except ClusterError as error:
         silent.append(str(error))
+    else:
+        silent += filter(None, [etcd.compaction_warning(home, spec)])
     yield Finding("etcd", how, tuple(silent))

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from unittest.mock import Mock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
@@ -12,7 +12,8 @@ from cluster.errors import ClusterError
 from cluster.home import Home
 from cluster.lifecycle import etcd
 from cluster.store_access import StoreAccess
-from store.client import PermissionDenied, StoreError, Unavailable
+from store.client import PermissionDenied, StoreClient, StoreError, Unavailable
+from store.client.errors import FutureRevision
 from tests.store.in_memory import MemoryStore, status
 
 SERVER = "http://127.0.0.1:1"
@@ -140,6 +141,23 @@ def test_a_full_etcd_is_not_shown_as_healthy(store: MemoryStore) -> None:
     store.statuses[SERVER] = status(member_id=1, leader=1, errors=("alarm:NOSPACE",))
     (member,) = etcd.members(StoreAccess(SERVER))
     assert etcd.shown(member) == f"{SERVER} is leader, version 3.6.0, and reports: alarm:NOSPACE"
+
+
+@pytest.mark.parametrize(
+    ("refusal", "interval", "warns"),
+    [
+        (PermissionDenied("permission denied"), "", True),
+        (PermissionDenied("permission denied"), "10m", True),
+        (PermissionDenied("permission denied"), "0s", False),
+        (FutureRevision("required revision is a future revision"), "", False),
+    ],
+)
+def test_a_user_who_may_not_compact_is_warned(home: Home, monkeypatch, refusal, interval, warns) -> None:
+    (password := home.root / "password").write_text("s3cret")
+    monkeypatch.setattr(StoreClient, "compact", AsyncMock(side_effect=refusal))
+    spec = replace(SPEC, etcd_user="shop", etcd_password_file=str(password))
+    spec = spec.with_flags("apiserver", [f"--etcd-compaction-interval={interval}"] if interval else [])
+    assert ("--auto-compaction-retention" in etcd.compaction_warning(home, spec)) is warns
 
 
 def test_an_etcd_gets_two_and_a_half_seconds(store: MemoryStore, home: Home, monkeypatch) -> None:

@@ -55,6 +55,26 @@ async def test_a_status_is_asked_again_with_a_login_only_where_one_is_wanted() -
         assert len(member.requests) == 4
 
 
+@pytest.mark.parametrize(("leads", "has_leader", "leader"), [(1, 1, 7), (0, 1, -1), (0, 0, 0)])
+async def test_a_status_that_only_root_may_ask_for_is_put_together(leads, has_leader, leader) -> None:
+    denied = answer(403, b'{"code":7,"message":"etcdserver: permission denied"}')
+    header = answer(200, b'{"header":{"cluster_id":"5","member_id":"7"}}')
+    metrics = (
+        f'etcd_server_version{{server_version="3.5.30"}} 1\netcd_server_is_leader {leads}\n'
+        f"etcd_server_has_leader {has_leader}\netcd_mvcc_db_total_size_in_bytes 2.048e+06\n"
+    )
+    alarms = answer(200, b'{"alarms":[{"memberID":"7","alarm":"NOSPACE"}]}') if has_leader else denied
+    member = Member(
+        denied, header, answer(200, metrics.encode()), alarms, denied, header, answer(404, b""), denied
+    )
+    async with serving(member) as urls, StoreClient(urls) as client:
+        found = await client.status()
+        assert (found.cluster_id, found.version, found.db_size_bytes) == (5, "3.5.30", 2_048_000)
+        assert (found.leader, found.errors) == (leader, ["memberID:7 alarm:NOSPACE"] if has_leader else [])
+        with pytest.raises(PermissionDenied):
+            await client.status()
+
+
 REFUSED = {
     "nobody has logged in": (b"InvalidArgument desc = etcdserver: user name is empty", PermissionDenied),
     "somebody else has": (b"PermissionDenied desc = etcdserver: permission denied", PermissionDenied),
