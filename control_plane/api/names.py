@@ -26,6 +26,7 @@ _UNDERSCORED = rf"{_UNDERSCORED_LABEL}(\.{_UNDERSCORED_LABEL})*"
 
 _UNDERSCORED_RE = re.compile(_UNDERSCORED, re.ASCII)
 _LABEL_RE = re.compile(_LABEL, re.ASCII)
+_HTTP_PATH = r"[A-Za-z0-9/\-._~%!$&'()*+,;=:]+"
 _SUBDOMAIN_RE = re.compile(_SUBDOMAIN, re.ASCII)
 _DNS1035_RE = re.compile("[a-z]([-a-z0-9]*[a-z0-9])?", re.ASCII)
 _NAME_RE = re.compile(_NAME, re.ASCII)
@@ -79,6 +80,16 @@ def dns_subdomain(value: str) -> Problems:
     problems = [_characters(SUBDOMAIN_MAX)] if len(value) > SUBDOMAIN_MAX else []
     if not _SUBDOMAIN_RE.fullmatch(value):
         problems.append(_SUBDOMAIN_MESSAGE)
+    return problems
+
+
+def domain_prefixed_path(value: str) -> Problems:
+    domain, _, path = value.partition("/")
+    if not domain or not path:
+        return ['must be a domain-prefixed path (such as "acme.io/foo")']
+    problems = dns_subdomain(domain)
+    if not re.fullmatch(_HTTP_PATH, path):
+        problems.append(f"Invalid path (regex used for validation is '{_HTTP_PATH}')")
     return problems
 
 

@@ -20,7 +20,7 @@ from control_plane.api.validation.warnings import for_read
 from control_plane.apiserver import metrics
 from control_plane.apiserver.audit.auditor import Auditor
 from control_plane.apiserver.audit.event import Event
-from control_plane.apiserver.authn.impersonation import impersonate
+from control_plane.apiserver.authn.impersonation import impersonate_for, read_headers
 from control_plane.apiserver.authn.interface import Unauthenticated
 from control_plane.apiserver.authn.union import UnionAuthenticator
 from control_plane.apiserver.authn.user import ANONYMOUS, UserInfo
@@ -161,10 +161,10 @@ class Pipeline:
     async def _admitted(
         self, request: Request, info: RequestInfo, user: UserInfo, event: Event | None
     ) -> Response:
-        asking = user
-        user = await impersonate(request, user, self._authorizer)
-        if event is not None and user is not asking:
-            event.impersonated(user)
+        if (wanted := read_headers(request)) is not None:
+            user, constraint = await impersonate_for(attributes_of(user, info), wanted, self._authorizer)
+            if event is not None:
+                event.impersonated(user, constraint)
         admitted = await self._limits.admit(request, info, user)
         if admitted is not None:
             request.on_end.append(admitted.release)

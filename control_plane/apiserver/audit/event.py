@@ -50,8 +50,10 @@ class Event:
             self._fixed["objectRef"] = _reference(info)
         self._status: Object | None = None
 
-    def impersonated(self, user: UserInfo) -> None:
+    def impersonated(self, user: UserInfo, constraint: str = "") -> None:
         self._fixed["impersonatedUser"] = user.as_object()
+        if constraint:
+            self._fixed["authenticationMetadata"] = {"impersonationConstraint": constraint}
 
     def answered(self, response: Response, message: str = "") -> None:
         """`message` is for an answer that says nothing itself."""
@@ -84,7 +86,8 @@ class Event:
             "auditID": fixed["auditID"],
             "stage": stage,
         }
-        for key in ("requestURI", "verb", "user", "impersonatedUser", "sourceIPs", "userAgent", "objectRef"):
+        who = ("user", "impersonatedUser", "authenticationMetadata", "sourceIPs", "userAgent")
+        for key in ("requestURI", "verb", *who, "objectRef"):
             if fixed.get(key):
                 event[key] = self._object_ref() if key == "objectRef" else fixed[key]
         if self._status is not None:

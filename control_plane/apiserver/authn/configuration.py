@@ -277,11 +277,8 @@ def _bad_url(url: str, path: str) -> Iterator[str]:
 
 def _bad_key(key: str) -> Iterator[str]:
     """A key of extra is a domain, a slash, and more."""
-    domain, slash, rest = key.partition("/")
-    if not slash or not domain or not rest:
-        yield 'must be a domain-prefixed path (such as "acme.io/foo")'
-        return
-    yield from names.dns_subdomain(domain)
+    domain = key.partition("/")[0]
+    yield from names.domain_prefixed_path(key)
     if key != key.lower():
         yield "must be lowercase"
     if any(domain == own or domain.endswith(f".{own}") for own in ("k8s.io", "kubernetes.io")):

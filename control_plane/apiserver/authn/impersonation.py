@@ -2,14 +2,21 @@
 
 Each thing that is put on (the user, every group, the uid, every value of every extra) is a question to the
 authorizer with the verb `impersonate`; one refusal refuses the request.
+
+Constrained impersonation (KEP-5284) is tried first. Its verb `impersonate:MODE` says whom the requestor may be, and
+`impersonate-on:MODE:VERB` what it may then do. A refusal names the plain verb, which most requestors mean.
 """
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from collections.abc import Iterator
+from dataclasses import dataclass, field, replace
 
-from control_plane.api import errors, service_accounts
+from msgspec import structs
+
+from control_plane.api import errors, names, service_accounts
 from control_plane.apiserver.authn.front_proxy import extra_headers
+from control_plane.apiserver.authn.token_claims import NODE_NAME
 from control_plane.apiserver.authn.user import ALL_AUTHENTICATED, ALL_UNAUTHENTICATED, ANONYMOUS, UserInfo
 from control_plane.apiserver.authz.forbidden import forbidden_error
 from control_plane.apiserver.authz.interface import Attributes, Authorizer, Decision
@@ -18,6 +25,8 @@ from control_plane.apiserver.messages import Request
 USER, UID, GROUP, EXTRA = "Impersonate-User", "Impersonate-Uid", "Impersonate-Group", "Impersonate-Extra-"
 AUTHENTICATION = "authentication.k8s.io"
 MAX_IMPERSONATED_VALUES = 256
+_NODE_PREFIX, _NODES, _MASTERS = "system:node:", "system:nodes", "system:masters"
+_ASSOCIATED_NODE, _ARBITRARY_NODE = "associated-node", "arbitrary-node"
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,6 +49,12 @@ class Impersonation:
         if self.uid:
             asked.append(_question(requestor, AUTHENTICATION, "uids", self.uid))
         return asked
+
+    @property
+    def node(self) -> str:
+        """The node that this user is, or an empty text."""
+        name = self.user.removeprefix(_NODE_PREFIX)
+        return "" if name == self.user or names.dns_subdomain(name) else name
 
     def resulting_user(self) -> UserInfo:
         groups = self.groups
@@ -74,15 +89,70 @@ def read_headers(request: Request) -> Impersonation | None:
 
 
 async def impersonate(request: Request, requestor: UserInfo, authorizer: Authorizer) -> UserInfo:
-    """The user to go on as: the requestor itself if no header asks for another. Raises StatusError."""
+    """Return the user to go on as, by the plain verb alone. Raises StatusError."""
     wanted = read_headers(request)
-    if wanted is None:
-        return requestor
-    for question in wanted.questions(requestor):
+    return requestor if wanted is None else await _unconstrained(wanted, requestor, authorizer)
+
+
+async def impersonate_for(
+    action: Attributes, wanted: Impersonation, authorizer: Authorizer
+) -> tuple[UserInfo, str]:
+    """Return the user who does this action in the requestor's place, and the constraint that allows it, if any.
+    Raises StatusError."""
+    for mode in _modes(wanted, action.user):
+        if await _refusal(_constrained_questions(mode, wanted, action), authorizer) is None:
+            user = replace(wanted, groups=(_NODES,)) if wanted.node else wanted
+            return user.resulting_user(), f"impersonate:{mode}"
+    return await _unconstrained(wanted, action.user, authorizer), ""
+
+
+async def _unconstrained(wanted: Impersonation, requestor: UserInfo, authorizer: Authorizer) -> UserInfo:
+    if (refusal := await _refusal(wanted.questions(requestor), authorizer)) is not None:
+        raise refusal
+    return wanted.resulting_user()
+
+
+async def _refusal(questions: list[Attributes], authorizer: Authorizer) -> errors.StatusError | None:
+    for question in questions:
         decision, reason = await authorizer.authorize(question)
         if decision is not Decision.ALLOW:
-            raise forbidden_error(question, reason)
-    return wanted.resulting_user()
+            return forbidden_error(question, reason)
+    return None
+
+
+def _modes(wanted: Impersonation, requestor: UserInfo) -> Iterator[str]:
+    """Yield the modes that can apply. Nodes and service accounts have fixed groups, and nobody becomes a master."""
+    is_name_only = wanted == Impersonation(wanted.user)
+    if wanted.node:
+        if is_name_only and _runs_on(requestor, wanted.node):
+            yield _ASSOCIATED_NODE
+        if is_name_only:
+            yield _ARBITRARY_NODE
+    elif service_accounts.split_username(wanted.user) is not None:
+        if is_name_only:
+            yield "serviceaccount"
+    elif not {"", _MASTERS} & set(wanted.groups) and all(map(_is_valid_extra, wanted.extra.items())):
+        yield "user-info"
+
+
+def _runs_on(requestor: UserInfo, node: str) -> bool:
+    is_account = service_accounts.split_username(requestor.name) is not None
+    return is_account and tuple(requestor.extra.get(NODE_NAME, ())) == (node,)
+
+
+def _is_valid_extra(extra: tuple[str, tuple[str, ...]]) -> bool:
+    key, values = extra
+    return not names.domain_prefixed_path(key) and key == key.lower() and all(values)
+
+
+def _constrained_questions(mode: str, wanted: Impersonation, action: Attributes) -> list[Attributes]:
+    asked = wanted.questions(action.user)
+    if wanted.node:
+        asked = [_question(action.user, "", "nodes", "*" if mode == _ASSOCIATED_NODE else wanted.node)]
+    return [
+        structs.replace(action, verb=f"impersonate-on:{mode}:{action.verb}"),
+        *(structs.replace(each, verb=f"impersonate:{mode}", group=AUTHENTICATION) for each in asked),
+    ]
 
 
 def _question(

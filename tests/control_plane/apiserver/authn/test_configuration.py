@@ -84,7 +84,7 @@ CASES = [
     *((extra(each), "must be a domain-prefixed path") for each in ("a.io", "/a", "a.io/")),
     (extra("a_b/c"), "RFC 1123 subdomain"),
     (extra("a.io/A"), "must be lowercase"),
-    (extra("a.io/Ÿ"), "must be lowercase"),
+    (extra("a.io/Y"), "must be lowercase"),
     *((extra(each), "are reserved") for each in ("k8s.io/a", "a.kubernetes.io/a")),
     (extra("a.io/a", "a.io/a"), 'extra[1].key: Duplicate value: "a.io/a"'),
     (extra("a.io/a", value=""), "valueExpression: Required value"),

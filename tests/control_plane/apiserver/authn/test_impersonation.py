@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from control_plane.api.errors import StatusError
-from control_plane.apiserver.authn.impersonation import impersonate
+from control_plane.apiserver.authn.impersonation import Impersonation, impersonate, impersonate_for
 from control_plane.apiserver.authn.user import UserInfo
 from control_plane.apiserver.authz.interface import Attributes, Decision
 from tests.control_plane.apiserver.authn.fakes import request
@@ -95,3 +95,65 @@ async def test_a_user_must_be_named(header: str) -> None:
     with pytest.raises(StatusError, match="without impersonating a user") as caught:
         await impersonate(request([(header, "x")]), ADMIN, Recorder())
     assert caught.value.code == 400
+
+
+NODE_NAME = "authentication.kubernetes.io/node-name"
+AGENT = UserInfo("system:serviceaccount:ns:agent", extra={NODE_NAME: ("n1",)})
+N1, N2, ROBOT = (
+    Impersonation(f"system:{each}") for each in ("node:n1", "node:n2", "serviceaccount:ns:robot")
+)
+
+
+class Constrained:
+    """Allows one mode for listing pods, and every identity in it but the user bob."""
+
+    def __init__(self, mode: str) -> None:
+        self._mode = mode
+
+    async def authorize(self, a: Attributes) -> tuple[Decision, str]:
+        does = (a.verb, a.resource) == (f"impersonate-on:{self._mode}:list", "pods")
+        is_ = (a.verb, a.group) == (f"impersonate:{self._mode}", "authentication.k8s.io") and a.name != "bob"
+        return Decision.ALLOW if does or is_ else Decision.NO_OPINION, ""
+
+
+@pytest.mark.parametrize(
+    ("mode", "wanted", "group"),
+    [
+        ("user-info", Impersonation("ann", "7", ("dev",), {"example.com/scope": ("a",)}), "dev"),
+        ("serviceaccount", ROBOT, "system:serviceaccounts"),
+        ("arbitrary-node", N2, "system:nodes"),
+        ("associated-node", N1, "system:nodes"),
+    ],
+)
+async def test_a_constraint_allows_only_its_action(mode: str, wanted: Impersonation, group: str) -> None:
+    user, constraint = await impersonate_for(
+        Attributes(AGENT, "list", resource="pods"), wanted, Constrained(mode)
+    )
+    assert (user.name, user.groups[0], constraint) == (wanted.user, group, f"impersonate:{mode}")
+    for verb, resource in (("delete", "pods"), ("list", "secrets")):
+        with pytest.raises(StatusError, match="cannot impersonate"):
+            await impersonate_for(Attributes(AGENT, verb, resource=resource), wanted, Constrained(mode))
+
+
+@pytest.mark.parametrize(
+    ("mode", "requestor", "wanted"),
+    [
+        ("user-info", AGENT, Impersonation("bob")),
+        ("user-info", AGENT, Impersonation("ann", groups=("system:masters",))),
+        ("user-info", AGENT, Impersonation("ann", groups=("",))),
+        ("user-info", AGENT, Impersonation("ann", extra={"scope": ("a",)})),
+        ("user-info", AGENT, Impersonation("ann", extra={"example.com/Scope": ("a",)})),
+        ("user-info", AGENT, Impersonation("ann", extra={"example.com/scope": ("",)})),
+        ("user-info", AGENT, N1),
+        ("user-info", AGENT, ROBOT),
+        ("serviceaccount", AGENT, Impersonation(ROBOT.user, groups=("dev",))),
+        ("arbitrary-node", AGENT, Impersonation(N1.user, "7")),
+        ("arbitrary-node", AGENT, Impersonation("system:node:No Name")),
+        ("associated-node", AGENT, N2),
+        ("associated-node", AGENT, Impersonation(N1.user, groups=("dev",))),
+        ("associated-node", UserInfo("ann", extra=AGENT.extra), N1),
+    ],
+)
+async def test_whom_a_constraint_never_allows(mode: str, requestor: UserInfo, wanted: Impersonation) -> None:
+    with pytest.raises(StatusError, match="cannot impersonate"):
+        await impersonate_for(Attributes(requestor, "list", resource="pods"), wanted, Constrained(mode))
