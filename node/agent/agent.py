@@ -110,9 +110,8 @@ class Agent:
         self._keeper = ImageKeeper(
             runtime, client.clock, options.collection, self._image_disk, self._warn_node, self._images_changed
         )
-        self._plugins = Plugins(
-            Places(options.root), client, name, self._driver_came, lambda: self._node_status.changed(), self._live
-        )  # fmt: skip
+        places = Places(options.root)
+        self._plugins = Plugins(places, client, name, self._driver_came, self._devices_changed, self._live)
         self._are_pods_known = False
         self._measured = self._measure()
         self._held = HeldSockets.of_supervisor()
@@ -448,6 +447,11 @@ class Agent:
 
     def _attached(self) -> set[str]:
         return _attached(self._node())
+
+    def _devices_changed(self) -> None:
+        self._node_status.changed()
+        for worker in self._manager.workers():
+            worker.wake()
 
     async def _driver_came(self) -> None:
         """What pods had of a driver can go, once it is known which pods are gone."""

@@ -68,6 +68,9 @@ class Devices(Protocol):
     async def edits(self, pod: Obj, container: Obj) -> Edits:
         """What they add to a container that starts. Raises ConfigError."""
 
+    def health(self, pod: Obj) -> dict[str, list[Obj]]:
+        """Return `allocatedResourcesStatus` by the name of the container."""
+
     async def release(self, pod_uid: str) -> None:
         """The pod has ended. Raises ConfigError when it must be tried again."""
 
@@ -77,6 +80,9 @@ class NoDevices:
 
     async def edits(self, pod: Obj, container: Obj) -> Edits:
         return Edits()
+
+    def health(self, pod: Obj) -> dict[str, list[Obj]]:
+        return {}
 
     async def release(self, pod_uid: str) -> None: ...
 

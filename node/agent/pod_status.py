@@ -64,7 +64,9 @@ def _init_role(container: Obj) -> Role:
 
 
 def _container(view: View, container: Obj, role: Role, old: Obj, ended: bool) -> Obj:
-    return container_status.make(view, container, role, _shown(old, container), ended)
+    status = container_status.make(view, container, role, _shown(old, container), ended)
+    health = view.device_health.get(container["name"])
+    return {**status, "allocatedResourcesStatus": health} if health else status
 
 
 def _is_replacing(view: View, old: Obj) -> bool:

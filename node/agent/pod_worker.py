@@ -199,6 +199,7 @@ class PodWorker:
             started_at_s=self._started_at_s,
             resizing=self.resizer.state,
             ended_with_node=self.ended_with_node,
+            device_health=self._parts.devices.health(self.pod),
         )
         sandboxes, containers = await self._observer.look(self.pod)
         return replace(before, sandboxes=sandboxes, containers=containers)

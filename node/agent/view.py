@@ -98,6 +98,7 @@ class View:
     started_at_s: float | None = None  # when this node took it
     ended_with_node: frozenset[str] = frozenset()  # sandboxes that were dead when the agent came back
     resizing: Resizing = NO_RESIZE
+    device_health: Mapping[str, list[Obj]] = field(default_factory=dict)  # by container name
 
     @property
     def sandbox(self) -> SandboxStatus | None:

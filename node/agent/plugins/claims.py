@@ -23,7 +23,8 @@ from node.agent.pod_spec import Obj, namespace, uid
 from store.component import logs
 
 if TYPE_CHECKING:
-    from control_plane.client.rpc import Connection
+    from control_plane.client.rpc import Connection, Fields
+    from node.agent.plugins.claim_health import ClaimHealth
 
 FILE = "dra_manager_state"
 TIMEOUT_S = 45.0  # kubelet's
@@ -40,8 +41,11 @@ class Claims:
         find: Callable[[GVR, str, str], Awaitable[Obj | None]],
         cdi: Callable[[list[str]], Edits],
         came: Callable[[], Awaitable[None]],
+        changed: Callable[[], None] = lambda: None,
     ) -> None:
-        """`came` is called after a driver has registered, for what waited for it."""
+        """`came` is called after a driver has registered, and `changed` when a device's health is another."""
+        self._changed = changed
+        self._health: dict[str, ClaimHealth] = {}  # by driver
         self._places = places
         self._find = find
         self._cdi = cdi
@@ -57,8 +61,8 @@ class Claims:
             self._prepared = {}
 
     async def close(self) -> None:
-        for connection, _ in self._drivers.values():
-            await connection.close()
+        for name in list(self._drivers):
+            await self.deregister(name)
 
     @property
     def _file(self) -> Path:
@@ -73,15 +77,18 @@ class Claims:
                 f"none of the DRA versions {list(SERVICES)} is offered by the driver: {versions}"
             )
         from control_plane.client.rpc import Connection
+        from node.agent.plugins.claim_health import ClaimHealth
         from node.agent.plugins.messages import DRA
 
         connection = Connection(self._places.of_node(endpoint) or Path(endpoint), DRA)
         await self.deregister(name)
         self._drivers[name] = connection, service
+        self._health[name] = ClaimHealth(connection, self._changed)
         await self._came()
 
     async def deregister(self, name: str) -> None:
         if previous := self._drivers.pop(name, None):
+            await self._health.pop(name).close()
             await previous[0].close()
 
     # ---- pods
@@ -95,11 +102,30 @@ class Claims:
             for name in dict.fromkeys(each.claim for each in uses):
                 await self._prepare(pod, name)
         names = [
-            device
+            name
             for use in dynamic_resources.of_container(uses, container)
-            for device in self._devices(use, namespace(pod))
+            for _, device in self._devices(use, namespace(pod))
+            for name in device.get("cdi_device_ids", ())
         ]
         return self._cdi(names)
+
+    def health(self, pod: Obj, container: Obj) -> list[Obj]:
+        """Return the container's `allocatedResourcesStatus` for the claims that it names."""
+        if not self._prepared:
+            return []
+        found = []
+        for use in dynamic_resources.of_container(dynamic_resources.uses(pod), container):
+            shown = (self._health_of(*each) for each in self._devices(use, namespace(pod)))
+            if use.name and (by_id := {each["resourceID"]: each for each in shown}):
+                name = "/".join(filter(None, (use.name, use.request)))
+                found.append({"name": f"claim:{name}", "resources": list(by_id.values())})
+        return found
+
+    def _health_of(self, driver: str, device: Fields) -> Obj:
+        pool, name = device.get("pool_name", ""), device.get("device_name", "")
+        reported = self._health[driver].of(pool, name) if driver in self._health else None
+        ids = device.get("cdi_device_ids") or [f"{driver}/{pool}/{name}"]
+        return {"resourceID": ids[0], **(reported or {"health": "Unknown"})}
 
     async def _prepare(self, pod: Obj, name: str) -> None:
         claim = await self._find(gvr.RESOURCE_CLAIMS, name, namespace(pod))
@@ -124,15 +150,16 @@ class Claims:
                 known["drivers"][driver] = answer.get("devices", [])
                 self._save()
 
-    def _devices(self, use: Use, of_namespace: str) -> Iterable[str]:
+    def _devices(self, use: Use, of_namespace: str) -> Iterable[tuple[str, Fields]]:
+        """Yield the prepared devices of this use, each with its driver."""
         for known in self._prepared.values():
             if (known["namespace"], known["name"]) != (of_namespace, use.claim):
                 continue
-            for devices in known["drivers"].values():
+            for driver, devices in known["drivers"].items():
                 for device in devices:
                     requests = [each.split("/")[0] for each in device.get("request_names", ())]
                     if not use.request or not requests or use.request in requests:
-                        yield from device.get("cdi_device_ids", ())
+                        yield driver, device
 
     def pods(self) -> set[str]:
         """The uids of those that have prepared claims."""

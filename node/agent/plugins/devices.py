@@ -155,6 +155,18 @@ class Devices:
                 )
         return together(self._edits_of(each.answer) for each in found)
 
+    def health(self, pod: Obj, container: Obj) -> list[Obj]:
+        """Return the container's `allocatedResourcesStatus`. As in kubelet, a device is healthy until it is not."""
+        found = []
+        for each in self._allocations.of(uid(pod), container["name"]):
+            known = self._plugins[each.resource].devices if each.resource in self._plugins else {}
+            shown = [
+                {"resourceID": device, "health": "Healthy" if known.get(device, True) else "Unhealthy"}
+                for device in each.devices
+            ]
+            found.append({"name": each.resource, "resources": shown})
+        return found
+
     def _edits_of(self, answer: Fields) -> Edits:
         own = Edits(
             env=answer.get("envs", {}),

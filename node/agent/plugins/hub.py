@@ -16,15 +16,15 @@ from node.agent.plugins.edits import Edits, together
 from node.agent.plugins.places import Places
 from node.agent.plugins.storage import StorageDrivers
 from node.agent.plugins.watcher import Handler, Watcher
-from node.agent.pod_spec import Obj
+from node.agent.pod_spec import Obj, main_containers
 from store.component import logs
 
 log = logs.get("node.plugins")
 
 
 class Plugins:
-    """`came` is called after a driver has registered, `changed` when there are other devices; `live` tells the uids
-    of pods that may have some."""
+    """`came` is called after a driver has registered, `changed` when devices or their health are others; `live`
+    tells the uids of pods that may have some."""
 
     def __init__(
         self,
@@ -39,7 +39,7 @@ class Plugins:
         self._csi_node = CsiNode(client, node)
         self.storage = StorageDrivers(places, self._csi_node, came)
         self.devices = Devices(places, changed, self._cdi, live)
-        self._claims = Claims(places, client.find, self._cdi, came)
+        self._claims = Claims(places, client.find, self._cdi, came, changed)
         self._registration = Door(places.device_plugins, self._register_devices)
         handlers: dict[str, Handler] = {
             "CSIPlugin": self.storage,
@@ -76,6 +76,12 @@ class Plugins:
 
     async def edits(self, pod: Obj, container: Obj) -> Edits:
         return together([await self.devices.edits(pod, container), await self._claims.edits(pod, container)])
+
+    def health(self, pod: Obj) -> dict[str, list[Obj]]:
+        return {
+            each["name"]: [*self.devices.health(pod, each), *self._claims.health(pod, each)]
+            for each in main_containers(pod)
+        }
 
     async def release(self, pod_uid: str) -> None:
         await self._claims.release(pod_uid)

@@ -39,5 +39,9 @@ Prepared: devices:Device*=1 error=2
 PrepareResponse: claims:Prepared%=1
 Unprepared: error=1
 UnprepareResponse: claims:Unprepared%=1
+HealthRequest:
+DeviceIdentifier: pool_name=1 device_name=2
+DeviceHealth: device:DeviceIdentifier=1 health:int=2 health_check_timeout_seconds:int=4 message=5
+HealthResponse: devices:DeviceHealth*=1
 """,
 )

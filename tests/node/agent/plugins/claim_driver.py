@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 
 from control_plane.client.rpc import Fields
@@ -42,10 +43,17 @@ class ClaimDriver:
         }
         service = "k8s.io.kubelet.pkg.apis.dra.v1.DRAPlugin"
         endpoint = directory / "dra.sock"
-        self.server = serve(endpoint, DRA, {service: methods})
+        self.reports: asyncio.Queue[Fields] = asyncio.Queue()
+        services = {service: methods, "v1alpha1.DRAResourceHealth": {}}
+        self.server = serve(endpoint, DRA, services, {"NodeWatchResources": self._report})
         self.registrar = Registrar(
             places.registry / f"{NAME}-reg.sock", "DRAPlugin", NAME, str(endpoint), ("v1.DRAPlugin",)
         )
+
+    async def _report(self, *_):
+        while True:
+            health = {"device": {"pool_name": "p", "device_name": "d"}, **await self.reports.get()}
+            yield DRA.encode("HealthResponse", {"devices": [health]})
 
     def _prepare(self, asked: Fields) -> Fields:
         (claim,) = asked["claims"]

@@ -97,3 +97,19 @@ async def test_no_driver(node: Node) -> None:
     node.api.create(gvr.PODS, using_claim(node, "web"))
     message = f"Failed to prepare dynamic resources: DRA driver {NAME} is not registered"
     await eventually(lambda: message in [each["message"] for each in node.api.list(gvr.EVENTS)])
+
+
+async def test_a_pod_shows_the_health_that_the_driver_reports(node: Node, driver: ClaimDriver) -> None:
+    def shows(**health: str) -> bool:
+        main, other = node.api.get(gvr.PODS, "web", "default")["status"]["containerStatuses"]
+        device = {"resourceID": "example.com/gpu=gpu-0", **health}
+        assert "allocatedResourcesStatus" not in other
+        return main.get("allocatedResourcesStatus") == [{"name": "claim:device/gpu", "resources": [device]}]
+
+    await driver.registrar.statuses.get()
+    node.api.create(gvr.PODS, using_claim(node, "web"))
+    await eventually(lambda: node.phase("web") == "Running" and shows(health="Unknown"))
+    driver.reports.put_nowait({"health": 2, "message": "too hot"})
+    await eventually(lambda: shows(health="Unhealthy", message="too hot"))
+    driver.reports.put_nowait({"health": 1, "health_check_timeout_seconds": 1})
+    await eventually(lambda: shows(health="Unknown"))  # the report has expired

@@ -102,3 +102,16 @@ async def test_a_pod_that_cannot_have_its_devices_fails(node: Node, plugin: Devi
 async def test_who_is_refused(node: Node, other: Obj, message: str) -> None:
     with pytest.raises(CallFailed, match=message):
         await DevicePlugin(Places(node.root)).register(**other)
+
+
+async def test_a_pod_shows_the_health_of_its_devices(node: Node, plugin: DevicePlugin) -> None:
+    def shown() -> Any:
+        statuses = node.api.get(gvr.PODS, "web", "default")["status"].get("containerStatuses") or [{}]
+        return statuses[0].get("allocatedResourcesStatus")
+
+    await eventually(lambda: offered(node) == ("3", "2"))
+    node.api.create(gvr.PODS, wanted("web", containers=using(1)))
+    await eventually(lambda: node.phase("web") == "Running")
+    assert shown() == [{"name": RESOURCE, "resources": [{"resourceID": "b", "health": "Healthy"}]}]
+    plugin.change(b="Unhealthy")
+    await eventually(lambda: shown()[0]["resources"][0]["health"] == "Unhealthy")
