@@ -15,7 +15,7 @@ from prometheus_client.metrics_core import Metric
 from prometheus_client.registry import Collector
 
 from node.agent import stats
-from node.agent.container_usage import Figures, Kernel
+from node.agent.container_usage import Figures, Kernel, pressure_figures
 from node.agent.pod_spec import Obj, find_container, name, namespace, uid
 from node.runtime.interface import ContainerState, ContainerStatus
 
@@ -70,6 +70,7 @@ def _add_machine(families: _Families) -> None:
     used = {
         "cpu_usage_seconds_total": whole.cpu_ns / stats.NS,
         "memory_working_set_bytes": whole.memory_bytes,
+        **pressure_figures(Kernel().machine_pressure()),
     }
     families.add(used, {**NOBODY, "id": "/"})
     memory_bytes = os.sysconf("SC_PHYS_PAGES") * stats.PAGE_BYTES

@@ -18,6 +18,7 @@ US, NS = 1e6, 1e9
 UNIFIED = ""  # the controller that /proc/PID/cgroup names for version 2
 
 Figures = dict[str, float]  # by cAdvisor's name, without `container_`
+Pressure = dict[str, dict[str, dict[str, float]]]  # by resource, then "some" or "full": averages and total
 Keys = Mapping[
     str, tuple[str, float]
 ]  # a file's key -> the figure, and the file's units in one of the figure's
@@ -63,6 +64,8 @@ _IO_V2: Keys = {
     "wios": ("fs_writes_total", 1),
 }
 _IO_V1 = {"blkio.throttle.io_service_bytes": "_bytes_total", "blkio.throttle.io_serviced": "_total"}
+_PRESSURE = {"full": "stalled", "some": "waiting"}  # the kernel's words and cAdvisor's
+_RESOURCES = ("cpu", "memory", "io")
 _NETWORK_COLUMNS = {
     offset + column: f"network_{direction}_{what}_total"
     for direction, offset in (("receive", 0), ("transmit", 8))
@@ -92,6 +95,15 @@ class Kernel:
         figures |= _hierarchies(groups)
         disks = _disks(groups) or {"": self._sum(pids, "io", _PROCESS_IO)}
         return ContainerUsage(paths.get("memory") or paths.get(UNIFIED, ""), figures, disks)
+
+    def pressure(self, pid: int, owner: str) -> Pressure:
+        """Return the pressure stall information of the cgroup of this container, sandbox or pod UID, which a
+        process is in. Only version 2 has it."""
+        path = own_cgroups(_text(self.proc / str(pid) / "cgroup"), owner).get(UNIFIED)
+        return _pressure_of(self.cgroups / path[1:]) if path else {}
+
+    def machine_pressure(self) -> Pressure:
+        return _pressure_of(self.proc / "pressure", suffix="")
 
     def network(self, pid: int) -> dict[str, Figures]:
         """Return the traffic of a process's interfaces; none where it shares ours, which are the machine's."""
@@ -135,6 +147,25 @@ def _unified(group: Path) -> Figures:
         **_single(group / "memory.swap.current", "memory_swap"),
         **_single(group / "memory.peak", "memory_max_usage_bytes"),
         **_named(_pairs(group / "memory.events"), _OOM),
+        **pressure_figures(_pressure_of(group)),
+    }
+
+
+def _pressure_of(directory: Path, suffix: str = ".pressure") -> Pressure:
+    found: Pressure = {}
+    for resource in _RESOURCES:
+        for share, *values in _rows(directory / (resource + suffix), lambda words: len(words) == 5):
+            pairs = (each.partition("=") for each in values)
+            figures = {key: int(value) if key == "total" else float(value) for key, _, value in pairs}
+            found.setdefault(resource, {})[share] = figures
+    return found
+
+
+def pressure_figures(pressure: Pressure) -> Figures:
+    return {
+        f"pressure_{resource}_{_PRESSURE[share]}_seconds_total": figures["total"] / US
+        for resource, shares in pressure.items()
+        for share, figures in shares.items()
     }
 
 

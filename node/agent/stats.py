@@ -12,6 +12,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
+from node.agent.container_usage import Kernel, Pressure
 from node.agent.pod_spec import Obj, name, namespace, uid
 from node.agent.times import rfc3339
 from node.runtime.interface import ContainerState, ContainerStatus
@@ -124,8 +125,9 @@ def summary(
         "node": {
             "nodeName": node_name,
             "startTime": time,
-            "cpu": _cpu(time, whole.cpu_ns, rates.nano_cores("node", whole.cpu_ns, now_s)),
-            "memory": _memory(time, whole.memory_bytes),
+            **_figures(
+                time, whole, rates.nano_cores("node", whole.cpu_ns, now_s), Kernel().machine_pressure()
+            ),
         },
         "pods": shown,
     }
@@ -136,11 +138,18 @@ def _pod(
 ) -> Obj:
     time = rfc3339(now_s)
     shown: list[Obj] = []
+    kernel = Kernel()
+    pressure: Pressure = {}
     cpu_ns = memory_bytes = nano_cores = 0
     for status in containers:
         if status.state is not ContainerState.RUNNING or not status.pid:
             continue
         used = usage_of(status.pid, processes)
+        pressure = (
+            pressure
+            or kernel.pressure(status.pid, uid(pod))
+            or kernel.pressure(status.pid, status.sandbox_id)
+        )
         rate = rates.nano_cores(f"{uid(pod)}/{status.config.name}", used.cpu_ns, now_s)
         cpu_ns, memory_bytes, nano_cores = (
             cpu_ns + used.cpu_ns,
@@ -151,17 +160,22 @@ def _pod(
             {
                 "name": status.config.name,
                 "startTime": rfc3339(status.started_at_ns / NS),
-                "cpu": _cpu(time, used.cpu_ns, rate),
-                "memory": _memory(time, used.memory_bytes),
+                **_figures(time, used, rate, kernel.pressure(status.pid, status.id)),
             }
         )
     return {
         "podRef": {"name": name(pod), "namespace": namespace(pod), "uid": uid(pod)},
         "startTime": (pod.get("status") or {}).get("startTime"),
         "containers": shown,
-        "cpu": _cpu(time, cpu_ns, nano_cores),
-        "memory": _memory(time, memory_bytes),
+        **_figures(time, Usage(cpu_ns, memory_bytes), nano_cores, pressure),
     }
+
+
+def _figures(time: str, used: Usage, nano_cores: int, pressure: Pressure) -> Obj:
+    figures = {"cpu": _cpu(time, used.cpu_ns, nano_cores), "memory": _memory(time, used.memory_bytes)}
+    for resource, psi in pressure.items():
+        figures.setdefault(resource, {"time": time})["psi"] = psi
+    return figures
 
 
 def _cpu(time: str, cpu_ns: int, nano_cores: int) -> Obj:

@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 from pathlib import Path
+from types import SimpleNamespace
 
+from node.agent import stats
 from node.agent.container_usage import Kernel, own_cgroups
+from node.runtime.interface import ContainerState
 
 PROCESS = {
     "proc/7/status": "Name:\tsleep\nVmRSS:\t 8 kB\nRssAnon:\t 3 kB\nThreads:\t2\n",
@@ -88,3 +91,29 @@ def test_traffic_is_by_interface_and_never_the_machines(tmp_path: Path) -> None:
         (made.proc / process / "ns").mkdir(parents=True)
         (made.proc / process / "ns/net").symlink_to("net:[1]")
     assert made.network(7) == {}
+
+
+def test_pressure_stall_information_is_in_the_summary_and_the_metrics(tmp_path: Path, monkeypatch) -> None:
+    psi = "some avg10=1.50 avg60=0.25 avg300=0.00 total=2500000\nfull avg10=0.00 avg60=0.00 avg300=0.00 total=7\n"
+    files = {"proc/7/cgroup": "0::/box/c1\n", "proc/pressure/memory": psi}
+    found = kernel(tmp_path, files | {"cg/box/c1/io.pressure": psi, "cg/box/cpu.pressure": psi})
+    figures = found.container("c1", [7], 0).figures
+    assert (figures["pressure_io_waiting_seconds_total"], figures["pressure_io_stalled_seconds_total"]) == (
+        2.5,
+        7e-6,
+    )
+
+    monkeypatch.setattr(stats, "Kernel", lambda: found)
+    config = SimpleNamespace(name="main")
+    running = SimpleNamespace(
+        id="c1", sandbox_id="box", pid=7, state=ContainerState.RUNNING, config=config, started_at_ns=0
+    )
+    pod = {"metadata": {"name": "web", "namespace": "default", "uid": "u-1"}}
+    summary = stats.summary("node", [(pod, [running])], stats.Rates(), 0)
+    some = {"avg10": 1.5, "avg60": 0.25, "avg300": 0, "total": 2_500_000}
+    [shown] = summary["pods"]
+    assert summary["node"]["memory"]["psi"]["some"] == shown["cpu"]["psi"]["some"] == some
+    assert (shown["containers"][0]["io"]["psi"]["some"], "psi" in shown["containers"][0]["cpu"]) == (
+        some,
+        False,
+    )
