@@ -18,7 +18,9 @@ SWITCHABLE = {  # all are off by default; each with the gates that it needs
 }
 APIS = {"ClusterTrustBundle": ("certificates.k8s.io", "v1beta1")}  # served while the gate is on
 _ON = """
-    APIResponseCompression APIServerTracing ContainerRestartRules CRDValidationRatcheting
+    APIResponseCompression APIServerTracing ConstrainedImpersonation ContainerRestartRules
+    CRDObservedGenerationTracking CRDValidationRatcheting KubeletEnsureSecretPulledImages KubeletPSI
+    ResourceHealthStatus ResourceHealthStatusMessage
     CustomResourceFieldSelectors DeploymentReplicaSetTerminatingReplicas DRAAdminAccess DRAPrioritizedList
     DynamicResourceAllocation EnvFiles ExecProbeTimeout HostnameOverride HPAConfigurableTolerance ImageVolume
     InPlacePodLevelResourcesVerticalScaling InPlacePodVerticalScaling InPlacePodVerticalScalingInitContainers

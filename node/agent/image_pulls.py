@@ -17,7 +17,9 @@ from node.agent.errors import VolumeError
 from node.agent.parts import Parts
 from node.agent.pod_spec import Obj, namespace, uid
 from node.agent.references import Ref
+from node.images import credentials
 from node.images.interface import PullRequest
+from node.images.reference import repository
 from node.runtime.interface import ImageError, ImageStatus, Runtime
 from store.component import durations
 from store.component.ticks import until_tick
@@ -96,6 +98,8 @@ async def ensure(parts: Parts, pod: Obj, container: Obj, wanted: Wanted) -> Imag
     """The image, as the policy wants it. Raises ImageError."""
     found = await _status(parts.runtime, wanted)
     pull = _Pull(parts, pod, container, wanted.image)
+    if found is not None and not await _may_use(parts, pod, found):
+        found = None
     if wanted.policy == NEVER and found is None:
         message = f'Container image "{wanted.image}" is not present with pull policy of Never'
         raise ImageError("ErrImageNeverPull", message)
@@ -103,9 +107,20 @@ async def ensure(parts: Parts, pod: Obj, container: Obj, wanted: Wanted) -> Imag
         request = PullRequest(await secrets(parts, pod), pull.asking, pull.pulled)
         reference = await parts.runtime.pull_image(wanted.image, wanted.has_command, request, wanted.handler)
         found = await _status(parts.runtime, wanted) or ImageStatus(reference)
+        if not await _may_use(parts, pod, found):
+            message = "was pulled with a secret that this pod does not have, and its registry cannot be asked"
+            raise ImageError("ErrImagePull", f'image "{wanted.image}" {message}')
     assert found is not None
     pull.tell_outcome(found)
     return found
+
+
+async def _may_use(parts: Parts, pod: Obj, found: ImageStatus) -> bool:
+    """An image that a pull secret got is for the pods that have such a secret (KEP-2535)."""
+    if not found.pulled_with:
+        return True
+    own = credentials.lookup(await secrets(parts, pod), repository(found.reference))
+    return any(each.fingerprint in found.pulled_with for each in own)
 
 
 async def _status(runtime: Runtime, wanted: Wanted) -> ImageStatus | None:
@@ -153,9 +168,10 @@ async def follow(runtime: Runtime, clock: Clock, workers: Callable[[], Iterable[
 
 async def _is_here(runtime: Runtime, wanted: Wanted) -> bool:
     try:
-        return is_enough(await _status(runtime, wanted), wanted.policy)
+        found = await _status(runtime, wanted)
     except ImageError:
         return False
+    return found is not None and is_enough(found, wanted.policy) and not found.pulled_with
 
 
 def needed(pod: Obj, container: Obj, handler: str) -> Iterator[Wanted]:

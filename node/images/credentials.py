@@ -4,6 +4,7 @@ programs (credential helpers) that those name. What fits a name best is tried fi
 from __future__ import annotations
 
 import base64
+import hashlib
 import json
 import os
 import subprocess
@@ -30,6 +31,12 @@ class Credentials:
     @property
     def basic(self) -> str:
         return "Basic " + base64.b64encode(f"{self.username}:{self.password}".encode()).decode()
+
+    @property
+    def fingerprint(self) -> str:
+        return hashlib.sha256(
+            json.dumps([self.username, self.password, self.identity_token]).encode()
+        ).hexdigest()
 
 
 def lookup(documents: Iterable[Document], repository: str) -> list[Credentials]:

@@ -53,11 +53,13 @@ class Puller:
             endpoints = hosts.endpoints(domain, path)
             known = await self._credentials(secrets, repository(reference))
             tries: Sequence[Credentials | None] = known or [None]
+            of_pod = set(credentials_.lookup(secrets, repository(reference)))
             failures = []
             for each in tries:
                 registry = Registry(self._web, endpoints, each, reference, partial(self._best, secrets))
+                fingerprint = each.fingerprint if each is not None and each in of_pod else ""
                 try:
-                    return await self._pull(registry, reference, tag, report)
+                    return await self._pull(registry, reference, tag, report, fingerprint)
                 except PullFailed as error:
                     failures.append(error)
             raise failures[0]
@@ -73,14 +75,21 @@ class Puller:
     async def _best(self, secrets: Sequence[Document], name: str) -> Credentials | None:
         return next(iter(await self._credentials(secrets, name)), None)
 
-    async def _pull(self, registry: Registry, reference: str, tag: str, report: Report) -> UnpackedImage:
+    async def _pull(
+        self, registry: Registry, reference: str, tag: str, report: Report, fingerprint: str
+    ) -> UnpackedImage:
         digest = tag if "@" in reference else await self._resolve(registry, reference, tag)
         known = self._store.find(f"{repository(reference)}@{digest}")
+        is_private = known is not None and self._store.pulled_with(known.id, reference)
+        if is_private and "@" in reference:
+            await registry.manifest(digest)  # so that the registry judges these credentials
         async with locked(self._store.lock_file, fcntl.LOCK_SH):
             if known is None:
                 image_id = await self._fetch(registry, digest, report)
             else:
                 image_id = known.id
+            if known is None or is_private:
+                self._store.record_pull(image_id, reference, fingerprint)
             self._store.name(reference, image_id, digest)
         found = self._store.find(reference)
         if found is None:

@@ -1,7 +1,7 @@
 """The images of this machine's user, shared by all of his clusters and their nodes.
 
     names/<hash of the name>.json      what a name stands for: {"name", "id", "digest", "at_s"}
-    images/<id>.json                   configuration, layers and size
+    images/<id>.json                   configuration, layers, size, and the pull secrets that got it
     layers/<kind>/                     the files of all layers (layers.py); `kind` as in powers.py
     packed/<diff id>                   the layers of loaded images, packed (packed.py)
     packed/<id>                        their configuration, byte for byte
@@ -43,6 +43,7 @@ from store.component import user_directories
 VARIABLE = "BALSA_IMAGES"
 SPOOLED, PUSHED = "archive-", "pushed-"
 OWN_NAMES = ".names"
+_MAX_FINGERPRINTS = 100  # of the pull secrets of an image; the pod of a forgotten one asks the registry again
 _NEVER_THERE = f"{DIRECTORIES}missing"  # among the layers of an image that is only reserved
 
 
@@ -133,6 +134,10 @@ class Store:
         found = (_read_name(folder / _file_name(name)) for folder in (self._names, *self._own_names))
         return max(filter(None, found), key=lambda each: each.at_s, default=None)
 
+    def pulled_with(self, image_id: str, name: str) -> tuple[str, ...]:
+        """Return the fingerprints of the pull secrets that got it from this repository; none if it needs none."""
+        return tuple((self.document(image_id) or {}).get("pulled_with", {}).get(repository(name), ()))
+
     def is_whole(self, image_id: str) -> bool:
         """Report whether an image is here with all its layers."""
         return self._image(image_id, "", "") is not None
@@ -177,6 +182,14 @@ class Store:
         """Keep these files of `packed` for as long as the image."""
         before = (self.document(image_id) or {}).get("blobs", ())
         self._update(image_id, {"blobs": sorted({*before, *map(hex_of, digests)})})
+
+    def record_pull(self, image_id: str, name: str, fingerprint: str) -> None:
+        """Note the pull secret that got an image. Once a pull has needed none, no pod does."""
+        records = (self.document(image_id) or {}).get("pulled_with", {})
+        before = records.get(repository(name))
+        if before != []:
+            after = [*dict.fromkeys([*(before or ()), fingerprint])] if fingerprint else []
+            self._update(image_id, {"pulled_with": {**records, repository(name): after[-_MAX_FINGERPRINTS:]}})
 
     def _update(self, image_id: str, fields: Mapping[str, Any]) -> None:
         document = {**(self.document(image_id) or {}), **fields}

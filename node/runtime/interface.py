@@ -244,6 +244,7 @@ class ImageStatus:
         False  # put here by hand: no source is asked for a newer one, whatever the pull policy says
     )
     instead: str = ""  # why its containers run this machine's programs, where it cannot be pulled
+    pulled_with: tuple[str, ...] = ()  # fingerprints of pull secrets; a pod without one must ask the registry
 
 
 @dataclass(frozen=True, slots=True)

@@ -131,7 +131,9 @@ class ImageStore:
         if found is None:
             return None
         fields = (found.id, found.reference, found.digest, found.layers, found.config, found.size_bytes)
-        return Image(*fields, is_local=name.source != PULLED)
+        if name.source != PULLED:
+            return Image(*fields, is_local=True)
+        return Image(*fields, pulled_with=self._store.pulled_with(found.id, reference))
 
     def _decision(self, reference: str) -> Decision | None:
         """That this machine's programs run for it; None: they do not, or nobody has decided."""

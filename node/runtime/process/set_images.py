@@ -27,6 +27,7 @@ class Image(UnpackedImage):
     is_stand_in: bool = False  # the configuration is not the image's own
     is_local: bool = False  # put here by hand
     instead: str = ""  # why it is a stand-in, where it should have been pulled
+    pulled_with: tuple[str, ...] = ()
 
     def status(self) -> ImageStatus:
         user = str(self.config.get("User") or "").partition(":")[0]
@@ -39,6 +40,7 @@ class Image(UnpackedImage):
             size_bytes=self.size_bytes,
             is_local=self.is_local,
             instead=self.instead,
+            pulled_with=self.pulled_with,
         )
 
 

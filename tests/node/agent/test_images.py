@@ -12,7 +12,8 @@ import pytest
 
 from node.agent import image_pulls, run_as
 from node.agent.errors import ConfigError
-from node.runtime.interface import ImageStatus
+from node.images.credentials import Credentials
+from node.runtime.interface import ImageError, ImageStatus
 from tests.control_plane.virtual_clock import VirtualClock
 from tests.node.agent.conftest import make_pod
 from tests.node.agent.test_pod_worker import World, world
@@ -179,3 +180,31 @@ async def test_pull_secrets(world: World, secret: Obj | None, expected: list[Obj
     world.run(pod)
     await eventually(lambda: world.phase(pod) == "Running")
     assert [request.secrets for _, request in world.runtime.pulls] == [expected]
+
+
+@pytest.mark.parametrize(
+    ("password", "policy", "pulls", "reason"),
+    [
+        ("right", "IfNotPresent", 0, None),
+        ("right", "Never", 0, None),
+        ("wrong", "Never", 0, "ErrImageNeverPull"),
+        ("wrong", "IfNotPresent", 1, "ErrImagePull"),
+        ("wrong", "Always", 1, "ErrImagePull"),
+    ],
+)
+async def test_a_private_image_is_for_pods_with_its_secret(
+    world: World, password, policy, pulls, reason
+) -> None:
+    """The runtime's pull succeeds without a new record, as it does when no registry can be reached."""
+    private = ImageStatus("r.example/app:1", pulled_with=(Credentials("me", "right").fingerprint,))
+    world.runtime.images["app"] = world.runtime.in_registry["app"] = private
+    document = json.dumps({"r.example": {"username": "me", "password": password}}).encode()
+    secret = {"type": "kubernetes.io/dockercfg", "data": {".dockercfg": base64.b64encode(document).decode()}}
+    world.objects.objects["Secret", "default", "mine"] = secret
+    pod = make_pod(containers=[{"name": "main", "image": "app"}], imagePullSecrets=[{"name": "mine"}])
+    wanted, refused = image_pulls.Wanted("app", policy, False), None
+    try:
+        await image_pulls.ensure(world.parts, pod, pod["spec"]["containers"][0], wanted)
+    except ImageError as error:
+        refused = error.reason
+    assert (len(world.runtime.pulls), refused) == (pulls, reason)

@@ -14,6 +14,7 @@ import zstandard
 from aiohttp import web
 
 from certs.ca import CertificateAuthority
+from node.images.credentials import Credentials
 from node.images.errors import Damaged, NotFound, PullFailed, Unreachable
 from node.images.pull import Puller
 from node.images.store import Store
@@ -119,6 +120,20 @@ async def test_credentials(registry: Registry, puller: Puller, gives_tokens: boo
         await puller.pull(name, [wrong])
     right = {"auths": {f"{registry.host}/team": {"username": "me", "password": "secret"}}}
     assert await puller.pull(name, [wrong, right])
+
+
+async def test_the_secret_that_got_an_image_is_noted(
+    registry: Registry, store: Store, puller: Puller
+) -> None:
+    registry.password = "secret"
+    name = registry.push("team/web:1", Image([BASE]))
+    found = await puller.pull(name, [{"auths": {registry.host: {"username": "me", "password": "secret"}}}])
+    assert store.pulled_with(found.id, name) == (Credentials("me", "secret").fingerprint,)
+    with pytest.raises(PullFailed):
+        await puller.pull(found.digest)  # to know the digest is not enough
+    registry.password = ""
+    await puller.pull(name)
+    assert store.pulled_with(found.id, name) == ()
 
 
 async def test_a_token_for_everybody(registry: Registry, puller: Puller) -> None:

@@ -10,6 +10,7 @@ from unittest.mock import AsyncMock
 import pytest
 
 from node.images import uses
+from node.images.engines import Finder
 from node.images.errors import Damaged, PullFailed, Unreachable
 from node.images.interface import PullRequest
 from node.images.store import BUILT, LOADED, PULLED, Store
@@ -150,9 +151,7 @@ async def test_an_engines_image_is_taken_when_it_is_new(
     tmp_path: Path, known: str, found: str, is_taken: bool
 ) -> None:
     node = Node(tmp_path, "auto")
-    node.images._engines = SimpleNamespace(
-        find=AsyncMock(return_value=(found, SimpleNamespace(path="/socket") if found else None))
-    )
+    node.images._engines = Finder([SimpleNamespace(path="/socket", identify=lambda _: found)])
     if known:
         node.hold(BUILT, engine_id=known)
     await node.images.look(APP)
@@ -163,3 +162,11 @@ async def test_an_engines_image_is_taken_when_it_is_new(
     node.client.take.side_effect = AssertionError("what was loaded comes first")
     await node.images.look(APP)
     node.client.restore.assert_not_awaited()
+
+
+@pytest.mark.parametrize(("source", "expected"), [(PULLED, ("f",)), (LOADED, ())])
+def test_only_a_pulled_image_is_tied_to_its_pull_secret(tmp_path: Path, source: str, expected: tuple) -> None:
+    node = Node(tmp_path, "auto")
+    node.hold(source)
+    node.store.record_pull(ID, APP, "f")
+    assert node.images.present(APP, False).status().pulled_with == expected
