@@ -4,10 +4,11 @@ routes.py         which route takes a request: hosts, paths, conditions     (pur
 from_ingress.py   Ingresses -> routes, certificates, problems               (pure)
 gateway/          the Gateway API -> the same, and conditions
 router.py         from a request to an answer, or to a server
+cors.py           the headers of cross-origin requests                      (pure)
 backends.py       services -> their endpoints, in turn
 policies.py       NetworkPolicies, for clients that the servers do not see
 proxy/, http2/    connections of clients and servers
-certificates.py   which certificate a name has
+certificates.py   which certificate a name has, and which one its clients need
 doors.py          where ports are on this machine
 inside.py         connections into the cluster's network
 controller.py     the loop; server.py puts all parts together, main.py is the process

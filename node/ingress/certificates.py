@@ -3,6 +3,10 @@
 Certificates are exchanged between two handshakes: connections that exist keep theirs. A name with a rule and
 without a usable Secret gets a certificate of the cluster's authority, made when it is first asked for; so does
 whoever names none.
+
+A name can demand a certificate of its clients. OpenSSL decides whether to ask for one before it knows the name, so
+a port asks everybody if one of its names wants it, and insists if all do. Each client is verified once more after
+the handshake, which also covers a session that was begun under another name.
 """
 
 from __future__ import annotations
@@ -12,14 +16,20 @@ import os
 import ssl
 import time
 from collections import OrderedDict
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Any
+from weakref import WeakKeyDictionary
+
+from cryptography import x509
 
 from certs import tls
 from certs.ca import LEAF_LIFETIME, CertificateAuthority, KeyPair
-from certs.errors import CertsError, Unreadable
+from certs.client_certificates import shown_by_client
+from certs.errors import CertsError, Unreadable, Untrusted
+from certs.verification import ClientAuthorities
 from node import linux
 
 FALLBACK = "localhost"
@@ -35,42 +45,92 @@ class _Own:
     made_at_s: float
 
 
+@dataclass(frozen=True, slots=True)
+class Termination:
+    """How a name is served. `authorities`: PEM; a client needs a certificate of one of them, if there are any."""
+
+    pair: KeyPair
+    authorities: bytes = b""
+
+
 class Certificates:
     def __init__(self, authority: tuple[Path, Path] | None, is_known: Callable[[str], bool]) -> None:
         """`authority`: certificate and key. `is_known`: whether a rule has this host."""
         self._authority = authority
         self._is_known = is_known
         self._by_host: dict[str, ssl.SSLContext] = {}
-        self._loaded: dict[KeyPair, ssl.SSLContext | None] = {}  # None: it cannot be used
+        self._of_ports: dict[int, dict[str, ssl.SSLContext]] = {}  # in place of `_by_host`
+        self._modes: dict[int, ssl.VerifyMode] = {}  # by port
+        self._listening: WeakKeyDictionary[ssl.SSLContext, int] = WeakKeyDictionary()  # with their ports
+        self._demanding: WeakKeyDictionary[ssl.SSLContext, tuple[bytes, ClientAuthorities]] = (
+            WeakKeyDictionary()
+        )
+        self._loaded: dict[Termination, ssl.SSLContext | None] = {}  # None: it cannot be used
         self._own: OrderedDict[str, _Own] = OrderedDict()
 
-    def context(self) -> ssl.SSLContext:
-        """Build the TLS context of a listening socket. Raises CertsError."""
+    def context(self, port: int = 0) -> ssl.SSLContext:
+        """Build the TLS context of a listening socket, for that port of routes. Raises CertsError."""
         context = _context(self._issue(FALLBACK))
-        context.sni_callback = self._choose
+        context.sni_callback = partial(self._choose, port=port)
+        context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # an authority need not be a root
+        context.verify_mode = self._modes.get(port, ssl.CERT_NONE)
+        self._listening[context] = port
         return context
 
     def is_usable(self, pair: KeyPair) -> bool:
-        return self._load(pair) is not None
+        return self._load(Termination(pair)) is not None
 
-    def use(self, pairs: Mapping[str, KeyPair]) -> None:
-        """By host, or pattern with a star. They are usable."""
-        contexts = {host: self._load(pair) for host, pair in pairs.items()}
-        self._by_host = {host: context for host, context in contexts.items() if context is not None}
-        wanted = set(pairs.values())
-        self._loaded = {pair: context for pair, context in self._loaded.items() if pair in wanted}
+    def use(
+        self,
+        pairs: Mapping[str, KeyPair],
+        of_ports: Mapping[int, Mapping[str, Termination]] | None = None,
+        shared: Collection[int] = (),
+    ) -> None:
+        """By host, or pattern with a star. They are usable. `of_ports`: what these ports have instead of `pairs`.
+        `shared`: ports that serve other names too."""
+        usual, of_ports = {host: Termination(pair) for host, pair in pairs.items()}, of_ports or {}
+        self._by_host = self._contexts(usual)
+        self._of_ports = {port: self._contexts(hosts) for port, hosts in of_ports.items()}
+        self._modes = {port: _mode(hosts.values(), port in shared) for port, hosts in of_ports.items()}
+        for context, port in self._listening.items():
+            context.verify_mode = self._modes.get(port, ssl.CERT_NONE)
+        wanted = {each for hosts in (usual, *of_ports.values()) for each in hosts.values()}
+        wanted |= {Termination(each.pair) for each in wanted}
+        self._loaded = {each: context for each, context in self._loaded.items() if each in wanted}
 
-    def _load(self, pair: KeyPair) -> ssl.SSLContext | None:
-        if pair not in self._loaded:
+    def verify(self, connection: ssl.SSLObject) -> bytes | None:
+        """Return the authorities that the connection's name demands, if any; None if its client fails them."""
+        if (demand := self._demanding.get(connection.context)) is None:
+            return b""
+        try:
+            if shown := [x509.load_der_x509_certificate(each) for each in shown_by_client(connection)]:
+                demand[1].verify(shown, time.time())
+        except (Untrusted, ValueError, x509.InvalidVersion):
+            return None
+        return demand[0] if shown else None
+
+    def _contexts(self, hosts: Mapping[str, Termination]) -> dict[str, ssl.SSLContext]:
+        return {host: context for host, each in hosts.items() if (context := self._load(each)) is not None}
+
+    def _load(self, wanted: Termination) -> ssl.SSLContext | None:
+        if wanted not in self._loaded:
             try:
-                self._loaded[pair] = _context(pair)
+                self._loaded[wanted] = self._demand(wanted) if wanted.authorities else _context(wanted.pair)
             except Unreadable:
-                self._loaded[pair] = None
-        return self._loaded[pair]
+                self._loaded[wanted] = None
+        return self._loaded[wanted]
 
-    def _choose(self, connection: ssl.SSLObject, name: str | None, _: ssl.SSLContext) -> int | None:
+    def _demand(self, wanted: Termination) -> ssl.SSLContext:
+        context = _context(wanted.pair, wanted.authorities)
+        anchors = x509.load_pem_x509_certificates(wanted.authorities)
+        self._demanding[context] = wanted.authorities, ClientAuthorities(anchors)
+        return context
+
+    def _choose(
+        self, connection: ssl.SSLObject, name: str | None, _: ssl.SSLContext, port: int = 0
+    ) -> int | None:
         host = (name or "").lower()
-        if (found := self._given(host)) is not None:
+        if (found := _given(self._of_ports.get(port, self._by_host), host)) is not None:
             connection.context = found
         elif host and host != FALLBACK and self._is_known(host):
             try:
@@ -78,18 +138,6 @@ class Certificates:
             except CertsError:
                 return ssl.ALERT_DESCRIPTION_INTERNAL_ERROR
         return None
-
-    def _given(self, host: str) -> ssl.SSLContext | None:
-        if host in self._by_host:
-            return self._by_host[host]
-        _, dot, rest = host.partition(".")
-        if dot and f"*.{rest}" in self._by_host:
-            return self._by_host[f"*.{rest}"]
-        while dot:
-            if f"**.{rest}" in self._by_host:
-                return self._by_host[f"**.{rest}"]
-            _, dot, rest = rest.partition(".")
-        return self._by_host.get("")
 
     def _own_for(self, host: str) -> ssl.SSLContext:
         found = self._own.get(host)
@@ -116,14 +164,49 @@ def pair_of(secret: Object) -> KeyPair | None:
     return KeyPair(cert, key) if cert and key else None
 
 
-def _context(pair: KeyPair) -> ssl.SSLContext:
-    """Raises Unreadable. OpenSSL reads files only: these are in memory."""
-    cert, key = _file(pair.cert_pem), _file(pair.key_pem)
+def names_of(pair: KeyPair) -> list[str]:
+    """Return the DNS names that a certificate is for."""
     try:
-        context = tls.server_context(f"/proc/self/fd/{cert}", f"/proc/self/fd/{key}", min_tls13=False)
+        extensions = x509.load_pem_x509_certificate(pair.cert_pem).extensions
+        names = extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+    except (ValueError, x509.ExtensionNotFound, x509.InvalidVersion):
+        return []
+    return [each.lower() for each in names.get_values_for_type(x509.DNSName)]
+
+
+def _given(by_host: Mapping[str, ssl.SSLContext], host: str) -> ssl.SSLContext | None:
+    if host in by_host:
+        return by_host[host]
+    _, dot, rest = host.partition(".")
+    if dot and f"*.{rest}" in by_host:
+        return by_host[f"*.{rest}"]
+    while dot:
+        if f"**.{rest}" in by_host:
+            return by_host[f"**.{rest}"]
+        _, dot, rest = rest.partition(".")
+    return by_host.get("")
+
+
+def _mode(names: Collection[Termination], is_shared: bool) -> ssl.VerifyMode:
+    if not any(each.authorities for each in names):
+        return ssl.CERT_NONE
+    return (
+        ssl.CERT_REQUIRED if all(each.authorities for each in names) and not is_shared else ssl.CERT_OPTIONAL
+    )
+
+
+def _context(pair: KeyPair, authorities: bytes = b"") -> ssl.SSLContext:
+    """Without authorities it lets every client through, also at a port that asks for certificates. Raises
+    Unreadable. OpenSSL reads files only: these are in memory."""
+    files = [_file(each) for each in (pair.cert_pem, pair.key_pem, authorities or pair.cert_pem)]
+    cert, key, trusted = (f"/proc/self/fd/{each}" for each in files)
+    try:
+        context = tls.server_context(
+            cert, key, trusted, require_client_cert=bool(authorities), min_tls13=False
+        )
     finally:
-        os.close(cert)
-        os.close(key)
+        for each in files:
+            os.close(each)
     context.set_alpn_protocols(["http/1.1", "h2"])  # the second one for who knows nothing else, as gRPC
     return context
 

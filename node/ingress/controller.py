@@ -6,7 +6,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections import defaultdict
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Any
 
 from certs.ca import KeyPair
@@ -20,7 +20,7 @@ from control_plane.client.gvr import GVR, INGRESS_CLASSES, INGRESSES, SECRETS, S
 from control_plane.client.informer import Informer, InformerFactory
 from node.ingress import from_ingress
 from node.ingress.backends import Backends
-from node.ingress.certificates import Certificates, pair_of
+from node.ingress.certificates import Certificates, Termination, pair_of
 from node.ingress.doors import RETRY_S, Doors
 from node.ingress.from_ingress import Problem, Served
 from node.ingress.gateway.controller import GatewayController
@@ -61,7 +61,9 @@ class IngressController:
         self._classes = self._watch(informers, INGRESS_CLASSES)
         self._secrets = self._watch(informers, SECRETS, TLS_SECRETS)
         informers.informer(SERVICES).add_handler(self._mark, self._service_changed, self._mark)
-        self._gateways = GatewayController(client, informers, self._mark, backends.service, self._pair)
+        self._gateways = GatewayController(
+            client, informers, self._mark, backends.service, self._pair, self._secrets.get
+        )
         self._is_ready = False
 
     def _watch(self, informers: InformerFactory, gvr: GVR, field_selector: str = "") -> Informer:
@@ -111,9 +113,11 @@ class IngressController:
     async def sync(self) -> None:
         classes = self._classes.list()
         ours = [each for each in self._ingresses.list() if ingress_classes.is_ours(each, classes)]
-        served, gateways = from_ingress.read(ours, self._backends.service), self._gateways.read()
-        self._use_certificates(served, gateways.pairs)
-        ports = {**gateways.ports, **(SCHEMES if ours else {})}
+        of_ingresses = SCHEMES if ours else {}
+        await self._gateways.prepare()
+        served, gateways = from_ingress.read(ours, self._backends.service), self._gateways.read(of_ingresses)
+        self._use_certificates(served, gateways.pairs, of_ingresses)
+        ports = {**gateways.ports, **of_ingresses}
         self._router.tables = {
             port: Table(_together(served.routes if port in SCHEMES else {}, gateways.routes.get(port, {})))
             for port in ports
@@ -128,9 +132,11 @@ class IngressController:
         pair = pair_of(secret) if secret is not None else None
         return pair if pair is not None and self._certificates.is_usable(pair) else None
 
-    def _use_certificates(self, served: Served, of_gateways: Mapping[str, KeyPair]) -> None:
+    def _use_certificates(
+        self, served: Served, of_gateways: Mapping[int, Mapping[str, Termination]], ports: Collection[int]
+    ) -> None:
         """Where there is none that can be used, the host gets one of the cluster's authority."""
-        pairs = dict(of_gateways)
+        pairs = {}
         for host, (namespace, name) in served.secrets.items():
             pair = self._pair(namespace, name)
             if pair is not None:
@@ -141,7 +147,10 @@ class IngressController:
             for key in served.wanted_by[host]:
                 text = f"{host or 'every host'} has a certificate signed by the cluster's CA: {why}"
                 served.problems[key].append(Problem("CertificateNotUsed", text))
-        self._certificates.use(pairs)
+        at_https = of_gateways.get(HTTPS, {})
+        demanding = {host: each for host, each in at_https.items() if each.authorities}
+        together = {**at_https, **{host: Termination(pair) for host, pair in pairs.items()}, **demanding}
+        self._certificates.use(pairs, {**of_gateways, HTTPS: together}, shared=ports)
 
     # ---- what users see
 

@@ -41,14 +41,15 @@ class Doors:
     def __init__(
         self,
         proxy: Proxy,
-        context: Callable[[], ssl.SSLContext],
+        context: Callable[[int], ssl.SSLContext],
         address: str,
         fixed: Mapping[int, int],
         inside: Inside | None = None,
         external_ip: str = "",
         held: HeldSockets | None = None,
     ) -> None:
-        """`address`: the cluster's own; empty: none. `fixed`: by port of routes, the one at LOCALHOST.
+        """`context`: by port of routes. `address`: the cluster's own; empty: none.
+        `fixed`: by port of routes, the one at LOCALHOST.
         `held`: the supervisor's sockets, in which clients wait while this process is replaced."""
         self._held = held
         self._proxy = proxy
@@ -59,6 +60,7 @@ class Doors:
         self._external_ip = external_ip
         self._for_pods: dict[int, asyncio.Server] = {}
         self._wanted: dict[int, str] = {}
+        self._schemes: dict[int, str] = {}  # of the ports that are open
         self._open: dict[int, dict[str, tuple[Place, asyncio.Server]]] = {}  # by port of routes, and address
         self._numbers: dict[str, dict[int, int]] = defaultdict(dict)  # by address: where it has which port
         self._one_at_a_time = asyncio.Lock()
@@ -77,14 +79,15 @@ class Doors:
         """Open what is not open yet, close what is not wanted. Whether anything has changed."""
         async with self._one_at_a_time:
             before = {port: self.places(port) for port in self._open}
-            for port in [each for each in self._open if each not in self._wanted]:
+            for port in [each for each in self._open if self._wanted.get(each) != self._schemes[each]]:
                 for place, server in self._open.pop(port).values():
                     await self._give_up(place, server)
                 if port in self._for_pods and self._inside is not None:
                     await self._give_up(
                         Place(self.address, port), self._for_pods.pop(port), self._inside.path
                     )
-            for port, scheme in self._wanted.items():
+            self._schemes = self._wanted
+            for port, scheme in self._schemes.items():
                 await self._open_port(port, scheme)
             return before != {port: self.places(port) for port in self._open}
 
@@ -159,5 +162,5 @@ class Doors:
             self._proxy.accept(served),
             sock=listening,
             backlog=LISTEN_BACKLOG,
-            ssl=self._context() if served.scheme == "https" else None,
+            ssl=self._context(served.listener) if served.scheme == "https" else None,
         )

@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
 from typing import Any
 
+from control_plane.api.support import networking, table
 from node.ingress.backends import external_backend, port_of, speaks_http2
 from node.ingress.routes import Destination, Kind, Refusal, Route
 
@@ -49,7 +50,13 @@ def _age(ingress: Object) -> tuple[str, str, str]:
 def _read_one(ingress: Object, service: FindService, served: Served) -> None:
     spec, metadata = ingress["spec"], ingress["metadata"]
     key = f"{metadata['namespace']}/{metadata['name']}"
+    findings = table.find(
+        networking.INGRESS, {"metadata": metadata}
+    )  # a backend is reported where it is read
+    served.problems[key] += [Problem(table.REASON, str(each)) for each in findings]
     reader = _Reader(f"ingress {key}", metadata["namespace"], _age(ingress), service, served.problems[key])
+    if why := table.refusal(findings):
+        reader.refusal = 501, f"ingress {key} is not served, because {why}"
     hosts = {rule.get("host") or "": rule for rule in spec.get("rules") or ()}
     for rule in spec.get("rules") or ():
         served.routes[rule.get("host") or ""] += reader.of_rule(rule)
@@ -71,6 +78,7 @@ class _Reader:
     age: tuple[str, str, str]
     service: FindService
     problems: list[Problem]
+    refusal: Refusal | None = None  # of all its routes, which stay so that no wider one takes their requests
 
     def of_rule(self, rule: Object) -> Iterator[Route]:
         """`http` may be missing: then everything goes to the default backend."""
@@ -80,7 +88,9 @@ class _Reader:
 
     def route(self, backend: Object, path: str, kind: Kind, last: bool = False) -> Route:
         destination = self._destination(backend)
-        return Route(self.about, path, kind, destinations=(destination,), age=self.age, last=last)
+        return Route(
+            self.about, path, kind, destinations=(destination,), refusal=self.refusal, age=self.age, last=last
+        )
 
     def _destination(self, backend: Object) -> Destination:
         if resource := backend.get("resource"):

@@ -8,6 +8,7 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from urllib.parse import quote
 
+from node.ingress import cors
 from node.ingress.proxy.exchange import Forward
 from node.ingress.proxy.interface import Answer, Entrance
 from node.ingress.proxy.message import Request
@@ -49,8 +50,12 @@ class Router:
             return Answer(
                 404, f"no rule routes {entrance.scheme}://{request.host}{_printable(path)} to a service"
             )
+        if route.authorities and route.authorities != entrance.authorities:
+            return Answer(421, f"{request.host} needs a connection of its own, with a client certificate")
         if route.refusal is not None:
             return Answer(*route.refusal)
+        if route.changes.cors is not None and cors.is_preflight(asked.method, asked.header):
+            return Answer(200, "", _lines(route.changes.cors.of_preflight(asked.header)))
         if route.redirect is not None:
             return _redirected(route, route.redirect, request, entrance)
         destination = _chosen(route.destinations, self._chance)
@@ -58,6 +63,9 @@ class Router:
             return Answer(500, f"{route.about} has no backend for this request")
         if destination.refusal is not None:
             return Answer(*destination.refusal)
+        shared = destination.changes and destination.changes.cors
+        if shared and cors.is_preflight(asked.method, asked.header):
+            return Answer(200, "", _lines(shared.of_preflight(asked.header)))
         if destination.redirect is not None:
             return _redirected(route, destination.redirect, request, entrance)
         return self._forward(request, route, destination, path, told)
@@ -83,6 +91,9 @@ class Router:
                 lines = changed(lines, changes.request)
             if changes.response:
                 answer_changes.append(changes.response)
+            if changes.cors is not None:
+                allowed = changes.cors.of_response(partial(header_of, request.lines))
+                answer_changes.append(HeaderChanges(tuple(allowed.items()), (("Vary", "Origin"),)))
             mirrors += changes.mirrors
         head = b"%b %b HTTP/1.1\r\nHost: %b\r\n%bX-Forwarded-Host: %b\r\n" % (
             request.method, target, authority, forwarded_headers, request.authority,
@@ -121,6 +132,10 @@ def changed(lines: list[bytes], changes: HeaderChanges) -> list[bytes]:
     gone = changes.remove | {name.lower() for name, _ in changes.put}
     kept = [line for line in lines if line.partition(b":")[0].lower().decode() not in gone] if gone else lines
     return [*kept, *(f"{name}: {value}".encode() for name, value in (*changes.put, *changes.add))]
+
+
+def _lines(headers: Mapping[str, str]) -> bytes:
+    return "".join(f"{name}: {value}\r\n" for name, value in headers.items()).encode("latin-1", "replace")
 
 
 def _all_changed(all_changes: list[HeaderChanges], lines: list[bytes]) -> list[bytes]:
@@ -166,7 +181,9 @@ def _redirected(route: Route, redirect: Redirect, request: Request, listening: E
         path = target.partition(b"?")[0].decode("utf-8", "surrogateescape")
         target = _with_path(target, renamed(path, route, redirect.path))
     location = f"{scheme}://{authority}".encode() + target
-    return Answer(redirect.status, "", b"Location: " + location + b"\r\n")
+    shared = route.changes.cors
+    allowed = _lines(shared.of_response(partial(header_of, request.lines))) if shared else b""
+    return Answer(redirect.status, "", b"Location: " + location + b"\r\n" + allowed)
 
 
 def _printable(path: str) -> str:

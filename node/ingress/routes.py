@@ -19,6 +19,8 @@ from enum import IntEnum
 from typing import Any
 from urllib.parse import parse_qsl, unquote
 
+from node.ingress.cors import Cors
+
 Fits = Callable[[str], Any]  # whether a text matches
 Refusal = tuple[int, str]  # an HTTP status, and why
 _ELEMENT = re.compile(r"(?:/|%2[fF])((?:(?!%2[fF])[^/])*)")
@@ -95,6 +97,7 @@ class Changes:
     host: str = ""
     path: NewPath | None = None
     mirrors: tuple[Destination, ...] = ()
+    cors: Cors | None = None
 
 
 NO_CHANGES = Changes()
@@ -120,6 +123,7 @@ class Route:
     age: tuple[Any, ...] = ()
     last: bool = False  # only for what no other route of this host wants
     other_hosts: tuple[str, ...] = ()  # of more specific listeners, whose requests it never gets
+    authorities: bytes = b""  # PEM: it serves only clients with a certificate of one of these
 
     def order(self) -> tuple[Any, ...]:
         return not self.method, -len(self.headers), -len(self.query), self.age

@@ -55,8 +55,9 @@ class IngressServer:
         backends = Backends(self._informers, asyncio.get_running_loop().time, self._policies.admits)
         router = Router(backends.balancer, random.random)
         policy = Policy(settings.egress, settings.ranges or EVERYWHERE, offline=is_offline())
-        self._proxy = Proxy(router.decide, Pool(Dialer(self._inside, policy, offline=is_offline()).dial))
         certificates = Certificates(settings.authority, router.has_host)
+        pool = Pool(Dialer(self._inside, policy, offline=is_offline()).dial)
+        self._proxy = Proxy(router.decide, pool, certificates.verify)
         fixed = {HTTP: settings.http_port, HTTPS: settings.https_port}
         held = HeldSockets.of_supervisor()
         self._listeners = Doors(

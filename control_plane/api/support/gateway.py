@@ -74,7 +74,10 @@ _GATEWAY = fields(
 _HEADERS = fields("remove", **each_of("add set", fields("name value")))
 _NEW_PATH = fields("replaceFullPath replacePrefixMatch", type=values("ReplaceFullPath ReplacePrefixMatch"))
 _TEXT_MATCH = fields("name value", type=values("Exact RegularExpression"))
-_EXTENSION = Unsupported("this controller has no extensions, and a filter must not be skipped", protects=True)
+_OTHER_FILTERS = each_of(
+    "ExtensionRef *",
+    Unsupported("a filter must not be skipped, so the route's requests get 500", protects=True),
+)
 _COMMON_FILTERS = {
     "extensionRef": Nothing("see the filter's type"),
     "requestHeaderModifier": _HEADERS,
@@ -86,11 +89,11 @@ _COMMON_FILTERS = {
     "responseHeaderModifier": _HEADERS,
 }
 _COMMON_TYPES = "RequestHeaderModifier RequestMirror ResponseHeaderModifier"
-_GRPC_FILTERS = fields(type=values(_COMMON_TYPES, ExtensionRef=_EXTENSION), **_COMMON_FILTERS)
+_GRPC_FILTERS = fields(type=values(_COMMON_TYPES, **_OTHER_FILTERS), **_COMMON_FILTERS)
 _HTTP_FILTERS = fields(
     cors=fields("allowCredentials allowHeaders allowMethods allowOrigins exposeHeaders maxAge"),
     requestRedirect=fields("hostname port scheme statusCode", path=_NEW_PATH),
-    type=values(f"{_COMMON_TYPES} CORS RequestRedirect URLRewrite", ExtensionRef=_EXTENSION),
+    type=values(f"{_COMMON_TYPES} CORS RequestRedirect URLRewrite", **_OTHER_FILTERS),
     urlRewrite=fields("hostname", path=_NEW_PATH),
     **_COMMON_FILTERS,
 )

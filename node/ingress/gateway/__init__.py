@@ -3,6 +3,8 @@
 conditions.py   what an object's status says, and since when
 references.py   what may be referred to from another namespace
 listeners.py    Gateways -> listeners: ports, hosts, certificates, who may attach
+clients.py      the authorities of client certificates
+unsupported.py  conditions for fields and kinds that are not supported
 http_rules.py   rules of HTTPRoutes and GRPCRoutes -> routes
 attach.py       which routes are attached to which listeners, and all of it together
 """

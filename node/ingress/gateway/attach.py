@@ -8,15 +8,20 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from certs.ca import KeyPair
-from node.ingress.gateway import http_rules, listeners
+from control_plane.api.support import gateway as tables
+from control_plane.api.support import table
+from node.ingress.certificates import Termination, names_of
+from node.ingress.gateway import http_rules, listeners, unsupported
 from node.ingress.gateway.conditions import Condition
-from node.ingress.gateway.http_rules import FindService
-from node.ingress.gateway.listeners import FindPair, Listener
-from node.ingress.gateway.references import GATEWAY, GROUP, Grants, Kind
+from node.ingress.gateway.http_rules import FindService, Policies, Rules
+from node.ingress.gateway.listeners import FindPair, Listener, Surroundings
+from node.ingress.gateway.references import GATEWAY, GROUP, LISTENER_SET, Grants, Kind
 from node.ingress.routes import Route, covers
 
+_MAX_ANCESTORS = 16  # that a policy's status can hold
+
 Object = dict[str, Any]
+_RefusedSets = Mapping[tuple[str, ...], Condition]  # by namespace and name: what their routes are told
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,6 +34,9 @@ class World:
     pair: FindPair
     service: FindService
     labels: Callable[[str], Object]
+    around: Surroundings = listeners.ALONE
+    tls_policies: Sequence[Object] = ()
+    listener_sets: Sequence[Object] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,48 +49,106 @@ class Parent:
 
 @dataclass(slots=True)
 class Served:
-    """`ports`: with their schemes. `routes`: by port and host. `parents`: by the uid of a route."""
+    """`ports`: with their schemes. `routes`, `pairs`: by port and host. `parents`: by the uid of a route, a policy
+    or a ListenerSet."""
 
     listeners: list[Listener]
     ports: dict[int, str] = field(default_factory=dict)
     routes: dict[int, dict[str, list[Route]]] = field(
         default_factory=lambda: defaultdict(lambda: defaultdict(list))
     )
-    pairs: dict[str, KeyPair] = field(default_factory=dict)
+    pairs: dict[int, dict[str, Termination]] = field(default_factory=dict)
     parents: dict[str, list[Parent]] = field(default_factory=dict)
 
 
 def read(world: World) -> Served:
-    served = Served(listeners.read(world.gateways, world.grants, world.pair))
-    for each in served.listeners:
-        if each.works:
-            served.ports[each.port] = each.scheme
-            served.routes[each.port]
-            for pair in each.pairs[:1]:
-                served.pairs.setdefault(pattern(each.host), pair)
+    served = Served(listeners.read(world.gateways, world.grants, world.pair, world.around))
+    working = [each for each in served.listeners if each.works]
+    for each in working:
+        served.ports[each.port] = each.scheme
+        served.routes[each.port]
+        if each.pairs:
+            served.pairs.setdefault(each.port, {}).update(_terminations(each, working))
+    refused_sets = _refuse_sets(served, world.listener_sets)
+    policies = http_rules.by_target(world.tls_policies)
     for kind, routes in world.routes.items():
         for route in routes:
-            served.parents[route["metadata"]["uid"]] = list(_attach(served, world, route, kind))
+            parents = _attach(served, world, route, kind, policies, refused_sets)
+            served.parents[route["metadata"]["uid"]] = list(parents)
     return served
 
 
-def _attach(served: Served, world: World, route: Object, kind: Kind) -> Iterator[Parent]:
-    rules = http_rules.read(route, kind, world.grants, world.service)
-    resolved = rules.resolved or Condition("ResolvedRefs", "ResolvedRefs")
+def _terminations(listener: Listener, working: Sequence[Listener]) -> dict[str, Termination]:
+    """Give each name the first of the listener's certificates that is for it, or else the first of all."""
+    found = {pattern(listener.host): listener.pairs[0]}
+    if len(listener.pairs) > 1:
+        others = _more_specific(listener, working)
+        for pair in reversed(listener.pairs):
+            names = (each for name in names_of(pair) for each in _common(listener.host, [name]))
+            own = (each for each in names if not any(covers(other, each) for other in others))
+            found |= dict.fromkeys(map(pattern, own), pair)
+    return {host: Termination(pair, listener.authorities) for host, pair in found.items()}
+
+
+def _refuse_sets(served: Served, listener_sets: Iterable[Object]) -> _RefusedSets:
+    found = {}
+    for each in listener_sets:
+        metadata, parent = each["metadata"], each["spec"]["parentRef"]
+        refusal = unsupported.refusal(tables.in_object(LISTENER_SET.kind, each), "NotAllowed")
+        if refusal and _of_gateway(served.listeners, parent, metadata["namespace"]):
+            served.parents[metadata["uid"]] = [Parent(parent, (refusal, replace(refusal, type="Programmed")))]
+            found[metadata["namespace"], metadata["name"]] = replace(refusal, reason="NoMatchingParent")
+    return found
+
+
+def _attach(
+    served: Served, world: World, route: Object, kind: Kind, policies: Policies, refused_sets: _RefusedSets
+) -> Iterator[Parent]:
+    namespace, findings = route["metadata"]["namespace"], tables.in_object(kind.kind, route)
+    rules = Rules()
+    if kind in listeners.ROUTE_KINDS:
+        rules = http_rules.read(route, kind, world.grants, world.service, policies)
+    invalid = unsupported.refusal(findings) or rules.accepted
+    others = rules.resolved or Condition("ResolvedRefs", "ResolvedRefs"), *unsupported.remarks(findings)
+    routes = [] if invalid else rules.routes
+    if why := table.refusal(findings):  # its matches stay, or a wider route would serve them unprotected
+        routes = [replace(each, refusal=(500, why)) for each in rules.routes]
     for reference in route["spec"].get("parentRefs") or ():
-        of_gateway = _of_gateway(served.listeners, reference, route["metadata"]["namespace"])
-        if of_gateway is None:
+        parent_kind, *key = _parent(reference, namespace)
+        if parent_kind == LISTENER_SET and (of_set := refused_sets.get(tuple(key))):
+            yield Parent(reference, (of_set, *others))
+        if (of_gateway := _of_gateway(served.listeners, reference, namespace)) is None:
             continue  # another controller's
         found, refused = _fitting(of_gateway, reference, route, kind, world)
-        accepted = rules.accepted or refused or Condition("Accepted", "Accepted")
-        yield Parent(reference, (accepted, resolved))
-        for listener, hosts in found if accepted.ok else ():
-            listener.attached += 1
+        yield Parent(reference, (invalid or refused or Condition("Accepted", "Accepted"), *others))
+        for listener, hosts in found:
+            listener.attached += 0 if invalid else 1
             if listener.works:
-                others = _more_specific(listener, of_gateway)
-                routes = [replace(each, other_hosts=others) for each in rules.routes]
-                for host in hosts:
-                    served.routes[listener.port][pattern(host)] += routes
+                _serve(served, listener, hosts, routes, _more_specific(listener, of_gateway))
+        for policy in rules.policies if found else ():
+            _refuse_policy(served, policy, of_gateway[0].gateway)
+
+
+def _serve(
+    served: Served, listener: Listener, hosts: Iterable[str], routes: Sequence[Route], others: tuple[str, ...]
+) -> None:
+    own = [replace(each, other_hosts=others, authorities=listener.authorities) for each in routes]
+    for host in hosts if own else ():
+        served.routes[listener.port][pattern(host)] += own
+
+
+def _refuse_policy(served: Served, policy: Object, gateway: Object) -> None:
+    """Note the Gateway as an ancestor of a BackendTLSPolicy, once."""
+    reference = {**GATEWAY._asdict(), **{key: gateway["metadata"][key] for key in ("namespace", "name")}}
+    refusal = unsupported.refusal(tables.in_object("BackendTLSPolicy", policy), "Invalid")
+    known = served.parents.setdefault(policy["metadata"]["uid"], [])
+    if refusal and len(known) < _MAX_ANCESTORS and Parent(reference, (refusal,)) not in known:
+        known.append(Parent(reference, (refusal,)))
+
+
+def _parent(reference: Object, namespace: str) -> tuple[Kind, str, str]:
+    kind = Kind(reference.get("group", GROUP), reference.get("kind", "Gateway"))
+    return kind, reference.get("namespace") or namespace, reference["name"]
 
 
 def _more_specific(listener: Listener, of_gateway: Iterable[Listener]) -> tuple[str, ...]:
@@ -98,13 +164,11 @@ def _of_gateway(
     all_listeners: Iterable[Listener], reference: Object, namespace: str
 ) -> list[Listener] | None:
     """None for a Gateway that is not ours, or no Gateway."""
-    if Kind(reference.get("group", GROUP), reference.get("kind", "Gateway")) != GATEWAY:
-        return None
-    wanted = reference.get("namespace") or namespace, reference["name"]
+    wanted = _parent(reference, namespace)
     found = [
         each
         for each in all_listeners
-        if (each.gateway["metadata"]["namespace"], each.gateway["metadata"]["name"]) == wanted
+        if (GATEWAY, each.gateway["metadata"]["namespace"], each.gateway["metadata"]["name"]) == wanted
     ]
     return found or None
 

@@ -3,25 +3,30 @@ conformance tests of the Gateway API want them."""
 
 from __future__ import annotations
 
+import asyncio
+import base64
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
 from typing import Any
 
 from certs.ca import KeyPair
 from control_plane.api import meta
 from control_plane.api.errors import StatusError, is_already_exists, is_conflict, is_not_found
+from control_plane.api.support import gateway as tables
 from control_plane.client.client import Client
-from control_plane.client.gvr import NAMESPACES
+from control_plane.client.gvr import CONFIGMAPS, NAMESPACES
 from control_plane.client.informer import Informer, InformerFactory
-from node.ingress.gateway import attach, watching
+from node.ingress.gateway import attach, clients, unsupported, watching
 from node.ingress.gateway.attach import Served, World
 from node.ingress.gateway.conditions import Condition, written
-from node.ingress.gateway.listeners import Listener
-from node.ingress.gateway.references import GRPC_ROUTE, HTTP_ROUTE, Grants
+from node.ingress.gateway.listeners import Listener, Surroundings
+from node.ingress.gateway.references import GROUP, SECRET, Grants, Kind
 from node.ingress.gateway.watching import GatewayApi
 
 NAME = "balsa"
 CONTROLLER = "balsa.dev/gateway-controller"
 NOTHING = Served([])
+_LIST_TIMEOUT_S = 5.0  # after it, a listener whose authorities are not known is not accepted
 
 Object = dict[str, Any]
 FindPlaces = Callable[[int], Sequence[str]]  # where a port is served, for people
@@ -35,6 +40,7 @@ class GatewayController:
         changed: Callable[..., None],
         service: Callable[[str, str], Object | None],
         pair: Callable[[str, str], KeyPair | None],
+        secret: Callable[[str, str], Object | None] = lambda *_: None,
     ) -> None:
         self._client = client
         self._informers = informers
@@ -42,38 +48,68 @@ class GatewayController:
         self._service = service
         self._pair = pair
         self._api = GatewayApi(client, informers, changed)
+        self._secret = secret
         self._namespaces: Informer | None = None
+        self._config_maps: Informer | None = None
+        self._bundles: set[tuple[str, str]] = set()  # namespaces and names that Gateways refer to
 
     async def close(self) -> None:
         await self._api.close()
 
-    def read(self) -> Served:
-        """What is to be served now."""
+    async def prepare(self) -> None:
+        """Watch ConfigMaps from the first Gateway on that validates clients: few do."""
+        if self._config_maps is None and any(
+            clients.wanted(gateway, each) for gateway in self._ours() for each in gateway["spec"]["listeners"]
+        ):
+            self._config_maps = self._informers.informer(CONFIGMAPS, transform=_only_bundle)
+            self._config_maps.add_handler(*[self._config_map_changed] * 3)
+            with suppress(TimeoutError):
+                async with asyncio.timeout(_LIST_TIMEOUT_S):
+                    await self._config_maps.wait_synced()
+
+    def read(self, taken: Mapping[int, str] | None = None) -> Served:
+        """What is to be served now. `taken`: the ports of Ingresses, with their schemes."""
         if not self._api.is_known or self._api.gvr(watching.GATEWAYS) is None:
             return NOTHING
+        self._bundles.clear()
         return attach.read(
             World(
                 self._ours(),
-                {
-                    HTTP_ROUTE: self._api.all(watching.HTTP_ROUTES),
-                    GRPC_ROUTE: self._api.all(watching.GRPC_ROUTES),
-                },
+                {Kind(GROUP, kind): self._api.all(resource) for resource, kind in watching.ROUTES.items()},
                 Grants(self._api.all(watching.GRANTS)),
                 self._pair,
                 self._service,
                 self._labels,
+                Surroundings(self._bundle, self._classes(), taken or {}),
+                self._api.all(watching.TLS_POLICIES),
+                self._api.all(watching.LISTENER_SETS),
             )
         )
 
-    def _ours(self) -> list[Object]:
-        classes = {
-            meta.name_of(each)
-            for each in self._api.all(watching.CLASSES)
-            if each["spec"].get("controllerName") == CONTROLLER
+    def _classes(self) -> dict[str, Object]:
+        every = self._api.all(watching.CLASSES)
+        return {
+            meta.name_of(each): each for each in every if each["spec"].get("controllerName") == CONTROLLER
         }
+
+    def _ours(self) -> list[Object]:
+        classes = self._classes()
         return [
             each for each in self._api.all(watching.GATEWAYS) if each["spec"]["gatewayClassName"] in classes
         ]
+
+    def _bundle(self, kind: Kind, namespace: str, name: str) -> bytes:
+        self._bundles.add((namespace, name))
+        if kind == SECRET:
+            return base64.b64decode(
+                meta.nested(self._secret(namespace, name), "data", clients.KEY, default="")
+            )
+        found = self._config_maps.get(namespace, name) if self._config_maps is not None else None
+        return str(meta.nested(found, "data", clients.KEY, default="")).encode()
+
+    def _config_map_changed(self, *versions: Object) -> None:
+        if (meta.namespace_of(versions[0]), meta.name_of(versions[0])) in self._bundles:
+            self._changed()
 
     def _labels(self, namespace: str) -> Object:
         if self._namespaces is None:  # few select by labels
@@ -92,17 +128,21 @@ class GatewayController:
         for gateway in self._ours():
             of_gateway = [each for each in served.listeners if each.gateway is gateway]
             await self._write(watching.GATEWAYS, gateway, self._gateway(gateway, of_gateway, address, places))
-        for resource in (watching.HTTP_ROUTES, watching.GRPC_ROUTES):
-            for route in self._api.all(resource):
+        for resource in (*watching.ROUTES, watching.TLS_POLICIES):
+            names = ("parents", "parentRef") if resource in watching.ROUTES else ("ancestors", "ancestorRef")
+            for obj in self._api.all(resource):
                 await self._write(
-                    resource, route, self._route(route, served.parents.get(meta.uid_of(route), ()))
+                    resource, obj, self._route(obj, served.parents.get(meta.uid_of(obj), ()), *names)
                 )
+        for obj in self._api.all(watching.LISTENER_SETS):
+            for parent in served.parents.get(meta.uid_of(obj), ()):
+                conditions = self._conditions(parent.conditions, obj, obj.get("status"))
+                await self._write(watching.LISTENER_SETS, obj, {"conditions": conditions})
 
     async def _tell_classes(self) -> None:
         which, classes = self._api.gvr(watching.CLASSES), self._api.all(watching.CLASSES)
         if which is None:
             return
-        ours = [each for each in classes if each["spec"].get("controllerName") == CONTROLLER]
         if not any(meta.name_of(each) == NAME for each in classes):
             made = {"apiVersion": which.api_version, "kind": "GatewayClass", "metadata": {"name": NAME}}
             try:
@@ -110,9 +150,12 @@ class GatewayController:
             except StatusError as error:
                 if not is_already_exists(error):
                     raise
-        for each in ours:
-            accepted = self._conditions([Condition("Accepted", "Accepted")], each, each.get("status"))
-            await self._write(watching.CLASSES, each, {"conditions": accepted})
+        for each in self._classes().values():
+            accepted = unsupported.of_class(each) or Condition("Accepted", "Accepted")
+            found = accepted, *unsupported.remarks(tables.in_object("GatewayClass", each))
+            await self._write(
+                watching.CLASSES, each, {"conditions": self._conditions(found, each, each.get("status"))}
+            )
 
     def _gateway(
         self, gateway: Object, listeners: Sequence[Listener], address: str, places: FindPlaces
@@ -123,6 +166,8 @@ class GatewayController:
         all_valid = all(each.works for each in listeners)
         where = ", ".join(dict.fromkeys(place for each in works for place in places(each.port)))
         accepted = Condition("Accepted", "Accepted" if all_valid else "ListenersNotValid", bool(works))
+        refusals = (each.problems["Accepted"] for each in listeners if "Accepted" in each.problems)
+        accepted = next((each for each in refusals if each.reason == "InvalidParameters"), accepted)
         programmed = Condition("Programmed", "Programmed", message=f"served at {where}")
         if not works:
             programmed = Condition("Programmed", "Invalid", False, "no listener is valid")
@@ -130,7 +175,9 @@ class GatewayController:
             programmed = Condition("Programmed", "AddressNotAssigned", False, "its ports are not open yet")
         return {
             "addresses": [{"type": "IPAddress", "value": address}] if works else None,
-            "conditions": self._conditions([accepted, programmed], gateway, status),
+            "conditions": self._conditions(
+                [accepted, programmed, *_remarks(gateway, listeners)], gateway, status
+            ),
             "listeners": [
                 {
                     "name": each.name,
@@ -142,19 +189,18 @@ class GatewayController:
             ],
         }
 
-    def _route(self, route: Object, parents: Iterable[attach.Parent]) -> Object:
-        """What other controllers say of their Gateways stays."""
-        before = (route.get("status") or {}).get("parents") or []
+    def _route(self, obj: Object, parents: Iterable[attach.Parent], listed: str, reference: str) -> Object:
+        """Build the status of a route or a policy, which name its list and their references differently. What other
+        controllers say of their Gateways stays."""
+        before = (obj.get("status") or {}).get(listed) or []
         ours = [each for each in before if each.get("controllerName") == CONTROLLER]
         made = []
         for parent in parents:
-            old = next((each for each in ours if each["parentRef"] == parent.reference), None)
-            conditions = self._conditions(parent.conditions, route, old)
-            made.append(
-                {"parentRef": parent.reference, "controllerName": CONTROLLER, "conditions": conditions}
-            )
+            old = next((each for each in ours if each[reference] == parent.reference), None)
+            conditions = self._conditions(parent.conditions, obj, old)
+            made.append({reference: parent.reference, "controllerName": CONTROLLER, "conditions": conditions})
         others = [each for each in before if each.get("controllerName") != CONTROLLER]
-        return {"parents": [*others, *made]} if others or made or ours else {}
+        return {listed: [*others, *made]} if others or made or ours else {}
 
     def _conditions(
         self, conditions: Iterable[Condition], about: Object, before: Mapping[str, Any] | None
@@ -176,3 +222,22 @@ class GatewayController:
         except StatusError as error:
             if not (is_not_found(error) or is_conflict(error)):
                 raise
+
+
+def _remarks(gateway: Object, listeners: Iterable[Listener]) -> list[Condition]:
+    found = list(unsupported.remarks(tables.in_object("Gateway", gateway)))
+    if any(each.validation and each.validation.is_insecure for each in listeners):
+        text = "clients are served without a valid certificate"
+        found.append(Condition("InsecureFrontendValidationMode", "ConfigurationChanged", message=text))
+    return found
+
+
+def _only_bundle(config_map: Object) -> Object:
+    """Keep only what a Gateway can refer to: the ConfigMaps of a cluster can be large."""
+    metadata, data = config_map["metadata"], config_map.get("data") or {}
+    return {
+        "metadata": {
+            key: metadata[key] for key in ("namespace", "name", "uid", "resourceVersion") if key in metadata
+        },
+        "data": {clients.KEY: data.get(clients.KEY, "")},
+    }

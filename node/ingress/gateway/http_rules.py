@@ -5,14 +5,16 @@ from __future__ import annotations
 
 import math
 import re
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any
 from urllib.parse import quote
 
 import re2
 
+from control_plane.api.support import gateway as tables
 from node.ingress.backends import port_of, speaks_http2
+from node.ingress.cors import Cors
 from node.ingress.gateway.conditions import Condition
 from node.ingress.gateway.references import GRPC_ROUTE, SERVICE, Grants, Kind
 from node.ingress.routes import (
@@ -36,30 +38,49 @@ _OWN_HEADERS = frozenset(("connection", "content-length", "transfer-encoding", "
 
 Object = dict[str, Any]
 FindService = Callable[[str, str], Object | None]
+Policies = Mapping[tuple[str, str, str], Sequence[Object]]  # by namespace, Service, and port name or ""
 
 
 @dataclass(slots=True)
 class Rules:
-    """`accepted`: why the route as a whole is refused; `resolved`: what of its references is not right."""
+    """`accepted`: why the route as a whole is refused; `resolved`: what of its references is not right;
+    `policies`: the BackendTLSPolicies of its backends."""
 
     routes: list[Route] = field(default_factory=list)
     accepted: Condition | None = None
     resolved: Condition | None = None
+    policies: list[Object] = field(default_factory=list)
 
 
-def read(route: Object, kind: Kind, grants: Grants, service: FindService) -> Rules:
-    reader = _Reader(route, kind, grants, service)
+def by_target(policies: Iterable[Object]) -> Policies:
+    """Index BackendTLSPolicies. `targetRef` is from before Gateway API 1.1."""
+    found: dict[tuple[str, str, str], list[Object]] = {}
+    for policy in policies:
+        for target in policy["spec"].get("targetRefs") or [policy["spec"]["targetRef"]]:
+            if Kind(target["group"], target["kind"]) == SERVICE:
+                key = policy["metadata"]["namespace"], target["name"], target.get("sectionName") or ""
+                found.setdefault(key, []).append(policy)
+    return found
+
+
+def read(
+    route: Object, kind: Kind, grants: Grants, service: FindService, policies: Policies | None = None
+) -> Rules:
+    reader = _Reader(route, kind, grants, service, policies or {})
     for number, rule in enumerate(route["spec"].get("rules") or ()):
         reader.read(rule, number)
     return reader.found
 
 
 class _Reader:
-    def __init__(self, route: Object, kind: Kind, grants: Grants, service: FindService) -> None:
+    def __init__(
+        self, route: Object, kind: Kind, grants: Grants, service: FindService, policies: Policies
+    ) -> None:
         metadata = route["metadata"]
         self._kind = kind
         self._grants = grants
         self._service = service
+        self._policies = policies
         self._namespace: str = metadata["namespace"]
         self._age = (metadata.get("creationTimestamp") or "", self._namespace, metadata["name"])
         self._about = f"{kind.kind} {self._namespace}/{metadata['name']}"
@@ -128,6 +149,16 @@ class _Reader:
             return self._unresolved(made, "InvalidKind", f"service {name} is of type ExternalName")
         if (found := port_of(service, port)) is None:
             return self._unresolved(made, "BackendNotFound", f"service {namespace}/{name} has no port {port}")
+        sections = {"", found.get("name") or ""}
+        if policies := [each for one in sections for each in self._policies.get((namespace, name, one), ())]:
+            self.found.policies += policies
+            (finding,) = tables.in_object("BackendTLSPolicy", policies[0])
+            return self._unresolved(made, "UnsupportedProtocol", f"service {namespace}/{name}: {finding}")
+        if found.get("appProtocol") == "kubernetes.io/wss":
+            text = (
+                f"port {port} of service {namespace}/{name} wants TLS, and requests go to backends without it"
+            )
+            return self._unresolved(made, "UnsupportedProtocol", text)
         return replace(made, http2=self._kind == GRPC_ROUTE or speaks_http2(found))
 
     def _unresolved(self, made: Destination, reason: str, text: str) -> Destination:
@@ -157,6 +188,8 @@ class _Reader:
                     mirror = self._destination(each["requestMirror"]["backendRef"])
                     mirror = replace(mirror, share=_share(each["requestMirror"]))
                     changes = replace(changes, mirrors=(*changes.mirrors, mirror))
+                case "CORS":
+                    changes = replace(changes, cors=_cors(each["cors"]))
                 case other:
                     self._refuse(f"the filter {other} is not supported")
         return changes, redirect
@@ -236,6 +269,16 @@ def _redirect(wanted: Object) -> Redirect:
         _one_line(wanted.get("hostname") or ""),
         wanted.get("port") or 0,
         _new_path(wanted.get("path")),
+    )
+
+
+def _cors(wanted: Object) -> Cors:
+    origins, methods, headers, exposed = (
+        tuple(map(_one_line, wanted.get(name) or ()))
+        for name in ("allowOrigins", "allowMethods", "allowHeaders", "exposeHeaders")
+    )
+    return Cors(
+        origins, methods, headers, exposed, bool(wanted.get("allowCredentials")), wanted.get("maxAge", 5)
     )
 
 

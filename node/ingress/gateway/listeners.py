@@ -3,12 +3,15 @@ port are told apart by their hosts, and of two that want the same the older Gate
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
 from certs.ca import KeyPair
 from control_plane.api.selectors import from_label_selector
+from control_plane.api.support import gateway as tables
+from control_plane.api.support import table
+from node.ingress.gateway import clients, unsupported
 from node.ingress.gateway.conditions import Condition
 from node.ingress.gateway.references import GATEWAY, GROUP, GRPC_ROUTE, HTTP_ROUTE, SECRET, Grants, Kind
 
@@ -17,6 +20,18 @@ ROUTE_KINDS = (HTTP_ROUTE, GRPC_ROUTE)
 
 Object = dict[str, Any]
 FindPair = Callable[[str, str], KeyPair | None]  # of a Secret, by namespace and name
+
+
+@dataclass(frozen=True, slots=True)
+class Surroundings:
+    """`bundle` finds authorities. `classes`: by name. `taken`: the ports of Ingresses, with their schemes."""
+
+    bundle: clients.FindBundle = lambda *_: b""
+    classes: Mapping[str, Object] = field(default_factory=dict)
+    taken: Mapping[int, str] = field(default_factory=dict)
+
+
+ALONE = Surroundings()
 
 
 @dataclass(slots=True)
@@ -32,6 +47,12 @@ class Listener:
     pairs: tuple[KeyPair, ...] = ()
     problems: dict[str, Condition] = field(default_factory=dict)
     attached: int = 0
+    validation: clients.Validation | None = None
+
+    @property
+    def authorities(self) -> bytes:
+        """Return those of which a client needs a certificate; empty: everybody is let in."""
+        return self.validation.authorities if self.validation and not self.validation.is_insecure else b""
 
     @property
     def works(self) -> bool:
@@ -72,12 +93,17 @@ def age(each: Object) -> tuple[str, str, str]:
     return metadata.get("creationTimestamp") or "", metadata.get("namespace") or "", metadata["name"]
 
 
-def read(gateways: Iterable[Object], grants: Grants, pair: FindPair) -> list[Listener]:
-    found = [
-        _read_one(gateway, spec, grants, pair)
-        for gateway in sorted(gateways, key=age)
-        for spec in gateway["spec"].get("listeners") or ()
-    ]
+def read(
+    gateways: Iterable[Object], grants: Grants, pair: FindPair, around: Surroundings = ALONE
+) -> list[Listener]:
+    found = []
+    for gateway in sorted(gateways, key=age):
+        gateway_class = around.classes.get(gateway["spec"]["gatewayClassName"], {})
+        refusal = unsupported.of_class(gateway_class) or unsupported.of_gateway(gateway)
+        for spec in gateway["spec"].get("listeners") or ():
+            found.append(listener := _read_one(gateway, spec, grants, pair, around))
+            if refusal is not None:
+                listener.problems = {"Accepted": refusal}
     _find_conflicts(found)
     return found
 
@@ -87,7 +113,9 @@ def _spec(gateway: Object, name: str) -> Object:
     return found
 
 
-def _read_one(gateway: Object, spec: Object, grants: Grants, pair: FindPair) -> Listener:
+def _read_one(
+    gateway: Object, spec: Object, grants: Grants, pair: FindPair, around: Surroundings
+) -> Listener:
     scheme = SCHEMES.get(spec["protocol"], "")
     kinds, strange = _kinds(spec)
     listener = Listener(
@@ -102,20 +130,26 @@ def _read_one(gateway: Object, spec: Object, grants: Grants, pair: FindPair) -> 
         listener.problems["ResolvedRefs"] = Condition("ResolvedRefs", "InvalidRouteKinds", False, text)
     if scheme == "https":
         _read_certificates(listener, spec.get("tls") or {}, grants, pair)
-    if scheme == "https" and _validates_clients(gateway, spec):
-        text = "client certificates cannot be validated here, so this listener serves nobody"
-        listener.problems["Accepted"] = Condition("Accepted", "UnsupportedValue", False, text)
+        _read_validation(listener, clients.wanted(gateway, spec), grants, around.bundle)
+    if refusal := unsupported.refusal(table.find(tables.LISTENER, spec)):
+        listener.problems.setdefault("Accepted", refusal)
+    if scheme and around.taken.get(listener.port, scheme) != scheme:
+        text = f"Ingresses are served by {around.taken[listener.port].upper()} at port {listener.port}"
+        listener.problems.setdefault("Accepted", Condition("Accepted", "PortUnavailable", False, text))
     return listener
 
 
-def _validates_clients(gateway: Object, spec: Object) -> bool:
-    """An entry for the port replaces the Gateway's default. `frontendValidation` is from before Gateway API 1.4."""
-    frontend = (gateway["spec"].get("tls") or {}).get("frontend") or {}
-    of_port = (
-        each.get("tls") or {} for each in frontend.get("perPort") or () if each["port"] == spec["port"]
+def _read_validation(listener: Listener, wanted: Object, grants: Grants, bundle: clients.FindBundle) -> None:
+    if not wanted:
+        return
+    found = listener.validation = clients.read(
+        wanted, listener.gateway["metadata"]["namespace"], grants, bundle
     )
-    chosen = next(of_port, frontend.get("default") or {})
-    return bool(chosen.get("validation") or (spec.get("tls") or {}).get("frontendValidation"))
+    if found.problem is not None:
+        listener.problems.setdefault("ResolvedRefs", found.problem)
+    if not found.authorities:
+        text = "there is no authority to validate client certificates with, so this listener serves nobody"
+        listener.problems.setdefault("Accepted", Condition("Accepted", "NoValidCACertificate", False, text))
 
 
 def _kinds(spec: Object) -> tuple[tuple[Kind, ...], str]:
@@ -130,8 +164,6 @@ def _kinds(spec: Object) -> tuple[tuple[Kind, ...], str]:
 
 def _read_certificates(listener: Listener, tls: Object, grants: Grants, pair: FindPair) -> None:
     if tls.get("mode", "Terminate") != "Terminate":
-        text = "TLS is always terminated here"
-        listener.problems["Accepted"] = Condition("Accepted", "UnsupportedValue", False, text)
         return
     namespace, pairs = listener.gateway["metadata"]["namespace"], []
     reason, text = (

@@ -18,6 +18,7 @@ class Kind(NamedTuple):
 GATEWAY = Kind(GROUP, "Gateway")
 HTTP_ROUTE = Kind(GROUP, "HTTPRoute")
 GRPC_ROUTE = Kind(GROUP, "GRPCRoute")
+LISTENER_SET = Kind(GROUP, "ListenerSet")
 SECRET = Kind("", "Secret")
 SERVICE = Kind("", "Service")
 

@@ -15,8 +15,16 @@ from store.component import logs
 
 CLASSES, GATEWAYS, HTTP_ROUTES = "gatewayclasses", "gateways", "httproutes"
 GRPC_ROUTES, GRANTS = "grpcroutes", "referencegrants"
-RESOURCES = (CLASSES, GATEWAYS, HTTP_ROUTES, GRPC_ROUTES, GRANTS)
-VERSIONS = ("v1", "v1beta1")  # the better one first
+LISTENER_SETS, TLS_POLICIES = "listenersets", "backendtlspolicies"
+ROUTES = {  # with their kinds
+    HTTP_ROUTES: "HTTPRoute",
+    GRPC_ROUTES: "GRPCRoute",
+    "tcproutes": "TCPRoute",
+    "tlsroutes": "TLSRoute",
+    "udproutes": "UDPRoute",
+}
+RESOURCES = (CLASSES, GATEWAYS, GRANTS, LISTENER_SETS, TLS_POLICIES, *ROUTES)
+VERSIONS = ("v1", "v1beta1", "v1alpha3", "v1alpha2")  # the better one first
 
 Object = dict[str, Any]
 log = logs.get("gateway")

@@ -12,8 +12,10 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import ssl
 import time
 from collections.abc import Callable
+from dataclasses import replace
 from email.utils import formatdate
 from functools import lru_cache
 from http import HTTPStatus
@@ -42,12 +44,15 @@ MAX_SURPLUS_BYTES = 1024 * 1024
 
 HTTP2 = b"PRI * HTTP/2.0"
 
+_Verify = Callable[[ssl.SSLObject], bytes | None]
 log = logs.get("proxy")
 
 
 class Proxy:
-    def __init__(self, decide: Decide, pool: Pool) -> None:
+    def __init__(self, decide: Decide, pool: Pool, verify: _Verify = lambda _: b"") -> None:
+        """`verify` returns the authorities of a client's certificate; None: it needs one, and has none."""
         self.decide = decide
+        self.verify = verify
         self.pool = pool
         self.mirrors = Mirrors(pool)
         self.connections: set[Connection] = set()
@@ -139,7 +144,12 @@ class ClientConnection(DataProtocol):
         self.address = (transport.get_extra_info("peername") or ("",))[0]
         self._forwarded_headers = _of_client(self.address, self._listening)
         self._proxy.connections.add(self)
-        if self._proxy.draining or len(self._proxy.connections) > MAX_CONNECTIONS:
+        tls = transport.get_extra_info("ssl_object")
+        authorities = b"" if tls is None else self._proxy.verify(tls)
+        if authorities:
+            self._listening = replace(self._listening, authorities=authorities)
+        if authorities is None or self._proxy.draining or len(self._proxy.connections) > MAX_CONNECTIONS:
+            self._closing = True
             self._transport.abort()
 
     def data_received(self, data: bytes) -> None:

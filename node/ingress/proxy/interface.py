@@ -22,12 +22,13 @@ class Answer:
 @dataclass(frozen=True, slots=True, eq=False)
 class Entrance:
     """Where a client came in: the port that it asked, and the one that routes name. `ports`: where its address has
-    the ports of routes."""
+    the ports of routes. `authorities`: those against which the client's certificate was verified."""
 
     scheme: str
     port: int
     listener: int
     ports: Mapping[int, int] = field(default_factory=dict)
+    authorities: bytes = b""
 
     def at(self, listener: int) -> int:
         return self.ports.get(listener, listener)

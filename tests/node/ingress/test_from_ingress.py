@@ -149,3 +149,24 @@ def test_an_external_name_is_a_backend_at_any_port() -> None:
     assert (
         leads_to(serve(ingress("web", defaultBackend=backend("elsewhere", 81))), "x", "/") == "elsewhere:81"
     )
+
+
+@pytest.mark.parametrize(
+    ("annotation", "is_reported", "status"),
+    [
+        ("nginx.ingress.kubernetes.io/auth-url", True, 501),
+        ("nginx.ingress.kubernetes.io/whitelist-source-range", True, 501),
+        ("nginx.ingress.kubernetes.io/rewrite-target", True, 0),
+        ("kubernetes.io/ingress.class", False, 0),
+        ("cert-manager.io/issuer", False, 0),
+    ],
+)
+def test_annotations_of_other_controllers(annotation: str, is_reported: bool, status: int) -> None:
+    admin = ingress("admin", rule("a", ("/admin", "Prefix", "web", 80)))
+    admin["metadata"]["annotations"] = {annotation: "x"}
+    served = serve(ingress("wide", rule("a", ("/", "Prefix", "web", 80))), admin)
+    assert [each.reason for each in served.problems["default/admin"]] == (
+        ["UnsupportedField"] if is_reported else []
+    )
+    route = Table(served.routes).find(Asked("a", "/admin", "GET", lambda _: None, ""))
+    assert (route.refusal or (0,))[0] == status

@@ -233,14 +233,15 @@ CLUSTER_ROLES: dict[str, tuple[str, ...]] = {
     ),
     "balsa:ingress-controller": (
         EVENTS,
-        f"{READ} | core | namespaces pods secrets services",
+        f"{READ} | core | configmaps namespaces pods secrets services",
         f"{READ} | discovery.k8s.io | endpointslices",
         f"{READ} | networking.k8s.io | ingressclasses ingresses networkpolicies",
         "patch update | networking.k8s.io | ingresses/status",
         f"{READ} | apiextensions.k8s.io | customresourcedefinitions",
         f"create {READ} | gateway.networking.k8s.io | *",
         "patch update | gateway.networking.k8s.io | gatewayclasses/status gateways/status grpcroutes/status "
-        "httproutes/status",
+        "httproutes/status backendtlspolicies/status listenersets/status tcproutes/status tlsroutes/status "
+        "udproutes/status",
     ),
     "balsa:cloud-controller-manager": (
         EVENTS,

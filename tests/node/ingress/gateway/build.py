@@ -48,25 +48,27 @@ def path(value: str, kind: str = "PathPrefix") -> Object:
     return {"path": {"type": kind, "value": value}}
 
 
-def serve(
+def serve(*objects: Sequence[Object], **more: Any) -> Served:
+    return attach.read(world(*objects, **more))
+
+
+def world(
     gateways: Sequence[Object],
     routes: Sequence[Object] = (),
     grpc: Sequence[Object] = (),
     grants: Sequence[Object] = (),
     secrets: Mapping[tuple[str, str], KeyPair] | None = None,
-) -> Served:
+) -> World:
     def service(namespace: str, name: str) -> Object | None:
         return {"spec": {"ports": [{"port": 80}]}} if (namespace, name) in SERVICES else None
 
-    return attach.read(
-        World(
-            gateways,
-            {HTTP_ROUTE: routes, GRPC_ROUTE: grpc},
-            Grants(grants),
-            lambda *key: (secrets or {}).get(key),
-            service,
-            lambda namespace: LABELS[namespace],
-        )
+    return World(
+        gateways,
+        {HTTP_ROUTE: routes, GRPC_ROUTE: grpc},
+        Grants(grants),
+        lambda *key: (secrets or {}).get(key),
+        service,
+        lambda namespace: LABELS[namespace],
     )
 
 

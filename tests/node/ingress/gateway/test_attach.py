@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from node.ingress.certificates import Termination
 from tests.node.ingress.gateway.build import (
     PAIR,
     found,
@@ -159,7 +160,7 @@ def test_listeners(of_listener: Object, grants: list[Object], reasons: dict[str,
     assert {each.type: each.reason for each in made.conditions()} == {**usual, **reasons}
     works = reasons.get("Programmed") != "Invalid"
     assert served.ports == ({of_listener["port"]: "https" if made.port == 443 else "http"} if works else {})
-    assert served.pairs == ({"a.com": PAIR} if works and made.port == 443 else {})
+    assert served.pairs == ({443: {"a.com": Termination(PAIR)}} if works and made.port == 443 else {})
 
 
 def test_listeners_that_want_the_same() -> None:
@@ -187,7 +188,7 @@ def test_filters() -> None:
     assert taken.changes.path.text == "/x"
     unknown = serve([gateway()], [route(to("web", filters=[{"type": "ExtensionRef"}]))])
     assert said(unknown) == [{"Accepted": "UnsupportedValue", "ResolvedRefs": "ResolvedRefs"}]
-    assert leads_to(unknown, "x/") == ""
+    assert found(unknown, "x/").refusal[0] == 500
 
 
 def test_methods_of_grpc() -> None:
@@ -271,7 +272,7 @@ VALIDATION = {"validation": {"caCertificateRefs": [{"group": "", "kind": "Config
         pytest.param({}, {"frontendValidation": VALIDATION["validation"]}, False, id="in the earlier form"),
     ],
 )
-def test_a_listener_that_demands_client_certificates_serves_nobody(frontend, own, is_served: bool) -> None:
+def test_a_listener_without_its_authorities_serves_nobody(frontend, own, is_served: bool) -> None:
     made = gateway(
         listener(), listener("https", 443, "HTTPS", tls={"certificateRefs": [{"name": "tls"}], **own})
     )

@@ -1,0 +1,43 @@
+"""The conditions for what the tables of `control_plane.api.support` say is not supported. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from typing import Any
+
+from control_plane.api.support import gateway
+from control_plane.api.support.table import REASON, Finding
+from node.ingress.gateway.conditions import Condition
+
+_MAX_SHOWN = 8  # findings in one message
+Object = dict[str, Any]
+
+
+def refusal(findings: Iterable[Finding], reason: str = "UnsupportedValue") -> Condition | None:
+    """Return the condition of an object that is not served because of these."""
+    found = [each for each in findings if _refuses(each)]
+    return Condition("Accepted", reason, False, _text(found)) if found else None
+
+
+def remarks(findings: Iterable[Finding]) -> tuple[Condition, ...]:
+    """Return the condition, if any, that names the fields without which the object is served."""
+    found = [each for each in findings if not _refuses(each)]
+    return (Condition(f"balsa.dev/{REASON}", REASON, message=_text(found)),) if found else ()
+
+
+def of_class(gateway_class: Object) -> Condition | None:
+    return refusal(gateway.in_object("GatewayClass", gateway_class), "InvalidParameters")
+
+
+def of_gateway(obj: Object) -> Condition | None:
+    """A listener's fields refuse only that listener."""
+    own = (each for each in gateway.in_object("Gateway", obj) if not each.path.startswith("spec.listeners"))
+    return refusal(own, "InvalidParameters")
+
+
+def _refuses(finding: Finding) -> bool:
+    return finding.entry.protects or finding.entry.is_needed
+
+
+def _text(findings: Sequence[Finding]) -> str:
+    return "; ".join(map(str, findings[:_MAX_SHOWN]))
