@@ -396,7 +396,9 @@ class Agent:
 
     def _facts(self) -> NodeFacts:
         allocatable: dict[str, Any] = (self._node().get("status") or {}).get("allocatable") or {}
-        return NodeFacts(self._options.settings.name, allocatable)
+        return NodeFacts(
+            self._options.settings.name, allocatable, self._node()["metadata"].get("labels") or {}
+        )
 
     # ---- health
 

@@ -6,6 +6,7 @@ What the runtime says comes first; a container that waits to be restarted shows 
 
 from __future__ import annotations
 
+from control_plane.api.support.pods import OWN_RUNTIME
 from node.agent import resize, restart, settling, times
 from node.agent.pod_spec import Obj, Role, full_name, init_containers
 from node.agent.view import Problem, View, has_exited, is_running
@@ -43,7 +44,7 @@ def make(view: View, container: Obj, role: Role, old: Obj | None, ended_for_good
         "containerID": f"{view.host.runtime_name}://{latest.id}",
         "started": is_running(latest) if role is Role.INIT else view.is_started(container, latest),
     }
-    status.update(_declared(container, latest))
+    status.update(_declared(view, container, latest))
     return status
 
 
@@ -81,7 +82,7 @@ def is_being_replaced(view: View, container: Obj, role: Role, old: Obj | None) -
     )
 
 
-def _declared(container: Obj, latest: ContainerStatus) -> Obj:
+def _declared(view: View, container: Obj, latest: ContainerStatus) -> Obj:
     """What was asked and has been given: user (KEP-3619), resources (KEP-1287) and mounts (KEP-3857)."""
     extra: Obj = {}
     if user := latest.user:
@@ -92,16 +93,17 @@ def _declared(container: Obj, latest: ContainerStatus) -> Obj:
     extra["resources"] = allocated if given is None else given
     if requests := allocated.get("requests"):
         extra["allocatedResources"] = requests
-    mounts = [_mount(each) for each in container.get("volumeMounts") or []]
+    mounts = [_mount(each, view.host.runtime_name) for each in container.get("volumeMounts") or []]
     if mounts:
         extra["volumeMounts"] = mounts
     return extra
 
 
-def _mount(mount: Obj) -> Obj:
+def _mount(mount: Obj, runtime: str) -> Obj:
     shown = {"name": mount["name"], "mountPath": mount["mountPath"]}
     if mount.get("readOnly"):
-        shown |= {"readOnly": True, "recursiveReadOnly": "Disabled"}
+        is_recursive = runtime == OWN_RUNTIME and mount.get("recursiveReadOnly") in ("Enabled", "IfPossible")
+        shown |= {"readOnly": True, "recursiveReadOnly": "Enabled" if is_recursive else "Disabled"}
     return shown
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -17,6 +18,7 @@ _SUBSCRIPT = re.compile(r"^metadata\.(labels|annotations)\['(.*)'\]$")
 class NodeFacts:
     name: str
     allocatable: Mapping[str, str]
+    labels: Mapping[str, str] = dataclasses.field(default_factory=dict)
 
 
 def field(pod: Obj, path: str, pod_ips: tuple[str, ...], host_ips: tuple[str, ...], node: NodeFacts) -> str:

@@ -69,7 +69,7 @@ class Handlers:
         if "sleep" in action:
             await asyncio.sleep(min(float(action["sleep"].get("seconds", 0)), timeout_s))
             return Result(True, "")
-        return Result(False, "missing probe handler")
+        return Result(False, "missing handler: a lifecycle hook needs exec, httpGet or sleep")
 
     async def _exec(self, command: Sequence[str], target: Target, timeout_s: float) -> Result:
         done = await self.runtime.exec_sync(target.container_id, command, timeout_s)
@@ -130,6 +130,11 @@ class Handlers:
             return await self.network.connect(address, port, socket.SOCK_STREAM, timeout_s=timeout_s)
 
         return connect
+
+
+def of_hook(hook: Obj) -> Obj:
+    """Return a lifecycle hook's action. The API accepts `tcpSocket` there, and a kubelet fails it."""
+    return {name: action for name, action in hook.items() if name != "tcpSocket"}
 
 
 def _headers(action: Obj) -> list[tuple[str, str]]:

@@ -11,7 +11,7 @@ import asyncio
 from collections.abc import Callable, Iterable
 from pathlib import Path
 
-from node.agent import admission, container_config, path_names, resize, sysctls
+from node.agent import admission, container_config, path_names, resize, sysctls, unsupported
 from node.agent.errors import Rejected
 from node.agent.parts import Parts
 from node.agent.pod_spec import (
@@ -92,6 +92,7 @@ class PodManager:
         if worker is None or worker.gone:
             self.added(pod)
         elif _has_safe_names(pod):
+            unsupported.report(self._parts, pod, worker.pod)
             worker.update(pod)
         self.retry_resizes()
 
@@ -177,6 +178,8 @@ class PodManager:
             sysctls.check(worker.pod, self._parts.unsafe_sysctls)
         except Rejected as rejected:
             worker.reject(rejected)
+        else:
+            unsupported.report(self._parts, worker.pod)
 
     def _run(self, worker: PodWorker) -> None:
         self._workers[worker.uid] = worker

@@ -19,9 +19,10 @@ from node.agent import (
     image_pulls,
     references,
     run_as,
+    unsupported,
 )
 from node.agent.errors import ClaimError, ConfigError, VolumeError
-from node.agent.handlers import Target
+from node.agent.handlers import Target, of_hook
 from node.agent.image_pulls import Wanted
 from node.agent.parts import Parts
 from node.agent.plugins.edits import Edits
@@ -131,6 +132,7 @@ class Starter:
     ) -> ContainerConfig:
         refs = references.of_environment(pod)
         try:
+            unsupported.check(self.parts, pod, spec)
             self.parts.objects.retain(uid(pod), refs)
             for ref in refs:
                 await self.parts.objects.get(ref)
@@ -219,7 +221,7 @@ class Starter:
             return
         ips = self.parts.host.ips if sandbox.config.host_network else sandbox.ips
         target = Target(container_id, spec, ips[0] if ips else "")
-        result = await self.parts.prober.run(hook, target, HOOK_TIMEOUT_S)
+        result = await self.parts.prober.run(of_hook(hook), target, HOOK_TIMEOUT_S)
         if result.ok:
             return
         self._warn(pod, spec, "FailedPostStartHook", f"PostStartHook failed: {result.output}")

@@ -7,7 +7,7 @@ from collections.abc import Coroutine
 from contextlib import suppress
 from dataclasses import dataclass, field
 
-from node.agent.handlers import Target
+from node.agent.handlers import Target, of_hook
 from node.agent.parts import Parts
 from node.agent.pod_spec import Obj, find_container
 from node.agent.termination import MIN_GRACE_S
@@ -79,7 +79,7 @@ class Stopper:
         target = Target(action.container_id, found[1], address)
         try:
             async with asyncio.timeout(left_s):
-                result = await self.parts.prober.run(hook, target, left_s)
+                result = await self.parts.prober.run(of_hook(hook), target, left_s)
         except TimeoutError:
             return
         if not result.ok:

@@ -86,9 +86,13 @@ _PROBE = fields(
 )
 _HOOK = fields(exec=_EXEC, httpGet=_HTTP_GET, sleep=fields("seconds"), tcpSocket=Nothing("such a hook fails"))
 _KEY = fields("key name optional")
-_NOT_PROPAGATED = Unsupported(
-    "a container has the mounts that its volume had when it started, and its own reach nobody",
-    only=Only("except for a storage driver's /var/lib/kubelet", _is_not_of_driver),
+_PROPAGATION = values(
+    "None",
+    HostToContainer=Unsupported("a container has only the mounts that its volume had when it started"),
+    Bidirectional=Unsupported(
+        "what a container mounts reaches nobody else",
+        only=Only("except for a storage driver's /var/lib/kubelet", _is_not_of_driver),
+    ),
 )
 _CONTAINER = fields(
     "args command image name stdin stdinOnce terminationMessagePath tty workingDir",
@@ -133,7 +137,7 @@ _CONTAINER = fields(
     volumeDevices=fields("devicePath name"),
     volumeMounts=fields(
         "mountPath name readOnly subPath subPathExpr",
-        mountPropagation=values("None", **each_of("HostToContainer Bidirectional", _NOT_PROPAGATED)),
+        mountPropagation=_PROPAGATION,
         recursiveReadOnly=values(
             "Disabled IfPossible",
             Enabled=Unsupported("mounts below the volume would stay writable", protects=True, only=BY_CRI),

@@ -18,7 +18,8 @@ from control_plane.api.support.table import (
 LOCAL_PATH, DISK = PROVISIONERS = "balsa.dev/local-path", "disk.balsa.dev"
 
 
-def _is_directory(spec: Object, _volume: Object) -> bool:
+def is_directory(spec: Object) -> bool:
+    """Say whether Balsa itself mounts the volume with this spec, and not a driver that the user has installed."""
     return "hostPath" in spec or "local" in spec or (spec.get("csi") or {}).get("driver") == DISK
 
 
@@ -70,7 +71,7 @@ PERSISTENT_VOLUME = fields(
             "Delete Retain", Recycle=Unsupported("a released volume becomes Failed, and keeps its data")
         ),
         volumeMode=values("Block Filesystem"),
-        **_mount_options(Only(f"of hostPath, local and {DISK}", _is_directory)),
+        **_mount_options(Only(f"of hostPath, local and {DISK}", lambda spec, _: is_directory(spec))),
         **IN_TREE_VOLUMES,
     )
 )

@@ -173,7 +173,7 @@ async def _stage(
     services: Services, driver: CsiDriver, source: Source, call: dict[str, Any], staged: Path
 ) -> None:
     staged.mkdir(mode=0o750, parents=True, exist_ok=True)
-    secrets = await _secrets(services, source.stage_secret)
+    secrets = await _secrets(services, source.stage_secret, "NodeStage")
     wanted = {**call, "volume_context": source.attributes, "secrets": secrets}
     try:
         await driver.mount("NodeStageVolume", wanted, "staging_target_path", staged)
@@ -253,17 +253,26 @@ async def _tokens(request: Request, described: Obj) -> dict[str, str]:
     return {"csi.storage.k8s.io/serviceAccount.tokens": json.dumps(tokens)} if tokens else {}
 
 
+async def expand_secrets(services: Services, volume: Obj) -> dict[str, str]:
+    """Fetch what a PersistentVolume's `nodeExpandSecretRef` names. Raises VolumeError."""
+    return await _secrets(
+        services, _secret(volume["spec"]["csi"].get("nodeExpandSecretRef"), ""), "NodeExpand"
+    )
+
+
 def _secret(reference: Obj | None, default: str) -> tuple[str, str] | None:
     return (reference.get("namespace", default), reference["name"]) if reference else None
 
 
-async def _secrets(services: Services, wanted: tuple[str, str] | None) -> dict[str, str]:
+async def _secrets(
+    services: Services, wanted: tuple[str, str] | None, call: str = "NodePublish"
+) -> dict[str, str]:
     if wanted is None:
         return {}
     found = await services.find(gvr.SECRETS, wanted[1], wanted[0])
     if found is None:
         raise VolumeError(
-            f'fetching NodePublishSecretRef {"/".join(wanted)} failed: secrets "{wanted[1]}" not found'
+            f'fetching {call}SecretRef {"/".join(wanted)} failed: secrets "{wanted[1]}" not found'
         )
     data = found.get("data") or {}
     return {key: base64.b64decode(value).decode(errors="replace") for key, value in data.items()}

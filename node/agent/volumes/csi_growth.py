@@ -77,6 +77,7 @@ class Growth:
             staged = csi.staging_path(places.staging, source.driver, source.handle)
             request["staging_target_path"] = driver.view(staged)
         try:
+            request["secrets"] = await csi.expand_secrets(self._services, volume)
             async with driver.lock(source.handle):
                 await driver.expand(request)
         except VolumeError as error:

@@ -11,6 +11,7 @@ from pathlib import Path
 
 from control_plane.api.quantity import ZERO, Quantity, parse
 from node.agent import qos
+from node.agent.errors import VolumeError
 from node.agent.pod_spec import Obj, containers_by_role
 from node.agent.volumes import cleanup, ownership
 from node.agent.volumes.interface import Request, Services, Volume
@@ -26,6 +27,8 @@ class EmptyDirVolume:
 
     async def set_up(self, request: Request) -> Volume:
         """Make it once: from then on its owners and modes are left to the pod."""
+        if (medium := request.source.get("medium") or "") not in ("", "Memory"):
+            raise VolumeError(f'the storage medium "{medium}" is not supported; Memory is')
         if not request.directory.is_dir():
             draft = request.directory.with_name(f".{request.directory.name}")
             draft.mkdir(parents=True, exist_ok=True)

@@ -7,7 +7,10 @@ import asyncio
 from dataclasses import replace
 from pathlib import Path
 
-from node.agent.errors import VolumeError
+from control_plane.api import placement
+from control_plane.api.support import storage, table
+from node.agent.downward import NodeFacts
+from node.agent.errors import MountError, VolumeError
 from node.agent.pod_spec import Obj, name, namespace, uid
 from node.agent.volumes import csi, host_path, local_path, ownership
 from node.agent.volumes.interface import Request, Services, Volume
@@ -61,6 +64,9 @@ async def _mount(request: Request, claim_name: str, read_only: bool, owner: str 
     bound_to = (volume["spec"].get("claimRef") or {}).get("uid")
     if bound_to != claim["metadata"].get("uid"):
         raise VolumeError(f"PersistentVolume {volume_name} is not bound to PVC {claim_name}")
+    _check(volume, request.services.node())
+    if storage.is_directory(volume["spec"]) and "ro" in (volume["spec"].get("mountOptions") or ()):
+        read_only = True
     if "csi" in volume["spec"]:
         return await csi.publish(request, csi.of_persistent(volume, read_only))
     if volume["spec"].get("volumeMode") == "Block":
@@ -69,6 +75,19 @@ async def _mount(request: Request, claim_name: str, read_only: bool, owner: str 
     if own is not None:
         return Volume(own, read_only, of_node=True)
     return await _of_node(request, volume, read_only)
+
+
+def _check(volume: Obj, node: NodeFacts) -> None:
+    """Raise VolumeError for a volume that is another node's, or would lack a protection. A pod with `nodeName` has
+    passed no scheduler, and would get an empty directory in place of its data."""
+    name, required = volume["metadata"]["name"], (volume["spec"].get("nodeAffinity") or {}).get("required")
+    affinity = {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": required}}
+    if required and not placement.node_affinity({"affinity": affinity}).matches(node.labels, node.name):
+        raise MountError(
+            f'MountVolume.NodeAffinity check failed for volume "{name}" : no matching NodeSelectorTerms'
+        )
+    if why := table.refusal(storage.in_volume(volume)):
+        raise VolumeError(f"in PersistentVolume {name}, {why}")
 
 
 def _device(volume: Obj) -> Path:
@@ -90,6 +109,10 @@ async def _of_node(request: Request, volume: Obj, read_only: bool) -> Volume:
     found = host_path.find(spec["local"]["path"], request.services)
     if not found.path.exists():
         raise VolumeError(f'path "{spec["local"]["path"]}" does not exist')
+    if found.path.is_block_device():
+        raise VolumeError(
+            f'path "{spec["local"]["path"]}" is a device, and none is formatted; use volumeMode: Block'
+        )
     await _use_local(request, found.path, read_only)
     return replace(found, read_only=read_only)
 

@@ -177,8 +177,11 @@ async def test_a_larger_volume(node: Node, driver: StorageDriver) -> None:
     await eventually(lambda: node.phase("web") == "Running")
     volume = node.api.get(gvr.PERSISTENT_VOLUMES, "pv1")
     volume["spec"]["capacity"] = {"storage": "2Gi"}
+    secret = volume["spec"]["csi"]["nodeExpandSecretRef"] = {"namespace": "default", "name": "key"}
+    node.api.create(gvr.SECRETS, {"metadata": dict(secret), "data": {"a": "Yg=="}})
     node.api.update(gvr.PERSISTENT_VOLUMES, volume)
     await eventually(lambda: driver.of("NodeExpandVolume"), timeout_s=10)
+    assert driver.of("NodeExpandVolume")[0]["secrets"] == {"a": "b"}
     assert driver.of("NodeExpandVolume")[0]["capacity_range"] == {"required_bytes": 2 << 30}
     await eventually(
         lambda: (

@@ -1,0 +1,31 @@
+"""The fields of a pod that this node cannot honour: a Warning event for each, and no container starts without one
+that protects something. The table is in `control_plane.api.support`."""
+
+from __future__ import annotations
+
+from control_plane.api.support import pods, table
+from control_plane.api.support.table import Finding
+from node.agent.errors import ConfigError
+from node.agent.parts import Parts
+from node.agent.pod_spec import Obj, ephemeral_containers
+
+
+def report(parts: Parts, pod: Obj, before: Obj | None = None) -> None:
+    """Report those that the pod did not have `before`. Only an ephemeral container can bring new ones."""
+    if before is not None and len(ephemeral_containers(before)) == len(ephemeral_containers(pod)):
+        return
+    known = _find(parts, before) if before is not None else []
+    for each in _find(parts, pod):
+        if each not in known:
+            parts.warn(pod, table.REASON, str(each))
+
+
+def check(parts: Parts, pod: Obj, container: Obj) -> None:
+    """Raise ConfigError if the container would lack a protection. An ephemeral one stops only itself."""
+    own = [container] if container in ephemeral_containers(pod) else []
+    if why := table.refusal(_find(parts, {"spec": {**pod["spec"], "ephemeralContainers": own}})):
+        raise ConfigError(why)
+
+
+def _find(parts: Parts, pod: Obj) -> list[Finding]:
+    return pods.in_pod(pod, parts.runtime.name, parts.runtime.version)
