@@ -112,6 +112,8 @@ def _for_port(
     everywhere, internal = rule(), rule("internalTrafficPolicy")
     made = {Listener(address, number, protocol): internal for address in _cluster_addresses(spec)}
     made |= {Listener(address, number, protocol): everywhere for address in _outside_addresses(service)}
+    for address in _virtual_addresses(service):
+        made[Listener(address, number, protocol)] = replace(everywhere, clients=_source_ranges(service))
     made |= _balanced(service, number, protocol, everywhere, where)
     if port.get("nodePort"):
         is_local = spec.get("externalTrafficPolicy") == "Local"
@@ -182,9 +184,16 @@ def _cluster_addresses(spec: Object) -> list[str]:
 
 
 def _outside_addresses(service: Object) -> list[str]:
-    addresses = list(service["spec"].get("externalIPs") or ())
-    if service["spec"].get("type") == "LoadBalancer":
-        for ingress in load_balancers.ingress(service):
-            if ingress.get("ip") and ingress.get("ipMode", "VIP") == "VIP":
-                addresses.append(ingress["ip"])
-    return [str(ip_address(each)) for each in addresses]  # IPv6 has several spellings
+    """IPv6 has several spellings, so they are normalized."""
+    return [
+        *(str(ip_address(each)) for each in service["spec"].get("externalIPs") or ()),
+        *_virtual_addresses(service),
+    ]
+
+
+def _virtual_addresses(service: Object) -> list[str]:
+    """Return those of another implementation's load balancer, such as MetalLB, that leaves forwarding to nodes."""
+    if service["spec"].get("type") != "LoadBalancer":
+        return []
+    found = (each for each in load_balancers.ingress(service) if each.get("ipMode", "VIP") == "VIP")
+    return [str(ip_address(each["ip"])) for each in found if each.get("ip")]

@@ -14,6 +14,8 @@ from collections.abc import Callable, Container, Iterable
 from pathlib import Path
 from typing import Any, Protocol
 
+from control_plane.api.support.networking import SERVICE
+from control_plane.api.support.table import REASON, find
 from control_plane.client.events import WARNING, EventRecorder
 from control_plane.client.gvr import NODES, PODS, SERVICES
 from control_plane.client.informer import Informer, InformerFactory
@@ -117,6 +119,9 @@ class ServiceProxy:
         self._failed: dict[Listener, str] = {}
         self._events = events
         self._taken: list[TakenPort] = []
+        self._unsupported: dict[
+            Key, set[tuple[str, str]]
+        ] = {}  # reported, by service: its uid and the message
         self._dirty: set[Key] = set()
         self._wake = asyncio.Event()
         self._owner = HostOwner(host_lock) if host_lock is not None else None
@@ -313,6 +318,17 @@ class ServiceProxy:
         self._wanted.put((_OF_SERVICE, *key), self._served_here(found))
         addresses = rules.addresses_of(service) if service else set()
         self._external.put(key, dict.fromkeys(self._addresses.external(addresses)))
+        if self._owner is None or self._owner.owns:  # one node speaks for all
+            self._report_unsupported(key, service if addresses else None)
+
+    def _report_unsupported(self, key: Key, service: dict[str, Any] | None) -> None:
+        before = self._unsupported.pop(key, set())
+        if service is None or self._events is None:
+            return
+        if found := {(service["metadata"].get("uid"), str(each)) for each in find(SERVICE, service)}:
+            self._unsupported[key] = found
+            for _, message in sorted(found - before):
+                self._events.event(service, WARNING, REASON, message)
 
     def _served_here(self, wanted: Table) -> Table:
         served: dict[Listener, Rule] = {}

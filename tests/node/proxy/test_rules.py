@@ -157,6 +157,14 @@ def test_outside_addresses() -> None:
     assert {listener.address for listener in found} == {"10.96.0.5", "1.2.3.4", "5.6.7.8"}
 
 
+def test_source_ranges_hold_at_the_address_of_another_load_balancer() -> None:
+    spec = service(type="LoadBalancer", externalIPs=["1.2.3.4"], loadBalancerSourceRanges=["10.1.0.0/16"])
+    spec["status"] = {"loadBalancer": {"ingress": [{"ip": "5.6.7.8"}]}}
+    found = for_service(spec, BOTH, HERE)
+    assert [each.address for each, rule in found.items() if not rule.admits("10.2.0.1")] == ["5.6.7.8"]
+    assert all(rule.admits("10.1.0.1") for rule in found.values())
+
+
 def test_named_ports_and_protocols() -> None:
     ports = [
         {"name": "dns", "port": 53, "protocol": "UDP"},

@@ -218,3 +218,15 @@ async def test_a_taken_port_is_tried_again(world: World) -> None:
     taken.close()
     await answers(CLUSTER_IP, PORT, {POD_1})
     assert not proxy.failures()
+
+
+async def test_a_port_for_sctp_is_reported_once_by_one_node(world: World) -> None:
+    events = Mock()
+    for name, address in (("node-1", NODE_1), ("node-2", NODE_2)):
+        await world.start_proxy(name, address, events)
+    ports = [{"port": PORT, "protocol": "TCP"}, {"name": "s", "port": 9, "protocol": "SCTP"}]
+    world.api.create(SERVICES, service(ports=ports))
+    await eventually(lambda: events.event.called)
+    world.api.create(ENDPOINT_SLICES, slice_of("web-1", world.port, POD_1))
+    await eventually(lambda: all(each.listeners() or each.failures() for each in world.proxies))
+    assert [each.args[2] for each in events.event.call_args_list] == ["UnsupportedField"]
