@@ -8,6 +8,7 @@ from cluster.why import service_hops, services
 from cluster.why.cause import Cause
 from cluster.why.world import World
 from control_plane.api import ingress_classes, ingress_status, meta
+from control_plane.api.support import networking, table
 from control_plane.client.types import Obj
 
 COMPONENT = "ingress-controller"
@@ -20,6 +21,9 @@ def explain(world: World, ingress: Obj) -> Cause:
         return _of_others(about, ingress, {meta.name_of(each): each for each in classes})
     if without := _not_served(world, about, ingress):
         return without
+    if table.refusal(table.find(networking.INGRESS, ingress)):
+        step = "remove the annotation to serve everybody, or use the class of a controller that knows it"
+        return Cause(about, "answers 501, because it asks for a protection that is missing here", do=(step,))
     where = ", ".join(ingress_status.urls(ingress))
     because = tuple(_problems(world, ingress))
     facts = tuple(

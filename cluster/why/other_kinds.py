@@ -8,7 +8,7 @@ from contextlib import suppress
 
 import orjson
 
-from cluster.why import claims, pods, services, workloads
+from cluster.why import claims, pods, services, unsupported, workloads
 from cluster.why.cause import MAX_SHOWN, Cause, grouped
 from cluster.why.world import World, age
 from control_plane.api import meta
@@ -17,14 +17,29 @@ from control_plane.client.types import Obj
 MAX_STATUS_CHARS = 200
 # Conditions have no declared polarity. Only these are evaluated; all are shown.
 GOOD = re.compile(
-    r"(?<!Not)(Ready|Available|Established|Accepted|Programmed|Synced|Healthy|Succeeded|Reconciled)$"
+    r"(?<!Not)(Ready|Available|Established|Accepted|Programmed|Synced|Healthy|Succeeded|Reconciled|ResolvedRefs)$"
 )
 BAD = re.compile(r"(Failed|Failure|Failing|Error|Degraded|Stalled|Invalid|NotReady|Unavailable|Unhealthy)$")
 BAD_PHASES = ("failed", "error", "degraded", "pending", "lost")
+_WITH_TABLES = {
+    ("v1", "PersistentVolume"): "persistentvolumes",
+    ("storage.k8s.io/v1", "StorageClass"): "storageclasses",
+}
+# The Gateway API has conditions for each part of a status too: by its list, what a part is and what names it.
+_PARTS = {
+    "listeners": ("listener", ""),
+    "parents": ("parent", "parentRef"),
+    "ancestors": ("ancestor", "ancestorRef"),
+}
 
 
 def explain(world: World, obj: Obj, missing_owners: Sequence[Obj] = ()) -> Cause:
     """`missing_owners` are those of its owner references that lead to nothing."""
+    resource = _WITH_TABLES.get((obj.get("apiVersion", ""), obj["kind"]), "")
+    return unsupported.noted(world, resource, obj, _explain(world, obj, missing_owners))
+
+
+def _explain(world: World, obj: Obj, missing_owners: Sequence[Obj]) -> Cause:
     about = f"{obj['kind'].lower()}/{meta.name_of(obj)}"
     because = grouped([each for each in _owned(world, obj) if not each.healthy])
     facts = (*_status(obj), *_metadata(obj, missing_owners), *_failed_handlers(obj), *_events(world, obj))
@@ -33,7 +48,8 @@ def explain(world: World, obj: Obj, missing_owners: Sequence[Obj] = ()) -> Cause
     if because:
         return Cause(about, "owns objects that have problems", facts, because)
     if good := [each["type"] for each in _conditions(obj) if GOOD.search(each["type"])]:
-        return Cause(about, f"is {' and '.join(good)}", facts, healthy=True)
+        shown = dict.fromkeys(each for each in good if each != "ResolvedRefs") or ["resolved"]
+        return Cause(about, f"is {' and '.join(shown)}", facts, healthy=True)
     events = world.events(obj)
     if any(each.get("type", "Normal") != "Normal" for each in events[:MAX_SHOWN]):
         return Cause(about, "has warnings, and no condition that says whether they still hold", facts)
@@ -63,7 +79,12 @@ def _problem(world: World, obj: Obj, missing_owners: Sequence[Obj]) -> tuple[str
         if BAD.search(kind) and is_true:
             return f"has the condition {kind}", in_the_log
         if GOOD.search(kind) and not is_true:
-            return f"is not {kind}", in_the_log
+            says = "has a reference that cannot be resolved" if kind == "ResolvedRefs" else f"is not {kind}"
+            return (
+                (f"{says} for its {part}", "correct what the condition names")
+                if (part := each["of"])
+                else (says, in_the_log)
+            )
     phase = str(_reported(obj).get("phase"))
     return (f"is in the phase {phase}", in_the_log) if phase.lower() in BAD_PHASES else None
 
@@ -75,9 +96,24 @@ def _reported(obj: Obj) -> Obj:
 
 
 def _conditions(obj: Obj) -> list[Obj]:
-    listed = _reported(obj).get("conditions")
-    found = [each for each in listed if isinstance(each, dict)] if isinstance(listed, list) else []
-    return [each | {"type": str(each.get("type")), "status": str(each.get("status"))} for each in found]
+    """List its own conditions, then those of its parts; `of` names the part."""
+    status = _reported(obj)
+    found = _listed(status, "")
+    for field, (noun, reference) in _PARTS.items():
+        for part in _structs(status.get(field)):
+            found += _listed(part, f"{noun} {meta.nested(part.get(reference, part), 'name')}")
+    return found
+
+
+def _listed(status: Obj, part: str) -> list[Obj]:
+    return [
+        each | {"type": str(each.get("type")), "status": str(each.get("status")), "of": part}
+        for each in _structs(status.get("conditions"))
+    ]
+
+
+def _structs(listed: object) -> list[Obj]:
+    return [each for each in listed if isinstance(each, dict)] if isinstance(listed, list) else []
 
 
 def _observed_generation(obj: Obj) -> int | None:
@@ -89,7 +125,9 @@ def _status(obj: Obj) -> Iterator[str]:
     for each in _conditions(obj):
         reason = f" ({each['reason']})" if each.get("reason") else ""
         message = f": {' '.join(str(each['message']).split())}" if each.get("message") else ""
-        yield f"condition {each['type']}={each['status']}{reason}{message}"
+        part = f"{each['of']}: " if each["of"] else ""
+        if not part or message or (GOOD.search(each["type"]) and each["status"] != "True"):
+            yield f"{part}condition {each['type']}={each['status']}{reason}{message}"
     if not obj.get("status"):
         if "spec" in obj:
             yield "it has no status"

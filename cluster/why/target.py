@@ -7,7 +7,7 @@ from contextlib import suppress
 
 from cluster import object_names
 from cluster.errors import ClusterError
-from cluster.why import claims, fetch, ingresses, namespaces, nodes, pods, services, workloads
+from cluster.why import claims, fetch, ingresses, namespaces, nodes, pods, services, unsupported, workloads
 from cluster.why.cause import Cause
 from cluster.why.world import KINDS, CannotSee, World
 from control_plane.api import meta
@@ -64,7 +64,7 @@ def explain(world: World, resource: str, name: str) -> Cause:
     if obj is None:
         raise _absent(world, resource, name)
     if resource in workloads.RESOURCES:
-        return workloads.explain(world, resource, obj)
+        return unsupported.noted(world, resource, obj, workloads.explain(world, resource, obj))
     explain_one = {
         "pods": pods.explain,
         "persistentvolumeclaims": claims.explain,
@@ -73,7 +73,7 @@ def explain(world: World, resource: str, name: str) -> Cause:
         "nodes": nodes.explain,
         "namespaces": namespaces.explain,
     }
-    return explain_one[resource](world, obj)
+    return unsupported.noted(world, resource, obj, explain_one[resource](world, obj))
 
 
 def _absent(world: World, resource: str, name: str) -> UnknownTarget:

@@ -1,0 +1,68 @@
+"""The fields of an object that have no effect here. Pure.
+
+They are read from the tables, not from events, which expire after an hour.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+
+from cluster.why.cause import Cause
+from cluster.why.world import World
+from control_plane.api import ingress_classes, meta
+from control_plane.api.pod_templates import TEMPLATES
+from control_plane.api.support import networking, pods, storage, table
+from control_plane.api.support.table import Finding
+from control_plane.api.version import GIT_VERSION
+from control_plane.client.types import Obj
+from node.proxy.rules import is_proxied
+
+_TEMPLATES = {name.partition(".")[0]: path for name, path in TEMPLATES.items()}
+_OF_BALSA = GIT_VERSION[GIT_VERSION.index("+") :]  # the end of a node's kubeletVersion, in every release
+
+
+def noted(world: World, resource: str, obj: Obj, cause: Cause) -> Cause:
+    """Add them to the facts of an explanation, unless it has named them."""
+    facts = [each for each in _facts(world, resource, obj) if not any(each in one for one in cause.facts)]
+    return replace(cause, facts=(*cause.facts, *facts))
+
+
+def _facts(world: World, resource: str, obj: Obj) -> Iterator[str]:
+    yield from map(str, _own(world, resource, obj))
+    if resource in _TEMPLATES:
+        template = meta.nested(obj, *_TEMPLATES[resource], default={})
+        yield from (f"in its pods, {each}" for each in _in_pod(world, template))
+    elif resource == "persistentvolumeclaims":
+        for other, field in (("storageclasses", "storageClassName"), ("persistentvolumes", "volumeName")):
+            name = obj["spec"].get(field) or ""
+            if world.knows(other) and (found := world.get(other, name)):
+                yield from (f"in {other}/{name}, {each}" for each in _own(world, other, found))
+
+
+def _own(world: World, resource: str, obj: Obj) -> list[Finding]:
+    match resource:
+        case "pods":
+            return _in_pod(world, obj)
+        case "services" if is_proxied(obj):
+            return table.find(networking.SERVICE, obj)
+        case "ingresses" if ingress_classes.is_ours(obj, world.all("ingressclasses")):
+            return table.find(networking.INGRESS, obj)
+        case "persistentvolumeclaims":
+            return storage.in_claim(obj)
+        case "persistentvolumes":
+            return storage.in_volume(obj)
+        case "storageclasses":
+            return storage.in_class(obj)
+    return []
+
+
+def _in_pod(world: World, pod: Obj) -> list[Finding]:
+    """Ask for the pod's node, or for any node of Balsa while it has none."""
+    name = meta.nested(pod, "spec", "nodeName")
+    for node in [world.get("nodes", name)] if name else world.all("nodes"):
+        about = meta.nested(node, "status", "nodeInfo", default={})
+        if about.get("kubeletVersion", "").endswith(_OF_BALSA):
+            runtime, _, version = about.get("containerRuntimeVersion", "").partition("://")
+            return pods.in_pod(pod, runtime, version)
+    return []
