@@ -1,0 +1,136 @@
+"""The tables of fields: they cover the schemas, find what an object uses, and are the table in the docs."""
+
+from __future__ import annotations
+
+import re
+from collections import defaultdict
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from control_plane.api import protocols, sources
+from control_plane.api.support import gateway, networking, pods, table
+from control_plane.api.support.table import Acted, Entry, Unsupported, fields
+from tests.control_plane.api.support_tables import BUILT_IN, differences
+
+Object = dict[str, Any]
+PAGE = Path(__file__).parents[3] / "docs/compatibility.md"
+HEAD = "| kind | field | what happens | why |\n|---|---|---|---|\n"
+
+
+def test_every_field_of_the_schemas_is_in_its_table() -> None:
+    """Look who reads a new field before it is entered as acted on."""
+    definitions = sources.definitions()
+    for name, entry in BUILT_IN.items():
+        assert list(differences(entry, definitions[f"io.k8s.api.{name}"], definitions)) == [], name
+
+
+def test_a_forgotten_field_is_found_at_any_depth() -> None:
+    inner = {"properties": {"known": {"properties": {"new": {}}}, "kind": {"enum": ["A", "B"]}}}
+    schema = {"properties": {"spec": {"items": {"$ref": "inner"}}}}
+    entry = fields(spec=fields("known gone", kind=table.values("A")))
+    found = list(differences(entry, schema, {"inner": inner}))
+    assert found == ["-.spec.gone", "+.spec.kind=B", "+.spec.known.new"]
+
+
+def test_the_protocols_that_are_acted_on_are_those_that_are_forwarded() -> None:
+    for ports in (networking.SERVICE.fields["spec"], pods.POD.fields["spec"].fields["containers"]):
+        listed = ports.fields["ports"].fields["protocol"].values
+        assert sorted(listed) == list(protocols.NAMES)
+        assert {name for name, each in listed.items() if isinstance(each, Acted)} == set(protocols.FORWARDED)
+
+
+def mounted(path: str, **mount: str) -> Object:
+    volumes = [{"name": "v", "hostPath": {"path": path}}]
+    return {"containers": [{"volumeMounts": [{"name": "v", **mount}]}], "volumes": volumes}
+
+
+STRICT = {"securityContext": {"supplementalGroupsPolicy": "Strict"}}
+SCTP = {"containerPort": 1, "protocol": "SCTP"}
+
+
+@pytest.mark.parametrize(
+    ("spec", "runtime", "expected"),
+    [
+        ({"securityContext": {"seLinuxOptions": {}}}, "process", ""),
+        ({"initContainers": [{}, {"securityContext": {"seLinuxOptions": {"level": "s0"}}}]}, "process",
+         "spec.initContainers[1].securityContext.seLinuxOptions"),
+        ({"containers": [{"ports": [SCTP]}]}, "process", ""),
+        ({"containers": [{"ports": [SCTP | {"hostPort": 1}]}], "hostNetwork": True}, "process", ""),
+        ({"containers": [{"ports": [SCTP | {"hostPort": 1}]}]}, "process",
+         "SCTP in spec.containers[0].ports[0].protocol"),
+        ({"volumes": [{"emptyDir": {"medium": "HugePages-2Mi"}}]}, "process",
+         "HugePages-2Mi in spec.volumes[0].emptyDir.medium"),
+        (mounted("/var/lib/kubelet/pods", mountPropagation="Bidirectional"), "process", ""),
+        (mounted("/mnt", mountPropagation="Bidirectional"), "process",
+         "Bidirectional in spec.containers[0].volumeMounts[0].mountPropagation"),
+        (mounted("/mnt", recursiveReadOnly="Enabled"), "process", ""),
+        (mounted("/mnt", recursiveReadOnly="Enabled"), "containerd 2.1",
+         "Enabled in spec.containers[0].volumeMounts[0].recursiveReadOnly"),
+        (STRICT, "containerd 2.1", ""),
+        (STRICT, "containerd v1.7.2", "Strict in spec.securityContext.supplementalGroupsPolicy"),
+    ],
+)  # fmt: skip
+def test_what_a_pod_uses(spec: Object, runtime: str, expected: str) -> None:
+    name, _, version = runtime.partition(" ")
+    found = pods.in_pod({"spec": spec}, name, version)
+    assert "".join(str(each).partition(" is not supported: ")[0] for each in found) == expected
+
+
+def test_a_field_that_leads_to_nothing_unsupported_is_not_looked_at() -> None:
+    class Untouchable:
+        def __bool__(self) -> bool:
+            raise AssertionError
+
+    spec = {"affinity": Untouchable(), "containers": [{"env": Untouchable()}]}
+    assert pods.in_pod({"spec": spec}, "process", "") == []
+
+
+def unsupported(entry: Entry, path: tuple[str, ...] = ()) -> Iterator[tuple[Unsupported, str, str]]:
+    """Yield each entry with its path, where all kinds of containers are one, and its value."""
+    if isinstance(entry, Unsupported):
+        yield (
+            entry,
+            re.sub(
+                r"^spec\.|(init|ephemeral)C(?=ontainers)",
+                lambda found: "c" if found[1] else "",
+                ".".join(path),
+            ),
+            "",
+        )
+    elif isinstance(entry, Acted):
+        for value, each in entry.values.items():
+            yield from ((found, name, value) for found, name, _ in unsupported(each, path))
+        for name, each in entry.fields.items():
+            yield from unsupported(each, (*path, name))
+
+
+def rows(kind: str, entry: Entry) -> Iterator[str]:
+    by_entry: dict[Unsupported, dict[str, dict[str, None]]] = defaultdict(lambda: defaultdict(dict))
+    for each, name, value in unsupported(entry):
+        by_entry[each][name][value] = None
+    for each, names in by_entry.items():
+        shown = ", ".join(_shown(name, [one for one in values if one]) for name, values in names.items())
+        if len(names) > 4:  # types of volumes
+            shown = re.sub(r"(?<=, `)\w+\.", "…", shown)
+        where = f", {each.only.text}" if each.only else ""
+        effect = (
+            "refused, since it protects" if each.protects else "refused" if each.is_needed else "reported"
+        )
+        yield f"| {kind} | {shown}{where} | {effect} | {each.why} |\n"
+    if not by_entry:
+        yield f"| {kind} | none | | |\n"
+
+
+def _shown(name: str, values: list[str]) -> str:
+    listed = ", ".join(f"`{each}`" for each in values)
+    return f"`{name}`: {listed}" if listed else f"`{name}`" if name else "all"
+
+
+def test_the_docs_list_what_the_tables_say() -> None:
+    tables = {**{name.rpartition(".")[2]: each for name, each in BUILT_IN.items()}, **gateway.TABLES}
+    expected = HEAD + "".join(row for kind, entry in tables.items() for row in rows(kind, entry))
+    if f"\n{expected}\n" not in PAGE.read_text():
+        pytest.fail(f"the table of fields in {PAGE.name} should be:\n\n{expected}", pytrace=False)
