@@ -52,9 +52,9 @@ def shares_of(parts: Mapping[tuple[str, int], int]) -> Shares | None:
 
 
 def add(service: Object, endpoints: Sequence[Object], by_zone: Shares | None) -> list[Object]:
-    """An endpoint that is not ready is nobody's preference."""
+    """An endpoint that is not ready is nobody's preference. The annotation wins over the field."""
     preference = meta.nested(service, "spec", "trafficDistribution", default="")
-    if preference in (*SAME_ZONE, SAME_NODE):
+    if preference in (*SAME_ZONE, SAME_NODE) and not is_auto(service):
         return [_preferred(each, preference) for each in endpoints]
     if not is_auto(service) or by_zone is None:
         return list(endpoints)

@@ -96,11 +96,14 @@ def test_auto(homes: str, by_zone: dict[str, float] | None, expected: str) -> No
         pytest.param(service("auto"), "abc", id="auto"),
         pytest.param(service("auto", topology_hints.MODES[1]), "abc", id="the former name"),
         pytest.param(service("Disabled"), "---", id="Disabled"),
-        pytest.param(service("Auto", trafficDistribution="PreferClose"), "abc", id="a preference wins"),
     ],
 )
 def test_mode(obj: Obj, expected: str) -> None:
     assert meant(add(obj, endpoints("abc"), THIRDS)) == expected
+
+
+def test_the_annotation_wins_over_a_preference() -> None:
+    assert meant(add(service("Auto", trafficDistribution="PreferClose"), endpoints("ab"), THIRDS)) == "--"
 
 
 def test_what_is_not_ready_is_nobodys() -> None:
