@@ -1,6 +1,6 @@
 """The fields of an object that have no effect here. Pure.
 
-They are read from the tables, not from events, which expire after an hour.
+They are read from the tables, since events expire after an hour. Only an event says that a node is rootless.
 """
 
 from __future__ import annotations
@@ -24,13 +24,19 @@ _OF_BALSA = GIT_VERSION[GIT_VERSION.index("+") :]  # the end of a node's kubelet
 
 def noted(world: World, resource: str, obj: Obj, cause: Cause) -> Cause:
     """Add them to the facts of an explanation, unless it has named them."""
-    facts = [each for each in _facts(world, resource, obj) if not any(each in one for one in cause.facts)]
+    facts = [
+        each
+        for each in dict.fromkeys(_facts(world, resource, obj))
+        if not any(each in one for one in cause.facts)
+    ]
     return replace(cause, facts=(*cause.facts, *facts))
 
 
 def _facts(world: World, resource: str, obj: Obj) -> Iterator[str]:
     yield from map(str, _own(world, resource, obj))
-    if resource in _TEMPLATES:
+    if resource == "pods":
+        yield from (each["message"] for each in world.events(obj, table.REASON))
+    elif resource in _TEMPLATES:
         template = meta.nested(obj, *_TEMPLATES[resource], default={})
         yield from (f"in its pods, {each}" for each in _in_pod(world, template))
     elif resource == "persistentvolumeclaims":

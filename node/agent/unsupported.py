@@ -3,11 +3,17 @@ that protects something. The table is in `control_plane.api.support`."""
 
 from __future__ import annotations
 
+import os
+from functools import cache
+
 from control_plane.api.support import pods, table
 from control_plane.api.support.table import Finding
+from node import linux
 from node.agent.errors import ConfigError
 from node.agent.parts import Parts
 from node.agent.pod_spec import Obj, ephemeral_containers
+
+_ALL_IDS = 2**32 - 1
 
 
 def report(parts: Parts, pod: Obj, before: Obj | None = None) -> None:
@@ -28,4 +34,9 @@ def check(parts: Parts, pod: Obj, container: Obj) -> None:
 
 
 def _find(parts: Parts, pod: Obj) -> list[Finding]:
-    return pods.in_pod(pod, parts.runtime.name, parts.runtime.version)
+    return pods.in_pod(pod, parts.runtime.name, parts.runtime.version, _is_rootless())
+
+
+@cache
+def _is_rootless() -> bool:
+    return os.geteuid() != 0 or linux.mapped_ids() < _ALL_IDS

@@ -19,16 +19,17 @@ from control_plane.api.support.table import (
 )
 
 OWN_RUNTIME = "process"
-BY_CRI = Only("with a runtime by CRI")
-CONTAINERD_1 = Only("with containerd 1")
+_BY_CRI = Only("with a runtime by CRI")
+_CONTAINERD_1 = Only("with containerd 1")
+_ROOTLESS = Only("on a rootless node")
 _KUBELET_DIRECTORY = re.compile(r"/var/lib/kubelet(/|$)")
 
 
-def in_pod(pod: Object, runtime: str, version: str) -> list[Finding]:
-    """`runtime` and its `version` are those of the pod's node."""
-    given = [] if runtime == OWN_RUNTIME else [BY_CRI]
+def in_pod(pod: Object, runtime: str, version: str, is_rootless: bool = False) -> list[Finding]:
+    """`runtime`, its `version` and `is_rootless` describe the pod's node."""
+    given = [_BY_CRI] if runtime != OWN_RUNTIME else [_ROOTLESS] if is_rootless else []
     if runtime == "containerd" and re.match(r"v?1\.", version):
-        given.append(CONTAINERD_1)
+        given.append(_CONTAINERD_1)
     return find(POD, pod, given)
 
 
@@ -66,7 +67,7 @@ _POD_SECURITY = fields(
     seLinuxChangePolicy=Nothing("volumes are not labelled on a node without SELinux"),
     supplementalGroupsPolicy=values(
         "Merge",
-        Strict=Unsupported("the runtime would add the image's groups", protects=True, only=CONTAINERD_1),
+        Strict=Unsupported("the runtime would add the image's groups", protects=True, only=_CONTAINERD_1),
     ),
     sysctls=fields("name value"),
     **_OF_BOTH_CONTEXTS,
@@ -111,7 +112,7 @@ _CONTAINER = fields(
     lifecycle=fields(
         postStart=_HOOK,
         preStop=_HOOK,
-        stopSignal=Unsupported("the image's stop signal is used", only=CONTAINERD_1),
+        stopSignal=Unsupported("the image's stop signal is used", only=_CONTAINERD_1),
     ),
     ports=fields(
         "containerPort hostIP hostPort name",
@@ -140,7 +141,7 @@ _CONTAINER = fields(
         mountPropagation=_PROPAGATION,
         recursiveReadOnly=values(
             "Disabled IfPossible",
-            Enabled=Unsupported("mounts below the volume would stay writable", protects=True, only=BY_CRI),
+            Enabled=Unsupported("mounts below the volume would stay writable", protects=True, only=_BY_CRI),
         ),
     ),
     **each_of("livenessProbe readinessProbe startupProbe", _PROBE),
@@ -195,7 +196,7 @@ _NODE_AFFINITY = fields(
 
 POD = fields(
     spec=fields(
-        "activeDeadlineSeconds automountServiceAccountToken enableServiceLinks hostIPC hostNetwork hostPID hostUsers "
+        "activeDeadlineSeconds automountServiceAccountToken enableServiceLinks hostIPC hostNetwork hostPID "
         "hostname hostnameOverride nodeName nodeSelector overhead priority priorityClassName runtimeClassName "
         "schedulerName serviceAccount serviceAccountName setHostnameAsFQDN shareProcessNamespace subdomain "
         "terminationGracePeriodSeconds",
@@ -207,6 +208,10 @@ POD = fields(
         dnsPolicy=values("ClusterFirst ClusterFirstWithHostNet Default None"),
         ephemeralContainers=fields("targetContainerName", **_CONTAINER.fields),
         hostAliases=fields("hostnames ip"),
+        hostUsers=values(
+            "true",
+            false=Unsupported("all pods share one user namespace, whose root is your user", only=_ROOTLESS),
+        ),
         imagePullSecrets=_NAME,
         initContainers=_CONTAINER,
         os=_NAME,

@@ -116,7 +116,7 @@ class _Search:
     has_unknown: bool
 
     def below(self, entry: Entry, value: Any, parent: Object, path: str) -> Iterator[Finding]:
-        if not value or isinstance(entry, Nothing):
+        if (not value and value is not False) or isinstance(entry, Nothing):
             return
         if isinstance(entry, Unsupported):
             if self._counts(entry, parent):
@@ -135,7 +135,7 @@ class _Search:
                     )
 
     def _in_values(self, entry: Acted, value: Any, parent: Object, path: str) -> Iterator[Finding]:
-        for text in map(str, value if isinstance(value, list | dict) else (value,)):
+        for text in map(_text, value if isinstance(value, list | dict) else (value,)):
             matching = (each for pattern, each in entry.values.items() if fnmatchcase(text, pattern))
             found = entry.values.get(text) or next(matching, None)
             if isinstance(found, Unsupported) and self._counts(found, parent):
@@ -145,3 +145,7 @@ class _Search:
         if entry.only is None or entry.only in self.given:
             return True
         return entry.only.holds is not None and entry.only.holds(parent, self.whole)
+
+
+def _text(value: object) -> str:
+    return str(value).lower() if isinstance(value, bool) else str(value)

@@ -79,6 +79,12 @@ def test_what_a_pod_uses(spec: Object, runtime: str, expected: str) -> None:
     assert "".join(str(each).partition(" is not supported: ")[0] for each in found) == expected
 
 
+@pytest.mark.parametrize(("host_users", "is_rootless"), [(False, True), (False, False), (True, True)])
+def test_a_rootless_node_gives_no_pod_users_of_its_own(host_users: bool, is_rootless: bool) -> None:
+    found = pods.in_pod({"spec": {"hostUsers": host_users}}, "process", "", is_rootless)
+    assert [each.value for each in found] == (["false"] if is_rootless and not host_users else [])
+
+
 def test_a_field_that_leads_to_nothing_unsupported_is_not_looked_at() -> None:
     class Untouchable:
         def __bool__(self) -> bool:
