@@ -38,7 +38,7 @@ from node.images.reference import DOCKER
 TIMEOUT_S = 60.0  # systemd starts Podman's service, and often Docker's, at the first connection
 EXPORT_TIMEOUT_S = 600.0  # without a byte of an archive: a large one is collected before it is sent
 SILENCE_S = 5.0  # after a timeout, those who queued meanwhile get the same error without waiting again
-PASS_OVER_S = 300.0  # then it is exported again: a pull may have mended it without changing its id
+PASS_OVER_S = 300.0  # then it is exported again: a pull may have fixed it without changing its id
 MAX_ANSWER_BYTES = 1 << 20
 MAX_REASON_BYTES = 512
 CHUNK_BYTES = 1 << 20

@@ -270,16 +270,16 @@ class StoreClient:
     # -- helpers --
 
     async def _status_of(self, member: Endpoint, timeout_s: float) -> t.StatusResponse:
-        ask = partial(self._ask, member, request={}, timeout_s=timeout_s)
+        send = partial(self._ask, member, request={}, timeout_s=timeout_s)
         try:
-            return _status(member.url, codec.decode(codec.StatusBody, await ask("/v3/maintenance/status")))
+            return _status(member.url, codec.decode(codec.StatusBody, await send("/v3/maintenance/status")))
         except PermissionDenied as refusal:
             if "permission denied" not in refusal.message:
                 raise
-            header, alarms = codec.decode(codec.HeaderOnly, await ask("/v3/kv/txn")).header, []
+            header, alarms = codec.decode(codec.HeaderOnly, await send("/v3/kv/txn")).header, []
             metrics = await self._transport.ask(member, "GET", "/metrics", b"", timeout_s)
             with suppress(StoreError):  # it needs a leader
-                alarms = public_status.alarms(await ask("/v3/maintenance/alarm"))
+                alarms = public_status.alarms(await send("/v3/maintenance/alarm"))
             if found := public_status.status(
                 member.url, header, metrics.body.decode(errors="replace"), alarms
             ):

@@ -53,10 +53,10 @@ def may_compact(etcd: Etcd) -> bool:
 
 
 def test_up_says_when_it_may_not_compact(etcd: Etcd, cluster: Cluster, flags: list[str]) -> None:
-    said = cluster.balsa("up", *SMALL, *flags)
+    output = cluster.balsa("up", *SMALL, *flags)
     assert creates(api_of(cluster), "a")
     is_denied = not may_compact(etcd)
-    assert (WARNING in said) is is_denied
+    assert (WARNING in output) is is_denied
     assert (WARNING in cluster.balsa("doctor", check=False)) is is_denied
     etcd.ctl("user", "grant-role", "shop", "root")
     assert WARNING not in cluster.balsa("up")

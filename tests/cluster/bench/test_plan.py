@@ -154,8 +154,8 @@ def test_a_plugin_gets_what_the_clusters_entry_has_for_it(tmp_path: Path) -> Non
 def test_what_is_said_before_a_run_on_another_machine(monkeypatch, host, writes, expected) -> None:
     monkeypatch.setenv("https_proxy", "http://proxy.example")
     monkeypatch.setenv("no_proxy", "near.example")
-    said = targets.warnings(targets.etcd([f"https://{host}:6443"]), writes)
-    assert [each[:18] for each in said] == expected
+    output = targets.warnings(targets.etcd([f"https://{host}:6443"]), writes)
+    assert [each[:18] for each in output] == expected
 
 
 def test_an_endpoint_is_checked() -> None:

@@ -195,17 +195,17 @@ async def test_containerd_is_not_given_an_image_of_another_processor(
 
 
 @pytest.mark.parametrize(
-    ("said", "kind"), [("content digest sha256:0a: not found", Unusable), ("disk is full", PullFailed)]
+    ("message", "kind"), [("content digest sha256:0a: not found", Unusable), ("disk is full", PullFailed)]
 )
 def test_why_containerd_cannot_export(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, said: str, kind: type[Exception]
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, message: str, kind: type[Exception]
 ) -> None:
     (tmp_path / "ctr").write_text(
-        CTR.replace('cp {0}/image.tar "$9"', f"echo {said} >&2; exit 1").format(tmp_path)
+        CTR.replace('cp {0}/image.tar "$9"', f"echo {message} >&2; exit 1").format(tmp_path)
     )
     (tmp_path / "ctr").chmod(0o755)
     monkeypatch.setenv("PATH", str(tmp_path), prepend=os.pathsep)
-    with pytest.raises(PullFailed, match=said) as raised:
+    with pytest.raises(PullFailed, match=message) as raised:
         containerd.Containerd(tmp_path / "ctr").export(NAME, tmp_path / "out.tar")
     assert raised.type is kind
 
