@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import stat
 from contextlib import suppress
 from pathlib import Path
 
@@ -30,6 +31,16 @@ def remove_abandoned(directory: Path, name: str = "") -> None:
         final, _, pid = each.name[1:].rpartition(".")
         if final and name in ("", final) and pid.isdigit() and not Path("/proc", pid).exists():
             each.unlink(missing_ok=True)
+
+
+def stop_inheritance(directory: Path) -> None:
+    """Drop a default ACL and the setgid bit, which a team's directory passes on. They would reach the files of
+    pods, whose users then cannot read their own /etc/hosts."""
+    with suppress(OSError):  # it has none, or its file system knows none
+        os.removexattr(directory, "system.posix_acl_default")
+    if (mode := directory.stat().st_mode) & stat.S_ISGID:
+        with suppress(PermissionError):
+            directory.chmod(stat.S_IMODE(mode) & ~stat.S_ISGID)
 
 
 def _write(path: Path, data: bytes, mode: int) -> None:

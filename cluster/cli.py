@@ -10,6 +10,7 @@ import os
 import sys
 from collections.abc import Sequence
 
+from cluster import surroundings
 from cluster.errors import EXIT_INTERRUPTED, ClusterError
 
 COLLECT_AFTER = 100_000  # new objects; imports make many, and none of them is garbage
@@ -17,6 +18,8 @@ COLLECT_AFTER = 100_000  # new objects; imports make many, and none of them is g
 
 def main(argv: Sequence[str] | None = None) -> int:
     gc.set_threshold(COLLECT_AFTER)
+    if argv is None:
+        surroundings.settle()
     try:
         return _run(list(sys.argv[1:] if argv is None else argv))
     except KeyboardInterrupt:

@@ -24,14 +24,13 @@ What is added here is added to `state.layout.MADE` too: `balsa down --delete` re
 
 from __future__ import annotations
 
-import contextlib
 import fcntl
 import os
 import re
-import stat
 import time
 from pathlib import Path
 
+from certs.files import stop_inheritance
 from cluster.errors import AlreadyRunning, ClusterError, WrongDirectory
 
 HOME_VARIABLE = "BALSA_HOME"
@@ -147,7 +146,7 @@ class Home:
         try:
             for path in (self.root, self.pki, self.stores, self.nodes, self.logs):
                 path.mkdir(mode=0o700, parents=True, exist_ok=True)
-                _stop_inheritance(path)
+                stop_inheritance(path)
         except OSError as error:
             raise self._unusable(error) from error
 
@@ -216,13 +215,3 @@ class Home:
 
     def log_of(self, process: str) -> Path:
         return self.logs / f"{process}.log"
-
-
-def _stop_inheritance(directory: Path) -> None:
-    """Drop a default ACL and the setgid bit, which a team's directory passes on. They would reach the files of
-    pods, whose users then cannot read their own /etc/hosts."""
-    with contextlib.suppress(OSError):  # it has none, or its file system knows none
-        os.removexattr(directory, "system.posix_acl_default")
-    if (mode := directory.stat().st_mode) & stat.S_ISGID:
-        with contextlib.suppress(PermissionError):
-            directory.chmod(stat.S_IMODE(mode) & ~stat.S_ISGID)

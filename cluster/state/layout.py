@@ -75,6 +75,8 @@ def holds_cluster(home: Home) -> bool:
 
 def check_usable(home: Home) -> None:
     """Raise WrongDirectory unless the directory holds a cluster or is free for one. Also raises OSError."""
+    if (shown := os.fsencode(home.root).decode(errors="backslashreplace")) != str(home.root):
+        raise WrongDirectory(f"the path {shown} is not UTF-8; set ${HOME_VARIABLE} to another one")
     if home.root.is_symlink() and not home.root.exists():
         raise WrongDirectory(
             f"{home.root} is a symbolic link to {home.root.readlink()}, which does not exist; "

@@ -16,7 +16,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
-from certs.files import write_atomic
+from certs.files import stop_inheritance, write_atomic
 from node.images import parents
 from node.images.errors import Damaged
 
@@ -34,7 +34,9 @@ class Layers:
         self.directory = directory
 
     def create(self) -> None:
-        (self.directory / EMPTY).mkdir(parents=True, exist_ok=True)
+        self.directory.mkdir(parents=True, exist_ok=True)
+        stop_inheritance(self.directory)
+        (self.directory / EMPTY).mkdir(exist_ok=True)
 
     def has(self, diff_id: str) -> bool:
         return (self.directory / hex_of(diff_id)).is_dir()

@@ -242,9 +242,8 @@ class Tree:
     # ---- what a file is like
 
     def _finish(self, file: int | str, entry: tarfile.TarInfo) -> None:
-        if self._powers.owns_all:
-            _chown(file, entry)
-        os.chmod(file, entry.mode & 0o7777)
+        lost_bits = _chown(file, entry) if self._powers.owns_all else 0
+        os.chmod(file, entry.mode & 0o7777 & ~lost_bits)
         if entry.pax_headers:
             _set_attributes(file, entry)
         at_ns = _time_ns(entry)
@@ -287,14 +286,19 @@ def _is_hole(piece: memoryview) -> bool:
     return len(piece) >= _MIN_HOLE_BYTES and not any(piece[:64]) and bytes(piece) == bytes(len(piece))
 
 
-def _chown(file: int | str, entry: tarfile.TarInfo) -> None:
-    """An id that has no name in this user namespace stays with its root."""
+def _chown(file: int | str, entry: tarfile.TarInfo) -> int:
+    """An id that has no name in this user namespace stays with its root. Return the bits of the mode that would
+    then make a program run as root instead."""
+    lost_bits = 0
     try:
         os.chown(file, entry.uid, entry.gid)
     except OSError:
-        for uid, gid in ((entry.uid, -1), (-1, entry.gid)):
-            with contextlib.suppress(OSError):
+        for uid, gid, bit in ((entry.uid, -1, stat.S_ISUID), (-1, entry.gid, stat.S_ISGID)):
+            try:
                 os.chown(file, uid, gid)
+            except OSError:
+                lost_bits |= bit
+    return lost_bits
 
 
 def _set_attributes(file: int | str, entry: tarfile.TarInfo) -> None:

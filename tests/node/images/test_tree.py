@@ -102,9 +102,12 @@ def test_the_number_of_entries_is_bounded(made: Tree, monkeypatch: pytest.Monkey
         add(made, "c")
 
 
-@pytest.mark.parametrize(("owner", "given"), [((5, 6), [(5, 6)]), ((5, 99), [(5, -1)]), ((99, 6), [(-1, 6)])])
+@pytest.mark.parametrize(
+    ("owner", "given", "mode"),
+    [((5, 6), [(5, 6)], 0o6755), ((5, 99), [(5, -1)], 0o4755), ((99, 6), [(-1, 6)], 0o2755)],
+)
 def test_owners_are_given_as_far_as_they_exist(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, owner: tuple[int, int], given: list
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, owner: tuple[int, int], given: list, mode: int
 ) -> None:
     def chown(_file: object, *ids: int) -> None:
         if 99 in ids:
@@ -114,7 +117,10 @@ def test_owners_are_given_as_far_as_they_exist(
     found: list[tuple[int, ...]] = []
     monkeypatch.setattr(tree, "os", SimpleNamespace(**vars(os) | {"chown": chown, "lchown": chown}))
     made = Tree(str(tmp_path), Powers("root", True, ""))
-    add(made, "file", uid=owner[0], gid=owner[1])
+    add(made, "file", uid=owner[0], gid=owner[1], mode=0o6755)
+    assert stat.S_IMODE((tmp_path / "file").stat().st_mode) == mode, (
+        "no program runs as root in another's place"
+    )
     add(made, "link", tarfile.SYMTYPE, linkname="file", uid=1, gid=2)
     add(made, "other", tarfile.SYMTYPE, linkname="file", uid=99)
     assert found == [*given, (1, 2)]

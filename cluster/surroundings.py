@@ -1,0 +1,29 @@
+"""What the `balsa` command inherits from whoever starts it, and cannot work with."""
+
+from __future__ import annotations
+
+import os
+import signal
+import sys
+
+_REEXECUTED = "BALSA_UTF8"
+# A supervisor blocks these while it executes new code, and unblocks them itself.
+_SUPERVISORS = {signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGCHLD}
+
+
+def settle() -> None:
+    """Make signals and the encoding usual. SIGINT and SIGHUP stay ignored, as `&` and `nohup` mean them."""
+    for number in (signal.SIGCHLD, signal.SIGTERM):  # without SIGCHLD, no child can be waited for
+        if signal.getsignal(number) == signal.SIG_IGN:
+            signal.signal(number, signal.SIG_DFL)
+    signal.pthread_sigmask(signal.SIG_UNBLOCK, signal.valid_signals() - _SUPERVISORS)
+    if os.environ.pop(_REEXECUTED, None) is None and sys.getfilesystemencoding() != "utf-8":
+        _execute_in_utf8()
+
+
+def _execute_in_utf8() -> None:
+    """Start again in UTF-8, which the arguments, variables and paths of pods have. Our other interpreters ignore
+    Python's own variables, so the locale has to say it; where that one is missing, Python takes UTF-8 too."""
+    environment = {name: value for name, value in os.environ.items() if name != "PYTHONUTF8"}
+    environment["LC_ALL" if os.environ.get("LC_ALL") else "LC_CTYPE"] = "C.UTF-8"
+    os.execve(sys.executable, [sys.executable, *sys.orig_argv[1:]], {**environment, _REEXECUTED: "1"})
