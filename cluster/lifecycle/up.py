@@ -46,6 +46,7 @@ from cluster.lifecycle.changes import ChangeRequest
 from cluster.lifecycle.progress import Progress
 from cluster.state import catalog, instances, intents, layout, pki, ports, spec_file, unfinished_restore
 from cluster.supervisor import network
+from node.runtime import inherited
 
 START_TIMEOUT_S = 180.0  # a busy machine takes its time; what is hopeless is found at once
 START_TIMEOUT_PER_HOLLOW_NODE_S = 0.02
@@ -92,6 +93,8 @@ def up(
         if isinstance(error, OSError) and error.errno in NO_ROOM:
             raise _no_space(home) from error
         raise
+    for each in inherited.lasting():
+        progress.warn(each)
     _finish(home, stored, spec, wish, began, progress)
     return reached
 

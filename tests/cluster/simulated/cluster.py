@@ -32,6 +32,7 @@ from cluster.supervisor import fork, joined, main, process_table, record, scope,
 from cluster.supervisor.loop import Supervisor
 from cluster.supervisor.standby import Standby
 from node import linux
+from node.runtime import inherited
 from store.component import logs
 from tests.cluster.simulated import shortcuts
 from tests.cluster.simulated.network import Network
@@ -242,6 +243,7 @@ class SimulatedCluster(Servers, Network):
         patch.setattr(selection, "typed_name", "")
         patch.setattr(hints, "program", lambda: "balsa")
         patch.setattr(up_command, "_kubectl", lambda: Finding("kubectl", "is 1.36"))
+        patch.setattr(inherited, "lasting", list)
         patch.setattr(images, "is_offline", lambda: False)
         patch.setattr(source, "identify", lambda: {"stamp": self.code, "digest": self.code})
         patch.setattr(source, "is_same", lambda known: known == source.identify())

@@ -23,6 +23,7 @@ import sys
 import time
 
 from node import linux
+from node.runtime import inherited
 
 LOCK, PID, LOG = "keeper.lock", "keeper.pid", "containerd.log"
 DOOR = "door"  # the directory of containerd's socket, here under a short path: those of sockets are limited
@@ -44,6 +45,9 @@ def main(program: str, directory: str, network: str, lifeline_pid: int) -> int:
     linux.setns(namespace, linux.CLONE_NEWNET)
     os.close(namespace)
     os.setsid()
+    os.umask(0o022)
+    inherited.reset()
+    inherited.reset_signals()
     pid = linux.fork_into(linux.CLONE_NEWPID | linux.CLONE_NEWNS)
     if pid:
         with open(f"{directory}/{PID}", "w") as file:

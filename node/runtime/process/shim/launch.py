@@ -21,6 +21,7 @@ from collections.abc import Callable
 from typing import Any
 
 from node import linux
+from node.runtime import inherited
 from node.runtime.process.shim import capabilities, cgroups, kernel_files, one_user, own_users
 from node.runtime.process.shim.rootfs import Tree
 
@@ -151,7 +152,7 @@ def become(spec: dict[str, Any], stdio: Stdio, in_own_user_namespace: bool) -> N
     else:
         _take_host_identity(spec)
     linux.prctl(linux.PR_SET_PDEATHSIG, signal.SIGKILL)
-    _reset_signals()
+    inherited.reset_signals()
     _choose_apparmor_profile(spec["apparmor"])
     _execute(spec["argv"], dict(spec["env"]))
 
@@ -170,9 +171,15 @@ def _set_limits(spec: dict[str, Any]) -> None:
             _, hard = resource.getrlimit(number)
             limit = value if hard == resource.RLIM_INFINITY else min(value, hard)
             resource.setrlimit(number, (limit, limit))
-    if spec["oom_score_adj"]:
-        with contextlib.suppress(OSError), open("/proc/self/oom_score_adj", "w") as file:
-            file.write(str(spec["oom_score_adj"]))  # lowering it needs CAP_SYS_RESOURCE
+    _set_oom_score(spec["oom_score_adj"])
+
+
+def _set_oom_score(wanted: int) -> None:
+    """A negative one needs CAP_SYS_RESOURCE. 0 is then the nearest, and better than that of the user's terminal."""
+    for value in (wanted, max(wanted, 0)):
+        with contextlib.suppress(OSError):
+            cgroups.write("/proc/self/oom_score_adj", str(value))
+            return
 
 
 def _take_terminal() -> None:
@@ -279,13 +286,6 @@ def lacks_default_profile(spec: dict[str, Any], pid: int) -> bool:
         with contextlib.suppress(OSError), open(f"/proc/{pid}/attr/{name}") as file:
             return not file.read().startswith(CONTAINERDS_PROFILE)
     return True
-
-
-def _reset_signals() -> None:
-    """Python ignores some signals, and a shell ignores others in the commands that it runs in the background."""
-    for number in signal.valid_signals() - {signal.SIGKILL, signal.SIGSTOP}:
-        signal.signal(number, signal.SIG_DFL)
-    signal.pthread_sigmask(signal.SIG_SETMASK, ())
 
 
 def _execute(argv: list[str], env: dict[str, str]) -> None:

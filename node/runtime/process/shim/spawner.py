@@ -20,6 +20,7 @@ import traceback
 from typing import Any
 
 from node import linux
+from node.runtime import inherited
 from node.runtime.process.shim import own_users, processes, server
 from node.runtime.process.shim.probe import probe
 
@@ -28,6 +29,7 @@ LISTEN_BACKLOG = 64
 
 
 def main() -> None:
+    inherited.reset()
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # the kernel reaps; shims that outlive us go to init
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     agent = socket.socket(fileno=os.dup(0))

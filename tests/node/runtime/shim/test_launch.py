@@ -156,6 +156,18 @@ def test_limits_stay_within_the_hard_ones(kernel: Kernel, hard: int, expected: i
     assert kernel.files["/proc/self/oom_score_adj"].read_text() == "-997"
 
 
+def test_a_guaranteed_pod_does_not_keep_the_terminals_oom_score(kernel: Kernel, monkeypatch) -> None:
+    def write(path: str, value: str) -> None:
+        if int(value) < 0:
+            raise PermissionError
+        written.append((path, value))
+
+    written: list[tuple[str, str]] = []
+    monkeypatch.setattr(launch.cgroups, "write", write)
+    become(kernel, oom_score_adj=-997)
+    assert written == [("/proc/self/oom_score_adj", "0")]
+
+
 def test_no_descriptor_of_a_directory_stays_open(kernel: Kernel) -> None:
     with kernel:
         directory, file = os.open("/bin", os.O_RDONLY), os.open("/bin/app", os.O_RDONLY)

@@ -27,6 +27,7 @@ CONFIG |= {"host_ipc": False, "sysctls": {}, "lifeline_pid": 0, "first_user": 0,
 
 @pytest.fixture(autouse=True)
 def _machine(kernel: Kernel, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(spawner.inherited, "reset", lambda: None)  # it would change this process
     monkeypatch.setattr("shutil.rmtree", lambda path, ignore_errors: os.rmdir(path))
     kernel.files.put({f"/proc/self/{name}": "" for name in ("setgroups", "uid_map", "gid_map")})
     kernel.files.put({"/pod/": "", "/probe/": "", "/proc/self/ns/user": "-> user:[4026531837]"})
