@@ -32,13 +32,23 @@ OBJECTS = (
 def run(runtime: str, cases: Sequence[Case], machine: Path) -> dict[str, Obj]:
     """Return what became of each case, by id. Their images are loaded already."""
     _furnish(machine)
-    with Cluster(small=True, runtime=runtime) as cluster, closing(Api(cluster.kubeconfig)) as api:
+    with Cluster(small=True, runtime=runtime) as cluster:
+        return {name: _without_why(each) for name, each in run_in(cluster, cases, machine).items()}
+
+
+def run_in(cluster: Cluster, cases: Sequence[Case], machine: Path) -> dict[str, Obj]:
+    """As `run`, in a cluster that is there; `why` has the runtime's own words for what has not started."""
+    with closing(Api(cluster.kubeconfig)) as api:
         cluster.apply(*OBJECTS)
         batch = _Batch(api, cases, machine)
         while batch.waiting or batch.running:
-            until(batch.advance, f"one more pod on {runtime}", timeout_s=TIMEOUT_S)
+            until(batch.advance, f"one more of {', '.join(batch.running) or 'the pods'}", timeout_s=TIMEOUT_S)
         events = _events(cluster, batch.ended.keys())
         return {name: _outcome(pod, events) for name, pod in batch.ended.items()}
+
+
+def _without_why(outcome: Obj) -> Obj:
+    return {key: value for key, value in outcome.items() if key != "why"}
 
 
 def _events(cluster: Cluster, pods: Set[str]) -> list[Obj]:
@@ -119,6 +129,9 @@ def _outcome(pod: Obj, events: Sequence[Obj]) -> Obj:
     about = [each for each in events if each["involvedObject"]["name"] == pod["metadata"]["name"]]
     return {
         "phase": pod["status"]["phase"],
+        "why": "; ".join(
+            sorted({CHANCE.sub("*", each["message"]) for each in about if each["type"] == "Warning"})
+        ),
         "events": sorted(
             {f"{each['type']} {each['reason']}" for each in about if each["reason"] not in UNTIMELY}
         ),
