@@ -15,7 +15,7 @@ memory in small steps, whenever the shell finds time; it changes nothing that ca
 from __future__ import annotations
 
 from store.mvcc.compression import Compression
-from store.mvcc.errors import Compacted, FutureRevision
+from store.mvcc.errors import Compacted, FutureRevision, LeaseNotFound
 from store.mvcc.index import RECORD_OVERHEAD_BYTES, KeyIndex
 from store.mvcc.log import RevisionLog
 from store.mvcc.messages import (
@@ -74,6 +74,8 @@ class MvccStore:
         # A plain put passes both checks, and every member would pay for the calls.
         if request.lease or request.ignore_value or request.ignore_lease or not request.key:
             check_put(request)
+            if request.lease and not self.leases.exists(request.lease):  # before the key, unlike a transaction
+                raise LeaseNotFound
             check_put_possible(self.index, self.leases, request)
         response = self._put(request, self.revision + 1)
         self.revision += 1

@@ -1,0 +1,18 @@
+"""Which of two faults of a request is named. Each answer is etcd's (tests/peers/test_store.py)."""
+
+from __future__ import annotations
+
+import pytest
+
+from store.lease.table import LeaseTable
+from store.mvcc.errors import KeyNotFound, LeaseNotFound
+from store.mvcc.messages import PutRequest, RequestOp, TxnRequest
+from store.mvcc.store import MvccStore
+
+
+def test_a_put_checks_its_lease_first_and_a_transaction_its_key() -> None:
+    store, put = MvccStore(LeaseTable()), PutRequest(b"absent", lease=7, ignore_value=True)
+    with pytest.raises(LeaseNotFound):
+        store.put(put)
+    with pytest.raises(KeyNotFound):
+        store.txn(TxnRequest(success=[RequestOp(request_put=put)]))
