@@ -88,13 +88,19 @@ def client_context_of(ca_pem: str | bytes = b"") -> ssl.SSLContext:
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
     context.hostname_checks_common_name = False  # Go wants a subject alternative name
-    if not ca_pem:
+    if ca_pem:
+        trust_bundle(context, ca_pem)
+    else:
         context.load_default_certs()
-        return context
-    text = ca_pem if isinstance(ca_pem, str) else ca_pem.decode("utf-8", "replace")
-    if not [block for block in _CERTIFICATE.findall(text) if _trust(context, block)]:
-        raise Unreadable("unable to load root certificates: unable to parse bytes as PEM block")
     return context
+
+
+def trust_bundle(context: ssl.SSLContext, ca_pem: str | bytes) -> list[str]:
+    """Trust the certificates of a text, and return those that could be read. Raises Unreadable if none could."""
+    text = ca_pem if isinstance(ca_pem, str) else ca_pem.decode("utf-8", "replace")
+    if not (blocks := [block for block in _CERTIFICATE.findall(text) if _trust(context, block)]):
+        raise Unreadable("unable to load root certificates: unable to parse bytes as PEM block")
+    return blocks
 
 
 def _trust(context: ssl.SSLContext, block: str) -> bool:

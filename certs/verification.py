@@ -1,14 +1,15 @@
-"""Whether a client's certificate comes from an authority that is trusted: RFC 5280 §6 with the choices of Go's
+"""Whether a peer's certificate comes from an authority that is trusted: RFC 5280 §6 with the choices of Go's
 crypto/x509, which kube-apiserver's users know.
 
-Any certificate of the authorities' file is an anchor as it stands: a root, an intermediate, a client's own. From
-the client's certificate upwards each one must be signed by the next, which must be an authority, be good now, and
-may restrict what those below it are for. The certificates between come from the client; they prove nothing by
+Any certificate of the authorities' file is an anchor as it stands: a root, an intermediate, a peer's own. From
+the peer's certificate upwards each one must be signed by the next, which must be an authority, be good now, and
+may restrict what those below it are for. The certificates between come from the peer; they prove nothing by
 themselves.
 """
 
 from __future__ import annotations
 
+import ipaddress
 from collections.abc import Sequence
 from datetime import UTC, datetime
 from typing import TypeVar
@@ -22,7 +23,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, ExtensionOID
 from certs.errors import Untrusted
 from certs.name_constraints import permits
 
-MAX_SIGNATURES = 32  # checked for one client, whatever it sends
+MAX_SIGNATURES = 32  # checked for one peer, whatever it sends
 MIN_RSA_BITS = 1024
 
 _UNDERSTOOD = {
@@ -37,7 +38,6 @@ _UNDERSTOOD = {
     ExtensionOID.SUBJECT_ALTERNATIVE_NAME,
     ExtensionOID.SUBJECT_KEY_IDENTIFIER,
 }
-_FOR_CLIENTS = {ExtendedKeyUsageOID.CLIENT_AUTH, ExtendedKeyUsageOID.ANY_EXTENDED_KEY_USAGE}
 _BROKEN_HASHES = (hashes.MD5, hashes.SHA1)
 
 T = TypeVar("T", bound=x509.ExtensionType)
@@ -52,20 +52,68 @@ class ClientAuthorities:
     def verify(self, shown: Sequence[x509.Certificate], now_s: float) -> float:
         """Until when (seconds since the epoch) the first of the certificates that a client has shown is good; the
         others may lead to an authority. Raises Untrusted."""
-        now = datetime.fromtimestamp(now_s, UTC)
-        try:
-            chain = _Search(self._anchors, shown[1:], now).upwards((shown[0],))
-        except ValueError as error:  # of a field that is read when it is asked for
-            raise Untrusted(f"x509: malformed certificate: {error}") from error
+        chain = _chain(self._anchors, shown, now_s, ExtendedKeyUsageOID.CLIENT_AUTH)
         return min(each.not_valid_after_utc for each in chain).timestamp()
 
 
+def verify_server(
+    anchors: Sequence[x509.Certificate], shown: Sequence[x509.Certificate], host: str, now_s: float
+) -> None:
+    """Check that the first of the certificates that a server has shown is good for this host. Raises Untrusted."""
+    _chain(anchors, shown, now_s, ExtendedKeyUsageOID.SERVER_AUTH)
+    names = list(_extension(shown[0], x509.SubjectAlternativeName) or ())
+    try:
+        address = ipaddress.ip_address(host)
+    except ValueError:
+        _check_dns_name([each.value for each in names if isinstance(each, x509.DNSName)], host)
+        return
+    addresses = [each.value for each in names if isinstance(each, x509.IPAddress)]
+    if not addresses:
+        raise Untrusted(
+            f"x509: cannot validate certificate for {host} because it doesn't contain any IP SANs"
+        )
+    if address not in addresses:
+        raise Untrusted(f"x509: certificate is valid for {', '.join(map(str, addresses))}, not {host}")
+
+
+def _check_dns_name(names: Sequence[str], host: str) -> None:
+    """A common name names no server, and a wildcard stands for the whole first label. Raises Untrusted."""
+    if not names:
+        raise Untrusted(f"x509: certificate is not valid for any names, but wanted to match {host}; use SANs")
+    wanted = host.lower().removesuffix(".")
+    _, dot, parent = wanted.partition(".")
+    if not {wanted, f"*.{parent}" if dot else wanted} & {each.lower() for each in names}:
+        raise Untrusted(f"x509: certificate is valid for {', '.join(names)}, not {host}")
+
+
+def _chain(
+    anchors: Sequence[x509.Certificate],
+    shown: Sequence[x509.Certificate],
+    now_s: float,
+    usage: x509.ObjectIdentifier,
+) -> tuple[x509.Certificate, ...]:
+    """Raises Untrusted."""
+    try:
+        return _Search(anchors, shown[1:], datetime.fromtimestamp(now_s, UTC), usage).upwards((shown[0],))
+    except (
+        ValueError,
+        x509.DuplicateExtension,
+        UnsupportedAlgorithm,
+    ) as error:  # fields are read when asked for
+        raise Untrusted(f"x509: malformed certificate: {error}") from error
+
+
 class _Search:
-    """For a chain from one client's certificate to an anchor."""
+    """For a chain from one peer's certificate to an anchor."""
 
     def __init__(
-        self, anchors: Sequence[x509.Certificate], between: Sequence[x509.Certificate], now: datetime
+        self,
+        anchors: Sequence[x509.Certificate],
+        between: Sequence[x509.Certificate],
+        now: datetime,
+        usage: x509.ObjectIdentifier,
     ) -> None:
+        self._usage = usage
         self._anchors = anchors
         self._known = (*anchors, *between)
         self._now = now
@@ -74,7 +122,7 @@ class _Search:
     def upwards(self, chain: tuple[x509.Certificate, ...]) -> tuple[x509.Certificate, ...]:
         """Raises Untrusted for what is wrong with the last certificate, or above it."""
         last = chain[-1]
-        _check(last, self._now)
+        _check(last, self._now, self._usage)
         if last in self._anchors:
             return chain
         why = Untrusted("x509: certificate signed by unknown authority")
@@ -117,7 +165,7 @@ class _Search:
         return True
 
 
-def _check(certificate: x509.Certificate, now: datetime) -> None:
+def _check(certificate: x509.Certificate, now: datetime, usage: x509.ObjectIdentifier) -> None:
     """What every certificate of a chain must be. Raises Untrusted, ValueError."""
     if now > certificate.not_valid_after_utc:
         raise Untrusted("x509: certificate has expired or is not yet valid: it has expired")
@@ -126,7 +174,7 @@ def _check(certificate: x509.Certificate, now: datetime) -> None:
     if any(each.critical and each.oid not in _UNDERSTOOD for each in certificate.extensions):
         raise Untrusted("x509: unhandled critical extension")
     usages = _extension(certificate, x509.ExtendedKeyUsage)
-    if usages is not None and not _FOR_CLIENTS & set(usages):
+    if usages is not None and not {usage, ExtendedKeyUsageOID.ANY_EXTENDED_KEY_USAGE} & set(usages):
         raise Untrusted("x509: certificate specifies an incompatible key usage")
     key = certificate.public_key()
     if isinstance(key, rsa.RSAPublicKey) and key.key_size < MIN_RSA_BITS:

@@ -21,7 +21,8 @@ from multidict import CIMultiDict
 from yarl import URL
 
 from certs.errors import CertsError
-from certs.tls import client_context_of, load_chain
+from certs.server_certificates import context_for
+from certs.tls import load_chain
 from control_plane.api import meta
 from control_plane.apiserver.authn.user import UserInfo
 from control_plane.apiserver.egress import Egress
@@ -109,7 +110,7 @@ class Identity:
 
     def _make(self, remote: Remote) -> ssl.SSLContext:
         try:
-            context = client_context_of(b"" if remote.insecure else base64.b64decode(remote.ca_bundle))
+            context = context_for(b"" if remote.insecure else base64.b64decode(remote.ca_bundle))
             if remote.insecure:
                 context.check_hostname = False
                 context.verify_mode = ssl.CERT_NONE

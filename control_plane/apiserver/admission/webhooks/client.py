@@ -21,7 +21,7 @@ import aiohttp
 import orjson
 
 from certs.errors import CertsError
-from certs.tls import client_context_of
+from certs.server_certificates import context_for
 from control_plane.api.errors import quote
 from control_plane.apiserver.admission.webhooks.configuration import Endpoint
 from control_plane.apiserver.egress import Egress
@@ -43,6 +43,9 @@ _MEANINGS = {
     401: "the server has asked for the client to provide credentials",
     404: "the server could not find the requested resource",
     405: "the server does not allow this method on the requested resource",
+    409: "the server reported a conflict",
+    422: "the server rejected our request due to an error in our request",
+    429: "the server has received too many requests and has asked us to try again later",
     503: "the server is currently unable to handle the request",
 }
 
@@ -88,7 +91,7 @@ class WebhookClient:
             elif _may_pass(response.status) and _SECONDS.fullmatch(wait) and retries < _MAX_REQUESTS:
                 retries += 1
                 await asyncio.sleep(int(wait))
-            elif 200 <= response.status < 300:
+            elif 200 <= response.status <= 206:
                 return answer
             else:
                 raise Unreachable(_meaning(response.status, answer))
@@ -151,6 +154,8 @@ def _meaning(code: int, body: bytes) -> str:
     if code in _MEANINGS:
         return _MEANINGS[code]
     shown = body[:MAX_ERROR_CHARS].decode("utf-8", "replace").strip() or "unknown"
+    if code in (403, 415):
+        return shown
     if code >= 500:
         return f"an error on the server ({quote(shown)}) has prevented the request from succeeding"
     return f"the server responded with the status code {code} but did not return more information"
@@ -175,7 +180,7 @@ def _cleaned(url: str) -> str:
 @lru_cache(maxsize=MAX_CONTEXTS)
 def _context(ca_bundle: str) -> ssl.SSLContext:
     try:
-        return client_context_of(base64.b64decode(ca_bundle))
+        return context_for(base64.b64decode(ca_bundle))
     except (binascii.Error, CertsError) as error:
         raise Unreachable("unable to load root certificates: unable to parse bytes as PEM block") from error
 
