@@ -5,23 +5,29 @@ Of the answer the objects are taken, with their labels and annotations; the rest
 
 from __future__ import annotations
 
+import codecs
 import uuid
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Protocol
 
-import orjson
+import msgspec
 
 from control_plane.api import errors, meta
+from control_plane.api.validation import metadata as metadata_rules
 from control_plane.apiserver.admission.webhooks.client import Unreachable
 from control_plane.apiserver.admission.webhooks.configuration import Endpoint, Service
+from control_plane.apiserver.admission.webhooks.review import Status, TypeMeta, wrong_kind
 from control_plane.apiserver.crd.conversion import Webhook, WebhookFor
 
 TIMEOUT_S = 30.0
 DEFAULT_PORT = 443
 GROUP = "apiextensions.k8s.io"
 _SUPPORTED = ("v1", "v1beta1")
-_TAKEN = ("labels", "annotations")  # of the metadata of the answer
+_TAKEN = {
+    "labels": metadata_rules.labels,
+    "annotations": metadata_rules.annotations,
+}  # of the answer's metadata
 
 Object = dict[str, Any]
 
@@ -33,6 +39,16 @@ class Client(Protocol):
 
 class Refused(Exception):
     """The answer cannot be used."""
+
+
+class _Response(msgspec.Struct, rename="camel"):
+    uid: str | None = None
+    result: Status | None = None
+    converted_objects: list[Any] | None = None
+
+
+class _Review(TypeMeta):
+    response: _Response | None = None
 
 
 def webhooks(client: Client, new_uid: Callable[[], str] = lambda: str(uuid.uuid4())) -> WebhookFor:
@@ -101,29 +117,19 @@ def _failed(message: str) -> errors.StatusError:
 def read_answer(raw: bytes, uid: str, version: str) -> list[Any]:
     """The converted objects of a ConversionReview. Raises Refused."""
     try:
-        review = orjson.loads(raw)
-    except orjson.JSONDecodeError as error:
+        review = msgspec.json.decode(raw.removeprefix(codecs.BOM_UTF8), type=_Review)
+    except (msgspec.DecodeError, UnicodeDecodeError) as error:
         raise Refused(f"couldn't get version/kind; json parse error: {error}") from error
-    if not isinstance(review, dict):
-        raise Refused("couldn't get version/kind; json parse error: not an object")
-    kind = (review.get("apiVersion"), review.get("kind"))
-    if kind != (f"{GROUP}/{version}", "ConversionReview"):
-        expected = f"{GROUP}/{version}, Kind=ConversionReview"
-        raise Refused(f"expected webhook response of {expected}, got {kind[0]}, Kind={kind[1]}")
-    response = review.get("response")
-    if not isinstance(response, dict):
+    if problem := wrong_kind(review, f"{GROUP}/{version}", "ConversionReview"):
+        raise Refused(problem)
+    if (response := review.response) is None:
         raise Refused("no response provided")
-    if version == "v1" and response.get("uid") != uid:
-        got = errors.quote(str(response.get("uid") or ""))
-        raise Refused(f"expected response.uid={errors.quote(uid)}, got {got}")
-    result = response.get("result") or {}
-    if result.get("status") != "Success":
-        message = f"response.result.status was '{result.get('status', '')}', not 'Success'"
-        raise Refused(result.get("message") or message)
-    converted = response.get("convertedObjects") or []
-    if not isinstance(converted, list):
-        raise Refused("response.convertedObjects is no list")
-    return converted
+    if version == "v1" and response.uid != uid:
+        raise Refused(f"expected response.uid={errors.quote(uid)}, got {errors.quote(response.uid or '')}")
+    result = response.result or Status()
+    if result.status != "Success":
+        raise Refused(result.message or f"response.result.status was '{result.status or ''}', not 'Success'")
+    return response.converted_objects or []
 
 
 def checked(old: Object, new: Any, api_version: str) -> Object:
@@ -144,12 +150,16 @@ def checked(old: Object, new: Any, api_version: str) -> Object:
                 f"must have the same {shown}: {old['metadata'].get(key, '')} != {metadata.get(key, '')}"
             )
     kept = {key: value for key, value in old["metadata"].items() if key not in _TAKEN}
-    for key in _TAKEN:
+    for key, problems_of in _TAKEN.items():
         taken = metadata.get(key)
         if taken is None:
             continue
         if not isinstance(taken, dict) or not all(isinstance(each, str) for each in taken.values()):
             raise Refused(f"invalid metadata.{key} in converted object")
+        if taken != old["metadata"].get(key) and (
+            problem := next(iter(problems_of(f"metadata.{key}", taken)), None)
+        ):
+            raise Refused(str(problem))
         if taken:
             kept[key] = taken
     head = {"apiVersion": api_version, "kind": old["kind"], "metadata": kept}

@@ -56,5 +56,7 @@ class Asking:
             return review.read_answer(body, version, uid, mutating)
         except Unreachable as error:
             raise CallFailed(webhook.name, f"failed to call webhook: {error}") from error
+        except review.BadPatch as error:
+            raise CallFailed(webhook.name, str(error)) from error
         except review.BadAnswer as error:
             raise CallFailed(webhook.name, f"received invalid webhook response: {error}") from error

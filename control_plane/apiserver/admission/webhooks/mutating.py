@@ -120,6 +120,9 @@ async def _apply(
         patched = apply_json_patch(shown, list(patch))
         if not isinstance(patched, dict):
             raise PatchError("the patched document is not an object")
+        for key in ("apiVersion", "kind"):
+            if shown is not None and patched.get(key) not in (None, "", shown.get(key)):
+                raise PatchError(f"the patch changes the object's {key}")
         await asking.versions.put_back(deepcopy(patched), request, invocation.view)
     except (PatchError, DecodeError) as error:
         raise errors.internal(str(error)) from error

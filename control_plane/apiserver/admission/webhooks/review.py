@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import base64
-import binascii
+import codecs
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
+import msgspec
 import orjson
 
 from control_plane.api.errors import quote
@@ -32,6 +33,53 @@ class Answer:
     patch: Sequence[Any] = ()
     warnings: Sequence[str] = ()
     annotations: Mapping[str, str] = field(default_factory=dict)
+
+
+class BadPatch(BadAnswer):
+    """The answer is one, but its patch is none."""
+
+
+# Go's types. A value of another type fails the call, so that the failurePolicy decides; null is the zero value.
+class _Cause(msgspec.Struct, omit_defaults=True):
+    reason: str | None = None
+    message: str | None = None
+    field: str | None = None
+
+
+class _Details(msgspec.Struct, omit_defaults=True, rename="camel"):
+    name: str | None = None
+    group: str | None = None
+    kind: str | None = None
+    uid: str | None = None
+    causes: list[_Cause | None] | None = None
+    retry_after_seconds: int | None = None
+
+
+class Status(msgspec.Struct, omit_defaults=True):
+    status: str | None = None
+    message: str | None = None
+    reason: str | None = None
+    details: _Details | None = None
+    code: int | None = None
+
+
+class _Response(msgspec.Struct, rename="camel"):
+    uid: str | None = None
+    allowed: bool | None = None
+    status: Status | None = None
+    patch: str | list[int] | None = None
+    patch_type: str | None = None
+    audit_annotations: dict[str, str | None] | None = None
+    warnings: list[str | None] | None = None
+
+
+class TypeMeta(msgspec.Struct, rename="camel"):
+    api_version: str | None = None
+    kind: str | None = None
+
+
+class _Review(TypeMeta):
+    response: _Response | None = None
 
 
 def review_version(accepted: Sequence[str]) -> str | None:
@@ -84,42 +132,39 @@ def _options(request: AdmissionRequest) -> Object | None:
 
 def read_answer(body: bytes, version: str, uid: str, mutating: bool) -> Answer:
     """Parse a webhook's AdmissionReview. Raises BadAnswer."""
-    review = _object(_json(body))
-    response = review.get("response")
-    if not isinstance(response, dict):
+    try:
+        review = msgspec.json.decode(body.removeprefix(codecs.BOM_UTF8), type=_Review)
+    except (msgspec.DecodeError, UnicodeDecodeError) as error:
+        raise BadAnswer(f"couldn't get version/kind; json parse error: {error}") from error
+    if (response := review.response) is None:
         raise BadAnswer("webhook response was absent")
+    patch = _bytes_of(response.patch or "")
     if version == "v1":
-        _check(review, response, uid, mutating)
-    annotations = response.get("auditAnnotations") or {}
+        _check(response, patch, uid, mutating)
+    if problem := wrong_kind(review, f"{GROUP}/{version}", "AdmissionReview"):
+        raise BadAnswer(problem)
     return Answer(
-        allowed=response.get("allowed") is True,
-        result=response.get("status") if isinstance(response.get("status"), dict) else None,
-        patch=_patch(response) if mutating and response.get("patch") else (),
-        warnings=[str(each) for each in response.get("warnings") or ()],
-        annotations={str(key): str(value) for key, value in annotations.items()},
+        allowed=bool(response.allowed),
+        result=msgspec.to_builtins(response.status),
+        patch=_operations(patch) if mutating and patch and response.allowed else (),
+        warnings=[each for each in response.warnings or () if each and each.isprintable()],
+        annotations={key: value or "" for key, value in (response.audit_annotations or {}).items()},
     )
 
 
-def _json(body: bytes) -> Any:
-    try:
-        return orjson.loads(body)
-    except orjson.JSONDecodeError as error:
-        raise BadAnswer(f"couldn't get version/kind; json parse error: {error}") from error
+def wrong_kind(review: TypeMeta, api_version: str, kind: str) -> str:
+    """Say how an answer is of another kind than this, if it is. Those of v1beta1 need not name theirs."""
+    given = review.api_version or "", review.kind or ""
+    taken = (given[0] or api_version, given[1] or kind) if api_version.endswith("beta1") else given
+    if taken == (api_version, kind):
+        return ""
+    return f"expected webhook response of {api_version}, Kind={kind}, got {given[0]}, Kind={given[1]}"
 
 
-def _object(value: Any) -> Object:
-    if not isinstance(value, dict):
-        raise BadAnswer("couldn't get version/kind; json parse error: not an object")
-    return value
-
-
-def _check(review: Object, response: Object, uid: str, mutating: bool) -> None:
-    if response.get("uid") != uid:
-        raise BadAnswer(f"expected response.uid={quote(uid)}, got {quote(str(response.get('uid') or ''))}")
-    if (review.get("apiVersion"), review.get("kind")) != (f"{GROUP}/v1", "AdmissionReview"):
-        given = f"{review.get('apiVersion')}, Kind={review.get('kind')}"
-        raise BadAnswer(f"expected webhook response of {GROUP}/v1, Kind=AdmissionReview, got {given}")
-    patch, patch_type = response.get("patch"), response.get("patchType")
+def _check(response: _Response, patch: bytes, uid: str, mutating: bool) -> None:
+    if response.uid != uid:
+        raise BadAnswer(f"expected response.uid={quote(uid)}, got {quote(response.uid or '')}")
+    patch_type = response.patch_type
     if not mutating:
         if patch:
             raise BadAnswer("validating webhook may not return response.patch")
@@ -130,18 +175,23 @@ def _check(review: Object, response: Object, uid: str, mutating: bool) -> None:
         raise BadAnswer("webhook returned response.patch but not response.patchType")
     if patch_type is not None and not patch:
         raise BadAnswer("webhook returned response.patchType but not response.patch")
-    if patch_type not in (None, JSON_PATCH):
-        raise BadAnswer(f"unsupported patch type {quote(str(patch_type))}")
+    if patch_type == "" or (patch_type not in (None, JSON_PATCH) and response.allowed and _operations(patch)):
+        raise BadAnswer(f"unsupported patch type {quote(patch_type)}")
 
 
-def _patch(response: Object) -> Sequence[Any]:
+def _bytes_of(patch: str | list[int]) -> bytes:
+    """Go reads bytes from base64, where it skips line breaks, or from a list of numbers."""
     try:
-        encoded = response["patch"].replace("\r", "").replace("\n", "")  # Go's decoder skips line breaks
-        patch = orjson.loads(base64.b64decode(encoded, validate=True))
-    except (AttributeError, binascii.Error, ValueError) as error:
-        raise BadAnswer(f"received undecodable patch in webhook response: {error}") from error
-    if patch is None:  # what Go writes for a slice without elements
-        return ()
-    if not isinstance(patch, list):
-        raise BadAnswer("received undecodable patch in webhook response: not a list")
-    return patch
+        if isinstance(patch, list):
+            return bytes(patch)
+        return base64.b64decode(patch.replace("\r", "").replace("\n", ""), validate=True)
+    except ValueError as error:
+        raise BadAnswer(f"illegal base64 data in response.patch: {error}") from error
+
+
+def _operations(patch: bytes) -> Sequence[Any]:
+    try:
+        # Go writes null for a slice without elements.
+        return msgspec.convert(orjson.loads(patch), list[dict[str, Any] | None] | None) or ()
+    except (orjson.JSONDecodeError, msgspec.ValidationError) as error:
+        raise BadPatch(f"received undecodable patch in webhook response: {error}") from error

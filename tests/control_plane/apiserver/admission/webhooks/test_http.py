@@ -176,6 +176,7 @@ def test_nobody_listens(api: Harness, namespace: str, configure: Any, policy: st
     [
         ((500, b"broken"), 'an error on the server ("broken") has prevented the request from succeeding'),
         ((404, b""), "the server could not find the requested resource"),
+        ((207, b"{}"), "the server responded with the status code 207"),
         ((200, b"{}"), "received invalid webhook response: webhook response was absent"),
         (
             (200, b"nonsense"),
@@ -186,7 +187,7 @@ def test_nobody_listens(api: Harness, namespace: str, configure: Any, policy: st
             "received invalid webhook response: expected response.uid=",
         ),
     ],
-    ids=["500", "404", "no response", "no JSON", "another's uid"],
+    ids=["500", "404", "207", "no response", "no JSON", "another's uid"],
 )
 def test_bad_answers(
     api: Harness, namespace: str, server: WebhookServer, configure: Any, whole: tuple[int, bytes], why: str
@@ -443,3 +444,5 @@ def test_a_patch_cannot_move_an_object(
     )
     assert create(api, namespace, config_map("b")).status == 400
     assert api.request("PUT", f"/api/v1/namespaces/{namespace}/configmaps/a", stored).status == 400
+    server.answer = lambda request: patch({"op": "replace", "path": "/kind", "value": "Secret"})
+    assert create(api, namespace, config_map("c")).status == 500

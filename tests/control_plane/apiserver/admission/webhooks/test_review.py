@@ -32,14 +32,14 @@ def test_a_patch() -> None:
     ("body", "mutating", "why"),
     [
         (b"", True, "json parse error"),
-        (b"[]", True, "not an object"),
+        (b"[]", True, "json parse error"),
         (b"{}", True, "webhook response was absent"),
         (answer(uid="other"), True, 'expected response.uid="u", got "other"'),
         (answer().replace(b"AdmissionReview", b"Review"), True, "expected webhook response of"),
         (answer(patch=PATCH), True, "response.patch but not response.patchType"),
         (answer(patchType="JSONPatch"), True, "response.patchType but not response.patch"),
         (answer(patch=PATCH, patchType="Merge"), True, 'unsupported patch type "Merge"'),
-        (answer(patch="?", patchType="JSONPatch"), True, "undecodable patch"),
+        (answer(patch="?", patchType="JSONPatch"), True, "illegal base64"),
         (answer(patch="e30=", patchType="JSONPatch"), True, "undecodable patch"),
         (answer(patch=PATCH), False, "validating webhook may not return response.patch"),
         (answer(patchType="JSONPatch"), False, "validating webhook may not return response.patchType"),
@@ -62,6 +62,42 @@ def test_a_patch() -> None:
 def test_bad_answers(body: bytes, mutating: bool, why: str) -> None:
     with pytest.raises(BadAnswer, match=why.replace(".", r"\.")):
         read_answer(body, "v1", "u", mutating)
+
+
+@pytest.mark.parametrize(
+    "response",
+    [
+        {"allowed": "true"},
+        {"allowed": 0},
+        {"warnings": [1]},
+        {"warnings": "careful"},
+        {"auditAnnotations": {"a": 1}},
+        {"allowed": False, "status": {"code": "403"}},
+        {"allowed": False, "status": {"details": {"causes": ["x"]}}},
+        {"patch": "WyJ4Il0=", "patchType": "JSONPatch"},  # ["x"]
+    ],
+    ids=str,
+)
+def test_a_value_of_another_type_fails_the_call_and_denies_nothing(response: dict) -> None:
+    with pytest.raises(BadAnswer):
+        read_answer(answer(**response), "v1", "u", mutating=True)
+
+
+def test_a_denial_counts_whatever_its_patch_is() -> None:
+    """Or a failurePolicy of Ignore would admit what the webhook has denied."""
+    body = answer(allowed=False, patch="MQ==", patchType="Other", status={"message": "no", "code": None})
+    found = read_answer(body, "v1", "u", mutating=True)
+    assert (found.allowed, found.result) == (False, {"message": "no"})
+
+
+def test_empty_and_unprintable_warnings_are_dropped() -> None:
+    body = b"\xef\xbb\xbf" + answer(warnings=["", None, "a\nb", "kept"])
+    assert read_answer(body, "v1", "u", mutating=False).warnings == ["kept"]
+
+
+def test_v1beta1_may_not_name_another_kind() -> None:
+    with pytest.raises(BadAnswer, match="expected webhook response of"):
+        read_answer(json.dumps({"kind": "Status", "response": {}}).encode(), "v1beta1", "u", mutating=True)
 
 
 def test_v1beta1_is_believed() -> None:
