@@ -119,7 +119,7 @@ def _answered(request: Request, answer: aiohttp.ClientResponse, target: Target) 
         repeated.append(("Location", rewrite(location)))
     response = Response(
         answer.status,
-        content_type=answer.headers.get("Content-Type", "application/octet-stream"),
+        content_type=answer.headers.get("Content-Type", ""),
         repeated=repeated,
     )
     if request.method == "HEAD" or answer.status in _WITHOUT_BODY:

@@ -16,7 +16,7 @@ from control_plane.apiserver.aggregator.remote import Remote, RemoteClient, Unus
 from control_plane.apiserver.authn.user import UserInfo
 from control_plane.apiserver.core import Core
 from control_plane.apiserver.egress import SERVICE_SUFFIX
-from control_plane.apiserver.messages import JSON, TEXT, Request, Response, Write
+from control_plane.apiserver.messages import TEXT, Request, Response, Write
 from control_plane.apiserver.proxy import CORS
 from control_plane.apiserver.tracing.context import outgoing
 from control_plane.client.streams.handshake import upgrade_of
@@ -90,6 +90,8 @@ def request_headers(request: Request, user: UserInfo) -> CIMultiDict[str]:
             headers.add(name, value)
     forwarded = [*request.headers_all("X-Forwarded-For"), request.connection.remote]
     headers["X-Forwarded-For"] = ", ".join(each for each in forwarded if each)
+    headers["X-Forwarded-Uri"] = target_of(request).partition("?")[0]
+    headers["X-Forwarded-Proto"] = "https"
     headers.extend(user_headers(user))
     headers.update(outgoing())
     return headers
@@ -112,7 +114,7 @@ def response_of(answer: aiohttp.ClientResponse) -> Response:
         finally:
             answer.close()
 
-    content_type = answer.headers.get("Content-Type", JSON)
+    content_type = answer.headers.get("Content-Type", "")
     return Response(answer.status, content_type=content_type, repeated=headers, stream=stream)
 
 

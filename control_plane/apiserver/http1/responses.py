@@ -16,7 +16,14 @@ WITHOUT_BODY = (204, 304)
 
 def head(response: Response, now_s: float) -> bytes:
     """Raises ValueError for a header with a line break, which could forge other headers."""
-    headers = {"Content-Type": response.content_type, "Date": _date(int(now_s)), **response.headers}
+    headers = {
+        "Cache-Control": "no-cache, private",
+        "Content-Type": response.content_type,
+        "Date": _date(int(now_s)),
+        **response.headers,
+    }
+    if not headers["Content-Type"]:  # a backend has named none
+        del headers["Content-Type"]
     lines = [
         f"HTTP/1.1 {response.status} {PHRASES.get(response.status, '')}",
         *map(": ".join, headers.items()),
