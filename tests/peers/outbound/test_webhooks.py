@@ -1,0 +1,177 @@
+"""Admission and conversion webhooks: which certificates are trusted, and what becomes of each answer."""
+
+from __future__ import annotations
+
+import base64
+import json
+import re
+from itertools import islice, product
+from random import Random
+
+from tests.peers.api.comparing import plain
+from tests.peers.outbound import answers, chains
+from tests.peers.outbound.backend import WAYS, Reply, client_config, host_of
+from tests.peers.outbound.judging import compare
+from tests.peers.seeds import seeds
+from tests.waiting import until
+
+_ADMISSION = "/apis/admissionregistration.k8s.io/v1"
+_CONFIG_MAPS = "/api/v1/namespaces/default/configmaps?dryRun=All"
+_AT_ONCE = 100  # chains in one configuration
+# What follows is the text of Go's libraries.
+_STAGE = re.compile(
+    r".*?(received undecodable patch)|.*?(failed calling webhook)|(Internal error occurred)", re.DOTALL
+)
+
+
+def _webhook(name: str, config: dict, version: str = "v1", policy: str = "Fail") -> dict:
+    rule = {"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["configmaps"]}
+    return {
+        "name": f"{name}.example.com",
+        "clientConfig": config,
+        "rules": [rule],
+        "objectSelector": {"matchLabels": {"webhook": name}},
+        "admissionReviewVersions": [version],
+        "failurePolicy": policy,
+        "sideEffects": "None",
+    }
+
+
+def _configure(sides, backend, kind: str, name: str, webhooks: list[dict]) -> None:
+    """Add one webhook that refuses, to see when the others are in force."""
+    last = _webhook(name, client_config(WAYS[0], backend.bundle))
+    backend.reset()
+    for side in sides:
+        side.create(
+            f"{_ADMISSION}/{kind}webhookconfigurations",
+            {"metadata": {"name": name}, "webhooks": [*webhooks, last]},
+        )
+        until(lambda side=side: _create(side, name).status == 500, "the webhooks")
+
+
+def _create(side, webhook: str):
+    obj = {"metadata": {"name": "a", "labels": {"webhook": webhook}}, "data": {"a": "1"}}
+    return side.request("POST", _CONFIG_MAPS, obj, {"User-Agent": "test"})
+
+
+def _outcome(answer) -> dict:
+    body = answer.body
+    if answer.status < 300:
+        for each in (body, *body.get("items", ())):
+            each["metadata"].pop("managedFields", None)
+        return {"code": answer.status, "warnings": answer.warnings, "object": plain(body)}
+    if stage := _STAGE.match(body["message"]):
+        return {"code": answer.status, "message": stage[stage.lastindex]}
+    return {"code": answer.status, "warnings": answer.warnings, **plain(body), "metadata": None}
+
+
+def test_chains(sides, backend) -> None:
+    def case(side, seed):
+        backend.show(*drawn[seed].shown)
+        backend.answer = lambda asked: Reply(answers.admission(Random(1), json.loads(asked.body), False))
+        answer = _create(side, f"chain-{seed}")
+        outcome = {"code": answer.status, "message": answer.body.get("message")}
+        return f"{WAYS[seed % 4]} {drawn[seed].oddities}", outcome if answer.status < 300 else {"code": 500}
+
+    def batches():
+        left = iter(seeds(range(400)))
+        while batch := list(islice(left, _AT_ONCE)):
+            drawn.update({seed: chains.draw(seed, host_of(WAYS[seed % 4])) for seed in batch})
+            configs = {seed: client_config(WAYS[seed % 4], drawn[seed].bundle) for seed in batch}
+            name = f"chains-{batch[0]}"
+            _configure(
+                sides, backend, "validating", name, [_webhook(f"chain-{n}", configs[n]) for n in batch]
+            )
+            yield from batch
+            for side in sides:
+                side.request("DELETE", f"{_ADMISSION}/validatingwebhookconfigurations/{name}")
+
+    drawn = {}
+    compare(sides, batches(), case)
+
+
+def test_admission_answers(sides, backend) -> None:
+    def case(side, seed):
+        def answer(asked):
+            random = Random(seed)
+            sent.append(json.loads(asked.body))
+            replies.append(
+                answers.reply(random, answers.admission(random, sent[0], name.startswith("mutating")))
+            )
+            return replies[-1]
+
+        name, sent, replies, backend.answer = Random(-seed).choice(names), [], [], answer
+        outcome = _outcome(_create(side, name))
+        sent[0]["request"]["object"]["metadata"].pop("managedFields", None)
+        sent[0]["request"]["userInfo"].pop("extra", None)
+        return f"{name} {_in_words(replies[0])}", outcome | {"review": plain(sent[0])}
+
+    names = []
+    for kind in ("mutating", "validating"):
+        webhooks = []
+        for way, version, policy in product(WAYS, ("v1", "v1beta1"), ("Fail", "Ignore")):
+            name = f"{kind}-{way}-{version}-{policy}".lower()
+            webhooks.append(_webhook(name, client_config(way, backend.bundle), version, policy))
+            names += [name] * (3 if version == "v1" else 1)
+        _configure(sides, backend, kind, kind, webhooks)
+    compare(sides, seeds(range(1000)), case)
+
+
+def _in_words(reply: Reply) -> str:
+    text = re.sub(r"(.)\1{20,}", r"\1…", repr(plain(reply.body)))
+    text = re.sub(r"'managedFields': {.*?}, ", "", text)
+    text = re.sub(
+        r"(?<='patch': ')[\w+/]{2,}=*",
+        lambda found: base64.b64decode(found[0] + "==").decode("latin-1"),
+        text,
+    )
+    return f"{reply.code} {reply.headers.get('Content-Type')} {reply.framing} {text}"
+
+
+def _definition(plural: str, config: dict, version: str) -> dict:
+    schema = {
+        "openAPIV3Schema": {"type": "object", "properties": {"size": {"type": "integer", "default": 7}}}
+    }
+    versions = [
+        {"name": each, "served": True, "storage": each == "v1", "schema": schema} for each in ("v1", "v2")
+    ]
+    webhook = {"clientConfig": config, "conversionReviewVersions": [version]}
+    spec = {
+        "group": "example.com",
+        "scope": "Namespaced",
+        "names": {"plural": plural, "kind": plural.title()[:-1]},
+    }
+    spec |= {"versions": versions, "conversion": {"strategy": "Webhook", "webhook": webhook}}
+    return {"metadata": {"name": f"{plural}.example.com"}, "spec": spec}
+
+
+def test_conversion_answers(sides, backend) -> None:
+    def case(side, seed):
+        def respond(asked):
+            replies.append(answers.reply(Random(seed), answers.conversion(json.loads(asked.body))))
+            return replies[-1]
+
+        plural, replies, backend.answer = Random(-seed).choice(plurals), [], respond
+        path = f"/namespaces/default/{plural}/a"
+        merge = {"Content-Type": "application/merge-patch+json"}  # Balsa converts each revision only once
+        assert side.request("PATCH", f"/apis/example.com/v1{path}", {"size": seed + 2}, merge).status == 200
+        answer = side.request("GET", f"/apis/example.com/v2{path}")
+        outcome = _outcome(answer) if answer.status < 300 else {"code": answer.status}
+        return f"{plural} {_in_words(replies[0]) if replies else ''}", outcome
+
+    plurals, backend.answer = [], lambda asked: Reply(answers.conversion(json.loads(asked.body)))
+    for way, version in zip(WAYS, ("v1", "v1beta1", "v1", "v1"), strict=True):
+        plurals.append(plural := f"{way}{version}s".replace("-", ""))
+        metadata = {
+            "name": "a",
+            "labels": {"a": "b"},
+            "annotations": {"a": "b"},
+            "finalizers": ["example.com/a"],
+        }
+        obj = {"apiVersion": "example.com/v1", "kind": plural.title()[:-1], "metadata": metadata, "size": 1}
+        for side in sides:
+            definition = _definition(plural, client_config(way, backend.bundle), version)
+            side.create("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", definition)
+            path = f"/apis/example.com/v1/namespaces/default/{plural}"
+            until(lambda side=side, path=path, obj=obj: side.request("POST", path, obj).status == 201, plural)
+    compare(sides, seeds(range(600)), case)
