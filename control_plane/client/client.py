@@ -93,10 +93,12 @@ class Client:
         other.transport = transport
         return other
 
-    def apart(self) -> Client:
+    def apart(self, max_in_flight: int = 0) -> Client:
         """The same client over connections of its own, which wait for nobody else's requests. To be closed."""
         transport = self.transport
-        return self.through(transport.apart() if isinstance(transport, HttpTransport) else transport)
+        return self.through(
+            transport.apart(max_in_flight) if isinstance(transport, HttpTransport) else transport
+        )
 
     def metadata_only(self) -> Client:
         """The same client, whose reads and watches bring PartialObjectMetadata: for loops over every kind."""

@@ -51,7 +51,7 @@ class Headers(Mapping[str, str]):
 
 
 class Pool:
-    def __init__(self, server: str, ssl_context: ssl.SSLContext | None) -> None:
+    def __init__(self, server: str, ssl_context: ssl.SSLContext | None, max_in_flight: int = 0) -> None:
         parts = urlsplit(server)
         self._host = parts.hostname or ""
         self._port = parts.port or (443 if parts.scheme == "https" else 80)
@@ -67,7 +67,7 @@ class Pool:
         self._waiting: deque[asyncio.Future[Connection]] = deque()
         self._opening: set[asyncio.Task[None]] = set()
         self._opening_streams = asyncio.Semaphore(MAX_OPENING)
-        self._slots = asyncio.Semaphore(MAX_REQUESTS_IN_FLIGHT)
+        self._slots = asyncio.Semaphore(max_in_flight or MAX_REQUESTS_IN_FLIGHT)
 
     async def request(
         self, method: str, target: str, headers: Mapping[str, str], body: bytes | None, timeout_s: float

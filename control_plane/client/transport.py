@@ -105,7 +105,10 @@ class _HttpStream:
 class HttpTransport:
     """To one server. Created anywhere, used within one event loop."""
 
-    def __init__(self, server: str, ssl_context: ssl.SSLContext | None, token: TokenSource) -> None:
+    def __init__(
+        self, server: str, ssl_context: ssl.SSLContext | None, token: TokenSource, max_in_flight: int = 0
+    ) -> None:
+        self._max_in_flight = max_in_flight  # 0: the pool's own bound
         self._server = server.rstrip("/")
         self._host = self._server.rpartition("://")[2].partition("/")[0]
         self.ssl_context = ssl_context
@@ -114,9 +117,9 @@ class HttpTransport:
         self._streams: set[BodyStream] = set()
         self._deadlines = Deadlines()
 
-    def apart(self) -> HttpTransport:
+    def apart(self, max_in_flight: int = 0) -> HttpTransport:
         """To the same server as the same user, over connections of its own."""
-        return HttpTransport(self._server, self.ssl_context, self._token)
+        return HttpTransport(self._server, self.ssl_context, self._token, max_in_flight)
 
     async def request(
         self,
@@ -166,5 +169,5 @@ class HttpTransport:
 
     def _opened(self) -> Pool:
         if self._pool is None:
-            self._pool = Pool(self._server, self.ssl_context)
+            self._pool = Pool(self._server, self.ssl_context, self._max_in_flight)
         return self._pool

@@ -18,7 +18,7 @@ from control_plane.client.informer import InformerFactory
 from control_plane.client.renewal import keep_renewed
 from node.agent.node_object import VERSION
 from node.hollow.behaviour import Defaults
-from node.hollow.nodes import HollowNodes, Shape
+from node.hollow.nodes import RENEWERS, WORKERS, HollowNodes, Shape
 from node.hollow.pods import HollowPods
 from store.component import logs, process
 from store.component.flags import Parser, parse_duration
@@ -84,7 +84,8 @@ async def _run(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
         shape = _shape(args)
     except (CertsError, ValueError) as error:
         raise FatalError(str(error)) from error
-    async with client, client.apart() as heartbeats:  # which must not wait behind the writes of pods
+    # Heartbeats must not wait behind the writes of pods.
+    async with client, client.apart(RENEWERS + WORKERS) as heartbeats:
         informers = InformerFactory(client)
         nodes = HollowNodes(heartbeats, informers, names(args.name_prefix, args.count), shape, VERSION)
         defaults = Defaults(args.start_delay, args.run_duration, args.stop_delay)
