@@ -24,6 +24,9 @@ STEPS = 60
 KEYS = (b"a", b"a/", b"a/1", b"a/2", b"b", b"b\0", b"c\xff", b"\xff")
 VALUES = (b"", b"1", b"2", b"10", b"\0\xff")
 KNOWN = {  # patterns of `path: etcd ≠ Balsa | request`, with their reasons
+    r"≠ 3 etcdserver: duplicate key .*request_txn.*request_put.*request_txn.*request_delete_range": (
+        "etcd misses that one nested transaction puts a key which a later one deletes. Balsa refuses that too."
+    ),
     r"^\.code: .* (lease|key) not found ≠ .* required revision .* \| kv/txn": (
         "Of two faults of a transaction, Balsa names the first. etcd 3.4 checks all puts before any range."
     ),
