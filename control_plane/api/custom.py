@@ -49,6 +49,9 @@ class CustomKind(Protocol):
     def default(self, obj: Object) -> None:
         """Fill in what the schema has defaults for."""
 
+    def prune(self, obj: Object) -> None:
+        """Remove what the schema does not have, and add no defaults."""
+
     def normalize(self, obj: Object) -> None:
         """What reading from the store does: metadata, pruning and defaults as the schema is today."""
 

@@ -54,8 +54,18 @@ async def working(resource: Resource, stored: Stored) -> Stored:
 
 
 async def storable(resource: Resource, obj: Object) -> Object:
-    """What was worked on, as it is stored. Raises StatusError."""
-    return obj if resource.custom_kind is None else await resource.custom_kind.store(obj)
+    """Return what was worked on as it is stored. A custom resource of another version becomes what a read of that
+    gives, so that the answer shows what the conversion has lost or added. Raises StatusError."""
+    custom = resource.custom_kind
+    if custom is None:
+        return obj
+    stored = await custom.store(obj)
+    if stored is not obj:
+        [read] = await custom.convert([copied(stored)])
+        read["metadata"] = obj["metadata"]
+        obj.clear()
+        obj.update(read)
+    return stored
 
 
 async def working_entries(resource: Resource, entries: Sequence[Entry]) -> Sequence[Entry]:

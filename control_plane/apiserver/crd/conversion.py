@@ -1,8 +1,8 @@
 """Between the versions of one custom resource.
 
 Objects lie in the store in the version that was the storage version when they were written. With strategy None
-versions differ in name only; with a webhook its answer is checked for what it must not change. An object is
-normalized (pruned, defaulted) by the schema of the version it comes to.
+versions differ in name only; with a webhook its answer is checked for what it must not change. An object gets
+the defaults of the version it comes from, and is pruned by the schema of the one it comes to.
 """
 
 from __future__ import annotations
@@ -43,12 +43,13 @@ class Converter:
             return list(objects)
         for each in foreign:
             self._check_known(each)
+            self.versions[group_version(each["apiVersion"])[1]].normalize(each)
         if self._webhook is None:
             converted = [{**each, "apiVersion": api_version} for each in foreign]
         else:
             converted = await self._webhook.convert(foreign, api_version)
         for each in converted:
-            self.versions[version].normalize(each)
+            self.versions[version].prune(each)
         by_id = {id(old): new for old, new in zip(foreign, converted, strict=True)}
         return [by_id.get(id(each), each) for each in objects]
 
@@ -59,7 +60,9 @@ class Converter:
     async def to_storage(self, obj: Object) -> Object:
         if obj["apiVersion"] == self.storage_api_version:
             return obj
-        return (await self.convert([obj], self._storage_version))[0]
+        [stored] = await self.convert([obj], self._storage_version)
+        self.versions[self._storage_version].default(stored)
+        return stored
 
     def _check_known(self, obj: Object) -> None:
         version = group_version(obj["apiVersion"])[1]

@@ -95,6 +95,11 @@ class CustomVersion:
         defaulting.default(obj, self.schema)
         defaulting.drop_nulls(obj, self.schema)
 
+    def prune(self, obj: Object) -> None:
+        numbers.shorten(obj)
+        prune(obj, self.schema)
+        defaulting.drop_nulls(obj, self.schema)
+
     def normalize(self, obj: Object) -> None:
         numbers.shorten(obj)
         prune(obj, self.schema)

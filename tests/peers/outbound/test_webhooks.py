@@ -17,6 +17,7 @@ from tests.waiting import until
 
 _ADMISSION = "/apis/admissionregistration.k8s.io/v1"
 _CONFIG_MAPS = "/api/v1/namespaces/default/configmaps?dryRun=All"
+_MERGE = "application/merge-patch+json"
 _AT_ONCE = 100  # chains in one configuration
 # What follows is the text of Go's libraries.
 _STAGE = re.compile(
@@ -153,7 +154,7 @@ def test_conversion_answers(sides, backend) -> None:
 
         plural, replies, backend.answer = Random(-seed).choice(plurals), [], respond
         path = f"/namespaces/default/{plural}/a"
-        merge = {"Content-Type": "application/merge-patch+json"}  # Balsa converts each revision only once
+        merge = {"Content-Type": _MERGE}  # Balsa converts each revision only once
         assert side.request("PATCH", f"/apis/example.com/v1{path}", {"size": seed + 2}, merge).status == 200
         answer = side.request("GET", f"/apis/example.com/v2{path}")
         outcome = _outcome(answer) if answer.status < 300 else {"code": answer.status}
@@ -175,3 +176,42 @@ def test_conversion_answers(sides, backend) -> None:
             path = f"/apis/example.com/v1/namespaces/default/{plural}"
             until(lambda side=side, path=path, obj=obj: side.request("POST", path, obj).status == 201, plural)
     compare(sides, seeds(range(600)), case)
+
+
+def test_defaults_of_two_versions(sides) -> None:
+    def case(side, seed):
+        random, path = Random(seed), "/apis/example.org/{}/namespaces/default/pairs"
+        version, other = random.choices(("v1", "v2"), k=2)
+        fields = {name: 5 for name in ("both", "one", "two") if random.random() < 0.4}
+        obj = {
+            "apiVersion": f"example.org/{version}",
+            "kind": "Pair",
+            "metadata": {"name": f"a{seed}"},
+        } | fields
+        patch, merge = (
+            {random.choice(("both", "one", "two")): random.choice((6, None))},
+            {"Content-Type": _MERGE},
+        )
+        steps = {
+            "create": side.request("POST", path.format(version), obj),
+            "get": side.request("GET", f"{path.format(other)}/a{seed}"),
+            "patch": side.request("PATCH", f"{path.format(other)}/a{seed}", patch, merge),
+            "list": side.request("GET", f"{path.format(version)}?fieldSelector=metadata.name=a{seed}"),
+        }
+        return f"{obj}, then {other} {patch}", {name: _outcome(each) for name, each in steps.items()}
+
+    definition = _definition("pairs", {}, "v1")
+    definition["metadata"]["name"] = "pairs.example.org"
+    definition["spec"] |= {"group": "example.org", "conversion": None}
+    for version, defaults in zip(
+        definition["spec"]["versions"], ({"one": 1, "both": 1}, {"two": 2, "both": 2}), strict=True
+    ):
+        fields = {name: {"type": "integer", "default": defaults.get(name)} for name in ("both", "one", "two")}
+        version["schema"] = {"openAPIV3Schema": {"type": "object", "properties": fields}}
+    for side in sides:
+        side.create("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", definition)
+        until(
+            lambda side=side: side.request("GET", "/apis/example.org/v2/pairs").status == 200,
+            "the definition",
+        )
+    compare(sides, seeds(range(100)), case)

@@ -159,3 +159,25 @@ def test_a_webhook_that_fails_is_told_of(
     )
     assert expected in failed.body["message"]
     assert api.request("GET", f"{v1}/a").status == 200  # what needs no conversion is served
+
+
+def test_a_read_has_the_defaults_of_the_stored_version_only(
+    api: Harness, custom: Custom, namespace: str
+) -> None:
+    def with_default(name: str) -> Object:
+        fields = {each: {"type": "integer"} for each in ("v1", "v2")}
+        fields[name]["default"] = 1
+        schema = {
+            "openAPIV3Schema": {
+                "type": "object",
+                "properties": {"spec": {"type": "object", "properties": fields}},
+            }
+        }
+        return {"name": name, "served": True, "storage": name == "v1", "schema": schema}
+
+    crd = definition(with_default("v1"), with_default("v2"))
+    custom.establish(crd)
+    v1, v2 = (f"/apis/{crd['spec']['group']}/{each}/namespaces/{namespace}/crontabs" for each in ("v1", "v2"))
+    api.create(v1, obj(crd, "v1", {}))
+    assert api.get(f"{v2}/a")["spec"] == api.get(v2)["items"][0]["spec"] == {"v1": 1}
+    assert api.request("PATCH", f"{v2}/a", {"spec": {"v1": None}}, MERGE).body["spec"] == {"v1": 1, "v2": 1}
