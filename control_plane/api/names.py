@@ -87,7 +87,7 @@ def domain_prefixed_path(value: str) -> Problems:
     domain, _, path = value.partition("/")
     if not domain or not path:
         return ['must be a domain-prefixed path (such as "acme.io/foo")']
-    problems = dns_subdomain(domain)
+    problems = list(dns_subdomain(domain))
     if not re.fullmatch(_HTTP_PATH, path):
         problems.append(f"Invalid path (regex used for validation is '{_HTTP_PATH}')")
     return problems
