@@ -119,7 +119,7 @@ class _Walk:
 
     def integer(self, node: Node, item: Any) -> int:
         if type(item) is not int:
-            self.fail(node, _json_type(item))
+            self.fail(node, f"number {item}" if type(item) is float else _json_type(item))
         if not -(1 << (node.bits - 1)) <= item < 1 << (node.bits - 1):
             self.fail(node, f"number {item}")
         return item
@@ -242,9 +242,7 @@ def _json_type(value: Any) -> str:
             return "bool"
         case str():
             return "string"
-        case float():
-            return f"number {value}"
-        case int():
+        case int() | float():
             return "number"
         case list():
             return "array"
@@ -264,7 +262,7 @@ def _quantity(item: Any) -> str:
 
 @lru_cache(maxsize=4096)
 def _canonical_quantity(item: str | int | float) -> str:
-    return quantity.canonical(item)
+    return quantity.canonical(item.strip() if isinstance(item, str) else item)
 
 
 def _base64(text: str) -> str:
@@ -300,7 +298,12 @@ def _time(text: str) -> str:
 def _micro_time(text: str) -> str:
     if _UTC_MICROS.fullmatch(text):
         return text
-    return written(_parse_time(text), micros=True)
+    moment = _parse_time(text)
+    if not re.search(r"\.[0-9]{6}[Z+-]", text):  # Go's layout for it takes six digits, no more and no less
+        raise DecodeError(
+            f'parsing time {quote(text)} as "2006-01-02T15:04:05.000000Z07:00": cannot parse {quote(text[19:])} as ".000000"'
+        )
+    return written(moment, micros=True)
 
 
 def _parse_time(text: str) -> datetime:

@@ -9,8 +9,9 @@ from __future__ import annotations
 import contextlib
 import ipaddress
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from datetime import date
+from typing import Any
 
 from control_plane.api import patterns
 from control_plane.api.uris import is_request_uri
@@ -44,6 +45,7 @@ _EMAIL = re.compile(rf"(?:{_ADDRESS}|\s*{_NAME}<{_ADDRESS}>){_COMMENT}")
 _CARD = re.compile(
     r"4\d{12}(\d{3})?|5[1-5]\d{14}|6(011|5\d\d)\d{12}|3[47]\d{13}|3(0[0-5]|[68]\d)\d{11}|(2131|1800|35\d{3})\d{11}"
 )
+_OF_NUMBERS = {"integer": ("int32", "int64"), "number": ("float", "double")}
 _MAC_SIZES_BYTES = (6, 8, 20)
 
 
@@ -54,6 +56,18 @@ def is_valid(name: str, text: str) -> bool:
 
 def known(name: str) -> bool:
     return name.replace("-", "") in _FORMATS
+
+
+def unknown_in(schema: Mapping[str, Any]) -> Iterator[str]:
+    """Yield the formats in a schema that nothing checks, since they are not known for their type."""
+    kind, name = schema.get("type"), schema.get("format")
+    if name and not (known(name) if kind in (None, "string") else name in _OF_NUMBERS.get(kind or "", ())):
+        yield name
+    below = [schema.get(key) for key in ("items", "additionalProperties", "not")]
+    below += [each for key in ("allOf", "anyOf", "oneOf") for each in schema.get(key) or ()]
+    for each in (*below, *(schema.get("properties") or {}).values()):
+        if isinstance(each, dict):
+            yield from unknown_in(each)
 
 
 def _full(pattern: str) -> Check:

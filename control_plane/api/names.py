@@ -17,6 +17,8 @@ _LABEL = "[a-z0-9]([-a-z0-9]*[a-z0-9])?"
 _SUBDOMAIN = rf"{_LABEL}(\.{_LABEL})*"
 _NAME = "([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9]"
 _CONFIG_KEY = "[-._a-zA-Z0-9]+"
+_REASON = "[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?"
+_C_IDENTIFIER = "[A-Za-z_][A-Za-z0-9_]*"
 _PERCENT = "[0-9]+%"
 _SYSCTL_SEGMENT = "[a-z0-9]([-_a-z0-9]*[a-z0-9])?"
 _SYSCTL = rf"({_SYSCTL_SEGMENT}[\./])*{_SYSCTL_SEGMENT}"
@@ -101,9 +103,10 @@ def subdomain_with_underscores(value: str) -> Problems:
 
 
 def wildcard_subdomain(value: str) -> Problems:
+    too_long = [_characters(SUBDOMAIN_MAX)] if len(value) > SUBDOMAIN_MAX else []
     if not value.startswith("*.") or not _SUBDOMAIN_RE.fullmatch(value[2:]):
-        return [_WILDCARD_MESSAGE]
-    return []
+        return [*too_long, _WILDCARD_MESSAGE]
+    return too_long
 
 
 def path_segment(value: str) -> Problems:
@@ -194,6 +197,26 @@ def http_header(value: str) -> Problems:
     return [_regex(message, "[-A-Za-z0-9]+", "X-Header-Name")]
 
 
+def condition_reason(value: str) -> Problems:
+    if re.fullmatch(_REASON, value, re.ASCII):
+        return []
+    message = (
+        "a condition reason must start with alphabetic character, optionally followed by a string of alphanumeric "
+        "characters or '_,:', and must end with an alphanumeric character or '_'"
+    )
+    return [_regex(message, _REASON, "my_name", "MY_NAME", "MyName", "ReasonA,ReasonB", "ReasonA:ReasonB")]
+
+
+def c_identifier(value: str) -> Problems:
+    if re.fullmatch(_C_IDENTIFIER, value, re.ASCII):
+        return []
+    message = (
+        "a valid C identifier must start with alphabetic character or '_', followed by a string of alphanumeric "
+        "characters or '_'"
+    )
+    return [_regex(message, _C_IDENTIFIER, "my_name", "MY_NAME", "MyName")]
+
+
 def sysctl(value: str) -> Problems:
     if len(value) <= SUBDOMAIN_MAX and _SYSCTL_RE.fullmatch(value):
         return []
@@ -214,6 +237,11 @@ def ip(value: str) -> Problems:
     if address.version == 6 and address.ipv4_mapped is not None:
         return ["must not be an IPv4-mapped IPv6 address"]
     return []
+
+
+def is_ip(value: str) -> bool:
+    """Tell whether any program reads it as an address, even with leading zeros."""
+    return _NO_IP not in ip(value)
 
 
 def canonical_ip(value: str) -> Problems:

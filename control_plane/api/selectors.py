@@ -160,9 +160,11 @@ class FieldSelector:
 def parse_fields(text: str) -> FieldSelector:
     if len(text) > MAX_SELECTOR_CHARS:
         raise SelectorError(f"selector is too long: may not be more than {MAX_SELECTOR_CHARS} characters")
-    return FieldSelector(
-        tuple(_field_requirement(term, text) for term in _split_unescaped(text, ",") if term)
-    )
+    terms = [term for term in _split_unescaped(text, ",") if term]
+    parsed = {
+        term: _field_requirement(term, text) for term in sorted(terms)
+    }  # the order of Kubernetes's errors
+    return FieldSelector(tuple(parsed[term] for term in terms))
 
 
 def _compare(operator: str, value: str, bound: str) -> bool:
@@ -207,22 +209,26 @@ class _Parser:
 
     def requirements(self) -> Iterable[Requirement]:
         while True:
+            if self.peek() in _SYMBOLS - {"!"}:
+                raise SelectorError(
+                    f"found {quote_plain(self.peek())}, expected: !, identifier, or 'end of string'"
+                )
             yield self.requirement()
             separator = self.take()
             if separator == "":
                 return
             if separator != ",":
                 raise SelectorError(f"found {quote_plain(separator)}, expected: ',' or 'end of string'")
-            if self.peek() in ("", ","):
+            if self.peek() in {"", *_SYMBOLS} - {"!"}:
                 raise SelectorError(f"found {quote_plain(self.peek())}, expected: identifier after ','")
 
     def requirement(self) -> Requirement:
         if self.peek() == "!":
             self.take()
-            return _checked(Requirement(self.identifier(), "!"))
+            return Requirement(self.identifier(), "!")
         key = self.identifier()
         if self.peek() in ("", ","):
-            return _checked(Requirement(key, "exists"))
+            return Requirement(key, "exists")
         operator = self.take()
         match operator:
             case "=" | "==":
@@ -243,7 +249,11 @@ class _Parser:
         token = self.take()
         if token in _SYMBOLS or not token:
             raise SelectorError(
-                f"unable to parse requirement: found {quote_plain(token)}, expected: !, identifier, or 'end of string'"
+                f"unable to parse requirement: found {quote_plain(token)}, expected: identifier"
+            )
+        if problem := "; ".join(names.label_key(token)):
+            raise SelectorError(
+                f"unable to parse requirement: <nil>: Invalid value: {quote(token)}: {problem}"
             )
         return token
 
@@ -261,7 +271,7 @@ class _Parser:
         """`(a,b)`; nothing before a comma or the closing bracket is the empty string."""
         opening = self.take()
         if opening != "(":
-            raise SelectorError(f"unable to parse requirement: found {quote_plain(opening)}, expected: '('")
+            raise SelectorError(f"unable to parse requirement: found {quote_plain(opening)} expected: '('")
         values, last = set[str](), ","
         while True:
             symbol = self.take()
@@ -271,8 +281,15 @@ class _Parser:
                 if symbol == ")":
                     return frozenset(values)
             elif not symbol or symbol in _SYMBOLS or last != ",":
+                expected = (
+                    "',' or ')'"
+                    if last != ","
+                    else "',', or identifier"
+                    if values
+                    else "',', ')' or identifier"
+                )
                 raise SelectorError(
-                    f"unable to parse requirement: found {quote_plain(symbol)}, expected: ',', ')' or identifier"
+                    f"unable to parse requirement: found {quote_plain(symbol)}, expected: {expected}"
                 )
             else:
                 values.add(symbol)
@@ -284,29 +301,23 @@ def quote_plain(text: str) -> str:
 
 
 def _checked(requirement: Requirement) -> Requirement:
-    problem = "; ".join(names.label_key(requirement.key))
-    if problem:
-        raise SelectorError(
-            f"unable to parse requirement: <nil>: Invalid value: {quote(requirement.key)}: {problem}"
-        )
-    for value in requirement.values:
-        if requirement.operator in ("gt", "lt"):
-            if not re.fullmatch(r"-?[0-9]+", value):
-                raise SelectorError(
-                    "unable to parse requirement: values[0][" + requirement.key + "]: Invalid value: "
-                    f"{quote(value)}: for 'Gt', 'Lt' operators, the value must be an integer"
-                )
-        elif value_problem := "; ".join(names.label_value(value)):
-            raise SelectorError(
-                f"unable to parse requirement: values[0][{requirement.key}]: Invalid value: {quote(value)}: {value_problem}"
+    found = []
+    for index, value in enumerate(sorted(requirement.values)):
+        invalid = f"Invalid value: {quote(value)}"
+        if requirement.operator in ("gt", "lt") and int64(value) is None:
+            found.append(
+                f"values[{index}]: {invalid}: for 'Gt', 'Lt' operators, the value must be an integer"
             )
+        if problem := "; ".join(names.label_value(value)):
+            found.append(f"values[{index}][{requirement.key}]: {invalid}: {problem}")
+    if found:
+        listed = found[0] if len(found) == 1 else f"[{', '.join(found)}]"
+        raise SelectorError(f"unable to parse requirement: {listed}")
     return requirement
 
 
 def _field_requirement(term: str, whole: str) -> FieldRequirement:
-    for index, char in enumerate(term):
-        if char == "\\":
-            break
+    for index in range(len(term)):
         for operator in ("!=", "==", "="):
             if term.startswith(operator, index):
                 value = _unescape(term[index + len(operator) :])
@@ -331,17 +342,17 @@ def _unescape(value: str) -> str:
     for char in value:
         if escaped:
             if char not in "\\,=":
-                raise SelectorError(f"invalid field selector: invalid escape sequence in value: {value}")
+                raise SelectorError(f"invalid field selector: invalid escape sequence: \\{char}")
             out.append(char)
             escaped = False
         elif char == "\\":
             escaped = True
         elif char in ",=":
-            raise SelectorError(f"invalid field selector: unescaped character in value: {value}")
+            raise SelectorError(f"invalid field selector: unescaped character in value: {ord(char)}")
         else:
             out.append(char)
     if escaped:
-        raise SelectorError(f"invalid field selector: invalid escape sequence in value: {value}")
+        raise SelectorError("invalid field selector: invalid escape sequence: \\")
     return "".join(out)
 
 

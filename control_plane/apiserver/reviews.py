@@ -8,13 +8,14 @@ from typing import Any
 
 from control_plane.api import errors, field_order, meta
 from control_plane.api.registry import Resource
+from control_plane.api.validation import reviews
 from control_plane.apiserver import tables
 from control_plane.apiserver.authn.interface import Unauthenticated
 from control_plane.apiserver.authn.union import with_authenticated_group
 from control_plane.apiserver.authn.user import UserInfo
 from control_plane.apiserver.authz.interface import Attributes, Decision
 from control_plane.apiserver.core import Context
-from control_plane.apiserver.handlers import body, managers, respond, write
+from control_plane.apiserver.handlers import body, lifecycle, managers, respond, write
 from control_plane.apiserver.handlers.options import write_options
 from control_plane.apiserver.messages import Response
 from control_plane.apiserver.subresources import binding
@@ -30,6 +31,8 @@ def handler(resource: Resource) -> Handler | None:
 async def _read(ctx: Context) -> Object:
     options = write_options(ctx.request, "CreateOptions")
     review = await body.read_object(ctx, ctx.resource.gvk, options.field_validation)
+    write.check_namespace(ctx, review)
+    lifecycle.clear_server_fields(review)
     managers.record_create(ctx, review, options)
     field_order.put_in_order(review)
     return review
@@ -43,10 +46,8 @@ def _answer(ctx: Context, review: Object, status: Object) -> Response:
 async def _access(ctx: Context, user: UserInfo, review: Object) -> Response:
     spec = review.get("spec") or {}
     resource, path = spec.get("resourceAttributes"), spec.get("nonResourceAttributes")
-    if (resource is None) == (path is None):
-        why = "exactly one of nonResourceAttributes or resourceAttributes must be specified"
-        problem = errors.invalid_value("spec.resourceAttributes", resource, why)
-        raise errors.invalid(ctx.resource.group, ctx.resource.kind, "", [problem])
+    if problems := list(reviews.access(review)):
+        raise errors.invalid(ctx.resource.group, ctx.resource.kind, "", problems)
     if resource is not None:
         attributes = _resource_attributes(user, resource)
     else:
@@ -83,27 +84,12 @@ async def self_subject_access(ctx: Context) -> Response:
 
 async def subject_access(ctx: Context) -> Response:
     review = await _read(ctx)
-    spec = review.get("spec") or {}
-    if not spec.get("user") and not spec.get("groups"):
-        problem = errors.invalid_value(
-            "spec.user", spec.get("user", ""), "at least one of user or group must be specified"
-        )
-        raise errors.invalid(ctx.resource.group, ctx.resource.kind, "", [problem])
-    return await _access(ctx, _subject(spec), review)
+    return await _access(ctx, _subject(review.get("spec") or {}), review)
 
 
 async def local_subject_access(ctx: Context) -> Response:
     review = await _read(ctx)
-    write.check_namespace(ctx, review)
-    spec = review.get("spec") or {}
-    attributes = spec.get("resourceAttributes") or {}
-    if attributes.get("namespace") != ctx.namespace:
-        why = "must match metadata.namespace"
-        problem = errors.invalid_value(
-            "spec.resourceAttributes.namespace", attributes.get("namespace", ""), why
-        )
-        raise errors.invalid(ctx.resource.group, ctx.resource.kind, "", [problem])
-    return await _access(ctx, _subject(spec), review)
+    return await _access(ctx, _subject(review.get("spec") or {}), review)
 
 
 def _subject(spec: Mapping[str, Any]) -> UserInfo:
@@ -122,7 +108,7 @@ async def self_subject_rules(ctx: Context) -> Response:
 
 async def self_subject(ctx: Context) -> Response:
     review = await _read(ctx)
-    review["metadata"]["creationTimestamp"] = meta.rfc3339(ctx.core.clock())
+    review["metadata"] = {"creationTimestamp": meta.rfc3339(ctx.core.clock())}
     return _answer(ctx, review, {"userInfo": ctx.user.as_object()})
 
 

@@ -15,6 +15,7 @@ from control_plane.api import defaults, errors, validation
 from control_plane.api.errors import FieldError
 from control_plane.api.registry import Resource
 from control_plane.api.strategy import Strategy, strategy_for
+from control_plane.api.validation.warnings import for_read
 from control_plane.apiserver.authn.user import UserInfo
 from control_plane.apiserver.core import Context
 
@@ -48,13 +49,18 @@ def prepare_for_update(ctx: Context, new: Object, old: Object) -> None:
 
 
 async def validate_create(ctx: Context, obj: Object) -> Sequence[FieldError]:
-    return await _checked(ctx, partial(validation.validate_create, ctx.stored_resource, obj))
+    return await _checked(
+        ctx, partial(validation.validate_create, ctx.stored_resource, obj, ctx.resource.api_version)
+    )
 
 
 async def validate_update(ctx: Context, new: Object, old: Object) -> Sequence[FieldError]:
     subresource = "" if ctx.info.subresource == "scale" else ctx.info.subresource
     return await _checked(
-        ctx, partial(validation.validate_update, ctx.stored_resource, new, old, subresource)
+        ctx,
+        partial(
+            validation.validate_update, ctx.stored_resource, new, old, subresource, ctx.resource.api_version
+        ),
     )
 
 
@@ -66,6 +72,8 @@ async def _checked(ctx: Context, validate: Callable[[], Sequence[FieldError]]) -
 
 
 def warnings(ctx: Context, obj: Object, old: Object | None = None) -> Sequence[str]:
+    if ctx.info.subresource == "status":  # nothing that it can change is worth a word
+        return for_read(ctx.stored_resource)
     return validation.warnings(ctx.stored_resource, obj, old)
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from control_plane.api.defaults.registry import Object, defaults, each, fill, struct
+from control_plane.api.defaults.registry import Object, defaults, each, fill, fill_unset, struct
 
 _AFFINITY_TIMEOUT_S = 10800
 
@@ -24,12 +24,12 @@ def service(obj: Object) -> None:
     if kind in ("NodePort", "LoadBalancer") or (kind == "ClusterIP" and spec.get("externalIPs")):
         fill(spec, {"externalTrafficPolicy": "Cluster"})
     if kind in ("NodePort", "LoadBalancer", "ClusterIP"):
-        fill(spec, {"internalTrafficPolicy": "Cluster"})
+        fill_unset(spec, {"internalTrafficPolicy": "Cluster"})
     if kind == "LoadBalancer":
         fill(spec, {"allocateLoadBalancerNodePorts": True})
         for point in each((obj.get("status") or {}).get("loadBalancer") or {}, "ingress"):
             if point.get("ip"):
-                fill(point, {"ipMode": "VIP"})
+                fill_unset(point, {"ipMode": "VIP"})
 
 
 @defaults("v1", "Endpoints")
@@ -43,7 +43,7 @@ def endpoints(obj: Object) -> None:
 def endpoint_slice(obj: Object) -> None:
     for port in each(obj, "ports"):
         port.setdefault("name", "")
-        fill(port, {"protocol": "TCP"})
+        fill_unset(port, {"protocol": "TCP"})
 
 
 @defaults("networking.k8s.io/v1", "NetworkPolicy")
@@ -51,7 +51,7 @@ def network_policy(obj: Object) -> None:
     spec = struct(obj, "spec")
     for rule in each(spec, "ingress", "egress"):
         for port in each(rule, "ports"):
-            fill(port, {"protocol": "TCP"})
+            fill_unset(port, {"protocol": "TCP"})
     if not spec.get("policyTypes"):
         spec["policyTypes"] = ["Ingress", "Egress"] if spec.get("egress") else ["Ingress"]
 
@@ -60,4 +60,4 @@ def network_policy(obj: Object) -> None:
 def ingress_class(obj: Object) -> None:
     parameters = struct(obj, "spec").get("parameters")
     if parameters is not None:
-        fill(parameters, {"scope": "Cluster"})
+        fill_unset(parameters, {"scope": "Cluster"})

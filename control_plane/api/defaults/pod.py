@@ -5,7 +5,15 @@ from __future__ import annotations
 import re
 from functools import partial
 
-from control_plane.api.defaults.registry import Object, defaults, each, fill, resource_lists, struct
+from control_plane.api.defaults.registry import (
+    Object,
+    defaults,
+    each,
+    fill,
+    fill_unset,
+    resource_lists,
+    struct,
+)
 from control_plane.api.pod_resources import HUGE_PAGES, is_pod_level, of_container, of_containers
 
 _POD_SPEC = {
@@ -142,7 +150,10 @@ def _container(container: Object) -> None:
         if isinstance(hook, dict) and "httpGet" in hook:
             fill(hook["httpGet"], _HTTP_GET)
     for variable in each(container, "env"):
-        _field_reference(variable.get("valueFrom"))
+        if source := variable.get("valueFrom"):
+            _field_reference(source)
+            if "fileKeyRef" in source:
+                fill(source["fileKeyRef"], {"optional": False})
 
 
 def _probe(probe: Object) -> None:
@@ -160,7 +171,7 @@ def _volume(volume: Object) -> None:
         volume["emptyDir"] = {}
     for kind, values in VOLUMES.items():
         if kind in volume:
-            fill(volume[kind], values)
+            (fill_unset if kind == "azureDisk" else fill)(volume[kind], values)
     if "image" in volume:
         fill(volume["image"], {"pullPolicy": pull_policy(volume["image"].get("reference", ""))})
     for item in each(volume.get("downwardAPI") or {}, "items"):
@@ -175,7 +186,7 @@ def _volume(volume: Object) -> None:
 
 
 def claim_spec(spec: Object) -> None:
-    fill(spec, {"volumeMode": "Filesystem"})
+    fill_unset(spec, {"volumeMode": "Filesystem"})
     resource_lists(spec.get("resources"), "limits", "requests")
 
 

@@ -2,7 +2,15 @@
 
 from __future__ import annotations
 
-from control_plane.api.defaults.registry import Object, defaults, each, fill, resource_lists, struct
+from control_plane.api.defaults.registry import (
+    Object,
+    defaults,
+    each,
+    fill,
+    fill_unset,
+    resource_lists,
+    struct,
+)
 
 _RBAC = "rbac.authorization.k8s.io"
 _SUBJECT_GROUPS = {"User": _RBAC, "Group": _RBAC}
@@ -67,7 +75,7 @@ def role_binding(obj: Object) -> None:
 
 @defaults("scheduling.k8s.io/v1", "PriorityClass")
 def priority_class(obj: Object) -> None:
-    fill(obj, {"preemptionPolicy": "PreemptLowerPriority"})
+    fill_unset(obj, {"preemptionPolicy": "PreemptLowerPriority"})
 
 
 @defaults("authentication.k8s.io/v1", "TokenRequest")
@@ -78,21 +86,21 @@ def token_request(obj: Object) -> None:
 @defaults("admissionregistration.k8s.io/v1", "ValidatingWebhookConfiguration", "MutatingWebhookConfiguration")
 def webhooks(obj: Object) -> None:
     for webhook in each(obj, "webhooks"):
-        fill(webhook, _WEBHOOK)
+        fill_unset(webhook, _WEBHOOK)
         fill(webhook, _SELECTORS)
         if obj.get("kind") == "MutatingWebhookConfiguration":
-            fill(webhook, {"reinvocationPolicy": "Never"})
+            fill_unset(webhook, {"reinvocationPolicy": "Never"})
         service = (webhook.get("clientConfig") or {}).get("service")
         if service is not None:
             fill(service, {"port": 443})
         for rule in each(webhook, "rules"):
-            fill(rule, {"scope": "*"})
+            fill_unset(rule, {"scope": "*"})
 
 
 @defaults("admissionregistration.k8s.io/v1", "ValidatingAdmissionPolicy", "MutatingAdmissionPolicy")
 def admission_policy(obj: Object) -> None:
     spec = struct(obj, "spec")
-    fill(spec, {"failurePolicy": "Fail"})
+    fill_unset(spec, {"failurePolicy": "Fail"})
     _match_resources(spec.get("matchConstraints"))
 
 
@@ -106,10 +114,10 @@ def admission_policy_binding(obj: Object) -> None:
 def _match_resources(match: Object | None) -> None:
     if match is None:
         return
-    fill(match, {"matchPolicy": "Equivalent"})
+    fill_unset(match, {"matchPolicy": "Equivalent"})
     fill(match, _SELECTORS)
     for rule in each(match, "resourceRules", "excludeResourceRules"):
-        fill(rule, {"scope": "*"})
+        fill_unset(rule, {"scope": "*"})
 
 
 @defaults("apiextensions.k8s.io/v1", "CustomResourceDefinition")
@@ -174,5 +182,7 @@ def _device_requests(spec: Object) -> None:
             if exact is None:
                 continue
             fill(exact, {"allocationMode": "ExactCount"})
+            for toleration in each(exact, "tolerations"):
+                fill(toleration, {"operator": "Equal"})
             if exact["allocationMode"] == "ExactCount" and not exact.get("count"):
                 exact["count"] = 1

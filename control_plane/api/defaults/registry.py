@@ -42,6 +42,11 @@ def fill(obj: Object, values: Mapping[str, Any]) -> None:
             obj[key] = deepcopy(value) if isinstance(value, dict | list) else value
 
 
+def fill_unset(obj: Object, values: Mapping[str, Any]) -> None:
+    """Set what is missing. For fields that are pointers in Go: an empty text there is left for validation."""
+    fill(obj, {key: value for key, value in values.items() if key not in obj or obj[key] is None})
+
+
 def resource_lists(holder: Object | None, *keys: str) -> None:
     """A resource is counted in thousandths at the finest; what is less is rounded up."""
     for key in keys:

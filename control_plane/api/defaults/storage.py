@@ -5,17 +5,18 @@ from __future__ import annotations
 from base64 import b64encode
 
 from control_plane.api.defaults.pod import VOLUMES, claim_spec
-from control_plane.api.defaults.registry import Object, defaults, fill, resource_lists, struct
+from control_plane.api.defaults.registry import Object, defaults, fill, fill_unset, resource_lists, struct
 
 
 @defaults("v1", "PersistentVolume")
 def persistent_volume(obj: Object) -> None:
     spec = struct(obj, "spec")
-    fill(spec, {"persistentVolumeReclaimPolicy": "Retain", "volumeMode": "Filesystem"})
+    fill(spec, {"persistentVolumeReclaimPolicy": "Retain"})
+    fill_unset(spec, {"volumeMode": "Filesystem"})
     resource_lists(spec, "capacity")
     for kind in ("hostPath", "iscsi", "rbd", "azureDisk", "scaleIO"):
         if kind in spec:
-            fill(spec[kind], VOLUMES[kind])
+            (fill_unset if kind == "azureDisk" else fill)(spec[kind], VOLUMES[kind])
     fill(struct(obj, "status"), {"phase": "Pending"})
 
 
@@ -42,12 +43,12 @@ def merge_string_data(secret: Object) -> None:
 
 @defaults("storage.k8s.io/v1", "StorageClass")
 def storage_class(obj: Object) -> None:
-    fill(obj, {"reclaimPolicy": "Delete", "volumeBindingMode": "Immediate"})
+    fill_unset(obj, {"reclaimPolicy": "Delete", "volumeBindingMode": "Immediate"})
 
 
 @defaults("storage.k8s.io/v1", "CSIDriver")
 def csi_driver(obj: Object) -> None:
-    fill(
+    fill_unset(
         struct(obj, "spec"),
         {
             "attachRequired": True,

@@ -3,7 +3,15 @@
 from __future__ import annotations
 
 from control_plane.api.defaults.pod import claim_spec, pod_template
-from control_plane.api.defaults.registry import Object, defaults, each, fill, struct
+from control_plane.api.defaults.registry import (
+    Object,
+    defaults,
+    each,
+    fill,
+    fill_unset,
+    resource_lists,
+    struct,
+)
 
 _UNLIMITED_BACKOFF = 2**31 - 1
 _CPU_TARGET = {"type": "Utilization", "averageUtilization": 80}
@@ -50,7 +58,7 @@ def deployment(obj: Object) -> None:
     strategy = struct(spec, "strategy")
     fill(strategy, {"type": "RollingUpdate"})
     if strategy["type"] == "RollingUpdate":
-        fill(struct(strategy, "rollingUpdate"), {"maxUnavailable": "25%", "maxSurge": "25%"})
+        fill_unset(struct(strategy, "rollingUpdate"), {"maxUnavailable": "25%", "maxSurge": "25%"})
     pod_template(struct(spec, "template"))
 
 
@@ -62,7 +70,9 @@ def daemon_set(obj: Object) -> None:
     strategy = struct(spec, "updateStrategy")
     fill(strategy, {"type": "RollingUpdate"})
     if strategy["type"] == "RollingUpdate":
-        fill(struct(strategy, "rollingUpdate"), {"maxUnavailable": 1, "maxSurge": 0})
+        fill_unset(struct(strategy, "rollingUpdate"), {"maxUnavailable": 1, "maxSurge": 0})
+    elif "rollingUpdate" in strategy:
+        fill_unset(strategy["rollingUpdate"], {"maxUnavailable": 0, "maxSurge": 0})
     pod_template(struct(spec, "template"))
 
 
@@ -79,9 +89,10 @@ def stateful_set(obj: Object) -> None:
     retention = struct(spec, "persistentVolumeClaimRetentionPolicy")
     fill(retention, {"whenDeleted": "Retain", "whenScaled": "Retain"})
     for claim in each(spec, "volumeClaimTemplates"):
-        fill(claim, {"apiVersion": "v1", "kind": "PersistentVolumeClaim"})
+        claim |= {"apiVersion": "v1", "kind": "PersistentVolumeClaim"}
         claim_spec(struct(claim, "spec"))
         fill(struct(claim, "status"), {"phase": "Pending"})
+        resource_lists(claim["status"], "allocatedResources", "capacity")
     pod_template(struct(spec, "template"))
 
 
@@ -92,7 +103,7 @@ def job(obj: Object) -> None:
         spec["completions"] = 1
     backoff = _UNLIMITED_BACKOFF if "backoffLimitPerIndex" in spec else 6
     replacement = "Failed" if "podFailurePolicy" in spec else "TerminatingOrFailed"
-    fill(
+    fill_unset(
         spec,
         {
             "parallelism": 1,
@@ -151,5 +162,5 @@ def autoscaler(obj: Object) -> None:
         spec["metrics"] = [{"type": "Resource", "resource": {"name": "cpu", "target": dict(_CPU_TARGET)}}]
     behavior = spec.get("behavior")
     if behavior is not None:
-        fill(struct(behavior, "scaleUp"), _SCALE_UP)
-        fill(struct(behavior, "scaleDown"), _SCALE_DOWN)
+        fill_unset(struct(behavior, "scaleUp"), _SCALE_UP)
+        fill_unset(struct(behavior, "scaleDown"), _SCALE_DOWN)

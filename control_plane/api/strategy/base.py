@@ -120,7 +120,7 @@ class Strategy:
     def prepare_for_create(self, obj: Object, user: Mapping[str, Any] | None = None) -> None:
         """`user` is {username, uid, groups, extra} of the requester, for kinds that record it."""
         metadata = obj.setdefault("metadata", {})
-        for key in _SERVER_METADATA:
+        for key in _SERVER_METADATA[1:]:  # a kind that counts no generations keeps the one it is given
             metadata.pop(key, None)
         counts = self.resource.custom or self.counts_generation
         if counts and self.resource.group_resource not in _FROM_GENERATION_0:
@@ -174,6 +174,7 @@ class Strategy:
         function = self.hooks.subresources.get(subresource)
         if function:
             function(new, old)
+        gates.drop_disabled(self.resource.group_resource, new, old)
         if self.counts_generation:
             self._count_generation(new, old)
 
@@ -207,6 +208,8 @@ class Strategy:
         for key in ("uid", "creationTimestamp", *_SERVER_METADATA):
             if key == "uid" and metadata.get("uid"):
                 continue  # a different one is a conflict, which the caller must see
+            if key.startswith("deletion") and key not in (old.get("metadata") or {}):
+                continue  # only a delete may set it: validation refuses
             _keep(metadata, old.get("metadata") or {}, key)
 
 

@@ -36,8 +36,14 @@ def update_claim_status(new: Object, old: Object) -> None:
     status = new.get("status") or {}
     if not status.get("devices"):
         return
-    given = {_device(each) for each in meta.nested(status, "allocation", "devices", "results", default=())}
-    kept = [each for each in status["devices"] if _device(each) in given]
+    now, before = (
+        {
+            _device(each)
+            for each in meta.nested(claim, "status", "allocation", "devices", "results", default=())
+        }
+        for claim in (new, old)
+    )
+    kept = [each for each in status["devices"] if _device(each) not in before - now]
     if kept:
         status["devices"] = kept
     else:

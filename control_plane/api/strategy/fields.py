@@ -59,8 +59,10 @@ _SAYS_SUPPORTED = {*_FIELDS}
 
 
 def supported_fields(resource: Resource) -> set[str]:
-    common = {"metadata.name", "metadata.namespace"} if resource.namespaced else {"metadata.name"}
-    return common | set(_paths(resource))
+    """A kind without fields of its own takes a namespace even where it has none."""
+    paths = _paths(resource)
+    has_namespace = resource.namespaced or not (paths or resource.custom)
+    return {"metadata.name", *(("metadata.namespace",) if has_namespace else ()), *paths}
 
 
 def _paths(resource: Resource) -> Mapping[str, tuple[str, ...]]:
@@ -92,8 +94,12 @@ def field_values(resource: Resource, obj: Mapping[str, Any]) -> dict[str, str]:
 def unsupported_field(resource: Resource, fields: list[str]) -> str | None:
     """The apiserver's complaint about the first field that cannot be selected by, if there is one."""
     known = supported_fields(resource)
-    for name in fields:
+    for name in sorted(fields):
         if name not in known:
+            if resource.group_resource == "jobs.batch":
+                return f"field label {quote(name)} not supported for Job"
+            if resource.resource == "resourceslices":
+                return f"field label not supported for {resource.api_version}, Kind={resource.kind}: {name}"
             if resource.group_resource in _SAYS_SUPPORTED or resource.custom:
                 return f"field label not supported: {name}"
             only = 'only "metadata.name", "metadata.namespace"'

@@ -46,6 +46,7 @@ _IN_KINDS: Mapping[str, Sequence[Gated]] = {
         Gated("CoordinatedLeaderElection", "spec.preferredHolder"),
         Gated("CoordinatedLeaderElection", "spec.strategy"),
     ),
+    "nodes": (Gated("DynamicKubeletConfig", "spec.configSource"),),  # the gate is gone, and closed for ever
     "persistentvolumeclaims": (
         Gated("CrossNamespaceVolumeDataSource", "spec.dataSourceRef", with_field="namespace"),
     ),
@@ -89,8 +90,9 @@ def _take(value: Any, steps: Sequence[str], field: Gated) -> None:
         if not field.with_field or value[step].get(field.with_field):
             del value[step]
     else:
+        was_used = bool(value[step])
         _take(value[step], rest, field)
-        if field.prunes and not value[step]:
+        if field.prunes and was_used and not value[step]:
             del value[step]
 
 

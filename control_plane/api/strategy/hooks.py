@@ -41,6 +41,7 @@ def _create_pod(pod: Object) -> None:
             {
                 "type": "PodScheduled",
                 "status": "False",
+                "lastTransitionTime": meta.now_rfc3339(),
                 "reason": "SchedulingGated",
                 "message": "Scheduling is blocked due to non-empty scheduling gates",
             }
@@ -59,11 +60,10 @@ def _update_pod_status(new: Object, old: Object) -> None:
 
 
 def _only_ephemeral_containers(new: Object, old: Object) -> None:
-    wanted = (new.get("spec") or {}).get("ephemeralContainers")
+    wanted = new.get("spec") or {}
     _restore_all_but_metadata(new, old)
-    if wanted is not None:
-        before: Object = old.get("spec") or {}
-        new["spec"] = {**before, "ephemeralContainers": wanted}
+    new["spec"] = dict(old.get("spec") or {})
+    _replace(new["spec"], wanted, "ephemeralContainers")
 
 
 def _only_resources(new: Object, old: Object) -> None:
@@ -150,8 +150,8 @@ def _create_job(job: Object) -> None:
     given = template_metadata.get("labels")
     labels = dict(given or {})
     for old_key, key, value in (("job-name", JOB_NAME, name), ("controller-uid", CONTROLLER_UID, uid)):
-        if old_key not in labels:  # who sets one by hand must be right
-            labels |= {old_key: value, key: value}
+        labels.setdefault(old_key, value)  # who sets one by hand must be right
+        labels.setdefault(key, value)
     template_metadata["labels"] = labels
     if not metadata.get("labels") or metadata["labels"] is given:
         metadata["labels"] = dict(labels)  # who gives it none gets those of its pods
@@ -168,6 +168,24 @@ def _update_daemon_set(new: Object, old: Object) -> None:
     generation = int(before) if before.isdigit() else 1
     changed = (new.get("spec") or {}).get("template") != (old.get("spec") or {}).get("template")
     _annotate(new, TEMPLATE_GENERATION, str(generation + 1 if changed else generation))
+
+
+def _update_daemon_set_status(new: Object, old: Object) -> None:
+    _annotate(new, TEMPLATE_GENERATION, meta.annotations(old).get(TEMPLATE_GENERATION, "1"))
+
+
+def _only_names_of_secrets(account: Object, _: Object | None = None) -> None:
+    if "secrets" in account:
+        account["secrets"] = [{"name": each["name"]} if "name" in each else {} for each in account["secrets"]]
+
+
+def _drop_topology(slice_: Object, old: Object | None = None) -> None:
+    """Drop `deprecatedTopology`, which only v1beta1 could write, unless the endpoints stay as they are."""
+    endpoints = slice_.get("endpoints") or ()
+    if any("deprecatedTopology" in each for each in endpoints) and endpoints != (old or {}).get("endpoints"):
+        slice_["endpoints"] = [
+            {key: each[key] for key in each if key != "deprecatedTopology"} for each in endpoints
+        ]
 
 
 def _annotate(obj: Object, key: str, value: str) -> None:
@@ -208,7 +226,7 @@ def _create_definition(definition: Object) -> None:
     """A CustomResourceDefinition starts with its storage version among the stored ones."""
     versions = (definition.get("spec") or {}).get("versions") or ()
     stored = [version.get("name", "") for version in versions if version.get("storage")]
-    definition["status"] = {**(definition.get("status") or {}), "storedVersions": stored}
+    definition["status"] = {**(definition.get("status") or {}), "storedVersions": stored[:1]}
 
 
 def _update_definition(new: Object, old: Object) -> None:
@@ -250,7 +268,11 @@ HOOKS: Mapping[str, Hooks] = {
     "persistentvolumes": Hooks(create=_create_volume, status_update=_update_volume_status),
     "persistentvolumeclaims": Hooks(create=_create_claim, update=claims.prepare),
     "jobs.batch": Hooks(create=_create_job),
-    "daemonsets.apps": Hooks(create=_create_daemon_set, update=_update_daemon_set),
+    "daemonsets.apps": Hooks(
+        create=_create_daemon_set, update=_update_daemon_set, status_update=_update_daemon_set_status
+    ),
+    "serviceaccounts": Hooks(create=_only_names_of_secrets, update=_only_names_of_secrets),
+    "endpointslices.discovery.k8s.io": Hooks(create=_drop_topology, update=_drop_topology),
     "certificatesigningrequests.certificates.k8s.io": Hooks(
         create_as=certificates.create_as,
         update=certificates.keep_spec,

@@ -17,16 +17,14 @@ def prepare(service: Object) -> None:
     spec = service.setdefault("spec", {})
     if spec.get("clusterIP") and not spec.get("clusterIPs"):
         spec["clusterIPs"] = [spec["clusterIP"]]
-    elif spec.get("clusterIPs") and not spec.get("clusterIP"):
-        spec["clusterIP"] = spec["clusterIPs"][0]
 
 
 def prepare_update(new: Object, old: Object) -> None:
     spec, before = new.setdefault("spec", {}), old.get("spec") or {}
     _sync_cluster_ips(spec, before)
-    if _has_cluster_ip(spec) and _has_cluster_ip(before) and not spec.get("clusterIP"):
+    if _has_cluster_ip(spec) and _has_cluster_ip(before):
         for key in ("clusterIP", "clusterIPs"):
-            if before.get(key):
+            if before.get(key) and not spec.get(key):
                 spec[key] = before[key]
     if spec.get("type") in _WITH_NODE_PORTS and before.get("type") in _WITH_NODE_PORTS:
         _keep_node_ports(spec, before)
@@ -44,7 +42,7 @@ def _sync_cluster_ips(spec: Object, before: Object) -> None:
     same_list = spec.get("clusterIPs") == before.get("clusterIPs")
     if spec.get("clusterIP") != before.get("clusterIP") and same_list:
         if spec.get("clusterIP"):
-            spec["clusterIPs"] = [spec["clusterIP"], *(before.get("clusterIPs") or [])[1:]]
+            spec["clusterIPs"] = [spec["clusterIP"]]
         elif before.get("clusterIP"):
             spec.pop("clusterIPs", None)
 
@@ -72,10 +70,10 @@ def _drop_what_the_type_lost(spec: Object, before: Object) -> None:
 
 
 def _keep_node_ports(spec: Object, before: Object) -> None:
-    had = {(p.get("protocol"), p.get("port")): p.get("nodePort") for p in before.get("ports") or ()}
+    had = {p.get("name"): p.get("nodePort") for p in before.get("ports") or ()}
     used = {p.get("nodePort") for p in spec.get("ports") or () if p.get("nodePort")}
     for port in spec.get("ports") or ():
-        kept = had.get((port.get("protocol"), port.get("port")))
+        kept = had.get(port.get("name"))
         if not port.get("nodePort") and kept and kept not in used:
             port["nodePort"] = kept
             used.add(kept)

@@ -22,15 +22,19 @@ from control_plane.api.validation import (
     cluster,
     config,
     csi,
+    device_status,
     devices,
+    events,
     flowcontrol,
     ingress,
+    job_status,
     limit_ranges,
     metadata,
     migration,
     networking,
     pod,
     pod_resize,
+    pod_status,
     pod_update,
     policy,
     quota,
@@ -49,7 +53,7 @@ __all__ = ["validate_create", "validate_update", "warnings"]
 
 _AREAS = (
     access, admission_policies, autoscaling, batch, certificates, cluster, config, csi, devices, flowcontrol, ingress, limit_ranges, migration, networking, pod, pod_update, policy,
-    quota, service, stateful_sets, status, storage, trust_bundles, webhooks, workloads,
+    device_status, job_status, pod_status, quota, service, stateful_sets, status, storage, trust_bundles, webhooks, workloads,
 )  # fmt: skip
 _EXTENDING = ("admissionregistration.k8s.io", "apiextensions.k8s.io", "apiregistration.k8s.io")
 _OWN_RULES = {
@@ -61,10 +65,13 @@ _OWN_RULES = {
 Object = dict[str, Any]
 
 
-def validate_create(resource: Resource, obj: Object) -> list[FieldError]:
+def validate_create(resource: Resource, obj: Object, api_version: str = "") -> list[FieldError]:
+    """Validate a new object. `api_version` is that of the request, if it is not the resource's."""
     found = list(metadata.validate(resource, obj))
     if resource.custom_kind is not None:
         return [*found, *resource.custom_kind.validate(obj, None)]
+    if resource.resource == "events":
+        return [*found, *events.validate(obj, None, api_version or resource.api_version)]
     if resource.group not in _EXTENDING:
         found += metadata.finalizers_known(obj)
     for rules in (CREATE, NEW):
@@ -73,10 +80,14 @@ def validate_create(resource: Resource, obj: Object) -> list[FieldError]:
     return found
 
 
-def validate_update(resource: Resource, new: Object, old: Object, subresource: str = "") -> list[FieldError]:
+def validate_update(
+    resource: Resource, new: Object, old: Object, subresource: str = "", api_version: str = ""
+) -> list[FieldError]:
     found = [*metadata.validate_update(new, old), *metadata.validate(resource, new)]
     if resource.custom_kind is not None:
         return [*found, *resource.custom_kind.validate(new, old, subresource)]
+    if resource.resource == "events":
+        return [*found, *events.validate(new, old, api_version or resource.api_version)]
     if resource.group not in _EXTENDING:
         found += newly_wrong(metadata.finalizers_known, new, old)
     if subresource in _OWN_RULES:
@@ -96,6 +107,8 @@ def validate_update(resource: Resource, new: Object, old: Object, subresource: s
 
 
 def _desired_state(obj: Object) -> Object:
-    return {
+    """Return what the rules of a kind read; some annotations have a meaning too."""
+    state = {
         key: value for key, value in obj.items() if key not in ("metadata", "status", "apiVersion", "kind")
     }
+    return state | {"annotations": (obj.get("metadata") or {}).get("annotations")}

@@ -32,7 +32,9 @@ def cluster_role(obj: Object) -> Errors:
             "at least one clusterRoleSelector required if aggregationRule is non-nil",
         )
     for index, selector in enumerate((aggregation or {}).get("clusterRoleSelectors") or ()):
-        yield from metadata.label_selector(f"aggregationRule.clusterRoleSelectors[{index}]", selector)
+        path = f"aggregationRule.clusterRoleSelectors[{index}]"
+        if found := list(metadata.label_selector(path, selector)):
+            yield from (*found, errors.invalid_value(path, selector, "invalid label selector."))
 
 
 def _rules(obj: Object, namespaced: bool) -> Errors:

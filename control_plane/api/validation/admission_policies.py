@@ -35,7 +35,7 @@ _EXCLUSIVE = "name and selector are mutually exclusive"
 
 
 def _enumerated(path: str, value: str | None, valid: Sequence[str]) -> Errors:
-    if not value:
+    if value is None:
         yield errors.required(path)
     elif value not in valid:
         yield errors.not_supported(path, value, valid)

@@ -7,7 +7,7 @@ from typing import Any
 
 from control_plane.api import errors, names
 from control_plane.api.quantity import parse_or_zero
-from control_plane.api.validation import metadata, resources
+from control_plane.api.validation import resources
 from control_plane.api.validation.registry import NOT_NEGATIVE, Errors, Object, on_create, problems, spec_of
 
 _SOURCES = {
@@ -40,6 +40,11 @@ def autoscaler(obj: Object) -> Errors:
     yield from _reference("spec.scaleTargetRef", target, needs_group)
     for index, metric in enumerate(spec.get("metrics") or ()):
         yield from _metric(f"spec.metrics[{index}]", metric)
+    if minimum == 0 and not any(
+        each.get("type") in ("Object", "External") for each in spec.get("metrics") or ()
+    ):
+        why = "must specify at least one Object or External metric to support scaling to zero replicas"
+        yield errors.forbidden_field("spec.metrics", why)
     for side, rules in (spec.get("behavior") or {}).items():
         if isinstance(rules, Mapping):
             yield from _rules(f"spec.behavior.{side}", rules)
@@ -68,7 +73,7 @@ def _metric(path: str, metric: Mapping[str, Any]) -> Errors:
     if kind not in _SOURCES:
         yield errors.not_supported(f"{path}.type", kind, sorted(_SOURCES))
     present = [
-        key for key in ("object", "pods", "resource", "containerResource", "external") if metric.get(key)
+        key for key in ("object", "external", "pods", "resource", "containerResource") if key in metric
     ]
     for key in present[:1]:
         yield from _source(f"{path}.{key}", key, metric[key])
@@ -92,7 +97,6 @@ def _source(path: str, key: str, source: Mapping[str, Any]) -> Errors:
             yield errors.required(f"{path}.metric.name", "must specify a metric name")
         else:
             yield from problems(f"{path}.metric.name", name, names.path_segment(name))
-        yield from metadata.label_selector(f"{path}.metric.selector", metric.get("selector"))
     if key in ("resource", "containerResource") and not source.get("name"):
         yield errors.required(f"{path}.name", "must specify a resource name")
     if key == "containerResource":
@@ -115,15 +119,14 @@ def _needed_value(path: str, key: str, target: Mapping[str, Any]) -> Errors:
     match key:
         case "object" | "external":
             if value is None and average is None:
-                yield errors.required(
-                    f"{where}.averageValue", "must set either a target value or averageValue"
-                )
+                other = "or averageValue" if key == "object" else "for metric or a per-pod target"
+                yield errors.required(f"{where}.averageValue", f"must set either a target value {other}")
             if key == "external" and value is not None and average is not None:
                 yield errors.forbidden_field(
                     f"{where}.value", "may not set both a target value for metric and a per-pod target"
                 )
         case "pods":
-            if average is None or parse_or_zero(average).nanos <= 0:
+            if average is None:
                 yield errors.required(f"{where}.averageValue", "must specify a positive target averageValue")
         case _:
             if utilization is None and average is None:
@@ -141,7 +144,7 @@ def _target(path: str, target: Mapping[str, Any]) -> Errors:
     kind = target.get("type", "")
     if not kind:
         yield errors.required(f"{path}.type", "must specify a metric target type")
-    elif kind not in ("Utilization", "Value", "AverageValue"):
+    if kind not in ("Utilization", "Value", "AverageValue"):
         yield errors.invalid_value(f"{path}.type", kind, "must be either Utilization, Value, or AverageValue")
     for key in ("value", "averageValue"):
         if target.get(key) is not None and parse_or_zero(target[key]).nanos <= 0:

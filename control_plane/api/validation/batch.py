@@ -21,6 +21,7 @@ from control_plane.api.validation.registry import (
     one_of,
     only_on_create,
     spec_of,
+    supported,
 )
 from control_plane.api.validation.workloads import matches, numbers
 
@@ -37,6 +38,7 @@ _CONCURRENCY = ("Allow", "Forbid", "Replace")
 def job(obj: Object) -> Errors:
     spec, name = spec_of(obj), (obj.get("metadata") or {}).get("name", "")
     yield from _job_spec("spec", spec, needs_selector=True)
+    yield from generated_selector(obj)
     completions = spec.get("completions") or 0
     if spec.get("completionMode") == "Indexed" and completions > 0:
         last = f"{name}-{completions - 1}"
@@ -45,7 +47,6 @@ def job(obj: Object) -> Errors:
             yield errors.invalid_value("metadata.name", name, why)
 
 
-@only_on_create("jobs.batch")
 def generated_selector(obj: Object) -> Errors:
     """What tells its pods from those of others is given by the server; who sets it must set the same."""
     spec, meta = spec_of(obj), obj.get("metadata") or {}
@@ -76,8 +77,7 @@ def _job_spec(path: str, spec: Mapping[str, Any], needs_selector: bool) -> Error
     ):
         yield from not_negative(f"{path}.{key}", spec.get(key))
     mode = spec.get("completionMode")
-    if mode:
-        yield from one_of(f"{path}.completionMode", mode, ("NonIndexed", "Indexed"))
+    yield from supported(f"{path}.completionMode", mode, ("NonIndexed", "Indexed"))
     if mode == "Indexed":
         if spec.get("completions") is None:
             yield errors.required(f"{path}.completions", "when completion mode is Indexed")
@@ -94,12 +94,10 @@ def _job_spec(path: str, spec: Mapping[str, Any], needs_selector: bool) -> Error
         labels = (template.get("metadata") or {}).get("labels") or {}
         if selector is None:
             yield errors.required(f"{path}.selector")
-        else:
-            yield from metadata.label_selector(f"{path}.selector", selector)
-            if not matches(selector, labels):
-                yield errors.invalid_value(
-                    f"{path}.template.metadata.labels", labels, "`selector` does not match template `labels`"
-                )
+        yield from metadata.label_selector(f"{path}.selector", selector)
+        if selector is None or not matches(selector, labels):
+            why = "`selector` does not match template `labels`"
+            yield errors.invalid_value(f"{path}.template.metadata.labels", labels, why)
     yield from pod_template(f"{path}.template", template)
     policy = (template.get("spec") or {}).get("restartPolicy")
     if policy in (None, "", "Always"):
@@ -166,6 +164,7 @@ def _take(into: dict[str, Any], source: Mapping[str, Any], keys: tuple[str, ...]
 def cron_job(obj: Object) -> Errors:
     spec = spec_of(obj)
     yield from _schedule(spec)
+    yield from _zone(spec.get("timeZone"))
     yield from not_negative("spec.startingDeadlineSeconds", spec.get("startingDeadlineSeconds"))
     yield from one_of("spec.concurrencyPolicy", spec.get("concurrencyPolicy"), _CONCURRENCY)
     yield from numbers(spec, "successfulJobsHistoryLimit", "failedJobsHistoryLimit")
@@ -197,7 +196,9 @@ def _schedule(spec: Mapping[str, Any]) -> Errors:
         )
     elif problem := cron.schedule_problem(schedule):
         yield errors.invalid_value("spec.schedule", schedule, problem)
-    zone = spec.get("timeZone")
+
+
+def _zone(zone: str | None) -> Errors:
     if zone == "":
         yield errors.invalid_value("spec.timeZone", zone, "timeZone must be nil or non-empty string")
     elif zone is not None and zone.lower() == "local":

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from typing import Any
 
 from control_plane.api import errors, names, protocols
@@ -39,7 +40,7 @@ def all_containers(path: str, spec: Mapping[str, Any], volumes: Mapping[str, Any
     for index, container in enumerate(spec.get("initContainers") or ()):
         where = f"{path}.initContainers[{index}]"
         yield from _container(where, container, spec, volumes, taken)
-        yield from restart_policy(where, container)
+        yield from restart_policy(where, container, is_init=True)
         yield from _host_ports(f"{path}.initContainers", (container,), on_host=False)  # one after another
         yield from _init_container(where, container, grace_s)
     known = set(taken)
@@ -66,8 +67,9 @@ def _container(
         yield errors.required(f"{path}.name")
     else:
         yield from problems(f"{path}.name", name, names.dns_label(name))
-        if name in taken:
-            yield errors.duplicate(f"{path}.name", name)
+    if name in taken:
+        yield errors.duplicate(f"{path}.name", name)
+    if name or ".initContainers[" not in path:
         taken.add(name)
     if not container.get("image"):
         yield errors.required(f"{path}.image")
@@ -76,34 +78,40 @@ def _container(
             f"{path}.terminationMessagePolicy", container["terminationMessagePolicy"], _MESSAGE_POLICIES
         )
     yield from _ports(f"{path}.ports", container.get("ports") or [])
+    listed = spec.get("volumes") or ()
+    declared = volumes if len(volumes) == len(listed) else {each.get("name", ""): each for each in listed}
     for index, variable in enumerate(container.get("env") or ()):
-        yield from environment.variable(f"{path}.env[{index}]", variable, volumes)
+        yield from environment.variable(f"{path}.env[{index}]", variable, declared)
     yield from environment.env_from(f"{path}.envFrom", container.get("envFrom") or [])
     yield from mounts.mounts(f"{path}.volumeMounts", container, volumes)
     yield from mounts.devices(f"{path}.volumeDevices", container, volumes)
     yield from one_of(f"{path}.imagePullPolicy", container.get("imagePullPolicy"), _PULL_POLICIES)
     yield from resources.requirements(f"{path}.resources", container.get("resources") or {})
-    yield from _claims(f"{path}.resources.claims", container, spec)
+    yield from used_claims(f"{path}.resources.claims", container, spec)
     yield from _resize(f"{path}.resizePolicy", container.get("resizePolicy") or [], spec.get("restartPolicy"))
     yield from security.of_container(f"{path}.securityContext", container.get("securityContext") or {}, spec)
 
 
-def _claims(path: str, container: Container, spec: Mapping[str, Any]) -> Errors:
-    """What it uses of the pod's resource claims."""
-    known = {claim.get("name") for claim in spec.get("resourceClaims") or ()}
+def used_claims(path: str, holder: Mapping[str, Any], spec: Mapping[str, Any]) -> Errors:
+    """Validate what a container, or the pod as a whole, uses of the pod's resource claims."""
     taken: set[tuple[str, str]] = set()
-    for index, claim in enumerate((container.get("resources") or {}).get("claims") or ()):
+    for index, claim in enumerate((holder.get("resources") or {}).get("claims") or ()):
         where, name, request = f"{path}[{index}]", claim.get("name", ""), claim.get("request", "")
         if not name:
-            yield errors.required(f"{where}.name")
+            yield errors.required(where)
             continue
-        if request:
+        if (name, "") in taken or (not request and any(name == each for each, _ in taken)):
+            yield errors.duplicate(where, name)
+        elif (name, request) in taken:
+            yield errors.duplicate(where, f"{name}/{request}")
+        if request and (name, "") not in taken:
             yield from problems(f"{where}.request", request, names.dns_label(request))
-        if (name, request) in taken or ((name, "") in taken):
-            yield errors.duplicate(where, f"{name}/{request}" if request else name)
         taken.add((name, request))
+        known = sorted({each["name"] for each in spec.get("resourceClaims") or () if each.get("name")})
         if name not in known:
-            yield errors.not_found_field(f"{where}.name", name)
+            listed = f": {', '.join(known)}" if known else " which is empty"
+            why = f"must be one of the names in pod.spec.resourceClaims{listed}"
+            yield replace(errors.not_found_field(where, name), detail=why)
 
 
 def _resize(path: str, policies: Sequence[Mapping[str, Any]], restart: str | None) -> Errors:
@@ -116,7 +124,7 @@ def _resize(path: str, policies: Sequence[Mapping[str, Any]], restart: str | Non
         yield from one_of(path, name, _RESIZE_RESOURCES)
         yield from one_of(path, how, _RESIZE_POLICIES)
         if restart == "Never" and how != "NotRequired":
-            yield errors.invalid_value(path, how, "must be 'NotRequired' when `restartPolicy` is 'Never'")
+            yield errors.invalid_value(path, how, "must be 'NotRequired' when pod `restartPolicy` is 'Never'")
 
 
 def _init_container(path: str, container: Container, grace_s: int | None) -> Errors:
@@ -138,7 +146,7 @@ def _ephemeral(path: str, container: Container, known: set[str]) -> Errors:
     if target and target not in known:
         yield errors.not_found_field(f"{path}.targetContainerName", target)
     for key in _NOT_EPHEMERAL:
-        if container.get(key):
+        if container.get(key) or (key != "resources" and key in container):
             yield errors.forbidden_field(f"{path}.{key}", _NOT_FOR_EPHEMERAL)
     for index, mount in enumerate(container.get("volumeMounts") or ()):
         for key in ("subPath", "subPathExpr"):

@@ -7,7 +7,7 @@ from typing import Any
 
 from control_plane.api import errors, names
 from control_plane.api.quantity import parse_or_zero
-from control_plane.api.validation import claims, metadata, volume_sources
+from control_plane.api.validation import claims, metadata, volume_specs
 from control_plane.api.validation.registry import (
     NOT_NEGATIVE,
     Errors,
@@ -65,7 +65,8 @@ def provisioner(path: str, name: str) -> Errors:
 @on_create(f"csidrivers.{_GROUP}")
 def csi_driver(obj: Object) -> Errors:
     spec = spec_of(obj)
-    yield from driver_name("metadata.name", (obj.get("metadata") or {}).get("name", ""))
+    if name := (obj.get("metadata") or {}).get("name"):
+        yield from driver_name("metadata.name", name)
     for mode in spec.get("volumeLifecycleModes") or ():
         if mode not in _LIFECYCLE_MODES:
             yield errors.not_supported("spec.volumeLifecycleModes", mode, _LIFECYCLE_MODES)
@@ -77,6 +78,7 @@ def csi_driver(obj: Object) -> Errors:
         path, audience = f"spec.tokenRequests[{index}]", token.get("audience", "")
         if audience in taken:
             yield errors.duplicate(f"{path}.audience", audience)
+            continue
         taken.add(audience)
         yield from _expiration(f"{path}.expirationSeconds", token.get("expirationSeconds"))
     period_s, in_secrets = (
@@ -123,7 +125,7 @@ def csi_node(obj: Object) -> Errors:
         if name in taken:
             yield errors.duplicate(f"{path}.name", name)
         taken.add(name)
-        yield from _topology_keys(f"{path}.topologyKeys", driver.get("topologyKeys") or [])
+        yield from _topology_keys(path, driver.get("topologyKeys") or [])
 
 
 def _topology_keys(path: str, keys: list[str]) -> Errors:
@@ -144,7 +146,7 @@ def csi_node_update(new: Object, old: Object) -> Errors:
     for driver in spec_of(new).get("drivers") or ():
         before = had.get(driver.get("name"))
         if before is not None and _identity(driver) != _identity(before):
-            yield errors.invalid_value("CSINodeDrivers", driver, "field is immutable")
+            yield errors.invalid_value("spec.drivers", driver, "field is immutable")
 
 
 def _identity(driver: Mapping[str, Any]) -> dict[str, Any]:
@@ -192,19 +194,20 @@ def volume_attachment(obj: Object) -> Errors:
 def _inline(path: str, spec: Mapping[str, Any]) -> Errors:
     """What a pod names itself, spelled like a persistent volume: its driver and nothing about a claim."""
     for key in _NOT_INLINE:
-        if spec.get(key):
+        if spec.get(key) is not None:
             yield errors.forbidden_field(
                 f"{path}.{key}", "may not be specified in the context of inline volumes"
             )
     if spec.get("csi") is None:
         yield errors.required(f"{path}.csi", "has to be specified in the context of inline volumes")
-    else:
-        yield from volume_sources.source(f"{path}.csi", "csi", spec["csi"], "")
+    yield from volume_specs.sources(path, spec, "")
     yield from claims.access_modes(f"{path}.accessModes", spec.get("accessModes") or [], why="")
-    for key, only in (("persistentVolumeReclaimPolicy", "Retain"), ("volumeMode", "Filesystem")):
-        if spec.get(key) not in (None, "", only):
-            why = f"may only be {only} in the context of inline volumes"
-            yield errors.forbidden_field(f"{path}.{key}", why)
+    if spec.get("persistentVolumeReclaimPolicy", "Retain") != "Retain":
+        why = "may only be Retain in the context of inline volumes"
+        yield errors.forbidden_field(f"{path}.persistentVolumeReclaimPolicy", why)
+    if spec.get("volumeMode", "Filesystem") != "Filesystem":
+        why = "may not specify volumeMode other than Filesystem in the context of inline volumes"
+        yield errors.forbidden_field(f"{path}.volumeMode", why)
 
 
 @on_status(f"volumeattachments.{_GROUP}")

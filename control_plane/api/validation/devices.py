@@ -2,42 +2,53 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
-from typing import Any
+from functools import partial
 
 from control_plane.api import errors, names
-from control_plane.api.validation.placement import node_selector
+from control_plane.api.validation import claims, device_parts, device_slices, resources
 from control_plane.api.validation.registry import (
+    IMMUTABLE,
     Errors,
     Object,
     dig,
+    each_of,
     immutable,
-    not_negative,
     on_create,
     on_update,
+    one_of,
+    only_on_create,
     problems,
+    required_name,
     spec_of,
+    supported,
 )
 
 MAX_REQUESTS = 32
 MAX_ALTERNATIVES = 8
 MAX_SELECTORS = 32
 MAX_CONSTRAINTS = 32
-MAX_DEVICES = 128
-MAX_ATTRIBUTES = 32  # and capacities, together
+MAX_DEVICES = device_slices.MAX_DEVICES
+MAX_ATTRIBUTES = device_slices.MAX_ATTRIBUTES
 MAX_EXPRESSION = 10 * 1024
-POSITIVE = "must be greater than zero"
-WHERE = ("nodeName", "nodeSelector", "allNodes", "perDeviceNodeSelection")
-EFFECTS = ("NoExecute", "NoSchedule", "None")
-VALUES = ("int", "bool", "string", "version", "ints", "bools", "strings", "versions")
+POSITIVE = device_parts.POSITIVE
+WHERE, EFFECTS, VALUES = device_slices.WHERE, device_parts.EFFECTS, device_slices.VALUES
+_MAX_TOLERATIONS, _MAX_CONFIGS = 16, 32
 
 
 @on_create("deviceclasses.resource.k8s.io")
 def device_class(obj: Object) -> Errors:
-    yield from _selectors("spec.selectors", spec_of(obj).get("selectors") or ())
+    spec = spec_of(obj)
+    yield from each_of("spec.selectors", spec.get("selectors"), MAX_SELECTORS, _selector)
+    yield from each_of(
+        "spec.config", spec.get("config"), _MAX_CONFIGS, partial(device_parts.configuration, set())
+    )
+    if (name := spec.get("extendedResourceName")) is not None and not resources.is_extended(name):
+        yield errors.invalid_value(
+            "spec.extendedResourceName", name, "must be a valid extended resource name"
+        )
 
 
-@on_create("resourceclaims.resource.k8s.io")
+@only_on_create("resourceclaims.resource.k8s.io")
 def claim(obj: Object) -> Errors:
     yield from _claim("spec.devices", spec_of(obj).get("devices") or {})
 
@@ -47,234 +58,116 @@ def claim_update(new: Object, old: Object) -> Errors:
     yield from immutable("spec", new.get("spec"), old.get("spec"))
 
 
-@on_create("resourceclaimtemplates.resource.k8s.io")
+@only_on_create("resourceclaimtemplates.resource.k8s.io")
 def template(obj: Object) -> Errors:
+    yield from claims.template_metadata("spec.metadata", spec_of(obj).get("metadata") or {})
     yield from _claim("spec.spec.devices", dig(obj, "spec", "spec", "devices") or {})
 
 
 @on_create("resourceslices.resource.k8s.io")
 def resource_slice(obj: Object) -> Errors:
-    spec = spec_of(obj)
-    pool = spec.get("pool") or {}
-    yield from _subdomain("spec.driver", spec.get("driver") or "")
-    for part in (pool.get("name") or "").split("/"):
-        yield from _subdomain("spec.pool.name", part)
-    yield from not_negative("spec.pool.generation", pool.get("generation"))
-    if (pool.get("resourceSliceCount") or 0) <= 0:
-        yield errors.invalid_value(
-            "spec.pool.resourceSliceCount", pool.get("resourceSliceCount") or 0, POSITIVE
-        )
-    yield from _one_of("spec", [name for name in WHERE if spec.get(name)], WHERE)
-    yield from _node_selector("spec.nodeSelector", spec.get("nodeSelector"))
-    devices = spec.get("devices") or ()
-    if len(devices) > MAX_DEVICES:
-        yield errors.too_many("spec.devices", len(devices), MAX_DEVICES)
-    yield from _unique_names("spec.devices", devices)
-    for index, device in enumerate(devices):
-        yield from _device(f"spec.devices[{index}]", device, bool(spec.get("perDeviceNodeSelection")))
+    yield from device_slices.spec(spec_of(obj))
 
 
 @on_update("resourceslices.resource.k8s.io")
 def resource_slice_update(new: Object, old: Object) -> Errors:
     before, after = spec_of(old), spec_of(new)
-    yield from immutable("spec.driver", after.get("driver"), before.get("driver"))
-    yield from immutable("spec.pool.name", dig(after, "pool", "name"), dig(before, "pool", "name"))
-    for name in ("nodeName", "nodeSelector", "allNodes"):
-        yield from immutable(f"spec.{name}", after.get(name), before.get(name))
-
-
-# ---- taint rules
+    yield from immutable("spec.pool.name", dig(after, "pool", "name") or "", dig(before, "pool", "name"))
+    for name in ("driver", "nodeName"):
+        if after.get(name) != before.get(name):
+            yield errors.invalid_value(f"spec.{name}", after.get(name), IMMUTABLE)
 
 
 @on_create("devicetaintrules.resource.k8s.io")
 def taint_rule(obj: Object) -> Errors:
     spec = spec_of(obj)
-    selector = spec.get("deviceSelector") or {}
-    if driver := selector.get("driver"):
-        yield from _subdomain("spec.deviceSelector.driver", driver)
-    for part in (selector.get("pool") or "").split("/") if selector.get("pool") else ():
-        yield from _subdomain("spec.deviceSelector.pool", part)
-    if device := selector.get("device"):
-        yield from problems("spec.deviceSelector.device", device, names.dns_label(device))
-    yield from _taint("spec.taint", spec.get("taint") or {})
-
-
-# ---- claims
+    yield from device_parts.identity("spec.deviceSelector", spec.get("deviceSelector") or {})
+    yield from device_parts.taint("spec.taint", spec.get("taint") or {})
 
 
 def _claim(path: str, devices: Object) -> Errors:
-    requests = devices.get("requests") or ()
-    if len(requests) > MAX_REQUESTS:
-        yield errors.too_many(f"{path}.requests", len(requests), MAX_REQUESTS)
-    yield from _unique_names(f"{path}.requests", requests)
-    for index, request in enumerate(requests):
-        yield from _request(f"{path}.requests[{index}]", request)
-    known = {request.get("name") for request in requests} | {
-        f"{request.get('name')}/{each.get('name')}"
-        for request in requests
-        for each in request.get("firstAvailable") or ()
-    }
-    constraints = devices.get("constraints") or ()
-    if len(constraints) > MAX_CONSTRAINTS:
-        yield errors.too_many(f"{path}.constraints", len(constraints), MAX_CONSTRAINTS)
-    for index, each in enumerate(constraints):
-        at = f"{path}.constraints[{index}]"
-        yield from _known(f"{at}.requests", each.get("requests") or (), known)
-        kinds = ("matchAttribute", "distinctAttribute")
-        yield from _one_of(at, [kind for kind in kinds if each.get(kind)], kinds)
-    for index, each in enumerate(devices.get("config") or ()):
-        at = f"{path}.config[{index}]"
-        yield from _known(f"{at}.requests", each.get("requests") or (), known)
-        if not each.get("opaque"):
-            yield errors.required(f"{at}.opaque")
+    known = device_parts.request_names(devices)
+    yield from device_parts.set_of(
+        f"{path}.requests", devices.get("requests"), MAX_REQUESTS, _request, "name"
+    )
+    yield from each_of(
+        f"{path}.constraints", devices.get("constraints"), MAX_CONSTRAINTS, partial(_constraint, known)
+    )
+    yield from each_of(
+        f"{path}.config", devices.get("config"), _MAX_CONFIGS, partial(device_parts.configuration, known)
+    )
 
 
-def _known(path: str, requests: Iterable[str], known: set[Any]) -> Errors:
-    for index, name in enumerate(requests):
-        if name not in known:
-            yield errors.invalid_value(f"{path}[{index}]", name, "must be the name of a request in the claim")
+def _constraint(known: set[str], path: str, constraint: Object) -> Errors:
+    yield from device_parts.requests(known, path, constraint)
+    key = next((each for each in ("matchAttribute", "distinctAttribute") if each in constraint), None)
+    if key is None:
+        why = (
+            'exactly one of "matchAttribute" or "distinctAttribute" is required, but multiple fields are set'
+        )
+        yield errors.required(path, why)
+        return
+    yield from device_parts.attribute_name(f"{path}.{key}", constraint[key])
+    if "/" not in constraint[key]:
+        why = "a fully qualified name must be a domain and a name separated by a slash"
+        yield errors.invalid_value(f"{path}.{key}", constraint[key], why)
 
 
 def _request(path: str, request: Object) -> Errors:
-    yield from problems(f"{path}.name", request.get("name") or "", names.dns_label(request.get("name") or ""))
-    exactly, first = request.get("exactly"), request.get("firstAvailable") or ()
-    fields = [name for name in ("exactly", "firstAvailable") if request.get(name) is not None]
-    yield from _one_of(path, fields, ("exactly", "firstAvailable"))
-    if exactly is not None:
+    yield from device_parts.label(f"{path}.name", request.get("name") or "")
+    exactly, first = request.get("exactly"), request.get("firstAvailable")
+    wanted = "exactly one of `exactly` or `firstAvailable` is required"
+    if exactly is not None and first:
+        yield errors.invalid_value(path, None, f"{wanted}, but multiple fields are set")
+    elif exactly is not None:
         yield from _asked(f"{path}.exactly", exactly)
-    if len(first) > MAX_ALTERNATIVES:
-        yield errors.too_many(f"{path}.firstAvailable", len(first), MAX_ALTERNATIVES)
-    yield from _unique_names(f"{path}.firstAvailable", first)
-    for index, each in enumerate(first):
-        at = f"{path}.firstAvailable[{index}]"
-        yield from problems(f"{at}.name", each.get("name") or "", names.dns_label(each.get("name") or ""))
-        yield from _asked(at, each)
+    elif first:
+        yield from device_parts.set_of(
+            f"{path}.firstAvailable", first, MAX_ALTERNATIVES, _alternative, "name"
+        )
+    else:
+        yield errors.required(path, wanted)
+
+
+def _alternative(path: str, alternative: Object) -> Errors:
+    yield from device_parts.label(f"{path}.name", alternative.get("name") or "")
+    yield from _asked(path, alternative)
 
 
 def _asked(path: str, asked: Object) -> Errors:
-    name, mode, count = asked.get("deviceClassName"), asked.get("allocationMode"), asked.get("count") or 0
-    if not name:
-        yield errors.required(f"{path}.deviceClassName")
-    else:
-        yield from _subdomain(f"{path}.deviceClassName", name)
-    yield from _selectors(f"{path}.selectors", asked.get("selectors") or ())
+    mode, count = asked.get("allocationMode", ""), asked.get("count") or 0
+    yield from required_name(f"{path}.deviceClassName", asked.get("deviceClassName"), names.dns_subdomain)
+    yield from each_of(f"{path}.selectors", asked.get("selectors"), MAX_SELECTORS, _selector)
     if mode == "All" and count:
-        text = "must not be specified when allocationMode is 'All'"
-        yield errors.invalid_value(f"{path}.count", count, text)
+        yield errors.invalid_value(
+            f"{path}.count", count, "must not be specified when allocationMode is 'All'"
+        )
     elif mode == "ExactCount" and count <= 0:
         yield errors.invalid_value(f"{path}.count", count, POSITIVE)
-    elif mode not in ("All", "ExactCount"):
-        yield errors.not_supported(f"{path}.allocationMode", mode, ("All", "ExactCount"))
-    for index, each in enumerate(asked.get("tolerations") or ()):
-        yield from _toleration(f"{path}.tolerations[{index}]", each)
+    yield from supported(f"{path}.allocationMode", mode, ("All", "ExactCount"))
+    yield from each_of(f"{path}.tolerations", asked.get("tolerations"), _MAX_TOLERATIONS, _toleration)
 
 
 def _toleration(path: str, toleration: Object) -> Errors:
-    operator = toleration.get("operator")
-    if operator == "Exists" and toleration.get("value"):
-        yield errors.invalid_value(
-            f"{path}.value", toleration["value"], "must be empty for operator `Exists`"
-        )
-    elif operator == "Equal" and not toleration.get("key"):
-        yield errors.required(f"{path}.key")
-    elif operator not in ("Equal", "Exists"):
-        yield errors.not_supported(f"{path}.operator", operator, ("Equal", "Exists"))
+    key, operator, value = (toleration.get(each, "") for each in ("key", "operator", "value"))
+    yield from problems(f"{path}.key", key, names.label_key(key) if key else ())
+    if operator == "Exists" and value:
+        yield errors.invalid_value(f"{path}.value", value, "must be empty for operator `Exists`")
+    elif operator == "Equal":
+        yield from problems(f"{path}.value", value, names.label_value(value))
+    yield from one_of(f"{path}.operator", operator, ("Equal", "Exists"))
+    yield from supported(f"{path}.effect", toleration.get("effect"), EFFECTS)
 
 
-def _selectors(path: str, selectors: Sequence[Object]) -> Errors:
-    if len(selectors) > MAX_SELECTORS:
-        yield errors.too_many(path, len(selectors), MAX_SELECTORS)
-    for index, each in enumerate(selectors):
-        expression = dig(each, "cel", "expression")
-        at = f"{path}[{index}].cel"
-        if each.get("cel") is None:
-            yield errors.required(at)
-        elif not expression:
-            yield errors.required(f"{at}.expression")
-        elif len(expression) > MAX_EXPRESSION:
-            yield errors.too_long(f"{at}.expression", MAX_EXPRESSION)
-        else:
-            yield from _expression(f"{at}.expression", expression)
-
-
-def _expression(path: str, text: str) -> Errors:
+def _selector(path: str, selector: Object) -> Errors:
     from control_plane.cel import devices  # the compiler, where it is needed
 
-    program = devices.compile_selector(text)
-    if isinstance(program, str):
-        yield errors.invalid_value(path, text, program)
+    text, where = dig(selector, "cel", "expression") or "", f"{path}.cel.expression"
+    if selector.get("cel") is None:
+        yield errors.required(f"{path}.cel")
+    elif len(text) > MAX_EXPRESSION:
+        yield errors.too_long(where, MAX_EXPRESSION)
+    elif isinstance(program := devices.compile_selector(text), str):
+        yield errors.invalid_value(where, text, program)
     elif devices.is_too_complex(program):
-        yield errors.forbidden_field(path, "too complex, exceeds cost limit")
-
-
-# ---- slices
-
-
-def _device(path: str, device: Object, own_nodes: bool) -> Errors:
-    name = device.get("name") or ""
-    yield from problems(f"{path}.name", name, names.dns_label(name))
-    attributes, capacity = device.get("attributes") or {}, device.get("capacity") or {}
-    if len(attributes) + len(capacity) > MAX_ATTRIBUTES:
-        text = f"the total number of attributes and capacities must not exceed {MAX_ATTRIBUTES}"
-        yield errors.invalid_value(path, len(attributes) + len(capacity), text)
-    for key, value in attributes.items():
-        at = f"{path}.attributes[{key}]"
-        yield from _one_of(at, [each for each in VALUES if each in value], VALUES)
-    where = [each for each in WHERE[:3] if device.get(each)]
-    if own_nodes:
-        yield from _one_of(path, where, WHERE[:3])
-    else:
-        for each in where:
-            text = "can only be set when `perDeviceNodeSelection` is set to true in the ResourceSlice spec"
-            yield errors.invalid_value(f"{path}.{each}", device[each], text)
-    yield from _node_selector(f"{path}.nodeSelector", device.get("nodeSelector"))
-    for index, taint in enumerate(device.get("taints") or ()):
-        yield from _taint(f"{path}.taints[{index}]", taint)
-
-
-def _taint(path: str, taint: Object) -> Errors:
-    key, value, effect = (taint.get(name) or "" for name in ("key", "value", "effect"))
-    yield from problems(f"{path}.key", key, names.label_key(key))
-    yield from problems(f"{path}.value", value, names.label_value(value))
-    if not effect:
-        yield errors.required(f"{path}.effect")
-    elif effect not in EFFECTS:
-        yield errors.not_supported(f"{path}.effect", effect, EFFECTS)
-
-
-def _node_selector(path: str, selector: Object | None) -> Errors:
-    terms = (selector or {}).get("nodeSelectorTerms") or ()
-    if selector is not None and len(terms) != 1:
-        yield errors.invalid_value(
-            f"{path}.nodeSelectorTerms", len(terms), "must have exactly one node selector term"
-        )
-    if terms:
-        yield from node_selector(path, selector or {})
-
-
-# ---- words
-
-
-def _one_of(path: str, given: Sequence[str], known: Sequence[str]) -> Errors:
-    wanted = f"exactly one of {', '.join(f'`{name}`' for name in known)} is required"
-    if not given:
-        yield errors.required(path, wanted)
-    elif len(given) > 1:
-        text = f"{wanted}, but multiple fields are set"
-        yield errors.invalid_value(path, "{" + ", ".join(given) + "}", text)
-
-
-def _subdomain(path: str, name: str) -> Errors:
-    if not name:
-        yield errors.required(path)
-    else:
-        yield from problems(path, name, names.dns_subdomain(name))
-
-
-def _unique_names(path: str, items: Iterable[Object]) -> Errors:
-    seen: set[str] = set()
-    for index, each in enumerate(items):
-        name = each.get("name") or ""
-        if name in seen:
-            yield errors.duplicate(f"{path}[{index}].name", name)
-        seen.add(name)
+        yield errors.forbidden_field(where, "too complex, exceeds cost limit")

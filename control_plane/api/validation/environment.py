@@ -131,7 +131,7 @@ def resource_reference(path: str, reference: Mapping[str, Any], needs_container:
         yield errors.required(f"{path}.resource")
     elif name not in _RESOURCE_FIELDS and not name.startswith(_HUGE_PAGES):
         yield errors.not_supported(f"{path}.resource", name, sorted(_RESOURCE_FIELDS))
-    else:
+    if name in _RESOURCE_FIELDS or name.startswith(_HUGE_PAGES):
         yield from _divisor(f"{path}.divisor", name, reference.get("divisor"))
 
 
@@ -162,7 +162,7 @@ def env_from(path: str, sources: Sequence[Mapping[str, Any]]) -> Errors:
             if not name:
                 yield errors.required(f"{where}.{key}.name")
             else:
-                yield from problems(f"{where}.{key}.name", name, names.dns_subdomain(name))
+                yield from problems(f"{where}.{key}.name", name, names.dns_subdomain(names.as_prefix(name)))
         if not used:
             yield errors.invalid_value(path, "", f"must specify one of: {_listed(_ENV_FROM_SOURCES)}")
         if len(used) > 1:

@@ -14,7 +14,14 @@ from control_plane.api.flowcontrol import (
     mandatory_levels,
     mandatory_schemas,
 )
-from control_plane.api.validation.registry import Errors, Object, on_create, one_of, problems, spec_of
+from control_plane.api.validation.registry import (
+    Errors,
+    Object,
+    on_create,
+    problems,
+    spec_of,
+    supported,
+)
 
 MAX_PRECEDENCE = 10_000
 MAX_QUEUES = 10_000_000
@@ -36,7 +43,9 @@ def flow_schema(obj: Object) -> Errors:
         yield errors.invalid_value(path, precedence, why)
     method = spec.get("distinguisherMethod")
     if method is not None:
-        yield from one_of("spec.distinguisherMethod.type", method.get("type"), ("ByNamespace", "ByUser"))
+        yield from supported(
+            "spec.distinguisherMethod.type", method.get("type", ""), ("ByNamespace", "ByUser")
+        )
     path, level = (
         "spec.priorityLevelConfiguration.name",
         (spec.get("priorityLevelConfiguration") or {}).get("name"),
@@ -55,9 +64,9 @@ def priority_level(obj: Object) -> Errors:
     spec, name = spec_of(obj), obj["metadata"].get("name", "")
     kind = spec.get("type")
     if (name == EXEMPT) != (kind == "Exempt"):
-        why = "type must be 'Exempt' if and only if name is 'exempt'"
+        why = "must be 'Exempt' if and only if `name` is 'exempt'"
         yield errors.invalid_value("spec.type", kind, why)
-    yield from one_of("spec.type", kind, ("Exempt", "Limited"))
+    yield from supported("spec.type", kind or "", ("Exempt", "Limited"))
     if kind == "Exempt":
         if spec.get("limited") is not None:
             yield errors.forbidden_field("spec.limited", "must be nil if the type is not Limited")
@@ -116,7 +125,7 @@ def _limited(limited: Object, path: str) -> Errors:
     elif kind == "Queue" and queuing is not None:
         yield from _queuing(queuing, f"{path}.queuing")
     else:
-        yield from one_of(f"{path}.type", kind, ("Queue", "Reject"))
+        yield from supported(f"{path}.type", kind or "", ("Queue", "Reject"))
 
 
 def _queuing(queuing: Object, path: str) -> Errors:

@@ -63,7 +63,7 @@ def _host(path: str, host: str) -> Errors:
 
 def _rule(path: str, rule: Mapping[str, Any]) -> Errors:
     if host := rule.get("host"):
-        if not names.ip(host):
+        if names.is_ip(host):
             yield errors.invalid_value(f"{path}.host", host, "must be a DNS name, not an IP address")
         yield from _host(f"{path}.host", host)
     http = rule.get("http")
@@ -124,12 +124,12 @@ def _service(path: str, service: Mapping[str, Any]) -> Errors:
 
 def _reference(path: str, reference: Mapping[str, Any]) -> Errors:
     """To something of this namespace or of none."""
-    if group := reference.get("apiGroup"):
+    if (group := reference.get("apiGroup")) is not None:
         yield from problems(f"{path}.apiGroup", group, names.dns_subdomain(group))
     for key in ("kind", "name"):
         value = reference.get(key, "")
         if not value:
-            yield errors.required(f"{path}.{key}", f"{key} is required")
+            yield errors.required(f"{path}.{key}")
         else:
             yield from problems(f"{path}.{key}", value, names.path_segment(value))
 
@@ -140,20 +140,24 @@ def ingress_class(obj: Object) -> Errors:
     controller, reference = spec.get("controller", ""), spec.get("parameters")
     if len(controller) > _MAX_CONTROLLER:
         yield errors.too_long("spec.controller", _MAX_CONTROLLER)
-    domain, slash, rest = controller.partition("/")
-    if not controller:
-        yield errors.required("spec.controller")
-    elif not slash or not domain or not rest:
-        yield errors.invalid_value(
-            "spec.controller", controller, 'must be a domain-prefixed path (such as "acme.io/foo")'
-        )
-    else:
-        yield from problems("spec.controller", domain, names.dns_subdomain(domain))
-        if not _URL_PATH.fullmatch(rest):
-            why = f"Invalid path (regex used for validation is '{_URL_PATH.pattern}')"
-            yield errors.invalid_value("spec.controller", rest, why)
+    yield from domain_prefixed_path("spec.controller", controller)
     if reference is not None:
         yield from _parameters("spec.parameters", reference)
+
+
+def domain_prefixed_path(path: str, value: str) -> Errors:
+    """Validate the name of a controller, such as `acme.io/foo`."""
+    domain, _, rest = value.partition("/")
+    if not value:
+        yield errors.required(path)
+    elif not domain or not rest:
+        yield errors.invalid_value(path, value, 'must be a domain-prefixed path (such as "acme.io/foo")')
+    else:
+        yield from problems(path, domain, names.dns_subdomain(domain))
+        if not _URL_PATH.fullmatch(rest):
+            yield errors.invalid_value(
+                path, rest, f"Invalid path (regex used for validation is '{_URL_PATH.pattern}')"
+            )
 
 
 def _parameters(path: str, reference: Mapping[str, Any]) -> Errors:

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Mapping
 from typing import Any
 
 from control_plane.api import errors, names
+from control_plane.api.selectors import int64
+from control_plane.api.validation.ingress import domain_prefixed_path
 from control_plane.api.validation.registry import Errors, not_negative, problems
 
 _MAX_RULES, _MAX_SUCCESS_RULES = 20, 20
@@ -16,7 +17,6 @@ _STATUSES = ("False", "True", "Unknown")
 _ACTIONS = ("Count", "FailIndex", "FailJob", "Ignore")
 _REPLACEMENTS = ("Failed", "TerminatingOrFailed")
 _MAX_FAILED_INDEXES, _MANY_COMPLETIONS, _MANY_PARALLEL = 100_000, 100_000, 10_000
-_RANGE = re.compile(r"(\d+)(?:-(\d+))?")
 
 
 def job_policies(path: str, spec: Mapping[str, Any]) -> Errors:
@@ -31,7 +31,7 @@ def job_policies(path: str, spec: Mapping[str, Any]) -> Errors:
             yield errors.invalid_value(f"{path}.successPolicy", success, "requires indexed completion mode")
         else:
             yield from _success_policy(f"{path}.successPolicy", success, spec)
-    if managed_by := spec.get("managedBy"):
+    if (managed_by := spec.get("managedBy")) is not None:
         yield from _managed_by(f"{path}.managedBy", managed_by)
 
 
@@ -68,7 +68,7 @@ def _per_index(path: str, spec: Mapping[str, Any]) -> Errors:
 
 def _failure_policy(path: str, policy: Mapping[str, Any], spec: Mapping[str, Any]) -> Errors:
     pod = (spec.get("template") or {}).get("spec") or {}
-    if pod.get("restartPolicy") != "Never":
+    if pod.get("restartPolicy") == "OnFailure":  # others are refused for every job
         yield errors.invalid_value(
             f"{path.removesuffix('.podFailurePolicy')}.template.spec.restartPolicy",
             pod.get("restartPolicy", ""),
@@ -110,10 +110,12 @@ def _failure_rule(
             yield errors.not_supported(f"{where}.status", status, _STATUSES)
     if codes is not None and conditions:
         yield errors.invalid_value(
-            path, "", "specifying both OnExitCodes and OnPodConditions is not supported"
+            path, errors.NO_VALUE, "specifying both OnExitCodes and OnPodConditions is not supported"
         )
     if codes is None and not conditions:
-        yield errors.invalid_value(path, "", "specifying one of OnExitCodes and OnPodConditions is required")
+        yield errors.invalid_value(
+            path, errors.NO_VALUE, "specifying one of OnExitCodes and OnPodConditions is required"
+        )
 
 
 def _exit_codes(path: str, codes: Mapping[str, Any], containers: set[str | None]) -> Errors:
@@ -173,9 +175,10 @@ def _success_policy(path: str, policy: Mapping[str, Any], spec: Mapping[str, Any
             yield errors.required(
                 where, "at least one of succeededCount or succeededIndexes must be specified"
             )
-        listed = None
+        listed: int | str | None = None
         if indexes is not None:
-            listed = _indexes(indexes, completions or 0)
+            spans = parse_indexes(indexes, completions or 0)
+            listed = spans if isinstance(spans, str) else sum(high - low + 1 for low, high in spans)
             if len(indexes) > _MAX_INDEXES_BYTES:
                 yield errors.too_long(f"{where}.succeededIndexes", _MAX_INDEXES_BYTES)
             if isinstance(listed, str):
@@ -191,7 +194,7 @@ def _success_policy(path: str, policy: Mapping[str, Any], spec: Mapping[str, Any
                 count,
                 f"must be less than or equal to {completions} (the number of specified completions)",
             )
-        if isinstance(listed, int) and count > listed:
+        if listed is not None and count > (listed := 0 if isinstance(listed, str) else listed):
             yield errors.invalid_value(
                 f"{where}.succeededCount",
                 count,
@@ -199,32 +202,32 @@ def _success_policy(path: str, policy: Mapping[str, Any], spec: Mapping[str, Any
             )
 
 
-def _indexes(text: str, completions: int) -> int | str:
-    """How many indexes `1,3-5` names; what is wrong with it otherwise."""
-    total, last = 0, -1
+def parse_indexes(text: str, completions: int) -> list[tuple[int, int]] | str:
+    """Return the first and last index of each part of `1,3-5`, or what is wrong with it."""
+    spans: list[tuple[int, int]] = []
     for part in text.split(",") if text else ():
-        match = _RANGE.fullmatch(part)
-        if match is None:
-            return f"cannot convert string to integer for index: {errors.quote(part)}"
-        low, high = int(match[1]), int(match[2] or match[1])
-        if low >= completions or high >= completions:
-            return "too large index: " + errors.quote(
-                match[1] if low >= completions else match[2] or match[1]
+        ends = part.split("-")
+        if len(ends) > 2:
+            return (
+                f"the fragment {errors.quote(part)} violates the requirement that an index interval can have at most "
+                "two parts separated by '-'"
             )
-        if low <= last:
-            return f"non-increasing order, previous: {last}, current: {low}"
-        if match[2] and high <= low:
+        for end in ends:
+            if int64(end) is None:
+                return f"cannot convert string to integer for index: {errors.quote(end)}"
+            if int(end) >= completions:
+                return f"too large index: {errors.quote(end)}"
+        low, high = int(ends[0]), int(ends[-1])
+        if len(ends) == 2 and high <= low:
             return f"non-increasing order, previous: {low}, current: {high}"
-        total, last = total + high - low + 1, high
-    return total
+        if spans and low <= spans[-1][1]:
+            return f"non-increasing order, previous: {spans[-1][1]}, current: {low}"
+        spans.append((low, high))
+    return spans
 
 
 def _managed_by(path: str, value: str) -> Errors:
-    prefix, slash, rest = value.partition("/")
-    if not slash or not prefix or not rest:
-        yield errors.invalid_value(path, value, 'must be a domain-prefixed path (such as "acme.io/foo")')
-    else:
-        yield from problems(path, prefix, names.dns_subdomain(prefix))
+    yield from domain_prefixed_path(path, value)
     if len(value) > 63:
         yield errors.too_long(path, 63)
 

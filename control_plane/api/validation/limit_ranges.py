@@ -93,7 +93,7 @@ def _ratios(path: str, ratios: Mapping[str, Any], sides: Mapping[str, Mapping[st
         if value < 1:
             yield errors.invalid_value(f"{path}[{name}]", str(ratio), f"ratio {ratio} is less than 1")
         low, high = (parse_or_zero(sides[key].get(name)).nanos for key in ("min", "max"))
-        if low > 0 and high > 0 and value > high / low:
+        if low and name in sides["max"] and value > high / low:
             yield errors.invalid_value(
                 f"{path}[{name}]", str(ratio), f"ratio {ratio} is greater than max/min = {high / low:f}"
             )

@@ -1,11 +1,20 @@
 """ObjectMeta, alike for every kind but for the rule of its name."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 from control_plane.api import errors, names
 from control_plane.api.registry import Resource
-from control_plane.api.validation.registry import Errors, Object, immutable, problems
+from control_plane.api.validation.registry import (
+    Errors,
+    Object,
+    immutable,
+    not_negative,
+    problems,
+    repeated,
+    required_name,
+    supported,
+)
 
 TOTAL_ANNOTATIONS_BYTES = 256 * 1024
 MAX_MANAGER_CHARS = 128
@@ -14,6 +23,7 @@ STANDARD_FINALIZERS = ("kubernetes",)
 NO_FINALIZER = "name is neither a standard finalizer name nor is it fully qualified"
 _ORPHAN, _FOREGROUND = "orphan", "foregroundDeletion"
 
+_CONDITION_BYTES = {"reason": 1024, "message": 32 * 1024}
 _RBAC = ".rbac.authorization.k8s.io"
 NAME_RULES: dict[str, names.Check] = {
     "services": names.dns_label,
@@ -26,8 +36,9 @@ NAME_RULES: dict[str, names.Check] = {
     "certificatesigningrequests.certificates.k8s.io": names.path_segment,
     "clustertrustbundles.certificates.k8s.io": names.path_segment,  # validation/certificates.py knows more
     "apiservices.apiregistration.k8s.io": names.path_segment,
+    "poddisruptionbudgets.policy": names.path_segment,
     "events": names.path_segment,
-    "events.events.k8s.io": names.path_segment,
+    "events.events.k8s.io": names.path_segment,  # validation/events.py knows more
     "ipaddresses.networking.k8s.io": names.canonical_ip,
 }
 """Every other name is a DNS subdomain."""
@@ -43,6 +54,8 @@ def validate(resource: Resource, obj: Object) -> Errors:
     else:
         yield errors.required("metadata.name", "name or generateName is required")
     yield from _namespace(resource, metadata.get("namespace"))
+    if "generation" in metadata and metadata["generation"] < 0:
+        yield from not_negative("metadata.generation", metadata["generation"])
     yield from labels("metadata.labels", metadata.get("labels"))
     yield from annotations("metadata.annotations", metadata.get("annotations"))
     yield from _owners(metadata.get("ownerReferences") or [])
@@ -100,11 +113,14 @@ def annotations(path: str, pairs: dict[str, str] | None) -> Errors:
 
 def _owners(owners: list[dict[str, Any]]) -> Errors:
     controller = ""
-    for index, owner in enumerate(owners):
-        path = f"metadata.ownerReferences[{index}]"
-        for key in ("apiVersion", "kind", "name", "uid"):
+    path = "metadata.ownerReferences"
+    for owner in owners:
+        version = owner.get("apiVersion", "")
+        if not version.rpartition("/")[2] or version.count("/") > 1:
+            yield errors.invalid_value(f"{path}.apiVersion", version, "version must not be empty")
+        for key in ("kind", "name", "uid"):
             if not owner.get(key):
-                yield errors.required(f"{path}.{key}", "must not be empty")
+                yield errors.invalid_value(f"{path}.{key}", "", "must not be empty")
         if owner.get("apiVersion") == "v1" and owner.get("kind") == "Event":
             yield errors.invalid_value(path, owner, "/v1, Kind=Event is disallowed from being an owner")
         if owner.get("controller"):
@@ -158,10 +174,10 @@ def label_selector(path: str, selector: dict[str, Any] | None) -> Errors:
         return
     yield from labels(f"{path}.matchLabels", selector.get("matchLabels"))
     for index, expression in enumerate(selector.get("matchExpressions") or ()):
-        yield from _expression(f"{path}.matchExpressions[{index}]", expression)
+        yield from requirement(f"{path}.matchExpressions[{index}]", expression)
 
 
-def _expression(path: str, expression: dict[str, Any]) -> Errors:
+def requirement(path: str, expression: Mapping[str, Any]) -> Errors:
     operator, values = expression.get("operator"), expression.get("values") or []
     if operator in ("In", "NotIn"):
         if not values:
@@ -177,3 +193,21 @@ def _expression(path: str, expression: dict[str, Any]) -> Errors:
     yield from problems(f"{path}.key", key, names.label_key(key))
     for index, value in enumerate(values):
         yield from problems(f"{path}.values[{index}]", value, names.label_value(value))
+
+
+def conditions(path: str, listed: Sequence[Mapping[str, Any]] | None) -> Errors:
+    """Validate a list of metav1.Condition."""
+    yield from repeated(path, (each.get("type", "") for each in listed or ()), ".type")
+    for index, condition in enumerate(listed or ()):
+        where, type_, reason = f"{path}[{index}]", condition.get("type", ""), condition.get("reason", "")
+        yield from problems(f"{where}.type", type_, names.label_key(type_))
+        yield from supported(f"{where}.status", condition.get("status", ""), ("False", "True", "Unknown"))
+        if (generation := condition.get("observedGeneration", 0)) < 0:
+            why = "must be greater than or equal to zero"
+            yield errors.invalid_value(f"{where}.observedGeneration", generation, why)
+        if not condition.get("lastTransitionTime"):
+            yield errors.required(f"{where}.lastTransitionTime")
+        yield from required_name(f"{where}.reason", reason, names.condition_reason)
+        for key, limit_bytes in _CONDITION_BYTES.items():
+            if len(condition.get(key, "").encode()) > limit_bytes:
+                yield errors.too_long(f"{where}.{key}", limit_bytes)

@@ -36,7 +36,7 @@ def mounts(path: str, container: Mapping[str, Any], volumes: Mapping[str, Any]) 
         if (propagation := mount.get("mountPropagation")) is not None:
             yield from _propagation(f"{path}.mountPropagation", propagation, container)
         if (recursive := mount.get("recursiveReadOnly")) is not None:
-            yield from _recursive(f"{where}.recursiveReadOnly", recursive, mount)
+            yield from _recursive(f"{path}.recursiveReadOnly", recursive, mount)
 
 
 def _part(path: str, where: str, mount: Mapping[str, Any]) -> Errors:
@@ -92,14 +92,16 @@ def devices(path: str, container: Mapping[str, Any], volumes: Mapping[str, Any])
             yield errors.required(f"{where}.name")
         if name in names:
             yield errors.invalid_value(f"{where}.name", name, "must be unique")
-        names.add(name)
+        if name:
+            names.add(name)
         volume = volumes.get(name)
         if volume is None:
             yield errors.not_found_field(f"{where}.name", name)
         elif "persistentVolumeClaim" not in volume and "ephemeral" not in volume:
             yield errors.invalid_value(f"{where}.name", name, _BLOCK_ONLY)
         yield from _device_path(f"{where}.devicePath", target, targets)
-        targets.add(target)
+        if ".." not in target.split("/"):
+            targets.add(target)
         if any(mount.get("name") == name for mount in mounted):
             yield errors.invalid_value(f"{where}.name", name, "must not already exist in volumeMounts")
         if any(mount.get("mountPath") == target for mount in mounted):

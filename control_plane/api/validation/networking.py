@@ -16,8 +16,10 @@ from control_plane.api.validation.registry import (
     on_create,
     on_update,
     one_of,
+    only_on_create,
     problems,
     spec_of,
+    supported,
 )
 
 _ADDRESS_TYPES = ("FQDN", "IPv4", "IPv6")
@@ -35,6 +37,10 @@ def endpoints(obj: Object) -> Errors:
         for key in ("addresses", "notReadyAddresses"):
             for number, item in enumerate(subset.get(key) or ()):
                 yield from address(f"{path}.{key}[{number}].ip", item.get("ip", ""))
+                if not names.is_ip(text := item.get("ip", "")):
+                    yield errors.invalid_value(
+                        f"{path}.{key}[{number}].ip", text, "must be a valid IP address"
+                    )
                 yield from _who(f"{path}.{key}[{number}]", item)
         several = len(subset.get("ports") or ()) > 1
         for number, port in enumerate(subset.get("ports") or ()):
@@ -69,7 +75,7 @@ def address(path: str, text: str, on_loopback: bool = True) -> Errors:
         return
     given = ip_address(text)
     if given.is_unspecified:
-        yield errors.invalid_value(path, text, "may not be unspecified (0.0.0.0 or ::)")
+        yield errors.invalid_value(path, text, f"may not be unspecified ({text})")
     if given.is_loopback and not on_loopback:
         yield errors.invalid_value(path, text, "may not be in the loopback range (127.0.0.0/8, ::1/128)")
     if given.is_link_local:
@@ -107,7 +113,7 @@ def endpoint_slice(obj: Object) -> Errors:
         if name in taken:
             yield errors.duplicate(f"ports[{index}].name", name)
         taken.add(name)
-        yield from one_of(f"ports[{index}].protocol", port.get("protocol"), protocols.NAMES)
+        yield from supported(f"ports[{index}].protocol", port.get("protocol", ""), protocols.NAMES)
         yield from _app_protocol(f"ports[{index}]", port)
 
 
@@ -178,7 +184,7 @@ def _policy_port(path: str, port: Mapping[str, Any]) -> Errors:
     if isinstance(value, int):
         yield from problems(f"{path}.port", value, names.port_number(value))
         if end is not None and end < value:
-            yield errors.invalid_value(f"{path}.endPort", end, "must be greater than or equal to `port`")
+            yield errors.invalid_value(f"{path}.endPort", value, "must be greater than or equal to `port`")
         if end is not None:
             yield from problems(f"{path}.endPort", end, names.port_number(end))
     elif isinstance(value, str):
@@ -223,7 +229,7 @@ def _is_part(part: str, whole: str) -> bool:
     return inner != outer and inner.version == outer.version and inner.subnet_of(outer)  # type: ignore[arg-type]
 
 
-@on_create("servicecidrs.networking.k8s.io")
+@only_on_create("servicecidrs.networking.k8s.io")
 def service_cidr(obj: Object) -> Errors:
     ranges = spec_of(obj).get("cidrs") or []
     if not ranges:
@@ -249,6 +255,8 @@ def service_cidr_update(new: Object, old: Object) -> Errors:
     if len(ranges) != len(before) and (len(before), len(ranges)) != (1, 2):
         yield errors.invalid_value("spec.cidrs", ranges, IMMUTABLE)
         return
+    if len(ranges) > len(before):
+        yield from service_cidr(new)
     for index, (text, had) in enumerate(zip(ranges, before, strict=False)):
         if text != had:
             yield errors.invalid_value(f"spec.cidrs[{index}]", text, IMMUTABLE)

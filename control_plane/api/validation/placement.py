@@ -7,7 +7,7 @@ from typing import Any
 
 from control_plane.api import errors, names
 from control_plane.api.validation import metadata
-from control_plane.api.validation.registry import Errors, one_of, problems
+from control_plane.api.validation.registry import Errors, one_of, problems, supported
 
 _EFFECTS = ("NoSchedule", "PreferNoSchedule", "NoExecute")
 _UNSATISFIABLE = ("DoNotSchedule", "ScheduleAnyway")
@@ -36,11 +36,8 @@ def tolerations(path: str, listed: list[Mapping[str, Any]]) -> Errors:
                 f"{where}.operator", toleration["value"], "value must be empty when `operator` is 'Exists'"
             )
         elif operator in ("", "Equal"):
-            yield from problems(
-                f"{where}.operator",
-                toleration.get("value", ""),
-                names.label_value(toleration.get("value", "")),
-            )
+            if found := names.label_value(toleration.get("value", "")):
+                yield errors.invalid_value(f"{where}.operator", toleration["value"], ";".join(found))
         elif operator in ("Gt", "Lt"):  # behind a gate that is closed
             yield errors.not_supported(f"{where}.operator", operator, ("Equal", "Exists", "Lt", "Gt"))
         elif operator != "Exists":
@@ -50,7 +47,10 @@ def tolerations(path: str, listed: list[Mapping[str, Any]]) -> Errors:
 
 
 def spread(path: str, constraints: list[Mapping[str, Any]]) -> Errors:
-    taken: set[tuple[str, str]] = set()
+    if not constraints:
+        return
+    pairs = [(each.get("topologyKey", ""), each.get("whenUnsatisfiable", "")) for each in constraints]
+    last = {pair: index for index, pair in enumerate(pairs)}
     for index, constraint in enumerate(constraints):
         where = f"{path}[{index}]"
         if constraint.get("maxSkew", 0) <= 0:
@@ -59,15 +59,13 @@ def spread(path: str, constraints: list[Mapping[str, Any]]) -> Errors:
             )
         if not constraint.get("topologyKey"):
             yield errors.required(f"{where}.topologyKey", "can not be empty")
-        else:
-            yield from problems(
-                f"{where}.topologyKey", constraint["topologyKey"], names.label_key(constraint["topologyKey"])
+        yield from supported(
+            f"{where}.whenUnsatisfiable", constraint.get("whenUnsatisfiable", ""), _UNSATISFIABLE
+        )
+        if last[pairs[index]] != index:
+            yield errors.duplicate(
+                f"{where}.{{topologyKey, whenUnsatisfiable}}", f"{{{', '.join(pairs[index])}}}"
             )
-        yield from one_of(f"{where}.whenUnsatisfiable", constraint.get("whenUnsatisfiable"), _UNSATISFIABLE)
-        pair = (constraint.get("topologyKey", ""), constraint.get("whenUnsatisfiable", ""))
-        if pair in taken:
-            yield errors.duplicate(f"{where}.{{topologyKey, whenUnsatisfiable}}", f"{{{pair[0]}, {pair[1]}}}")
-        taken.add(pair)
         domains = constraint.get("minDomains")
         if domains is not None and domains <= 0:
             yield errors.invalid_value(f"{where}.minDomains", domains, "must be greater than zero")
@@ -76,8 +74,7 @@ def spread(path: str, constraints: list[Mapping[str, Any]]) -> Errors:
             why = f"can only use minDomains if whenUnsatisfiable=DoNotSchedule, not {when}"
             yield errors.invalid_value(f"{where}.minDomains", domains, why)
         for field in ("nodeAffinityPolicy", "nodeTaintsPolicy"):
-            if field in constraint:
-                yield from one_of(f"{where}.{field}", constraint[field], _INCLUSION)
+            yield from supported(f"{where}.{field}", constraint.get(field), _INCLUSION)
         yield from _label_keys(where, constraint)
         yield from metadata.label_selector(f"{where}.labelSelector", constraint.get("labelSelector"))
 
@@ -150,8 +147,7 @@ def _pod_term(path: str, term: Mapping[str, Any]) -> Errors:
     key = term.get("topologyKey", "")
     if not key:
         yield errors.required(f"{path}.topologyKey", "can not be empty")
-    else:
-        yield from problems(f"{path}.topologyKey", key, names.label_key(key))
+    yield from problems(f"{path}.topologyKey", key, names.label_key(key))
 
 
 def _node_fields(path: str, term: Mapping[str, Any]) -> Errors:

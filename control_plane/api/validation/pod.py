@@ -82,9 +82,9 @@ def pod_template(path: str, template: Mapping[str, Any]) -> Errors:
 
 
 def pod_spec(path: str, spec: Mapping[str, Any]) -> Errors:
-    listed = spec.get("volumes") or []
-    yield from volumes.volumes(f"{path}.volumes", listed)
-    yield from containers.all_containers(path, spec, {volume.get("name", ""): volume for volume in listed})
+    sound: dict[str, Any] = {}
+    yield from volumes.volumes(f"{path}.volumes", spec.get("volumes") or [], sound)
+    yield from containers.all_containers(path, spec, sound)
     yield from pod_resources.pod_level(f"{path}.resources", spec)
     yield from one_of(f"{path}.restartPolicy", spec.get("restartPolicy"), _RESTART_POLICIES)
     yield from one_of(f"{path}.dnsPolicy", spec.get("dnsPolicy"), _DNS_POLICIES)
@@ -111,7 +111,7 @@ def pod_spec(path: str, spec: Mapping[str, Any]) -> Errors:
         for number, host in enumerate(alias.get("hostnames") or ()):
             where = f"{path}.hostAliases[{index}].hostnames[{number}]"
             yield from problems(where, host, names.dns_subdomain(host))
-    if policy := spec.get("preemptionPolicy"):
+    if (policy := spec.get("preemptionPolicy")) is not None:
         yield from one_of(f"{path}.preemptionPolicy", policy, _PREEMPTION)
     if overhead := spec.get("overhead"):
         yield from resources.requirements(f"{path}.overhead", {"limits": overhead})
@@ -127,7 +127,7 @@ def _names(path: str, spec: Mapping[str, Any]) -> Errors:
     for key in ("hostname", "subdomain"):
         if value := spec.get(key):
             yield from problems(f"{path}.{key}", value, names.dns_label(value))
-    if value := spec.get("runtimeClassName"):
+    if (value := spec.get("runtimeClassName")) is not None:
         yield from problems(f"{path}.runtimeClassName", value, names.dns_subdomain(value))
     if (value := spec.get("hostnameOverride")) is not None:
         yield from _host_name(f"{path}.hostnameOverride", value, spec)
@@ -192,7 +192,7 @@ def _host_users(path: str, spec: Mapping[str, Any]) -> Errors:
         return
     for key, shown in (("hostNetwork", "hostNetwork"), ("hostPID", "HostPID"), ("hostIPC", "HostIPC")):
         if spec.get(key):
-            yield errors.forbidden_field(f"{path}.{shown}", "when `pod.Spec.HostUsers` is false")
+            yield errors.forbidden_field(f"{path}.{shown}", "when `hostUsers` is false")
     for where, container in each_container(path, spec):
         if container.get("volumeDevices"):
             yield errors.forbidden_field(f"{where}.volumeDevices", "when `hostUsers` is false")

@@ -20,6 +20,7 @@ from control_plane.api.validation.registry import Errors, each_container
 
 MIRROR = "kubernetes.io/config.mirror"
 _DELETION_COST = "controller.kubernetes.io/pod-deletion-cost"
+_TYPES = ("Localhost", "RuntimeDefault", "Unconfined")
 _INT32 = re.compile("0|-?[1-9][0-9]*", re.ASCII)
 
 Annotations = Mapping[str, str]
@@ -76,7 +77,7 @@ def _field(holder: Spec, key: str) -> Spec | None:
 
 def _contradiction(path: str, field: Spec | None, what: str, annotation: str | None) -> Errors:
     key = {"seccomp": "seccompProfile", "apparmor": "appArmorProfile"}[what]
-    if annotation is None or field is None:
+    if annotation is None or field is None or field.get("type") not in _TYPES:
         return
     annotated, where = seccomp_profile(annotation) or {}, f"{path}.securityContext.{key}"
     if annotated.get("type") != field.get("type"):
@@ -84,3 +85,12 @@ def _contradiction(path: str, field: Spec | None, what: str, annotation: str | N
     elif annotated.get("localhostProfile") != field.get("localhostProfile"):
         why = f"{what} profile in annotation and field must match"
         yield errors.forbidden_field(f"{where}.localhostProfile", why)
+
+
+def changes(new: Annotations, old: Annotations) -> Errors:
+    """Refuse a change of those that a node has acted on: AppArmor's, and whether the pod is a mirror."""
+    for key in sorted(new.keys() | old.keys()) if new != old else ():
+        what = "mirror pod annotation" if key == MIRROR else "AppArmor annotations"
+        if new.get(key) != old.get(key) and (key == MIRROR or key.startswith(APPARMOR_PREFIX)):
+            change = "remove or update" if key in old else "add"
+            yield errors.forbidden_field(f"metadata.annotations[{key}]", f"may not {change} {what}")

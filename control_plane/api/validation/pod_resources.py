@@ -9,6 +9,7 @@ from typing import Any
 from control_plane.api import errors
 from control_plane.api.pod_resources import HUGE_PAGES, of_container, of_containers, of_pod_level
 from control_plane.api.validation import resources
+from control_plane.api.validation.containers import used_claims
 from control_plane.api.validation.registry import Errors
 
 Spec = Mapping[str, Any]
@@ -22,7 +23,8 @@ def pod_level(path: str, spec: Spec) -> Errors:
         yield errors.forbidden_field(path, "may not be set for a windows pod")
         return
     if asked.get("claims"):
-        yield errors.forbidden_field(f"{path}.claims", "claims cannot be set for Resources at pod-level")
+        yield errors.forbidden_field(f"{path}.claims", "claims may not be set for Resources at pod-level")
+        yield from used_claims(f"{path}.claims", spec, spec)
     yield from resources.requirements(path, asked, resources.pod_level_name)
     yield from _consistent(path, spec)
 

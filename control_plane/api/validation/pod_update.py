@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from typing import Any
 
-from control_plane.api import errors, meta
+from control_plane.api import errors, meta, names
 from control_plane.api.validation import pod as pods
 from control_plane.api.validation import pod_annotations, pod_steering
 from control_plane.api.validation.registry import Errors, Object, newly_wrong, on_update, spec_of
 
+_MAX_DEADLINE_S = 2**31 - 1
 _ALLOWED = (
     "pod updates may not change fields other than `spec.containers[*].image`,`spec.initContainers[*].image`,"
     "`spec.activeDeadlineSeconds`,`spec.tolerations` (only additions to existing tolerations),"
@@ -19,12 +20,15 @@ _ALLOWED = (
 @on_update("pods")
 def pod(new: Object, old: Object) -> Errors:
     spec, before = spec_of(new), spec_of(old)
+    yield from pod_annotations.changes(meta.annotations(new), meta.annotations(old))
     for key in ("containers", "initContainers"):
         if len(spec.get(key) or ()) != len(before.get(key) or ()):
             yield errors.forbidden_field(f"spec.{key}", "pod updates may not add or remove containers")
             return
-    yield from _mirror(new, old)
     yield from _deadline(spec, before)
+    deadline_s = spec.get("activeDeadlineSeconds")
+    if deadline_s is not None and not 0 <= deadline_s <= before.get("activeDeadlineSeconds", _MAX_DEADLINE_S):
+        return
     yield from _tolerations(spec, before)
     yield from _gates(spec, before)
     if before.get("schedulingGates"):
@@ -33,21 +37,14 @@ def pod(new: Object, old: Object) -> Errors:
         yield errors.forbidden_field("spec", f"{_ALLOWED}\n{_difference(spec, before)}")
 
 
-def _mirror(new: Object, old: Object) -> Errors:
-    """Whether an object stands for a pod that a node runs on its own is settled when it is made."""
-    now, then = (meta.annotations(each).get(pod_annotations.MIRROR) for each in (new, old))
-    if now != then:
-        change = "remove or update" if then is not None else "add"
-        where = f"metadata.annotations[{pod_annotations.MIRROR}]"
-        yield errors.forbidden_field(where, f"may not {change} mirror pod annotation")
-
-
 def _deadline(spec: dict[str, Any], before: dict[str, Any]) -> Errors:
     new_s, old_s = spec.get("activeDeadlineSeconds"), before.get("activeDeadlineSeconds")
     if new_s is None and old_s is not None:
         yield errors.invalid_value(
             "spec.activeDeadlineSeconds", None, "must not update from a positive integer to nil value"
         )
+    elif new_s is not None and not 0 <= new_s <= _MAX_DEADLINE_S:
+        yield errors.invalid_value("spec.activeDeadlineSeconds", new_s, names.in_range(0, _MAX_DEADLINE_S))
     elif new_s is not None and old_s is not None and new_s > old_s:
         yield errors.invalid_value(
             "spec.activeDeadlineSeconds", new_s, "must be less than or equal to previous value"
@@ -82,7 +79,7 @@ def _neutral(spec: dict[str, Any], before: dict[str, Any]) -> dict[str, Any]:
     for key in ("containers", "initContainers"):
         if key in spec:
             pairs = zip(spec[key], before.get(key) or (), strict=False)
-            same[key] = [c | {"image": was.get("image", "")} if c.get("image") else c for c, was in pairs]
+            same[key] = [c | {"image": was.get("image", "")} for c, was in pairs]
     for key in ("activeDeadlineSeconds", "tolerations", "schedulingGates"):
         _restore(same, before, key)
     if same.get("terminationGracePeriodSeconds") == 1 and before.get("terminationGracePeriodSeconds", 0) < 0:

@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
-from control_plane.api import errors
-from control_plane.api.validation import metadata
+from base64 import b64decode
+
+from control_plane.api import errors, names
+from control_plane.api.validation import metadata, webhooks
 from control_plane.api.validation.registry import (
     Errors,
     Object,
     on_create,
-    one_of,
+    problems,
     spec_of,
+    supported,
 )
 from control_plane.api.validation.workloads import at_most_all, int_or_percent
 
@@ -24,8 +27,8 @@ def pod_disruption_budget(obj: Object) -> Errors:
             yield from int_or_percent(f"spec.{key}", spec[key])
             yield from at_most_all(f"spec.{key}", spec[key])
     yield from metadata.label_selector("spec.selector", spec.get("selector"))
-    if policy := spec.get("unhealthyPodEvictionPolicy"):
-        yield from one_of("spec.unhealthyPodEvictionPolicy", policy, ("AlwaysAllow", "IfHealthyBudget"))
+    policy = spec.get("unhealthyPodEvictionPolicy")
+    yield from supported("spec.unhealthyPodEvictionPolicy", policy, ("AlwaysAllow", "IfHealthyBudget"))
 
 
 @on_create("apiservices.apiregistration.k8s.io")
@@ -33,26 +36,29 @@ def api_service(obj: Object) -> Errors:
     spec, name = spec_of(obj), (obj.get("metadata") or {}).get("name", "")
     group, version = spec.get("group", ""), spec.get("version", "")
     expected = f"{version}.{group}"
-    if name != expected and not (not group and name == f"{version}."):
+    if name and name != expected and not names.path_segment(name):
         yield errors.invalid_value(
             "metadata.name", name, f'must be `spec.version+"."+spec.group`: {errors.quote(expected)}'
         )
-    if not version:
-        yield errors.required("spec.version")
+    if group:
+        yield from problems("spec.group", group, names.dns_subdomain(group))
+    elif version != "v1":
+        yield errors.required("spec.group", "only v1 may have an empty group and it better be legacy kube")
+    yield from problems("spec.version", version, names.dns1035_label(version))
     for key in ("groupPriorityMinimum", "versionPriority"):
         value, limit = spec.get(key, 0), 20000 if key == "groupPriorityMinimum" else 1000
         if not 0 < value <= limit:
             yield errors.invalid_value(f"spec.{key}", value, f"must be positive and less than {limit}")
     service = spec.get("service")
     if service is None:
-        if spec.get("caBundle"):
-            yield errors.invalid_value(
-                "spec.caBundle", f"{len(spec['caBundle'])} bytes", "local APIServices may not have a caBundle"
-            )
+        if bundle := spec.get("caBundle"):
+            why = "local APIServices may not have a caBundle"
+            yield errors.invalid_value("spec.caBundle", f"{len(b64decode(bundle))} bytes", why)
+        if spec.get("insecureSkipTLSVerify"):
+            why = "local APIServices may not have insecureSkipTLSVerify"
+            yield errors.invalid_value("spec.insecureSkipTLSVerify", True, why)
         return
-    for key in ("namespace", "name"):
-        if not service.get(key):
-            yield errors.required(f"spec.service.{key}")
+    yield from webhooks.service_reference("spec.service", service)
     if spec.get("insecureSkipTLSVerify") and spec.get("caBundle"):
         yield errors.invalid_value(
             "spec.insecureSkipTLSVerify", True, "may not be true if caBundle is present"

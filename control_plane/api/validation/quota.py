@@ -35,7 +35,7 @@ _SCOPES: Mapping[str, set[str]] = {
 _CONFLICTS = ({"BestEffort", "NotBestEffort"}, {"Terminating", "NotTerminating"})
 _EXISTS_ONLY = ("Terminating", "NotTerminating", "BestEffort", "NotBestEffort", "CrossNamespacePodAffinity")
 _EXISTS_ONLY_WORDS = (
-    "must be 'Exist' when scope is any of ResourceQuotaScopeTerminating, ResourceQuotaScopeNotTerminating, "
+    "must be 'Exists' when scope is any of ResourceQuotaScopeTerminating, ResourceQuotaScopeNotTerminating, "
     "ResourceQuotaScopeBestEffort, ResourceQuotaScopeNotBestEffort or ResourceQuotaScopeCrossNamespacePodAffinity"
 )
 
@@ -83,7 +83,11 @@ def _scopes(scopes: list[str], hard: Mapping[str, Any]) -> Errors:
 
 
 def _unfit(scope: str, hard: Mapping[str, Any]) -> Iterator[str]:
-    return (name for name in hard if name in _STANDARD and name not in _SCOPES.get(scope, _STANDARD))
+    return (
+        name
+        for name in hard
+        if (name in _STANDARD or resources.is_huge_pages(name)) and name not in _SCOPES.get(scope, hard)
+    )
 
 
 def _requirement(
@@ -108,7 +112,7 @@ def _requirement(
             yield errors.invalid_value(
                 f"{path}.values",
                 values,
-                "must be no value when `operator` is 'Exists' or 'DoesNotExist' for scope selector",
+                "must be no value when `operator` is 'Exist' or 'DoesNotExist' for scope selector",
             )
     else:
         yield errors.invalid_value(f"{path}.operator", operator, "not a valid selector operator")
@@ -117,5 +121,5 @@ def _requirement(
 @on_update("resourcequotas")
 def resource_quota_update(new: Object, old: Object) -> Errors:
     spec, before = spec_of(new), spec_of(old)
-    if sorted(spec.get("scopes") or ()) != sorted(before.get("scopes") or ()):
+    if set(spec.get("scopes") or ()) != set(before.get("scopes") or ()):
         yield errors.invalid_value("spec.scopes", spec.get("scopes"), IMMUTABLE)

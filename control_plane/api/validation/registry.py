@@ -7,7 +7,7 @@ was; `@on_status` rules validate a write of the status.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
 from control_plane.api import errors
@@ -79,7 +79,8 @@ def not_negative(path: str, value: int | None) -> Errors:
 
 
 def immutable(path: str, new: Any, old: Any) -> Errors:
-    if (new or None) != (old or None):
+    """Empty is the same as unset; a zero or false that is there was a pointer, and is a value."""
+    if new != old and (new or old or 0 in (new, old)):
         yield errors.invalid_value(path, new, IMMUTABLE)
 
 
@@ -87,6 +88,37 @@ def one_of(path: str, value: str | None, valid: Iterable[str]) -> Errors:
     """An enumeration; unset is an error as well."""
     if value not in (known := list(valid)):
         yield errors.required(path) if not value else errors.not_supported(path, value, known)
+
+
+def supported(path: str, value: str | None, valid: Iterable[str]) -> Errors:
+    """Check an enumeration that may be unset; an empty text is a value like any other."""
+    if value is not None and value not in (known := list(valid)):
+        yield errors.not_supported(path, value, known)
+
+
+def repeated(path: str, keys: Iterable[Any], below: str = "") -> Errors:
+    """Refuse each item of a list whose key an earlier one has."""
+    seen = set()
+    for index, key in enumerate(keys):
+        if key in seen:
+            yield errors.duplicate(f"{path}[{index}]{below}", key)
+        seen.add(key)
+
+
+def each_of(path: str, items: Sequence[Any] | None, limit: int, rule: Callable[[str, Any], Errors]) -> Errors:
+    """Validate the items of a list, unless there are too many."""
+    if items and len(items) > limit:
+        yield errors.too_many(path, len(items), limit)
+        return
+    for index, item in enumerate(items or ()):
+        yield from rule(f"{path}[{index}]", item)
+
+
+def required_name(path: str, value: str | None, check: Callable[[str], Iterable[str]]) -> Errors:
+    if not value:
+        yield errors.required(path)
+    else:
+        yield from problems(path, value, check(value))
 
 
 def dig(obj: Any, *path: str) -> Any:

@@ -14,12 +14,14 @@ _OPERATORS = ("In", "NotIn")
 _MAX_RULES, _MAX_EXIT_CODES = 20, 255
 
 
-def restart_policy(path: str, container: Mapping[str, Any]) -> Errors:
+def restart_policy(path: str, container: Mapping[str, Any], is_init: bool = False) -> Errors:
     policy, rules = container.get("restartPolicy"), container.get("restartPolicyRules") or []
     if policy is None:
         if rules:
             why = "must specify restartPolicy when restart rules are used"
             yield errors.required(f"{path}.restartPolicy", why)
+        if is_init:
+            return
     elif policy not in _POLICIES:
         yield errors.not_supported(f"{path}.restartPolicy", policy, _POLICIES)
     if len(rules) > _MAX_RULES:

@@ -8,7 +8,7 @@ from typing import Any
 from control_plane.api import errors, names
 from control_plane.api.validation import windows
 from control_plane.api.validation.mounts import relative_path
-from control_plane.api.validation.registry import Errors, each_container, one_of, problems
+from control_plane.api.validation.registry import Errors, each_container, problems, supported
 
 _MAX_ID = 2**31 - 1
 _GROUP_POLICIES = ("Merge", "Strict")
@@ -52,8 +52,8 @@ def of_pod(path: str, context: Context, spec: Mapping[str, Any]) -> Errors:
         ("supplementalGroupsPolicy", _GROUP_POLICIES),
         ("seLinuxChangePolicy", _SELINUX_POLICIES),
     ):
-        if context.get(key) is not None:
-            yield from one_of(f"{path}.{key}", context[key], known)
+        if key in context:
+            yield from supported(f"{path}.{key}", context[key], known)
     yield from _profiles(path, context)
     yield from windows.options(f"{path}.windowsOptions", context.get("windowsOptions"))
 
@@ -62,7 +62,7 @@ def of_container(path: str, context: Context, spec: Mapping[str, Any]) -> Errors
     yield from _identifiers(path, context, ("runAsUser", "runAsGroup"))
     mount = context.get("procMount")
     if mount is not None:
-        yield from one_of(f"{path}.procMount", mount, _PROC_MOUNTS)
+        yield from supported(f"{path}.procMount", mount, _PROC_MOUNTS)
         if mount == "Unmasked" and spec.get("hostUsers") is not False:
             why = "`hostUsers` must be false to use `Unmasked`"
             yield errors.invalid_value(f"{path}.procMount", mount, why)
@@ -84,7 +84,7 @@ def of_system(path: str, spec: Mapping[str, Any]) -> Errors:
         return
     name = system.get("name", "")
     if not name:
-        yield errors.required(f"{path}.os.name", "cannot be empty")
+        yield errors.required(f"{path}.os.name")
     elif name not in _SYSTEMS:
         yield errors.not_supported(f"{path}.os", name, _SYSTEMS)
     elif name == "linux":
@@ -97,7 +97,7 @@ def of_system(path: str, spec: Mapping[str, Any]) -> Errors:
 
 def _only_linux_has(path: str, spec: Mapping[str, Any]) -> Errors:
     for key in _LINUX_ONLY_OF_SPECS:
-        if spec.get(key) is not None and spec[key] is not False:
+        if spec.get(key) or (key in spec and key in ("hostUsers", "shareProcessNamespace")):
             yield errors.forbidden_field(f"{path}.{key}", _NOT_ON_WINDOWS)
     for index, (where, context) in enumerate(_contexts(path, spec)):
         for key in _LINUX_ONLY_OF_CONTAINERS if index else _LINUX_ONLY_OF_PODS:
@@ -165,13 +165,15 @@ def _profile(path: str, profile: Mapping[str, Any], field: str, what: str) -> Er
         yield errors.not_supported(f"{path}.type", kind, _PROFILES)
     elif kind == "Localhost" and local is None:
         yield errors.required(f"{path}.localhostProfile", f"must be set when {what} type is Localhost")
-    if kind != "Localhost" and local is not None:
+    if kind != "Localhost" and local is not None and (kind in _PROFILES or what == "seccomp"):
         why = f"can only be set when {what} type is Localhost"
-        yield errors.invalid_value(f"{path}.localhostProfile", local, why)
+        yield errors.invalid_value(
+            f"{path}.localhostProfile", dict(profile) if what == "seccomp" else local, why
+        )
 
 
 def _apparmor_name(path: str, local: str) -> Errors:
-    if not local.strip():
+    if not local:
         yield errors.required(path, "must be set when AppArmor type is Localhost")
     elif local != local.strip():
         yield errors.invalid_value(path, local, "must not be padded with whitespace")

@@ -17,12 +17,13 @@ from control_plane.api.validation.registry import (
     one_of,
     problems,
     spec_of,
+    supported,
 )
 
 _TYPES = ("ClusterIP", "ExternalName", "LoadBalancer", "NodePort")
 _AFFINITIES = ("ClientIP", "None")
 _POLICIES = ("Cluster", "Local")
-_DISTRIBUTIONS = ("PreferClose", "PreferSameNode", "PreferSameZone")
+_DISTRIBUTIONS = ("PreferClose", "PreferSameZone", "PreferSameNode")
 _FAMILIES = ("IPv4", "IPv6")
 _FAMILY_POLICIES = ("PreferDualStack", "RequireDualStack", "SingleStack")
 _MAX_AFFINITY_S = 86400
@@ -33,8 +34,8 @@ _TOPOLOGY_MODE, _TOPOLOGY_HINTS = (
     "service.kubernetes.io/topology-aware-hints",
 )
 _ONLY_BALANCED = "may only be used when `type` is 'LoadBalancer'"
-_FIXED = "may not change once set"
 _SPOKEN = {"clusterIP": "cluster IP", "ipFamily": "IP family"}
+_FIXED = "may not change once set"
 
 
 @on_create("services")
@@ -103,7 +104,7 @@ def _ports(ports: list[Mapping[str, Any]], kind: str) -> Errors:
         yield from problems(f"{path}.port", number, names.port_number(number))
         yield from one_of(f"{path}.protocol", port.get("protocol"), protocols.NAMES)
         yield from port_reference(f"{path}.targetPort", port.get("targetPort", 0))
-        if app := port.get("appProtocol"):
+        if (app := port.get("appProtocol")) is not None:
             yield from problems(f"{path}.appProtocol", app, names.label_key(app))
         key = (port.get("protocol"), number)
         if key in taken:
@@ -206,10 +207,8 @@ def _policies(spec: Mapping[str, Any], kind: str) -> Errors:
         yield errors.invalid_value(
             "spec.externalTrafficPolicy", external, "may only be set for externally-accessible services"
         )
-    if internal:
-        yield from one_of("spec.internalTrafficPolicy", internal, _POLICIES)
-    if distribution := spec.get("trafficDistribution"):
-        yield from one_of("spec.trafficDistribution", distribution, _DISTRIBUTIONS)
+    yield from supported("spec.internalTrafficPolicy", internal, _POLICIES)
+    yield from supported("spec.trafficDistribution", spec.get("trafficDistribution"), _DISTRIBUTIONS)
     health = spec.get("healthCheckNodePort")
     if health and not (kind == "LoadBalancer" and external == "Local"):
         yield errors.invalid_value(

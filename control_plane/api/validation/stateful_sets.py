@@ -14,6 +14,7 @@ from control_plane.api.validation.registry import (
     not_negative,
     on_create,
     on_update,
+    only_on_create,
     problems,
     spec_of,
 )
@@ -55,13 +56,18 @@ def stateful_set(obj: Object) -> Errors:
     for key, value in retention.items():
         if value not in _RETENTION:
             yield errors.not_supported(f"spec.persistentVolumeClaimRetentionPolicy.{key}", value, _RETENTION)
-    for index, claim in enumerate(spec.get("volumeClaimTemplates") or ()):
-        yield from claim_spec(f"spec.volumeClaimTemplates[{index}].spec", claim.get("spec") or {})
     yield from numbers(spec, "replicas", "minReadySeconds")
     yield from not_negative("spec.ordinals.start", (spec.get("ordinals") or {}).get("start"))
+    yield from selector_and_template("statefulset", {**spec, "template": _as_of_a_pod(spec)})
+
+
+@only_on_create("statefulsets.apps")
+def _fixed_parts(obj: Object) -> Errors:
+    spec = spec_of(obj)
+    for index, claim in enumerate(spec.get("volumeClaimTemplates") or ()):
+        yield from claim_spec(f"spec.volumeClaimTemplates[{index}].spec", claim.get("spec") or {})
     if name := spec.get("serviceName"):
         yield from problems("spec.serviceName", name, names.dns_label(name))
-    yield from selector_and_template("statefulset", {**spec, "template": _as_of_a_pod(spec)})
 
 
 def _strategy(path: str, strategy: Mapping[str, Any]) -> Errors:

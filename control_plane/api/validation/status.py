@@ -6,14 +6,18 @@ from collections.abc import Mapping
 from typing import Any
 
 from control_plane.api import errors, names
+from control_plane.api.validation import metadata
 from control_plane.api.validation.registry import (
     STATUS,
     Errors,
     Object,
     UpdateRule,
+    dig,
     not_negative,
     on_status,
     problems,
+    repeated,
+    supported,
 )
 
 _REPLICAS = "cannot be greater than status.replicas"
@@ -21,7 +25,7 @@ _READY = "cannot be greater than readyReplicas"
 
 _COUNTS: Mapping[str, tuple[str, ...]] = {
     "replicationcontrollers": ("replicas", "fullyLabeledReplicas", "readyReplicas", "availableReplicas", "observedGeneration"),
-    "replicasets.apps": ("replicas", "fullyLabeledReplicas", "readyReplicas", "availableReplicas", "observedGeneration"),
+    "replicasets.apps": ("replicas", "fullyLabeledReplicas", "readyReplicas", "availableReplicas", "observedGeneration", "terminatingReplicas"),
     "deployments.apps": (
         "observedGeneration",
         "replicas",
@@ -29,6 +33,7 @@ _COUNTS: Mapping[str, tuple[str, ...]] = {
         "readyReplicas",
         "availableReplicas",
         "unavailableReplicas",
+        "terminatingReplicas",
         "collisionCount",
     ),
     "statefulsets.apps": (
@@ -51,7 +56,6 @@ _COUNTS: Mapping[str, tuple[str, ...]] = {
         "numberUnavailable",
         "collisionCount",
     ),
-    "jobs.batch": ("active", "succeeded", "failed", "ready", "terminating"),
     "horizontalpodautoscalers.autoscaling": ("currentReplicas", "desiredReplicas"),
     "poddisruptionbudgets.policy": (
         "disruptionsAllowed",
@@ -76,15 +80,17 @@ def _counts(resource: str, obj: Object) -> Errors:
     whole = status.get("replicas", 0)
     for key in _PARTS.get(resource, ()):
         if status.get(key, 0) > whole:
-            yield errors.invalid_value(f"status.{key}", status[key], _REPLICAS)
+            yield errors.invalid_value(f"status.{key}", status.get(key, 0), _REPLICAS)
     if resource in _PARTS and status.get("availableReplicas", 0) > status.get("readyReplicas", 0):
         words = "cannot be greater than status.readyReplicas" if resource == "statefulsets.apps" else _READY
-        yield errors.invalid_value("status.availableReplicas", status["availableReplicas"], words)
+        yield errors.invalid_value("status.availableReplicas", status.get("availableReplicas", 0), words)
 
 
 def _rule(resource: str) -> UpdateRule:
     def validate(new: Object, old: Object) -> Errors:
         yield from _counts(resource, new)
+        if resource == "poddisruptionbudgets.policy":
+            yield from metadata.conditions("status.conditions", dig(new, "status", "conditions"))
         count, had = ((each.get("status") or {}).get("collisionCount") for each in (new, old))
         if had is not None and (count is None or count < had):
             yield errors.invalid_value("status.collisionCount", count, "cannot be decremented")
@@ -118,5 +124,34 @@ def load_balancer(new: Object, old: Object) -> Errors:
             yield errors.not_supported(f"{path}.ipMode", mode, ("Proxy", "VIP"))
         if host := point.get("hostname"):
             yield from problems(f"{path}.hostname", host, names.dns_subdomain(host))
-            if not names.ip(host):
+            if names.is_ip(host):
                 yield errors.invalid_value(f"{path}.hostname", host, "must be a DNS name, not an IP address")
+
+
+@on_status("apiservices.apiregistration.k8s.io")
+def _api_service(new: Object, _: Object) -> Errors:
+    for index, condition in enumerate(dig(new, "status", "conditions") or ()):
+        path = f"status.conditions[{index}].status"
+        yield from supported(path, condition.get("status", ""), ("True", "False", "Unknown"))
+
+
+@on_status(
+    "flowschemas.flowcontrol.apiserver.k8s.io", "prioritylevelconfigurations.flowcontrol.apiserver.k8s.io"
+)
+def _flow_control(new: Object, _: Object) -> Errors:
+    types = [each.get("type", "") for each in dig(new, "status", "conditions") or ()]
+    yield from repeated("status.conditions", types, ".type")
+    yield from (
+        errors.required(f"status.conditions[{index}].type") for index, each in enumerate(types) if not each
+    )
+
+
+@on_status("validatingadmissionpolicies.admissionregistration.k8s.io")
+def _admission_policy(new: Object, _: Object) -> Errors:
+    for index, warning in enumerate(dig(new, "status", "typeChecking", "expressionWarnings") or ()):
+        path = f"status.typeChecking.expressionWarnings[{index}]"
+        if not warning.get("warning"):
+            yield errors.required(f"{path}.warning")
+        if not warning.get("fieldRef", "").strip():
+            yield errors.required(f"{path}.fieldRef")
+    yield from metadata.conditions("status.conditions", dig(new, "status", "conditions"))

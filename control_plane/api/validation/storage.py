@@ -8,21 +8,37 @@ from typing import Any
 from control_plane.api import errors, names
 from control_plane.api.quantity import parse_or_zero
 from control_plane.api.strategy.claims import both_sources
-from control_plane.api.validation import claims, csi, volume_sources
+from control_plane.api.validation import claims, csi, volume_specs
 from control_plane.api.validation.placement import node_selector
 from control_plane.api.validation.registry import (
+    IMMUTABLE,
     Errors,
     Object,
     dig,
     immutable,
     on_create,
+    on_status,
     on_update,
     one_of,
     problems,
     spec_of,
+    supported,
 )
 
 _NOT_SOURCES = {"capacity", "accessModes", "claimRef", "nodeAffinity", "mountOptions"}
+_STABLE_LABELS = {
+    **{
+        f"failure-domain.beta.kubernetes.io/{name}": f"topology.kubernetes.io/{name}"
+        for name in ("zone", "region")
+    },
+    **{f"beta.kubernetes.io/{name}": f"kubernetes.io/{name}" for name in ("os", "arch")},
+    "beta.kubernetes.io/instance-type": "node.kubernetes.io/instance-type",
+}
+_CLASS_ANNOTATION = "volume.beta.kubernetes.io/storage-class"
+_RESIZE_STATES = (
+    "ControllerResizeInProgress", "ControllerResizeInfeasible", "NodeResizeInProgress", "NodeResizeInfeasible",
+    "NodeResizePending",
+)  # fmt: skip
 _RECLAIM_POLICIES = ("Delete", "Recycle", "Retain")
 _CLAIM_IMMUTABLE = "spec is immutable after creation except resources.requests and volumeAttributesClassName for bound claims"
 
@@ -37,12 +53,11 @@ def persistent_volume(obj: Object) -> Errors:
     affinity = spec.get("nodeAffinity")
     if affinity is not None:
         yield from _node_affinity("spec.nodeAffinity", affinity)
-    yield from _source(spec, (obj.get("metadata") or {}).get("name", ""))
+    yield from volume_specs.sources("spec", spec, (obj.get("metadata") or {}).get("name", ""))
     if name := spec.get("storageClassName"):
         yield from problems("spec.storageClassName", name, names.dns_subdomain(name))
     if (mode := spec.get("volumeMode")) is not None and mode not in claims.VOLUME_MODES:
         yield errors.not_supported("spec.volumeMode", mode, claims.VOLUME_MODES)
-    yield from _attributes(spec)
 
 
 def _capacity(path: str, capacity: Mapping[str, Any]) -> Errors:
@@ -51,7 +66,13 @@ def _capacity(path: str, capacity: Mapping[str, Any]) -> Errors:
     if set(capacity) != {"storage"}:
         yield errors.not_supported(path, dict(capacity), ("storage",))
     for name, amount in capacity.items():
+        yield from _not_below_zero(f"{path}[{name}]", amount)
         yield from claims.positive(f"{path}[{name}]", amount)
+
+
+def _not_below_zero(path: str, amount: Any) -> Errors:
+    if (value := parse_or_zero(amount).value()) < 0:
+        yield errors.invalid_value(path, value, "must be a valid resource quantity")
 
 
 def _node_affinity(path: str, affinity: Mapping[str, Any]) -> Errors:
@@ -59,35 +80,6 @@ def _node_affinity(path: str, affinity: Mapping[str, Any]) -> Errors:
         yield errors.required(f"{path}.required", "must specify required node constraints")
     else:
         yield from node_selector(f"{path}.required", affinity["required"])
-
-
-def _source(spec: Mapping[str, Any], name: str) -> Errors:
-    sources = [key for key, value in spec.items() if isinstance(value, dict) and key not in _NOT_SOURCES]
-    if not sources:
-        yield errors.required("spec", "must specify a volume type")
-    for kind in sources[:1]:
-        yield from volume_sources.source(f"spec.{kind}", kind, spec[kind], name)
-    for extra in sources[1:]:
-        yield errors.forbidden_field(f"spec.{extra}", "may not specify more than 1 volume type")
-    if "local" in sources and not ((spec.get("nodeAffinity") or {}).get("required") or {}):
-        yield errors.required("spec.nodeAffinity", "Local volume requires node affinity")
-    path = (spec.get("hostPath") or {}).get("path", "")
-    if path and not path.strip("/.") and spec.get("persistentVolumeReclaimPolicy") == "Recycle":
-        why = "may not be 'recycle' for a hostPath mount of '/'"
-        yield errors.forbidden_field("spec.persistentVolumeReclaimPolicy", why)
-
-
-def _attributes(spec: Mapping[str, Any]) -> Errors:
-    """The class of a volume's attributes is something that its driver knows."""
-    name = spec.get("volumeAttributesClassName")
-    if name is None:
-        return
-    if not name:
-        yield errors.required("spec.volumeAttributesClassName", "an empty string is disallowed")
-    else:
-        yield from problems("spec.volumeAttributesClassName", name, names.dns_subdomain(name))
-    if spec.get("csi") is None:
-        yield errors.required("spec.csi", "has to be specified when using volumeAttributesClassName")
 
 
 @on_update("persistentvolumes")
@@ -98,9 +90,19 @@ def persistent_volume_update(new: Object, old: Object) -> Errors:
             "spec.persistentvolumesource", "spec.persistentvolumesource is immutable after creation"
         )
     yield from immutable("volumeMode", spec.get("volumeMode"), before.get("volumeMode"))
-    if before.get("nodeAffinity") is not None:
-        yield from immutable("nodeAffinity", spec.get("nodeAffinity"), before["nodeAffinity"])
+    affinity, had = spec.get("nodeAffinity"), before.get("nodeAffinity")
+    if had is not None and not _is_same_affinity(affinity, had):
+        why = "field is immutable, except for updating from beta label to GA"
+        yield errors.invalid_value("nodeAffinity", affinity, why)
     yield from _attributes_stay(spec, before)
+
+
+def _is_same_affinity(new: Any, old: Any, key: str = "") -> bool:
+    if isinstance(new, dict) and isinstance(old, dict):
+        return new.keys() == old.keys() and all(_is_same_affinity(new[name], old[name], name) for name in new)
+    if isinstance(new, list) and isinstance(old, list):
+        return len(new) == len(old) and all(map(_is_same_affinity, new, old))
+    return bool(new == old or (key == "key" and _STABLE_LABELS.get(old) == new))
 
 
 def _fixed_source(spec: Mapping[str, Any], before: Mapping[str, Any]) -> dict[str, Any]:
@@ -136,10 +138,46 @@ def persistent_volume_claim_update(new: Object, old: Object) -> Errors:
         why = "field can not be less than status.capacity"
         yield errors.forbidden_field("spec.resources.requests.storage", why)
     yield from immutable("volumeMode", spec.get("volumeMode"), before.get("volumeMode"))
-    yield from _attributes_stay(spec, before)
-    if before.get("volumeAttributesClassName") is not None and spec.get("volumeAttributesClassName") == "":
-        why = "update from non-nil value to an empty string is forbidden"
+    wanted, applied = (
+        spec.get("volumeAttributesClassName"),
+        dig(old, "status", "currentVolumeAttributesClassName"),
+    )
+    if applied is not None and not wanted and wanted != before.get("volumeAttributesClassName"):
+        what = "nil" if wanted is None else "empty string"
+        why = f"update to {what} is forbidden when status.currentVolumeAttributesClassName is not nil"
         yield errors.forbidden_field("spec.volumeAttributesClassName", why)
+    yield from _annotated_class(new, old)
+
+
+def _annotated_class(new: Object, old: Object) -> Errors:
+    """Let the class move from its former annotation to its field, and change in no other way."""
+    now, then = (dig(each, "metadata", "annotations", _CLASS_ANNOTATION) for each in (new, old))
+    named = spec_of(new).get("storageClassName")
+    is_named_now = then is not None and named is not None and spec_of(old).get("storageClassName") is None
+    if is_named_now and named != then:
+        yield errors.forbidden_field("spec", _CLAIM_IMMUTABLE)
+    if (now or "") != (then or "") and not (is_named_now and named == then and now is None):
+        yield errors.invalid_value(f"metadata.annotations.{_CLASS_ANNOTATION}", now or "", IMMUTABLE)
+
+
+@on_status("persistentvolumeclaims")
+def _claim_status(new: Object, _: Object) -> Errors:
+    status = new.get("status") or {}
+    for name, amount in (status.get("capacity") or {}).items():
+        yield from _not_below_zero(f"status.capacity[{name}]", amount)
+    for name, state in (status.get("allocatedResourceStatuses") or {}).items():
+        yield from _allocated_name("status.allocatedResourceStatuses", name)
+        if state not in _RESIZE_STATES:
+            yield errors.not_supported("status.allocatedResourceStatuses", name, _RESIZE_STATES)
+    for name, amount in (status.get("allocatedResources") or {}).items():
+        found = list(_allocated_name("status.allocatedResources", name))
+        yield from found or _not_below_zero(f"status.allocatedResources[{name}]", amount)
+
+
+def _allocated_name(path: str, name: str) -> Errors:
+    yield from problems(path, name, found := names.label_key(name))
+    if not found and name != "storage" and ("/" not in name or "kubernetes.io/" in name):
+        yield errors.not_supported(path, name, ("storage",))
 
 
 def _claimed(
@@ -169,15 +207,15 @@ def _claimed(
 def storage_class(obj: Object) -> Errors:
     yield from csi.provisioner("provisioner", obj.get("provisioner", ""))
     yield from csi.parameters("parameters", obj.get("parameters") or {}, may_be_empty=True)
-    yield from one_of("reclaimPolicy", obj.get("reclaimPolicy"), ("Delete", "Retain"))
-    yield from one_of(
+    yield from supported("reclaimPolicy", obj.get("reclaimPolicy") or None, ("Delete", "Retain"))
+    yield from supported(
         "volumeBindingMode", obj.get("volumeBindingMode"), ("Immediate", "WaitForFirstConsumer")
     )
     yield from _topologies("allowedTopologies", obj.get("allowedTopologies") or [])
 
 
 def _topologies(path: str, terms: Sequence[Mapping[str, Any]]) -> Errors:
-    seen: list[dict[str, set[str]]] = []
+    seen: list[dict[str, set[str]]] = [{}]  # upstream takes an empty term for a repeated one
     for index, term in enumerate(terms):
         where, asked = f"{path}[{index}].matchLabelExpressions", {}
         for number, expression in enumerate(term.get("matchLabelExpressions") or ()):

@@ -7,7 +7,7 @@ them are still kept.
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
 from control_plane.api import errors, names
@@ -78,11 +78,14 @@ _CSI_SECRETS = (
     "nodePublishSecretRef",
     "nodeExpandSecretRef",
 )
+_MISSPELLED = {"cephfs": "cephFS", "downwardAPI": "downwarAPI"}  # as upstream names a second source
 _RESERVED = (".kubernetes.io", ".k8s.io")
 
 
 def source(path: str, kind: str, given: Source, volume: str | None = None) -> Errors:
     """`volume`: the name of the persistent volume that it belongs to; None in a pod."""
+    if kind == "gcePersistentDisk":  # upstream's errors still have its first name
+        path = f"{path.removesuffix(kind)}persistentDisk"
     for key in _REQUIRED.get(kind, ()):
         if not given.get(key):
             yield errors.required(f"{path}.{key}")
@@ -91,7 +94,27 @@ def source(path: str, kind: str, given: Source, volume: str | None = None) -> Er
         yield from check(path, given, volume)
 
 
+def one_too_many(path: str, kinds: Iterable[str]) -> Errors:
+    for kind in kinds:
+        yield errors.forbidden_field(
+            f"{path}.{_MISSPELLED.get(kind, kind)}", "may not specify more than 1 volume type"
+        )
+
+
+def iscsi_length(path: str, volume: str, given: Source, blames_name: bool = False) -> Errors:
+    portal = given.get("targetPortal", "")
+    if given.get("initiatorName") is not None and len(f"{volume}:{portal}") > _MAX_ISCSI_NAME_CHARS:
+        yield errors.invalid_value(
+            path,
+            volume if blames_name else portal,
+            "Total length of <volume name>:<iscsi.targetPortal> must be under 64 characters if "
+            "iscsi.initiatorName is specified.",
+        )
+
+
 def _host_path(path: str, given: Source, _volume: str | None) -> Errors:
+    if not given.get("path"):
+        return
     yield from no_backsteps(f"{path}.path", given.get("path", ""))
     if given.get("type") not in (None, *_HOST_PATH_TYPES):
         yield errors.not_supported(f"{path}.type", given["type"], _HOST_PATH_TYPES)
@@ -117,15 +140,8 @@ def _partition(path: str, given: Source, _volume: str | None) -> Errors:
 
 def _iscsi(path: str, given: Source, volume: str | None) -> Errors:
     initiator = given.get("initiatorName")
-    if volume is not None and initiator is not None:
-        portal = given.get("targetPortal", "")
-        if len(f"{volume}:{portal}") > _MAX_ISCSI_NAME_CHARS:
-            yield errors.invalid_value(
-                f"{path}.targetportal",
-                portal,
-                "Total length of <volume name>:<iscsi.targetPortal> must be under 64 characters if "
-                "iscsi.initiatorName is specified.",
-            )
+    if volume is not None:
+        yield from iscsi_length(f"{path}.targetportal", volume, given)
     if given.get("iqn"):
         yield from _iscsi_name(f"{path}.iqn", given["iqn"], volume)
     if not 0 <= given.get("lun", 0) <= 255:
@@ -245,6 +261,8 @@ def _csi(path: str, given: Source, volume: str | None) -> Errors:
         secret = given.get("nodePublishSecretRef")
         if secret is not None and not secret.get("name"):
             yield errors.required(f"{path}.nodePublishSecretRef.name")
+        elif secret is not None:
+            yield from problems(f"{path}.name", secret["name"], names.dns_subdomain(secret["name"]))
         return
     if not given.get("volumeHandle"):
         yield errors.required(f"{path}.volumeHandle")

@@ -10,7 +10,7 @@ from control_plane.api.quantity import parse_or_zero
 from control_plane.api.validation import claims, volume_sources
 from control_plane.api.validation.environment import field_reference, resource_reference
 from control_plane.api.validation.mounts import relative_path
-from control_plane.api.validation.registry import Errors, one_of, problems
+from control_plane.api.validation.registry import Errors, one_of, required_name
 
 _MAX_MODE = 0o777
 _MODE_MESSAGE = "must be a number between 0 and 0777 (octal), both inclusive"
@@ -24,18 +24,27 @@ _DOWNWARD_FIELDS = {
 _MIN_TOKEN_S, _MAX_TOKEN_S = 600, 1 << 32
 
 
-def volumes(path: str, listed: list[Mapping[str, Any]]) -> Errors:
-    taken: set[str] = set()
+_SOURCES = (
+    "emptyDir", "hostPath", "gitRepo", "gcePersistentDisk", "awsElasticBlockStore", "secret", "nfs", "iscsi", "glusterfs",
+    "flocker", "persistentVolumeClaim", "rbd", "cinder", "cephfs", "quobyte", "downwardAPI", "fc", "flexVolume",
+    "configMap", "azureFile", "vsphereVolume", "photonPersistentDisk", "portworxVolume", "azureDisk", "storageos",
+    "projected", "scaleIO", "csi", "ephemeral", "image",
+)  # fmt: skip
+"""Where several sources are given, the first in this order counts."""
+_PROJECTIONS = ("secret", "configMap", "downwardAPI", "serviceAccountToken", "clusterTrustBundle")
+
+
+def volumes(path: str, listed: list[Mapping[str, Any]], sound: dict[str, Any] | None = None) -> Errors:
+    """Validate them, and put those without a finding into `sound`: only they can be mounted."""
+    sound = {} if sound is None else sound
     for index, volume in enumerate(listed):
         where, name = f"{path}[{index}]", volume.get("name", "")
-        if not name:
-            yield errors.required(f"{where}.name")
-        else:
-            yield from problems(f"{where}.name", name, names.dns_label(name))
-            if name in taken:
-                yield errors.duplicate(f"{where}.name", name)
-            taken.add(name)
-        yield from _source(where, volume)
+        found = [*required_name(f"{where}.name", name, names.dns_label), *_source(where, volume)]
+        if name in sound:
+            found.append(errors.duplicate(f"{where}.name", name))
+        if not found:
+            sound[name] = volume
+        yield from found
 
 
 def _source(path: str, volume: Mapping[str, Any]) -> Errors:
@@ -43,8 +52,11 @@ def _source(path: str, volume: Mapping[str, Any]) -> Errors:
     if not kinds:
         yield errors.required(path, "must specify a volume type")
         return
-    for extra in kinds[1:]:
-        yield errors.forbidden_field(f"{path}.{extra}", "may not specify more than 1 volume type")
+    if len(kinds) > 1:
+        kinds = [each for each in _SOURCES if each in kinds]
+        yield from volume_sources.one_too_many(path, kinds[1:])
+    if "iscsi" in kinds:
+        yield from volume_sources.iscsi_length(f"{path}.name", volume.get("name", ""), volume["iscsi"], True)
     kind = kinds[0]
     where, source = f"{path}.{kind}", volume[kind]
     yield from volume_sources.source(where, kind, source)
@@ -59,7 +71,7 @@ def _source(path: str, volume: Mapping[str, Any]) -> Errors:
             yield from _items(f"{where}.items", source.get("items") or [])
         case "downwardAPI":
             yield from _mode(f"{where}.defaultMode", source.get("defaultMode"))
-            yield from _downward(f"{where}.items", source.get("items") or [])
+            yield from _downward(where, source.get("items") or [])
         case "projected":
             yield from _projected(where, source)
         case "ephemeral":
@@ -79,8 +91,6 @@ def _ephemeral(path: str, source: Mapping[str, Any]) -> Errors:
 
 
 def _image(path: str, source: Mapping[str, Any]) -> Errors:
-    if not source.get("reference"):
-        yield errors.required(f"{path}.reference")
     yield from one_of(f"{path}.pullPolicy", source.get("pullPolicy"), ("Always", "IfNotPresent", "Never"))
 
 
@@ -108,9 +118,9 @@ def _target(path: str, value: str) -> Errors:
         yield errors.invalid_value(path, value, "must not start with '..'")
 
 
-def _downward(path: str, items: list[Mapping[str, Any]]) -> Errors:
-    for index, item in enumerate(items):
-        where = f"{path}[{index}]"
+def _downward(where: str, items: list[Mapping[str, Any]]) -> Errors:
+    """Validate the files. Upstream's errors name their volume, not the item."""
+    for item in items:
         if not item.get("path"):
             yield errors.required(f"{where}.path")
         else:
@@ -134,11 +144,11 @@ def _projected(path: str, source: Mapping[str, Any]) -> Errors:
     taken: set[str] = set()
     for index, part in enumerate(source.get("sources") or ()):
         where = f"{path}.sources[{index}]"
-        kinds = [key for key, value in part.items() if isinstance(value, Mapping)]
+        kinds = [key for key in _PROJECTIONS if key in part]
         if len(kinds) > 1:
             yield errors.forbidden_field(where, "may not specify more than 1 volume type per source")
-        for kind in kinds[:1]:
-            yield from _projection(f"{where}.{kind}", kind, part[kind])
+        for kind in kinds:
+            yield from _projection(f"{where}.{kind}", kind, part[kind], path)
             for target, of in _targets(kind, part[kind]):
                 if target in taken:
                     yield errors.invalid_value(path, of, "conflicting duplicate paths")
@@ -154,14 +164,14 @@ def _targets(kind: str, part: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
             yield target, target if kind == "downwardAPI" else part.get("name", "")
 
 
-def _projection(path: str, kind: str, part: Mapping[str, Any]) -> Errors:
+def _projection(path: str, kind: str, part: Mapping[str, Any], volume_path: str) -> Errors:
     match kind:
         case "secret" | "configMap":
             if not part.get("name"):
                 yield errors.required(f"{path}.name")
             yield from _items(f"{path}.items", part.get("items") or [])
         case "downwardAPI":
-            yield from _downward(f"{path}.items", part.get("items") or [])
+            yield from _downward(path, part.get("items") or [])
         case "clusterTrustBundle":
             yield from _trust(path, part)
         case "serviceAccountToken":
@@ -179,9 +189,9 @@ def _projection(path: str, kind: str, part: Mapping[str, Any]) -> Errors:
                     "may not specify a duration larger than 2^32 seconds",
                 )
             if not part.get("path"):
-                yield errors.required(f"{path}.path")
+                yield errors.required(f"{volume_path}.path")
             else:
-                yield from _target(f"{path}.path", part["path"])
+                yield from _target(f"{volume_path}.path", part["path"])
 
 
 def _trust(path: str, part: Mapping[str, Any]) -> Errors:
@@ -210,6 +220,8 @@ def only_in_pods(path: str, spec: Mapping[str, Any], pod: str) -> Errors:
         if pod and claim in made:
             why = "must not reference a PVC that gets created for an ephemeral volume"
             yield errors.invalid_value(f"{where}.persistentVolumeClaim.claimName", claim, why)
+        if volume.keys() == {"name", "image"} and not volume["image"].get("reference"):
+            yield errors.required(f"{where}.image.reference")
         if pod and volume.get("ephemeral") is not None:
             name = f"{pod}-{volume.get('name', '')}"
             for problem in names.dns_subdomain(name):

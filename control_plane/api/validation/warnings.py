@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
-from control_plane.api import errors, names
+from control_plane.api import errors, formats, names
 from control_plane.api.pod_templates import TEMPLATES
 from control_plane.api.registry import Resource
 from control_plane.api.validation import node_labels, pod_warnings
@@ -188,14 +188,16 @@ def _node(obj: Object, old: Object | None) -> Iterator[str]:
         yield "spec.externalID: this field is deprecated, and is unused by Kubernetes"
 
 
-def _stateful_set(obj: Object, _: Object | None) -> Iterator[str]:
+def _stateful_set(obj: Object, old: Object | None) -> Iterator[str]:
     spec = obj.get("spec") or {}
     if (spec.get("revisionHistoryLimit") or 0) < 0:
         yield "spec.revisionHistoryLimit: a negative value retains all historical revisions; a value >= 0 is recommended"
     for index, claim in enumerate(spec.get("volumeClaimTemplates") or ()):
         resources = (claim.get("spec") or {}).get("resources") or {}
         yield from pod_warnings.fractional(
-            f"spec.volumeClaimTemplates[{index}].spec.resources", resources, "storage"
+            f"spec.volumeClaimTemplates[{index}]{'' if old is None else '.Spec'}.resources",
+            resources,
+            "storage",
         )
 
 
@@ -217,8 +219,36 @@ def _csi_driver(obj: Object, old: Object | None) -> Iterator[str]:
         )
 
 
+def _endpoint_slice(obj: Object, old: Object | None) -> Iterator[str]:
+    if old is None and obj.get("addressType") == "FQDN":
+        yield "spec.addressType: FQDN endpoints are deprecated"
+
+
+def _capacity(obj: Object, _: Object | None) -> Iterator[str]:
+    selector = obj.get("nodeTopology") or {}
+    for index, expression in enumerate(selector.get("matchExpressions") or ()):
+        yield from node_labels.key(f"nodeTopology.matchExpressions[{index}].key", expression.get("key", ""))
+    for key in selector.get("matchLabels") or ():
+        yield from node_labels.selector(f"nodeTopology.matchLabels.{key}", {key: ""}, by_key=False)
+
+
+def _definition(obj: Object, old: Object | None) -> Iterator[str]:
+    for name in sorted(_unknown_formats(obj) - _unknown_formats(old or {})):
+        yield f"unrecognized format {errors.quote(name)}"
+
+
+def _unknown_formats(definition: Object) -> set[str]:
+    versions = (definition.get("spec") or {}).get("versions") or ()
+    return {
+        name for each in versions for name in formats.unknown_in(_at(each, ("schema", "openAPIV3Schema")))
+    }
+
+
 _RULES: Mapping[str, Callable[[Object, Object | None], Iterator[str]]] = {
     "services": _service,
+    "customresourcedefinitions.apiextensions.k8s.io": _definition,
+    "endpointslices.discovery.k8s.io": _endpoint_slice,
+    "csistoragecapacities.storage.k8s.io": _capacity,
     "ingresses.networking.k8s.io": _ingress,
     "persistentvolumeclaims": _claim,
     "persistentvolumes": _volume,

@@ -8,7 +8,7 @@ from urllib.parse import urlsplit
 
 from control_plane.api import errors, names
 from control_plane.api.validation import metadata
-from control_plane.api.validation.registry import Errors, Object, on_create, one_of, problems
+from control_plane.api.validation.registry import Errors, Object, on_create, problems, supported
 
 GROUP = "admissionregistration.k8s.io"
 FAILURE_POLICIES = ("Fail", "Ignore")
@@ -44,8 +44,8 @@ def webhooks(obj: Object) -> Errors:
 def _webhook(path: str, webhook: Mapping[str, Any]) -> Errors:
     for index, rule in enumerate(webhook.get("rules") or ()):
         yield from rule_with_operations(f"{path}.rules[{index}]", rule)
-    yield from one_of(f"{path}.failurePolicy", webhook.get("failurePolicy"), FAILURE_POLICIES)
-    yield from one_of(f"{path}.matchPolicy", webhook.get("matchPolicy"), MATCH_POLICIES)
+    yield from supported(f"{path}.failurePolicy", webhook.get("failurePolicy"), FAILURE_POLICIES)
+    yield from supported(f"{path}.matchPolicy", webhook.get("matchPolicy"), MATCH_POLICIES)
     effects = webhook.get("sideEffects")
     if effects is None:
         yield errors.required(f"{path}.sideEffects", f"must specify one of {', '.join(_SIDE_EFFECTS)}")
@@ -60,8 +60,7 @@ def _webhook(path: str, webhook: Mapping[str, Any]) -> Errors:
         )
     for key in ("namespaceSelector", "objectSelector"):
         yield from metadata.label_selector(f"{path}.{key}", webhook.get(key))
-    if policy := webhook.get("reinvocationPolicy"):
-        yield from one_of(f"{path}.reinvocationPolicy", policy, REINVOCATION)
+    yield from supported(f"{path}.reinvocationPolicy", webhook.get("reinvocationPolicy"), REINVOCATION)
     yield from client_config(f"{path}.clientConfig", webhook.get("clientConfig") or {})
     yield from match_conditions(f"{path}.matchConditions", webhook.get("matchConditions") or ())
     yield from _review_versions(f"{path}.admissionReviewVersions", webhook.get("admissionReviewVersions"))
@@ -185,7 +184,8 @@ def _resources(path: str, resources: Sequence[str]) -> Errors:
             covered.append(resource)
     if len(resources) > 1 and "*/*" in resources:
         yield errors.invalid_value(path, resources, "if '*/*' is present, must not specify other resources")
-    if "*" in resources and any(each != "*" and "/" not in each for each in resources):
+    whole = [each for each in resources if each and "/" not in each]
+    if "*" in whole and whole[-1] != "*":  # upstream looks only at the last one
         yield errors.invalid_value(
             path, resources, "if '*' is present, must not specify other resources without subresources"
         )

@@ -9,12 +9,14 @@ from control_plane.api import errors, names, selectors
 from control_plane.api.validation import metadata
 from control_plane.api.validation.pod import pod_template
 from control_plane.api.validation.registry import (
+    IMMUTABLE,
     Errors,
     Object,
     immutable,
     not_negative,
     on_create,
     on_update,
+    only_on_create,
     problems,
     spec_of,
 )
@@ -23,19 +25,20 @@ from control_plane.api.validation.registry import (
 def selector_and_template(kind: str, spec: Mapping[str, Any]) -> Errors:
     selector, template = spec.get("selector"), spec.get("template") or {}
     labels = (template.get("metadata") or {}).get("labels") or {}
-    if selector is None:
+    found = list(metadata.label_selector("spec.selector", selector))
+    yield from found
+    if selector is None and kind != "daemonset":
         yield errors.required("spec.selector")
+    elif selector is not None and not selector.get("matchLabels") and not selector.get("matchExpressions"):
+        yield errors.invalid_value("spec.selector", selector, f"empty selector is invalid for {kind}")
+    if found and kind != "daemonset":  # then upstream does not look at the template
         yield errors.invalid_value(
-            "spec.template.metadata.labels", labels or None, "`selector` does not match template `labels`"
+            "spec.selector", selector, "invalid label selector" if kind == "deployment" else ""
         )
-    else:
-        yield from metadata.label_selector("spec.selector", selector)
-        if not selector.get("matchLabels") and not selector.get("matchExpressions"):
-            yield errors.invalid_value("spec.selector", selector, f"empty selector is invalid for {kind}")
-        elif not matches(selector, labels):
-            yield errors.invalid_value(
-                "spec.template.metadata.labels", labels, "`selector` does not match template `labels`"
-            )
+        return
+    if selector is None or not matches(selector, labels):
+        why = "`selector` does not match template `labels`"
+        yield errors.invalid_value("spec.template.metadata.labels", labels or None, why)
     yield from pod_template("spec.template", template)
     yield from _for_ever(_OWNERS[kind], template.get("spec") or {})
 
@@ -53,10 +56,9 @@ def _for_ever(owner: str, pod: Mapping[str, Any]) -> Errors:
 
 
 def matches(selector: Mapping[str, Any], labels: Mapping[str, str]) -> bool:
-    try:
-        return selectors.from_label_selector(selector).matches(labels)
-    except selectors.SelectorError:
-        return True  # reported already, as an invalid operator
+    if any(metadata.label_selector("", dict(selector))):
+        return True  # reported already
+    return selectors.from_label_selector(selector).matches(labels)
 
 
 def numbers(spec: Mapping[str, Any], *keys: str) -> Errors:
@@ -77,7 +79,10 @@ def at_most_all(path: str, value: int | str | None) -> Errors:
 
 
 def is_zero(value: int | str | None) -> bool:
-    return value in (None, 0, "0%")
+    """A text that is no percentage counts as zero."""
+    if isinstance(value, str):
+        return any(names.percent(value)) or not value.rstrip("%").strip("0")
+    return not value
 
 
 @on_create("deployments.apps")
@@ -182,16 +187,18 @@ def daemon_set(obj: Object) -> Errors:
         yield errors.not_supported("spec.updateStrategy", dict(strategy), ("RollingUpdate", "OnDelete"))
 
 
-@on_create("controllerrevisions.apps")
+@only_on_create("controllerrevisions.apps")
 def controller_revision(obj: Object) -> Errors:
     data = obj.get("data")
     if data is None:
         yield errors.required("data", "data is mandatory")
     elif not isinstance(data, dict):
-        yield errors.invalid_value("data", "<value omitted>", "must be a valid JSON object")
+        yield errors.required("data", "data must be a valid JSON object")
     yield from not_negative("revision", obj.get("revision"))
 
 
 @on_update("controllerrevisions.apps")
 def controller_revision_update(new: Object, old: Object) -> Errors:
-    yield from immutable("data", new.get("data"), old.get("data"))
+    yield from not_negative("revision", new.get("revision"))
+    if new.get("data") != old.get("data"):
+        yield errors.invalid_value("data", new.get("data"), IMMUTABLE)

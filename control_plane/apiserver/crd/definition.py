@@ -6,7 +6,16 @@ from collections.abc import Mapping
 from typing import Any
 
 from control_plane.api import errors, meta, names
-from control_plane.api.validation.registry import Errors, immutable, on_create, on_update, one_of, spec_of
+from control_plane.api.validation.registry import (
+    Errors,
+    dig,
+    immutable,
+    on_create,
+    on_status,
+    on_update,
+    one_of,
+    spec_of,
+)
 from control_plane.apiserver.crd import approval, conversion_rules, field_paths, schema_rules
 from control_plane.apiserver.crd.served import ESTABLISHED
 
@@ -23,13 +32,16 @@ MAX_DEPRECATION_CHARS = 256
 def definition(obj: Object) -> Errors:
     spec = spec_of(obj)
     declared, group = spec.get("names") or {}, spec.get("group", "")
-    if meta.name_of(obj) != f"{declared.get('plural', '')}.{group}":
+    if meta.name_of(obj) and meta.name_of(obj) != f"{declared.get('plural', '')}.{group}":
         why = 'must be spec.names.plural+"."+spec.group'
         yield errors.invalid_value("metadata.name", meta.name_of(obj), why)
     yield from _group(group)
     yield from one_of("spec.scope", spec.get("scope"), ("Cluster", "Namespaced"))
     yield from _versions(spec.get("versions") or [])
-    yield from _names(declared)
+    for key in ("plural", "singular", "kind", "listKind"):
+        if not declared.get(key):
+            yield errors.required(f"spec.names.{key}")
+    yield from _names("spec.names", declared)
     if spec.get("conversion") is not None:
         yield from conversion_rules.validate(spec["conversion"])
     yield from _stored_versions(obj)
@@ -54,6 +66,11 @@ def definition_update(new: Object, old: Object) -> Errors:
     yield from immutable("spec.names.plural", declared.get("plural"), declared_before.get("plural"))
 
 
+@on_status(DEFINITIONS)
+def _status(new: Object, _: Object) -> Errors:
+    yield from _names("status.acceptedNames", dig(new, "status", "acceptedNames") or {})
+
+
 def _group(group: str) -> Errors:
     if not group:
         yield errors.required("spec.group")
@@ -66,11 +83,14 @@ def _group(group: str) -> Errors:
 def _versions(versions: list[dict[str, Any]]) -> Errors:
     for index, version in enumerate(versions):
         path, name = f"spec.versions[{index}]", version.get("name", "")
-        if not (version.get("schema") or {}).get("openAPIV3Schema"):
+        if (version.get("schema") or {}).get("openAPIV3Schema") is None:
             yield errors.required(f"{path}.schema.openAPIV3Schema")
         if problems := list(names.dns1035_label(name)):
             yield errors.invalid_value(f"{path}.name", name, ",".join(problems))
-        yield from _version(version, path)
+        yield from _deprecation(version, path)
+        if problems and name and index == 0:
+            yield errors.invalid_value("spec.version", name, ",".join(problems))
+    yield from _parts(versions)
     yield from _selectable_by_version(versions)
     if len({version.get("name") for version in versions}) < len(versions):
         yield errors.invalid_value("spec.versions", versions, "must contain unique version names")
@@ -91,18 +111,38 @@ def _selectable_by_version(versions: list[dict[str, Any]]) -> Errors:
                 yield errors.invalid_value(f"spec.versions[{index}].selectableFields", "", why)
 
 
-def _version(version: dict[str, Any], path: str) -> Errors:
-    yield from _deprecation(version, path)
-    subresources = version.get("subresources") or {}
-    schema = (version.get("schema") or {}).get("openAPIV3Schema")
-    if schema:
-        status_enabled = subresources.get("status") is not None
-        yield from schema_rules.validate(schema, f"{path}.schema.openAPIV3Schema", status_enabled)
-    if subresources.get("scale") is not None:
-        yield from _scale(subresources["scale"], f"{path}.subresources")
-    for index, column in enumerate(version.get("additionalPrinterColumns") or ()):
-        yield from _column(column, f"{path}.additionalPrinterColumns[{index}]")
-    yield from _selectable(version.get("selectableFields") or [], schema or {}, f"{path}.selectableFields")
+def _parts(versions: list[dict[str, Any]]) -> Errors:
+    """Validate schemas, subresources, columns and selectable fields."""
+    for path, version in _holders(versions, "schema"):
+        if (schema := _schema_of(version)) is not None:
+            serving = versions if path == "spec" else [version]
+            has_status = any(dig(each, "subresources", "status") is not None for each in serving)
+            below = "validation" if path == "spec" else "schema"
+            yield from schema_rules.validate(schema, f"{path}.{below}.openAPIV3Schema", has_status)
+    for path, version in _holders(versions, "subresources"):
+        if (scale := dig(version, "subresources", "scale")) is not None:
+            yield from _scale(scale, f"{path}.subresources")
+    for path, version in _holders(versions, "additionalPrinterColumns"):
+        for index, column in enumerate(version.get("additionalPrinterColumns") or ()):
+            yield from _column(column, f"{path}.additionalPrinterColumns[{index}]")
+    for path, version in _holders(versions, "selectableFields"):
+        if (schema := _schema_of(version)) is not None:
+            yield from _selectable(version.get("selectableFields") or [], schema, f"{path}.selectableFields")
+
+
+def _holders(versions: list[dict[str, Any]], key: str) -> list[tuple[str, dict[str, Any]]]:
+    """Return the versions with their paths. What all have alike is reported once, as a field of the spec."""
+    is_shared = all(each.get(key) == versions[0].get(key) for each in versions)
+    if key == "selectableFields":  # they are looked up in each schema
+        is_shared = is_shared and len(_holders(versions, "schema")) == 1
+    if is_shared and versions:
+        return [("spec", versions[0])]
+    return [(f"spec.versions[{index}]", each) for index, each in enumerate(versions)]
+
+
+def _schema_of(version: dict[str, Any]) -> dict[str, Any] | None:
+    schema: dict[str, Any] | None = dig(version, "schema", "openAPIV3Schema")
+    return schema
 
 
 def _deprecation(version: dict[str, Any], path: str) -> Errors:
@@ -170,7 +210,9 @@ def _selectable(fields: list[dict[str, Any]], schema: Mapping[str, Any], path: s
             why = f"is an invalid path: expected [ or . but got: {given.partition('.')[0]}"
             yield errors.invalid_value(where, given, why)
         else:
-            yield from _selectable_field(given, schema, where)
+            yield from (problems := list(_selectable_field(given, schema, where)))
+            if any("invalid path" in str(each) for each in problems):
+                continue
             if given in seen:
                 yield errors.duplicate(where, given)
             seen.add(given)
@@ -195,29 +237,28 @@ def _selectable_field(given: str, schema: Mapping[str, Any], where: str) -> Erro
         yield errors.invalid_value(where, given, why)
 
 
-def _names(declared: dict[str, Any]) -> Errors:
-    for key in ("plural", "singular", "kind", "listKind"):
-        if not declared.get(key):
-            yield errors.required(f"spec.names.{key}")
+def _names(path: str, declared: dict[str, Any]) -> Errors:
     for key, mixed in (("plural", False), ("singular", False), ("kind", True), ("listKind", True)):
         value = declared.get(key) or ""
         problems = list(names.dns1035_label(value.lower() if mixed else value)) if value else []
         if problems:
             lead = "may have mixed case, but should otherwise match: " if mixed else ""
-            yield errors.invalid_value(f"spec.names.{key}", value, lead + ",".join(problems))
+            yield errors.invalid_value(f"{path}.{key}", value, lead + ",".join(problems))
     for index, short in enumerate(declared.get("shortNames") or ()):
         if problems := list(names.dns1035_label(short)):
-            yield errors.invalid_value(f"spec.names.shortNames[{index}]", short, ",".join(problems))
+            yield errors.invalid_value(f"{path}.shortNames[{index}]", short, ",".join(problems))
     if declared.get("kind") and declared.get("kind") == declared.get("listKind"):
         why = "kind and listKind may not be the same"
-        yield errors.invalid_value("spec.names.listKind", declared["listKind"], why)
+        yield errors.invalid_value(f"{path}.listKind", declared["listKind"], why)
     for index, category in enumerate(declared.get("categories") or ()):
         if problems := list(names.dns1035_label(category)):
-            yield errors.invalid_value(f"spec.names.categories[{index}]", category, ",".join(problems))
+            yield errors.invalid_value(f"{path}.categories[{index}]", category, ",".join(problems))
 
 
 def _stored_versions(obj: Object) -> Errors:
     stored = (obj.get("status") or {}).get("storedVersions") or []
+    if dig(obj, "status", "storedVersions") == []:
+        yield errors.invalid_value("status.storedVersions", None, "must have at least one stored version")
     for version in spec_of(obj).get("versions") or ():
         if stored and version.get("storage") and version.get("name") not in stored:
             why = f"must have the storage version {version.get('name', '')}"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Mapping, Sequence
+from dataclasses import replace
 from functools import cached_property
 from typing import Any
 
@@ -116,7 +117,7 @@ class CustomVersion:
         if rules.empty:
             return found
         if any(each.type in _BLOCKING for each in found):
-            return [*found, errors.invalid_value("<nil>", "null", _UNCHECKED)]
+            return [*found, errors.invalid_value("<nil>", None, _UNCHECKED)]
         return [*found, *rules.validate(new, old)]
 
     def _by_schema(self, new: Object, old: Object | None, subresource: str) -> list[FieldError]:
@@ -125,7 +126,7 @@ class CustomVersion:
             before = (old or {}).get("status", NEW)
             found = list[FieldError]()
             if status is not None and "status" in new:
-                found += validate.findings(new["status"], status, "status", before)
+                found += map(_below_status, validate.findings(new["status"], status, "", before))
         else:
             found = validate.findings(new, self.schema, "", NEW if old is None else old)
         if self._scale is not None:
@@ -149,6 +150,11 @@ class CustomVersion:
     def store(self, obj: Object) -> Awaitable[Object]:
         numbers.shorten(obj)
         return self._converter.to_storage(obj)
+
+
+def _below_status(error: FieldError) -> FieldError:
+    """A status is validated by itself: only the field of a cause names the whole path, and its message does not."""
+    return replace(error, field="status" if error.field in ("", "<nil>") else f"status.{error.field}")
 
 
 def _deprecation(declared: Mapping[str, Any], what: str) -> str:

@@ -1,4 +1,4 @@
-"""Lists that are sets, or maps by keys: no element twice, and the keys are there.
+"""Lists that are sets, or maps by keys: no element twice.
 
 A list of these types is merged by its elements, so that one with doubles cannot be merged at all.
 """
@@ -32,7 +32,7 @@ def validate(value: Any, schema: Schema, path: str = "", old: Any = NEW) -> Erro
     for key, item in value.items():
         child = properties.get(key, additional if isinstance(additional, Mapping) else None)
         if child is not None:
-            where = f"{path}.{key}" if path else key
+            where = f"{path}.{key}".removeprefix(".") if key in properties else f"{path}[{key}]"
             yield from validate(item, child, where, value_of(old, key))
 
 
@@ -41,21 +41,16 @@ def _list(items: list[Any], schema: Schema, path: str) -> Errors:
     if kind == "set":
         yield from _doubles(items, items, path)
     elif kind == "map":
-        names = schema.get("x-kubernetes-list-map-keys") or ()
-        keys = []
         for index, item in enumerate(items):
-            if isinstance(item, dict):
-                yield from _missing_keys(item, schema, f"{path}[{index}]")
-                keys.append({name: item[name] for name in names if name in item})
+            if not isinstance(item, dict | None):
+                why = "must be an object for an array of list-type map"
+                yield errors.invalid_value(f"{path}[{index}]", item, why)
+                return
+        names = schema.get("x-kubernetes-list-map-keys") or ()
+        keys = [
+            {name: item[name] for name in names if name in item} for item in items if isinstance(item, dict)
+        ]
         yield from _doubles(keys, keys, path)
-
-
-def _missing_keys(item: dict[str, Any], schema: Schema, path: str) -> Errors:
-    """One key at least must be set for an element to have an identity."""
-    names = schema.get("x-kubernetes-list-map-keys") or ()
-    properties = (schema.get("items") or {}).get("properties") or {}
-    if names and not any(name in item or "default" in (properties.get(name) or {}) for name in names):
-        yield errors.required(f"{path}.{names[0]}", f"must have the key {names[0]}")
 
 
 def _doubles(items: list[Any], shown: list[Any], path: str) -> Errors:

@@ -76,12 +76,12 @@ def validate_embedded(obj: Object, schema: Schema) -> Iterator[FieldError]:
 def _type_meta(embedded: Object, path: str) -> Iterator[FieldError]:
     api_version, kind = embedded.get("apiVersion"), embedded.get("kind")
     if not isinstance(api_version, str) or not api_version:
-        yield errors.required(f"{path}.apiVersion", "must not be empty")
+        yield errors.required(f"{path}.apiVersion")
     elif api_version.count("/") > 1:
         why = f"unexpected GroupVersion string: {api_version}"
         yield errors.invalid_value(f"{path}.apiVersion", api_version, why)
     if not isinstance(kind, str) or not kind:
-        yield errors.required(f"{path}.kind", "must not be empty")
+        yield errors.required(f"{path}.kind")
     else:
         for problem in names.dns1035_label(kind.lower()):
             yield errors.invalid_value(f"{path}.kind", kind, problem)

@@ -41,6 +41,18 @@ class Rules:
         walk.object(Place(new, NEW if old is None else old, self._schema))
         return walk.found
 
+    def of_default(self, default: Any, path: str, is_resource: bool) -> list[FieldError]:
+        """Return what rules find in a default of this schema: as a value that stays, and else as a new one."""
+        if self.empty:
+            return []
+        from control_plane.cel import Budget
+
+        walk = _Walk(self, Budget(RUNTIME_COST_BUDGET))
+        for old in (default, NEW):
+            if not walk.found:
+                walk.object(Place(default, old, self._schema, path), is_resource)
+        return [replace(each, may_stay=False) for each in walk.found]
+
     def of(self, schema: Schema, is_root: bool) -> Sequence[Rule]:
         """The compiled rules that stand right at a schema."""
         declared = schema.get(RULES)
@@ -82,9 +94,9 @@ class _Walk:
         self._budget = budget
         self.found: list[FieldError] = []
 
-    def object(self, place: Place) -> None:
+    def object(self, place: Place, is_root: bool = True) -> None:
         try:
-            self._at(place, is_root=True)
+            self._at(place, is_root)
         except _Stop:
             return
 

@@ -13,7 +13,7 @@ from control_plane.api.schema_extensions import EMBEDDED, PRESERVE
 from control_plane.apiserver.crd import field_paths, objectmeta, structural
 from control_plane.apiserver.crd import validate as values
 from control_plane.apiserver.crd.prune import META_FIELDS, prune_value
-from control_plane.apiserver.crd.rules import RULES
+from control_plane.apiserver.crd.rules import RULES, Rules
 
 Schema = Mapping[str, Any]
 Errors = Iterator[FieldError]
@@ -48,6 +48,7 @@ class Where:
     in_meta: bool = False
     no_defaults: str = ""  # why there may be none
     uncorrelated: str = ""  # the first ancestor whose old and new parts cannot be told apart
+    root: str = ""  # the path of the whole schema
 
 
 def validate(schema: Schema, path: str, status_enabled: bool) -> list[FieldError]:
@@ -56,7 +57,7 @@ def validate(schema: Schema, path: str, status_enabled: bool) -> list[FieldError
     if not shape:
         shape = list(_defaults(schema, path, is_root=True))
     found += shape
-    found += _schema(schema, Where(path, is_root=True))
+    found += _schema(schema, Where(path, is_root=True, root=path))
     if not found:
         from control_plane.apiserver.crd.cel_checks import check  # loads a compiler
 
@@ -118,6 +119,8 @@ def _keywords(schema: Schema, where: Where) -> Errors:
     for key in _UNSUPPORTED:
         if schema.get(key) not in (None, "", {}):
             yield errors.forbidden_field(f"{path}.{key}", f"{key} is not supported")
+    if schema.get("$schema"):
+        yield errors.invalid_value(where.root, "", "OpenAPIV3Schema 'schema' is not supported")
     if kind == "null":
         why = "type cannot be set to null, use nullable as an alternative"
         yield errors.forbidden_field(f"{path}.type", why)
@@ -246,10 +249,14 @@ def _defaults(schema: Schema, path: str, is_root: bool = False) -> Errors:
         validated = {**schema, EMBEDDED: True} if is_root else schema
         held, holder = {"default": default}, {"properties": {"default": validated}}
         if embedded := list(objectmeta.validate_embedded(held, holder)):
-            yield from (replace(found, field=f"{path}.{found.field}") for found in embedded)
+            yield from (replace(each, field=f"{path}.{each.field}") for each in embedded)
         else:
-            for found in values.findings(default, schema):
-                yield replace(found, field=_below(f"{path}.default", found.field))
+            found = values.findings(default, schema)
+            yield from (replace(each, field=_below(f"{path}.default", each.field)) for each in found)
+            if not found:
+                yield from Rules(schema).of_default(
+                    default, f"{path}.default", is_root or bool(schema.get(EMBEDDED))
+                )
     for name, child in (schema.get("properties") or {}).items():
         if not (is_root and name in META_FIELDS):
             yield from _defaults(child, f"{path}.properties[{name}]")

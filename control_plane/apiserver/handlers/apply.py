@@ -135,9 +135,7 @@ def _read(patch_body: bytes, gvk: GVK) -> tuple[Object, bool]:
             f"expected: {expected}"
         )
     if config.get("kind") != kind:
-        raise errors.bad_request(
-            f"the kind in the data ({config.get('kind', '')}) does not match the expected kind ({kind})"
-        )
+        raise errors.bad_request(f"invalid object type: {group}/{version}, Kind={config.get('kind', '')}")
     return config, bool(duplicates)
 
 

@@ -33,8 +33,9 @@ _SUFFIX_LENGTH = 5
 _MAX_GENERATED_BASE = 63 - _SUFFIX_LENGTH
 # These get the time, and neither a grace period nor a new generation.
 _MARKED_ONLY = (("v1", "Namespace"), ("apiextensions.k8s.io/v1", "CustomResourceDefinition"))
-_SET_BY_SERVER = ("selfLink", "uid", "creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds")
-_KEPT = ("uid", "creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds", "generateName")
+DELETION = ("deletionTimestamp", "deletionGracePeriodSeconds")
+_KEPT = ("uid", "creationTimestamp", *DELETION)
+_SET_BY_SERVER = ("selfLink", *_KEPT)
 
 
 def generated_name(base: str, random_source: random.Random | None = None) -> str:
@@ -52,14 +53,18 @@ def begin(obj: Object, uid: str, now_s: float) -> None:
     metadata.pop("resourceVersion", None)
 
 
+def clear_server_fields(obj: Object) -> None:
+    """Take out of the metadata what only a server may set."""
+    for field in _SET_BY_SERVER:
+        obj["metadata"].pop(field, None)
+
+
 def carry_over(new: Object, old: Object) -> None:
-    """What an update cannot change: taken from the old object."""
+    """Take from the old object what an update cannot change. A new mark of deletion is left for validation."""
     theirs, ours = old["metadata"], new["metadata"]
     for field in _KEPT:
         if field in theirs:
             ours[field] = theirs[field]
-        elif field != "generateName":
-            ours.pop(field, None)
     ours.pop("selfLink", None)
 
 

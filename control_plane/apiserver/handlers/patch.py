@@ -61,22 +61,21 @@ async def patched(ctx: Context, patch_body: bytes, stored: Object, options: Writ
     else:
         content_type = ctx.request.content_type()
         result = apply_patch(content_type, patch_body, served, patch_schema.of_resource(resource))
-        body.fill_kind(result, resource.gvk)
-        result = _checked(ctx, result, served, patch_body, options)
-    write.check_identity(ctx, result)
+        _check_kind(result, resource.gvk)
+        result = checked(ctx, result, resource.gvk, _untouched(ctx, result, served), patch_body, options)
+    update.check_name(ctx, result)
     rules.default(resource, result)
     return write.to_storage_version(ctx, result)
 
 
-def _checked(
-    ctx: Context, result: Object, served: Object, patch_body: bytes, options: WriteOptions
+def checked(
+    ctx: Context, result: Object, gvk: body.GVK, untouched: Object, patch_body: bytes, options: WriteOptions
 ) -> Object:
     """The patched object by its schema. Raises StatusError Invalid, in the words kept for patches."""
     _, problems = parse_json(patch_body)  # for its duplicate fields; it has been parsed before
-    untouched = _untouched(ctx, result, served)
     try:
         found, unknown = body.normalized(
-            ctx, {key: value for key, value in result.items() if key not in untouched}, ctx.resource.gvk
+            ctx, {key: value for key, value in result.items() if key not in untouched}, gvk
         )
     except DecodeError as error:
         raise _invalid(result, str(error)) from error
@@ -86,6 +85,14 @@ def _checked(
         raise _invalid(result, "strict decoding error: " + ", ".join(problems))
     body.warn_of(ctx, problems, options.field_validation)
     return found
+
+
+def _check_kind(result: Object, gvk: body.GVK) -> None:
+    """Refuse a patch that makes the object another kind. Raises StatusError Invalid."""
+    try:
+        body.fill_kind(result, gvk)
+    except StatusError as error:
+        raise _invalid(result, error.message) from error
 
 
 def _untouched(ctx: Context, result: Object, served: Object) -> Object:

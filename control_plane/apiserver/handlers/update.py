@@ -72,6 +72,7 @@ async def plan(
         options_object["fieldManager"] = options.field_manager
     request = write.admission_request(ctx, Operation.UPDATE, new, old, options.dry_run, options_object)
     lifecycle.carry_over(new, old)
+    write.drop_repeated_owners(ctx, new)
     if prepare is not None:
         prepare(new, old)
     is_whole = ctx.info.subresource in ("", "scale")

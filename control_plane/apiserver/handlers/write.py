@@ -22,6 +22,10 @@ from control_plane.apiserver.storage import codec, keys
 from control_plane.apiserver.storage.objects import Also, AlsoFailed, Changed, Stored
 
 MAX_RETRIES = 30
+_REPEATED_OWNERS = (
+    ".metadata.ownerReferences contains duplicate entries; API server dedups owner references in 1.20+, and may "
+    "reject such requests as early as 1.24; please fix your requests; duplicate UID(s) observed: "
+)
 
 Object = dict[str, Any]
 
@@ -63,8 +67,6 @@ def check_namespace(ctx: Context, obj: Object) -> None:
     metadata = obj["metadata"]
     namespace = metadata.get("namespace", "")
     if not ctx.resource.namespaced:
-        if namespace and ctx.resource.resource != "namespaces":
-            raise errors.bad_request("namespace should not be set on a cluster-scoped object")
         metadata.pop("namespace", None)
     elif not namespace:
         metadata["namespace"] = ctx.namespace
@@ -76,10 +78,19 @@ def check_namespace(ctx: Context, obj: Object) -> None:
 
 def check_admitted_namespace(ctx: Context, obj: Object) -> None:
     """A webhook or a policy may have changed it. Raises StatusError BadRequest."""
-    if ctx.resource.namespaced:
-        check_namespace(ctx, obj)
-    else:
-        obj["metadata"].pop("namespace", None)
+    check_namespace(ctx, obj)
+
+
+def drop_repeated_owners(ctx: Context, obj: Object) -> None:
+    """Keep the first of owner references that are alike in every field, and warn of the others."""
+    owners = obj["metadata"].get("ownerReferences")
+    if not owners or len(owners) == 1:
+        return
+    kept: dict[bytes, Object] = {}
+    repeated = [each for each in owners if kept.setdefault(_sorted_json(each), each) is not each]
+    if repeated:
+        obj["metadata"]["ownerReferences"] = list(kept.values())
+        ctx.warn(_REPEATED_OWNERS + ", ".join(each.get("uid", "") for each in repeated))
 
 
 def admission_request(

@@ -2,7 +2,7 @@
 
 A patch may hold, besides fields:
 
-- `$patch: replace | delete | merge` in a map: take the patch as it is, empty the map, or (the default) merge;
+- `$patch: replace | delete` in a map: take the patch as it is, or empty the map;
   in an element of a keyed list: replace the whole list, or delete the elements with that key;
 - `$retainKeys: [names]`: every other field of the map is dropped (unions such as a Deployment's strategy);
 - `$setElementOrder/<list>: [...]`: the order of the result, items that only the server has staying near their
@@ -48,9 +48,9 @@ def apply_strategic_merge_patch(original: Map, patch: Map, schema: PatchSchema |
 
 
 def merge_map(original: Map, patch: Map, schema: PatchSchema | None) -> Map:
-    if DIRECTIVE in patch and patch[DIRECTIVE] != MERGE:
+    if DIRECTIVE in patch:
         return _directed(patch)
-    patch = {key: value for key, value in patch.items() if key != DIRECTIVE}
+    patch = dict(patch)
     result = _retain_keys(original, patch)
     patch.pop(RETAIN_KEYS_DIRECTIVE, None)
     _merge_ordered_lists(result, patch, schema)

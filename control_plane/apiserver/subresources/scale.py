@@ -11,6 +11,7 @@ from control_plane.apiserver import patch_schema
 from control_plane.apiserver.core import Context
 from control_plane.apiserver.handlers import apply as server_side
 from control_plane.apiserver.handlers import body, respond, write
+from control_plane.apiserver.handlers import patch as patching
 from control_plane.apiserver.handlers import update as updating
 from control_plane.apiserver.handlers.get import read_raw
 from control_plane.apiserver.handlers.managers import is_apply
@@ -24,6 +25,7 @@ from control_plane.apiserver.storage import codec
 from control_plane.apiserver.storage.objects import Stored
 
 SCALE_GVK = ("autoscaling", "v1", "Scale")
+_UNSET = -(1 << 31)  # stands for the replicas that a custom object lacks, while a patch is applied
 
 Object = dict[str, Any]
 
@@ -63,10 +65,10 @@ async def patch(ctx: Context) -> Response:
         return await _apply(ctx, patch_body, options)
 
     async def change(current: Stored) -> write.Plan:
-        before = to_scale(ctx.resource, current.object)
+        before = to_scale(ctx.resource, _with_replicas(ctx.resource, current.object))
         given = apply_patch(ctx.request.content_type(), patch_body, before, patch_schema.of_kind(SCALE_GVK))
         body.fill_kind(given, SCALE_GVK)
-        given = body.checked(ctx, given, SCALE_GVK, options.field_validation, [])
+        given = patching.checked(ctx, given, SCALE_GVK, {}, patch_body, options)
         return await _rescale(ctx, given, current, options)
 
     outcome = await write.guaranteed_update(ctx, change, options.dry_run)
@@ -80,7 +82,7 @@ async def _apply(ctx: Context, patch_body: bytes, options: WriteOptions) -> Resp
     config = body.checked(ctx, config, SCALE_GVK, options.field_validation, [])
 
     async def change(current: Stored) -> write.Plan:
-        obj = current.object
+        obj = _with_replicas(ctx.resource, current.object)
         replicas, entries = _replicas_of(ctx.resource, obj), obj["metadata"].get("managedFields") or []
         live = to_scale(ctx.resource, obj)
         live["metadata"]["managedFields"] = scaling.shown(entries, replicas)
@@ -102,6 +104,15 @@ async def _apply(ctx: Context, patch_body: bytes, options: WriteOptions) -> Resp
     return respond.plain_object(ctx, to_scale(ctx.resource, outcome.object))
 
 
+def _with_replicas(resource: Resource, obj: Object) -> Object:
+    """A custom object may lack its replicas. Its Scale cannot be read then, but a patch may give it some."""
+    try:
+        to_scale(resource, obj)
+    except errors.StatusError:
+        return from_scale(resource, obj, {"spec": {"replicas": _UNSET}})
+    return obj
+
+
 def _replicas_of(resource: Resource, obj: Object) -> trees.Tree:
     """Where the object has its replicas, as a set of fields: what another number changes."""
     other = {"spec": {"replicas": to_scale(resource, obj)["spec"].get("replicas", 0) + 1}}
@@ -112,6 +123,8 @@ async def _rescale(
     ctx: Context, scale: Object, current: Stored, options: WriteOptions, managed: list[Object] | None = None
 ) -> write.Plan:
     replicas = (scale.get("spec") or {}).get("replicas") or 0
+    if replicas == _UNSET and ctx.resource.custom:
+        raise errors.bad_request("the spec replicas field cannot be empty")
     if replicas < 0:
         why = "must be greater than or equal to 0"
         problem = errors.invalid_value("spec.replicas", replicas, why)

@@ -86,7 +86,7 @@ AT = "spec.resources"
         (whole(limits={HUGE: "2Mi"}), [f"{AT}: Forbidden: HugePages require cpu or memory"]),
         (
             whole(requests=CPU, claims=[{"name": "x"}]),
-            [f"{AT}.claims: Forbidden: claims cannot be set for Resources at pod-level"],
+            [f"{AT}.claims: Forbidden: claims may not be set for Resources at pod-level", f'{AT}.claims[0]: Not found: "x": must be one of the names in pod.spec.resourceClaims which is empty'],
         ),
         ({**whole(requests=CPU), "spec": {**whole(requests=CPU)["spec"], "os": {"name": "windows"}}},
          [f"{AT}: Forbidden: may not be set for a windows pod"]),

@@ -31,7 +31,7 @@ def test_times(epoch_s: float, seconds: str, micros: str) -> None:
 @pytest.mark.parametrize(
     ("given", "written"),
     [
-        pytest.param("0002-03-04T05:06:07.5+01:00", "0002-03-04T04:06:07.500000Z", id="long ago"),
+        pytest.param("0002-03-04T05:06:07.500000+01:00", "0002-03-04T04:06:07.500000Z", id="long ago"),
         pytest.param("0001-01-01T00:00:00Z", None, id="what Go has where none is set"),
     ],
 )

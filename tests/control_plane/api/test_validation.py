@@ -50,8 +50,8 @@ REFUSED: list[Any] = [
         "configmaps",
         named("c", ownerReferences=[{"apiVersion": "v1", "kind": "Pod"}]),
         [
-            "metadata.ownerReferences[0].name: Required value: must not be empty",
-            "metadata.ownerReferences[0].uid: Required value: must not be empty",
+            'metadata.ownerReferences.name: Invalid value: "": must not be empty',
+            'metadata.ownerReferences.uid: Invalid value: "": must not be empty',
         ],
         id="owner",
     ),

@@ -136,7 +136,7 @@ def bound(size: str, **spec: Any) -> Object:
         pytest.param(bound("3Gi"), bound("2Gi"), [], id="recovers from growth that failed"),
         pytest.param(bound("3Gi"), bound("1Gi"), ["spec.resources.requests.storage: Forbidden: field can not be less than"], id="shrinks"),
         pytest.param(bound("1Gi", volumeAttributesClassName="a"), bound("1Gi", volumeAttributesClassName="b"), [], id="other attributes"),
-        pytest.param(bound("1Gi", volumeAttributesClassName="a"), bound("1Gi"), ["spec.volumeAttributesClassName: Forbidden: update from non-nil value to nil"], id="no attributes"),
+        pytest.param(bound("1Gi", volumeAttributesClassName="a"), bound("1Gi"), [], id="no attributes before they are applied"),
         pytest.param(bound("1Gi"), bound("1Gi", volumeMode="Block"), ["spec: Forbidden: spec is immutable", "volumeMode: Invalid value"], id="other mode"),
     ],
 )  # fmt: skip

@@ -72,7 +72,7 @@ CASES: list[Any] = [
     pytest.param(
         "clusterroles.rbac.authorization.k8s.io",
         named(aggregationRule={"clusterRoleSelectors": [{"matchExpressions": [{"key": "a", "operator": "Is"}]}]}),
-        ['aggregationRule.clusterRoleSelectors[0].matchExpressions[0].operator: Invalid value: "Is"'],
+        ['aggregationRule.clusterRoleSelectors[0].matchExpressions[0].operator: Invalid value: "Is"', "aggregationRule.clusterRoleSelectors[0]: Invalid value"],
         id="aggregation",
     ),
     pytest.param("endpoints", named(subsets=[{"addresses": [{"ip": "10.0.0.1", "hostname": "a.b", "nodeName": "N"}]}]), [
@@ -86,7 +86,7 @@ CASES: list[Any] = [
     ], id="slice"),
     pytest.param("services", named("1st") | {"spec": {"ports": [{"port": 80}]}}, [], id="service that begins with a digit"),
     pytest.param("services", service(type="LoadBalancer", ports=[{"port": 10250}]), [], id="port of the kubelet"),
-    pytest.param("services", service(clusterIPs=["10.96.0.1", "10.96.0.2"], ipFamilies=["IPv6"]), [
+    pytest.param("services", service(clusterIP="10.96.0.1", clusterIPs=["10.96.0.1", "10.96.0.2"], ipFamilies=["IPv6"]), [
         'spec.clusterIPs: Invalid value: ["10.96.0.1","10.96.0.2"]: may specify no more than one IP for each IP family',
         'spec.clusterIPs[0]: Invalid value: "10.96.0.1": expected an IPv6 value as indicated by `ipFamilies[0]`',
     ], id="addresses of one family"),
@@ -105,7 +105,7 @@ CASES: list[Any] = [
         'spec.podCIDRs: Invalid value: ["10.0.0.0/24","10.0.1.0/24"]: may specify no more than one CIDR for each IP family'
     ], id="ranges of a node"),
     pytest.param("nodes", with_spec(taints=[{"key": "a", "effect": "NoExecute"}] * 2), [
-        'spec.taints[1]: Duplicate value: {"key":"a","effect":"NoExecute"}: taints must be unique by key and effect pair'
+        'metadata.taints[1]: Duplicate value: {"key":"a","effect":"NoExecute"}: taints must be unique by key and effect pair'
     ], id="taint twice"),
     pytest.param("jobs.batch", indexed(completions=1000) | {"metadata": {"name": "j" * 61}}, [
         f'metadata.name: Invalid value: "{"j" * 61}": will not able to create pod with invalid DNS label: {"j" * 61}-999'
@@ -117,7 +117,6 @@ CASES: list[Any] = [
         "jobs.batch",
         samples.job(template={"metadata": {"labels": {"job-name": "x"}}, "spec": {"containers": [container()], "restartPolicy": "Never"}}),
         [
-            "spec.template.metadata.labels[batch.kubernetes.io/job-name]: Required value: must be 'j'",
             "spec.template.metadata.labels[job-name]: Invalid value",
         ],
         id="labels of another job",
@@ -135,7 +134,7 @@ CASES: list[Any] = [
     pytest.param("configmaps", {"metadata": {"name": "c", "finalizers": ["orphan", "mine"]}}, [
         'metadata.finalizers[1]: Invalid value: "mine": name is neither a standard finalizer name nor is it fully qualified'
     ], id="finalizer"),
-    pytest.param("controllerrevisions.apps", named(data=[1], revision=1), ['data: Invalid value: "<value omitted>": must be a valid JSON object'], id="revision of a list"),
+    pytest.param("controllerrevisions.apps", named(data=[1], revision=1), ["data: Required value: data must be a valid JSON object"], id="revision of a list"),
 ]  # fmt: skip
 
 

@@ -65,7 +65,7 @@ def test_what_is_right_is_taken(resource: str, obj: Object) -> None:
     assert validate(resource, obj) == []
 
 
-ONE_OF = "exactly one of `exactly`, `firstAvailable` is required"
+ONE_OF = "exactly one of `exactly` or `firstAvailable` is required"
 WHERE = "exactly one of `nodeName`, `nodeSelector`, `allNodes`, `perDeviceNodeSelection` is required"
 AT = "spec.devices.requests[0]"
 
@@ -75,7 +75,7 @@ AT = "spec.devices.requests[0]"
     [
         pytest.param("deviceclasses", device_class("device.nope"), "undefined field 'nope'", id="unknown field"),
         pytest.param("deviceclasses", device_class("1 + 1"), "must evaluate to bool", id="no answer"),
-        pytest.param("deviceclasses", device_class(""), "expression: Required value", id="no expression"),
+        pytest.param("deviceclasses", device_class(""), 'expression: Invalid value: "": compilation failed', id="no expression"),
         pytest.param(
             "deviceclasses",
             device_class("device.attributes['a'].links.exists(e, e.matches('a'))"),
@@ -89,7 +89,7 @@ AT = "spec.devices.requests[0]"
         ),
         pytest.param(
             "resourceclaims", claim(exactly(), exactly()),
-            'spec.devices.requests[1].name: Duplicate value: "r"', id="one name twice",
+            'spec.devices.requests[1]: Duplicate value: "r"', id="one name twice",
         ),
         pytest.param(
             "resourceclaims", claim(exactly(deviceClassName="")),
@@ -116,7 +116,7 @@ AT = "spec.devices.requests[0]"
         pytest.param("resourceslices", slice_(nodeName=""), f"spec: Required value: {WHERE}", id="nowhere"),
         pytest.param("resourceslices", slice_(allNodes=True, nodeName="n"), "multiple fields", id="in two ways"),
         pytest.param(
-            "resourceslices", slice_({"name": "d"}, {"name": "d"}), 'spec.devices[1].name: Duplicate value: "d"',
+            "resourceslices", slice_({"name": "d"}, {"name": "d"}), 'spec.devices[1]: Duplicate value: "d"',
             id="a device twice",
         ),
         pytest.param(
@@ -143,10 +143,10 @@ AT = "spec.devices.requests[0]"
             "devicetaintrules", rule({"value": "a b"}), 'spec.taint.value: Invalid value: "a b"', id="a taint's value",
         ),
         pytest.param(
-            "devicetaintrules", rule(driver="Gpu"), 'spec.deviceSelector.driver: Invalid value: "Gpu"', id="a driver",
+            "devicetaintrules", rule(driver="a_b"), 'spec.deviceSelector.driver: Invalid value: "a_b"', id="a driver",
         ),
         pytest.param(
-            "devicetaintrules", rule(pool="a//b"), "spec.deviceSelector.pool: Required value", id="a pool",
+            "devicetaintrules", rule(pool="a//b"), 'spec.deviceSelector.pool: Invalid value: ""', id="a pool",
         ),
         pytest.param(
             "devicetaintrules", rule(device="a.b"), 'spec.deviceSelector.device: Invalid value: "a.b"', id="a device",
@@ -215,7 +215,8 @@ def test_the_state_of_devices_goes_with_them() -> None:
     other = {**where, "device": "e"}
     held = {"allocation": {"devices": {"results": [{**where, "request": "r"}]}}, "devices": [where, other]}
     new = {**claim(), "status": held}
-    devices.update_claim_status(new, claim())
+    both = {"allocation": {"devices": {"results": [{**each, "request": "r"} for each in (where, other)]}}}
+    devices.update_claim_status(new, {**claim(), "status": both})
     assert new["status"]["devices"] == [where]
     freed = {**claim(), "status": {"devices": [where]}}
     devices.update_claim_status(freed, new)

@@ -106,7 +106,7 @@ CREATED = [
             expected,
         )
         for count, expected in (
-            (0, ["spec.nodeSelector.nodeSelectorTerms Invalid"]),
+            (0, ["spec.nodeSelector.nodeSelectorTerms Required", "spec.nodeSelector.nodeSelectorTerms Invalid"]),
             (1, []),
             (2, ["spec.nodeSelector.nodeSelectorTerms Invalid"]),
         )
@@ -244,7 +244,7 @@ def test_a_status(obj: tuple[str, dict], status: dict, expected: list[str]) -> N
                     "nodeName": "z",
                 }
             },
-            ["spec.driver", "spec.pool.name", "spec.nodeName"],
+            ["spec.pool.name", "spec.driver", "spec.nodeName"],
         ),
     ],
 )

@@ -106,7 +106,7 @@ def test_bad_schemas(obj: Object, why: str) -> None:
 @pytest.mark.parametrize(
     ("obj", "why"),
     [
-        (level(type="Exempt", exempt={}), "type must be 'Exempt' if and only if name is 'exempt'"),
+        (level(type="Exempt", exempt={}), "must be 'Exempt' if and only if `name` is 'exempt'"),
         (level(type="Other"), 'supported values: "Exempt", "Limited"'),
         (level(), "spec.limited: must not be empty when type is Limited"),
         (limited(nominalConcurrencyShares=-1), "must be a non-negative integer"),

@@ -71,14 +71,14 @@ REFUSED: list[Any] = [
     pytest.param(
         f"ingresses.{NET}",
         with_spec(defaultBackend={"resource": {"kind": "K"}}),
-        ["spec.defaultBackend.resource.name: Required value: name is required"],
+        ["spec.defaultBackend.resource.name: Required value"],
         id="ingress's resource",
     ),
     pytest.param(
         "endpoints",
         named(subsets=[{"addresses": [{"ip": "0.0.0.0"}, {"ip": "169.254.1.1"}, {"ip": "224.0.0.1"}]}]),
         [
-            'subsets[0].addresses[0].ip: Invalid value: "0.0.0.0": may not be unspecified (0.0.0.0 or ::)',
+            'subsets[0].addresses[0].ip: Invalid value: "0.0.0.0": may not be unspecified (0.0.0.0)',
             'subsets[0].addresses[1].ip: Invalid value: "169.254.1.1": may not be in the link-local range (169.254.0.0/16, fe80::/10)',
             'subsets[0].addresses[2].ip: Invalid value: "224.0.0.1": may not be in the link-local multicast range (224.0.0.0/24, ff02::/10)',
         ],
@@ -88,7 +88,7 @@ REFUSED: list[Any] = [
         "services",
         with_spec(ports=[{"port": 80}], trafficDistribution="Far"),
         [
-            'spec.trafficDistribution: Unsupported value: "Far": supported values: "PreferClose", "PreferSameNode", "PreferSameZone"'
+            'spec.trafficDistribution: Unsupported value: "Far": supported values: "PreferClose", "PreferSameZone", "PreferSameNode"'
         ],
         id="traffic distribution",
     ),

@@ -64,7 +64,7 @@ REFUSED: list[Any] = [
         ),
         [
             'spec.containers[0].resizePolicy: Invalid value: "RestartContainer": must be \'NotRequired\' when '
-            "`restartPolicy` is 'Never'"
+            "pod `restartPolicy` is 'Never'"
         ],
         id="resize",
     ),
@@ -85,7 +85,7 @@ REFUSED: list[Any] = [
         samples.pod(resourceClaims=[{"name": "c"}], hostUsers=False, hostNetwork=True),
         [
             'spec.resourceClaims[0]: Invalid value: {"name":"c"}: must specify one of: `resourceClaimName`, `resourceClaimTemplateName`',
-            "spec.hostNetwork: Forbidden: when `pod.Spec.HostUsers` is false",
+            "spec.hostNetwork: Forbidden: when `hostUsers` is false",
         ],
         id="claims and users",
     ),

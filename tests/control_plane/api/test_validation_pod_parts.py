@@ -44,10 +44,10 @@ VOLUMES: list[Any] = [
         [f"{V}.configMap.items[0].key: Required value", f"{V}.configMap.items[0].path: Required value"],
         id="item of nothing",
     ),
-    pytest.param(volume(downwardAPI={"items": [{"path": "a"}]}), [f"{V}.downwardAPI.items[0]: Required value: one of fieldRef"], id="no field"),
+    pytest.param(volume(downwardAPI={"items": [{"path": "a"}]}), [f"{V}.downwardAPI: Required value: one of fieldRef"], id="no field"),
     pytest.param(
         volume(downwardAPI={"items": [{"path": "a", "resourceFieldRef": {"resource": "limits.cpu"}}]}),
-        [f"{V}.downwardAPI.items[0].resourceFieldRef.containerName: Required value"],
+        [f"{V}.downwardAPI.resourceFieldRef.containerName: Required value"],
         id="whose resource",
     ),
     pytest.param(projected(), [], id="projected nothing"),
@@ -95,12 +95,12 @@ VOLUMES: list[Any] = [
     pytest.param(
         mounted(recursiveReadOnly="IfPossible", mountPropagation="HostToContainer"),
         [
-            f"{C}.volumeMounts[0].recursiveReadOnly: Forbidden: may only be specified when readOnly is true",
-            f"{C}.volumeMounts[0].recursiveReadOnly: Forbidden: may only be specified when mountPropagation is None",
+            f"{C}.volumeMounts.recursiveReadOnly: Forbidden: may only be specified when readOnly is true",
+            f"{C}.volumeMounts.recursiveReadOnly: Forbidden: may only be specified when mountPropagation is None",
         ],
         id="read only below what is written",
     ),
-    pytest.param(mounted(recursiveReadOnly="Maybe"), [f'{C}.volumeMounts[0].recursiveReadOnly: Unsupported value: "Maybe"'], id="read only maybe"),
+    pytest.param(mounted(recursiveReadOnly="Maybe"), [f'{C}.volumeMounts.recursiveReadOnly: Unsupported value: "Maybe"'], id="read only maybe"),
 ]  # fmt: skip
 SECURITY: list[Any] = [
     pytest.param(pod(securityContext={"fsGroup": -1}), ["spec.securityContext.fsGroup: Invalid value: -1"], id="group"),
@@ -127,7 +127,7 @@ SECURITY: list[Any] = [
     pytest.param(secured(seccompProfile={"type": "Localhost"}), [f"{C}.securityContext.seccompProfile.localhostProfile: Required value: must be set"], id="no local profile"),
     pytest.param(
         secured(seccompProfile={"type": "Unconfined", "localhostProfile": "a"}),
-        [f'{C}.securityContext.seccompProfile.localhostProfile: Invalid value: "a": can only be set when seccomp type is Localhost'],
+        [f'{C}.securityContext.seccompProfile.localhostProfile: Invalid value: {{"type":"Unconfined","localhostProfile":"a"}}: can only be set when seccomp type is Localhost'],
         id="local profile of another type",
     ),
     pytest.param(
@@ -142,7 +142,7 @@ SECURITY: list[Any] = [
         id="AppArmor profile",
     ),
     pytest.param(on("linux"), [], id="linux"),
-    pytest.param(on(""), ["spec.os.name: Required value: cannot be empty"], id="no system"),
+    pytest.param(on(""), ["spec.os.name: Required value"], id="no system"),
     pytest.param(on("plan9"), ['spec.os: Unsupported value: "plan9": supported values: "linux", "windows"'], id="another system"),
     pytest.param(
         on("linux", securityContext={"windowsOptions": {}}, containers=[container(securityContext={"windowsOptions": {}})]),

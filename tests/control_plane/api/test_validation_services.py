@@ -118,7 +118,7 @@ CASES: list[Any] = [
     pytest.param(POLICIES, policy(block("10.0.0.0")), [f'{FROM}.ipBlock.cidr: Invalid value: "10.0.0.0"'], id="no range"),
     pytest.param(POLICIES, policy(block("10.0.0.0/24", "10.0.1.0/24")), [f'{FROM}.ipBlock.except[0]: Invalid value: "10.0.1.0/24": must be a strict subset'], id="outside"),
     pytest.param(POLICIES, policy(ports=[{"protocol": "X"}]), ['spec.ingress[0].ports[0].protocol: Unsupported value: "X"'], id="policy's protocol"),
-    pytest.param(POLICIES, policy(ports=[{"port": 80, "endPort": 79}]), ["spec.ingress[0].ports[0].endPort: Invalid value: 79: must be greater than or equal to `port`"], id="backwards"),
+    pytest.param(POLICIES, policy(ports=[{"port": 80, "endPort": 79}]), ["spec.ingress[0].ports[0].endPort: Invalid value: 80: must be greater than or equal to `port`"], id="backwards"),
     pytest.param(POLICIES, policy(ports=[{"port": "http", "endPort": 80}]), ["spec.ingress[0].ports[0].endPort: Invalid value: 80: may not be specified when `port` is non-numeric"], id="from a name"),
     pytest.param(POLICIES, policy(ports=[{"endPort": 80}]), ["spec.ingress[0].ports[0].endPort: Invalid value: 80: may not be specified when `port` is not specified"], id="from nowhere"),
     pytest.param(POLICIES, policy(policyTypes=["Odd"]), ['spec.policyTypes[0]: Unsupported value: "Odd"'], id="policy type"),

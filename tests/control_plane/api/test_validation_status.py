@@ -35,8 +35,8 @@ STATUSES: list[Any] = [
     pytest.param(
         "jobs.batch",
         samples.job(),
-        {"succeeded": -1},
-        ["status.succeeded: Invalid value: -1: must be greater than or equal to 0"],
+        {"active": -1},
+        ["status.active: Invalid value: -1: must be greater than or equal to 0"],
         id="job",
     ),
 ]

@@ -75,7 +75,7 @@ REFUSED: list[Any] = [
         JOBS,
         failing({"action": "Ignore"}),
         [
-            'spec.podFailurePolicy.rules[0]: Invalid value: "": specifying one of OnExitCodes and OnPodConditions is required'
+            'spec.podFailurePolicy.rules[0]: Invalid value: specifying one of OnExitCodes and OnPodConditions is required'
         ],
         id="rule of nothing",
     ),

@@ -80,15 +80,16 @@ def test_applies_through_either_version(api: Harness, namespace: str) -> None:
 
 
 def test_an_event_in_either_group(api: Harness, namespace: str) -> None:
-    path = f"/api/v1/namespaces/{namespace}/events"
-    event = {"apiVersion": "v1", "kind": "Event", "metadata": {"name": "e", "namespace": namespace}}
+    path = f"/apis/events.k8s.io/v1/namespaces/{namespace}/events"
+    event = {"metadata": {"name": "e"}, "eventTime": "2026-01-01T00:00:00.000000Z", "type": "Normal"}
+    event |= {"reportingController": "example.com/c", "reportingInstance": "i", "action": "A", "reason": "R"}
     about = {"kind": "Pod", "name": "p", "namespace": namespace}
-    api.create(f"{path}?fieldManager=ann", {**event, "involvedObject": about, "message": "x", "reason": "R"})
-    other = f"/apis/events.k8s.io/v1/namespaces/{namespace}/events/e"
-    found = api.request("PATCH", f"{other}?fieldManager=bob", json.dumps({"note": "y"}), MERGE).body
+    api.create(f"{path}?fieldManager=ann", {**event, "regarding": about, "note": "x"})
+    other = f"/api/v1/namespaces/{namespace}/events/e"
+    found = api.request("PATCH", f"{other}?fieldManager=bob", json.dumps({"message": "y"}), MERGE).body
     fields = {each["manager"]: each for each in found["metadata"]["managedFields"]}
-    assert fields["bob"]["apiVersion"] == "events.k8s.io/v1"
-    assert fields["bob"]["fieldsV1"] == {"f:note": {}}
-    assert fields["ann"]["apiVersion"] == "v1"
-    assert "f:message" not in fields["ann"]["fieldsV1"]
-    assert {"f:involvedObject", "f:reason"} <= set(fields["ann"]["fieldsV1"])
+    assert fields["bob"]["apiVersion"] == "v1"
+    assert fields["bob"]["fieldsV1"] == {"f:message": {}}
+    assert fields["ann"]["apiVersion"] == "events.k8s.io/v1"
+    assert "f:note" not in fields["ann"]["fieldsV1"]
+    assert {"f:regarding", "f:reason"} <= set(fields["ann"]["fieldsV1"])

@@ -52,6 +52,7 @@ def message(config: Object, problems: Sequence[str], namespace: str) -> str:
     name = f"{namespace}/{metadata.get('name', '')}" if namespace else f"/{metadata.get('name', '')}"
     message = problems[0] if len(problems) == 1 else "errors:" + "".join(f"\n  {each}" for each in problems)
     version, kind = config.get("apiVersion", ""), config.get("kind", "")
+    version = version if "/" in version else f"/{version}"
     return f"failed to create typed patch object ({name}; {version}, Kind={kind}): {message}"
 
 

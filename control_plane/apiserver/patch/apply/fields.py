@@ -121,13 +121,21 @@ def element_key(element: Any, node: Node) -> str:
         raise MalformedPatch("associative list with keys may not have non-map elements")
     keys = {}
     for name in node.list_map_keys:
-        value = element.get(name, KEY_DEFAULTS.get(name))
+        value = element[name] if name in element else _key_default(node, name)
         if value is not None:
             keys[name] = value
     if not keys:
         missing = node.list_map_keys[0]
         raise MalformedPatch(f'associative list with keys has an element that omits key field "{missing}"')
     return "k:" + orjson.dumps(keys, option=orjson.OPT_SORT_KEYS).decode()
+
+
+def _key_default(node: Node, name: str) -> Any:
+    """Return what a key field counts as where it is left out: its default in the schema, or None."""
+    field = node.element.child(name) if node.element is not None else None
+    if field is None or field.is_pointer:  # as are all fields of custom resources
+        return KEY_DEFAULTS.get(name) if field is None else field.default
+    return KEY_DEFAULTS.get(name, field.unset if field.is_always_written or name == "name" else None)
 
 
 def with_containers(paths: Iterable[Path]) -> set[Path]:

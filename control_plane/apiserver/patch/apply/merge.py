@@ -65,11 +65,17 @@ def _remove(value: Any, paths: set[Path], above: set[Path], node: Node | None, a
     if (at and at not in above) or is_atomic(node, value):
         return value
     if isinstance(value, dict):
-        return {
+        left = {
             key: _remove(inner, paths, above, child(node, key), path)
             for key, inner in value.items()
             if (path := (*at, "f:" + key)) not in paths
         }
+        return {key: inner for key, inner in left.items() if inner or not _is_emptied(key, inner, value[key])}
     assert node is not None, "a list that is not atomic is declared"
     named = ((element, (*at, element_key(element, node))) for element in value)
     return [_remove(each, paths, above, node.element, path) for each, path in named if path not in paths]
+
+
+def _is_emptied(key: str, now: Any, before: Any) -> bool:
+    """Tell whether a map has lost its last member. Then it goes too, whoever owns it."""
+    return isinstance(now, dict) and not now and bool(before) and key != "metadata"

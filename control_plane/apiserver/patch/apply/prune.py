@@ -1,4 +1,4 @@
-"""What was applied and is not any more goes, if nobody owns it or anything in it.
+"""What was applied and is not any more goes, if nobody owns it or, unless it is an item of a list, anything in it.
 
 That is decided in the version of the last configuration, and in each version that an owner used: what only
 they can name comes back.
@@ -29,7 +29,7 @@ async def prune(merged: Object, last: Owned, managers: Managers, versions: Versi
         return merged
     there, node = shown
     applied = fields.with_containers(last.paths) - {("f:metadata",)}  # the name and the UID have no owner
-    gone = applied - fields.with_containers(owned.pop(last.api_version, ()))
+    gone = applied - _kept(owned.pop(last.api_version, frozenset()))
     pruned = remove(there, gone, node)
     if owned:
         pruned = await _with_owned(merged, pruned, owned.items(), versions)
@@ -58,3 +58,8 @@ async def _with_owned(
 
 def _all_of(obj: Object, node: Node | None) -> set[Path]:
     return fields.with_containers(fields.flatten(obj, node))
+
+
+def _kept(owned: Paths | set[Path]) -> set[Path]:
+    """Return the paths and the fields above them. An item needs an owner of its own, or it would lose its key."""
+    return {path for path in fields.with_containers(owned) if path in owned or path[-1].startswith("f:")}

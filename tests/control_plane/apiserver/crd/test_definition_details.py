@@ -106,6 +106,6 @@ def test_a_column_whose_path_is_none_is_let_be() -> None:
     ids=["below a map nobody looks", "an object in an object", "below a field"],
 )
 def test_defaults(schema: Object, found: list[str]) -> None:
-    where = "spec.versions[0].schema.openAPIV3Schema.properties[spec].properties[a]."
+    where = "spec.validation.openAPIV3Schema.properties[spec].properties[a]."
     reported = rules.definition(named(with_schema(spec_schema({"a": schema}))))
     assert [each.field for each in reported] == [where + each for each in found]

@@ -18,7 +18,7 @@ from tests.control_plane.apiserver.crd.samples import definition, spec_schema, v
 Object = dict[str, Any]
 
 RESOURCE = Registry.builtin().find("apiextensions.k8s.io", "customresourcedefinitions")
-ROOT = "spec.versions[0].schema.openAPIV3Schema"
+ROOT = "spec.validation.openAPIV3Schema"
 
 
 def made(crd: Object) -> Object:
@@ -89,7 +89,7 @@ DEFINITION_CASES = [
         "column type",
         definition(version(additionalPrinterColumns=[{"name": "X", "type": "text", "jsonPath": ".x"}])),
         [
-            'spec.versions[0].additionalPrinterColumns[0].type: Invalid value: "text": '
+            'spec.additionalPrinterColumns[0].type: Invalid value: "text": '
             "must be one of boolean,date,integer,number,string"
         ],
     ),
@@ -97,7 +97,7 @@ DEFINITION_CASES = [
         "column path",
         definition(version(additionalPrinterColumns=[{"name": "X", "type": "string", "jsonPath": "x"}])),
         [
-            'spec.versions[0].additionalPrinterColumns[0].JSONPath: Invalid value: "x": '
+            'spec.additionalPrinterColumns[0].JSONPath: Invalid value: "x": '
             "must be a simple json path starting with ."
         ],
     ),
@@ -105,9 +105,9 @@ DEFINITION_CASES = [
         "selectable field",
         definition(version(selectableFields=[{"jsonPath": ".spec.hosts"}, {"jsonPath": ".spec.none"}])),
         [
-            'spec.versions[0].selectableFields[0].jsonPath: Invalid value: ".spec.hosts": must point to a field of '
+            'spec.selectableFields[0].jsonPath: Invalid value: ".spec.hosts": must point to a field of '
             "type string, boolean or integer. Enum string fields and strings with formats are allowed.",
-            'spec.versions[0].selectableFields[1].jsonPath: Invalid value: ".spec.none": is an invalid path: '
+            'spec.selectableFields[1].jsonPath: Invalid value: ".spec.none": is an invalid path: '
             "does not refer to a valid field",
         ],
     ),
@@ -116,15 +116,12 @@ DEFINITION_CASES = [
         definition(
             version(subresources={"scale": {"specReplicasPath": ".x", "statusReplicasPath": ".status.x"}})
         ),
-        [
-            'spec.versions[0].subresources.scale.specReplicasPath: Invalid value: ".x": '
-            "should be a json path under .spec"
-        ],
+        ['spec.subresources.scale.specReplicasPath: Invalid value: ".x": should be a json path under .spec'],
     ),
     (
         "no schema",
         definition({"name": "v1", "served": True, "storage": True}),
-        [f"{ROOT}: Required value"],
+        ["spec.versions[0].schema.openAPIV3Schema: Required value"],
     ),
     (
         "protected group",

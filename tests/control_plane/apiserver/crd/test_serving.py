@@ -140,7 +140,7 @@ def test_status_is_apart(api: Harness, crontabs: str, crd: dict[str, Any]) -> No
     wrong = json.dumps({"status": {"replicas": "two"}})
     refused = api.request("PATCH", f"{crontabs}/a/status", wrong, MERGE).body
     assert (
-        'status.replicas: Invalid value: "string": status.replicas in body must be of type integer'
+        'status.replicas: Invalid value: "string": replicas in body must be of type integer'
         in refused["message"]
     )
 
@@ -160,6 +160,9 @@ def test_scale(api: Harness, crontabs: str, crd: dict[str, Any]) -> None:
     missing = api.request("GET", f"{crontabs}/b/scale")
     assert missing.status == 500
     assert 'the spec replicas field ".spec.replicas" does not exist' in missing.body["message"]
+    assert api.request("PATCH", f"{crontabs}/b/scale", "{}", MERGE).status == 400
+    assert api.request("PATCH", f"{crontabs}/b/scale", '{"spec": {"replicas": 2}}', MERGE).status == 200
+    assert api.get(f"{crontabs}/b")["spec"]["replicas"] == 2
 
 
 def test_apply_merges_lists_by_their_keys(api: Harness, crontabs: str, crd: dict[str, Any]) -> None:

@@ -276,6 +276,11 @@ def test_sets_and_keyed_lists() -> None:
     assert [str(each) for each in listtypes.validate(twice, keyed, "x")] == [
         'x[2]: Duplicate value: {"a":1,"b":2}'
     ]
+    assert not any(listtypes.validate([{}], keyed))  # a missing key is for `required` to refuse
+    (in_a_map,) = listtypes.validate({"k": twice}, {"additionalProperties": keyed}, "x")
+    assert in_a_map.field == "x[k][2]"
+    (scalar,) = listtypes.validate([{"a": 1}, 1.5], keyed, "x")
+    assert str(scalar) == "x[1]: Invalid value: 1.5: must be an object for an array of list-type map"
 
 
 HELD = {

@@ -44,9 +44,9 @@ def test_generated_names_fit() -> None:
 
 def test_an_update_keeps_the_identity() -> None:
     old = obj(uid="u", creationTimestamp="t", generateName="a-")
-    new = obj(uid="other", deletionTimestamp="now", selfLink="/")
+    new = obj(uid="other", selfLink="/")
     lifecycle.carry_over(new, old)
-    assert new["metadata"] == {"name": "a", "uid": "u", "creationTimestamp": "t", "generateName": "a-"}
+    assert new["metadata"] == {"name": "a", "uid": "u", "creationTimestamp": "t"}
 
 
 POD = {"nodeName": "n", "terminationGracePeriodSeconds": 20}

@@ -239,7 +239,7 @@ class TestLists:
 
     def test_an_element_without_a_key(self) -> None:
         with pytest.raises(StatusError, match='omits key field "name"') as caught:
-            ssa(None, deployment({"image": "x"}), DEPLOYMENT)
+            ssa(None, deployment({"name": None, "image": "x"}), DEPLOYMENT)
         assert caught.value.code == 400
 
 
@@ -344,3 +344,11 @@ def test_flattening_only_the_differences_loses_none(old: Any, new: Any) -> None:
     before, after = flatten_differences(old, new, None)
     assert differences(before, after) == differences(flatten(old, None), flatten(new, None))
     assert ("f:same", "f:a") not in before
+
+
+def test_an_item_goes_with_its_last_owner_though_another_owns_a_field_of_it() -> None:
+    made = ssa(None, service({"port": 80, "name": "a"}, {"port": 81}), SERVICE)
+    port = {'k:{"port":80,"protocol":"TCP"}': {"f:name": {}}}
+    entry = {"manager": "bob", "operation": "Update", "fieldsV1": {"f:spec": {"f:ports": port}}}
+    made["metadata"]["managedFields"].append(made["metadata"]["managedFields"][0] | entry)
+    assert ssa(made, service({"port": 81}), SERVICE)["spec"]["ports"] == [{"port": 81}]

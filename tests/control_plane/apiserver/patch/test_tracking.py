@@ -197,7 +197,7 @@ class TestTrack:
     def test_a_list_without_keys_is_not_for_bookkeeping_to_refuse(self) -> None:
         live: Object = {"apiVersion": "v1", "metadata": {}, "spec": {"containers": [{"name": "c"}]}}
         track_create(live, POD, "ann", T1)
-        new = {**copy.deepcopy(live), "spec": {"containers": [{"image": "x"}]}}
+        new = {**copy.deepcopy(live), "spec": {"containers": [{"name": None, "image": "x"}]}}
         drive(track(live, new, POD, "bob", T2))
         assert new["metadata"] == live["metadata"]
 
@@ -284,7 +284,7 @@ def test_fields_that_are_not_declared(unknown: list[str], expected: str) -> None
         "metadata": {"name": "p"},
         "spec": {"containers": [{"name": "c", "foo": 1}], "tolerations": [{"bar": 1}]},
     }
-    head = "failed to create typed patch object (n/p; v1, Kind=Pod): "
+    head = "failed to create typed patch object (n/p; /v1, Kind=Pod): "
     assert declared.message(config, declared.undeclared(config, POD, unknown), "n") == head + expected
 
 

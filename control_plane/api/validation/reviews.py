@@ -1,0 +1,62 @@
+"""Reviews of access: what a question must say, and what it may not."""
+
+from __future__ import annotations
+
+from control_plane.api import errors
+from control_plane.api.validation import metadata
+from control_plane.api.validation.registry import Errors, Object, spec_of
+
+
+def access(review: Object) -> Errors:
+    """Validate a SubjectAccessReview, or its local or self variant."""
+    spec, kind, meta = spec_of(review), review["kind"], review.get("metadata") or {}
+    resource, path = spec.get("resourceAttributes"), spec.get("nonResourceAttributes")
+    if resource is not None and path is not None:
+        why = "cannot be specified in combination with resourceAttributes"
+        yield errors.invalid_value("spec.nonResourceAttributes", path, why)
+    if resource is None and path is None:
+        why = "exactly one of nonResourceAttributes or resourceAttributes must be specified"
+        yield errors.invalid_value("spec.resourceAttributes", None, why)
+    if not (kind.startswith("Self") or spec.get("user") or spec.get("groups")):
+        yield errors.invalid_value("spec.user", "", "at least one of user or group must be specified")
+    for key in ("fieldSelector", "labelSelector"):
+        if key in (resource or {}):
+            yield from _selector(f"spec.resourceAttributes.{key}", spec["resourceAttributes"][key])
+    if kind.startswith("Local"):
+        yield from _local(meta, resource, path)
+    elif meta.keys() - {"managedFields"}:
+        yield errors.invalid_value("metadata", meta, "must be empty")
+
+
+def _local(meta: Object, resource: Object | None, path: Object | None) -> Errors:
+    if meta.keys() - {"managedFields", "namespace"}:
+        yield errors.invalid_value("metadata", meta, "must be empty except for namespace")
+    if resource is not None and (namespace := resource.get("namespace", "")) != meta["namespace"]:
+        yield errors.invalid_value(
+            "spec.resourceAttributes.namespace", namespace, "must match metadata.namespace"
+        )
+    if path is not None:
+        yield errors.invalid_value("spec.nonResourceAttributes", path, "disallowed on this kind of request")
+
+
+def _selector(path: str, selector: Object) -> Errors:
+    raw, requirements = selector.get("rawSelector"), selector.get("requirements") or ()
+    if raw and requirements:
+        yield errors.invalid_value(
+            f"{path}.rawSelector", raw, "may not specified at the same time as requirements"
+        )
+    if not raw and not requirements:
+        yield errors.required(
+            f"{path}.requirements", f"when {path} is specified, requirements or rawSelector is required"
+        )
+    for index, requirement in enumerate(requirements):
+        where = f"{path}.requirements[{index}]"
+        found = (
+            each for each in metadata.requirement(where, requirement) if each.field != f"{where}.operator"
+        )
+        if path.endswith("labelSelector"):  # an operator of a later release is let through
+            yield from found
+            continue
+        yield from (each for each in found if each.field == f"{where}.values")
+        if not requirement.get("key"):
+            yield errors.required(f"{where}.key", "must be specified")
