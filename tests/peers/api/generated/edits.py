@@ -1,0 +1,199 @@
+"""One change of an object: how it is drawn, how it follows from a refusal, and how each kind of patch says it."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterator
+from random import Random
+from typing import Any, NamedTuple
+
+from tests.peers.api.generated import drawing
+from tests.peers.api.generated.drawing import Object, Place, Shape, Steps
+
+GONE = object()
+
+
+class Edit(NamedTuple):
+    steps: Steps
+    value: Any
+
+
+def edited(value: Any, edit: Edit) -> Any:
+    """Return a changed copy, which shares what has not changed."""
+    if not edit.steps:
+        return edit.value
+    step, rest = edit.steps[0], Edit(edit.steps[1:], edit.value)
+    is_list = isinstance(value, list)
+    children = dict(enumerate(value)) if is_list else dict(value if isinstance(value, dict) else {})
+    children[step] = edited(children.get(step), rest)
+    if children[step] is GONE:
+        del children[step]
+    return list(children.values()) if is_list else children
+
+
+def at(value: Any, steps: Steps) -> Any:
+    for step in steps:
+        try:
+            value = value[step]
+        except (LookupError, TypeError):
+            return GONE
+    return value
+
+
+def draw(random: Random, shape: Shape, obj: Object, near: Steps, in_status: bool = False) -> Edit:
+    """Draw a change; about every other one lies below `near`, so that a new part is explored."""
+    found = [each for each in drawing.places(shape, obj) if each.steps != ("metadata",)]
+    below = [each for each in found if near and each.steps[: len(near)] == near]
+    found = below if below and random.random() < 0.6 else found
+    (place,) = random.choices(found, [_weight(each, in_status) for each in found])
+    return _change(random, obj, place)
+
+
+def draw_below(random: Random, shape: Shape, obj: Object, names: tuple[str, ...]) -> Edit:
+    """Draw a change in a field of the spec that has one of these names."""
+    found = [
+        each
+        for each in drawing.places(shape, obj)
+        if each.steps[0] == "spec" and set(each.steps) & set(names)
+    ]
+    return _change(random, obj, random.choice(found))
+
+
+def _change(random: Random, obj: Object, place: Place) -> Edit:
+    chance = random.random()
+    if chance < 0.025:
+        return Edit(place.steps, drawing.of_any_type(random))
+    if chance < 0.035 and isinstance(place.steps[-1], str):
+        return Edit((*place.steps[:-1], place.steps[-1].title()), "unknown")
+    if chance < 0.17 and place.is_set:
+        return Edit(place.steps, GONE)
+    if chance < 0.25 and isinstance(items := at(obj, place.steps), list) and items:
+        return Edit(place.steps, random.choice(([*items, items[0]], items[::-1])))
+    is_odd = chance > (0.5 if place.is_set else 0.8)
+    return Edit(place.steps, (drawing.odd if is_odd else drawing.usual)(random, place.shape))
+
+
+def _weight(place: Place, in_status: bool) -> float:
+    """Prefer what only this kind has."""
+    weight = 1.0 if (place.steps[0] == "status") == in_status else 0.03
+    if "metadata" in place.steps[:-1] or place.steps[0] in ("apiVersion", "kind"):
+        weight *= 0.6 if place.steps[-1] == "annotations" else 0.1
+    if "template" in place.steps[1:-2]:
+        weight *= 0.1
+    return weight * 3 if place.shape.type in ("object", "array") and not place.is_set else weight
+
+
+def repair(random: Random, shape: Shape, obj: Object, cause: Object) -> Edit | None:
+    """Draw a change that may remove this cause of a refusal."""
+    steps = tuple(
+        int(each) if each.isdigit() else each for each in re.findall(r"[^.\[\]]+", cause.get("field", ""))
+    )
+    known = {place.steps: place for place in drawing.places(shape, obj)}
+    while steps and steps not in known:
+        steps = steps[:-1]
+    if len(steps) < 2 and known.get(steps, Place((), shape, True)).shape.type == "object":
+        return None
+    if offered := re.findall(r'"(\w+)"', cause.get("message", "").partition("supported values:")[2]):
+        return Edit(steps, random.choice(offered))
+    if cause.get("reason") == "FieldValueForbidden" and known[steps].is_set:
+        return Edit(steps, GONE)
+    return Edit(steps, drawing.usual(random, known[steps].shape))
+
+
+def json_patch(random: Random, obj: Object, edit: Edit) -> list[Object]:
+    path, before = _pointer(edit.steps), at(obj, edit.steps)
+    if edit.value is GONE:
+        return [{"op": "remove", "path": path}]
+    plain = {"op": "add" if before is GONE else "replace", "path": path, "value": edit.value}
+    if random.random() < 0.8:
+        return [plain]
+    other = _pointer((*edit.steps[:-1], random.choice(("-", 0, -1, 7, "a"))))
+    further = (
+        {"op": "test", "path": path, "value": None if before is GONE else before},
+        {"op": "test", "path": path, "value": edit.value},
+        {"op": random.choice(("add", "replace", "remove")), "path": other, "value": edit.value},
+        {"op": random.choice(("copy", "move")), "from": path, "path": other},
+    )
+    return random.sample([plain, random.choice(further)], 2)
+
+
+def _pointer(steps: Steps) -> str:
+    return "".join("/" + str(step).replace("~", "~0").replace("/", "~1") for step in steps)
+
+
+def merge_patch(obj: Any, edit: Edit) -> Any:
+    if not edit.steps or isinstance(obj, list):
+        return None if (found := edited(obj, edit)) is GONE else found
+    return {edit.steps[0]: merge_patch(at(obj, edit.steps[:1]), Edit(edit.steps[1:], edit.value))}
+
+
+def strategic_patch(random: Random, shape: Shape, obj: Any, edit: Edit) -> Any:
+    if not edit.steps:
+        return None if edit.value is GONE else edit.value
+    step, rest = edit.steps[0], Edit(edit.steps[1:], edit.value)
+    inner = at(obj, (step,))
+    if not isinstance(obj, list):
+        patch = {step: strategic_patch(random, shape.child(step), inner, rest)}
+        return patch | (random.choice([*_directives(shape, obj, step)]) if random.random() < 0.12 else {})
+    key = shape.schema.get("x-kubernetes-patch-merge-key")
+    if not isinstance(inner, dict) or key not in inner:
+        return [edit.value] if key and inner is GONE else edited(obj, edit)
+    item = strategic_patch(random, shape.child(step), inner, rest)
+    item = {key: inner[key]} | (item if isinstance(item, dict) else {"$patch": "delete"})
+    return [item, {"$patch": "replace"}] if random.random() < 0.05 else [item]
+
+
+def _directives(shape: Shape, obj: Any, step: str | int) -> Iterator[Object]:
+    yield from ({"$patch": each} for each in ("replace", "replace", "delete", "merge"))
+    yield {"$retainKeys": [step, *list(obj if isinstance(obj, dict) else ())[1:]]}
+    if isinstance(items := at(obj, (step,)), list):
+        key = shape.child(step).schema.get("x-kubernetes-patch-merge-key")
+        order = [{key: each.get(key)} if key and isinstance(each, dict) else each for each in items[::-1]]
+        if "merge" in shape.child(step).schema.get("x-kubernetes-patch-strategy", ""):
+            yield from [{f"$setElementOrder/{step}": order}] * 4
+        if not key and shape.child(step).child(0).type == "string":
+            yield {f"$deleteFromPrimitiveList/{step}": [each for each in items[:1] if isinstance(each, str)]}
+
+
+def configuration(shape: Shape, obj: Any, steps: Steps) -> Any:
+    """Return the least part of an object that server-side apply takes and that has this place."""
+    if not steps or at(obj, steps[:1]) is GONE:
+        return obj
+    inner = configuration(shape.child(steps[0]), obj[steps[0]], steps[1:])
+    if isinstance(obj, dict):
+        return obj if shape.schema.get("x-kubernetes-map-type") == "atomic" else {steps[0]: inner}
+    keys = shape.schema.get("x-kubernetes-list-map-keys")
+    if not keys or not isinstance(inner, dict):
+        return obj
+    return [{key: obj[steps[0]][key] for key in keys if key in obj[steps[0]]} | inner]
+
+
+def peculiarities(shape: Shape, obj: Object, edit: Edit) -> str:
+    """Name what is unusual about a change, so that a known difference can be tied to it.
+
+    `+empty`: it has a null, or an empty list or map. `+keys`: a keyed list has a key twice, or an item without one.
+    """
+    lists = (each for each in drawing.places(shape, obj) if each.is_set and each.shape.type == "array")
+    has_bad_keys = any(_has_bad_keys(each.shape.schema, at(obj, each.steps)) for each in lists)
+    return ("+empty" if _has_empty(edit.value) else "") + ("+keys" if has_bad_keys else "")
+
+
+def _has_empty(value: Any) -> bool:
+    if isinstance(value, dict | list):
+        return not value or any(map(_has_empty, value.values() if isinstance(value, dict) else value))
+    return value is None
+
+
+def _has_bad_keys(schema: Object, items: Any) -> bool:
+    if not isinstance(items, list) or schema.get("x-kubernetes-list-type") not in ("set", "map"):
+        return False
+    if names := schema.get("x-kubernetes-list-map-keys"):
+        defaults = {"protocol": "TCP"}
+        items = [
+            [each.get(name, defaults.get(name)) for name in names] if isinstance(each, dict) else []
+            for each in items
+        ]
+        if not all(each and each[0] not in (None, "") for each in items):
+            return True
+    return len({json.dumps(each) for each in items}) < len(items)

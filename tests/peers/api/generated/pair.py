@@ -1,0 +1,248 @@
+"""Sends one request to both API servers, and says how their answers differ."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from dataclasses import dataclass, field, replace
+from http.client import HTTPConnection
+from typing import Any, NamedTuple
+from urllib.parse import urlencode
+
+import orjson
+
+from tests.peers.api.comparing import ABSENT, differences, plain
+from tests.peers.api.generated import edits, known
+from tests.peers.api.generated.drawing import Object, Steps
+from tests.peers.api.sides import Sides
+
+_MAX_SHRINKING_REQUESTS = 300
+_PATCH_TYPES = {
+    "json": "application/json-patch+json",
+    "merge": "application/merge-patch+json",
+    "strategic": "application/strategic-merge-patch+json",
+    "apply": "application/apply-patch+yaml",
+}
+_METHODS = {"create": "POST", "update": "PUT", "get": "GET", "list": "GET", "delete": "DELETE"}
+# Addresses, ports and names that a server draws; values.yaml has the few that a request names.
+_DRAWN = re.compile(
+    rb'\b10\.96\.(?!0\.(?:7[78]|10[12])\b)\d+\.\d+|(?<=odePort":)(?!3000[78])3[0-2]\d{3}\b|(?<=drawn-)\w{5}\b'
+)
+# Kubernetes prints such a value from its internal Go type, with other names and fields than the API has.
+_COMPOSITE = re.compile(
+    r"^((?:Invalid|Duplicate|Unsupported) value|Not found): (?:null|[\[{].*?[\]}])(?=: |$)", re.DOTALL
+)
+_PATCHED = re.compile(r'^Invalid value: "(?:[^"\\]|\\.)*"')  # the whole patched object
+
+
+@dataclass(frozen=True)
+class Request:
+    kind: str
+    verb: str
+    path: str
+    body: Any = None
+    query: dict[str, str] = field(default_factory=dict)
+    subresource: str = ""
+    peculiarities: str = ""
+
+    @property
+    def url(self) -> str:
+        return f"{self.path}/{self.subresource}".rstrip("/") + (
+            f"?{urlencode(self.query)}" if self.query else ""
+        )
+
+    def __str__(self) -> str:
+        return f"{self.verb} {self.url} {orjson.dumps(self.body).decode()}"
+
+
+class Outcome(NamedTuple):
+    real: Object
+    ours: Object
+    is_accepted: bool  # by both, and with the same result
+    has_unknown_fields: bool
+    lines: list[str]  # all differences
+
+    @property
+    def causes(self) -> list[Object]:
+        return (self.real.get("details") or {}).get("causes", []) if self.real.get("kind") == "Status" else []
+
+
+class Pair:
+    def __init__(self, sides: Sides) -> None:
+        self._connections = [side.connection() for side in sides]
+        self._counterparts: dict[Any, Any] = {}
+        self.compared = 0
+
+    def close(self) -> None:
+        for connection in self._connections:
+            connection.close()
+
+    def compare(self, request: Request) -> Outcome:
+        self.compared += 1
+        answers = self.send(request)
+        real, ours = (_comparable(request, *answer) for answer in answers)
+        label = f"{request.kind} {request.verb}/{request.subresource}".rstrip("/") + request.peculiarities
+        lines = [] if real == ours else [f"{label} {each}" for each in _differences(real, ours)]
+        is_accepted = real["code"] < 300 and known.are_harmless(lines)
+        has_unknown_fields = any("unknown field" in each for each in real.get("warnings", ()))
+        return Outcome(*(orjson.loads(raw) for _, _, raw in answers), is_accepted, has_unknown_fields, lines)
+
+    def send(self, request: Request) -> list[tuple[int, list[str], bytes]]:
+        headers = {"Content-Type": _PATCH_TYPES.get(request.verb, "application/json"), "User-Agent": "walker"}
+        bodies = (request.body, self._translated(request.body))
+        for connection, body in zip(self._connections, bodies, strict=True):
+            raw = None if body is None else orjson.dumps(body)
+            connection.request(_METHODS.get(request.verb, "PATCH"), request.url, raw, headers)
+        return [_answer(connection) for connection in self._connections]
+
+    def follow(self, real: Object, ours: Object) -> None:
+        """Note what each side has drawn for one object, so that a request may name its UID or its version."""
+        self._counterparts = dict(_unequal_scalars(real, ours))
+
+    def _translated(self, value: Any, key: str = "") -> Any:
+        if isinstance(value, dict):
+            return {name: self._translated(inner, name) for name, inner in value.items()}
+        if isinstance(value, list):
+            return [self._translated(each, key) for each in value]
+        return self._counterparts.get((key, value), value)
+
+    def shrink(self, request: Request, line: str) -> Request:
+        """Take out of a dry run's body whatever the difference does not need."""
+        budget = iter(range(_MAX_SHRINKING_REQUESTS if "dryRun" in request.query else 0, 0, -1))
+        pending: list[Steps] = [()]
+        while pending:
+            above = pending.pop()
+            value = edits.at(request.body, above)
+            steps = (
+                list(value)
+                if isinstance(value, dict)
+                else range(len(value) if isinstance(value, list) else 0)
+            )
+            kept: list[Any] = []
+            for step in reversed(steps):
+                less = replace(
+                    request, body=edits.edited(request.body, edits.Edit((*above, step), edits.GONE))
+                )
+                may_go = above and (*above[-1:], step) != ("metadata", "name") and next(budget, 0)
+                if may_go and line in self.compare(less).lines:
+                    request = less
+                else:
+                    kept.append(step)
+            pending += [(*above, step) for step in (kept if isinstance(value, dict) else range(len(kept)))]
+        return request
+
+
+def _answer(connection: HTTPConnection) -> tuple[int, list[str], bytes]:
+    try:
+        response = connection.getresponse()
+    except ConnectionError:  # what a panic in kube-apiserver looks like
+        return 599, [], b'{"message": "no answer"}'
+    return response.status, response.headers.get_all("Warning", []), response.read()
+
+
+def _unequal_scalars(real: Any, ours: Any, key: str = "") -> Iterator[tuple[tuple[str, Any], Any]]:
+    if isinstance(real, dict) and isinstance(ours, dict):
+        for name in real.keys() & ours.keys():
+            yield from _unequal_scalars(real[name], ours[name], name)
+    elif isinstance(real, list) and isinstance(ours, list):
+        for pair in zip(real, ours, strict=False):
+            yield from _unequal_scalars(*pair, key)
+    elif real != ours and isinstance(real, str | int):
+        yield (key, real), ours
+
+
+def _comparable(request: Request, code: int, warnings: list[str], raw: bytes) -> Object:
+    body = orjson.loads(_DRAWN.sub(b"0", raw))
+    if code == 409:  # the conflicts of an apply come in the order of Go's sets
+        body["message"] = "\n".join(
+            sorted(body["message"].replace(": conflicts", ":\nconflicts").split("\n"))
+        )
+    if code >= 300:
+        causes = (body.get("details") or {}).get("causes", ()) if code == 422 else ()
+        found = {"causes": plain([_cause(each) for each in causes])} if causes else {}
+        return {
+            "code": code,
+            "reason": body.get("reason"),
+            "message": known.reworded(plain(body["message"])),
+            **found,
+        }
+    if request.verb == "list":
+        body = {
+            "names": [
+                each["metadata"]["name"]
+                for each in body["items"]
+                if "walk" in each["metadata"].get("labels", ())
+            ]
+        }
+    return {
+        "code": code,
+        "warnings": sorted({known.reworded(each) for each in plain(warnings)}),
+        "object": _plain_object(body),
+    }
+
+
+def _plain_object(body: Object) -> Object:
+    """Keep the order of conditions, and leave values that only look like metadata as they are."""
+    metadata = dict(body.get("metadata") or {})
+    metadata.pop("resourceVersion", None)
+    managers = plain(_unescaped(metadata.pop("managedFields", [])), "managedFields")
+    if body.get("kind") == "SelfSubjectRulesReview":  # the rules come in the order of Go's maps
+        rules = body["status"].items()
+        body = body | {
+            "status": {key: sorted(map(str, each)) if key.endswith("Rules") else each for key, each in rules}
+        }
+    text = plain(orjson.dumps(body | {"metadata": metadata}).decode())
+    return orjson.loads(text) | {"managedFields": managers}
+
+
+def _unescaped(value: Any) -> Any:
+    """Go escapes these two in JSON, and so in the keys of managed fields."""
+    return orjson.loads(orjson.dumps(value).replace(rb"\\u003c", b"<").replace(rb"\\u003e", b">"))
+
+
+def _cause(cause: Object) -> list[str]:
+    """Leave out of a cause's message what is printed from Go's internal types."""
+    where, message = cause.get("field", ""), _COMPOSITE.sub(r"\1: …", cause.get("message", ""))
+    if where == "patch":
+        message = _PATCHED.sub("Invalid value: …", message)
+    elif message.endswith(": field is immutable"):
+        message = "field is immutable"
+    elif message.startswith("Forbidden"):
+        message = message.partition("\n")[0]  # a diff follows
+    message = message.replace("\\u003c", "<").replace("\\u003e", ">")
+    return [where, cause.get("reason", ""), known.reworded(message)]
+
+
+def _differences(real: Object, ours: Object) -> Iterator[str]:
+    if (real["code"], real.get("reason")) != (ours["code"], ours.get("reason")):
+        if (real["code"] < 300 and "causes" in ours) or (ours["code"] < 300 and "causes" in real):
+            codes = f"{real['code']} ≠ {ours['code']}"
+            yield from (f"code {codes}: {' '.join(each)}" for each in real.get("causes") or ours["causes"])
+        else:
+            yield f"code {real['code']} ≠ {ours['code']}: {real.get('message')} ≠ {ours.get('message')}"
+    elif "causes" in real and "causes" in ours:
+        yield from _of_causes(real["causes"], ours["causes"])
+    elif real["code"] >= 300:
+        yield f"message: {real['message']} ≠ {ours['message']}"
+    else:
+        yield from (
+            f"warning {each}: seen ≠ {ABSENT}" for each in real["warnings"] if each not in ours["warnings"]
+        )
+        yield from (
+            f"warning {each}: {ABSENT} ≠ seen" for each in ours["warnings"] if each not in real["warnings"]
+        )
+        lines = list(differences(real["object"], ours["object"], "object"))
+        own = [each for each in lines if not each.startswith("object.managedFields")]
+        yield from lines if all(each.endswith(f"None ≠ {ABSENT}") for each in own) else own
+
+
+def _of_causes(real: list[list[str]], ours: list[list[str]]) -> Iterator[str]:
+    """Compare them as sets: the order of many follows Go's maps."""
+    theirs, mine = [each for each in real if each not in ours], [each for each in ours if each not in real]
+    for cause in theirs:
+        if other := next((each for each in mine if each[:2] == cause[:2]), None):
+            mine.remove(other)
+            yield f"text {cause[0]} {cause[1]}: {cause[2]} ≠ {other[2]}"
+        else:
+            yield f"cause {' '.join(cause)}: seen ≠ {ABSENT}"
+    yield from (f"cause {' '.join(cause)}: {ABSENT} ≠ seen" for cause in mine)
