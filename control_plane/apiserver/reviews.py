@@ -33,6 +33,7 @@ async def _read(ctx: Context) -> Object:
     review = await body.read_object(ctx, ctx.resource.gvk, options.field_validation)
     write.check_namespace(ctx, review)
     lifecycle.clear_server_fields(review)
+    write.drop_repeated_owners(ctx, review)
     managers.record_create(ctx, review, options)
     field_order.put_in_order(review)
     return review

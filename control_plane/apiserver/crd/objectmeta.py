@@ -58,7 +58,8 @@ def embedded_in(value: Any, schema: Schema, path: str = "") -> Iterator[tuple[Ob
     for key, item in value.items():
         child = properties.get(key, additional if isinstance(additional, Mapping) else None)
         if child is not None and isinstance(item, dict | list):
-            yield from _found(item, child, f"{path}.{key}" if path else key)
+            where = f"{path}.{key}".removeprefix(".") if key in properties else f"{path}[{key}]"
+            yield from _found(item, child, where)
 
 
 def _found(value: Any, schema: Schema, path: str) -> Iterator[tuple[Object, str]]:

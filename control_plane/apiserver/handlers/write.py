@@ -23,7 +23,7 @@ from control_plane.apiserver.storage.objects import Also, AlsoFailed, Changed, S
 
 MAX_RETRIES = 30
 _REPEATED_OWNERS = (
-    ".metadata.ownerReferences contains duplicate entries; API server dedups owner references in 1.20+, and may "
+    ".metadata.ownerReferences contains duplicate entries{}; API server dedups owner references in 1.20+, and may "
     "reject such requests as early as 1.24; please fix your requests; duplicate UID(s) observed: "
 )
 
@@ -90,7 +90,8 @@ def drop_repeated_owners(ctx: Context, obj: Object) -> None:
     repeated = [each for each in owners if kept.setdefault(_sorted_json(each), each) is not each]
     if repeated:
         obj["metadata"]["ownerReferences"] = list(kept.values())
-        ctx.warn(_REPEATED_OWNERS + ", ".join(each.get("uid", "") for each in repeated))
+        when = " after mutating admission happens" if ctx.info.verb == "patch" else ""
+        ctx.warn(_REPEATED_OWNERS.format(when) + ", ".join(each.get("uid", "") for each in repeated))
 
 
 def admission_request(

@@ -125,7 +125,7 @@ async def _rescale(
     replicas = (scale.get("spec") or {}).get("replicas") or 0
     if replicas == _UNSET and ctx.resource.custom:
         raise errors.bad_request("the spec replicas field cannot be empty")
-    if replicas < 0:
+    if replicas < 0 and not ctx.resource.custom:  # a custom object's own validation refuses it
         why = "must be greater than or equal to 0"
         problem = errors.invalid_value("spec.replicas", replicas, why)
         raise errors.invalid("autoscaling", "Scale", ctx.info.name, [problem])

@@ -25,6 +25,8 @@ def merge(live: Any, applied: Any, node: Node | None) -> Any:
     if isinstance(live, dict) and isinstance(applied, dict) and not is_atomic(node, applied):
         merged = dict(live)
         for key, value in applied.items():
+            if value is None and live.get(key) and not is_atomic(child(node, key), live[key]):
+                continue  # a null adds no members, and takes none away
             is_deep = key in live and isinstance(value, CONTAINERS)
             merged[key] = merge(live[key], value, child(node, key)) if is_deep else value
         return merged
@@ -70,12 +72,20 @@ def _remove(value: Any, paths: set[Path], above: set[Path], node: Node | None, a
             for key, inner in value.items()
             if (path := (*at, "f:" + key)) not in paths
         }
-        return {key: inner for key, inner in left.items() if inner or not _is_emptied(key, inner, value[key])}
+        return _Emptied() if value and not left and at not in ((), ("f:metadata",)) else left
     assert node is not None, "a list that is not atomic is declared"
     named = ((element, (*at, element_key(element, node))) for element in value)
     return [_remove(each, paths, above, node.element, path) for each, path in named if path not in paths]
 
 
-def _is_emptied(key: str, now: Any, before: Any) -> bool:
-    """Tell whether a map has lost its last member. Then it goes too, whoever owns it."""
-    return isinstance(now, dict) and not now and bool(before) and key != "metadata"
+class _Emptied(dict[str, Any]):
+    """A map that has lost its last member."""
+
+
+def without_emptied(value: Any) -> Any:
+    """Drop the maps that `remove` has emptied. Who owned one keeps it, so settle the owners first."""
+    if isinstance(value, dict):
+        return {
+            key: without_emptied(inner) for key, inner in value.items() if not isinstance(inner, _Emptied)
+        }
+    return [without_emptied(each) for each in value] if isinstance(value, list) else value

@@ -352,3 +352,17 @@ def test_an_item_goes_with_its_last_owner_though_another_owns_a_field_of_it() ->
     entry = {"manager": "bob", "operation": "Update", "fieldsV1": {"f:spec": {"f:ports": port}}}
     made["metadata"]["managedFields"].append(made["metadata"]["managedFields"][0] | entry)
     assert ssa(made, service({"port": 81}), SERVICE)["spec"]["ports"] == [{"port": 81}]
+
+
+def test_a_null_leaves_the_members_that_others_own() -> None:
+    made = ssa(None, config_map({"a": "1"}), CONFIG_MAP)
+    assert ssa(made, config_map() | {"data": None}, CONFIG_MAP, "bob")["data"] == {"a": "1"}
+
+
+def test_a_map_that_is_emptied_goes_and_keeps_its_owner() -> None:
+    made = ssa(None, config_map({"a": "1"}), CONFIG_MAP)
+    entry = {"manager": "bob", "operation": "Update", "fieldsV1": {"f:data": {}}}
+    made["metadata"]["managedFields"].append(made["metadata"]["managedFields"][0] | entry)
+    emptied = ssa(made, config_map(), CONFIG_MAP)
+    assert "data" not in emptied
+    assert owners(emptied) == {"bob": {".data"}}

@@ -6,7 +6,7 @@ harmless:
   - why: what Go writes as null is left out, or is an empty list
     line: '^(?!Thing )\S+ \S+ object\S*: None ≠ (absent|\[\])$'
   - why: and so nobody owns it
-    line: '/(last(Heartbeat|Probe|Update|Transition|Observed|PhaseTransition)Time|topologyKeys|Error/time): owned ≠ absent$'
+    line: '/(last(Heartbeat|Probe|Update|Transition|Observed|PhaseTransition)Time|topologyKeys|(attach|detach)Error/time): owned ≠ absent$'
   - why: 1.34 warns of them, though it checks them
     line: 'warning .*unrecognized format \\"k8s-(short|long)-name.*: seen ≠ absent$'
   - why: and so who fills it adds it
@@ -17,7 +17,7 @@ version:
   - why: 'pkg/registry/networking/servicecidr/strategy.go: a write of the object leaves the status alone'
     line: '^ServiceCIDR \w+(\+\w+)* object\.(status|managedFields\[.*\] /status)'
   - why: 'pkg/registry/resource/resourceclaim/strategy.go, and likewise: a write of the status owns no metadata'
-    line: '^(ServiceCIDR|ResourceClaim) \w+/status\S* object\.managedFields\[.*\] /metadata/'
+    line: '^(ServiceCIDR|ResourceClaim) \w+/status\S* object\.managedFields\[.*\] /(metadata/|spec/cidrs)'
   - why: 'pkg/apis/resource/validation/validation.go: a spec that cannot change is not validated again'
     line: '^ResourceClaim(Template)? (?!create)\S+ cause spec\.\S+ .*: seen ≠ absent$'
   - why: 'the same file: a duplicate names the item, not its key'
@@ -56,6 +56,8 @@ version:
     line: '^Pod \w+/resize\S* .*pods with pod-level resources cannot be resized'
   - why: 'apiextensions-apiserver/pkg/apiserver/schema/cel/validation.go: as with any failed rule'
     line: '^(Thing|CustomResourceDefinition) \S+ text \S+ FieldValueDuplicate: Duplicate value: "(array|object|string|integer|number|boolean)" ≠'
+  - why: 'pkg/apis/core/validation/validation.go: a resize does not restart an init container that is no sidecar'
+    line: '(cause|code 20\d ≠ 422:) \S+resizePolicy\[\d+\]\.restartPolicy .*for non-sidecar initContainers'
 
 on purpose:
   - why: a wrong kind or version is explained without Go's schemes
@@ -94,6 +96,14 @@ on purpose:
     line: ' strategic\S* code 500 ≠ (200|422): merging an object in json but data type is not struct'
   - why: Balsa brings a default storage class
     line: '^PersistentVolumeClaim create\S* object\.spec\.storageClassName: absent ≠ standard$'
+  - why: what a write of the status drops gets no manager; in Kubernetes the writer owns it
+    line: '^Thing \w+/status\S* object\.managedFields\[[^]]*\] /metadata/'
+  - why: a resize may not change a container's claims; Kubernetes overlooks them
+    line: '^Pod \w+/resize\S* (cause|code 200 ≠ 422:) spec FieldValueForbidden Forbidden: only cpu and memory resources are mutable'
+  - why: a patch without an apiVersion means the object's; Kubernetes then finds none of its fields
+    line: '(code 422 ≠ 200: patch .*unknown field \\?"metadata\\?"|code 400 ≠ 200: the name of the object .* was undeterminable)'
+  - why: a patch's order that names fewer items is no error
+    line: ' strategic\S* code 500 ≠ 200: The order in patch list'
 
 # Balsa's faults.
 open:
@@ -145,3 +155,25 @@ open:
     line: 'text patch \S+ .*strict decoding error: unknown field \S+, unknown field .* ≠ .*strict decoding error: unknown field \S+, unknown'
   - why: a JSON patch that copies from nowhere makes such a field, too
     line: ' json\S* .*strict decoding error: unknown field \\?"(\S+\.)?(-|-1|0|7|a)\\?"(: seen ≠ absent)?$'
+  - why: an empty object or list in a field for any JSON is taken for an unset one
+    line: '^ControllerRevision \S+ (code 20\d ≠ 422:|text) data .*data is mandatory$'
+  - why: a merge patch keeps a null inside a list that it replaces
+    line: ' merge\S*\+empty\S* object\S+\.(parameters|data)\.\S+: absent ≠ None$'
+  - why: the words for wrong base64 lack their beginning
+    line: 'text patch .*error decoding from json: illegal base64 data .* ≠ .*illegal base64 data'
+  - why: an attacher's name is validated in an update too
+    line: '^VolumeAttachment (?!create)\S+ cause spec\.attacher FieldValueInvalid .*: absent ≠ seen$'
+  - why: a driver's name is shown as it is, not in lower case
+    line: '^(VolumeAttributesClass \S+ text driverName|StorageClass \S+ text provisioner) FieldValueInvalid: '
+  - why: a review of a token answers without the status that it was sent
+    line: '^TokenReview create\S* object\.status\.(user\.\w+|audiences): .* ≠ absent$'
+  - why: a definition is not told that a storage version with a wrong name is not stored
+    line: '^CustomResourceDefinition \S+ cause status\.storedVersions .*must have the storage version .*: seen ≠ absent$'
+  - why: what is wrong in a junctor of a schema has more causes
+    line: '^CustomResourceDefinition \S+ cause \S+\.(allOf|anyOf|oneOf|not)\b\S* .*(to be structural|not supported): absent ≠ seen$'
+  - why: and so has a field that only a junctor names
+    line: '^CustomResourceDefinition \S+ cause \S+ FieldValueRequired .*because it is defined in .*: absent ≠ seen$'
+  - why: an empty list of policies is taken for an unset one, which has a default
+    line: '^HorizontalPodAutoscaler .* spec\.behavior\.scale(Up|Down)\.policies FieldValueRequired '
+  - why: Kubernetes warns of a directive in an item that a strategic patch adds
+    line: ' strategic\S* warning .*unknown field \S+\$(retainKeys|patch|setElementOrder\S*|deleteFrom\S*)\\"": seen ≠ absent$'

@@ -134,7 +134,7 @@ class _Walk:
                 and self._is_same_object(obj, new, outcome)
             ):
                 self._near = edit.steps if isinstance(edit.value, dict | list) else self._near
-                return (new if self._kind == "Thing" else _without_empty_lists(new)), request
+                return (new if self._kind == "Thing" else _without_empties(self._shape, new)), request
             cause = min(outcome.causes, key=str, default=None)
             fix = (
                 cause
@@ -261,11 +261,17 @@ def _without_nulls(value: Any) -> Any:
     return [_without_nulls(each) for each in value] if isinstance(value, list) else value
 
 
-def _without_empty_lists(value: Any) -> Any:
-    """Go on without them: where Go tells them from unset ones, that is to show in one request only."""
-    if isinstance(value, dict):
-        return {name: _without_empty_lists(inner) for name, inner in value.items() if inner not in ([], None)}
-    return [_without_empty_lists(each) for each in value] if isinstance(value, list) else value
+def _without_empties(shape: Shape, value: Any) -> Any:
+    """Drop empty lists and maps: where Go tells them from unset ones, that is to show in one request only."""
+    if isinstance(value, list):
+        return [_without_empties(shape.child(0), each) for each in value]
+    if not isinstance(value, dict) or shape.type == "any":
+        return value
+    return {
+        name: _without_empties(shape.child(name), inner)
+        for name, inner in value.items()
+        if inner not in ([], None) and not (inner == {} and shape.child(name).is_map)
+    }
 
 
 def _overlaid(below: Any, above: Any) -> Any:
