@@ -1,4 +1,4 @@
-"""A client's TLS context that judges servers by Go's rules (`certs.verification`) instead of OpenSSL's.
+"""A client's TLS context that verifies servers by Go's rules (`certs.verification`) instead of OpenSSL's.
 
 A webhook's certificate must work here exactly if it works with kube-apiserver, and the two rules differ both ways.
 So an event loop's handshakes, which go through `wrap_bio`, are made without OpenSSL's verification, and end in ours

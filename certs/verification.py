@@ -92,7 +92,7 @@ def _chain(
     now_s: float,
     usage: x509.ObjectIdentifier,
 ) -> tuple[x509.Certificate, ...]:
-    """Raises Untrusted."""
+    """Find a chain that is good for this usage. Raises Untrusted."""
     try:
         return _Search(anchors, shown[1:], datetime.fromtimestamp(now_s, UTC), usage).upwards((shown[0],))
     except (

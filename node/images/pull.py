@@ -82,7 +82,7 @@ class Puller:
         known = self._store.find(f"{repository(reference)}@{digest}")
         is_private = known is not None and self._store.pulled_with(known.id, reference)
         if is_private and "@" in reference:
-            await registry.manifest(digest)  # so that the registry judges these credentials
+            await registry.manifest(digest)  # so that the registry checks these credentials
         async with locked(self._store.lock_file, fcntl.LOCK_SH):
             if known is None:
                 image_id = await self._fetch(registry, digest, report)

@@ -10,7 +10,7 @@ import pytest
 
 from tests.peers.api.comparing import plain
 from tests.peers.outbound.backend import ADDRESSES, PLAIN_PORT, TLS_PORT, Reply, client_config
-from tests.peers.outbound.judging import compare
+from tests.peers.outbound.comparing import compare
 from tests.peers.seeds import seeds
 from tests.waiting import until
 

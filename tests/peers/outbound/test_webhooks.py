@@ -11,7 +11,7 @@ from random import Random
 from tests.peers.api.comparing import plain
 from tests.peers.outbound import answers, chains
 from tests.peers.outbound.backend import WAYS, Reply, client_config, host_of
-from tests.peers.outbound.judging import compare
+from tests.peers.outbound.comparing import compare
 from tests.peers.seeds import seeds
 from tests.waiting import until
 
