@@ -108,7 +108,7 @@ def test_why_an_installation_fails_is_shown(checkout: Checkout) -> None:
 
 def test_down_without_an_installation_ends_what_runs(tmp_path: Path) -> None:
     """With nothing but a Python: -S takes its packages away."""
-    for folder in ("balsa_compat", "cluster", "store"):
+    for folder in ("balsa_compat", "certs", "cluster", "store"):
         shutil.copytree(ROOT / folder, tmp_path / folder, ignore=shutil.ignore_patterns("__pycache__"))
     shutil.copy(ROOT / "Makefile", tmp_path)
     home = Home(tmp_path / ".balsa")
