@@ -1,4 +1,4 @@
-"""`balsa why TARGET`: explain what an object waits for, or why it fails.
+"""`balsa why [TARGET]`: explain what an object waits for, or why it fails; without one, all that is wrong.
 
 The exit status is 0 when all is well, and 1 when it is not or the command failed.
 """
@@ -16,7 +16,7 @@ from cluster.commands.hints import as_typed
 from cluster.log_view import attempts
 from cluster.past import history_text, source
 from cluster.past.source import Source
-from cluster.why import fetch, lookup, other_kinds, render, target
+from cluster.why import fetch, lookup, namespaces, other_kinds, render, target
 from cluster.why.cause import Cause
 from cluster.why.world import World
 from node.network import listening
@@ -26,9 +26,9 @@ from store.component import output
 def arguments(parser: ArgumentParser) -> None:
     parser.add_argument(
         "target",
-        nargs="+",
+        nargs="*",
         metavar="KIND/NAME",
-        help="the object to explain, of any kind, such as pod/web-1 or deployment/web",
+        help="the object to explain, of any kind, such as deployment/web; without one, all that is wrong",
     )
     parser.add_argument(
         "-n", "--namespace", help="namespace of the object (default: that of your kubeconfig)"
@@ -37,21 +37,28 @@ def arguments(parser: ArgumentParser) -> None:
 
 
 def run(args: Namespace) -> int:
-    kind, name = object_names.split(args.target)
-    if not name:
+    kind, name = object_names.split(args.target) if args.target else ("namespace", args.namespace or "")
+    if args.target and not name:
         raise target.UnknownTarget("name the object as KIND/NAME, such as deployment/web")
     state = source.find()
     namespace = args.namespace or source.default_namespace(state.home)
     if state.time_ms is not None:
         print(f"as of {history_text.local(state.time_ms)}:", file=sys.stderr)
     explain = _of_known_kind if target.resource_of(kind) else _of_other_kind
-    cause, world = state.ask(partial(explain, state, kind, name, namespace))
+    cause, world = state.ask(
+        partial(explain, state, kind, name, namespace) if name else partial(_of_all, state)
+    )
     if args.output in output.FOR_PROGRAMS:
         output.print_document(render.document(cause, world.complaints), args.output)
     else:
         lines = as_typed(render.text(cause, world.complaints)).split("\n")
         print(*map(history_text.printable, lines), sep="\n")
     return 0 if cause.healthy else 1
+
+
+def _of_all(state: Source) -> tuple[Cause, World]:
+    whole = _world(state, "")
+    return namespaces.explain_all(fetch.by_namespace(whole)), whole
 
 
 def _of_known_kind(state: Source, kind: str, name: str, namespace: str) -> tuple[Cause, World]:

@@ -43,8 +43,22 @@ def grouped(causes: Sequence[Cause]) -> tuple[Cause, ...]:
     """Objects that fare alike are told once, with how many more there are; the others are bounded."""
     alike: dict[tuple[object, ...], list[Cause]] = {}
     for cause in causes:
-        alike.setdefault((cause.says, cause.facts, *(each.says for each in cause.because)), []).append(cause)
-    return tuple(
-        replace(first, facts=(*first.facts, f"and {len(more)} more like it")) if more else first
+        alike.setdefault((cause.facts, _story(cause)), []).append(cause)
+    shown = [
+        replace(first, facts=(*first.facts, f"and {len(more)} more like it{_names(more)}")) if more else first
         for first, *more in list(alike.values())[:MAX_SHOWN]
-    )
+    ]
+    if left := [each for group in list(alike.values())[MAX_SHOWN:] for each in group]:
+        shown.append(Cause(f"{len(left)} more", f"have other problems{_names(left)}"))
+    return tuple(shown)
+
+
+def _story(cause: Cause) -> tuple[object, ...]:
+    """Return what is said all the way down to the root causes."""
+    return cause.says, *map(_story, cause.because)
+
+
+def _names(causes: Sequence[Cause]) -> str:
+    """Name objects that a user has made. Pods are too many, and their names say nothing."""
+    names = [each.about for each in causes if not each.about.startswith("pod/")]
+    return f": {', '.join(names[:MAX_SHOWN])}{', …' if len(names) > MAX_SHOWN else ''}" if names else ""

@@ -98,6 +98,18 @@ async def fetch(home: Home, config: KubeConfig, namespace: str, at_s: float | No
     return world
 
 
+def by_namespace(whole: World) -> list[World]:
+    """Divide what was fetched of all namespaces, since names are unique only within one."""
+    parts: dict[str, dict[str, list[Obj]]] = {meta.name_of(each): {} for each in whole.all("namespaces")}
+    for resource in NAMESPACED.keys() - whole.unseen.keys():
+        for each in whole.all(resource):
+            parts.setdefault(meta.namespace_of(each), {}).setdefault(resource, []).append(each)
+    return [
+        whole.narrowed(name, {each: objects.get(each, ()) for each in NAMESPACED})
+        for name, objects in parts.items()
+    ]
+
+
 async def _all(client: Client, which: GVR, namespace: str, kept: Callable[[Obj], Obj]) -> list[Obj]:
     items: list[Obj] = []
     token = ""

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from cluster.why import claims, pods, quotas, services, workloads
+from collections.abc import Sequence
+
+from cluster.why import claims, nodes, pods, quotas, services, workloads
 from cluster.why.cause import Cause, grouped
 from cluster.why.world import World, still_there
 from control_plane.api import meta
@@ -25,6 +27,20 @@ def explain(world: World, namespace: Obj) -> Cause:
     if not problems:
         return Cause(about, "is active, and all objects in it work", healthy=True)
     return Cause(about, "is active, and some objects in it have problems", because=grouped(problems))
+
+
+def explain_all(worlds: Sequence[World]) -> Cause:
+    """Explain all that is wrong in a cluster, from one world for each of its namespaces."""
+    found = [nodes.trouble(world, each) for world in worlds[:1] for each in world.all("nodes")]
+    wrong = list(grouped([each for each in found if each is not None]))
+    for world in worlds:
+        if (namespace := world.get("namespaces", world.namespace)) is not None:
+            wrong += [each for each in [explain(world, namespace)] if not each.healthy]
+    if not wrong:
+        return Cause(
+            "the cluster", "has no problem: its nodes and all objects in its namespaces work", healthy=True
+        )
+    return Cause("the cluster", "has problems", because=tuple(wrong))
 
 
 def _deleting(world: World, namespace: Obj, about: str) -> Cause:

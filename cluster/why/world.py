@@ -3,6 +3,7 @@ processes. Pure."""
 
 from __future__ import annotations
 
+import copy
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, TypeVar
@@ -55,6 +56,14 @@ class Process:
     last_words: str = ""
 
 
+def _by_name(objects: Mapping[str, Sequence[Obj]]) -> dict[str, dict[str, Obj]]:
+    return {
+        resource: {meta.name_of(each): each for each in each_kind}
+        for resource, each_kind in objects.items()
+        if resource != "events"
+    }
+
+
 class World:
     def __init__(
         self,
@@ -79,11 +88,14 @@ class World:
         self.is_present = True  # of the past, the processes are not known
         self._objects = objects
         self._computed: dict[Hashable, Any] = {}  # bounded by the questions of one command
-        self._by_name = {
-            resource: {meta.name_of(each): each for each in each_kind}
-            for resource, each_kind in objects.items()
-            if resource != "events"
-        }
+        self._by_name = _by_name(objects)
+
+    def narrowed(self, namespace: str, objects: Mapping[str, Sequence[Obj]]) -> World:
+        """Return the world of one namespace, with these objects in place of all of their resources."""
+        other = copy.copy(self)
+        other.namespace, other._computed = namespace, {}
+        other._objects, other._by_name = {**self._objects, **objects}, self._by_name | _by_name(objects)
+        return other
 
     def all(self, resource: str) -> Sequence[Obj]:
         """List the objects of a resource. Raises CannotSee."""

@@ -5,6 +5,7 @@ import json
 import pytest
 
 from cluster.why import fetch
+from cluster.why.cause import Cause, grouped
 from tests.cluster.simulated.cluster import SMALL
 from tests.tables import text
 
@@ -165,3 +166,34 @@ def test_a_past_state_has_no_processes(cluster, monkeypatch):
           try again in a moment
         exit 1
     """)
+
+
+def test_without_an_object_all_that_is_wrong_is_told(cluster):
+    assert cluster.balsa("why").startswith("the cluster has no problem")
+    for namespace, reason in (("default", "ErrImagePull"), ("shop", "CreateContainerConfigError")):
+        waiting = {"name": "c", "image": "a", "state": {"waiting": {"reason": reason}}}
+        spec = {"nodeName": "node-1", "containers": [{"name": "c", "image": "a"}]}
+        cluster.put(
+            "pods", "a", namespace, spec=spec, status={"phase": "Pending", "containerStatuses": [waiting]}
+        )
+    lines = cluster.balsa("why").splitlines()
+    shown = [each.split()[1] for each in lines if "└─" in each]
+    assert (shown, lines[-1]) == (["namespace/default", "pod/a", "namespace/shop", "pod/a"], "exit 1")
+    assert "ErrImagePull" in "".join(lines).partition("namespace/shop")[0]
+    assert cluster.balsa("why -n shop") == cluster.balsa("why ns/shop")
+
+
+def test_only_objects_with_the_same_root_cause_are_folded():
+    def failing(name: str, root: str) -> Cause:
+        pod = Cause("pod/p", root)
+        return Cause(
+            f"deployment/{name}", "is down", because=(Cause("replicaset/r", "is down", because=(pod,)),)
+        )
+
+    first, second = grouped(
+        [failing("a", "has no image"), failing("b", "crashes"), failing("c", "has no image")]
+    )
+    assert (first.facts, second.about) == (("and 1 more like it: deployment/c",), "deployment/b")
+    assert grouped([failing(each, each) for each in "abcdefg"])[-1] == Cause(
+        "2 more", "have other problems: deployment/f, deployment/g"
+    )
