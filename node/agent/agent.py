@@ -9,8 +9,9 @@ from __future__ import annotations
 import asyncio
 import socket
 import ssl
-from collections.abc import Callable, Coroutine, Sequence
+from collections.abc import Callable, Coroutine, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from functools import partial
 from ipaddress import ip_network
 from pathlib import Path
 from typing import Any
@@ -48,6 +49,7 @@ from node.agent.tokens import TokenCache
 from node.agent.view import Host
 from node.agent.volumes import csi, local_path
 from node.agent.volumes.csi_growth import Growth
+from node.agent.volumes.host_mounts import HostMount
 from node.agent.volumes.interface import Services, kept_by_nobody
 from node.agent.volumes.local_path import LocalVolumes
 from node.agent.volumes.manager import VolumeManager
@@ -60,7 +62,9 @@ from node.network.held_sockets import HeldSockets
 from node.network.interface import Network
 from node.network.policy.gate import PolicyGate
 from node.network.policy.surroundings import Surroundings
+from node.network.port_mappings import PortMapping
 from node.proxy import nftables
+from node.proxy.published import PublishedPorts
 from node.proxy.service_proxy import ServiceProxy
 from node.runtime.interface import Runtime
 from store.component import logs
@@ -88,6 +92,9 @@ class Options:
     collection: CollectionPolicy = field(default_factory=CollectionPolicy)  # of images that nobody uses
     client_authorities: Sequence[x509.Certificate] = ()  # of those who ask the kubelet API
     node_port_lock: Path | None = None  # whose holder serves NodePorts on the host; None: nobody does
+    host_mounts: Sequence[HostMount] = ()
+    published_ports: Sequence[PortMapping] = ()
+    ingress_ports: Mapping[int, int] = field(default_factory=dict)  # what stands in for the node's 80 and 443
 
 
 class Agent:
@@ -165,6 +172,7 @@ class Agent:
             if self._proxy is not None:
                 self._node_status.warn("LimitedServiceProxy", self._proxy.limits)
         await self._plugins.start()
+        self._publish_ports()
         self._spawn(self._plugins.run())
         self._spawn(self._node_status.run())
         self._spawn(self._refresher.run())
@@ -185,6 +193,13 @@ class Agent:
         self._are_pods_known = True
         await self._driver_came()
         log.info("node agent ready", node=self._options.settings.name, pods=len(self._pods))
+
+    def _publish_ports(self) -> None:
+        if wanted := self._options.published_ports:
+            warn = partial(self._node_status.warn, "PortNotPublished")
+            self._spawn(
+                PublishedPorts(self._network, self._held, self._options.ingress_ports, warn).run(wanted)
+            )
 
     async def _limits(self) -> str:
         """What the network lacks. A kube-apiserver takes no endpoints on the loopback interface."""
@@ -295,6 +310,7 @@ class Agent:
             volumes_changed=lambda: self._node_status.changed(),
             let_go=getattr(self._runtime, "let_go", kept_by_nobody),  # of one with mounts of its own
             netns_path=lambda: self._network.host_netns_path,
+            host_mounts=self._options.host_mounts,
         )
 
     async def _local_volume(self, name: str) -> Obj | None:

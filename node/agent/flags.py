@@ -6,12 +6,15 @@ import os
 import socket
 from functools import cache
 from ipaddress import IPv4Address
+from pathlib import Path
 
 from control_plane.api import feature_gates
 from node.agent import ended_logs, image_flags
 from node.agent.eviction.thresholds import DEFAULT_HARD
+from node.agent.volumes import host_mounts
 from node.dns.names import CLUSTER_DOMAIN
 from node.dns.resolv_conf import HOST_FILE
+from node.network import port_mappings
 from node.offline import NO, is_offline
 from store.component.flags import Parser, parse_duration
 
@@ -259,6 +262,27 @@ def _network_flags(flags: Parser) -> None:
         help="what starts the containers: Balsa itself, or a containerd that the node starts, which needs root",
     )
     image_flags.add(flags)
+    add(
+        "--published-ports",
+        type=port_mappings.parse,
+        default="",
+        metavar="[NODE=][ADDRESS:]PORT:NODE_PORT,...",
+        help="ports of this machine that lead to a node; those without a NODE lead to node-1",
+    )
+    add(
+        "--ingress-ports",
+        type=lambda text: dict(zip((80, 443), map(int, filter(None, text.split(","))), strict=False)),
+        default="",
+        metavar="HTTP,HTTPS",
+        help="ports at 127.0.0.1 to which published ports lead if nothing listens at the node's 80 and 443",
+    )
+    add(
+        "--host-mounts",
+        type=lambda text: host_mounts.parse(text, Path.cwd()) if text else [],
+        default="",
+        metavar="[NODE=]PATH:NODE_PATH[:ro],...",
+        help="paths of this machine that hostPath volumes find under another name; without a NODE, on all nodes",
+    )
     add(
         "--hide-path",
         action="append",

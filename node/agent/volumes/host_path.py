@@ -50,7 +50,7 @@ def find(path: str, services: Services) -> Volume:
     """Resolve a hostPath on this node. Raises VolumeError, OSError."""
     if services.places is None:
         return Volume(Path(path))
-    return NodePaths(services.places, services.netns_path()).find(path)
+    return NodePaths(services.places, services.netns_path(), services.host_mounts).find(path)
 
 
 def check(path: Path, kind: str, shown: str = "") -> None:

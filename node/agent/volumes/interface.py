@@ -7,7 +7,7 @@ latest. `tear_down` removes what `set_up` made. Both raise VolumeError with the 
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Protocol
@@ -19,6 +19,7 @@ from node.agent.plugins.storage import StorageDrivers
 from node.agent.pod_spec import Obj
 from node.agent.references import Ref
 from node.agent.tokens import Token
+from node.agent.volumes.host_mounts import HostMount
 
 
 async def _nothing(_kind: GVR, _name: str, _namespace: str) -> Obj | None:
@@ -52,6 +53,7 @@ class Services:
     volumes_changed: Callable[[], None] = lambda: None  # the node has begun or ceased to use one of a driver
     let_go: Callable[[Path], Awaitable[None]] = kept_by_nobody  # what is mounted there is about to go
     netns_path: Callable[[], str | None] = lambda: None  # of the node; None: it has the machine's network
+    host_mounts: Sequence[HostMount] = ()
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,5 +1,6 @@
 """Where the path of a hostPath volume lies. A machine has several nodes, and nothing of it is ours to change.
 
+what `--host-mounts` names                the machine's path that it leads to
 /var/lib/kubelet, /var/run/cdi            the node's (plugins/places.py)
 /var/log/pods, /var/log/containers        the node's
 /var/log                                  the node's, with those two and the machine's logs mounted in it
@@ -11,13 +12,14 @@ any other path                            below `<node>/host`
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
 from node.agent.errors import VolumeError
 from node.agent.plugins import mounts
 from node.agent.plugins.places import Places
+from node.agent.volumes.host_mounts import HostMount, covering
 from node.agent.volumes.interface import Volume
 
 LOGS, SYS = Path("/var/log"), Path("/sys")
@@ -31,6 +33,7 @@ MODE = 0o755
 class NodePaths:
     places: Places
     netns_path: str | None = None  # None: the node has the machine's network
+    mounted: Sequence[HostMount] = ()
 
     def find(self, path: str) -> Volume:
         """Return what a volume of that path shows. It may not exist yet. Raises VolumeError, OSError."""
@@ -48,6 +51,8 @@ class NodePaths:
         raise VolumeError(f"{path}: too many levels of symbolic links")
 
     def _special(self, path: Path) -> Volume | None:
+        if mount := covering(self.mounted, path):
+            return Volume(mount.source / path.relative_to(mount.target), read_only=mount.read_only)
         if own := self.places.of_node(str(path)):
             return Volume(own, of_node=True)
         for named, own in self._log_folders():

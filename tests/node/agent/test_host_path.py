@@ -14,6 +14,7 @@ from node.agent import container_files
 from node.agent.errors import VolumeError
 from node.agent.plugins.places import Places
 from node.agent.pod_spec import Obj
+from node.agent.volumes import host_mounts
 from node.agent.volumes.interface import Volume
 from node.agent.volumes.manager import VolumeManager
 from node.agent.volumes.node_paths import NodePaths
@@ -170,3 +171,16 @@ def test_sys_has_the_interfaces_of_the_node(places: Places, monkeypatch: pytest.
     }
     assert paths.find("/sys/class/net").path == places.sysfs / "class/net"
     assert paths.find("/sys/fs") == Volume(Path("/sys/fs"))
+
+
+@pytest.mark.parametrize(
+    ("path", "expected"),
+    [("/files", ("a", False)), ("/files/x/../y", ("a/y", False)), ("/files/inner/z", ("b/z", True))],
+)
+def test_a_mount_shows_a_path_of_the_machine_under_another_name(
+    places: Places, path: str, expected: tuple
+) -> None:
+    paths = NodePaths(places, mounted=host_mounts.parse("b:/files/inner/:ro,a:/files", Path("/project")))
+    found = paths.find(path)
+    assert (found.path, found.read_only) == (Path("/project", expected[0]), expected[1])
+    assert paths.find("/files/../absent").path == places.host / "absent"

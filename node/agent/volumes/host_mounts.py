@@ -1,0 +1,47 @@
+"""Paths of this machine that a node shows elsewhere, written `[NODE=]PATH:NODE_PATH[:ro]`. Pure."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Iterable
+from pathlib import Path
+from typing import NamedTuple
+
+_FORM = re.compile(r"(?:(?P<node>node-[0-9]+)=)?(?P<source>[^:,]+):(?P<target>/[^:,]*)(?P<read_only>:ro)?")
+
+
+class HostMount(NamedTuple):
+    node: str  # empty for all nodes
+    source: Path
+    target: Path
+    read_only: bool
+
+    def __str__(self) -> str:
+        node = f"{self.node}=" if self.node else ""
+        return f"{node}{self.source}:{self.target}{':ro' if self.read_only else ''}"
+
+
+def parse(text: str, directory: Path) -> list[HostMount]:
+    """Parse mounts with commas between them; relative paths start at `directory`. Raises ValueError."""
+    return [parse_one(each, directory) for each in text.split(",") if each]
+
+
+def parse_one(text: str, directory: Path) -> HostMount:
+    """Parse one mount. Raises ValueError."""
+    if (match := _FORM.fullmatch(text)) is None:
+        why = "neither may have a comma or a colon"
+        raise ValueError(
+            f"{text!r} is not a path of this machine and one of a node, such as ./data:/data; {why}"
+        )
+    source = Path(os.path.normpath(directory / os.path.expanduser(match["source"])))  # noqa: PTH111 - never raises
+    if {",", ":"} & set(str(source)):
+        raise ValueError(f"the path {source} cannot be mounted, because it has a comma or a colon")
+    target = Path(os.path.normpath("/" + match["target"].lstrip("/")))
+    return HostMount(match["node"] or "", source, target, bool(match["read_only"]))
+
+
+def covering(mounts: Iterable[HostMount], path: Path) -> HostMount | None:
+    """Return the innermost mount in which a normalized path of the node lies."""
+    around = (each for each in mounts if path.is_relative_to(each.target))
+    return max(around, key=lambda each: len(each.target.parts), default=None)

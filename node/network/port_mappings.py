@@ -1,0 +1,49 @@
+"""Ports of this machine that lead to ports of a node, written `[NODE=][ADDRESS:]PORT:NODE_PORT`. Pure."""
+
+from __future__ import annotations
+
+import re
+from ipaddress import ip_address
+from typing import NamedTuple
+
+FIRST_NODE = "node-1"
+UNPRIVILEGED_STEP = 10_000  # is added to a port that needs root, as for load balancers
+NODE_PORTS = range(30000, 32768)
+_LOOPBACK = "127.0.0.1"
+_MAX_PORT = 65535
+_FORM = re.compile(
+    r"(?:(?P<node>node-[0-9]+)=)?(?:(?P<address>[0-9.]+|\[[0-9a-fA-F:]+\]):)?(?P<port>[0-9]+):(?P<inner>[0-9]+)"
+)
+
+
+class PortMapping(NamedTuple):
+    node: str
+    address: str
+    port: int
+    node_port: int
+
+    @property
+    def is_loopback(self) -> bool:
+        return ip_address(self.address).is_loopback
+
+    @property
+    def is_node_port(self) -> bool:
+        """Whether the service proxy serves just this already."""
+        return self.address == _LOOPBACK and self.port == self.node_port and self.port in NODE_PORTS
+
+
+def parse(text: str) -> list[PortMapping]:
+    """Parse mappings with commas between them. Raises ValueError."""
+    found = [_mapping(each) for each in text.split(",") if each]
+    places = [(each.address, each.port) for each in found]
+    if twice := next((each for each in places if places.count(each) > 1), None):
+        raise ValueError(f"port {twice[1]} of this machine is given twice")
+    return found
+
+
+def _mapping(text: str) -> PortMapping:
+    match = _FORM.fullmatch(text)
+    if match is None or not all(0 < int(match[each]) <= _MAX_PORT for each in ("port", "inner")):
+        raise ValueError(f"{text!r} is not a port of this machine and one of a node, such as 8080:80")
+    address = str(ip_address((match["address"] or _LOOPBACK).strip("[]")))
+    return PortMapping(match["node"] or FIRST_NODE, address, int(match["port"]), int(match["inner"]))

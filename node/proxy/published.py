@@ -1,0 +1,84 @@
+"""Serves the ports of this machine that lead to this node, as kind's `extraPortMappings` do. TCP only.
+
+A connection goes to the node's own address, so it reaches a NodePort, a hostPort or a pod of the node's network.
+Where nothing listens at the node's port 80 or 443, it goes to the built-in ingress controller.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from functools import partial
+
+from node.network.held_sockets import HeldSockets
+from node.network.interface import Network
+from node.network.namespaces import bound_socket
+from node.network.port_mappings import UNPRIVILEGED_STEP, PortMapping
+from node.network.relay import Address, TcpRelay
+
+_RETRY_S = 5.0
+
+
+class PublishedPorts:
+    def __init__(
+        self,
+        network: Network,
+        held: HeldSockets | None,
+        ingress: Mapping[int, int],
+        warn: Callable[[str], None],
+    ) -> None:
+        """`ingress` has the controller's ports at 127.0.0.1, by the node's port for which they stand."""
+        self._network = network
+        self._held = held
+        self._ingress = ingress
+        self._warn = warn
+
+    async def run(self, mappings: Sequence[PortMapping]) -> None:
+        """Serve them until cancelled."""
+        async with asyncio.TaskGroup() as group:
+            for each in mappings:
+                group.create_task(self._serve(each))
+
+    async def _serve(self, mapping: PortMapping) -> None:
+        relay = TcpRelay(partial(self._reach, mapping.node_port))
+        try:
+            await relay.start(await self._listener(mapping))
+            await asyncio.Future()
+        finally:
+            await relay.close()
+            relay.abort()
+
+    async def _listener(self, mapping: PortMapping) -> socket.socket:
+        """Wait until the port is free."""
+        port, has_warned = mapping.port, False
+        while True:
+            try:
+                if self._held is None:
+                    return bound_socket(mapping.address, port, socket.SOCK_STREAM)
+                return await self._held.listen(mapping.address, port, socket.SOCK_STREAM)
+            except OSError as error:
+                if isinstance(error, PermissionError) and port < UNPRIVILEGED_STEP:
+                    port += UNPRIVILEGED_STEP
+                    continue
+                if not has_warned:
+                    self._warn(f"cannot open port {port} at {mapping.address}: {error.strerror}")
+                has_warned = True
+            await asyncio.sleep(_RETRY_S)
+
+    async def _reach(self, node_port: int, _client: Address, _local: Address) -> socket.socket | None:
+        with suppress(OSError):
+            return await self._network.connect(self._network.node_ip, node_port, socket.SOCK_STREAM)
+        if node_port not in self._ingress:
+            return None
+        made = socket.socket(socket.AF_INET, socket.SOCK_STREAM)
+        made.setblocking(False)
+        try:
+            await asyncio.get_running_loop().sock_connect(made, ("127.0.0.1", self._ingress[node_port]))
+        except BaseException as error:
+            made.close()
+            if isinstance(error, OSError):
+                return None
+            raise
+        return made

@@ -1,0 +1,94 @@
+"""Ports of this machine that lead to a node."""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+from contextlib import asynccontextmanager
+from types import SimpleNamespace
+
+import pytest
+
+from node.network import port_mappings
+from node.network.namespaces import bound_socket
+from node.proxy import published
+from tests.ports import free_port
+from tests.waiting import eventually
+
+
+@asynccontextmanager
+async def greeting(text: bytes):
+    def greet(_, writer):
+        writer.write(text)
+        writer.close()
+
+    async with await asyncio.start_server(greet, "127.0.0.1", 0) as server:
+        yield server.sockets[0].getsockname()[1]
+
+
+@asynccontextmanager
+async def publishing(text: str, of_node: dict[int, int], ingress: dict[int, int], listen=None):
+    async def connect(_address, port, _kind):
+        if port not in of_node:
+            raise ConnectionRefusedError
+        return socket.create_connection(("127.0.0.1", of_node[port]))
+
+    async def usual(*place):
+        opened.append(place[1])
+        return bound_socket(*place)
+
+    opened, warnings = [], []
+    network, held = SimpleNamespace(node_ip="node", connect=connect), SimpleNamespace(listen=listen or usual)
+    ports = published.PublishedPorts(network, held, ingress, warnings.append)
+    task = asyncio.create_task(ports.run(port_mappings.parse(text)))
+    try:
+        yield opened, warnings
+    finally:
+        task.cancel()
+        await asyncio.gather(task, return_exceptions=True)
+
+
+async def answer_at(port: int) -> bytes:
+    try:
+        reader, writer = await asyncio.open_connection("127.0.0.1", port)
+        try:
+            return await reader.read()
+        finally:
+            writer.close()
+    except ConnectionResetError:
+        return b"reset"
+
+
+@pytest.mark.parametrize(
+    ("inner", "listens", "expected"), [(80, True, b"node"), (80, False, b"ingress"), (81, False, b"reset")]
+)
+async def test_the_node_comes_before_the_ingress_controller(
+    inner: int, listens: bool, expected: bytes
+) -> None:
+    port = free_port()
+    async with (
+        greeting(b"node") as node,
+        greeting(b"ingress") as ingress,
+        publishing(f"{port}:{inner}", {inner: node} if listens else {}, {80: ingress}) as (opened, _),
+    ):
+        await eventually(lambda: opened)
+        assert await answer_at(port) == expected
+
+
+async def test_a_port_that_needs_root_moves_up_and_a_taken_one_is_waited_for(virtual_time) -> None:
+    async def listen(_address, port, _kind):
+        asked.append(port)
+        raise PermissionError(13, "denied") if port == 80 else OSError(98, "in use")
+
+    asked = []
+    async with publishing("80:80", {}, {}, listen) as (_, warnings):
+        await asyncio.sleep(6)
+    assert (asked, warnings) == ([80, 10080, 10080], ["cannot open port 10080 at 127.0.0.1: in use"])
+
+
+@pytest.mark.parametrize(
+    "text", ["80", "0:80", "80:65536", "host:80:80", "1.2.3:80:80", "a=80:80", "80:1,80:2"]
+)
+def test_what_is_no_mapping(text: str) -> None:
+    with pytest.raises(ValueError, match=r"port|address"):
+        port_mappings.parse(text)
