@@ -17,6 +17,8 @@ A named cluster has the same files in `~/.local/share/balsa/clusters/NAME`.
 .balsa/faults/<process>    what `balsa chaos` has broken in it, for as long as that lasts
 .balsa/owner               the process with which a cluster ends that is not to stay
 .balsa/machine.json        on a machine that has joined a cluster elsewhere, in place of cluster.json
+.balsa/project.json        the balsa.yaml that the cluster was made from
+.balsa/.gitignore          keeps git away from all this
 .balsa/lock                held (flock) by the supervisor as long as it lives; its pid is inside
 
 What is added here is added to `state.layout.MADE` too: `balsa down --delete` removes only what it knows.
@@ -85,6 +87,7 @@ class Home:
         self.network = self.root / "network"
         self.faults = self.root / "faults"
         self.owner = self.root / "owner"
+        self.project = self.root / "project.json"
         self.membership = self.root / "machine.json"
 
     @property

@@ -19,18 +19,22 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, replace
 from enum import StrEnum
 from ipaddress import IPv4Address, IPv4Network
+from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
-from cluster.cluster_spec import Bounds, ClusterSpec, IpFamily, NetworkMode
+from cluster.cluster_spec import Bounds, ClusterSpec, IpFamily, NetworkMode, numbered
 from cluster.components import COMPONENTS, machine_agent, registry
 from cluster.components.component import Count
 from cluster.home import HOME_VARIABLE
 from control_plane.api import feature_gates
 from control_plane.apiserver.storage import prefix
 from control_plane.cloud.local.instances import ZONES
+from node.agent.volumes import host_mounts
 from node.images.interface import PullMode
+from node.network import port_mappings
 from node.network.egress.policy import Egress
+from node.network.port_mappings import PortMapping
 
 MAX_PORT = 65535
 USUAL_API_PORT = 6443
@@ -117,6 +121,22 @@ class FeatureGates(ComponentFlag):
     def parse(self, text: str) -> str:
         feature_gates.parse(text)
         return text
+
+
+@dataclass(frozen=True, kw_only=True)
+class Ports(ComponentFlag):
+    def parse(self, text: str) -> str:
+        port_mappings.parse(text)
+        return text
+
+    def of(self, spec: ClusterSpec) -> list[PortMapping]:
+        return [] if (text := self.get(spec)) == self.default else port_mappings.parse(text)
+
+
+@dataclass(frozen=True, kw_only=True)
+class Mounts(ComponentFlag):
+    def parse(self, text: str) -> str:
+        return ",".join(map(str, host_mounts.parse(text, Path.cwd())))
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -291,7 +311,27 @@ OF_ETCD: list[Setting] = [
         convert=prefix.checked,
     ),
 ]
+PORTS = Ports(
+    name="ports",
+    group=Group.NETWORKING,
+    components=("node",),
+    flag="--published-ports",
+    metavar="[NODE=][ADDRESS:]PORT:NODE_PORT,...",
+    default="none",
+    help="ports of this machine that lead to a NodePort or hostPort, or with 80 and 443 to the ingress",
+)
+MOUNTS = Mounts(
+    name="mounts",
+    group=Group.NODES,
+    components=("node",),
+    flag="--host-mounts",
+    metavar="[NODE=]PATH:NODE_PATH[:ro],...",
+    default="none",
+    help="paths of this machine that hostPath volumes find under another name",
+)
 SETTINGS: list[Setting] = [
+    PORTS,
+    MOUNTS,
     ApiPort(name="port", metavar="PORT", default="a free port", help="port of the API server on 127.0.0.1"),
     Field(
         name="network",
@@ -467,6 +507,9 @@ def conflict(spec: ClusterSpec) -> str:
     for own in (spec.cluster_cidr, spec.service_cidr) if spec.listen else ():
         if IPv4Address(spec.outside()[0]) in IPv4Network(own):
             return f"--listen {spec.listen} lies in the cluster's own range {own}"
+    for each in PORTS.of(spec):
+        if each.node not in numbered("node", spec.counts["nodes"]):
+            return f"port {each.port} leads to {each.node}, which this cluster does not have"
     return _etcd_conflict(spec)
 
 

@@ -7,6 +7,21 @@ from pathlib import Path
 from typing import Any
 
 
+@dataclass(frozen=True, slots=True)
+class Chart:
+    """A release of Helm. `source` is the absolute path of a chart, or its name as helm takes it."""
+
+    release: str
+    source: str
+    namespace: str = "default"
+    values: tuple[Path, ...] = ()
+    version: str = ""
+    repo: str = ""
+
+    def __str__(self) -> str:
+        return f"chart {self.release}"
+
+
 @dataclass(slots=True)
 class Description:
     """`chosen` has settings as `settings.apply` takes them. `images` has names and the paths of archives."""
@@ -16,3 +31,4 @@ class Description:
     images: list[str | Path] = field(default_factory=list)
     manifests: list[Path] = field(default_factory=list)
     warnings: list[str] = field(default_factory=list)
+    charts: list[Chart] = field(default_factory=list)

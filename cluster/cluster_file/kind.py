@@ -1,4 +1,4 @@
-"""What a configuration file of kind means here. Whatever has no meaning gets a warning with its line. Pure."""
+"""What a configuration file of kind means here. Whatever has no meaning gets a warning with its line."""
 
 from __future__ import annotations
 
@@ -18,7 +18,6 @@ from control_plane.api import names, resources
 GROUPS = ("kind.x-k8s.io/", "kind.sigs.k8s.io/")
 CONTROL_PLANE, WORKER = "control-plane", "worker"
 ROLE_LABEL = f"node-role.kubernetes.io/{CONTROL_PLANE}"
-NODE_PORTS = range(30000, 32768)
 ALL_OPTIONAL_APIS = ("api/all", "api/beta")
 NETWORKING = {
     "ipFamily": "ip_family",
@@ -74,12 +73,12 @@ def _nodes(listed: Entry, found: Description) -> None:
     if len(items) > MAX_PROCESSES:
         listed.fail(f"a cluster has at most {MAX_PROCESSES} nodes")
     shapes = []
-    for item in items:
+    for number, item in enumerate(items, 1):
         given = item.fields()
         role = given.pop("role", None)
         if role is not None and role.text() not in (CONTROL_PLANE, WORKER):
             role.fail(f"expected {CONTROL_PLANE} or {WORKER}, not {role.text()!r}")
-        labels = _node(given, found)
+        labels = _node(f"node-{number}", given, found)
         if role is not None and role.text() == WORKER:
             shapes.append(NodeShape(labels))
         else:
@@ -90,8 +89,8 @@ def _nodes(listed: Entry, found: Description) -> None:
         found.chosen |= {"nodes": len(shapes), "node_shapes": shapes}
 
 
-def _node(given: dict[str, Entry], found: Description) -> dict[str, str]:
-    """Return a node's labels, and warn of its other keys."""
+def _node(node: str, given: dict[str, Entry], found: Description) -> dict[str, str]:
+    """Return a node's labels, take its ports and mounts, and warn of its other keys."""
     labels: dict[str, str] = {}
     for key, entry in given.items():
         if key == "labels":
@@ -100,9 +99,9 @@ def _node(given: dict[str, Entry], found: Description) -> dict[str, str]:
             labels |= patched
             found.warnings.append(entry.about("only node-labels is used, because Balsa has no kubeadm"))
         elif key == "extraPortMappings":
-            _ports(entry, found)
+            _ports(node, entry, found)
         elif key == "extraMounts":
-            _mounts(entry, found)
+            _mounts(node, entry, found)
         else:
             _ignore(entry, found, WHY_NOT.get(key, ""))
     return labels
@@ -117,22 +116,36 @@ def _patched_labels(patches: Entry) -> dict[str, str]:
     return labels
 
 
-def _ports(listed: Entry, found: Description) -> None:
+def _ports(node: str, listed: Entry, found: Description) -> None:
+    """Without a listenAddress, a port is open at 127.0.0.1 alone, where kind opens it to the network."""
     for item in listed.items():
-        inside, outside = _texts(item, "containerPort", "hostPort")
-        if not (inside.isdigit() and int(inside) in NODE_PORTS):
+        inside, outside, address, protocol = _texts(
+            item, "containerPort", "hostPort", "listenAddress", "protocol"
+        )
+        if protocol.upper() not in ("", "TCP"):
             _ignore(
-                item, found, "an Ingress or a LoadBalancer service is reached directly; see `balsa status`"
+                item, found, f"only TCP ports can be mapped; a {protocol} NodePort is at 127.0.0.1 as it is"
             )
-        elif inside != outside:
-            _ignore(item, found, f"this node port is at 127.0.0.1:{inside}")
+        elif outside in ("", "0", "-1"):
+            _ignore(item, found, "name a hostPort; Balsa draws none")
+        else:
+            place = f"[{address}]:" if ":" in address else address and f"{address}:"
+            _add(item, "ports", f"{node}={place}{outside}:{inside}", found)
 
 
-def _mounts(listed: Entry, found: Description) -> None:
+def _mounts(node: str, listed: Entry, found: Description) -> None:
+    """As in kind, a relative path starts at the working directory."""
     for item in listed.items():
-        inside, outside = _texts(item, "containerPath", "hostPath")
-        if inside != outside:
-            _ignore(item, found, f"a hostPath volume reaches {outside} by its absolute path")
+        inside, outside, read_only = _texts(item, "containerPath", "hostPath", "readOnly")
+        mode = ":ro" if yaml_text.resolve(read_only) is True else ""
+        _add(item, "mounts", f"{node}={outside}:{inside}{mode}", found)
+
+
+def _add(item: Entry, key: str, text: str, found: Description) -> None:
+    """Add to a setting that is a list, or warn."""
+    before = [found.chosen[key]] if key in found.chosen else []
+    if (value := _value(item, key, ",".join([*before, text]), found)) is not None:
+        found.chosen[key] = value
 
 
 def _texts(item: Entry, *keys: str) -> list[str]:

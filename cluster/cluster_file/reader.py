@@ -3,22 +3,26 @@
 from __future__ import annotations
 
 import sys
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 from certs import yaml_text
 from cluster import settings
 from cluster.cluster_file import entries, kind, nodes
-from cluster.cluster_file.description import Description
+from cluster.cluster_file.description import Chart, Description
 from cluster.cluster_file.entries import BadFile, Entry
 from cluster.components import COMPONENTS
 from cluster.home import checked_name
+from control_plane.api import names
+from node.agent.volumes import host_mounts
 from node.images.errors import InvalidName
 from node.images.reference import normalise
 
 HEAD = {"apiVersion": "balsa.dev/v1", "kind": "Cluster"}
 OTHER_KEYS = ("$schema", "name", "flags", "images", "manifests")
 ARCHIVE_STARTS, ARCHIVE_ENDS = (".", "/", "~"), (".tar", ".tar.gz", ".tgz", ".tar.zst")
+CHART_KEYS = ("chart", "name", "namespace", "values", "version", "repo")
 MAX_BYTES = 1 << 20
 STANDARD_INPUT = Path("-")
 
@@ -46,7 +50,12 @@ def _own(top: Entry, directory: Path) -> Description:
     known = {each.name: each for each in settings.by_key().values()}
     given = top.fields([*HEAD, *OTHER_KEYS, *known])
     listed = given.pop("nodes") if "nodes" in given and not given["nodes"].is_scalar else None
+    mounts = given.pop("mounts", None)
     chosen = {known[key].key: _setting(known[key], entry) for key, entry in given.items() if key in known}
+    if mounts is not None:
+        items = [mounts] if mounts.is_scalar else mounts.items()
+        parse = partial(host_mounts.parse_one, directory=directory.absolute())
+        chosen["mounts"] = ",".join(str(each.parsed(parse)) for each in items)
     if listed is not None:
         chosen |= nodes.read(listed, chosen.get("zones", known["zones"].default))
     elif "nodes" in chosen:
@@ -57,7 +66,8 @@ def _own(top: Entry, directory: Path) -> Description:
         name=top.pairs()["name"].parsed(checked_name) if "name" in top.pairs() else "",  # an empty one too
         chosen=chosen,
         images=[_image(each, directory) for each in _items(given, "images")],
-        manifests=[_path(each, directory) for each in _items(given, "manifests")],
+        manifests=[_path(each, directory) for each in _items(given, "manifests") if not each.is_mapping],
+        charts=[_chart(each, directory) for each in _items(given, "manifests") if each.is_mapping],
     )
 
 
@@ -91,6 +101,23 @@ def _flags(listed: Entry) -> list[str]:
 
 def _items(given: dict[str, Entry], key: str) -> list[Entry]:
     return given[key].items() if key in given else []
+
+
+def _chart(entry: Entry, directory: Path) -> Chart:
+    given = entry.fields(CHART_KEYS)
+    if "chart" not in given:
+        entry.fail("expected a path, or a mapping with the key chart")
+    texts = {key: each.text() for key, each in given.items() if key != "values"}
+    source = texts.pop("chart")
+    release = texts.pop("name", Path(source).name)
+    if source.startswith(ARCHIVE_STARTS) or (directory / source).exists():
+        source = str(_path(given["chart"], directory).absolute())
+    for key, text in (("name", release), ("namespace", texts.get("namespace", "default"))):
+        if problems := names.dns_label(text):
+            given.get(key, entry).fail(f"{text!r} cannot be the {key} of a release: {problems[0]}")
+    values = given.get("values")
+    files = () if values is None else [values] if values.is_scalar else values.items()
+    return Chart(release, source, values=tuple(_path(each, directory) for each in files), **texts)
 
 
 def _image(entry: Entry, directory: Path) -> str | Path:

@@ -35,7 +35,10 @@ def schema() -> Schema:
         **of_settings,
         "flags": {"description": "further flags, by component", **flags},
         "images": {"description": "names of images to pull, and paths of archives to load", **_list(_TEXT)},
-        "manifests": {"description": "files and directories to apply after the start", **_list(_TEXT)},
+        "manifests": {
+            "description": "files, directories, kustomizations and charts to apply after the start",
+            **_list({"anyOf": [_TEXT, _chart()]}),
+        },
     }
     head = {"$schema": "http://json-schema.org/draft-07/schema#", "title": "A Balsa cluster"}
     return head | _closed(properties)
@@ -80,6 +83,11 @@ def _node() -> Schema:
         }
     )
     return {**node, "type": ["object", "null"]}
+
+
+def _chart() -> Schema:
+    fields = dict.fromkeys(reader.CHART_KEYS, _SCALAR) | {"values": {"anyOf": [_TEXT, _list(_TEXT)]}}
+    return {**_closed(fields), "required": ["chart"]}
 
 
 def _list(items: Schema) -> Schema:

@@ -3,8 +3,8 @@
 A command's module has `run(args) -> exit status` and, if it takes any, `arguments(parser)`. It is imported only
 when that command is typed. `parser` picks the command and reports errors, `suggestions` guesses what a wrong
 word meant, and `hints` spells suggested commands for the user's shell. `start` is what `up` and `run`
-share. `selection` finds the cluster that a user
-means, and `targets` the processes.
+share, with `application` for what follows the manifests, and `project_file` for the balsa.yaml that `up` finds.
+`selection` and `implied` find the cluster that a user means, and `targets` the processes.
 """
 
 from __future__ import annotations
@@ -102,7 +102,7 @@ GROUPS = {
         ),
     ),
     "Understand": (
-        Command("why", "explain what an object waits for, or why it fails"),
+        Command("why", "explain all that is wrong, or what one object waits for"),
         Command("logs", "print the logs of processes and pods"),
         Command("export", "write logs, events and objects to a directory, as for a bug report"),
         Command("doctor", "check what this machine supports"),

@@ -9,13 +9,13 @@ from collections.abc import Iterator
 
 from certs.errors import CertsError
 from cluster import commands, control, source
-from cluster.commands import env, selection, suggestions
+from cluster.commands import env, implied, selection, suggestions
 from cluster.commands.hints import as_typed
 from cluster.components import AT_FIRST_USE, COMPONENTS, load
 from cluster.errors import EXIT_INTERRUPTED, ClusterError, Interrupted, NotRunning
 from cluster.home import HOME_VARIABLE, NAME_VARIABLE, Home, checked_name
 from cluster.lifecycle.progress import error_line
-from cluster.state import catalog
+from cluster.state import catalog, git
 
 DISTRIBUTIONS = ("balsa-cluster", "balsa")
 # These replace or end the running cluster, or are not about it.
@@ -41,6 +41,8 @@ def run(words: list[str]) -> int:
     try:
         if name := getattr(args, "cluster_name", ""):
             selection.select(name)
+        implied.choose(args.command_name)
+        _hide_from_git(args.command_name)
         _warn_of_other_code(args.command_name)
         status: int = args.run(args)
         sys.stdout.flush()
@@ -60,6 +62,12 @@ def run(words: list[str]) -> int:
         complain(f"{error.strerror or error}: {error.filename}" if error.filename else str(error))
         return 1
     return status
+
+
+def _hide_from_git(command: str) -> None:
+    """Protect a cluster that an earlier release has made, whichever command meets it first."""
+    if command not in selection.ABOUT_ALL and (home := Home.find()).admin.exists():
+        git.hide(home)
 
 
 def _warn_of_other_code(command: str) -> None:

@@ -83,7 +83,7 @@ def temporary_cluster(args: Namespace, usual: Mapping[str, int]) -> Iterator[tup
         with contextlib.redirect_stdout(sys.stderr):
             request = start.with_saved(request, home, args.saved)
             owner.choose(home, os.getpid())
-            start.start(home, request, described, exec_=args.exec)
+            start.start(home, request, described, exec_=args.exec, wait_s=args.wait)
             print(f"the cluster is ready after {time.monotonic() - began:.1f} s")
         spec = spec_file.load(home)
         assert spec is not None  # it has started

@@ -8,18 +8,24 @@ import sys
 import time
 from argparse import Namespace, _ActionsContainer
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import Any
 
+from cluster import settings
 from cluster.client import ClusterClient
 from cluster.cluster_file.description import Description
+from cluster.cluster_spec import ClusterSpec
 from cluster.errors import ClusterError
 from cluster.home import Home
 from cluster.lifecycle import up
 from cluster.lifecycle.changes import ChangeRequest
 from cluster.lifecycle.progress import Progress
 from cluster.state import spec_file
+from store.component.flags import parse_duration
+
+WAIT_S = 300.0
 
 
 def arguments(parser: _ActionsContainer) -> None:
@@ -28,6 +34,8 @@ def arguments(parser: _ActionsContainer) -> None:
     add("-f", "--file", "--config", help=text)
     text = "start a new cluster with the objects, volumes and images of a file of `balsa save`"
     add("--from", dest="saved", help=text)
+    text = "how long to wait for the workloads of the file's manifests; 0s does not wait (default: 5m)"
+    parser.add_argument("--wait", type=parse_duration, default=WAIT_S, metavar="DURATION", help=text)
 
 
 def description(args: Namespace) -> Description:
@@ -70,7 +78,18 @@ def preview(described: Description) -> list[str]:
     from cluster.lifecycle import manifests
 
     images = (f"would {'load' if isinstance(each, Path) else 'need'} {each}" for each in described.images)
-    return [*images, *(f"would apply {each}" for each in manifests.read(described.manifests))]
+    charts = (f"would install {each}" for each in described.charts if manifests.of_chart(each))
+    return [*images, *charts, *(f"would apply {each}" for each in manifests.read(described.manifests))]
+
+
+def objects_of(described: Description) -> list[dict[str, Any]]:
+    """Return all that the charts and the manifests create. Raises ClusterError."""
+    if not described.charts and not described.manifests:
+        return []
+    from cluster.lifecycle import manifests
+
+    of_charts = [each for chart in described.charts for each in manifests.of_chart(chart)]
+    return [each.content for each in (*of_charts, *manifests.read(described.manifests))]
 
 
 def start(
@@ -80,21 +99,50 @@ def start(
     *,
     exec_: bool,
     meanwhile: Callable[[], object] = lambda: None,
-) -> None:
-    """Fetch the images, start the cluster, and apply the manifests. Raises ClusterError."""
-    if not described.images and not described.manifests:
-        up.up(home, wish, exec_=exec_, meanwhile=meanwhile)
-        return
-    from cluster.commands.image import wanted
-    from cluster.lifecycle import manifests
+    started: Callable[[], object] = lambda: None,
+    wait_s: float = 0.0,
+) -> list[str]:
+    """Fetch the images, start the cluster, apply charts and manifests, and return the URLs at which they answer.
+    Raises ClusterError."""
+    objects, progress = objects_of(described), Progress(sys.stdout, time.monotonic())
+    if described.images or objects:
+        from cluster.commands.image import wanted
 
-    objects = manifests.read(described.manifests)
-    wanted.fetch(home, up.specification(home, wish), described.images)
-    progress = Progress(sys.stdout, time.monotonic())
+        wanted.fetch(home, up.specification(home, wish), described.images)
+    stored = _stored(home)
+    has_ports = "ports" in wish.chosen or bool(stored and settings.PORTS.of(stored))
+    if not (objects or has_ports):
+        up.up(home, wish, exec_=exec_, meanwhile=meanwhile)
+        started()
+        return []
+    from cluster.commands import application
+
+    application.check_ports(stored if home.is_running() else None, up.specification(home, wish), progress)
     up.up(home, wish, exec_=exec_, meanwhile=meanwhile)
-    if objects and (spec := spec_file.load(home)):
-        try:
-            manifests.apply(ClusterClient(home, spec), objects, progress.waiting)
-        finally:
-            progress.clear()
-        progress.done(f"{len(objects)} object{'' if len(objects) == 1 else 's'} applied")
+    started()
+    client = ClusterClient(home, spec_file.load(home) or up.specification(home, wish))
+    try:
+        _apply(client, home, described, progress)
+        if wait_s:
+            application.wait(client, home, objects, wait_s, progress)
+    finally:
+        progress.clear()
+    return application.urls(client, objects)
+
+
+def _stored(home: Home) -> ClusterSpec | None:
+    with suppress(ClusterError):  # the start says what is wrong with it
+        return spec_file.load(home)
+    return None
+
+
+def _apply(client: ClusterClient, home: Home, described: Description, progress: Progress) -> None:
+    from cluster.lifecycle import manifests, tools
+
+    for chart in described.charts:
+        with progress.during(str(chart)):
+            tools.install(home, chart)
+        progress.done(str(chart))
+    if listed := manifests.read(described.manifests):
+        manifests.apply(client, listed, progress.waiting)
+        progress.done(f"{len(listed)} object{'' if len(listed) == 1 else 's'} applied")

@@ -7,12 +7,14 @@ import shlex
 import sys
 import time
 from argparse import ArgumentParser, ArgumentTypeError, Namespace
+from collections.abc import Callable
 from functools import cache, partial
 from pathlib import Path
 from typing import Any
 
 from cluster import settings
-from cluster.commands import selection, start
+from cluster.cluster_file.description import Description
+from cluster.commands import project_file, selection, start
 from cluster.commands.doctor import kubectl_version
 from cluster.commands.hints import as_typed, home_assignment
 from cluster.components import COMPONENTS, plan
@@ -21,15 +23,16 @@ from cluster.home import HOME_VARIABLE, Home
 from cluster.lifecycle import changes, unfinished, up
 from cluster.lifecycle.changes import ChangeRequest
 from cluster.lifecycle.progress import Progress
-from cluster.state import images, layout, spec_file
+from cluster.state import images, layout, project, spec_file
 from cluster.supervisor import owner
 
 PLACE = (
     "A cluster without a name is stored in .balsa in the working directory, or in the directory that "
-    f"${HOME_VARIABLE} names. Settings that are not given keep their values."
+    f"${HOME_VARIABLE} names. Settings that are not given keep their values. Without -f, a balsa.yaml "
+    "in the working directory or above it is used."
 )
 
-USUAL_FILE = Path("balsa.yaml")
+USUAL_FILE = Path(project.FILE_NAME)
 
 _kubectl = cache(kubectl_version.kubectl)
 
@@ -109,8 +112,11 @@ def run(args: Namespace) -> int:
         print(schema.text(), end="")
         return 0
     began = time.monotonic()
+    # A cluster for a test or from a saved one has nothing to do with the project around it.
+    found = None if args.file or args.saved or args.delete_after else project_file.find()
+    args.file = args.file or found
     described = start.description(args)
-    if described.name and not os.environ.get(HOME_VARIABLE):
+    if described.name and not found and not os.environ.get(HOME_VARIABLE):
         selection.select(described.name)
     home = Home.resolve()
     request = ChangeRequest(
@@ -134,9 +140,12 @@ def run(args: Namespace) -> int:
     if args.dry_run:
         return _dry_run(home, request, start.preview(described))
     if not home.spec.exists():
-        _mention_alternatives(home, args)
+        _mention_alternatives(home)
+    started = _as_project(home, args.file, described, must_ask=found is not None)
     owner.choose(home, args.delete_after)
-    start.start(home, request, described, exec_=args.exec, meanwhile=_kubectl)
+    urls = start.start(
+        home, request, described, exec_=args.exec, meanwhile=_kubectl, started=started, wait_s=args.wait
+    )
     print(f"the cluster is ready after {time.monotonic() - began:.1f} s. Now type:")
     for line in advice(home):
         print(f"  {line}")
@@ -144,16 +153,27 @@ def run(args: Namespace) -> int:
         print(as_typed(f"other machines reach it at {spec.listen}; `balsa token` lets them join"))
     if of_images := images.situation(home):
         print(as_typed(of_images))
+    if urls:
+        print("your application answers at:", *(f"  {each}" for each in urls), sep="\n")
     return 0
 
 
-def _mention_alternatives(home: Home, args: Namespace) -> None:
+def _as_project(home: Home, file: Path | None, described: Description, must_ask: bool) -> Callable[[], None]:
+    """Get the user's yes for a file that was found, and return what notes it once the cluster runs. To name the
+    file is a yes. Raises ClusterError."""
+    if file is None or file.name != USUAL_FILE.name:
+        return lambda: None
+    risks = project_file.risks(described, start.objects_of(described))
+    if must_ask:
+        project_file.confirm(home, file, risks)
+    return partial(project.record, home, file, risks)
+
+
+def _mention_alternatives(home: Home) -> None:
     """Say what else may have been meant, before a new cluster is made."""
     if (other := Home.find_above(home)) is not None:
         text = "this creates a new cluster; to start the cluster in the parent directory instead"
         print(as_typed(f"{text}: {home_assignment(other)} balsa up"))
-    if args.file is None and args.saved is None and USUAL_FILE.exists():
-        print(as_typed(f"{USUAL_FILE} is not read; to use it: balsa up -f {USUAL_FILE}"))
 
 
 def advice(home: Home) -> list[str]:

@@ -22,6 +22,16 @@ def address(spec: ClusterSpec) -> str:
     return str(IPv4Network(cloud_controller_manager.load_balancer_range(spec))[-1])
 
 
+def ports(spec: ClusterSpec) -> tuple[int, ...]:
+    """Return its ports at 127.0.0.1 for HTTP and HTTPS; none in a cluster that never had it. Its count is no guide:
+    that is 0 in the supervisor's plan until its first use."""
+    if f"{NAME}-1/http" not in spec.ports:
+        return ()
+    chosen = dict(each.partition("=")[::2] for each in spec.flags.get(NAME, ()))
+    usual = {each: spec.ports[f"{NAME}-1/{each}"] for each in ("http", "https")}
+    return tuple(int(chosen.get(f"--{each}-port") or port) for each, port in usual.items())
+
+
 def _flags(place: Place) -> tuple[str, ...]:
     pki, ports = place.home.pki, place.spec.ports
     return (

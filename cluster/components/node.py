@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 from cluster.client import ClusterClient
 from cluster.cluster_spec import ClusterSpec, NodeShape, numbered
-from cluster.components import cloud_controller_manager
+from cluster.components import cloud_controller_manager, ingress_controller
 from cluster.components.component import LOCAL, Component, Count, Leaf, Place, Stage
 from control_plane.api import meta
 from control_plane.cloud.local.instances import provider_id
@@ -61,6 +61,7 @@ def _flags(place: Place) -> tuple[str, ...]:
         f"--tls-private-key-file={home.pki / name}.key",
         f"--client-ca-file={home.pki}/ca.crt",
         *_log_age(place.spec),
+        *_ingress_ports(place.spec),
         *_registration(place.spec.node_shape(place.number)),
         *place.node_flags(place.number),
     )
@@ -90,6 +91,13 @@ def _log_age(spec: ClusterSpec) -> list[str]:
     """The logs of ended pods are kept as long as the journal."""
     flags = (each.partition("=") for each in spec.flags.get("apiserver", ()))
     return [f"--ended-logs-max-age={age}" for name, _, age in flags if name == "--journal-max-age"]
+
+
+def _ingress_ports(spec: ClusterSpec) -> list[str]:
+    """Only a node with published ports has to know them."""
+    is_needed = any(each.startswith("--published-ports=") for each in spec.flags.get("node", ()))
+    ports = ingress_controller.ports(spec)
+    return [f"--ingress-ports={ports[0]},{ports[1]}"] if is_needed and ports else []
 
 
 def _load_balancers(spec: ClusterSpec) -> list[str]:

@@ -5,7 +5,7 @@ changes      apply the requested settings to the stored specification (pure)
 reconfigure  validate a change (`flag_check`) and carry it out: `rollout`, `store_size`, `node_removal`
 etcd         check an existing etcd, and mark the cluster's keys in it; `store_move` copies them to another store
 declared     the objects that follow from the settings: labels and taints of nodes, the registry's announcement
-manifests    read and apply the manifests of a cluster file
+manifests    read and apply the manifests of a cluster file; `tools` runs kubectl and helm for them
 power        turn the machines of the local cloud off and on
 unfinished   finish, undo or refuse what a killed command has left
 crash_loop   find out why a process keeps exiting

@@ -15,7 +15,9 @@ import yaml
 from certs import yaml_text
 from cluster import client
 from cluster.client import ClusterClient
+from cluster.cluster_file.description import Chart
 from cluster.errors import ClusterError
+from cluster.lifecycle import tools
 from control_plane.api.resources import TABLE
 from store.component.overload import Deadline
 
@@ -43,23 +45,34 @@ def read(paths: Iterable[Path]) -> list[Manifest]:
     """Read files and directories of manifests; namespaces and definitions come first. Raises ClusterError."""
     found: list[Manifest] = []
     for path in paths:
-        if not (own := [each for file in _files(path) for each in _manifests(file)]):
+        if not (own := [each for file, text in _texts(path) for each in _manifests(file, text)]):
             raise ClusterError(f"{path} has no objects to apply")
         found += own
     return sorted(found, key=lambda each: each.content["kind"] not in FIRST)
 
 
-def _files(path: Path) -> list[Path]:
+def of_chart(chart: Chart) -> list[Manifest]:
+    """Return what Helm would install. Raises ClusterError."""
+    found = _manifests(Path(chart.source), tools.templated(chart))
+    for each in found:
+        each.content["metadata"]["namespace"] = each.content["metadata"].get("namespace") or chart.namespace
+    return found
+
+
+def _texts(path: Path) -> list[tuple[Path, bytes]]:
+    if any((path / each).is_file() for each in tools.KUSTOMIZATIONS):
+        return [(path, tools.kustomized(path))]
+    if (path / "Chart.yaml").is_file():
+        raise ClusterError(f"{path} is a chart; list it as `- chart: {path}`")
     if not path.is_dir():
-        return [path]
-    if any(path.glob("kustomization.y*ml")):
-        raise ClusterError(f"{path} is a kustomization; list a file with the output of `kubectl kustomize`")
-    return sorted(each for each in path.iterdir() if each.suffix in SUFFIXES and not each.is_dir())
+        return [(path, path.read_bytes())]
+    inside = sorted(each for each in path.iterdir() if each.suffix in SUFFIXES and not each.is_dir())
+    return [(each, each.read_bytes()) for each in inside]
 
 
-def _manifests(file: Path) -> list[Manifest]:
+def _manifests(file: Path, text: bytes) -> list[Manifest]:
     try:
-        documents = [each for each in yaml_text.load_all(file.read_bytes()) if each is not None]
+        documents = [each for each in yaml_text.load_all(text) if each is not None]
     except yaml.YAMLError as error:
         raise ClusterError(f"{file}: {error}") from error
     return [Manifest(file, each) for document in documents for each in _objects(document, file)]

@@ -44,7 +44,7 @@ from cluster.lifecycle import (
 )
 from cluster.lifecycle.changes import ChangeRequest
 from cluster.lifecycle.progress import Progress
-from cluster.state import catalog, instances, intents, layout, pki, ports, spec_file, unfinished_restore
+from cluster.state import catalog, git, instances, intents, layout, pki, ports, spec_file, unfinished_restore
 from cluster.supervisor import network
 from node.runtime import inherited
 
@@ -106,6 +106,7 @@ def _check_directory(home: Home) -> None:
     except OSError as error:
         raise WrongDirectory(f"cannot read {error.filename or home.root}: {error.strerror}") from error
     home.create()
+    git.hide(home)
     catalog.remember(home)
 
 

@@ -27,7 +27,7 @@ from cluster.home import Home
 from cluster.lifecycle import flag_check, unfinished
 from cluster.lifecycle.progress import Progress
 from cluster.machines import discovery, member
-from cluster.state import intents, joined, layout
+from cluster.state import git, intents, joined, layout
 from control_plane.api import machines, meta
 from control_plane.api.errors import StatusError
 from control_plane.client.client import Client
@@ -132,6 +132,7 @@ def _pending_config(home: Home, bootstrap: KubeConfig, name: str) -> KubeConfig:
 
 def _note_intent(home: Home, config: KubeConfig, name: str) -> None:
     home.create()
+    git.hide(home)
     try:
         home.lock.touch(0o600)
         intents.Join(name=name, server=config.server, authority=config.ca_data, token=config.token).write(

@@ -41,6 +41,8 @@ OF_THIS_MACHINE = (
     "proxy_mode",
     "listen",
     "mtu",
+    "ports",
+    "mounts",
     *(each.key for each in settings.OF_ETCD),
 )
 RANGES = ("service_cidr", "cluster_cidr")

@@ -2,6 +2,8 @@
 
 spec_file    cluster.json and components.json, with their formats
 catalog      all clusters of this user
+project      the balsa.yaml that a cluster was made from
+git          the .gitignore that hides the directory
 layout       which files are Balsa's, so that no others are deleted
 pki          certificates; `kubeconfigs`: the files that use them
 ports        free ports and listening sockets on the loopback interface

@@ -20,7 +20,7 @@ from pathlib import Path
 
 from cluster.errors import ClusterError, NotRunning, WrongDirectory
 from cluster.home import DEFAULT_NAME, HOME_VARIABLE, Home
-from cluster.state import catalog, intents
+from cluster.state import catalog, git, intents
 from node import linux, subordinate_ids
 from node.agent.errors import VolumeError
 from node.agent.volumes import cleanup
@@ -38,6 +38,7 @@ MADE: dict[str, tuple[str, ...]] = {
     "kubeconfig.damaged": (),
     "control.sock": (),
     "owner": (),
+    "project.json": (),
     "machine.json": (),
     "images.sock": (),
     "snapshots": ("*",),
@@ -115,6 +116,8 @@ def remove(home: Home) -> list[str]:
                 each.unlink()
         for name, patterns in MADE.items():
             _remove_made(home.root / name, patterns)
+        if git.is_ours(home):
+            (home.root / git.FILE).unlink()
         left = sorted(each.name for each in home.root.iterdir() if each.name != EMPTY_DISK)
         if not left and not _is_needed(home.root):
             home.root.rmdir()
@@ -175,6 +178,8 @@ def _is_of_a_first_start(entry: Path) -> bool:
 def _is_made(entry: Path) -> bool:
     """Recognise a file or folder that is all Balsa's. A cluster.json of Balsa is known by its content instead."""
     name = _final(entry.name)
+    if name == git.FILE:
+        return git.is_ours(Home(entry.parent))
     if name not in MADE or not MADE[name]:
         return name == EMPTY_DISK or (name in MADE and entry.name != "cluster.json" and not entry.is_dir())
     return entry.is_dir() and set(entry.iterdir()) == set(_made_in(entry, MADE[name]))

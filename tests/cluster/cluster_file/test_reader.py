@@ -226,7 +226,7 @@ nodes:
     assert found.name == "app"
     assert found.chosen == {
         "nodes": 2, "node_shapes": shapes, "cluster_cidr": "10.10.0.0/16",
-        "feature_gates": "ContainerStopSignals=true",
+        "feature_gates": "ContainerStopSignals=true", "ports": "node-1=30080:30080,node-1=80:80",
     }  # fmt: skip
     assert [": ".join(each.split(": ")[1:3]) for each in found.warnings] == [
         "line 4: featureGates.Unheard",
@@ -234,7 +234,6 @@ nodes:
         "line 7: networking.disableDefaultCNI",
         "line 11: nodes[0].image",
         "line 12: nodes[0].kubeadmConfigPatches",
-        "line 20: nodes[0].extraPortMappings[1]",
     ]
 
 
@@ -254,3 +253,21 @@ def test_a_node_loses_what_is_no_longer_declared_and_keeps_the_rest():
     patch = declared.node_patch(node, NodeShape({"b": "3"}, ["new=x:NoSchedule"]))
     assert patch["metadata"]["labels"] == {"a": None, "b": "3"}
     assert patch["spec"]["taints"] == [by_hand, {"key": "new", "value": "x", "effect": "NoSchedule"}]
+
+
+def test_the_ports_and_mounts_of_kind_stay_with_their_nodes(read, monkeypatch):
+    monkeypatch.chdir("/")
+    found = read(f"""{KIND}nodes:
+- extraPortMappings:
+  - {{containerPort: 80, hostPort: 8080, listenAddress: 0.0.0.0}}
+  - {{containerPort: 53, hostPort: 5353, protocol: udp}}
+  - {{containerPort: 81}}
+  - {{containerPort: 82, hostPort: 8080, listenAddress: 0.0.0.0}}
+- role: worker
+  extraPortMappings: [{{containerPort: 443, hostPort: 8443, listenAddress: "::1", protocol: TCP}}]
+  extraMounts: [{{hostPath: ./srv, containerPath: /files, readOnly: true}}, {{hostPath: "/a,b", containerPath: /b}}]
+""")
+    assert found.chosen["ports"] == "node-1=0.0.0.0:8080:80,node-2=[::1]:8443:443"
+    assert found.chosen["mounts"] == "node-2=/srv:/files:ro"
+    reasons = ("only TCP", "name a hostPort", "given twice", "is not a path")
+    assert all(reason in warning for reason, warning in zip(reasons, found.warnings, strict=True))

@@ -61,9 +61,7 @@ def test_a_start_and_a_stop(sim):
 def test_what_a_start_adds_to_its_advice(sim, monkeypatch):
     monkeypatch.setattr(up_command, "_kubectl", lambda: Finding("kubectl", "is 1.20", ("it is old",)))
     monkeypatch.setattr(images, "is_offline", lambda: True)
-    (sim.directory / "balsa.yaml").touch()
     assert sim.balsa(f"up --name shop {SMALL} --nodes 1 --listen 192.0.2.1") == (
-        "balsa.yaml is not read; to use it: balsa --name shop up -f balsa.yaml\n"
         "starting the cluster in HOME\n"
         "  ✓ store has a leader           0.5 s\n"
         "  ✓ apiserver ready              1.0 s\n"
@@ -150,7 +148,7 @@ def test_a_component_that_cannot_start_leaves_no_cluster(sim):
     """)
     assert round(sim.clock.elapsed_s, 1) == 1.3
     assert sim.processes.names() == []
-    assert names_in(sim.home.root) == ["lock", "logs"]
+    assert names_in(sim.home.root) == [".gitignore", "lock", "logs"]
 
 
 def test_one_crashing_process_of_two_is_a_warning(sim):

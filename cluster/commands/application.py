@@ -1,0 +1,166 @@
+"""What `balsa up` does after it has applied a file: wait for its workloads, and say where they answer."""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+import time
+from collections.abc import Iterable, Iterator, Sequence
+from functools import partial
+from typing import Any
+from urllib.parse import quote
+
+from certs.kubeconfig import KubeConfig
+from cluster import settings
+from cluster.client import ClusterClient
+from cluster.cluster_spec import ClusterSpec
+from cluster.commands.hints import as_typed
+from cluster.components import ingress_controller
+from cluster.errors import ClusterError
+from cluster.home import Home
+from cluster.lifecycle.progress import Progress
+from cluster.log_view import attempts
+from cluster.past import history_text
+from cluster.why import fetch, render, target
+from control_plane.api import ingress_classes, meta
+from control_plane.cloud.local.load_balancers import refusal
+from node.network.port_mappings import UNPRIVILEGED_STEP, PortMapping
+
+Object = dict[str, Any]
+
+_WORKLOADS = {"Deployment": "apps/v1", "StatefulSet": "apps/v1", "DaemonSet": "apps/v1", "Job": "batch/v1"}
+_NETWORKING = "networking.k8s.io/v1"
+_POLL_S = 0.25
+_MAX_EXPLAINED = 3
+
+
+def wait(
+    client: ClusterClient, home: Home, objects: Sequence[Object], limit_s: float, progress: Progress
+) -> None:
+    """Wait until workloads are rolled out and Ingresses served. Raises ClusterError, after printing the causes."""
+    workloads = [each for each in objects if _WORKLOADS.get(each["kind"]) == each["apiVersion"]]
+    pending = [*workloads, *_own_ingresses(client, objects)]
+    deadline = time.monotonic() + limit_s
+    while pending := [each for each in pending if not _is_done(client, each)]:
+        if time.monotonic() >= deadline:
+            progress.clear()
+            for line in _explanations(home, pending[:_MAX_EXPLAINED]):
+                print(history_text.printable(as_typed(line)))
+            names = ", ".join(map(_name, pending))
+            raise ClusterError(f"the cluster runs, but after {limit_s:g} s these are not ready: {names}")
+        progress.waiting(_name(pending[0]))
+        time.sleep(_POLL_S)
+    if workloads:
+        progress.done(f"{len(workloads)} workload{'' if len(workloads) == 1 else 's'} ready")
+
+
+def _own_ingresses(client: ClusterClient, objects: Sequence[Object]) -> list[Object]:
+    """Return those that the built-in controller serves."""
+    ingresses = [each for each in objects if (each["apiVersion"], each["kind"]) == (_NETWORKING, "Ingress")]
+    if not ingresses or not client.spec.counts["ingress_controllers"]:
+        return []
+    classes = (client.api(f"/apis/{_NETWORKING}/ingressclasses")[0] or {}).get("items", ())
+    return [each for each in ingresses if ingress_classes.is_ours(each, classes)]
+
+
+def _is_done(client: ClusterClient, declared: Object) -> bool:
+    found, why = client.api(_path(declared))
+    if declared["kind"] == "Ingress":
+        return bool(found and ((found.get("status") or {}).get("loadBalancer") or {}).get("ingress"))
+    # A Job may be gone already, by its TTL or as a hook of Helm.
+    return is_rolled_out(found) if found else declared["kind"] == "Job" and why.endswith("not found")
+
+
+def is_rolled_out(workload: Object) -> bool:
+    """Decide as `kubectl rollout status` does; a Job must be complete. Pure."""
+    spec, status = workload["spec"], workload.get("status") or {}
+    if workload["kind"] == "Job":
+        return bool(spec.get("suspend")) or meta.condition_is_true(workload, "Complete")
+    if status.get("observedGeneration", 0) < workload["metadata"]["generation"]:
+        return False
+    strategy = spec.get("updateStrategy") or {}
+    is_manual = strategy.get("type") == "OnDelete" or (strategy.get("rollingUpdate") or {}).get("partition")
+    if workload["kind"] == "DaemonSet":
+        wanted, counts = (
+            status.get("desiredNumberScheduled", 0),
+            ["numberAvailable", "updatedNumberScheduled"],
+        )
+    else:
+        wanted, counts = spec["replicas"], ["availableReplicas", "replicas", "updatedReplicas"]
+    return bool(spec.get("paused")) or all(
+        status.get(each, 0) == wanted for each in counts[: -1 if is_manual else None]
+    )
+
+
+def _explanations(home: Home, workloads: Iterable[Object]) -> Iterator[str]:
+    for each in workloads:
+        world = asyncio.run(fetch.fetch(home, KubeConfig.load(home.admin), _namespace(each)))
+        world.last_lines = partial(attempts.last_lines, home)
+        try:
+            cause = target.explain(world, _resource(each), meta.name_of(each))
+        except target.UnknownTarget as error:
+            yield error.problem
+        else:
+            yield from render.text(cause).split("\n")
+
+
+def urls(client: ClusterClient, objects: Sequence[Object]) -> list[str]:
+    """List where these Ingresses and Services answer, or else the published ports."""
+    spec = client.spec
+    published = {each.node_port: _served_port(each) for each in settings.PORTS.of(spec)}
+    own = dict(zip((80, 443), ingress_controller.ports(spec), strict=False))
+    found: list[str] = []
+    served = _own_ingresses(client, objects)
+    for each in objects:
+        if each["kind"] == "Ingress" and (port := published.get(80) or (each in served and own.get(80))):
+            hosts = [rule.get("host") or "localhost" for rule in each["spec"].get("rules") or [{}]]
+            found += [_url(host, port) for host in hosts if "*" not in host]
+        elif (each["apiVersion"], each["kind"]) == ("v1", "Service") and (
+            service := client.api(_path(each))[0]
+        ):
+            ports = (port for port in service["spec"].get("ports") or () if port["protocol"] == "TCP")
+            numbers = [port["nodePort"] for port in ports if port.get("nodePort")]
+            found += [_url("localhost", published.get(number, number)) for number in numbers]
+    return list(dict.fromkeys(found or [_url("localhost", each) for each in published.values()]))
+
+
+def _url(host: str, port: int) -> str:
+    return f"http://{host}" if port == 80 else f"http://{host}:{port}"
+
+
+def check_ports(before: ClusterSpec | None, spec: ClusterSpec, progress: Progress) -> None:
+    """Look at the ports that a start is about to open. Raises ClusterError for one that cannot be had."""
+    held = {(each.address, each.port) for each in settings.PORTS.of(before)} if before else set()
+    for each in settings.PORTS.of(spec):
+        if (served := _served_port(each)) != each.port:
+            allow = "sudo sysctl net.ipv4.ip_unprivileged_port_start=0"
+            progress.warn(f"port {each.port} needs root, so {served} stands for it; `{allow}` allows it")
+        is_open = (each.address, each.port) in held or each.is_node_port or ":" in each.address
+        if not is_open and (number := refusal(each.address, served, "TCP")):
+            why = (
+                "another program listens there" if number == errno.EADDRINUSE else "this machine refuses that"
+            )
+            raise ClusterError(f"cannot open port {served} at {each.address}: {why}; nothing was changed")
+
+
+def _served_port(mapping: PortMapping) -> int:
+    is_refused = refusal("127.0.0.1", mapping.port, "TCP") == errno.EACCES
+    return mapping.port + UNPRIVILEGED_STEP if is_refused else mapping.port
+
+
+def _path(obj: Object) -> str:
+    root = "apis" if "/" in obj["apiVersion"] else "api"
+    namespace, name = quote(_namespace(obj), safe=""), quote(meta.name_of(obj), safe="")
+    return f"/{root}/{obj['apiVersion']}/namespaces/{namespace}/{_resource(obj)}/{name}"
+
+
+def _resource(obj: Object) -> str:
+    return "ingresses" if obj["kind"] == "Ingress" else f"{obj['kind'].lower()}s"
+
+
+def _namespace(obj: Object) -> str:
+    return str(obj["metadata"].get("namespace") or "default")
+
+
+def _name(obj: Object) -> str:
+    return f"{obj['kind'].lower()}/{meta.name_of(obj)}"

@@ -1,0 +1,69 @@
+"""The cluster that a command means when nothing names one: that of the project's file, or of kubectl's context.
+
+Neither overrules `--name`, the environment, or a cluster in a nearer directory.
+"""
+
+from __future__ import annotations
+
+import os
+import sys
+
+from cluster.commands import selection
+from cluster.commands.hints import as_typed, home_assignment
+from cluster.home import HOME_VARIABLE, NAME_VARIABLE, Home
+from cluster.state import catalog, project
+
+_MAKING = ("up", "run", "join", "leave", "test-operator", "open")  # each finds its own
+_CHANGING = ("revert", "restore", "kill", "pause", "resume", "chaos", "cloud")
+
+
+def choose(command: str) -> None:
+    """Select such a cluster and say so, or warn that a change goes to another cluster than kubectl's."""
+    if command in (*selection.ABOUT_ALL, *_MAKING):
+        return
+    is_named = bool(os.environ.get(HOME_VARIABLE) or os.environ.get(NAME_VARIABLE))
+    if not is_named and not _choose_by_project() and command != "down" and not _exists(Home.find()):
+        if (home := _of_kubectl()) is not None:
+            os.environ[HOME_VARIABLE] = str(home.root)
+            _say(f"using kubectl's cluster, {_shown(home)}")
+    elif command in _CHANGING:
+        _warn_if_kubectl_differs(Home.find())
+
+
+def _warn_if_kubectl_differs(meant: Home) -> None:
+    if (other := _of_kubectl()) is not None and other.root.resolve() != meant.root.resolve():
+        how = f"for that one, begin the command with {home_assignment(other)}"
+        _say(f"warning: this changes {_shown(meant)}, but kubectl's context is {_shown(other)}; {how}")
+
+
+def _choose_by_project() -> bool:
+    if (file := project.nearest_file()) is None:
+        return False
+    if _exists(nearest := Home.find()) and nearest.root.is_relative_to(file.parent):
+        return False
+    if (home := project.named_cluster_of(file)) is None:
+        return False
+    os.environ[NAME_VARIABLE] = home.name
+    _say(f"using {os.path.relpath(file)}")
+    return True
+
+
+def _of_kubectl() -> Home | None:
+    if not (homes := catalog.homes()):
+        return None
+    from cluster.past import server  # these take a while to import
+    from control_plane.apiserver.past import readers
+
+    return next((each for each in homes if readers.context(server.own_kubeconfig(), each.admin)), None)
+
+
+def _exists(home: Home) -> bool:
+    return home.root.exists()
+
+
+def _shown(home: Home) -> str:
+    return home.name or str(home.root)
+
+
+def _say(text: str) -> None:
+    print(as_typed(text), file=sys.stderr)

@@ -1,0 +1,93 @@
+"""The balsa.yaml that `balsa up` finds by itself: which cluster it is for, and what needs a yes first."""
+
+from __future__ import annotations
+
+import os
+import sys
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+from typing import Any
+
+from cluster.cluster_file.description import Description
+from cluster.commands.hints import as_typed, home_assignment
+from cluster.errors import ClusterError
+from cluster.home import DEFAULT_NAME, HOME_VARIABLE, NAME_VARIABLE, Home
+from cluster.state import project
+from node.network import port_mappings
+
+_REACHING_OUT = ("mounts", "listen", "etcd_servers")  # settings
+
+
+def find() -> Path | None:
+    """Return the project's file, and select its cluster. A cluster that was made without the file stays as it is.
+    Raises ClusterError."""
+    if (file := project.nearest_file()) is None:
+        return None
+    shown, home = Path(os.path.relpath(file)), Home.resolve()
+    is_chosen = os.environ.get(HOME_VARIABLE) or os.environ.get(NAME_VARIABLE) or _has_cluster(home)
+    if not is_chosen:
+        home = _home_of(shown)
+    if _has_cluster(home) and not project.is_made_from(home, file):
+        hint = f"to apply it from now on: balsa up -f {shown}"
+        if not is_chosen:
+            without = f"to start it as it is: {home_assignment(home)} balsa up"
+            raise ClusterError(f"the cluster in {home.root} was made without {shown}; {hint}; {without}")
+        print(as_typed(f"{shown} is not read, because this cluster was made without it; {hint}"))
+        return None
+    if not is_chosen and home.root != Home.resolve().root:
+        os.environ |= {NAME_VARIABLE: home.name} if home.name else {HOME_VARIABLE: str(home.root)}
+    print(f"using {shown}")
+    return shown
+
+
+def _has_cluster(home: Home) -> bool:
+    return (
+        home.spec.exists()
+        or home.membership.exists()
+        or (home.stores.is_dir() and any(home.stores.iterdir()))
+    )
+
+
+def _home_of(file: Path) -> Home:
+    from cluster.cluster_file import reader
+
+    beside = Home(file.absolute().parent.resolve() / DEFAULT_NAME)
+    if _has_cluster(beside):
+        return beside
+    return Home.named(name) if (name := reader.read(file).name) else beside
+
+
+def risks(described: Description, objects: Iterable[dict[str, Any]]) -> list[str]:
+    """List how a file reaches beyond a cluster on loopback. Pure."""
+    chosen = described.chosen
+    found = [f"sets {key.replace('_', '-')} to {chosen[key]}" for key in _REACHING_OUT if chosen.get(key)]
+    found += ["lets pods reach a cloud's metadata service"] if chosen.get("egress") == "all" else []
+    opened = (each for each in port_mappings.parse(chosen.get("ports", "")) if not each.is_loopback)
+    found += [f"opens port {each.port} at {each.address}" for each in opened]
+    found += [
+        f"gives {name} the flag {flag}" for name, flags in chosen.get("flags", {}).items() for flag in flags
+    ]
+    found += [f"mounts {path} of this machine into pods" for each in objects for path in _host_paths(each)]
+    return list(dict.fromkeys(found))
+
+
+def _host_paths(value: Any) -> Iterator[str]:
+    if isinstance(value, dict):
+        for source in (value.get("hostPath"), value.get("local")):
+            if isinstance(source, dict) and isinstance(source.get("path"), str):
+                yield source["path"]
+    for each in value.values() if isinstance(value, dict) else value if isinstance(value, list) else ():
+        yield from _host_paths(each)
+
+
+def confirm(home: Home, file: Path, found: list[str]) -> None:
+    """Ask about the risks that were not accepted before. Raises ClusterError for a no, and without a terminal."""
+    if not (new := [each for each in found if each not in project.accepted(home)]):
+        return
+    print(f"{file} reaches beyond the cluster. It", *(f"  {ascii(each)[1:-1]}" for each in new), sep="\n")
+    try:
+        answer = input("Go on? [y/N] ") if sys.stdin.isatty() else ""
+    except EOFError:
+        answer = ""
+    if answer.strip().lower() not in ("y", "yes"):
+        raise ClusterError(f"nothing was changed; to accept that without a question: balsa up -f {file}")

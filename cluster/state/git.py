@@ -1,0 +1,24 @@
+"""Keeps git away from the state directory, which holds private keys and files of other users."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+
+from cluster.home import Home
+
+FILE = ".gitignore"
+_TEXT = b"# The state of a Balsa cluster, with its private keys.\n*\n"
+
+
+def hide(home: Home) -> None:
+    """Write the file, unless there is one. A cluster works without it, so no error counts."""
+    with suppress(OSError), (home.root / FILE).open("xb") as file:
+        file.write(_TEXT)
+
+
+def is_ours(home: Home) -> bool:
+    """Report whether `hide` wrote the file, or began to."""
+    try:
+        return (home.root / FILE).read_bytes() in (_TEXT, b"")
+    except OSError:
+        return False

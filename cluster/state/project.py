@@ -1,0 +1,63 @@
+"""Which balsa.yaml a cluster was made from, and what its user has agreed to. It is noted in project.json."""
+
+from __future__ import annotations
+
+import os
+from contextlib import suppress
+from pathlib import Path
+
+import msgspec
+
+from certs.files import write_atomic
+from cluster.home import Home
+from cluster.state import catalog
+
+FILE_NAME = "balsa.yaml"
+_FORMAT = 1
+
+
+class _Record(msgspec.Struct):
+    format: int
+    file: str  # relative to the state directory, so that a project can be moved
+    accepted: list[str]
+
+
+def nearest_file() -> Path | None:
+    """Find the file in the working directory, or the nearest one above that belongs to this user."""
+    with suppress(OSError):
+        here = Path.cwd()
+        for directory in (here, *here.parents):
+            file = directory / FILE_NAME
+            if file.is_file() and (directory == here or file.stat().st_uid == os.geteuid()):
+                return file
+    return None
+
+
+def is_made_from(home: Home, file: Path) -> bool:
+    record = _read(home)
+    return record is not None and (home.root / record.file).resolve() == file.resolve()
+
+
+def named_cluster_of(file: Path) -> Home | None:
+    """Find the named cluster that was made from a file. The name in the file proves nothing: anybody writes it."""
+    return next((each for each in catalog.homes() if each.name and is_made_from(each, file)), None)
+
+
+def accepted(home: Home) -> list[str]:
+    record = _read(home)
+    return record.accepted if record else []
+
+
+def record(home: Home, file: Path, risks: list[str]) -> None:
+    """Note the file of a cluster, and the risks that its user has accepted. Raises OSError."""
+    made = _Record(_FORMAT, os.path.relpath(file.resolve(), home.root.resolve()), risks)
+    write_atomic(home.project, msgspec.json.encode(made))
+
+
+def _read(home: Home) -> _Record | None:
+    """A record without a cluster, as a repository could bring one, counts for nothing; nor does a damaged one."""
+    with suppress(OSError, msgspec.MsgspecError):
+        found = msgspec.json.decode(home.project.read_bytes(), type=_Record)
+        if found.format == _FORMAT and home.spec.exists():
+            return found
+    return None

@@ -1,0 +1,227 @@
+"""A project's balsa.yaml: when it is read, which cluster it means, what needs a yes, and what `up` waits for."""
+
+import io
+import json
+import os
+import shutil
+import subprocess
+from types import SimpleNamespace
+
+import pytest
+
+from cluster.commands import application, selection
+from cluster.home import Home
+from cluster.lifecycle import tools
+from cluster.state import project
+from tests.cluster.simulated.cluster import SMALL
+
+TINY = f"{SMALL} --nodes 0"
+DEPLOYMENT = {
+    "apiVersion": "apps/v1",
+    "kind": "Deployment",
+    "metadata": {"name": "web"},
+    "spec": {"replicas": 1},
+}
+
+
+@pytest.fixture
+def shop(sim, monkeypatch):
+    """Run each command in an environment of its own, as a shell does, in which nothing names a cluster."""
+
+    def balsa(line: str, directory: str = ".") -> str:
+        (sim.directory / directory).mkdir(exist_ok=True)
+        monkeypatch.chdir(sim.directory / directory)
+        monkeypatch.setattr(selection, "typed_name", "")
+        for name in ("BALSA_HOME", "BALSA_NAME"):
+            monkeypatch.setenv(name, "")
+        return sim.balsa(line)
+
+    monkeypatch.setenv("KUBECONFIG", str(sim.directory / "kubeconfig"))
+    monkeypatch.setattr("sys.stdin", io.StringIO())
+    return balsa
+
+
+def write(sim, text: str, name: str = "balsa.yaml") -> None:
+    (sim.directory / name).parent.mkdir(exist_ok=True)
+    (sim.directory / name).write_text(text)
+
+
+def test_the_file_is_found_from_below_and_names_the_cluster_for_all_commands(sim, shop):
+    write(sim, "name: shop")
+    assert shop(f"up {TINY}", "src").startswith("using ../balsa.yaml\nstarting the cluster in HOME\n")
+    assert sim.home.name == "shop"
+    assert shop("down", "src") == "2> using ../balsa.yaml\nstopped the cluster in HOME\n"
+
+
+def test_without_a_name_the_cluster_lies_beside_the_file(sim, shop):
+    write(sim, "apiservers: 1")
+    shop(f"up {TINY}", "src")
+    assert sim.home.root == sim.directory / ".balsa"
+    assert json.loads(sim.home.project.read_text()) == {"format": 1, "file": "../balsa.yaml", "accepted": []}
+
+
+def test_a_cluster_that_was_made_without_the_file_stays_as_it_is(sim, shop):
+    shop(f"up {TINY}")
+    write(sim, "hollow-nodes: 2")
+    assert shop("up").startswith("balsa.yaml is not read, because this cluster was made without it")
+    assert "was made without ../balsa.yaml" in shop("up", "src")
+    assert (sim.spec.counts["hollow_nodes"], (sim.directory / "src/.balsa").exists()) == (0, False)
+    shop("up -f balsa.yaml")
+    assert shop("up").startswith("using balsa.yaml\n")
+
+
+def test_a_strangers_file_cannot_name_a_cluster_of_yours(sim, shop):
+    shop(f"up --name mine {TINY}")
+    write(sim, "name: mine\nhollow-nodes: 2")
+    assert "was made without balsa.yaml" in shop("up")
+    assert "nothing was deleted" in shop("down --delete")
+    assert (Home.named("mine").is_running(), sim.spec.counts["hollow_nodes"]) == (True, 0)
+
+
+def test_a_cluster_for_a_test_ignores_the_file(sim, shop):
+    write(sim, "not: valid")
+    assert "the cluster is ready" in shop(f"up {TINY} --delete-after {os.getpid()}")
+
+
+def test_a_file_above_counts_only_if_it_is_yours(sim, shop, monkeypatch):
+    write(sim, "not: valid")
+    monkeypatch.setattr(project, "os", SimpleNamespace(geteuid=lambda: 12345))
+    assert "the cluster is ready" in shop(f"up {TINY}", "src")
+
+
+@pytest.mark.parametrize(
+    ("text", "risk"),
+    [
+        ("mounts: [/etc:/files]", "sets mounts to /etc:/files"),
+        ("ports: ['0.0.0.0:8080:80']", "opens port 8080 at 0.0.0.0"),
+        ("listen: 192.0.2.1", "sets listen to 192.0.2.1:6443"),
+        ("egress: all", "lets pods reach a cloud's metadata service"),
+        ("flags: {node: [--v=2]}", "gives node the flag --v=2"),
+        ("manifests: [a.yaml]", "mounts /\\x1b of this machine into pods"),
+    ],
+)
+def test_what_reaches_beyond_the_cluster_needs_a_yes(sim, shop, text, risk):
+    write(sim, json.dumps(DEPLOYMENT | {"spec": {"volumes": [{"hostPath": {"path": "/\x1b"}}]}}), "a.yaml")
+    write(sim, text)
+    # What a repository brings along is no yes.
+    write(sim, json.dumps({"format": 1, "file": "../balsa.yaml", "accepted": [risk]}), ".balsa/project.json")
+    assert shop(f"up {SMALL}").splitlines()[2:] == [
+        f"  {risk}",
+        "2> balsa: nothing was changed; to accept that without a question: balsa up -f balsa.yaml",
+        "exit 1",
+    ]
+    assert sim.supervisor is None
+
+
+def test_a_yes_is_given_once_for_each_thing(sim, shop, monkeypatch):
+    write(sim, "mounts: [./a:/a]")
+    with monkeypatch.context() as terminal:
+        terminal.setattr("sys.stdin", type("Terminal", (io.StringIO,), {"isatty": lambda _: True})("y\n"))
+        assert "the cluster is ready" in shop(f"up {TINY}")
+    assert "beyond" not in shop("up")
+    assert project.accepted(sim.home) == [f"sets mounts to {sim.directory}/a:/a"]
+    write(sim, "mounts: [./b:/a]")
+    assert "nothing was changed" in shop("up")
+
+
+def test_kubectls_context_chooses_only_where_nothing_else_does(sim, shop):
+    shop(f"up --name other {TINY}")
+    shutil.copy(sim.home.admin, sim.directory / "kubeconfig")
+    assert shop("status").startswith("2> using kubectl's cluster, other\n")
+    assert shop("down") == "no cluster is running in TMP/.balsa\n"
+    assert shop("--name mine kill store").startswith(
+        "2> warning: this changes mine, but kubectl's context is other; for that one, begin the command with"
+    )
+    assert "warning" not in shop("--name other resume store-1")
+
+
+def test_git_never_sees_the_state_directory(sim, shop):
+    shop(f"up {TINY}")
+    ignore = sim.home.root / ".gitignore"
+    assert ignore.read_text().splitlines()[-1] == "*"
+    ignore.unlink()  # as an earlier release has left it
+    shop("status")
+    assert ignore.exists()
+    shop("down --delete")
+    assert not sim.home.root.exists()
+
+
+def test_a_gitignore_of_the_user_stays(sim, shop):
+    shop(f"up {TINY}")
+    (sim.home.root / ".gitignore").write_text("mine")
+    assert "were kept: .gitignore" in shop("down --delete")
+
+
+def test_charts_and_kustomizations_go_through_the_users_programs(sim, shop, monkeypatch):
+    def run(command, env, **_):
+        commands.append(" ".join(command))
+        assert "HELM_KUBEAPISERVER" not in env
+        namespace = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": command[0]}}
+        return subprocess.CompletedProcess(command, 0, json.dumps(namespace).encode(), b"")
+
+    commands = []
+    monkeypatch.setenv("HELM_KUBEAPISERVER", "https://192.0.2.1")
+    monkeypatch.setattr(tools, "subprocess", SimpleNamespace(run=run, DEVNULL=None))
+    monkeypatch.setattr(tools, "shutil", SimpleNamespace(which=lambda name: name))
+    for name in ("dev/kustomization.yaml", "db/Chart.yaml", "v.yaml"):
+        write(sim, "", name)
+    write(sim, "manifests: [dev, {chart: ./db, namespace: data, values: v.yaml}]")
+    assert "✓ chart db" in shop(f"up {TINY}")
+    assert sim.plain("\n".join(commands)).splitlines() == [
+        "helm template --skip-tests --namespace=data --values=TMP/v.yaml -- db TMP/db",
+        "kubectl kustomize TMP/dev",
+        "helm upgrade --install --create-namespace --kubeconfig=HOME/pki/admin.kubeconfig --namespace=data"
+        " --values=TMP/v.yaml -- db TMP/db",
+    ]
+    assert "kubectl" in sim.names("namespaces")
+
+
+def test_up_explains_what_does_not_get_ready(sim, shop):
+    write(sim, json.dumps(DEPLOYMENT), "a.yaml")
+    write(sim, "manifests: [a.yaml]")
+    *_, explained, error, status = (
+        each for each in shop(f"up {TINY} --wait 2s").splitlines() if each[:1].strip() and each != "next:"
+    )
+    assert explained.startswith("deployment/web ")
+    assert (error, status) == (
+        "2> balsa: the cluster runs, but after 2 s these are not ready: deployment/web",
+        "exit 1",
+    )
+    assert "the cluster is ready" in shop("up --wait 0s")
+
+
+def test_up_ends_with_the_urls(sim, shop, monkeypatch):
+    ports = [
+        {"port": 80, "protocol": "TCP", "nodePort": 30001},
+        {"port": 81, "protocol": "TCP", "nodePort": 30002},
+    ]
+    service = {"apiVersion": "v1", "kind": "Service", "metadata": {"name": "web"}, "spec": {"ports": ports}}
+    write(sim, json.dumps(service), "a.yaml")
+    write(sim, "manifests: [a.yaml]\nports: ['8081:30001']")
+    monkeypatch.setattr(application, "refusal", lambda *_: 98)
+    assert "cannot open port 8081 at 127.0.0.1: another program listens there" in shop(f"up {SMALL}")
+    monkeypatch.setattr(application, "refusal", lambda *_: 0)
+    assert shop(f"up {SMALL}").endswith("answers at:\n  http://localhost:8081\n  http://localhost:30002\n")
+
+
+@pytest.mark.parametrize(
+    ("kind", "spec", "status", "expected"),
+    [
+        ("Deployment", {}, {"availableReplicas": 2, "replicas": 2, "updatedReplicas": 2}, True),
+        ("Deployment", {}, {"availableReplicas": 2, "replicas": 3, "updatedReplicas": 2}, False),
+        ("Deployment", {}, {"availableReplicas": 2, "replicas": 2, "updatedReplicas": 1}, False),
+        ("Deployment", {"replicas": 0}, {"observedGeneration": 1}, False),
+        (
+            "StatefulSet",
+            {"updateStrategy": {"type": "OnDelete"}},
+            {"availableReplicas": 2, "replicas": 2},
+            True,
+        ),
+        ("DaemonSet", {}, {"desiredNumberScheduled": 1, "updatedNumberScheduled": 1}, False),
+        ("Job", {}, {"conditions": [{"type": "Complete", "status": "True"}]}, True),
+        ("Job", {}, {}, False),
+    ],
+)
+def test_when_a_workload_is_rolled_out(kind, spec, status, expected):
+    workload = {"kind": kind, "metadata": {"generation": 2}, "spec": {"replicas": 2} | spec}
+    assert application.is_rolled_out(workload | {"status": {"observedGeneration": 2} | status}) == expected
