@@ -6,6 +6,7 @@ from cluster.why.cause import Cause
 from cluster.why.world import World, has_ended, phase, still_there
 from control_plane.api import meta, selectors
 from control_plane.api.quantity import parse_or_zero
+from control_plane.api.support.storage import PROVISIONERS
 from control_plane.client.types import Obj
 
 DEFAULT_CLASS = "storageclass.kubernetes.io/is-default-class"
@@ -99,9 +100,12 @@ def _of_class(world: World, claim: Obj, storage_class: Obj, about: str) -> Cause
         step = f"balsa why {waiting[0].about}"
         return Cause(about, "waits until the pod that uses it has a node", because=waiting, do=(step,))
     if failed:
-        return Cause(
-            about, f"cannot be provisioned by {provisioner}", (failed,), do=(f"see the log of {provisioner}",)
+        step = (
+            "correct what the message names"
+            if provisioner in PROVISIONERS
+            else f"see the log of {provisioner}"
         )
+        return Cause(about, f"cannot be provisioned by {provisioner}", (failed,), do=(step,))
     if provisioner == NO_PROVISIONER:
         step = f"create a volume of the storage class {class_name} that matches the claim"
         return Cause(

@@ -313,6 +313,8 @@ def _setting_up(world: World, pod: Obj) -> Cause:
         step = "create the object that the message names, or correct the pod's volumes"
         if message == world.last_message(pod, *SANDBOX_EVENTS) and not OF_A_RUNTIME_CLASS.search(message):
             step = _machine_step(pod)
+        elif "NodeAffinity check failed" in message:
+            step = "create the pod without nodeName, so that it is scheduled to the node of its volume"
         return Cause(about, f"cannot be set up on {node}", (message,), do=(step,))
     if not (pod.get("status") or {}).get("startTime"):
         return Cause(

@@ -47,7 +47,7 @@ CLAIMS = [
             "events": [event(broken, "ProvisioningFailed", "disk full")],
         },
         "cannot be provisioned by balsa.dev/local-path disk full",
-        "see the log",
+        "correct what the message names",
         id="provisioner fails",
     ),
     pytest.param(

@@ -8,7 +8,7 @@ from cluster.why import ingresses, other_kinds
 from cluster.why.world import Process, World
 from control_plane.api import ingress_classes, ingress_status
 from control_plane.api.version import GIT_VERSION
-from tests.cluster.why.build import NOW_S, Obj, condition, node, obj, pod, told, why
+from tests.cluster.why.build import NOW_S, Obj, condition, event, node, obj, pod, told, why
 from tests.cluster.why.test_ingresses import SERVED
 
 STRICT = {"securityContext": {"supplementalGroupsPolicy": "Strict"}}
@@ -55,6 +55,17 @@ def test_of_a_class_and_of_its_claims() -> None:
     assert "in storageclasses/gp3, type in parameters is not supported" in told(cause)
     typed = GP3 | {"apiVersion": "storage.k8s.io/v1", "kind": "StorageClass"}
     assert "type in parameters is not supported" in told(other_kinds.explain(World("", {}, NOW_S), typed))
+
+
+def test_what_to_do_about_a_refused_claim_and_a_volume_of_another_node() -> None:
+    claim, pinned = obj("c", spec={"storageClassName": "gp3"}), pod(status={"phase": "Pending"})
+    events = [
+        event(claim, "ProvisioningFailed", "no"),
+        event(pinned, "FailedMount", "NodeAffinity check failed"),
+    ]
+    objects = {"persistentvolumeclaims": [claim], "storageclasses": [GP3], "pods": [pinned], "events": events}
+    assert why("pvc/c", **objects).do == ("correct what the message names",)
+    assert "without nodeName" in why("pod/p", **objects).do[0]
 
 
 def test_an_ingress_without_its_protection_is_not_healthy() -> None:
