@@ -78,7 +78,7 @@ _OTHER_FILTERS = each_of(
     "ExtensionRef *",
     Unsupported("a filter must not be skipped, so the route's requests get 500", protects=True),
 )
-_COMMON_FILTERS = {
+_COMMON_FILTERS: dict[str, Entry] = {
     "extensionRef": Nothing("see the filter's type"),
     "requestHeaderModifier": _HEADERS,
     "requestMirror": fields(

@@ -7,6 +7,7 @@ import re
 from control_plane.api.support import storage
 from control_plane.api.support.table import (
     LABEL_SELECTOR,
+    Entry,
     Finding,
     Nothing,
     Object,
@@ -48,7 +49,7 @@ _RESOURCES = fields("limits requests", claims=fields("name request"))
 # ---- security
 
 _PROFILE = fields("localhostProfile", type=values("Localhost RuntimeDefault Unconfined"))
-_OF_BOTH_CONTEXTS = {
+_OF_BOTH_CONTEXTS: dict[str, Entry] = {
     "appArmorProfile": _PROFILE,
     "seccompProfile": _PROFILE,
     # Kubernetes runs such a pod on a node without SELinux too, and its conformance tests have some.

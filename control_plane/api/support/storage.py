@@ -123,7 +123,7 @@ STORAGE_CLASS = fields(
     "allowVolumeExpansion provisioner",
     allowedTopologies=fields(matchLabelExpressions=fields("key values")),
     parameters=values(**{"*": Unsupported("the built-in provisioners have no parameters")}),
-    reclaimPolicy=values("Delete Retain"),
+    reclaimPolicy=values("Delete Retain", Recycle=Nothing("the API server refuses it in a class")),
     volumeBindingMode=values("Immediate WaitForFirstConsumer"),
     **_mount_options(),
 )

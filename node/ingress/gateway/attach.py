@@ -21,7 +21,7 @@ from node.ingress.routes import Route, covers
 _MAX_ANCESTORS = 16  # that a policy's status can hold
 
 Object = dict[str, Any]
-_RefusedSets = Mapping[tuple[str, ...], Condition]  # by namespace and name: what their routes are told
+_RefusedSets = Mapping[tuple[str, str], Condition]  # by namespace and name: what their routes are told
 
 
 @dataclass(frozen=True, slots=True)
@@ -114,8 +114,8 @@ def _attach(
     if why := table.refusal(findings):  # its matches stay, or a wider route would serve them unprotected
         routes = [replace(each, refusal=(500, why)) for each in rules.routes]
     for reference in route["spec"].get("parentRefs") or ():
-        parent_kind, *key = _parent(reference, namespace)
-        if parent_kind == LISTENER_SET and (of_set := refused_sets.get(tuple(key))):
+        parent_kind, where, name = _parent(reference, namespace)
+        if parent_kind == LISTENER_SET and (of_set := refused_sets.get((where, name))):
             yield Parent(reference, (of_set, *others))
         if (of_gateway := _of_gateway(served.listeners, reference, namespace)) is None:
             continue  # another controller's
@@ -139,7 +139,8 @@ def _serve(
 
 def _refuse_policy(served: Served, policy: Object, gateway: Object) -> None:
     """Note the Gateway as an ancestor of a BackendTLSPolicy, once."""
-    reference = {**GATEWAY._asdict(), **{key: gateway["metadata"][key] for key in ("namespace", "name")}}
+    reference = {"group": GROUP, "kind": GATEWAY.kind}
+    reference |= {key: gateway["metadata"][key] for key in ("namespace", "name")}
     refusal = unsupported.refusal(tables.in_object("BackendTLSPolicy", policy), "Invalid")
     known = served.parents.setdefault(policy["metadata"]["uid"], [])
     if refusal and len(known) < _MAX_ANCESTORS and Parent(reference, (refusal,)) not in known:
