@@ -127,7 +127,7 @@ async def test_the_request_of_an_http_probe(server: Server) -> None:
         ({"sleep": {"seconds": 2}}, Result(True, ""), 2),
         ({"sleep": {"seconds": 9}}, Result(True, ""), 3),
         ({"sleep": {}}, Result(True, ""), 0),
-        ({}, Result(False, "missing probe handler"), 0),
+        ({}, Result(False, "missing handler: a lifecycle hook needs exec, httpGet or sleep"), 0),
     ],
 )
 async def test_silence(
