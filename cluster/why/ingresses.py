@@ -37,7 +37,8 @@ def explain(world: World, ingress: Obj) -> Cause:
 
 def _of_others(about: str, ingress: Obj, classes: dict[str, Obj]) -> Cause:
     name = ingress_classes.class_of(ingress)
-    command = f'kubectl patch {about} --type=merge -p \'{{"spec":{{"ingressClassName":"balsa"}}}}\''
+    patch = '{"spec":{"ingressClassName":"balsa"}}'
+    command = f"kubectl -n {meta.namespace_of(ingress)} patch {about} --type=merge -p '{patch}'"
     if not name:
         return Cause(about, "has no class, so that no controller serves it", do=(command,))
     if name not in classes:

@@ -27,7 +27,8 @@ def closed(world: World, service: Obj, pods: Sequence[Obj]) -> Cause | None:
             if policies and not any(_opens(each, pod, port.protocol, port.port) for each in policies):
                 names = ", ".join(f"networkpolicy/{meta.name_of(each)}" for each in policies)
                 says = f"routes to port {port.port} of pod/{meta.name_of(pod)}, which nobody may reach"
-                step = f"kubectl describe {names.split(', ')[0]}, and open port {port.port} to clients"
+                step = f"kubectl -n {meta.namespace_of(pod)} describe {names.split(', ')[0]}"
+                step += f", and open port {port.port} to clients"
                 fact = f"selected by {names}: none of them opens this port"
                 return Cause(f"service/{meta.name_of(service)}", says, (fact,), do=(step,))
     return None

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from difflib import SequenceMatcher
 
 from cluster.why import external_addresses, nodes, pods, service_hops, service_names
 from cluster.why.cause import Cause, grouped
@@ -93,15 +94,18 @@ def _by_hand(about: str, ready: int) -> Cause:
 
 def _nobody(world: World, about: str, selector: dict[str, str]) -> Cause:
     wanted = ", ".join(f"{key}={value}" for key, value in sorted(selector.items()))
-    facts = []
+    similar: dict[str, tuple[float, str]] = {}  # by the labels that differ: their likeness, and a pod
     for pod in world.all("pods"):
         labels = meta.labels(pod)
         off = [key for key, value in selector.items() if labels.get(key) != value]
-        if len(off) < len(selector) or any(key in labels for key in off):
-            shown = ", ".join(f"{key}={labels.get(key, '(not set)')}" for key in off)
-            facts.append(f"the labels of pod/{meta.name_of(pod)} are similar: {shown}")
-            if len(facts) == _MAX_SIMILAR:
-                break
+        shown = ", ".join(f"{key}={labels.get(key, '(not set)')}" for key in off)
+        if shown not in similar and (len(off) < len(selector) or any(key in labels for key in off)):
+            likeness = sum(
+                SequenceMatcher(None, labels.get(key, ""), value).ratio() for key, value in selector.items()
+            )
+            similar[shown] = likeness, meta.name_of(pod)
+    best = sorted(similar, key=lambda each: -similar[each][0])[:_MAX_SIMILAR]
+    facts = [f"the labels of pod/{similar[each][1]} are similar: {each}" for each in best]
     step = f"give the pods the labels {wanted}, or correct the selector"
     return Cause(about, f"selects {wanted}: no pod has that", tuple(facts), do=(step,))
 

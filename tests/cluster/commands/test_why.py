@@ -197,3 +197,12 @@ def test_only_objects_with_the_same_root_cause_are_folded():
     assert grouped([failing(each, each) for each in "abcdefg"])[-1] == Cause(
         "2 more", "have other problems: deployment/f, deployment/g"
     )
+
+
+def test_hints_can_be_pasted_and_name_the_likeliest_label(cluster):
+    for app in ("aa", "ab", "api", "front"):
+        cluster.put("pods", app, "shop", {"labels": {"app": app}}, spec={"containers": []}, status={})
+    cluster.put("services", "web", "shop", spec={"selector": {"app": "frnt"}, "ports": [{"port": 80}]})
+    cluster.put("networking.k8s.io/v1/ingresses", "front", "shop", spec={"ingressClassName": "nginx"})
+    assert cluster.balsa("why svc/web -n shop").splitlines()[1].endswith("similar: app=front")
+    assert "kubectl -n shop patch ingress/front" in cluster.balsa("why ingress/front -n shop")
