@@ -6,18 +6,40 @@ The script that this prints runs `balsa` with the line so far in its environment
 from __future__ import annotations
 
 import contextlib
+import io
 import os
 from argparse import ArgumentParser, Namespace, _SubParsersAction
 from collections.abc import Callable
+from importlib import import_module
 
 import argcomplete
 
+from certs.errors import CertsError
+from cluster.client import ClusterClient
+from cluster.cluster_spec import ClusterSpec
+from cluster.commands import implied, selection
 from cluster.commands import parser as parsers
-from cluster.commands import selection
 from cluster.components import COMPONENTS
 from cluster.errors import ClusterError
+from cluster.home import Home
 from cluster.state import catalog, spec_file
+from control_plane.client import gvr
 
+_KINDS = [
+    "cronjob",
+    "daemonset",
+    "deployment",
+    "ingress",
+    "job",
+    "namespace",
+    "node",
+    "pod",
+    "pvc",
+    "replicaset",
+    "service",
+    "statefulset",
+]
+_MAX_NAMES, _TIMEOUT_S = 500, 2.0
 HOW = {
     "bash": 'eval "$(balsa completion bash)" in ~/.bashrc',
     "zsh": 'eval "$(balsa completion zsh)" in ~/.zshrc, after compinit',
@@ -58,14 +80,62 @@ def _clusters(**_: object) -> list[str]:
 
 def _processes(parsed_args: Namespace, **_: object) -> list[str]:
     with contextlib.suppress(ClusterError):
-        if name := getattr(parsed_args, "cluster_name", ""):
-            selection.select(name)
-        _home, spec = spec_file.existing()
+        _home, spec = _cluster(parsed_args)
         return [*COMPONENTS, *(name for each in COMPONENTS.values() for name in each.processes(spec))]
     return list(COMPONENTS)
 
 
+def _objects(prefix: str, parsed_args: Namespace, **_: object) -> list[str]:
+    """Offer kinds, and after the slash the names of that kind."""
+    from cluster.why import fetch, target
+
+    kind, slash, _name = prefix.partition("/")
+    if not slash:
+        return [f"{each}/" for each in _KINDS]
+    resource = (fetch.NAMESPACED | fetch.OUTSIDE).get(target.resource_of(kind) or "")
+    return [f"{kind}/{each}" for each in _names(parsed_args, resource)] if resource else []
+
+
+def _log_sources(prefix: str, parsed_args: Namespace, **_: object) -> list[str]:
+    plain = [] if "/" in prefix else [*_processes(parsed_args), *_names(parsed_args, gvr.PODS)]
+    return [*plain, *_objects(prefix, parsed_args)]
+
+
+def _names(parsed_args: Namespace, resource: gvr.GVR) -> list[str]:
+    """List some names, or none if the cluster does not answer at once."""
+    from cluster.past import source
+
+    with contextlib.suppress(ClusterError, CertsError):
+        home, spec = _cluster(parsed_args)
+        namespace = getattr(parsed_args, "namespace", "") or source.default_namespace(home)
+        path = resource.path(namespace if resource.namespaced else "")
+        found, _ = ClusterClient(home, spec, _TIMEOUT_S).api(f"{path}?limit={_MAX_NAMES}")
+        return [each["metadata"]["name"] for each in (found or {}).get("items") or ()]
+    return []
+
+
+def _cluster(parsed_args: Namespace) -> tuple[Home, ClusterSpec]:
+    """Find the cluster that the line is about. Raises ClusterError."""
+    if name := getattr(parsed_args, "cluster_name", ""):
+        selection.select(name)
+    with contextlib.redirect_stderr(io.StringIO()):
+        implied.choose("status")
+    return spec_file.existing()
+
+
+def _keys_of(module: str, table: str) -> Callable[..., list[str]]:
+    return lambda **_: list(getattr(import_module(module), table))
+
+
 COMPLETERS: dict[tuple[str, str], Callable[..., list[str]]] = {  # by command and destination
     ("", "cluster_name"): _clusters,
+    ("", "namespace"): lambda parsed_args, **_: _names(parsed_args, gvr.NAMESPACES),
     **{(f"balsa {command}", "target"): _processes for command in ("kill", "pause", "resume")},
+    **{(f"balsa {command}", "target"): _objects for command in ("why", "history", "revert")},
+    ("balsa logs", "names"): _log_sources,
+    ("balsa bench", "workloads"): _keys_of("cluster.bench.plan", "WORKLOADS"),
+    **dict.fromkeys(
+        [("balsa bench", "fault"), ("balsa chaos", "faults"), ("balsa chaos inject", "words")],
+        _keys_of("cluster.faults.kinds", "KINDS"),
+    ),
 }
