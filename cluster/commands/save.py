@@ -34,7 +34,8 @@ def run(args: Namespace) -> int:
         progress.clear()
     content = ", ".join(counted(getattr(summary, f"{each}s"), each) for each in ("object", "volume", "image"))
     print(f"saved {content} in {args.file} ({args.file.stat().st_size / 2**20:.1f} MiB)")
-    progress.warn(f"the file holds {counted(summary.secrets, 'Secret')}, and nothing in it is encrypted")
+    if summary.secrets:
+        progress.warn(f"the file holds {counted(summary.secrets, 'Secret')}, and nothing in it is encrypted")
     for each in summary.left_out:
         progress.warn(f"not in the file: {each}")
     print(f"to start a copy: {hints.program()} up --name copy --from {shlex.quote(str(args.file))}")

@@ -91,7 +91,7 @@ def test_a_prepared_cluster_is_copied(project):
     """)
     assert f'host: "localhost:{port}"' in output
     assert "1 volume, 1 image in shop.balsa" in output
-    assert "the file holds 0 Secrets" in output
+    assert "Secret" not in output
 
     copied = project.type(f"""
         export BALSA_IMAGES=$PWD/other-images

@@ -43,7 +43,11 @@ def arguments(parser: ArgumentParser) -> None:
     pulling.set_defaults(act=store.pull)
     loading = actions.add_parser("load", help="load the images of an archive, as `docker save` writes it")
     loading.add_argument(
-        "file", nargs="?", default="-", metavar="FILE", help="the archive; - or nothing for standard input"
+        "file",
+        nargs="?",
+        default="-",
+        metavar="FILE",
+        help="an archive, or an image of Docker or Podman; - or nothing for standard input",
     )
     loading.add_argument("--name", default="", help="name of an image whose archive does not say it")
     loading.set_defaults(act=store.load)

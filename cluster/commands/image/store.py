@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import sys
+import tempfile
 import time
 from argparse import Namespace
 from collections.abc import Iterator, Mapping
@@ -115,8 +116,30 @@ def load(home: Home, args: Namespace) -> int:
             "no archive comes from standard input; example: docker save shop:dev | balsa image load -"
         )
     file = Path("/dev/stdin" if args.file == STANDARD_INPUT else args.file)
-    asyncio.run(load_archive(open_store(), home, file, args.name))
+    if file.exists() or args.file.startswith((".", "/")) or ".tar" in args.file or args.file.endswith(".tgz"):
+        asyncio.run(load_archive(open_store(), home, file, args.name))
+    else:
+        asyncio.run(_load_from_engine(open_store(), home, args.file))
     return 0
+
+
+async def _load_from_engine(store: Store, home: Home, name: str) -> None:
+    """Copy an image of Docker, Podman or containerd, as `kind load docker-image` does."""
+    from node.images import engines  # few commands need it
+
+    reference = normalise(name)
+    _, engine = await engines.Finder(() if is_offline() else engines.of_machine()).find(reference)
+    if engine is None:
+        why = (
+            "BALSA_OFFLINE keeps Docker and Podman from being asked"
+            if is_offline()
+            else "no engine has that image"
+        )
+        raise ClusterError(f"there is no file {name}, and {why}; try: docker save {name} | balsa image load")
+    with tempfile.TemporaryDirectory(dir=store.root) as directory:
+        file = Path(directory, "image.tar")
+        await asyncio.to_thread(engine.export, reference, file)
+        await load_archive(store, home, file, reference)
 
 
 async def load_archive(store: Store, home: Home, file: Path, name: str) -> None:

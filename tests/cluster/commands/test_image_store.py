@@ -11,7 +11,7 @@ import pytest
 from cluster.commands.image import store as commands
 from cluster.saved import file, freeze
 from cluster.state import pod_rights
-from node.images import pull, uses
+from node.images import engines, pull, uses
 from node.images.errors import Unreachable
 from tests.cluster.simulated.cluster import SMALL
 from tests.node.images.build import Image, layer
@@ -165,7 +165,6 @@ def test_a_saved_cluster_has_objects_volumes_and_images(machine, monkeypatch):
     machine.up(f"{SMALL} --nodes 1 --flag store=--log-format=json")
     assert machine.balsa("save empty.balsa") == text("""
         saved 0 objects, 0 volumes, 0 images in empty.balsa (0.0 MiB)
-          ! the file holds 0 Secrets, and nothing in it is encrypted
           ! not in the file: the flags of components: store=--log-format
         to start a copy: balsa up --name copy --from empty.balsa
     """)
@@ -221,3 +220,16 @@ def test_a_saved_cluster_has_objects_volumes_and_images(machine, monkeypatch):
 def test_the_names_that_are_shown():
     names = [("a:1", "a@sha256:0", "a:2"), ("a@sha256:0", "b@sha256:0"), ()]
     assert [commands._shown_names(each) for each in names] == [["a:1", "a:2"], ["a@sha256:0"], ["<none>"]]
+
+
+def test_an_image_is_loaded_from_an_engine_by_its_name(machine, monkeypatch):
+    engine = SimpleNamespace(
+        path="/socket",
+        identify=lambda reference: "id" if "shop" in reference else "",
+        export=lambda _, file: file.write_bytes(saved("shop:dev", SHOP)),
+    )
+    monkeypatch.setattr(engines, "of_machine", lambda: [engine])
+    monkeypatch.setattr(commands, "is_offline", lambda: False)
+    assert machine.balsa("image load shop:dev") == "loaded docker.io/library/shop:dev\n"
+    assert "there is no file other:1, and no engine has that image" in machine.balsa("image load other:1")
+    assert "No such file or directory: none.tar" in machine.balsa("image load none.tar")
