@@ -271,3 +271,12 @@ def test_the_ports_and_mounts_of_kind_stay_with_their_nodes(read, monkeypatch):
     assert found.chosen["mounts"] == "node-2=/srv:/files:ro"
     reasons = ("only TCP", "name a hostPort", "given twice", "is not a path")
     assert all(reason in warning for reason, warning in zip(reasons, found.warnings, strict=True))
+
+
+@pytest.mark.parametrize(
+    ("text", "hint"),
+    [("apiVersion: k3d.io/v1alpha5", "k3d's files are not read"), ("version: 1.33", "--emulated-version")],
+)
+def test_what_other_tools_take_gets_a_hint(read, text, hint):
+    with pytest.raises(BadFile, match=hint):
+        read(text)
