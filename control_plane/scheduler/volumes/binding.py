@@ -187,6 +187,8 @@ def _suits(volume: Obj, claim: Obj) -> bool:
         return False
     if (spec.get("volumeMode") or "Filesystem") != (wanted.get("volumeMode") or "Filesystem"):
         return False
+    if (spec.get("volumeAttributesClassName") or "") != (wanted.get("volumeAttributesClassName") or ""):
+        return False
     if parse_or_zero((spec.get("capacity") or {}).get("storage")).nanos < requested_nanos(claim):
         return False
     if not set(wanted.get("accessModes") or ()) <= set(spec.get("accessModes") or ()):

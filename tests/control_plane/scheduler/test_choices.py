@@ -74,6 +74,7 @@ VOLUMES = {
     "not one that is taken": ([volume("taken"), volume("v", "6")], "v"),
     "other classes": ([volume(storageClassName=each) for each in "az"], None),
     "a block device": ([volume(volumeMode="Block")], None),
+    "other attributes": ([volume(volumeAttributesClassName="fast")], None),
     "more modes": ([volume(accessModes=["ReadWriteOnce", "ReadOnlyMany"])], "v"),
     "another mode": ([volume(accessModes=["ReadOnlyMany"])], None),
     "released": ([volume(phase="Released")], None),
