@@ -165,7 +165,8 @@ def of_the_api_server(directory):
     )
     service = {"metadata": {}, "spec": {"clusterIP": "10.0.0.1"}}
     yield fields.set_families(service, ["IPv4"]), service
-    yield declared.message(foreign, None, ["spec.odd"], "shop"), service_accounts.user_info("a", "b", "c")
+    job = foreign | {"apiVersion": "batch/v1", "kind": "Job"}  # the text for the core group was wrong
+    yield declared.message(job, None, ["spec.odd"], "shop"), service_accounts.user_info("a", "b", "c")
     yield messages.Connection("a", None, None, {"b": 1}).memo, messages.Connection().certificate_der()
     target = Double(prefix="/proxy", backend=Double(authority="pod:80", host="pod"))
     yield proxy.rewritten(location="http://pod:80/a?b", target=target)

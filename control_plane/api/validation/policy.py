@@ -5,7 +5,7 @@ from __future__ import annotations
 from base64 import b64decode
 
 from control_plane.api import errors, names
-from control_plane.api.validation import metadata, webhooks
+from control_plane.api.validation import metadata
 from control_plane.api.validation.registry import (
     Errors,
     Object,
@@ -14,6 +14,7 @@ from control_plane.api.validation.registry import (
     spec_of,
     supported,
 )
+from control_plane.api.validation.webhooks import service_reference
 from control_plane.api.validation.workloads import at_most_all, int_or_percent
 
 
@@ -58,7 +59,7 @@ def api_service(obj: Object) -> Errors:
             why = "local APIServices may not have insecureSkipTLSVerify"
             yield errors.invalid_value("spec.insecureSkipTLSVerify", True, why)
         return
-    yield from webhooks.service_reference("spec.service", service)
+    yield from service_reference("spec.service", service)
     if spec.get("insecureSkipTLSVerify") and spec.get("caBundle"):
         yield errors.invalid_value(
             "spec.insecureSkipTLSVerify", True, "may not be true if caBundle is present"
