@@ -59,6 +59,8 @@ async def _access(ctx: Context, user: UserInfo, review: Object) -> Response:
         status["denied"] = True
     if reason:
         status["reason"] = reason
+    if ignored := reviews.ignored_selectors(resource or {}):
+        status["evaluationError"] = ignored
     return _answer(ctx, review, status)
 
 

@@ -57,6 +57,8 @@ def _show(text: str, issue: Issue) -> str:
     number, column = text.count("\n", 0, at) + 1, at - line_start
     pointer = "".join(_WIDE["."] if each > "\x7f" else "." for each in line[:column])
     pointer += _WIDE["^"] if line[column : column + 1] > "\x7f" else "^"
+    if not text:
+        return f"ERROR: <input>:1:0: {issue.message}"
     return f"ERROR: <input>:{number}:{column + 1}: {issue.message}\n | {line}\n | {pointer}"
 
 

@@ -238,6 +238,11 @@ def _update_definition(new: Object, old: Object) -> None:
     status["storedVersions"] = stored
 
 
+def _update_definition_status(new: Object, _: Object) -> None:
+    if not (new.get("status") or {}).get("storedVersions"):
+        _create_definition(new)
+
+
 def _create_api_service(api_service: Object) -> None:
     """What is served here is available from the start; of what others serve, the checks will tell."""
     if (api_service.get("spec") or {}).get("service"):
@@ -283,6 +288,6 @@ HOOKS: Mapping[str, Hooks] = {
     "devicetaintrules.resource.k8s.io": Hooks(create=devices.create_rule, update=devices.update_rule),
     "resourceslices.resource.k8s.io": Hooks(create=devices.create_slice, update=devices.update_slice),
     "customresourcedefinitions.apiextensions.k8s.io": Hooks(
-        create=_create_definition, update=_update_definition
+        create=_create_definition, update=_update_definition, status_update=_update_definition_status
     ),
 }

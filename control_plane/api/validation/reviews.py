@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from control_plane.api import errors
+from control_plane.api import errors, selectors
 from control_plane.api.validation import metadata
 from control_plane.api.validation.registry import Errors, Object, spec_of
 
@@ -26,6 +26,32 @@ def access(review: Object) -> Errors:
         yield from _local(meta, resource, path)
     elif meta.keys() - {"managedFields"}:
         yield errors.invalid_value("metadata", meta, "must be empty")
+
+
+def ignored_selectors(attributes: Object) -> str:
+    """Return the `evaluationError` that names the selectors of which all or a part cannot be read."""
+    found = []
+    for key in ("fieldSelector", "labelSelector"):
+        readable = _readable(key, attributes.get(key) or {})
+        if not all(readable):
+            how = "partially ignored" if any(readable) else "ignored"
+            found.append(f"spec.resourceAttributes.{key} {how} due to parse error")
+    return "; ".join(found)
+
+
+def _readable(key: str, selector: Object) -> list[bool]:
+    requirements = selector.get("requirements") or ()
+    if raw := selector.get("rawSelector"):
+        try:
+            (selectors.parse_fields if key == "fieldSelector" else selectors.parse_labels)(raw)
+        except selectors.SelectorError:
+            return [False]
+    if key == "fieldSelector":
+        return [
+            each.get("operator") in ("In", "NotIn") and len(each.get("values") or ()) == 1
+            for each in requirements
+        ]
+    return [not any(metadata.requirement("", each)) for each in requirements]
 
 
 def _local(meta: Object, resource: Object | None, path: Object | None) -> Errors:

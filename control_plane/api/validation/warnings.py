@@ -180,11 +180,11 @@ def _runtime_class(obj: Object, _: Object | None) -> Iterator[str]:
     yield from node_labels.selector("scheduling.nodeSelector", chosen, by_key=False)
 
 
-def _node(obj: Object, old: Object | None) -> Iterator[str]:
-    spec, before = obj.get("spec") or {}, (old or {}).get("spec") or {}
+def _node(obj: Object, _: Object | None) -> Iterator[str]:
+    spec = obj.get("spec") or {}
     if spec.get("configSource") is not None:
         yield "spec.configSource: the feature is no longer supported"
-    if spec.get("externalID") and not before.get("externalID"):
+    if spec.get("externalID"):
         yield "spec.externalID: this field is deprecated, and is unused by Kubernetes"
 
 

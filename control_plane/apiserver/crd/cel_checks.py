@@ -47,7 +47,7 @@ class _Place:
 
     path: str
     times: int | None = 1
-    uncorrelated: str = ""  # the list around it whose elements have no past
+    uncorrelated: str = ""  # the outermost list around it whose elements have no past
     is_root: bool = False
 
     def below(self, step: str, most: int | None = 1) -> _Place:
@@ -76,7 +76,7 @@ def _walk(schema: Schema, place: _Place, total: _Total) -> Errors:
     if isinstance(items, Mapping):
         below = place.below("items", schema.get("maxItems"))
         if schema.get("x-kubernetes-list-type") != "map":
-            below = replace(below, uncorrelated=place.path)
+            below = replace(below, uncorrelated=place.uncorrelated or place.path)
         yield from _walk(items, below, total)
     if schema.get(RULES):
         yield from _rules(schema, place, total)

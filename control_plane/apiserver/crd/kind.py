@@ -109,7 +109,8 @@ class CustomVersion:
     def validate(self, new: Object, old: Object | None, subresource: str = "") -> Sequence[FieldError]:
         schema = self.schema
         found = list(self._by_schema(new, old, subresource))
-        found += objectmeta.validate_embedded(new, schema)
+        if subresource != "status":  # as in Kubernetes
+            found += objectmeta.validate_embedded(new, schema)
         # A list that had doubles before may keep them: they cannot all be repaired at once.
         if old is None or not any(listtypes.validate(old, schema)):
             found += listtypes.validate(new, schema)

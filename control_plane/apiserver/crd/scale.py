@@ -16,7 +16,10 @@ _KEPT = ("name", "namespace", "uid", "resourceVersion", "creationTimestamp")
 
 
 class _WrongType(Exception):
-    pass
+    def __init__(self, path: str, value: Any, expected: str) -> None:
+        super().__init__(
+            f"{path} accessor error: {_printed(value)} is of the type {_go(value)}, expected {expected}"
+        )
 
 
 class Scale:
@@ -95,8 +98,7 @@ def _at(obj: Object, path: str) -> Any:
         if found is None:
             return None
         if not isinstance(found, dict):
-            shown = f"{path} accessor error: {found} is of the type {_go(found)}, expected map[string]interface{{}}"
-            raise _WrongType(shown)
+            raise _WrongType(path, found, "map[string]interface{}")
         found = found.get(step)
     return found
 
@@ -104,15 +106,24 @@ def _at(obj: Object, path: str) -> Any:
 def _integer(obj: Object, path: str) -> int | None:
     found = _at(obj, path)
     if found is not None and type(found) is not int:
-        raise _WrongType(f"{path} accessor error: {found} is of the type {_go(found)}, expected int64")
+        raise _WrongType(path, found, "int64")
     return found
 
 
 def _string(obj: Object, path: str) -> str | None:
     found = _at(obj, path)
     if found is not None and type(found) is not str:
-        raise _WrongType(f"{path} accessor error: {found} is of the type {_go(found)}, expected string")
+        raise _WrongType(path, found, "string")
     return found
+
+
+def _printed(value: Any) -> str:
+    """Print a value as Go's `%v` does."""
+    if isinstance(value, dict):
+        return f"map[{' '.join(f'{key}:{_printed(value[key])}' for key in sorted(value))}]"
+    if isinstance(value, list):
+        return f"[{' '.join(map(_printed, value))}]"
+    return "<nil>" if value is None else str(value).lower() if isinstance(value, bool) else str(value)
 
 
 def _go(value: Any) -> str:

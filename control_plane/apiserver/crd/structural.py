@@ -50,7 +50,7 @@ def validate(schema: Schema, path: str) -> list[FieldError]:
 
 
 def _invariants(schema: Schema, level: str, path: str) -> Errors:
-    if schema.get("type") == "array" and schema.get("items") is None:
+    if schema.get("type") == "array" and not isinstance(schema.get("items"), dict | list):
         yield errors.required(f"{path}.items", "must be specified")
     if isinstance(schema.get("items"), Mapping):
         yield from _invariants(schema["items"], _ITEM, f"{path}.items")

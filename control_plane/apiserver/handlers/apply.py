@@ -149,7 +149,7 @@ def _parse(patch_body: bytes) -> tuple[Any, list[str]]:
 
 def _reset(ctx: Context) -> Paths:
     """The fields that this endpoint does not write."""
-    if ctx.info.subresource == "status":
+    if ctx.info.subresource in ("status", "approval"):
         kept = () if ctx.resource.custom else strategy_for(ctx.resource).kept_by_status
         return frozenset({("f:spec",), *(("f:metadata", f"f:{key}") for key in kept)})
     return frozenset({("f:status",)}) if "status" in ctx.resource.subresources else NOTHING

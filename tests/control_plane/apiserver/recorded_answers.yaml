@@ -265,6 +265,11 @@ v1 Namespace:
   answer: [accepted]
 
 v1 Node:
+- with: {spec: {externalID: a}}
+  merge: {metadata: {labels: {a: b}}}
+  answer:
+  - accepted
+  - '299 - "spec.externalID: this field is deprecated, and is unused by Kubernetes"'
 - with: {metadata: {namespace: a}}
   look: metadata.namespace
   answer: [shows null]
@@ -573,6 +578,9 @@ admissionregistration.k8s.io/v1 ValidatingAdmissionPolicy:
   - 'status.typeChecking.expressionWarnings[0].warning: Required value'
 
 authorization.k8s.io/v1 SubjectAccessReview:
+- with: {metadata: {name: null}, spec: {resourceAttributes: {labelSelector: {rawSelector: /}, fieldSelector: {requirements: [{key: a, operator: Exists}, {key: a, operator: In, values: [a]}]}}}}
+  look: status.evaluationError
+  answer: [shows "spec.resourceAttributes.fieldSelector partially ignored due to parse error; spec.resourceAttributes.labelSelector ignored due to parse error"]
 - with: {metadata: {name: a}, spec: {user: null, nonResourceAttributes: {}}}
   answer:
   - 'metadata: Invalid value: …: must be empty'
@@ -597,6 +605,8 @@ authentication.k8s.io/v1 SelfSubjectReview:
   answer: [shows null]
 
 resource.k8s.io/v1 DeviceClass:
+- with: {spec: {selectors: [{cel: {}}]}}
+  answer: ['spec.selectors[0].cel.expression: Invalid value: "": compilation failed: ERROR: <input>:1:0: Syntax error: mismatched input ''<EOF>''…']
 - with: {spec: {extendedResourceName: a, config: [{}, {opaque: {driver: a_b, parameters: [1]}}]}}
   answer:
   - 'spec.config[0].opaque: Required value'
@@ -682,6 +692,17 @@ resource.k8s.io/v1 ResourceSlice:
   answer: ['400 field label not supported for resource.k8s.io/v1, Kind=ResourceSlice: a']
 
 apiextensions.k8s.io/v1 CustomResourceDefinition:
+- via: status
+  merge: {status: {storedVersions: null}}
+  look: status.storedVersions
+  answer: ['shows ["v1"]']
+- with: {spec: {versions: [{name: v1, storage: true, schema: {openAPIV3Schema: {type: object, properties: {a: {type: array, items: true}}}}}]}}
+  answer: ['spec.validation.openAPIV3Schema.properties[a].items: Required value: must be specified']
+- with: {spec: {versions: [{name: v1, storage: true, schema: {openAPIV3Schema: {type: object, properties: {a: {type: array, items: {type: array, items: {type: integer, x-kubernetes-validations: [{rule: self > oldSelf}]}}}}}}}]}}
+  answer: ['…items.x-kubernetes-validations[0].rule: Invalid value: "self > oldSelf": oldSelf cannot…within ….properties[a]']
+- via: status
+  merge: {status: {acceptedNames: {plural: A}}}
+  answer: ['status.acceptedNames.plural: Invalid value: "A": a DNS-1035 label…']
 - with: {spec: {versions: [{name: V, served: true, schema: {openAPIV3Schema: {}}, subresources: {scale: {}}}]}}
   answer:
   - 'spec.subresources.scale.specReplicasPath: Required value'

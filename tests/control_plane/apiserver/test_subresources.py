@@ -235,6 +235,11 @@ def test_approval_changes_only_the_decision(api: Harness, namespace: str) -> Non
     path += "/" + made["metadata"]["name"]
     made["status"]["conditions"] = [{"type": "Approved", "status": "True", "reason": "Test", "message": "ok"}]
     made["spec"]["usages"] = ["server auth"]
+    config = {key: made[key] for key in ("apiVersion", "kind", "status")}
+    config["metadata"] = {"name": made["metadata"]["name"]}
+    as_apply = {"Content-Type": "application/apply-patch+yaml"}
+    applied = api.request("PATCH", path + "/approval?fieldManager=m&dryRun=All", config, as_apply)
+    assert applied.body["status"]["conditions"][0]["type"] == "Approved"
     approved = api.request("PUT", path + "/approval", made)
     assert approved.status == 200, approved.raw
     assert approved.body["status"]["conditions"][0]["type"] == "Approved"

@@ -163,6 +163,8 @@ def test_scale(api: Harness, crontabs: str, crd: dict[str, Any]) -> None:
     assert api.request("PATCH", f"{crontabs}/b/scale", "{}", MERGE).status == 400
     assert api.request("PATCH", f"{crontabs}/b/scale", '{"spec": {"replicas": 2}}', MERGE).status == 200
     assert api.get(f"{crontabs}/b")["spec"]["replicas"] == 2
+    listed = api.request("PATCH", f"{crontabs}/b", '{"spec": {"replicas": ["a", true]}}', MERGE).body
+    assert "accessor error: [a true] is of the type []interface {}" in listed["message"]
     negative = api.request("PATCH", f"{crontabs}/b/scale", '{"spec": {"replicas": -1}}', MERGE).body
     assert ".spec.replicas: Invalid value: -1: should be a non-negative integer" in negative["message"]
 
