@@ -24,8 +24,6 @@ _FORMATS = {
     "email": ["a@example.com", "A <a@b>", "a@"],
     "uri": ["https://example.com/a", "/a", "a:b"],
     "mac": ["00:00:5e:00:53:01", "0000.5e00.5301"],
-    "k8s-short-name": ["a", "a.b"],
-    "k8s-long-name": ["a.b", "A"],
     "unknown": ["a"],
 }
 _NUMBERS = {"minimum": (0, 1, -1), "maximum": (10, 100, 3), "multipleOf": (2, 5), "enum": ([1, 2, 3],)}
@@ -53,14 +51,19 @@ _RULES = {
         *("!isURL(self)", "!isQuantity(self) || quantity(self).isInteger()", "self.substring(1) != 'eb'"),
         *("!format.dns1123Label().validate(self).hasValue()", "self.indexOf('b') < 2", "self >= oldSelf"),
     ),
-    "integer": ("self < 50", "10 / self > 0", "self % 2 == 1", "self >= oldSelf", "self * self * self >= 0", "self < 2.5"),
+    "integer": (
+        "self < 50", "10 / self > 0", "self % 2 == 1", "self >= oldSelf", "self * self * self >= 0", "self < 2.5",
+    ),
     "number": ("self < 5.0", "self != 1.0", "int(self) < 3", "self >= oldSelf", "1.0 / self < 2.0"),
     "boolean": ("self", "self || !oldSelf"),
     "array": (
         *("self.size() < 3", "self.all(x, self.exists_one(y, x == y))", "self[0] == self[0]", "self[1] != self[0]"),
         *("oldSelf.all(x, x in self)", "(self + self).size() > self.size()", "self.all(i, x, i < 2)"),
     ),
-    "map": ("self.size() < 3", "self.all(k, k.size() < 5)", "'app' in self", "self.app == self.app", "self[?'a'].hasValue()"),
+    "map": (
+        "self.size() < 3", "self.all(k, k.size() < 5)", "'app' in self", "self.app == self.app",
+        "self[?'a'].hasValue()",
+    ),
     "object": ("has(self.a)", "!has(self.a) || has(self.b)", "self.a == self.a", "has(self.a) == has(oldSelf.a)"),
     "other": ("type(self) == int", "self != 'http'"),
 }  # fmt: skip

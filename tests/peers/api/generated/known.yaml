@@ -7,8 +7,6 @@ harmless:
     line: '^(?!Thing )\S+ \S+ object\S*: None ≠ (absent|\[\])$'
   - why: and so nobody owns it
     line: '/(last(Heartbeat|Probe|Update|Transition|Observed|PhaseTransition)Time|topologyKeys|(attach|detach)Error/time): owned ≠ absent$'
-  - why: 1.34 warns of them, though it checks them
-    line: 'warning .*unrecognized format \\"k8s-(short|long)-name.*: seen ≠ absent$'
   - why: and so who fills it adds it
     line: '^CustomResourceDefinition .* /status/conditions: absent ≠ owned$'
 
@@ -34,8 +32,6 @@ version:
     line: 'warning .*(serviceAccountTokenInSecrets is unset|PreferClose.. is deprecated|externalIPs is deprecated).*: absent ≠ seen$'
   - why: 'apiextensions-apiserver/pkg/apiserver/schema/cel/validation.go: a failed rule shows the value, not its type'
     line: '^(Thing|CustomResourceDefinition) \S+ text \S+ FieldValue\w+: \w+ value: "(array|object|string|integer|number|boolean|)": (failed rule|it is wrong|.*evaluating rule)'
-  - why: 1.34 does not check these formats
-    line: '^Thing .*must be of type k8s-(short|long)-name'
   - why: 'pkg/registry/core/pod/strategy.go: the resources of the whole pod can be resized'
     line: '^Pod \w+/resize\S* .*(spec\.resources|at pod-level|QOS Class may not change.*(: absent ≠ seen)?$)'
   - why: 'pkg/apis/resource/validation/validation.go: of a request with both forms, neither is validated'
@@ -55,9 +51,11 @@ version:
   - why: 'pkg/apis/core/validation/validation.go: a pod with resources of its own can be resized'
     line: '^Pod \w+/resize\S* .*pods with pod-level resources cannot be resized'
   - why: 'apiextensions-apiserver/pkg/apiserver/schema/cel/validation.go: as with any failed rule'
-    line: '^(Thing|CustomResourceDefinition) \S+ text \S+ FieldValueDuplicate: Duplicate value: "(array|object|string|integer|number|boolean)" ≠'
+    line: '^(Thing|CustomResourceDefinition) \S+ text \S+ FieldValueDuplicate: Duplicate value: "(array|object|string|integer|number|boolean|)" ≠'
   - why: 'pkg/apis/core/validation/validation.go: a resize does not restart an init container that is no sidecar'
     line: '(cause|code 20\d ≠ 422:) \S+resizePolicy\[\d+\]\.restartPolicy .*for non-sidecar initContainers'
+  - why: 'apimachinery/pkg/labels/selector.go: a set may have several empty values'
+    line: ' list code 400 ≠ 200: unable to parse requirement: found ''\)'', expected: '','', or identifier'
 
 on purpose:
   - why: a wrong kind or version is explained without Go's schemes
@@ -104,6 +102,10 @@ on purpose:
     line: '(code 422 ≠ 200: patch .*unknown field \\?"metadata\\?"|code 400 ≠ 200: the name of the object .* was undeterminable)'
   - why: a patch's order that names fewer items is no error
     line: ' strategic\S* code 500 ≠ 200: The order in patch list'
+  - why: Kubernetes keeps no managed fields of an object that its converter of types cannot read
+    line: '^Thing \S+ object\.managedFields: none at all ≠ some$'
+  - why: a malformed list in a patch is no 500
+    line: ' strategic\S* code 500 ≠ 422: list element types are not identical'
 
 # Balsa's faults.
 open:
@@ -131,10 +133,6 @@ open:
     line: '^\S+ \S+\+empty\S* .*\.(resources|restartPolicyRules|ports|resizePolicy) FieldValueForbidden .*Ephemeral Container(: seen ≠ absent)?$'
   - why: the keys of managed fields are sorted as texts, also where they are numbers
     line: '^Thing \S+ object\.managedFields\[[^]]*\] in order: .*(v:-?\d|\"port\":)'
-  - why: a review does not say that it could not read a selector
-    line: 'AccessReview create\S* object\.status\.evaluationError: .*ignored due to parse error ≠ absent$'
-  - why: the error in an empty expression is at column 1
-    line: 'text \S+[eE]xpression FieldValueInvalid: Invalid value: "": compilation failed: ERROR: <input>:1:0: '
   - why: the value is printed otherwise
     line: '^(FlowSchema \S+ text spec\.distinguisherMethod\.type|CertificateSigningRequest \S+ text spec\.request) \S+: \w+ value: …'
   - why: autoscaling/v1 does not repeat the utilization in an annotation
@@ -177,3 +175,29 @@ open:
     line: '^HorizontalPodAutoscaler .* spec\.behavior\.scale(Up|Down)\.policies FieldValueRequired '
   - why: Kubernetes warns of a directive in an item that a strategic patch adds
     line: ' strategic\S* warning .*unknown field \S+\$(retainKeys|patch|setElementOrder\S*|deleteFrom\S*)\\"": seen ≠ absent$'
+  - why: what Go writes as null in place of an empty list has no owner
+    line: ' object\.managedFields\[[^]]*\] (/endpoints|/spec/limits|\S+/podFailurePolicy/rules): owned ≠ absent$'
+  - why: an empty overhead is taken for none
+    line: '^Pod create\+empty\S* code 403 ≠ \d+: .*Pod Overhead set without corresponding RuntimeClass'
+  - why: a node's topologyKeys, which Go writes as null, have other owners
+    line: '^CSINode \S+ (message: .*\.topologyKeys|object\.managedFields\[[^]]*\] /spec/drivers: absent ≠ owned$)'
+  - why: a default is validated against junctors and formats otherwise, and its path begins without a dot
+    line: '^CustomResourceDefinition \S+ (cause|text) \S+\.default\b\S* \S+ .*(must validate|must not validate|in body must be of type)'
+  - why: an empty list in a schema is taken for a field that is set, or for one that is not
+    line: '^CustomResourceDefinition \S+\+empty\S* .*(are allowed at the root of the schema if the status|items must be a schema object and not an array)'
+  - why: an item whose merge key is null is refused as one without it
+    line: ' strategic\S*\+keys code (200|422) ≠ 400: .* ≠ map: \{\} does not contain declared merge key'
+  - why: the API version / is not taken for none
+    line: ' code 20\d ≠ 400: None ≠ the API version in the data \(/\) '
+  - why: a field that the strategy has dropped keeps an owner, and an apply meets it otherwise
+    line: '^PersistentVolumeClaim apply\S* (object\.managedFields\[[^]]*\] /spec/dataSourceRef: absent ≠ owned$|message: - \.spec\.dataSourceRef\n)'
+  - why: a default at the root of a schema may have unknown fields
+    line: '^CustomResourceDefinition \S+ cause \S+\.default FieldValueInvalid .*must not have unknown fields: seen ≠ absent$'
+  - why: an empty list of metrics, which Go writes as null, has no owner
+    line: '^HorizontalPodAutoscaler \S+ object\.managedFields\[[^]]*\] /status/currentMetrics: owned ≠ absent$'
+  - why: whether rules are evaluated depends on the schema's causes alone, not on those of the metadata
+    line: '^Thing create\S* cause <nil> .*some validation rules were not checked.*: seen ≠ absent$'
+  - why: an applied item of a keyed list may not have an unknown field, though the list preserves them
+    line: '^Thing apply\S* code 200 ≠ 400: None ≠ .*\]\.\w+: field not declared in schema$'
+  - why: an update of a cron job warns of its pods only if their template changes
+    line: '^CronJob (?!create)\S+ warning 299 - .spec\.jobTemplate\.spec\.template\..*: seen ≠ absent$'

@@ -233,6 +233,8 @@ def _differences(real: Object, ours: Object) -> Iterator[str]:
         )
         lines = list(differences(real["object"], ours["object"], "object"))
         own = [each for each in lines if not each.startswith("object.managedFields")]
+        if ours["object"]["managedFields"] and not real["object"]["managedFields"]:
+            lines = [*own, "object.managedFields: none at all ≠ some"]
         yield from lines if all(each.endswith(f"None ≠ {ABSENT}") for each in own) else own
 
 

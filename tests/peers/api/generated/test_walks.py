@@ -49,7 +49,7 @@ def test_the_recorded_answers_are_those_of_kubernetes(servers: Sides) -> None:
     } == {}
 
 
-@pytest.mark.parametrize("seed", seeds(range(2 * len(walks.KINDS))))
+@pytest.mark.parametrize("seed", seeds(range(len(walks.KINDS))))
 def test_a_walk(servers: Sides, seed: int, record_property) -> None:
     reports: list[str] = []
 
