@@ -14,6 +14,7 @@ from node import linux
 from node.runtime.process.shim.layers import SAFE, WritableLayer
 
 MAX_CHILDREN = 64  # of a directory that is overlaid child by child
+MAX_CHILDREN_FOR_VOLUME = 1024  # if a volume needs a new place in it, as in /etc of a devcontainer
 MAX_DEPTH = 3
 MAX_DATA_MOUNTS = 32  # of the host's other disks that are shown
 OWN_TOP_LEVEL = ("proc", "sys", "dev", "tmp", "run", "lost+found")
@@ -55,15 +56,19 @@ class HostView:
 
     def _project(self, path: str, depth: int) -> None:
         target = self._root + path
+        inside = [each[len(path) :] for each in self._targets if each.startswith(path + "/")]
         try:
-            inside = [each[len(path) :] for each in self._targets if each.startswith(path + "/")]
             self._layer.overlay([path], target, inside)
             return
         except OSError:
-            children = _children(path) if depth else None
+            must_grow = not all(os.path.lexists(path + each) for each in inside)
+            children = (
+                _children(path, MAX_CHILDREN_FOR_VOLUME if must_grow else MAX_CHILDREN) if depth else None
+            )
         if children is None:
             self._bind_read_only(path, target)
             return
+        os.makedirs(target, exist_ok=True)
         for child in children:
             if child.is_symlink():
                 os.symlink(os.readlink(child.path), self._root + child.path)
@@ -91,12 +96,12 @@ class HostView:
         return any(path == hidden or path.startswith(hidden + "/") for hidden in self._hidden)
 
 
-def _children(path: str) -> list[os.DirEntry[str]] | None:
+def _children(path: str, most: int) -> list[os.DirEntry[str]] | None:
     """The entries of a directory small enough to be taken one by one, else None."""
     if not os.path.isdir(path):
         return None
     entries = list(os.scandir(path))
-    return entries if len(entries) <= MAX_CHILDREN else None
+    return entries if len(entries) <= most else None
 
 
 def _mounted_at_top() -> set[str]:

@@ -51,6 +51,9 @@ def run_child(status: int, steps: Callable[[], None]) -> None:
         _report(status, error.kind, str(error))
     except own_users.NotMapped as error:
         _report(status, "CreateError", str(error))
+    except OSError as error:
+        cause = ": ".join(str(each) for each in (error.filename, error.strerror or error) if each)
+        _report(status, "CreateError", f"the container cannot be set up on this machine: {cause}")
     except BaseException as error:
         _report(status, "CreateError", f"{type(error).__name__}: {error}")
     finally:

@@ -271,6 +271,16 @@ def test_a_child_reports_what_went_wrong_and_exits(
     assert (json.loads(kernel.written(0)), kernel.exit_code) == (report, 128)
 
 
+def test_an_error_of_the_system_is_told_without_pythons_words(kernel: Kernel) -> None:
+    def steps() -> None:
+        raise OSError(errno.EROFS, "Read-only file system", "/etc/app")
+
+    with kernel:
+        launch.run_child(os.pipe()[1], steps)
+    expected = "the container cannot be set up on this machine: /etc/app: Read-only file system"
+    assert json.loads(kernel.written(0)) == {"kind": "CreateError", "error": expected}
+
+
 def start(
     kernel: Kernel, has_users: bool = False, console: Any = None, sender: Any = None, **changes: Any
 ) -> Any:

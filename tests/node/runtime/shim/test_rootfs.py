@@ -285,6 +285,14 @@ def test_what_cannot_have_an_overlay_is_shown_child_by_child(kernel: Kernel, fil
     )
 
 
+def test_a_large_directory_with_mounts_below_it_makes_room_for_a_volume(kernel: Kernel, files: Files) -> None:
+    files.put({f"/many/{number}": "-> x" for number in range(65)})
+    refuse_overlays_of(kernel, "/", "/many")
+    mounts = enter(kernel, mounts=[volume("/volumes/data", "/many/new")])
+    assert "/many" not in mounts, "it is not bound read-only"
+    assert "/many/new" in mounts
+
+
 @pytest.mark.parametrize(("owner", "expected"), [(65534, {"lib", "lib/app"}), (65533, set()), (65535, set())])
 def test_directories_of_an_unmapped_owner_become_ours_on_the_way_to_a_volume(
     kernel: Kernel, files: Files, owner: int, expected: set[str]
