@@ -277,6 +277,16 @@ def _runtime_unavailable(runtime: str) -> str:
     return local.obstacle()
 
 
+def misplaced(spec: ClusterSpec, root: Path) -> str:
+    """Say why such a cluster cannot live in this state directory; else nothing."""
+    if by_key()["runtime"].get(spec) == "containerd" and set(str(root)) & set(",:\\"):
+        return (
+            f"containerd cannot mount images below {root}, since the options of an overlay take no comma, colon or "
+            "backslash in a path; set $BALSA_HOME to another directory, or use --runtime process"
+        )
+    return ""
+
+
 def _etcd_file(name: str, meaning: str) -> Parsed:
     return Parsed(
         name=f"etcd-{name}",

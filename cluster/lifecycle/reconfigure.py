@@ -29,7 +29,8 @@ def wanted(home: Home, spec: ClusterSpec, wish: ChangeRequest) -> ClusterSpec:
     if wish.fill is not None:
         raise ClusterError(f"there is a cluster in {home.root} already; nothing was changed")
     changed = spec_file.completed(changes.apply(spec, wish))
-    if why := settings.conflict(changed) or changes.refusal(changed, wish):
+    why = settings.conflict(changed) or settings.misplaced(changed, home.root)
+    if why := why or changes.refusal(changed, wish):
         raise ClusterError(f"{why}; nothing was changed")
     if changed.ip_family != spec.ip_family:
         _check_no_machines(home, spec)

@@ -326,7 +326,7 @@ def specification(home: Home, wish: ChangeRequest) -> ClusterSpec:
             "interface; see `balsa doctor`"
         )
     spec = spec_file.create(**{**(ranges or wish.preferred_ranges), **wish.chosen})
-    if why := settings.conflict(spec) or changes.refusal(spec, wish):
+    if why := settings.conflict(spec) or settings.misplaced(spec, home.root) or changes.refusal(spec, wish):
         raise ClusterError(why)
     if flags := wish.chosen.get("flags"):
         flag_check.check(plan.preview(spec, home), flags)

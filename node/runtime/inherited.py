@@ -31,6 +31,7 @@ _LIMITS = {
     resource.RLIMIT_MEMLOCK: 8 * _MIB,
     resource.RLIMIT_MSGQUEUE: 819_200,
     resource.RLIMIT_NOFILE: 65_536,  # not more: some programs go through all numbers up to it
+    resource.RLIMIT_CORE: 0,
     resource.RLIMIT_NICE: 0,
     resource.RLIMIT_RTPRIO: 0,
 }
@@ -52,6 +53,9 @@ def reset() -> None:
         os.setpriority(os.PRIO_PROCESS, 0, 0)  # before RLIMIT_NICE, which may allow it
     with suppress(OSError):
         os.sched_setscheduler(0, os.SCHED_OTHER, os.sched_param(0))
+    with suppress(OSError), open("/proc/self/oom_score_adj", "r+") as score:  # noqa: PTH123
+        if int(score.read()) > 0:  # a desktop's terminal; containerd may give no container less than its own
+            score.write("0")
     for number, wanted in _LIMITS.items():
         if _is_below(hard := resource.getrlimit(number)[1], wanted):
             try:

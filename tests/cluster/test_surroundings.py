@@ -9,6 +9,7 @@ import sys
 import pytest
 
 from node.runtime import inherited
+from node.runtime.cri.containerd import local
 from tests.cluster.simulated.cluster import SMALL
 
 COMMAND = """
@@ -49,3 +50,11 @@ def test_up_names_what_reaches_pods_all_the_same(sim, monkeypatch) -> None:
     monkeypatch.setattr(inherited, "lasting", lambda: ["pods get this command's nice value"])
     assert "nice value" in sim.balsa(f"up {SMALL}")
     assert "nice value" not in sim.balsa("up"), "the cluster that runs has not come from this command"
+
+
+@pytest.mark.parametrize("name", ["a,b", "a:b", "a\\b"])
+def test_containerd_is_refused_where_it_cannot_mount_images(sim, monkeypatch, name: str) -> None:
+    monkeypatch.setattr(local, "obstacle", lambda: "")
+    monkeypatch.setenv("BALSA_HOME", str(sim.directory / name))
+    assert "take no comma, colon or backslash" in sim.balsa("up --runtime containerd")
+    assert "comma" not in sim.balsa("up --dry-run --runtime process")

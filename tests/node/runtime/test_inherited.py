@@ -19,12 +19,14 @@ for name, soft in (("STACK", 1 << 21), ("NOFILE", 64), ("FSIZE", 1 << 30), ("SIG
         number = getattr(resource, "RLIMIT_" + name)
         resource.setrlimit(number, (soft, resource.getrlimit(number)[1]))
         os.sched_setscheduler(0, os.SCHED_BATCH, os.sched_param(0))
+        print(900, file=open("/proc/self/oom_score_adj", "w"), flush=True)
 from node.runtime.process.shim import spawner
 ours, theirs = socket.socketpair()
 os.dup2(ours.fileno(), 0)
 theirs.close()
 spawner.main()
-os.write(2, (open("/proc/self/limits").read() + str(os.sched_getscheduler(0))).encode())
+score = open("/proc/self/oom_score_adj").read()
+os.write(2, str([open("/proc/self/limits").read(), os.sched_getscheduler(0), int(score) == 900]).encode())
 """
 
 

@@ -50,7 +50,7 @@ PLAIN = Machine("plain")
 ODD = [
     Machine("default-acl", "setfacl -d -m u::rwx,g::rwx,o::-,u:1000:- ."),
     Machine("setgid", f"chgrp {OTHER_GROUP} . && chmod 2775 ."),
-    Machine("characters", parent="a,b:c d'e\"f\\gü$%#"),
+    Machine("quotes", parent="a b'c\"dü$%#"),
     Machine("umask-077", starter=_shell("umask 077")),
     Machine("umask-000", starter=_shell("umask 000")),
     Machine("signals", starter=[sys.executable, "-c", _SIGNALS]),
@@ -61,6 +61,9 @@ ODD = [
     Machine("ascii", parent="ü", starter=["env", "LC_ALL=C", "PYTHONUTF8=0", "PYTHONCOERCECLOCALE=0"]),
     Machine("latin-1", f"localedef -i de_DE -f ISO-8859-1 ./{LATIN_1}", "ü", _shell(f'export LOCPATH="${{BALSA_HOME%/*}}" LC_ALL={LATIN_1}')),
 ]  # fmt: skip
+SEPARATORS = Machine(
+    "separators", parent="a,b:c\\d"
+)  # of an overlay's options, which containerd does not escape
 ODD_RANGES = [
     Machine("several-ranges", ranges=("400000:1200", "500000:30000", "400000:100", "700000:34336")),
     # The kernel lists a process's groups in the order of their IDs outside.

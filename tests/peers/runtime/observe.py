@@ -20,7 +20,8 @@ TIMEOUT_S = 180  # for one more pod to come to its end
 PODS = "/api/v1/namespaces/default/pods"
 RUNNING = "peers.invalid/running"  # a label, and a finalizer that keeps a deleted pod with its status
 STUCK = ("CreateContainerError", "CreateContainerConfigError", "CrashLoopBackOff")
-UNTIMELY = ("Scheduled", "Pulled", "BackOff")  # events that say nothing of the runtime, or come later
+# Events that say nothing of the runtime, or come later.
+UNTIMELY = ("Scheduled", "FailedScheduling", "Pulled", "BackOff")
 CHANCE = re.compile(r"\b10\.244\.\d+\.\d+|[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}|[0-9a-f]{64}")
 LAST = {"containers": [{"name": "main", "image": "peers.invalid/none", "imagePullPolicy": "Never"}]}
 OBJECTS = (

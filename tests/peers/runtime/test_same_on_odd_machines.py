@@ -27,6 +27,7 @@ from tests.peers.runtime.machines import (
     PLAIN,
     ROOT,
     ROOTLESS,
+    SEPARATORS,
     SHORT_RANGE,
     Machine,
 )
@@ -79,7 +80,7 @@ def run(tmp_path_factory: pytest.TempPathFactory) -> Run:
         if why := ", ".join(missing) or ordinary_user.obstacle(Path(place)):
             pytest.skip(why)
     archive = images.write(tmp_path_factory.mktemp("machines") / "images.tar", CASES)
-    known = {each.id: each for each in (PLAIN, *ODD, *ODD_RANGES, SHORT_RANGE)}
+    known = {each.id: each for each in (PLAIN, *ODD, *ODD_RANGES, SEPARATORS, SHORT_RANGE)}
 
     @cache
     def once(machine: str, how: str) -> tuple[dict[str, Obj], str]:
@@ -117,7 +118,11 @@ def test_a_plain_machine_is_the_same_with_and_without_root(run: Run) -> None:
 
 @pytest.mark.parametrize(
     ("machine", "how"),
-    [*product(ODD, (ROOTLESS, ROOT, CONTAINERD)), *product(ODD_RANGES, [ROOTLESS])],
+    [
+        *product(ODD, (ROOTLESS, ROOT, CONTAINERD)),
+        *product([SEPARATORS], (ROOTLESS, ROOT)),
+        *product(ODD_RANGES, [ROOTLESS]),
+    ],
     ids=lambda each: getattr(each, "id", each),
 )
 def test_an_odd_machine(run: Run, machine: Machine, how: str) -> None:
@@ -128,6 +133,13 @@ def test_an_odd_machine(run: Run, machine: Machine, how: str) -> None:
     assert sorted(found) == sorted(machine.differs if how == ROOTLESS else ()), pformat(found)
     if machine.warning:
         assert (machine.warning in output) is (how == ROOTLESS)
+
+
+def test_containerd_is_refused_below_a_path_with_separators(run: Run) -> None:
+    if why := local.obstacle():
+        pytest.skip(why)
+    with pytest.raises(AssertionError, match="take no comma, colon or backslash"):
+        run(SEPARATORS.id, CONTAINERD)
 
 
 def test_what_a_short_range_cannot_hold_is_refused_with_its_cause(run: Run) -> None:

@@ -36,6 +36,14 @@ from tests.tables import Clock, awaited, outcome
 NETWORK = SimpleNamespace(name="netns", host_netns_path="/netns", lifeline_pid=9)
 
 
+@pytest.fixture(autouse=True)
+def resets(monkeypatch: pytest.MonkeyPatch) -> list[bool]:
+    """Note the resets of limits and priority, which would change this process."""
+    made: list[bool] = []
+    monkeypatch.setattr(keeper.inherited, "reset", lambda: made.append(True))
+    return made
+
+
 @pytest.fixture
 def keep(kernel: Kernel, monkeypatch: pytest.MonkeyPatch) -> Callable[..., list[float]]:
     """Run a keeper whose containerd lives so long each time; return the pauses before it is started again."""
@@ -110,6 +118,15 @@ def test_containerd_has_the_nodes_network_and_name_and_a_run_of_its_own(
     ]
     assert (kernel.files["/etc/resolv.conf"].read_text(), kernel.settings["hostname"]) == ("ours", "n" * 64)
     assert (kernel.files["/run/balsa/socket"].exists(), kernel.files["/run/old"].exists()) == (True, False)
+
+
+def test_containerd_inherits_nothing_of_the_users_shell(kernel: Kernel, keep, resets: list[bool]) -> None:
+    keep()
+    assert (resets, kernel.settings["umask"], kernel.signals[signal.SIGQUIT]) == (
+        [True],
+        0o22,
+        signal.SIG_DFL,
+    )
 
 
 def test_a_keeper_that_fails_says_why(
