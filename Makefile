@@ -73,8 +73,8 @@ test: .venv/.dev ## run the quick tests, which need only Python (chosen ones of 
 test-integration: .venv/.dev ## run the tests with real stores, API servers, containers and registries
 	@$(BIN)/pytest --tier=integration $(PARALLEL) $(ARGS)
 
-test-e2e: .venv/.dev ## run the end-to-end and conformance tests, on one cluster at a time
-	@$(BIN)/pytest --tier=e2e $(ARGS)
+test-e2e: .venv/.dev ## run the end-to-end and conformance tests, on one cluster at a time, rootless first
+	@$(BIN)/python -m tests.rootless_first $(ARGS)
 
 test-upgrade: .venv/.dev ## open what earlier releases have stored; needs the git history
 	@$(BIN)/pytest --tier=upgrade $(ARGS)
@@ -83,7 +83,8 @@ test-upgrade: .venv/.dev ## open what earlier releases have stored; needs the gi
 test-all: .venv/.dev ## run all four tiers, one after the other
 	@export BALSA_TEST_EVERY_KUBECTL=1; failed=; for tier in quick integration e2e upgrade; do \
 		case $$tier in quick|integration) workers="$(PARALLEL)" ;; *) workers= ;; esac; \
-		$(BIN)/pytest --tier=$$tier --all-tiers $$workers $(ARGS) || [ $$? = 5 ] || failed="$$failed $$tier"; \
+		case $$tier in e2e) program="python -m tests.rootless_first" ;; *) program="pytest --tier=$$tier" ;; esac; \
+		$(BIN)/$$program --all-tiers $$workers $(ARGS) || [ $$? = 5 ] || failed="$$failed $$tier"; \
 	done; [ -z "$$failed" ] || { echo "tiers that failed:$$failed" >&2; exit 1; }
 
 test-peers: .venv/.dev ## compare Balsa with the real programs, such as kube-apiserver and containerd

@@ -10,6 +10,7 @@ from typing import Any
 
 import pytest
 
+from node import subordinate_ids
 from tests.conformance.client import Client
 from tests.conformance.workload import execute, finished, is_ready, logs, pod_spec, settled
 from tests.e2e.conftest import Cluster
@@ -106,7 +107,7 @@ def test_group_and_mode(client: Client, namespace: str) -> None:
     script = f"cat /v/data-1; echo; {MODE} /v/data-1; stat -L -c %g /v/data-1"
     printed = run(client, namespace, script, with_mode(SOURCES["secret"], 0o440), securityContext=context)
     assert printed[:2] == ["value-1", "440"]
-    if os.geteuid() == 0:  # an ordinary user has one group to give
+    if os.geteuid() == 0 or not subordinate_ids.find().missing:  # else there is one group to give
         assert printed[2] == "1001"
 
 

@@ -1,0 +1,83 @@
+"""`python -m tests.rootless_first ARGUMENTS`: pytest for the end-to-end tier, as people run Balsa.
+
+Started by root, it runs the files of ROOTLESS as an ordinary user with subordinate IDs, and then the others as
+root. Each test runs once. Started by anybody else, it is plain pytest.
+"""
+
+from __future__ import annotations
+
+import compileall
+import os
+import subprocess
+import sys
+import tempfile
+from collections.abc import Sequence
+from pathlib import Path
+
+from tests import ordinary_user
+from tests.ordinary_user import ROOT
+
+ROOTLESS = ("tests/conformance", "tests/e2e/kubectl", "tests/e2e/tunnels", "tests/examples")
+NEED_CGROUPS = ("tests/conformance/node/test_pod_resize.py",)
+PROGRAMS = ("kubectl", "helm", "curl", "etcd", "etcdctl")
+SOURCES = ("balsa_cluster", "balsa_compat", "certs", "cluster", "control_plane", "node", "store")
+PYTEST = (sys.executable, "-m", "pytest", "--tier=e2e")
+NO_TESTS = 5  # pytest's status
+
+
+def main(arguments: Sequence[str]) -> int:
+    rootless, others = divide(arguments)
+    if os.geteuid() != 0 or rootless is None:
+        return subprocess.call([*PYTEST, *arguments])
+    with tempfile.TemporaryDirectory(prefix="rootless-") as name:
+        (directory := Path(name)).chmod(0o755)
+        if why := ordinary_user.obstacle(directory, PROGRAMS):
+            print(f"Nothing runs rootless: {why}", flush=True)
+            return subprocess.call([*PYTEST, *arguments]) or int("--fail-on-skip" in arguments)
+        for each in SOURCES:  # that user cannot keep what it compiles
+            compileall.compile_dir(ROOT / each, quiet=2)
+        print(f"As the user {ordinary_user.USER}:", flush=True)
+        user = [*ordinary_user.becoming(directory), f"HYPOTHESIS_STORAGE_DIRECTORY={directory}/user"]
+        statuses = [subprocess.call([*user, *PYTEST, "-p", "no:cacheprovider", *rootless])]
+    if others is not None:
+        print("As root:", flush=True)
+        statuses.append(subprocess.call([*PYTEST, *others]))
+    return max((each for each in statuses if each != NO_TESTS), key=abs, default=NO_TESTS)
+
+
+def divide(arguments: Sequence[str]) -> tuple[list[str] | None, list[str] | None]:
+    """Return pytest's arguments for the run without root and for that of all other tests; None if it has none."""
+    chosen = [each for each in arguments if _is_inside(each, ["tests"]) and _file_of(each).exists()]
+    options = [each for each in arguments if each not in chosen]
+    ignored = [each.removeprefix("--ignore=") for each in options if each.startswith("--ignore=")]
+    files = {
+        each: [name for name in _files(each) if not _is_inside(name, ignored)] for each in chosen or ["tests"]
+    }
+    rootless = [name for names in files.values() for name in names if _is_rootless(name)]
+    others = [each for each, names in files.items() if not all(map(_is_rootless, names))]
+    return (
+        [*options, *rootless] if rootless else None,
+        [*options, *(f"--ignore={each}" for each in rootless), *others] if others else None,
+    )
+
+
+def _files(chosen: str) -> list[str]:
+    if not (folder := _file_of(chosen)).is_dir():
+        return [chosen]
+    return sorted(str(each.relative_to(ROOT)) for each in folder.rglob("test_*.py"))
+
+
+def _is_rootless(name: str) -> bool:
+    return _is_inside(name, ROOTLESS) and not _is_inside(name, NEED_CGROUPS)
+
+
+def _file_of(chosen: str) -> Path:
+    return ROOT / chosen.partition("::")[0]
+
+
+def _is_inside(chosen: str, places: Sequence[str]) -> bool:
+    return any(_file_of(chosen).is_relative_to(ROOT / each) for each in places)
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1:]))
