@@ -17,7 +17,14 @@ from pathlib import Path
 from tests import ordinary_user
 from tests.ordinary_user import ROOT
 
-ROOTLESS = ("tests/conformance", "tests/e2e/kubectl", "tests/e2e/tunnels", "tests/examples")
+# The files of tests/e2e that share one cluster stay with root: some need cgroups, and a second cluster takes time.
+_OWN_CLUSTERS = (
+    "accidents by_load changes dual_stack first_session proxy_modes store_size supervisor tutorial"
+)
+ROOTLESS = (
+    *("tests/conformance", "tests/e2e/kubectl", "tests/e2e/tunnels", "tests/examples"),
+    *(f"tests/e2e/test_{each}.py" for each in _OWN_CLUSTERS.split()),
+)
 NEED_CGROUPS = ("tests/conformance/node/test_pod_resize.py",)
 PROGRAMS = ("kubectl", "helm", "curl", "etcd", "etcdctl")
 SOURCES = ("balsa_cluster", "balsa_compat", "certs", "cluster", "control_plane", "node", "store")
