@@ -15,7 +15,7 @@ import time
 from collections.abc import Callable, Mapping
 from typing import Any, Literal, NotRequired, TypedDict, overload
 
-from cluster.errors import ClusterError, NotRunning
+from cluster.errors import ClusterError, NoSuchProcess, NotRunning
 from cluster.home import Home
 from cluster.source import Identity
 from store.component.overload import stretched
@@ -233,7 +233,7 @@ def call(home: Home, request: Request) -> object:
         raise ClusterError(f"cannot ask the supervisor of {home.root}: {error.strerror}") from error
     reply: Message = json.loads(answer)
     if "error" in reply:
-        raise ClusterError(reply["error"])
+        raise (NoSuchProcess if reply.get("no_such_process") else ClusterError)(reply["error"])
     return reply
 
 
@@ -304,7 +304,10 @@ def _answer(handle: _Handler, line: bytes) -> Mapping[str, Any]:
     try:
         return handle(request)
     except ClusterError as error:
-        return {"error": str(error)}
+        return {
+            "error": str(error),
+            **({"no_such_process": True} if isinstance(error, NoSuchProcess) else {}),
+        }
 
 
 def _read_line(connection: socket.socket, limit_bytes: int, timeout_s: float) -> bytes:

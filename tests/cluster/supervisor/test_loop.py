@@ -9,7 +9,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from cluster.errors import ClusterError
+from cluster import control
+from cluster.errors import ClusterError, NoSuchProcess
 from cluster.state import pki, spec_file
 from cluster.supervisor import loop, owner, process_table, renewal
 from node import linux
@@ -391,3 +392,10 @@ def test_the_table_of_processes():
     assert process_table.pss_bytes(5_000_000) == process_table.cpu_s(5_000_000) == 0
     assert process_table.pss_bytes(os.getpid()) % 1024 == 0 < process_table.pss_bytes(os.getpid())
     assert process_table.exit_status(os.getpid()) is None
+
+
+def test_a_process_that_is_not_there_is_an_error_of_its_own_kind(sim):
+    """A restore passes over an API server that has just ended, and over nothing else."""
+    sim.up(SMALL)
+    with pytest.raises(NoSuchProcess):
+        control.call(sim.home, {"op": "signal", "process": "x", "signal": "SIGCONT", "for_s": 0.0})
