@@ -192,7 +192,6 @@ NAMES = {
         "is_service_unavailable": "balsa_compat.unused_control_plane",
     },
     "control_plane.api.meta": {"now_rfc3339_micro": "balsa_compat.unused_control_plane"},
-    "control_plane.api.names": {"c_identifier": "balsa_compat.unused_control_plane"},
     "control_plane.api.openapi.additions": {
         "Additions.v3_keys": "balsa_compat.apiserver",
         "Nothing.v3_keys": "balsa_compat.apiserver",

@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import re
 import time
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, Any
 
-from control_plane.api import errors, meta, names, protobuf, selectors, strategy
+from control_plane.api import errors, meta, protobuf, selectors, strategy
 from control_plane.apiserver import codecs, conversion, negotiation
 from control_plane.apiserver.handlers import respond
 from control_plane.apiserver.handlers.list import Page, list_kind
@@ -21,8 +20,6 @@ if TYPE_CHECKING:
     from control_plane.apiserver.core import Context
     from control_plane.client.streams.channels import Codec
     from control_plane.client.throttle import TokenBucket
-
-_C_IDENTIFIER = "[A-Za-z_][A-Za-z0-9_]*"
 
 
 def field_matcher(resource: Any, selector: Any) -> Any:
@@ -49,16 +46,6 @@ def is_service_unavailable(error: BaseException) -> bool:
 
 def now_rfc3339_micro() -> str:
     return meta.rfc3339_micro(time.time())
-
-
-def c_identifier(value: str) -> list[str]:
-    if re.fullmatch(_C_IDENTIFIER, value):
-        return []
-    rule = (
-        "a valid C identifier must start with alphabetic character or '_', "
-        "followed by a string of alphanumeric characters or '_'"
-    )
-    return [names._regex(rule, _C_IDENTIFIER, "my_name", "MY_NAME", "MyName")]
 
 
 def concerned(quota_names: Iterable[str], object_usage: Resources) -> set[str]:
