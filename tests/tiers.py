@@ -33,7 +33,8 @@ HERE = Path(__file__).parent
 # These need only Python and the API server that all of them share, and reach more code per second than most others.
 ON_THE_SHARED_SERVER = """
     test_access test_bookkeeping test_create test_delete test_documents test_list test_managed_versions test_methods
-    test_negotiation test_one_spelling test_patch test_proxied_pages test_recorded_answers test_services test_subresources test_update
+    test_negotiation test_one_spelling test_patch test_proxied_pages test_recorded_answers test_services
+    test_subresources test_update
     test_watch admission/policies/test_http admission/webhooks/test_http
     aggregator/test_http test_apply_subresources test_pod_topology_labels
     crd/test_managed_versions crd/test_selection crd/test_serving crd/test_versions

@@ -74,7 +74,8 @@ class MvccStore:
         # A plain put passes both checks, and every member would pay for the calls.
         if request.lease or request.ignore_value or request.ignore_lease or not request.key:
             check_put(request)
-            if request.lease and not self.leases.exists(request.lease):  # before the key, unlike a transaction
+            # As in etcd, the lease comes before the key here, and after it in a transaction.
+            if request.lease and not self.leases.exists(request.lease):
                 raise LeaseNotFound
             check_put_possible(self.index, self.leases, request)
         response = self._put(request, self.revision + 1)

@@ -97,7 +97,7 @@ def test_ctrl_c_while_modules_load_prints_no_traceback(monkeypatch: pytest.Monke
     done = subprocess.run(
         [sys.executable, "-c", loaded], cwd=ROOT, capture_output=True, text=True, check=True
     )
-    assert set(done.stdout.split()) == {"cluster", "cluster.cli", "cluster.errors"}
+    assert set(done.stdout.split()) == {"cluster", "cluster.cli", "cluster.errors", "cluster.surroundings"}
 
     def interrupt(words: list[str]) -> int:
         raise KeyboardInterrupt

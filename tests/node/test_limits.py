@@ -53,6 +53,7 @@ PROMISED = {
         repositories.MAX_DOCUMENT_BYTES,
         unpack.MAX_LAYER_BYTES,
         repositories.MAX_UPLOADS,
+        repositories.MAX_UNPACKING,
     ],
     "logs of ended pods": [ended_logs.LIMIT_BYTES, ended_logs.LIMIT_PODS],
     "logs of a container's earlier attempts": [ended_logs.EARLIER_LIMIT_BYTES],

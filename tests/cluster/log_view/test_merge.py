@@ -98,7 +98,7 @@ def test_the_pods_of_a_workload_or_a_service(cluster):
         "$ logs -n shop\n"
         "2> note: there are no logs of such pods in the namespace shop\n"
         "$ logs -l =\n"
-        "2> balsa: -l =: unable to parse requirement: found '=', expected: !, identifier, or 'end "
+        "2> balsa: -l =: found '=', expected: !, identifier, or 'end "
         "of string'\n"
         "exit 1\n"
     )

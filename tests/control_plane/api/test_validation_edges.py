@@ -106,7 +106,13 @@ CREATED = [
             expected,
         )
         for count, expected in (
-            (0, ["spec.nodeSelector.nodeSelectorTerms Required", "spec.nodeSelector.nodeSelectorTerms Invalid"]),
+            (
+                0,
+                [
+                    "spec.nodeSelector.nodeSelectorTerms Required",
+                    "spec.nodeSelector.nodeSelectorTerms Invalid",
+                ],
+            ),
             (1, []),
             (2, ["spec.nodeSelector.nodeSelectorTerms Invalid"]),
         )

@@ -1,4 +1,4 @@
-"""Requests with the answers that kube-apiserver gave, from recorded_answers.yaml, whose first lines explain a row."""
+"""Requests with kube-apiserver's answers, from recorded_answers.yaml, whose first lines explain a row."""
 
 from __future__ import annotations
 
@@ -18,7 +18,9 @@ _TABLE = yaml.load(Path(__file__).with_name("recorded_answers.yaml").read_text()
 _TYPES = {"merge": "application/merge-patch+json", "apply": "application/apply-patch+yaml"}
 _NAMESPACE = "recorded"
 
-ROWS = {f"{kind} {index}": row | {"kind": kind} for kind, rows in _TABLE.items() for index, row in enumerate(rows)}
+ROWS = {
+    f"{kind} {index}": row | {"kind": kind} for kind, rows in _TABLE.items() for index, row in enumerate(rows)
+}
 
 
 def prepare(api: Any) -> None:
@@ -35,15 +37,21 @@ def replay(api: Any, row: Object) -> list[str]:
         return _summary(api.request("GET", f"{collection}?{row['list']}"), "")
     typed = {"apiVersion": version, "kind": kind, "metadata": {"name": "sample"}}
     obj = merge(merge(typed, _SAMPLES[row["kind"]]["object"], False), row.get("with", {}), False)
-    obj = json.loads(json.dumps(obj).replace("$NAME", _NAMESPACE).replace("$DIGIT", "9").replace("$64", "x" * 64))
+    obj = json.loads(
+        json.dumps(obj).replace("$NAME", _NAMESPACE).replace("$DIGIT", "9").replace("$64", "x" * 64)
+    )
     if not (verb := next((each for each in _TYPES if each in row), None)):
-        return _summary(api.request("POST", f"{collection}?dryRun=All&fieldManager=m", obj), row.get("look", ""))
+        return _summary(
+            api.request("POST", f"{collection}?dryRun=All&fieldManager=m", obj), row.get("look", "")
+        )
     path = f"{collection}/{api.create(collection, obj)['metadata']['name']}"
     try:
         target, headers = f"{path}/{row.get('via', '')}".rstrip("/"), {"Content-Type": _TYPES[verb]}
         base = typed if verb == "apply" else {}
         if "first" in row:
-            assert api.request("PATCH", f"{target}?fieldManager=m", base | row["first"], headers).status == 200
+            assert (
+                api.request("PATCH", f"{target}?fieldManager=m", base | row["first"], headers).status == 200
+            )
         answer = api.request("PATCH", f"{target}?fieldManager=m&dryRun=All", base | row[verb], headers)
         return _summary(answer, row.get("look", ""))
     finally:
@@ -53,7 +61,9 @@ def replay(api: Any, row: Object) -> list[str]:
 
 def _collection(api: Any, version: str, kind: str) -> str:
     root = "/api/v1" if version == "v1" else f"/apis/{version}"
-    resource = next(each for each in api.get(root)["resources"] if each["kind"] == kind and "/" not in each["name"])
+    resource = next(
+        each for each in api.get(root)["resources"] if each["kind"] == kind and "/" not in each["name"]
+    )
     return f"{root}{f'/namespaces/{_NAMESPACE}' if resource['namespaced'] else ''}/{resource['name']}"
 
 

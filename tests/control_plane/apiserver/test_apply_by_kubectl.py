@@ -189,7 +189,7 @@ def test_dry_run_writes_nothing(client: Client) -> None:
     [
         ("", config_map(a="1"), 422, "fieldManager: Required value: is required for apply patch"),
         ("ann", {**config_map(), "apiVersion": "v2"}, 400, "Incorrect version specified in apply patch"),
-        ("ann", {**config_map(), "kind": "Secret"}, 400, "does not match the expected kind (ConfigMap)"),
+        ("ann", {**config_map(), "kind": "Secret"}, 400, "invalid object type: /v1, Kind=Secret"),
         ("ann", {**config_map(), "metadata": {"name": "x"}}, 400, "does not match the name on the URL"),
         ("ann", {**config_map(), "metadata": {"name": "c", "managedFields": [{}]}}, 400, "must be nil"),
         ("ann", {**config_map(), "metadata": {"name": "c", "uid": "u"}}, 409, "uid mismatch"),

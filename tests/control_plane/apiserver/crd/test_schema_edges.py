@@ -84,7 +84,8 @@ def test_lists_and_maps(schema: dict, expected: list[str]) -> None:
     ids=lambda value: str(value)[:60],
 )
 def test_a_version(more: dict, expected: list[str]) -> None:
-    above = "spec." if "selectableFields" in more else "spec.versions[0]."  # what all versions share is the spec's
+    # What all versions share is the spec's.
+    above = "spec." if "selectableFields" in more else "spec.versions[0]."
     assert problems(definition(version(**more)), above) == expected
 
 
