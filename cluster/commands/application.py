@@ -23,8 +23,9 @@ from cluster.log_view import attempts
 from cluster.past import history_text
 from cluster.why import fetch, render, target
 from control_plane.api import ingress_classes, meta
+from control_plane.api.protocols import UNPRIVILEGED_STEP
 from control_plane.cloud.local.load_balancers import refusal
-from node.network.port_mappings import UNPRIVILEGED_STEP, PortMapping
+from node.network.port_mappings import PortMapping
 
 Object = dict[str, Any]
 

@@ -11,7 +11,7 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from cluster import settings
 from cluster.client import ClusterClient
@@ -24,6 +24,9 @@ from cluster.lifecycle.changes import ChangeRequest
 from cluster.lifecycle.progress import Progress
 from cluster.state import spec_file
 from store.component.flags import parse_duration
+
+if TYPE_CHECKING:
+    from cluster.lifecycle.manifests import Manifest
 
 WAIT_S = 300.0
 
@@ -82,14 +85,19 @@ def preview(described: Description) -> list[str]:
     return [*images, *charts, *(f"would apply {each}" for each in manifests.read(described.manifests))]
 
 
-def objects_of(described: Description) -> list[dict[str, Any]]:
-    """Return all that the charts and the manifests create. Raises ClusterError."""
-    if not described.charts and not described.manifests:
-        return []
-    from cluster.lifecycle import manifests
+class Contents:
+    """What a file's charts and manifests hold. Kustomize and Helm take seconds, so it is read once."""
 
-    of_charts = [each for chart in described.charts for each in manifests.of_chart(chart)]
-    return [each.content for each in (*of_charts, *manifests.read(described.manifests))]
+    def __init__(self, described: Description) -> None:
+        """Raises ClusterError."""
+        self.manifests: list[Manifest] = []
+        self.objects: list[dict[str, Any]] = []  # of both
+        if described.charts or described.manifests:
+            from cluster.lifecycle import manifests
+
+            of_charts = [each for chart in described.charts for each in manifests.of_chart(chart)]
+            self.manifests = manifests.read(described.manifests)
+            self.objects = [each.content for each in (*of_charts, *self.manifests)]
 
 
 def start(
@@ -101,10 +109,12 @@ def start(
     meanwhile: Callable[[], object] = lambda: None,
     started: Callable[[], object] = lambda: None,
     wait_s: float = 0.0,
+    contents: Contents | None = None,
 ) -> list[str]:
     """Fetch the images, start the cluster, apply charts and manifests, and return the URLs at which they answer.
     Raises ClusterError."""
-    objects, progress = objects_of(described), Progress(sys.stdout, time.monotonic())
+    contents = contents or Contents(described)
+    objects, progress = contents.objects, Progress(sys.stdout, time.monotonic())
     if described.images or objects:
         from cluster.commands.image import wanted
 
@@ -122,7 +132,7 @@ def start(
     started()
     client = ClusterClient(home, spec_file.load(home) or up.specification(home, wish))
     try:
-        _apply(client, home, described, progress)
+        _apply(client, home, described, contents.manifests, progress)
         if wait_s:
             application.wait(client, home, objects, wait_s, progress)
     finally:
@@ -136,13 +146,15 @@ def _stored(home: Home) -> ClusterSpec | None:
     return None
 
 
-def _apply(client: ClusterClient, home: Home, described: Description, progress: Progress) -> None:
+def _apply(
+    client: ClusterClient, home: Home, described: Description, listed: list[Manifest], progress: Progress
+) -> None:
     from cluster.lifecycle import manifests, tools
 
     for chart in described.charts:
         with progress.during(str(chart)):
             tools.install(home, chart)
         progress.done(str(chart))
-    if listed := manifests.read(described.manifests):
+    if listed:
         manifests.apply(client, listed, progress.waiting)
         progress.done(f"{len(listed)} object{'' if len(listed) == 1 else 's'} applied")

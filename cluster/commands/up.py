@@ -141,10 +141,18 @@ def run(args: Namespace) -> int:
         return _dry_run(home, request, start.preview(described))
     if not home.spec.exists():
         _mention_alternatives(home)
-    started = _as_project(home, args.file, described, must_ask=found is not None)
+    contents = start.Contents(described)
+    started = _as_project(home, args.file, described, contents, must_ask=found is not None)
     owner.choose(home, args.delete_after)
     urls = start.start(
-        home, request, described, exec_=args.exec, meanwhile=_kubectl, started=started, wait_s=args.wait
+        home,
+        request,
+        described,
+        exec_=args.exec,
+        meanwhile=_kubectl,
+        started=started,
+        wait_s=args.wait,
+        contents=contents,
     )
     print(f"the cluster is ready after {time.monotonic() - began:.1f} s. Now type:")
     for line in advice(home):
@@ -158,12 +166,14 @@ def run(args: Namespace) -> int:
     return 0
 
 
-def _as_project(home: Home, file: Path | None, described: Description, must_ask: bool) -> Callable[[], None]:
+def _as_project(
+    home: Home, file: Path | None, described: Description, contents: start.Contents, must_ask: bool
+) -> Callable[[], None]:
     """Get the user's yes for a file that was found, and return what notes it once the cluster runs. To name the
     file is a yes. Raises ClusterError."""
     if file is None or file.name != USUAL_FILE.name:
         return lambda: None
-    risks = project_file.risks(described, start.objects_of(described))
+    risks = project_file.risks(described, contents.objects)
     if must_ask:
         project_file.confirm(home, file, risks)
     return partial(project.record, home, file, risks)
