@@ -25,3 +25,4 @@ PROTOCOLS = {
 NAMES = tuple(sorted(PROTOCOLS))
 NUMBERS = {name: each.number for name, each in PROTOCOLS.items()}
 FORWARDED = {name: each.socket_type for name, each in PROTOCOLS.items() if each.socket_type is not None}
+UNPRIVILEGED_STEP = 10_000  # is added to a port of this machine that only root may bind

@@ -16,6 +16,7 @@ from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 
+from control_plane.api.protocols import UNPRIVILEGED_STEP
 from node.ingress.inside import Inside
 from node.ingress.proxy.client_side import Proxy
 from node.ingress.proxy.interface import Entrance
@@ -24,7 +25,7 @@ from node.network.held_sockets import HeldSockets
 from node.network.namespaces import LISTEN_BACKLOG, bound_socket
 from store.component import logs
 
-STEP = 10_000
+STEP = UNPRIVILEGED_STEP
 RETRY_S = 15.0
 LOCALHOST = "127.0.0.1"
 

@@ -7,7 +7,6 @@ from ipaddress import ip_address
 from typing import NamedTuple
 
 FIRST_NODE = "node-1"
-UNPRIVILEGED_STEP = 10_000  # is added to a port that needs root, as for load balancers
 NODE_PORTS = range(30000, 32768)
 _LOOPBACK = "127.0.0.1"
 _MAX_PORT = 65535

@@ -12,10 +12,11 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 
+from control_plane.api.protocols import UNPRIVILEGED_STEP
 from node.network.held_sockets import HeldSockets
 from node.network.interface import Network
 from node.network.namespaces import bound_socket
-from node.network.port_mappings import UNPRIVILEGED_STEP, PortMapping
+from node.network.port_mappings import PortMapping
 from node.network.relay import Address, TcpRelay
 
 _RETRY_S = 5.0

@@ -19,10 +19,11 @@ from ipaddress import IPv4Address, IPv4Network
 
 from control_plane.api import load_balancers, meta, protocols
 from control_plane.api.meta import Object
+from control_plane.api.protocols import UNPRIVILEGED_STEP
 from control_plane.cloud.local.state import LOAD_BALANCER, Faults
 from control_plane.cloud.provider import Balancer, CloudError
 
-STEP = 10_000
+STEP = UNPRIVILEGED_STEP
 LOOK_AGAIN_S = 15.0
 WHY = {
     errno.EACCES: "this machine reserves that port for root (`balsa doctor` says how to change that)",
