@@ -35,7 +35,7 @@ class Verdict:
 @dataclass(slots=True)
 class _Similar:
     last_s: float
-    messages: set[str] = field(default_factory=set)
+    messages: set[int] = field(default_factory=set)
 
 
 @dataclass(slots=True)
@@ -65,6 +65,8 @@ class _Lru(Generic[V]):
 
 
 class EventCorrelator:
+    """Its keys are hashes: texts would take ten times the memory, long after their objects are gone."""
+
     def __init__(self) -> None:
         self._similar: _Lru[_Similar] = _Lru()
         self._seen: _Lru[_Seen] = _Lru()
@@ -75,15 +77,15 @@ class EventCorrelator:
         about = _about(event)
         combined = self._combine(event, about, now_s)
         message = "" if combined else event["message"]
-        verdict = self._count((about, event["type"], event["reason"], message, combined), event)
-        return verdict if self._allowed((about, event["type"]), now_s) else Verdict(None)
+        verdict = self._count(hash((about, event["type"], event["reason"], message, combined)), event)
+        return verdict if self._allowed(hash((about, event["type"])), now_s) else Verdict(None)
 
     def _combine(self, event: Obj, about: Hashable, now_s: float) -> bool:
-        similar = self._similar.get((about, event["type"], event["reason"]), lambda: _Similar(now_s))
+        similar = self._similar.get(hash((about, event["type"], event["reason"])), lambda: _Similar(now_s))
         if now_s - similar.last_s > AGGREGATE_INTERVAL_S:
             similar.messages.clear()
         similar.last_s = now_s
-        similar.messages.add(event["message"])
+        similar.messages.add(hash(event["message"]))
         if len(similar.messages) < AGGREGATE_AFTER:
             return False
         similar.messages.pop()  # which one does not matter: the set only has to stay full
@@ -116,4 +118,4 @@ class EventCorrelator:
 def _about(event: Obj) -> Hashable:
     involved, source = event["involvedObject"], event["source"]
     fields = ("kind", "namespace", "name", "uid", "apiVersion", "fieldPath")
-    return (source.get("component"), source.get("host"), *(involved.get(name) for name in fields))
+    return hash((source.get("component"), source.get("host"), *map(involved.get, fields)))
