@@ -13,10 +13,10 @@ import ctypes
 import gc
 import sys
 
+from store.component.free_pages import POOL_BYTES, POOL_HEADER_BYTES, SMALL_SIZES_BYTES
+
 PLUGS_BYTES = (2024, 488, 232, 104, 56, 24)  # down to glibc's smallest chunk
 MAX_PLUGS = 50_000  # of one size
-SMALL_SIZES_BYTES = range(16, 513, 16)  # of Python's own allocator
-POOL_BYTES, POOL_HEADER_BYTES = 16 * 1024, 48  # each pool holds blocks of one size
 
 _libc = ctypes.PyDLL(None)
 

@@ -9,8 +9,12 @@ from __future__ import annotations
 from typing import TypeVar
 
 from control_plane.api import native
+from store.component import trimming
 
 T = TypeVar("T")
+
+if native.extension:
+    trimming.before_release.append(native.extension.forget_unused)
 
 
 def shared(value: T) -> T:

@@ -9,26 +9,28 @@ again.
 from __future__ import annotations
 
 import gc
-import sys
+from collections.abc import Callable
 
 _LARGE_HEAP_BLOCKS = 2_000_000  # about 200 MiB, which a full collection visits in half a second
 _MIDDLE_GENERATION = 1
 
 
 class Freezer:
-    def __init__(self) -> None:
+    def __init__(self, blocks: Callable[[], int]) -> None:
+        """`blocks` counts the blocks of Python's allocator that are in use."""
+        self._blocks = blocks
         self._has_frozen = False
 
     def on_collection(self, phase: str, info: dict[str, int]) -> None:
         """Freeze the survivors of a large heap. This is a callback for `gc.callbacks`."""
         is_due = phase == "stop" and info["generation"] == _MIDDLE_GENERATION
-        if is_due and sys.getallocatedblocks() > _LARGE_HEAP_BLOCKS:
+        if is_due and self._blocks() > _LARGE_HEAP_BLOCKS:
             gc.freeze()
             self._has_frozen = True
 
     def thaw_if_small(self) -> None:
         """Collect what was frozen, once that is cheap."""
-        if self._has_frozen and sys.getallocatedblocks() < _LARGE_HEAP_BLOCKS // 2:
+        if self._has_frozen and self._blocks() < _LARGE_HEAP_BLOCKS // 2:
             self._has_frozen = False
             gc.unfreeze()
             gc.collect()

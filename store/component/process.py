@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import argparse
 import asyncio
-import ctypes
 import gc
 import os
 import resource
@@ -22,9 +21,8 @@ from typing import Any
 import uvloop
 
 from store.component import faults, logs, time_slices, watchdog
-from store.component.collector import Freezer
 from store.component.flags import Parser
-from store.component.ticks import until_tick
+from store.component.trimming import Trimmer
 
 GRACE_PERIOD_S = 20.0
 SETTLED_S = 10.0
@@ -35,8 +33,6 @@ CLOSED = "the handler is closed"
 # Objects of the API are many small dicts without cycles: looking for cycles after every 700 of them, as is the
 # default, takes most of the time of decoding a long list.
 COLLECT_AFTER = (10_000, 20, 50)
-_malloc_trim = getattr(ctypes.CDLL(None), "malloc_trim", None)
-_freezer = Freezer()
 
 
 class FatalError(Exception):
@@ -75,7 +71,6 @@ def run(
     log = logs.get(component)
     allow_open_files()
     gc.set_threshold(*COLLECT_AFTER)
-    gc.callbacks.append(_freezer.on_collection)
     try:
         uvloop.run(_supervised(args, main, works_in_batches))
     except FatalError as error:
@@ -84,8 +79,6 @@ def run(
     except Exception:
         log.exception("failed")
         return 1
-    finally:
-        gc.callbacks.remove(_freezer.on_collection)
     log.info("stopped")
     return 0
 
@@ -110,7 +103,7 @@ async def _supervised(args: argparse.Namespace, main: Main, works_in_batches: bo
 
     for number in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(number, stop)
-    loop.call_later(SETTLED_S, _return_free_memory)
+    _trimming = asyncio.create_task(Trimmer().run(SETTLED_S, TRIM_INTERVAL_S))  # noqa: RUF006  # until the loop ends
     loop.set_exception_handler(_unhandled)
     faults.listen()
     watchdog.start()
@@ -127,15 +120,6 @@ async def _supervised(args: argparse.Namespace, main: Main, works_in_batches: bo
         await asyncio.wait({task}, timeout=1.0)
         raise FatalError(f"did not stop within {GRACE_PERIOD_S:.0f} s")
     task.result()
-
-
-def _return_free_memory() -> None:
-    """glibc keeps what a start or another burst has needed."""
-    _freezer.thaw_if_small()
-    if _malloc_trim is not None:
-        _malloc_trim(0)
-    loop = asyncio.get_running_loop()
-    loop.call_later(until_tick(TRIM_INTERVAL_S, loop.time()), _return_free_memory)
 
 
 def _unhandled(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:

@@ -38,6 +38,8 @@ class Extension(Protocol):
 
     def share(self, value: _T, /) -> _T: ...
 
+    def forget_unused(self) -> None: ...
+
 
 def sources_crc() -> int:
     return zlib.crc32(b"".join(each.read_bytes() for each in sorted(FOLDER.glob("*.[ch]"))))

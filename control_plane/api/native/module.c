@@ -8,6 +8,7 @@ static PyMethodDef functions[] = {
     {"normalize", normalize, METH_VARARGS, "Do what decode.decode does."},
     {"created_fields", created_fields, METH_VARARGS, "Do what trees.created does."},
     {"share", share, METH_O, "Replace the parts of a value by equal ones that were seen before."},
+    {"forget_unused", forget_unused, METH_NOARGS, "Free the parts that `share` alone still holds."},
     {NULL, NULL, 0, NULL},
 };
 

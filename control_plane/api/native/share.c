@@ -108,3 +108,18 @@ PyObject *share(PyObject *module, PyObject *value)
     PyObject *found = shared(value, 0);
     return PyErr_Occurred() ? NULL : Py_NewRef(found ? found : value);
 }
+
+/* Drop the parts that only the table still has. Dropping a container can make its children such parts. */
+PyObject *forget_unused(PyObject *module, PyObject *unused)
+{
+    (void)module, (void)unused;
+    for (int has_dropped = 1; has_dropped;) {
+        has_dropped = 0;
+        for (int at = 0; at < SLOTS; at++)
+            if (table[at] && Py_REFCNT(table[at]) == 1) {
+                Py_CLEAR(table[at]);
+                has_dropped = 1;
+            }
+    }
+    Py_RETURN_NONE;
+}

@@ -19,6 +19,7 @@ PyObject *decode_message(PyObject *module, PyObject *args);
 PyObject *normalize(PyObject *module, PyObject *args);
 PyObject *created_fields(PyObject *module, PyObject *args);
 PyObject *share(PyObject *module, PyObject *value);
+PyObject *forget_unused(PyObject *module, PyObject *unused);
 int intern_node_names(void);
 
 /* Turn the result of a walk into that of a Python function. */

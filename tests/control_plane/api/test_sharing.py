@@ -10,6 +10,7 @@ import pytest
 from control_plane.api import native
 from control_plane.api.copying import copied
 from control_plane.api.sharing import shared
+from store.component import trimming
 from tests.control_plane.api import samples
 
 ALIKE = (0, False, 0.0, -0.0, 1, True, 1.0, -1, -2, 2**61 - 1, 2**63, "", "0", "é", "x" * 2000, None)
@@ -72,3 +73,16 @@ def test_the_table_is_bounded() -> None:
         return sys.getallocatedblocks()
 
     assert -fill(0) + fill(1_000_000) < 5000
+
+
+def test_parts_that_nobody_else_has_are_forgotten_before_memory_is_released():
+    unique = "".join(random.choices("abcdef", k=40))
+    references = sys.getrefcount(unique)
+    kept = [shared({"kept": [1]}) for _ in range(4)][-1]
+    for _ in range(4):
+        shared({"a": [unique]})
+    assert sys.getrefcount(unique) > references + 1
+    for forget in trimming.before_release:
+        forget()
+    assert sys.getrefcount(unique) == references + 1  # the table's own, since the test has it too
+    assert shared({"kept": [1]}) is kept

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import gc
-import sys
 
 import pytest
 
@@ -27,15 +26,13 @@ def calls(monkeypatch):
         (3_000_000, "stop", 0, []),
     ],
 )
-def test_only_survivors_of_a_large_heap_are_frozen(calls, monkeypatch, blocks, phase, generation, expected):
-    monkeypatch.setattr(sys, "getallocatedblocks", lambda: blocks)
-    Freezer().on_collection(phase, {"generation": generation})
+def test_only_survivors_of_a_large_heap_are_frozen(calls, blocks, phase, generation, expected):
+    Freezer(lambda: blocks).on_collection(phase, {"generation": generation})
     assert calls == expected
 
 
-def test_what_was_frozen_is_collected_once_when_the_heap_is_small_again(calls, monkeypatch):
-    freezer, sizes = Freezer(), iter([3_000_000, 1_500_000, 900_000])
-    monkeypatch.setattr(sys, "getallocatedblocks", lambda: next(sizes))
+def test_what_was_frozen_is_collected_once_when_the_heap_is_small_again(calls):
+    freezer = Freezer(iter([3_000_000, 1_500_000, 900_000]).__next__)
     freezer.thaw_if_small()
     freezer.on_collection("stop", {"generation": 1})
     freezer.thaw_if_small()

@@ -1,0 +1,83 @@
+"""Returns memory to the system after a start or a load: glibc and Python both keep what they have needed."""
+
+from __future__ import annotations
+
+import asyncio
+import ctypes
+import gc
+import sys
+import time
+from collections.abc import Callable
+from typing import NamedTuple
+
+from store.component import free_pages
+from store.component.collector import Freezer
+from store.component.ticks import tick
+
+_BUSY_SHARE = 0.3  # of one core; a process that uses more will need its memory again
+_LEAST_BYTES, _LEAST_BLOCKS = 4 * 1024 * 1024, 20_000
+_LEAST_SHARE = 0.05
+
+_malloc_trim = getattr(ctypes.CDLL(None), "malloc_trim", None)
+
+before_release: list[Callable[[], object]] = []  # each drops what a cache holds for nobody
+
+
+class Heap(NamedTuple):
+    resident_bytes: int
+    blocks: int  # of Python's allocator, in use
+
+    def may_have_free_pages(self, released: Heap) -> bool:
+        """Say whether much has been touched or freed since the pages were last released."""
+        touched_bytes, freed = self.resident_bytes - released.resident_bytes, released.blocks - self.blocks
+        has_grown = touched_bytes > max(_LEAST_BYTES, released.resident_bytes * _LEAST_SHARE)
+        return has_grown or freed > max(_LEAST_BLOCKS, released.blocks * _LEAST_SHARE)
+
+
+class Trimmer:
+    def __init__(self) -> None:
+        self._pages = free_pages.FreePages()
+        self._freezer = Freezer(self._blocks)
+
+    async def run(self, settled_s: float, interval_s: float) -> None:
+        gc.callbacks.append(self._on_collection)
+        try:
+            await self._run(settled_s, interval_s)
+        finally:
+            gc.callbacks.remove(self._on_collection)
+
+    async def _run(self, settled_s: float, interval_s: float) -> None:
+        await asyncio.sleep(settled_s)
+        self._trim()
+        released = self._heap()
+        while True:
+            since_s, cpu_s = time.monotonic(), time.process_time()
+            await tick(interval_s)
+            self._trim()
+            is_busy = time.process_time() - cpu_s > _BUSY_SHARE * (time.monotonic() - since_s)
+            if not is_busy and self._heap().may_have_free_pages(released):
+                await self._release()
+                released = self._heap()
+
+    async def _release(self) -> None:
+        for forget in before_release:
+            forget()
+        for _ in self._pages.release():
+            await asyncio.sleep(0)
+        self._trim()
+
+    def _trim(self) -> None:
+        self._freezer.thaw_if_small()
+        if _malloc_trim is not None:
+            _malloc_trim(0)
+
+    def _on_collection(self, phase: str, info: dict[str, int]) -> None:
+        self._freezer.on_collection(phase, info)
+        if phase == "stop":
+            self._pages.follow_growth()
+
+    def _heap(self) -> Heap:
+        return Heap(free_pages.usage().resident_bytes, self._blocks())
+
+    def _blocks(self) -> int:
+        return sys.getallocatedblocks() - self._pages.held_blocks
