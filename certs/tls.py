@@ -15,6 +15,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 
+from certs import openssl
 from certs.client_certificates import request_client_certificates
 from certs.errors import Unreadable
 from certs.key_exchange import choose_curves
@@ -22,6 +23,7 @@ from certs.key_exchange import choose_curves
 RELOAD_INTERVAL_S = 30.0
 
 StrPath = str | os.PathLike[str]
+_SET_MODE, _CLEAR_MODE, _NO_AUTO_CHAIN = 33, 78, 8  # of OpenSSL's ssl.h
 _CERTIFICATE = re.compile(r"-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----")
 
 
@@ -100,6 +102,7 @@ def trust_bundle(context: ssl.SSLContext, ca_pem: str | bytes) -> list[str]:
     text = ca_pem if isinstance(ca_pem, str) else ca_pem.decode("utf-8", "replace")
     if not (blocks := [block for block in _CERTIFICATE.findall(text) if _trust(context, block)]):
         raise Unreadable("unable to load root certificates: unable to parse bytes as PEM block")
+    _send_no_root(context)
     return blocks
 
 
@@ -159,3 +162,16 @@ def _load_ca(context: ssl.SSLContext, ca_file: StrPath) -> None:
         context.load_verify_locations(ca_file)
     except (OSError, ssl.SSLError) as error:
         raise Unreadable(f"cannot read the CA {ca_file}: {error}") from error
+    _send_no_root(context)
+
+
+def _send_no_root(context: ssl.SSLContext) -> None:
+    """OpenSSL completes its own chain from the authorities that it trusts. A peer has no use for a root, and
+    reading it takes a quarter of a handshake. An intermediate may be needed."""
+    if found := openssl.of(context):
+        library, address = found
+        try:
+            has_only_roots = all(each["subject"] == each["issuer"] for each in context.get_ca_certs())
+        except (ssl.SSLError, ValueError):  # Python decodes more of a certificate than OpenSSL needs
+            has_only_roots = False
+        library.SSL_CTX_ctrl(address, _SET_MODE if has_only_roots else _CLEAR_MODE, _NO_AUTO_CHAIN, None)

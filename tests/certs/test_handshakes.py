@@ -12,7 +12,7 @@ from cryptography import x509
 
 from certs.client_certificates import shown_by_client
 from certs.errors import Unreadable
-from certs.tls import ask_clients, client_context, client_context_of, server_context
+from certs.tls import ask_clients, client_context, client_context_of, server_context, trust_bundle
 from tests.certs.hierarchy import Issued, issue
 
 HERE = (x509.DNSName("localhost"),)
@@ -187,3 +187,14 @@ async def test_a_client_that_knows_one_curve_is_served(trusting: ssl.SSLContext,
         pytest.skip("Python before 3.11.5 cannot choose X25519")
     client.set_ecdh_curve(curve)
     assert await shown(trusting, client) == ()
+
+
+async def test_a_root_is_not_sent_but_a_trusted_intermediate_is(
+    tmp_path: Path, trusting: ssl.SSLContext
+) -> None:
+    (ca := tmp_path / "trusted.crt").write_bytes(ROOT.pem)
+    direct = issue("bob", ROOT)
+    assert await shown(trusting, client_context(ca, direct.write(tmp_path / "bob.pem"))) == (direct.der,)
+    client = client_context(ca, USER.write(tmp_path / "ann.pem"))
+    trust_bundle(client, MIDDLE.pem)
+    assert (await shown(trusting, client))[:2] == (USER.der, MIDDLE.der)
