@@ -2,7 +2,8 @@
 
 TLS proves no more than that the client has the certificate's key. Which authority it comes from decides what it is
 good for, so each authenticator verifies it against authorities of its own: those that sign users, or the front
-proxy's, which never names a user. The answer is kept with the connection for as long as the certificate is good.
+proxy's, which never names a user. The answer is kept with the connection for as long as the certificate is good,
+and for a while for the next connection that shows the same certificates.
 """
 
 from __future__ import annotations
@@ -20,10 +21,12 @@ from certs.verification import ClientAuthorities
 from control_plane.apiserver.authn.interface import Unauthenticated
 from control_plane.apiserver.authn.user import UserInfo
 from control_plane.apiserver.messages import Connection, Request
+from store.component.memory import Memory
 
 CREDENTIAL_ID = "authentication.kubernetes.io/credential-id"
 _USER = "authn.x509.user"
 _SHOWN = "authn.shown"
+_MAX_REMEMBERED, _REMEMBERED_S = 64, 10.0  # a controller manager opens a hundred connections when it starts
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,16 +46,20 @@ class PeerVerifier:
     def __init__(self, name: str, authorities: Sequence[x509.Certificate]) -> None:
         self._name = name
         self._authorities = ClientAuthorities(authorities)
+        self._verified: Memory[Peer] = Memory(_MAX_REMEMBERED, time.monotonic)
 
     def peer(self, connection: Connection, now_s: float) -> Peer | None:
         """None for a client without a certificate. Raises Untrusted."""
         known: Peer | None = connection.memo.get(self._name)
         if known is not None and now_s <= known.not_after_s:
             return known
-        shown = _shown(connection)
-        if not shown:
+        if not (certificates := _certificates(connection)):
             return None
-        peer = _peer(shown[0], self._authorities.verify(shown, now_s))
+        peer = self._verified.get(certificates)
+        if peer is None or now_s > peer.not_after_s:
+            shown = _read(certificates)
+            peer = _peer(shown[0], self._authorities.verify(shown, now_s))
+            self._verified.put(certificates, peer, _REMEMBERED_S)
         connection.memo[self._name] = peer
         return peer
 
@@ -86,16 +93,20 @@ def load_authorities(pem: bytes) -> list[x509.Certificate]:
     return x509.load_pem_x509_certificates(pem)
 
 
-def _shown(connection: Connection) -> tuple[x509.Certificate, ...]:
-    """Read once for all verifiers. Raises Untrusted."""
+def _certificates(connection: Connection) -> tuple[bytes, ...]:
+    """Ask TLS once for all verifiers."""
     if _SHOWN not in connection.memo:
-        try:
-            read = tuple(x509.load_der_x509_certificate(each) for each in connection.certificates())
-        except ValueError as error:
-            raise Untrusted(f"x509: malformed certificate: {error}") from error
-        connection.memo[_SHOWN] = read
-    shown: tuple[x509.Certificate, ...] = connection.memo[_SHOWN]
+        connection.memo[_SHOWN] = connection.certificates()
+    shown: tuple[bytes, ...] = connection.memo[_SHOWN]
     return shown
+
+
+def _read(certificates: Sequence[bytes]) -> list[x509.Certificate]:
+    """Raises Untrusted."""
+    try:
+        return [x509.load_der_x509_certificate(each) for each in certificates]
+    except ValueError as error:
+        raise Untrusted(f"x509: malformed certificate: {error}") from error
 
 
 def _peer(certificate: x509.Certificate, not_after_s: float) -> Peer:

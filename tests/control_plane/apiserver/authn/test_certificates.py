@@ -87,6 +87,21 @@ async def test_a_connection_does_not_outlive_its_certificate() -> None:
         await later.authenticate(request(certificate_der=issued(CLUSTER, "ann")))
 
 
+async def test_what_was_verified_for_one_connection_holds_for_no_other_certificate_and_no_later_time() -> (
+    None
+):
+    now, ann = [time.time()], issued(CLUSTER, "ann")
+    authenticator = X509Authenticator(authorities(CLUSTER), clock=lambda: now[0])
+    first, second = [await authenticator.authenticate(request(certificate_der=ann)) for _ in range(2)]
+    assert first == second
+    assert first.name == "ann"
+    with pytest.raises(Unauthenticated, match="unknown authority"):
+        await authenticator.authenticate(request(certificate_der=issued(FRONT_PROXY, "ann")))
+    now[0] += 100 * 365 * 86400
+    with pytest.raises(Unauthenticated, match="expired"):
+        await authenticator.authenticate(request(certificate_der=ann))
+
+
 HEADERS = [
     ("X-Remote-User", "ann"),
     ("X-Remote-Group", "dev"),
