@@ -60,11 +60,6 @@ def resource_quota(obj: Object) -> None:
     resource_lists(obj.get("status"), "hard", "used")
 
 
-@defaults("node.k8s.io/v1", "RuntimeClass")
-def runtime_class(obj: Object) -> None:
-    resource_lists(obj.get("overhead"), "podFixed")
-
-
 @defaults(f"{_RBAC}/v1", "RoleBinding", "ClusterRoleBinding")
 def role_binding(obj: Object) -> None:
     fill(struct(obj, "roleRef"), {"apiGroup": _RBAC})

@@ -114,8 +114,8 @@ def _plain(value: Any) -> str:
 
 
 def _text(name: str, value: Any) -> str:
-    if name == "status.podIPs":
-        return ",".join(item.get("ip", "") for item in value or ())
+    if name == "status.podIPs":  # Kubernetes accepts this field, and never gives it a value
+        return ""
     if name in _BOOLEANS:
         return "true" if value else "false"
     if name in _NUMBERS:

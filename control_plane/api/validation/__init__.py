@@ -55,7 +55,12 @@ _AREAS = (
     access, admission_policies, autoscaling, batch, certificates, cluster, config, csi, devices, flowcontrol, ingress, limit_ranges, migration, networking, pod, pod_update, policy,
     device_status, job_status, pod_status, quota, service, stateful_sets, status, storage, trust_bundles, webhooks, workloads,
 )  # fmt: skip
-_EXTENDING = ("admissionregistration.k8s.io", "apiextensions.k8s.io", "apiregistration.k8s.io")
+_WITH_ANY_FINALIZER = (
+    frozenset(  # Kubernetes checks the metadata of these groups by apimachinery's rules alone
+        {"admissionregistration.k8s.io", "apiextensions.k8s.io", "apiregistration.k8s.io"}
+        | {"coordination.k8s.io", "node.k8s.io", "policy"}
+    )
+)
 _OWN_RULES = {
     "approval": certificates.approval,
     "ephemeralcontainers": pod_update.ephemeral_containers,
@@ -72,7 +77,7 @@ def validate_create(resource: Resource, obj: Object, api_version: str = "") -> l
         return [*found, *resource.custom_kind.validate(obj, None)]
     if resource.resource == "events":
         return [*found, *events.validate(obj, None, api_version or resource.api_version)]
-    if resource.group not in _EXTENDING:
+    if resource.group not in _WITH_ANY_FINALIZER:
         found += metadata.finalizers_known(obj)
     for rules in (CREATE, NEW):
         if rule := rules.get(resource.group_resource):
@@ -88,7 +93,7 @@ def validate_update(
         return [*found, *resource.custom_kind.validate(new, old, subresource)]
     if resource.resource == "events":
         return [*found, *events.validate(new, old, api_version or resource.api_version)]
-    if resource.group not in _EXTENDING:
+    if resource.group not in _WITH_ANY_FINALIZER:
         found += newly_wrong(metadata.finalizers_known, new, old)
     if subresource in _OWN_RULES:
         return found + list(_OWN_RULES[subresource](new, old))

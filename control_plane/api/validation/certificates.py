@@ -193,7 +193,7 @@ def _conditions(conditions: Sequence[Any], before: Sequence[Any]) -> Errors:
         other = {APPROVED: DENIED, DENIED: APPROVED}.get(type_)
         if other in types[:index] and not both_before:
             why = "Approved and Denied conditions are mutually exclusive"
-            yield errors.invalid_value(f"{path}.type", type_, why)
+            yield errors.invalid_value(_CONDITIONS, type_, why)
         if type_ in types[:index] and len(set(types_before)) == len(types_before):
             yield errors.duplicate(f"{path}.type", type_)
 
@@ -212,7 +212,7 @@ def _wrong_certificate(obj: Object) -> str:
             x509.load_der_x509_certificate(block.data)
         except ValueError as error:
             return f"x509: malformed certificate: {error}"
-    return "" if found else "must contain one or more CERTIFICATE PEM blocks"
+    return "" if found else "must contain at least one CERTIFICATE PEM block"
 
 
 def _all_conditions(obj: Object) -> Sequence[Any]:

@@ -59,7 +59,7 @@ def provisioner(path: str, name: str) -> Errors:
     if not name:
         yield errors.required(path)
     else:
-        yield from problems(path, name, names.label_key(name.lower()))
+        yield from problems(path, name.lower(), names.label_key(name.lower()))
 
 
 @on_create(f"csidrivers.{_GROUP}")

@@ -135,7 +135,7 @@ def _queuing(queuing: Object, path: str) -> Errors:
             yield errors.invalid_value(f"{path}.{key}", value, "must be positive")
     if queues > MAX_QUEUES:
         yield errors.invalid_value(f"{path}.queues", queues, f"must not be greater than {MAX_QUEUES}")
-    if hand > queues > 0:
+    if hand > queues:
         yield errors.invalid_value(f"{path}.handSize", hand, f"should not be greater than queues ({queues})")
     elif 0 < hand <= queues and entropy_bits(queues, hand) > MAX_ENTROPY_BITS:
         why = f"required entropy bits of deckSize {queues} and handSize {hand} should not be greater than 60"

@@ -158,11 +158,12 @@ def _addresses(spec: Mapping[str, Any]) -> Errors:
         yield errors.not_supported("spec.ipFamilyPolicy", policy, _FAMILY_POLICIES)
     if _headless(spec):
         return
-    if given and given[0] == _HEADLESS:
-        yield errors.invalid_value(path, given, "'None' must be the first and only value")
-        return
     wrong = False
     for index, address in enumerate(given):
+        if (index, address) == (0, _HEADLESS):
+            yield errors.invalid_value(path, given, "'None' must be the first and only value")
+            wrong = True
+            continue
         found = names.ip(address)
         yield from problems(f"{path}[{index}]", address, found)
         wrong = wrong or bool(found)

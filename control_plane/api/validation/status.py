@@ -93,7 +93,7 @@ def _rule(resource: str) -> UpdateRule:
             yield from metadata.conditions("status.conditions", dig(new, "status", "conditions"))
         count, had = ((each.get("status") or {}).get("collisionCount") for each in (new, old))
         if had is not None and (count is None or count < had):
-            yield errors.invalid_value("status.collisionCount", count, "cannot be decremented")
+            yield errors.invalid_value("status.collisionCount", count or 0, "cannot be decremented")
 
     return validate
 

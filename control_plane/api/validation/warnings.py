@@ -1,7 +1,7 @@
 """What is accepted but worth a word: the `Warning` headers that kubectl prints.
 
-`of_kind(resource)` holds for every request, `warnings(resource, obj, old)` is asked after validation; with `old`, a pod-making kind only warns of what
-is new.
+`for_read(resource)` holds for every request. `warnings(resource, obj, old)` is asked after validation; a kind that
+makes pods warns of its template again with each new generation.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ def warnings(resource: Resource, obj: Object, old: Object | None = None) -> list
             found += pod_warnings.of_pod("", obj.get("metadata") or {}, obj.get("spec") or {})
     elif path := TEMPLATES.get(name):
         template = _at(obj, path)
-        if old is None or template != _at(old, path):
+        if old is None or template != _at(old, path) or _is_new_generation(name, obj, old):
             where = ".".join(path)
             found += pod_warnings.of_pod(where, template.get("metadata") or {}, template.get("spec") or {})
     if resource.custom_kind is not None:
@@ -66,6 +66,12 @@ def for_read(resource: Resource) -> list[str]:
     """A deprecated kind says so whenever it is asked for."""
     name = resource.group_resource
     return [_DEPRECATED_KINDS[name]] if name in _DEPRECATED_KINDS else []
+
+
+def _is_new_generation(name: str, obj: Object, old: Object) -> bool:
+    """A DaemonSet counts the generations of its template apart."""
+    now, before = ((each.get("metadata") or {}).get("generation") for each in (obj, old))
+    return now != before and name != "daemonsets.apps"
 
 
 def _at(obj: Any, path: tuple[str, ...]) -> dict[str, Any]:

@@ -79,9 +79,10 @@ def at_most_all(path: str, value: int | str | None) -> Errors:
 
 
 def is_zero(value: int | str | None) -> bool:
-    """A text that is no percentage counts as zero."""
+    """A text that is neither a percentage nor a number counts as zero."""
     if isinstance(value, str):
-        return any(names.percent(value)) or not value.rstrip("%").strip("0")
+        digits = value.removesuffix("%")
+        return not (digits.isascii() and digits.isdecimal() and digits.strip("0"))
     return not value
 
 

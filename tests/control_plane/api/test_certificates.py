@@ -206,7 +206,7 @@ WRITES: list[Any] = [
     pytest.param("status", decided(DENIED), decided(), [f'{CONDITIONS}remove a condition of type "Denied"'], id="denial removed through status"),
     pytest.param("status", decided(APPROVED), decided(APPROVED, certificate=LEAF), [], id="signed"),
     pytest.param("status", decided(), decided(certificate=LEAF + ANCHOR), [], id="a chain"),
-    pytest.param("status", decided(), decided(certificate="x"), ["must contain one or more CERTIFICATE PEM blocks"], id="no PEM"),
+    pytest.param("status", decided(), decided(certificate="x"), ["must contain at least one CERTIFICATE PEM block"], id="no PEM"),
     pytest.param("status", decided(), decided(certificate=LEAF + PEM), ["only CERTIFICATE PEM blocks are allowed"], id="another block"),
     pytest.param("status", decided(), decided(certificate=block("CERTIFICATE", b"x")), ["status.certificate: Invalid"], id="no certificate"),
     pytest.param(

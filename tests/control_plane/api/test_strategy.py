@@ -217,7 +217,7 @@ def test_field_values() -> None:
     pod = samples.large_pod()
     values = strategy.field_values(resource("pods"), pod)
     assert values["spec.nodeName"] == "node-1"
-    assert values["status.podIPs"] == "10.0.0.1"
+    assert values["status.podIPs"] == ""
     assert values["spec.hostNetwork"] == "false"
     assert strategy.field_values(resource("jobs.batch"), {})["status.successful"] == "0"
 

@@ -64,6 +64,8 @@ v1 ConfigMap:
   answer: ['400 "a\\b" is not a known field selector: only "metadata.name", "metadata.namespace"']
 
 v1 Pod:
+- with: {metadata: {annotations: {kubernetes.io/config.mirror: a}}, spec: {serviceAccountName: a}}
+  answer: ['403 pods "sample" is forbidden: a mirror pod may not reference service accounts']
 - via: ephemeralcontainers
   merge: {spec: {ephemeralContainers: [{name: e, image: i, lifecycle: {stopSignal: SIGHUP}}]}}
   answer: [accepted]
@@ -196,6 +198,10 @@ v1 PodTemplate:
   - 'template.spec.runtimeClassName: Invalid value: "": a lowercase RFC 1123 subdomain…'
 
 v1 Service:
+- with: {spec: {clusterIP: None, clusterIPs: [None, a]}}
+  answer:
+  - 'spec.clusterIPs: Invalid value: …: ''None'' must be the first and only value'
+  - 'spec.clusterIPs[1]: Invalid value: "a": must be a valid IP address…'
 - with: {spec: {clusterIP: null, clusterIPs: [10.96.0.77]}}
   answer: ['spec.clusterIPs: Invalid value: …: must be empty when `clusterIP` is not specified']
 - with: {spec: {clusterIP: null, internalTrafficPolicy: '', trafficDistribution: '', ports: [{port: 80, appProtocol: ''}]}}
@@ -335,6 +341,8 @@ apps/v1 ControllerRevision:
   answer: ['data: …field is immutable']
 
 apps/v1 DaemonSet:
+- with: {spec: {updateStrategy: {rollingUpdate: {maxUnavailable: '1'}}}}
+  answer: ['spec.updateStrategy.rollingUpdate.maxUnavailable: Invalid value: "1": a valid percent string…']
 - with: {spec: {selector: null, updateStrategy: {rollingUpdate: {maxSurge: a}}}}
   answer:
   - 'spec.template.metadata.labels: Invalid value: …: `selector` does not match template `labels`'
@@ -348,6 +356,14 @@ apps/v1 DaemonSet:
   answer: ['shows {"deprecated.daemonset.template.generation": "1"}']
 
 apps/v1 Deployment:
+- with: {spec: {template: {spec: {topologySpreadConstraints: [{maxSkew: 1, topologyKey: a, whenUnsatisfiable: DoNotSchedule}]}}}}
+  via: scale
+  merge: {spec: {replicas: 7}}
+  answer: [accepted, '299 - "spec.template.spec.topologySpreadConstraints[0].labelSelector: a null labelSelector…']
+- via: status
+  first: {status: {collisionCount: 2}}
+  merge: {status: {collisionCount: null}}
+  answer: ['status.collisionCount: Invalid value: 0: cannot be decremented']
 - via: status
   merge: {status: {replicas: -1, readyReplicas: -1}}
   answer:
@@ -455,6 +471,8 @@ autoscaling/v2 HorizontalPodAutoscaler:
   - 'spec.metrics[0].external: Forbidden: must populate the given metric source only'
 
 policy/v1 PodDisruptionBudget:
+- with: {metadata: {finalizers: [mine]}}
+  answer: [accepted]
 - with: {metadata: {name: A}}
   answer: [accepted]
 - via: status
@@ -495,6 +513,11 @@ networking.k8s.io/v1 ServiceCIDR:
   answer: ['spec.cidrs[0]: …field is immutable']
 
 node.k8s.io/v1 RuntimeClass:
+- with: {overhead: {podFixed: {cpu: 100u}}}
+  look: overhead.podFixed.cpu
+  answer: ['shows "100u"']
+- with: {metadata: {finalizers: [mine]}}
+  answer: [accepted]
 - with: {overhead: {podFixed: {cpu: '-1'}}, scheduling: {tolerations: [{}, {}]}}
   answer:
   - 'overhead.limits[cpu]: Invalid value: "-1": must be greater than or equal to 0'
@@ -541,6 +564,10 @@ storage.k8s.io/v1 VolumeAttachment:
   - 'spec.source.inlineVolumeSpec.volumeMode: Forbidden: may not specify volumeMode other than Filesystem in the context of inline volumes'
 
 flowcontrol.apiserver.k8s.io/v1 PriorityLevelConfiguration:
+- with: {spec: {limited: {limitResponse: {type: Queue, queuing: {queues: -1, handSize: 2}}}}}
+  answer:
+  - 'spec.limited.limitResponse.queuing.handSize: Invalid value: 2: should not be greater than queues (-1)'
+  - 'spec.limited.limitResponse.queuing.queues: Invalid value: -1: must be positive'
 - with: {spec: {type: ''}}
   answer: ['spec.type: Unsupported value: "": supported values: "Exempt", "Limited"']
 - via: status
@@ -720,3 +747,7 @@ apiextensions.k8s.io/v1 CustomResourceDefinition:
   answer:
   - accepted
   - 299 - "unrecognized format \"other\""
+
+coordination.k8s.io/v1 Lease:
+- with: {metadata: {finalizers: [mine]}}
+  answer: [accepted]

@@ -37,9 +37,12 @@ class ServiceAccount(Plugin):
 
     async def mutate(self, request: AdmissionRequest) -> None:
         pod = request.object
-        if pod is None or not _creates_pod(request) or _is_mirror(pod):
+        if pod is None or not _creates_pod(request):
             return
         spec = pod.setdefault("spec", {})
+        if _is_mirror(pod):
+            _check_mirror(request, spec)
+            return
         name = spec.get("serviceAccountName") or spec.get("serviceAccount") or DEFAULT_ACCOUNT
         spec["serviceAccountName"] = spec["serviceAccount"] = name
         account = await self._account(request, name)

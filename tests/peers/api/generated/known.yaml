@@ -73,7 +73,7 @@ on purpose:
   - why: nor is a malformed patch
     line: ' strategic\S* code 5\d\d ≠ 400: '
   - why: nor a binding without a node
-    line: '^Binding \S+ code 500 ≠ 422: target\.'
+    line: '^Binding \S+ code 500 ≠ 422: \[?target\.'
   - why: kube-apiserver panics
     line: ' code 599 ≠ 4\d\d: '
   - why: Go tells an empty list or map from one that is unset, and counts that as a change; Balsa does not
@@ -106,6 +106,8 @@ on purpose:
     line: '^Thing \S+ object\.managedFields: none at all ≠ some$'
   - why: a malformed list in a patch is no 500
     line: ' strategic\S* code 500 ≠ 422: list element types are not identical'
+  - why: a port that is there twice is reported once; Kubernetes first gives both one node port, and reports that too
+    line: '^Service create\+keys cause spec\.ports\[\d+\]\.nodePort FieldValueDuplicate .*: seen ≠ absent$'
 
 # Balsa's faults.
 open:
@@ -128,7 +130,7 @@ open:
   - why: an applied custom object is checked for types only once it is merged, and a built-in one may have a key twice or none
     line: '^(Thing apply\S* code 500 ≠ (200|409|422)|\S+ apply\S*\+keys code 500 ≠ (200|409|422)): failed to create typed patch object'
   - why: an applied null is dropped from a custom object, where Kubernetes refuses it
-    line: '^Thing apply\S*\+empty\S* code 422 ≠ 200: (\S+ FieldValueTypeInvalid Invalid value: "null"|<nil> .*some validation rules were not checked)'
+    line: '^Thing apply\S* code 422 ≠ 200: (\S+ FieldValueTypeInvalid Invalid value: "null"|<nil> .*some validation rules were not checked)'
   - why: an empty list or map is taken for an unset one
     line: '^\S+ \S+\+empty\S* .*\.(resources|restartPolicyRules|ports|resizePolicy) FieldValueForbidden .*Ephemeral Container(: seen ≠ absent)?$'
   - why: the keys of managed fields are sorted as texts, also where they are numbers
@@ -161,8 +163,6 @@ open:
     line: 'text patch .*error decoding from json: illegal base64 data .* ≠ .*illegal base64 data'
   - why: an attacher's name is validated in an update too
     line: '^VolumeAttachment (?!create)\S+ cause spec\.attacher FieldValueInvalid .*: absent ≠ seen$'
-  - why: a driver's name is shown as it is, not in lower case
-    line: '^(VolumeAttributesClass \S+ text driverName|StorageClass \S+ text provisioner) FieldValueInvalid: '
   - why: a review of a token answers without the status that it was sent
     line: '^TokenReview create\S* object\.status\.(user\.\w+|audiences): .* ≠ absent$'
   - why: a definition is not told that a storage version with a wrong name is not stored
@@ -199,5 +199,3 @@ open:
     line: '^Thing create\S* cause <nil> .*some validation rules were not checked.*: seen ≠ absent$'
   - why: an applied item of a keyed list may not have an unknown field, though the list preserves them
     line: '^Thing apply\S* code 200 ≠ 400: None ≠ .*\]\.\w+: field not declared in schema$'
-  - why: an update of a cron job warns of its pods only if their template changes
-    line: '^CronJob (?!create)\S+ warning 299 - .spec\.jobTemplate\.spec\.template\..*: seen ≠ absent$'
