@@ -199,6 +199,11 @@ def _redirect(log: Path) -> None:
 
 def call_in_child(work: Callable[[], Any]) -> Any:
     """Return, as JSON carries it, the result of something that changes the process. Raises ClusterError."""
+    return begin_in_child(work)()
+
+
+def begin_in_child(work: Callable[[], Any]) -> Callable[[], Any]:
+    """As `call_in_child`, but return at once, with a function that waits for the result."""
     reader, writer = os.pipe()
     pid = os.fork()
     if pid == 0:
@@ -209,6 +214,10 @@ def call_in_child(work: Callable[[], Any]) -> Any:
         finally:
             os._exit(0)
     os.close(writer)
+    return partial(_result_of, pid, reader)
+
+
+def _result_of(pid: int, reader: int) -> Any:
     with os.fdopen(reader, "rb") as file:
         answer = json.loads(file.read() or b"{}")
     os.waitpid(pid, 0)

@@ -51,7 +51,7 @@ STOP_GRACE_S = 10.0
 HOUSEKEEPING_S = 30.0
 LOG_SIZE_LIMIT_BYTES = 16 * 1024 * 1024
 _ERROR_DELAY_S = 0.5  # after a turn of the loop that has failed
-_STARTED_FIRST = ("store", "apiserver")
+_STARTED_FIRST = ("store", "apiserver", "node")
 _ALONE_PARTING = 0.25  # of the usual time, for a process whose clients have nobody else to go to
 
 log = logs.get("supervisor")
@@ -105,6 +105,7 @@ class Supervisor:
 
     def _begin(self) -> None:
         """Start the processes, or adopt those of the code that ran before an upgrade."""
+        identified = fork.begin_in_child(source.identify)  # on a core that is idle now
         fork.become_subreaper()
         allow_open_files()
         for stale in self.home.faults.glob("*"):  # of a cluster that has crashed
@@ -121,7 +122,7 @@ class Supervisor:
         self.facts.pop("code", None)
         for _, wave in groupby(sorted(self.children.values(), key=_wave), _wave):
             self._take_on(list(wave), is_upgrade)
-        self.facts["code"] = source.identify()
+        self.facts["code"] = identified()
 
     def _take_on(self, children: list[Child], is_upgrade: bool) -> None:
         if not self.exec_:
@@ -571,7 +572,7 @@ class Supervisor:
 
 
 def _wave(child: Child) -> int:
-    """The store elects a leader, and then the API servers fill it, while the next components are imported."""
+    """The store elects a leader, the API servers fill it and the nodes set up, each while the next are imported."""
     component = child.process.component
     return _STARTED_FIRST.index(component) if component in _STARTED_FIRST else len(_STARTED_FIRST)
 
