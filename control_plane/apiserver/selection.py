@@ -21,6 +21,7 @@ from control_plane.apiserver.watch_cache.topics import NODE_NAME
 
 # events.k8s.io names the fields otherwise than core, in whose form events are stored.
 _STORED_NAMES = {"reportingController": "reportingComponent"}
+_HOST = "spec.host"  # what early clients call a pod's node
 
 
 def fields_of(stored: Resource) -> FieldsOf:
@@ -76,6 +77,8 @@ def selection(ctx: Context, label_selector: str, field_selector: str) -> Selecti
         fields = selectors.parse_fields(field_selector)
     except selectors.SelectorError as error:
         raise errors.bad_request(str(error)) from error
+    if resource.group_resource == "pods" and _HOST in fields.fields:
+        fields = FieldSelector(tuple(map(_by_node_name, fields.requirements)))
     if complaint := unsupported_field(resource, fields.fields):
         raise errors.bad_request(complaint)
     if not resource.is_storage_version and not resource.custom:
@@ -92,6 +95,10 @@ def selection(ctx: Context, label_selector: str, field_selector: str) -> Selecti
 
 def _named(name: str) -> FieldRequirement:
     return FieldRequirement("metadata.name", "=", name)
+
+
+def _by_node_name(requirement: FieldRequirement) -> FieldRequirement:
+    return replace(requirement, field=NODE_NAME) if requirement.field == _HOST else requirement
 
 
 def _stored_form(requirement: FieldRequirement) -> FieldRequirement:

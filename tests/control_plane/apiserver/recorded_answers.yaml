@@ -64,6 +64,8 @@ v1 ConfigMap:
   answer: ['400 "a\\b" is not a known field selector: only "metadata.name", "metadata.namespace"']
 
 v1 Pod:
+- list: fieldSelector=spec.host=a
+  answer: [accepted]
 - with: {metadata: {annotations: {kubernetes.io/config.mirror: a}}, spec: {serviceAccountName: a}}
   answer: ['403 pods "sample" is forbidden: a mirror pod may not reference service accounts']
 - via: ephemeralcontainers
@@ -503,6 +505,9 @@ networking.k8s.io/v1 Ingress:
   answer: [shows null]
 
 networking.k8s.io/v1 NetworkPolicy:
+- merge: {spec: {ingress: [{from: [{podSelector: {matchLabels: {a: null, b: c}}}]}]}}
+  look: spec.ingress.0.from.0.podSelector.matchLabels
+  answer: ['shows {"b": "c"}']
 - with: {spec: {ingress: [{ports: [{port: 80, endPort: 79, protocol: ''}]}]}}
   answer:
   - 'spec.ingress[0].ports[0].endPort: Invalid value: 80: must be greater than or equal to `port`'

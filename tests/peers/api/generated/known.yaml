@@ -139,8 +139,6 @@ open:
     line: '^(FlowSchema \S+ text spec\.distinguisherMethod\.type|CertificateSigningRequest \S+ text spec\.request) \S+: \w+ value: …'
   - why: autoscaling/v1 does not repeat the utilization in an annotation
     line: '^HorizontalPodAutoscaler .*autoscaling\.alpha\.kubernetes\.io/current-metrics: .* ≠ absent$'
-  - why: pods cannot be selected by the old name of spec.nodeName
-    line: '^Pod list (code \d+ ≠ 400|message): .*≠ field label not supported: spec\.host$'
   - why: a topology that is dropped does not count as a generation
     line: '^EndpointSlice \S+ object\.metadata\.generation: '
   - why: all causes come at once; Kubernetes reports those of a service's addresses first and alone
@@ -157,8 +155,6 @@ open:
     line: ' json\S* .*strict decoding error: unknown field \\?"(\S+\.)?(-|-1|0|7|a)\\?"(: seen ≠ absent)?$'
   - why: an empty object or list in a field for any JSON is taken for an unset one
     line: '^ControllerRevision \S+ (code 20\d ≠ 422:|text) data .*data is mandatory$'
-  - why: a merge patch keeps a null inside a list that it replaces
-    line: ' merge\S*\+empty\S* object\S+\.(parameters|data)\.\S+: absent ≠ None$'
   - why: the words for wrong base64 lack their beginning
     line: 'text patch .*error decoding from json: illegal base64 data .* ≠ .*illegal base64 data'
   - why: an attacher's name is validated in an update too
