@@ -39,6 +39,8 @@ _PORT_NAME_RE = re.compile("[-a-z0-9]+", re.ASCII)
 _HEADER_RE = re.compile("[-A-Za-z0-9]+", re.ASCII)
 
 _DIGITS_RE = re.compile("[0-9]+", re.ASCII)
+_OCTET = "(?:25[0-5]|2[0-4][0-9]|1[0-9][0-9]|[1-9]?[0-9])"
+_USUAL_IPV4_RE = re.compile(rf"(?:{_OCTET}\.){{3}}{_OCTET}")
 _NO_IP = "must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)"
 _NO_CIDR = "must be a valid CIDR value, (e.g. 10.9.8.0/24 or 2001:db8::/64)"
 
@@ -225,6 +227,8 @@ def sysctl(value: str) -> Problems:
 
 def ip(value: str) -> Problems:
     """An address that all programs read alike: no octet that could be octal, no IPv4 in IPv6's clothes."""
+    if _USUAL_IPV4_RE.fullmatch(value):  # an endpoints object has hundreds, and `ipaddress` is slow
+        return []
     plain = _without_zeros(value)
     try:
         address = ipaddress.ip_address(plain)

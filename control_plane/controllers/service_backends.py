@@ -53,6 +53,10 @@ def backends(service: Object, candidates: Iterable[Object], family: str = "IPv4"
     """The backends among the pods of the service's namespace, in the order of their addresses."""
     selector = selectors.from_set(service["spec"].get("selector"))
     unready = publishes_not_ready(service)
+    has_named_targets = any(
+        isinstance(each.get("targetPort"), str) for each in service["spec"].get("ports") or ()
+    )
+    common_ports = resolve_ports(service, {})
     found = []
     for pod in candidates:
         address = _address(pod, family)
@@ -62,7 +66,7 @@ def backends(service: Object, candidates: Iterable[Object], family: str = "IPv4"
             Backend(
                 pod=pod,
                 address=address,
-                ports=resolve_ports(service, pod),
+                ports=resolve_ports(service, pod) if has_named_targets else common_ports,
                 serving=pods.is_ready(pod),
                 terminating=meta.is_deleting(pod),
                 publish_not_ready=unready,
@@ -116,8 +120,10 @@ def _containers(pod: Object) -> Sequence[Object]:
 
 def _address(pod: Object, family: str) -> str:
     status = pod.get("status") or {}
-    addresses = [each.get("ip", "") for each in status.get("podIPs") or ()] or [status.get("podIP", "")]
-    return next((each for each in addresses if each and (":" in each) == (family == "IPv6")), "")
+    for each in status.get("podIPs") or ({"ip": status.get("podIP")},):
+        if (address := each.get("ip")) and (":" in address) == (family == "IPv6"):
+            return str(address)
+    return ""
 
 
 def has_pod_address(pod: Object) -> bool:

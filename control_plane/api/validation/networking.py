@@ -23,6 +23,7 @@ from control_plane.api.validation.registry import (
 )
 
 _ADDRESS_TYPES = ("FQDN", "IPv4", "IPv6")
+_PRIVATE = ("10.", "172.", "192.")  # where most pods are; none of the checks below concerns these
 _LINK_LOCAL_MULTICAST = (ip_network("224.0.0.0/24"), ip_network("ff02::/16"))
 _MAX_TOPOLOGY, _MAX_HINTS = 16, 8
 _MAX_ENDPOINTS, _MAX_SLICE_PORTS, _MAX_ADDRESSES = 1000, 20000, 100
@@ -72,6 +73,8 @@ def address(path: str, text: str, on_loopback: bool = True) -> Errors:
     have them."""
     if found := names.ip(text):
         yield from problems(path, text, found)
+        return
+    if text.startswith(_PRIVATE):
         return
     given = ip_address(text)
     if given.is_unspecified:
