@@ -21,6 +21,9 @@ LOG_PER_SNAPSHOT = 4
 QUIET_LOG_BYTES = 256 * 1024
 """The heartbeats of a small Kubernetes cluster write a fifth of it in a minute."""
 
+_HELD_PER_WRITTEN, _BUSY_LOG_BYTES = 16, 4 * 1024 * 1024
+"""Hundreds of nodes write more than that. Their log is quiet when it holds far more, as it does after a load."""
+
 FREED_AT_ONCE = 64
 LOOKED_AT_ONCE = 512
 """Entries; between two such parts others run. Most have not been touched for so long that each is a cache miss."""
@@ -62,9 +65,10 @@ class Compaction:
             self._log.appended_bytes - self._log_bytes_at_look,
             self._log.appended_bytes,
         )
-        if written < QUIET_LOG_BYTES:
+        if written < _BUSY_LOG_BYTES:
             held = sum(len(each[0]) for each in self._log.entries)
-            self._shrinks = held > max(2 * QUIET_LOG_BYTES, state_bytes // LOG_PER_SNAPSHOT)
+            is_quiet = written < max(QUIET_LOG_BYTES, held // _HELD_PER_WRITTEN)
+            self._shrinks = is_quiet and held > max(2 * QUIET_LOG_BYTES, state_bytes // LOG_PER_SNAPSHOT)
 
     def hurries(self, done_bytes: int) -> bool:
         """Whether the log grows so fast that more than `done_bytes` of the snapshot being written should be there:

@@ -91,12 +91,16 @@ def test_the_log_is_forgotten_and_its_files_removed_a_piece_at_a_time() -> None:
         pytest.param(513, 0, 255, True, id="a quiet log"),
         pytest.param(512, 0, 255, False, id="too little to free"),
         pytest.param(513, 0, 256, False, id="a busy log"),
+        pytest.param(16_000, 0, 999, True, id="heartbeats of many nodes after a load"),
+        pytest.param(16_000, 0, 1000, False, id="more than those"),
+        pytest.param(100_000, 0, 4096, False, id="a load"),
         pytest.param(1001, 4000, 0, True, id="more than a quarter of the state"),
         pytest.param(1000, 4000, 0, False, id="a much larger state"),
     ],
 )
 def test_a_quiet_member_frees_its_log(held_kib: int, state_kib: int, written_kib: int, shrinks: bool) -> None:
     made = compaction(MIB, 300_001)
+    made._log.entries = []
     made.shrink_if_quiet(0)
     made._log.entries = [(bytes(1024), 0, 0)] * held_kib
     made._log.appended_bytes += written_kib * 1024
