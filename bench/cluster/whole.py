@@ -61,7 +61,7 @@ def run_growth() -> dict[str, Figures]:
         [code] = versions.values()
         for name, pods in (("small", 3000), ("large", 30_000)):
             with _balsa(code, pods // PODS_PER_NODE) as cluster:
-                found[name] = _measure(cluster, pods, (plan.CREATE, plan.REST))
+                found[name] = _measure(cluster, pods, (plan.CREATE, plan.REST, plan.DELETE))
     return {**found, "large / small": _ratios(found["large"], found["small"])}
 
 

@@ -320,7 +320,9 @@ def _list_result(body: Obj) -> ListResult:
     for item in items:
         item.setdefault("kind", kind)
         item.setdefault("apiVersion", api_version)
-    return ListResult(items, meta.get("resourceVersion", ""), meta.get("continue", ""))
+    return ListResult(
+        items, meta.get("resourceVersion", ""), meta.get("continue", ""), meta.get("remainingItemCount", 0)
+    )
 
 
 def _namespace(obj: Obj) -> str:

@@ -24,6 +24,7 @@ class ListResult:
     items: list[Obj]
     resource_version: str
     continue_token: str = ""
+    remaining_count: int = 0  # of the items after this page, where the server tells it
 
 
 @dataclass(frozen=True, slots=True)

@@ -3,11 +3,16 @@
 Everything in it is deleted, kind by kind, the pods before all else; while anything is left its conditions say what,
 and what holds it. When nothing is left the finalizer `kubernetes` is removed through the finalize subresource, and
 with it the namespace.
+
+Large collections take turns. When many are deleted at once, each loses its pods slowly, and the loops of workloads
+and endpoints then write once for each pod instead of once for dozens.
 """
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Iterable, Mapping
+from contextlib import nullcontext
 from dataclasses import dataclass, field
 
 from control_plane.api import meta
@@ -24,6 +29,7 @@ LOOK_AGAIN_S = 0.5
 LOOK_AGAIN_FOR_PODS_S = 1.0
 _LISTED_A_SECOND = 5000  # each look lists all that is left, so a large namespace is looked at less often
 _SAMPLE = 20  # objects, which mostly suffice to see that a collection has to be deleted
+_LARGE, _LARGE_AT_ONCE = 500, 2  # objects; collections
 GVR_NOT_DELETABLE = frozenset({("", "bindings"), ("authorization.k8s.io", "localsubjectaccessreviews")})
 
 
@@ -50,6 +56,7 @@ class NamespaceController(Controller):
         super().__init__(context)
         self.namespaces = self.informer(NAMESPACES)
         self.reconcile_each(self.namespaces)
+        self._turns = asyncio.Semaphore(_LARGE_AT_ONCE)
 
     async def reconcile(self, key: str) -> float | None:
         namespace = named(self.namespaces, key)
@@ -87,10 +94,15 @@ class NamespaceController(Controller):
         if first.continue_token and not any(map(_needs_deleting, objects)):
             objects = (await client.list(served.gvr, namespace)).items
         if present := list(filter(_needs_deleting, objects)):
+            is_large = first.remaining_count > _LARGE
+            if is_large and self._turns.locked():  # to wait would take a worker from small namespaces
+                remaining.counts[_name_of(served)] = len(first.items) + first.remaining_count
+                return
             if in_one_request:
-                await self.client.without_answers().delete_collection(
-                    served.gvr, namespace, propagation="Background"
-                )
+                async with self._turns if is_large else nullcontext():
+                    await self.client.without_answers().delete_collection(
+                        served.gvr, namespace, propagation="Background"
+                    )
             else:
                 for each in present:
                     await self.client.delete(
@@ -131,8 +143,12 @@ def in_order(resources: Iterable[Served]) -> list[Served]:
     return sorted(deletable, key=lambda each: each.gvr != PODS)
 
 
+def _name_of(served: Served) -> str:
+    return f"{served.gvr.resource}.{served.gvr.group}"
+
+
 def count_left(remaining: Remaining, served: Served, left: Iterable[Object]) -> None:
-    name = f"{served.gvr.resource}.{served.gvr.group}"
+    name = _name_of(served)
     for obj in left:
         remaining.counts[name] = remaining.counts.get(name, 0) + 1
         for finalizer in meta.finalizers(obj):

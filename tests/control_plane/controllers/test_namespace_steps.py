@@ -278,6 +278,20 @@ async def test_what_is_not_deleted_yet_is_found_behind_much_that_is() -> None:
         assert loop.writes[0] == "DELETE pods"
 
 
+async def test_a_large_collection_waits_for_its_turn_and_a_small_one_does_not(monkeypatch) -> None:
+    monkeypatch.setattr("control_plane.controllers.namespace._LARGE", 5)
+    async with Stepper(NamespaceController) as loop:
+        ending(loop)
+        loop.add(PODS, *(pod(f"a-{number}") for number in range(26)))
+        async with loop.controller._turns, loop.controller._turns:
+            assert await loop.step("default") == 1.0
+            assert loop.writes == ["PUT namespaces default status"]
+            assert complaints(loop) == ["Some resources are remaining: pods. has 26 resource instances"]
+            loop.drop(PODS, "a-0")
+            await loop.step("default")
+            assert loop.writes[0] == "DELETE pods"
+
+
 @pytest.mark.parametrize(("deleted_s", "creates"), [(60, False), (-(10**6), True)])
 async def test_no_pod_is_asked_for_in_a_namespace_that_is_being_deleted(
     deleted_s: int, creates: bool

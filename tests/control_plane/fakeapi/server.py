@@ -158,6 +158,7 @@ class FakeApi(Store):
         metadata = {"resourceVersion": str(self.revision)}
         if start + limit < len(found):
             metadata["continue"] = str(start + limit)
+            metadata["remainingItemCount"] = len(found) - start - limit
         bare = [{k: v for k, v in obj.items() if k not in ("kind", "apiVersion")} for obj in found]
         return {
             "kind": f"{where.kind}List",
