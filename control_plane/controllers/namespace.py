@@ -3,16 +3,11 @@
 Everything in it is deleted, kind by kind, the pods before all else; while anything is left its conditions say what,
 and what holds it. When nothing is left the finalizer `kubernetes` is removed through the finalize subresource, and
 with it the namespace.
-
-Large collections take turns. When many are deleted at once, each loses its pods slowly, and the loops of workloads
-and endpoints then write once for each pod instead of once for dozens.
 """
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Iterable, Mapping
-from contextlib import nullcontext
 from dataclasses import dataclass, field
 
 from control_plane.api import meta
@@ -27,9 +22,8 @@ from control_plane.controllers.discovery import Served, served_resources
 FINALIZER = "kubernetes"
 LOOK_AGAIN_S = 0.5
 LOOK_AGAIN_FOR_PODS_S = 1.0
-_LISTED_A_SECOND = 5000  # each look lists all that is left, so a large namespace is looked at less often
+_LISTED_A_SECOND = 5000  # a look may list all that is left, so a large namespace is looked at less often
 _SAMPLE = 20  # objects, which mostly suffice to see that a collection has to be deleted
-_LARGE, _LARGE_AT_ONCE = 500, 2  # objects; collections
 GVR_NOT_DELETABLE = frozenset({("", "bindings"), ("authorization.k8s.io", "localsubjectaccessreviews")})
 
 
@@ -56,16 +50,19 @@ class NamespaceController(Controller):
         super().__init__(context)
         self.namespaces = self.informer(NAMESPACES)
         self.reconcile_each(self.namespaces)
-        self._turns = asyncio.Semaphore(_LARGE_AT_ONCE)
+        self._counted: dict[str, dict[str, int]] = {}  # what the last look at a namespace has left
 
     async def reconcile(self, key: str) -> float | None:
         namespace = named(self.namespaces, key)
         if namespace is None or not meta.is_deleting(namespace):
+            self._counted.pop(key, None)
             return None
         remaining = await self._empty(meta.name_of(namespace))
         if remaining.empty:
+            self._counted.pop(key, None)
             await self._finalize(namespace)
             return None
+        self._counted[key] = remaining.counts
         await self._report(namespace, remaining)
         least_s = LOOK_AGAIN_FOR_PODS_S if "pods." in remaining.counts else LOOK_AGAIN_S
         return max(least_s, sum(remaining.counts.values()) / _LISTED_A_SECOND)
@@ -92,17 +89,16 @@ class NamespaceController(Controller):
         first = await client.list(served.gvr, namespace, limit=_SAMPLE if in_one_request else 0)
         objects = first.items
         if first.continue_token and not any(map(_needs_deleting, objects)):
+            count = len(objects) + first.remaining_count
+            if first.remaining_count and count < self._counted.get(namespace, {}).get(_name_of(served), 0):
+                remaining.counts[_name_of(served)] = count  # they are going, so nobody needs to read them all
+                return
             objects = (await client.list(served.gvr, namespace)).items
         if present := list(filter(_needs_deleting, objects)):
-            is_large = first.remaining_count > _LARGE
-            if is_large and self._turns.locked():  # to wait would take a worker from small namespaces
-                remaining.counts[_name_of(served)] = len(first.items) + first.remaining_count
-                return
             if in_one_request:
-                async with self._turns if is_large else nullcontext():
-                    await self.client.without_answers().delete_collection(
-                        served.gvr, namespace, propagation="Background"
-                    )
+                await self.client.without_answers().delete_collection(
+                    served.gvr, namespace, propagation="Background"
+                )
             else:
                 for each in present:
                     await self.client.delete(

@@ -278,18 +278,21 @@ async def test_what_is_not_deleted_yet_is_found_behind_much_that_is() -> None:
         assert loop.writes[0] == "DELETE pods"
 
 
-async def test_a_large_collection_waits_for_its_turn_and_a_small_one_does_not(monkeypatch) -> None:
-    monkeypatch.setattr("control_plane.controllers.namespace._LARGE", 5)
+async def test_pods_that_are_going_are_listed_in_full_only_when_they_stop_going() -> None:
     async with Stepper(NamespaceController) as loop:
         ending(loop)
-        loop.add(PODS, *(pod(f"a-{number}") for number in range(26)))
-        async with loop.controller._turns, loop.controller._turns:
-            assert await loop.step("default") == 1.0
-            assert loop.writes == ["PUT namespaces default status"]
-            assert complaints(loop) == ["Some resources are remaining: pods. has 26 resource instances"]
-            loop.drop(PODS, "a-0")
+        going = {"deletionTimestamp": at(30), "deletionGracePeriodSeconds": 30}
+        loop.add(PODS, *(changed(pod(f"a-{number}"), metadata=going) for number in range(30)))
+
+        async def lists_of_pods() -> int:
             await loop.step("default")
-            assert loop.writes[0] == "DELETE pods"
+            return sum(each.method == "GET" and each.path.endswith("/pods") for each in loop.log)
+
+        assert await lists_of_pods() == 2  # a sample, and all
+        loop.drop(PODS, "a-0")
+        assert await lists_of_pods() == 1
+        assert complaints(loop) == ["Some resources are remaining: pods. has 29 resource instances"]
+        assert await lists_of_pods() == 2
 
 
 @pytest.mark.parametrize(("deleted_s", "creates"), [(60, False), (-(10**6), True)])
