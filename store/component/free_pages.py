@@ -62,7 +62,7 @@ class FreePages:
 
     def release(self) -> Steps:
         """Release the free pages in short steps, between which other code may run."""
-        if not _is_pymalloc() or mmap.PAGESIZE >= POOL_BYTES:
+        if not _is_usual_allocator() or mmap.PAGESIZE >= POOL_BYTES:
             return
         self._mapped_bytes = 0
         yield from _freed(self._held)
@@ -97,7 +97,10 @@ class FreePages:
         spare.extend(run[after:])
 
 
-def _is_pymalloc() -> bool:
+def _is_usual_allocator() -> bool:
+    """Say whether it is pymalloc with the sizes that it has on machines of 64 bits."""
+    if ctypes.sizeof(_size) != 8:
+        return False
     name = getattr(ctypes.pythonapi, "_PyMem_GetCurrentAllocatorName", None)
     return name is not None and ctypes.cast(name, ctypes.PYFUNCTYPE(ctypes.c_char_p))() == b"pymalloc"
 
