@@ -89,7 +89,7 @@ class Contents:
     """What a file's charts and manifests hold. Kustomize and Helm take seconds, so it is read once."""
 
     def __init__(self, described: Description) -> None:
-        """Raises ClusterError."""
+        """Render the charts and read the manifests. Raises ClusterError."""
         self.manifests: list[Manifest] = []
         self.objects: list[dict[str, Any]] = []  # of both
         if described.charts or described.manifests:

@@ -102,7 +102,7 @@ def _certificates(connection: Connection) -> tuple[bytes, ...]:
 
 
 def _read(certificates: Sequence[bytes]) -> list[x509.Certificate]:
-    """Raises Untrusted."""
+    """Parse certificates in DER. Raises Untrusted."""
     try:
         return [x509.load_der_x509_certificate(each) for each in certificates]
     except ValueError as error:
