@@ -185,6 +185,7 @@ NAMES = {
     "cluster.supervisor": {"*": "cluster.supervisor.loop"},
     "cluster.why.fetch": {"run": "cluster.commands.why"},
     "control_plane.api.body": {"MAX_YAML_NODES": "certs.yaml_text:MAX_NODES"},
+    "control_plane.api.defaults.policy": {"runtime_class": "balsa_compat.unused_control_plane"},
     "control_plane.api.errors": {
         "is_unauthorized": "balsa_compat.unused_control_plane",
         "is_timeout": "balsa_compat.unused_control_plane",

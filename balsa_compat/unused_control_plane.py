@@ -148,3 +148,9 @@ def shares(nodes: Iterable[Object]) -> Any:
     from control_plane.controllers.topology_hints import part, shares_of
 
     return shares_of(Counter(filter(None, map(part, nodes))))
+
+
+def runtime_class(obj: Object) -> None:
+    from control_plane.api.defaults.registry import resource_lists
+
+    resource_lists(obj.get("overhead"), "podFixed")
