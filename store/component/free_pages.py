@@ -25,9 +25,7 @@ POOL_BYTES, POOL_HEADER_BYTES = 16 * 1024, 48  # each pool holds blocks of one s
 _ARENA_BYTES = 1024 * 1024
 _STEP_BYTES = 3 * POOL_BYTES
 _STEP_BLOCKS = 2048  # are freed in about a millisecond
-_GROWTH_BLOCKS = (
-    8 * _STEP_BLOCKS
-)  # 8 MiB of empty pools, which is more than is allocated between two collections
+_GROWTH_BLOCKS = 16_384  # 8 MiB of empty pools: more than is allocated between two collections
 _STATM = Path("/proc/self/statm")
 
 _size = ctypes.c_size_t
