@@ -1,25 +1,38 @@
-"""The quick check of an IPv4 address accepts what the standard library accepts, and no more."""
+"""Addresses that follow from a node's range, and URIs as Go parses them."""
 
 from __future__ import annotations
 
-from ipaddress import IPv4Address
-
-import pytest
-
-from control_plane.api import names
-
-OCTETS = [*map(str, range(300)), "", "00", "01", "010", "1000", "-1", "+1", " 1", "1\n", "a", "1.1", "\u0661"]
+from control_plane.api import machines
+from control_plane.api.uris import is_request_uri
+from tests.tables import outcome, parsed
 
 
-def is_address(text: str) -> bool:
-    try:
-        IPv4Address(text)
-    except ValueError:
-        return False
-    return True
+def test_a_node_has_the_address_that_belongs_to_its_range() -> None:
+    addresses = [machines.node_ip(f"10.244.{each}.0/24", "10.244.16.0/20") for each in (17, 23, 116)]
+    assert addresses == [str(machines.FABRIC[each]) for each in (11, 17, 110)]
+    for each in ("10.244.15.0/24", "10.244.16.0/24", "10.244.117.0/24", "20.244.17.0/24", "30.220.49.0/24"):
+        assert (
+            outcome(ValueError, machines.node_ip, each, "10.244.16.0/20")
+            == f"{each} is not the range of a node"
+        )
 
 
-@pytest.mark.parametrize("form", ["{}.0.0.1", "10.{}.0.1", "10.0.{}.1", "10.0.0.{}"])
-def test_each_octet(form: str) -> None:
-    texts = [form.format(each) for each in OCTETS]
-    assert [each for each in texts if not names.ip(each)] == list(filter(is_address, texts))
+def test_what_is_a_request_uri() -> None:
+    good = parsed(
+        ["*", "/", "/a b", "/~\x80", "/a?%", "//%41", "mailto:a@b", "http://a:b@c:80/%41", "http://[::1]:80"]
+    )
+    bad = [
+        "",
+        "a",
+        "!",
+        ":a",
+        "/\x1f",
+        "/\x7f",
+        "/%4",
+        "http://a/%",
+        "http://a b",
+        "http://a:b",
+        "http://%@a",
+    ]
+    bad += ["http://a b@c", "http://[::1", "http://[a]", "http://[::1]a"]
+    assert [each for each in good + bad if is_request_uri(each)] == good

@@ -1,0 +1,25 @@
+"""The quick check of an IPv4 address accepts what the standard library accepts, and no more."""
+
+from __future__ import annotations
+
+from ipaddress import IPv4Address
+
+import pytest
+
+from control_plane.api import names
+
+OCTETS = [*map(str, range(300)), "", "00", "01", "010", "1000", "-1", "+1", " 1", "1\n", "a", "1.1", "\u0661"]
+
+
+def is_address(text: str) -> bool:
+    try:
+        IPv4Address(text)
+    except ValueError:
+        return False
+    return True
+
+
+@pytest.mark.parametrize("form", ["{}.0.0.1", "10.{}.0.1", "10.0.{}.1", "10.0.0.{}"])
+def test_each_octet(form: str) -> None:
+    texts = [form.format(each) for each in OCTETS]
+    assert [each for each in texts if not names.ip(each)] == list(filter(is_address, texts))
