@@ -13,7 +13,7 @@ import ctypes
 import gc
 import sys
 
-from store.component.free_pages import POOL_BYTES, POOL_HEADER_BYTES, SMALL_SIZES_BYTES
+from store.component.free_pages import POOL_BYTES, POOL_HEADER_BYTES, SMALL_SIZES_BYTES, allocate_block
 
 PLUGS_BYTES = (2024, 488, 232, 104, 56, 24)  # down to glibc's smallest chunk
 MAX_PLUGS = 50_000  # of one size
@@ -41,11 +41,10 @@ def fill_holes() -> None:
 
 def _fill_python_holes() -> None:
     """Allocate blocks of each size until one pool has given most of its blocks: that was an empty one."""
-    allocate = ctypes.PYFUNCTYPE(ctypes.c_size_t, ctypes.c_size_t)(("PyObject_Malloc", ctypes.pythonapi))
     for size_bytes in SMALL_SIZES_BYTES:
         pool = taken = 0
         for _ in range(MAX_PLUGS):
-            before, pool = pool, allocate(size_bytes) // POOL_BYTES
+            before, pool = pool, allocate_block(size_bytes) // POOL_BYTES
             taken = taken + 1 if pool == before else 1
             if taken > (POOL_BYTES - POOL_HEADER_BYTES) // size_bytes * 3 // 4:
                 break

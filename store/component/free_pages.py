@@ -29,7 +29,7 @@ _GROWTH_BLOCKS = 16_384  # 8 MiB of empty pools: more than is allocated between 
 _STATM = Path("/proc/self/statm")
 
 _size = ctypes.c_size_t
-_allocate = ctypes.PYFUNCTYPE(_size, _size)(("PyObject_Malloc", ctypes.pythonapi))
+allocate_block = ctypes.PYFUNCTYPE(_size, _size)(("PyObject_Malloc", ctypes.pythonapi))
 _free = ctypes.PYFUNCTYPE(None, _size)(("PyObject_Free", ctypes.pythonapi))
 _madvise = ctypes.PYFUNCTYPE(ctypes.c_int, _size, _size, ctypes.c_int)(("madvise", ctypes.PyDLL(None)))
 
@@ -111,7 +111,7 @@ def _allocate_free(size: int, blocks: array[int]) -> Steps:
     whole_pool = (POOL_BYTES - POOL_HEADER_BYTES) // size
     for _ in range(usage().resident_bytes // _STEP_BYTES):
         mapped_bytes = usage().virtual_bytes
-        new = array("Q", filter(None, map(_allocate, repeat(size, _STEP_BYTES // size))))
+        new = array("Q", filter(None, map(allocate_block, repeat(size, _STEP_BYTES // size))))
         has_new_arena = usage().virtual_bytes >= mapped_bytes + _ARENA_BYTES
         blocks += new
         by_pool = Counter(block // POOL_BYTES for block in new)
