@@ -65,7 +65,7 @@ class _Lru(Generic[V]):
 
 
 class EventCorrelator:
-    """Its keys are hashes: texts would take ten times the memory, long after their objects are gone."""
+    """Its keys are hashes: texts would stay in memory long after their objects are gone."""
 
     def __init__(self) -> None:
         self._similar: _Lru[_Similar] = _Lru()

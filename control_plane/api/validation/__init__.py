@@ -55,11 +55,14 @@ _AREAS = (
     access, admission_policies, autoscaling, batch, certificates, cluster, config, csi, devices, flowcontrol, ingress, limit_ranges, migration, networking, pod, pod_update, policy,
     device_status, job_status, pod_status, quota, service, stateful_sets, status, storage, trust_bundles, webhooks, workloads,
 )  # fmt: skip
+# Kubernetes checks the metadata of these groups by apimachinery's rules alone.
 _WITH_ANY_FINALIZER = (
-    frozenset(  # Kubernetes checks the metadata of these groups by apimachinery's rules alone
-        {"admissionregistration.k8s.io", "apiextensions.k8s.io", "apiregistration.k8s.io"}
-        | {"coordination.k8s.io", "node.k8s.io", "policy"}
-    )
+    "admissionregistration.k8s.io",
+    "apiextensions.k8s.io",
+    "apiregistration.k8s.io",
+    "coordination.k8s.io",
+    "node.k8s.io",
+    "policy",
 )
 _OWN_RULES = {
     "approval": certificates.approval,
