@@ -326,7 +326,7 @@ PORTS = Ports(
     group=Group.NETWORKING,
     components=("node",),
     flag="--published-ports",
-    metavar="[NODE=][ADDRESS:]PORT:NODE_PORT,...",
+    metavar="[NODE=][ADDRESS:]PORT:NODE_PORT[/udp],...",
     default="none",
     help="ports of this machine that lead to a NodePort or hostPort, or with 80 and 443 to the ingress",
 )

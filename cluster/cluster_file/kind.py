@@ -13,7 +13,8 @@ from cluster.cluster_file.entries import Entry
 from cluster.cluster_spec import NodeShape
 from cluster.components.component import MAX_PROCESSES
 from cluster.home import checked_name
-from control_plane.api import names, resources
+from control_plane.api import names, protocols, resources
+from node.network import port_mappings
 
 GROUPS = ("kind.x-k8s.io/", "kind.sigs.k8s.io/")
 CONTROL_PLANE, WORKER = "control-plane", "worker"
@@ -118,19 +119,33 @@ def _patched_labels(patches: Entry) -> dict[str, str]:
 
 def _ports(node: str, listed: Entry, found: Description) -> None:
     """Without a listenAddress, a port is open at 127.0.0.1 alone, where kind opens it to the network."""
+    taken = {each.place for each in port_mappings.parse(found.chosen.get("ports", ""))}
     for item in listed.items():
-        inside, outside, address, protocol = _texts(
-            item, "containerPort", "hostPort", "listenAddress", "protocol"
-        )
-        if protocol.upper() not in ("", "TCP"):
-            _ignore(
-                item, found, f"only TCP ports can be mapped; a {protocol} NodePort is at 127.0.0.1 as it is"
-            )
-        elif outside in ("", "0", "-1"):
-            _ignore(item, found, "name a hostPort; Balsa draws none")
+        if not (text := _port(node, item, found)) or _value(item, "ports", text, found) is None:
+            continue
+        (mapping,) = port_mappings.parse(text)
+        if mapping.place in taken:
+            _ignore(item, found, f"port {mapping.port} of this machine is given twice")
         else:
-            place = f"[{address}]:" if ":" in address else address and f"{address}:"
-            _add(item, "ports", f"{node}={place}{outside}:{inside}", found)
+            taken.add(mapping.place)
+            _append("ports", text, found)
+
+
+def _port(node: str, item: Entry, found: Description) -> str:
+    """Spell a mapping as the setting does; warn and return "" if there is no way."""
+    inside, outside, address, protocol = _texts(
+        item, "containerPort", "hostPort", "listenAddress", "protocol"
+    )
+    if (protocol.upper() or "TCP") not in protocols.FORWARDED:
+        _ignore(item, found, "only TCP and UDP ports can be mapped")
+    elif outside in ("", "0", "-1"):
+        _ignore(item, found, "name a hostPort; Balsa draws none")
+    elif "," in inside + outside + address:
+        _ignore(item, found, "expected one port and one address")
+    else:
+        place = f"[{address}]:" if ":" in address else address and f"{address}:"
+        return f"{node}={place}{outside}:{inside}{'/udp' if protocol.upper() == 'UDP' else ''}"
+    return ""
 
 
 def _mounts(node: str, listed: Entry, found: Description) -> None:
@@ -138,14 +153,12 @@ def _mounts(node: str, listed: Entry, found: Description) -> None:
     for item in listed.items():
         inside, outside, read_only = _texts(item, "containerPath", "hostPath", "readOnly")
         mode = ":ro" if yaml_text.resolve(read_only) is True else ""
-        _add(item, "mounts", f"{node}={outside}:{inside}{mode}", found)
+        if (value := _value(item, "mounts", f"{node}={outside}:{inside}{mode}", found)) is not None:
+            _append("mounts", value, found)
 
 
-def _add(item: Entry, key: str, text: str, found: Description) -> None:
-    """Add to a setting that is a list, or warn."""
-    before = [found.chosen[key]] if key in found.chosen else []
-    if (value := _value(item, key, ",".join([*before, text]), found)) is not None:
-        found.chosen[key] = value
+def _append(key: str, text: str, found: Description) -> None:
+    found.chosen[key] = f"{found.chosen[key]},{text}" if key in found.chosen else text
 
 
 def _texts(item: Entry, *keys: str) -> list[str]:

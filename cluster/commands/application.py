@@ -33,6 +33,7 @@ _WORKLOADS = {"Deployment": "apps/v1", "StatefulSet": "apps/v1", "DaemonSet": "a
 _NETWORKING = "networking.k8s.io/v1"
 _POLL_S = 0.25
 _MAX_EXPLAINED = 3
+_MAX_BARE_PORTS = 8  # some files of kind map the whole range of NodePorts
 
 
 def wait(
@@ -108,7 +109,8 @@ def _explanations(home: Home, workloads: Iterable[Object]) -> Iterator[str]:
 def urls(client: ClusterClient, objects: Sequence[Object]) -> list[str]:
     """List where these Ingresses and Services answer, or else the published ports."""
     spec = client.spec
-    published = {each.node_port: _served_port(each) for each in settings.PORTS.of(spec)}
+    of_tcp = (each for each in settings.PORTS.of(spec) if each.protocol == "TCP")
+    published = {each.node_port: _served_port(each) for each in of_tcp}
     own = dict(zip((80, 443), ingress_controller.ports(spec), strict=False))
     found: list[str] = []
     served = _own_ingresses(client, objects)
@@ -122,7 +124,10 @@ def urls(client: ClusterClient, objects: Sequence[Object]) -> list[str]:
             ports = (port for port in service["spec"].get("ports") or () if port["protocol"] == "TCP")
             numbers = [port["nodePort"] for port in ports if port.get("nodePort")]
             found += [_url("localhost", published.get(number, number)) for number in numbers]
-    return list(dict.fromkeys(found or [_url("localhost", each) for each in published.values()]))
+    bare = (
+        [_url("localhost", each) for each in published.values()] if len(published) <= _MAX_BARE_PORTS else []
+    )
+    return list(dict.fromkeys(found or bare))
 
 
 def _url(host: str, port: int) -> str:
@@ -131,13 +136,13 @@ def _url(host: str, port: int) -> str:
 
 def check_ports(before: ClusterSpec | None, spec: ClusterSpec, progress: Progress) -> None:
     """Look at the ports that a start is about to open. Raises ClusterError for one that cannot be had."""
-    held = {(each.address, each.port) for each in settings.PORTS.of(before)} if before else set()
+    held = {each.place for each in settings.PORTS.of(before)} if before else set()
     for each in settings.PORTS.of(spec):
         if (served := _served_port(each)) != each.port:
             allow = "sudo sysctl net.ipv4.ip_unprivileged_port_start=0"
             progress.warn(f"port {each.port} needs root, so {served} stands for it; `{allow}` allows it")
-        is_open = (each.address, each.port) in held or each.is_node_port or ":" in each.address
-        if not is_open and (number := refusal(each.address, served, "TCP")):
+        is_open = each.place in held or each.is_node_port or ":" in each.address
+        if not is_open and (number := refusal(each.address, served, each.protocol)):
             why = (
                 "another program listens there" if number == errno.EADDRINUSE else "this machine refuses that"
             )
@@ -145,7 +150,7 @@ def check_ports(before: ClusterSpec | None, spec: ClusterSpec, progress: Progres
 
 
 def _served_port(mapping: PortMapping) -> int:
-    is_refused = refusal("127.0.0.1", mapping.port, "TCP") == errno.EACCES
+    is_refused = refusal("127.0.0.1", mapping.port, mapping.protocol) == errno.EACCES
     return mapping.port + UNPRIVILEGED_STEP if is_refused else mapping.port
 
 

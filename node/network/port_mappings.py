@@ -1,8 +1,9 @@
-"""Ports of this machine that lead to ports of a node, written `[NODE=][ADDRESS:]PORT:NODE_PORT`. Pure."""
+"""Ports of this machine that lead to ports of a node, written `[NODE=][ADDRESS:]PORT:NODE_PORT[/udp]`. Pure."""
 
 from __future__ import annotations
 
 import re
+from collections import Counter
 from ipaddress import ip_address
 from typing import NamedTuple
 
@@ -12,6 +13,7 @@ _LOOPBACK = "127.0.0.1"
 _MAX_PORT = 65535
 _FORM = re.compile(
     r"(?:(?P<node>node-[0-9]+)=)?(?:(?P<address>[0-9.]+|\[[0-9a-fA-F:]+\]):)?(?P<port>[0-9]+):(?P<inner>[0-9]+)"
+    r"(?:/(?P<protocol>(?i:tcp|udp)))?"
 )
 
 
@@ -20,6 +22,12 @@ class PortMapping(NamedTuple):
     address: str
     port: int
     node_port: int
+    protocol: str = "TCP"
+
+    @property
+    def place(self) -> tuple[str, int, str]:
+        """What it takes of this machine."""
+        return self.address, self.port, self.protocol
 
     @property
     def is_loopback(self) -> bool:
@@ -34,8 +42,8 @@ class PortMapping(NamedTuple):
 def parse(text: str) -> list[PortMapping]:
     """Parse mappings with commas between them. Raises ValueError."""
     found = [_mapping(each) for each in text.split(",") if each]
-    places = [(each.address, each.port) for each in found]
-    if twice := next((each for each in places if places.count(each) > 1), None):
+    places = Counter(each.place for each in found)
+    if twice := next((each for each, count in places.items() if count > 1), None):
         raise ValueError(f"port {twice[1]} of this machine is given twice")
     return found
 
@@ -45,4 +53,7 @@ def _mapping(text: str) -> PortMapping:
     if match is None or not all(0 < int(match[each]) <= _MAX_PORT for each in ("port", "inner")):
         raise ValueError(f"{text!r} is not a port of this machine and one of a node, such as 8080:80")
     address = str(ip_address((match["address"] or _LOOPBACK).strip("[]")))
-    return PortMapping(match["node"] or FIRST_NODE, address, int(match["port"]), int(match["inner"]))
+    protocol = (match["protocol"] or "TCP").upper()
+    return PortMapping(
+        match["node"] or FIRST_NODE, address, int(match["port"]), int(match["inner"]), protocol
+    )

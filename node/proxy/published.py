@@ -1,4 +1,4 @@
-"""Serves the ports of this machine that lead to this node, as kind's `extraPortMappings` do. TCP only.
+"""Serves the ports of this machine that lead to this node, as kind's `extraPortMappings` do.
 
 A connection goes to the node's own address, so it reaches a NodePort, a hostPort or a pod of the node's network.
 Where nothing listens at the node's port 80 or 443, it goes to the built-in ingress controller.
@@ -8,16 +8,20 @@ from __future__ import annotations
 
 import asyncio
 import socket
+import time
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 
-from control_plane.api.protocols import UNPRIVILEGED_STEP
+from control_plane.api.protocols import FORWARDED, UNPRIVILEGED_STEP
 from node.network.held_sockets import HeldSockets
 from node.network.interface import Network
 from node.network.namespaces import bound_socket
 from node.network.port_mappings import PortMapping
 from node.network.relay import Address, TcpRelay
+from node.proxy.balancer import Balancer
+from node.proxy.rules import Backend, Rule
+from node.proxy.userspace_udp import UdpListener
 
 _RETRY_S = 5.0
 
@@ -43,7 +47,7 @@ class PublishedPorts:
                 group.create_task(self._serve(each))
 
     async def _serve(self, mapping: PortMapping) -> None:
-        relay = TcpRelay(partial(self._reach, mapping.node_port))
+        relay = self._relay(mapping)
         try:
             await relay.start(await self._listener(mapping))
             await asyncio.Future()
@@ -51,14 +55,20 @@ class PublishedPorts:
             await relay.close()
             relay.abort()
 
+    def _relay(self, mapping: PortMapping) -> TcpRelay | UdpListener:
+        if mapping.protocol == "TCP":
+            return TcpRelay(partial(self._reach, mapping.node_port))
+        rule = Rule(f"port {mapping.port}", (Backend(self._network.node_ip, mapping.node_port),))
+        return UdpListener(Balancer(rule, time.monotonic), lambda to, kind: self._network.connect(*to, kind))
+
     async def _listener(self, mapping: PortMapping) -> socket.socket:
         """Wait until the port is free."""
-        port, has_warned = mapping.port, False
+        port, kind, has_warned = mapping.port, FORWARDED[mapping.protocol], False
         while True:
             try:
                 if self._held is None:
-                    return bound_socket(mapping.address, port, socket.SOCK_STREAM)
-                return await self._held.listen(mapping.address, port, socket.SOCK_STREAM)
+                    return bound_socket(mapping.address, port, kind)
+                return await self._held.listen(mapping.address, port, kind)
             except OSError as error:
                 if isinstance(error, PermissionError) and port < UNPRIVILEGED_STEP:
                     port += UNPRIVILEGED_STEP

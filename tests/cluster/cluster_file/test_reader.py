@@ -17,6 +17,7 @@ from cluster.cluster_file.entries import BadFile
 from cluster.cluster_spec import NodeShape
 from cluster.commands import selection, start
 from cluster.lifecycle import declared
+from node.network import port_mappings
 
 DOCS = Path(__file__).parents[3] / "docs"
 EXAMPLE = re.search(r"```yaml\n(.*?)```", (DOCS / "guides/cluster-file.md").read_text(), re.DOTALL)[1]
@@ -261,16 +262,25 @@ def test_the_ports_and_mounts_of_kind_stay_with_their_nodes(read, monkeypatch):
 - extraPortMappings:
   - {{containerPort: 80, hostPort: 8080, listenAddress: 0.0.0.0}}
   - {{containerPort: 53, hostPort: 5353, protocol: udp}}
+  - {{containerPort: 54, hostPort: 5454, protocol: SCTP}}
   - {{containerPort: 81}}
   - {{containerPort: 82, hostPort: 8080, listenAddress: 0.0.0.0}}
 - role: worker
   extraPortMappings: [{{containerPort: 443, hostPort: 8443, listenAddress: "::1", protocol: TCP}}]
   extraMounts: [{{hostPath: ./srv, containerPath: /files, readOnly: true}}, {{hostPath: "/a,b", containerPath: /b}}]
 """)
-    assert found.chosen["ports"] == "node-1=0.0.0.0:8080:80,node-2=[::1]:8443:443"
+    assert found.chosen["ports"] == "node-1=0.0.0.0:8080:80,node-1=5353:53/udp,node-2=[::1]:8443:443"
     assert found.chosen["mounts"] == "node-2=/srv:/files:ro"
     reasons = ("only TCP", "name a hostPort", "given twice", "is not a path")
     assert all(reason in warning for reason, warning in zip(reasons, found.warnings, strict=True))
+
+
+def test_each_of_many_ports_is_parsed_a_few_times(read, monkeypatch):
+    parsed, usual = [], port_mappings._mapping
+    monkeypatch.setattr(port_mappings, "_mapping", lambda text: parsed.append(text) or usual(text))
+    ports = "".join(f"  - {{containerPort: {each}, hostPort: {each}}}\n" for each in range(30000, 30100))
+    assert read(f"{KIND}nodes:\n- extraPortMappings:\n{ports}").chosen["ports"].count(",") == 99
+    assert len(parsed) <= 200
 
 
 @pytest.mark.parametrize(

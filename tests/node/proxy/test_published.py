@@ -10,6 +10,7 @@ from types import SimpleNamespace
 import pytest
 
 from node.network import port_mappings
+from node.network.held_sockets import until_readable
 from node.network.namespaces import bound_socket
 from node.proxy import published
 from tests.ports import free_port
@@ -28,10 +29,12 @@ async def greeting(text: bytes):
 
 @asynccontextmanager
 async def publishing(text: str, of_node: dict[int, int], ingress: dict[int, int], listen=None):
-    async def connect(_address, port, _kind):
+    async def connect(_address, port, kind):
         if port not in of_node:
             raise ConnectionRefusedError
-        return socket.create_connection(("127.0.0.1", of_node[port]))
+        made = socket.socket(type=kind)
+        made.connect(("127.0.0.1", of_node[port]))
+        return made
 
     async def usual(*place):
         opened.append(place[1])
@@ -73,6 +76,21 @@ async def test_the_node_comes_before_the_ingress_controller(
     ):
         await eventually(lambda: opened)
         assert await answer_at(port) == expected
+
+
+async def test_datagrams_go_to_the_node_and_back() -> None:
+    port, loop = free_port(), asyncio.get_running_loop()
+    with (
+        bound_socket("127.0.0.1", 0, socket.SOCK_DGRAM) as node,
+        bound_socket("127.0.0.1", 0, socket.SOCK_DGRAM) as client,
+    ):
+        async with publishing(f"{port}:53,{port}:53/udp", {53: node.getsockname()[1]}, {}) as (opened, _):
+            await eventually(lambda: len(opened) == 2)
+            client.sendto(b"question", ("127.0.0.1", port))
+            await until_readable(node)
+            question, sender = node.recvfrom(99)
+            node.sendto(question + b"!", sender)
+            assert await loop.sock_recv(client, 99) == b"question!"
 
 
 async def test_a_port_that_needs_root_moves_up_and_a_taken_one_is_waited_for(virtual_time) -> None:
