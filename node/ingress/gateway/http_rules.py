@@ -211,15 +211,19 @@ def _of_method(method: Mapping[str, Any]) -> tuple[str, PathKind]:
 
 
 def _fits(pattern: str, kind: PathKind) -> Fits | None:
-    return re2.compile(pattern).fullmatch if kind is PathKind.PATTERN else None
+    return _pattern(pattern) if kind is PathKind.PATTERN else None
+
+
+def _pattern(text: str) -> Fits:
+    """A path or a parameter need not be UTF-8, and RE2 takes no surrogates."""
+    compiled = re2.compile(text)
+    return lambda value: compiled.fullmatch(value.encode("utf-8", "replace").decode())
 
 
 def _condition(wanted: Object, lower: bool = False) -> Wanted:
     name, value = wanted["name"], wanted["value"]
     is_pattern = wanted.get("type") == "RegularExpression"
-    return Wanted(
-        name.lower() if lower else name, re2.compile(value).fullmatch if is_pattern else value.__eq__
-    )
+    return Wanted(name.lower() if lower else name, _pattern(value) if is_pattern else value.__eq__)
 
 
 def _with_headers(changes: Changes, wanted: Object) -> Changes:

@@ -36,7 +36,7 @@ def test_matches() -> None:
     ]
     served = serve([gateway()], [route(*rules)])
     assert said(served) == [WELL]
-    for url in ("x/", "x/apis", "x/health/1", "x/?beta=no", "x/v1/a"):
+    for url in ("x/", "x/apis", "x/health/1", "x/?beta=no", "x/v1/a", "x/v%ff"):
         assert leads_to(served, url) == "web", url
     for url in ("x/api/1", "x/health", "x/?beta=yes", "x/v12"):
         assert leads_to(served, url) == "api", url
