@@ -424,6 +424,15 @@ SETTINGS: list[Setting] = [
         "address, or through each node's agent",
     ),
     ComponentFlag(
+        name="ingress-nginx",
+        group=Group.NETWORKING,
+        components=("controller-manager",),
+        choices=(ON, OFF),
+        bare=ON,
+        default=OFF,
+        help="serve Ingresses of the class nginx, with its commonest annotations, until ingress-nginx is installed",
+    ),
+    ComponentFlag(
         name="zones",
         group=Group.NODES,
         components=("cloud-controller-manager",),

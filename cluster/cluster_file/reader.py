@@ -25,6 +25,7 @@ ARCHIVE_STARTS, ARCHIVE_ENDS = (".", "/", "~"), (".tar", ".tar.gz", ".tgz", ".ta
 CHART_KEYS = ("chart", "name", "namespace", "values", "version", "repo")
 MAX_BYTES = 1 << 20
 STANDARD_INPUT = Path("-")
+_INGRESS_READY = "ingress-ready"  # by this label, kind's guide marks the node for ingress-nginx
 
 
 def read(file: Path) -> Description:
@@ -38,9 +39,11 @@ def read(file: Path) -> Description:
         raise BadFile(f"{file} is no cluster file: it has more than {MAX_BYTES} bytes")
     top = entries.parse(raw, "standard input" if file == STANDARD_INPUT else str(file))
     version = top.fields().get("apiVersion")
-    if version is not None and version.text().startswith(kind.GROUPS):
-        return kind.read(top)
-    return _own(top, file.parent)
+    is_of_kind = version is not None and version.text().startswith(kind.GROUPS)
+    found = kind.read(top) if is_of_kind else _own(top, file.parent)
+    if any(each.labels.get(_INGRESS_READY) == "true" for each in found.chosen.get("node_shapes", ())):
+        found.chosen.setdefault("ingress_nginx", settings.ON)
+    return found
 
 
 def _own(top: Entry, directory: Path) -> Description:

@@ -26,10 +26,8 @@ def explain(world: World, ingress: Obj) -> Cause:
         return Cause(about, "answers 501, because it asks for a protection that is missing here", do=(step,))
     where = ", ".join(ingress_status.urls(ingress))
     because = tuple(_problems(world, ingress))
-    facts = tuple(
-        str(each.get("message")) for each in world.events(ingress, "CertificateNotUsed", "UnsupportedBackend")
-    )
-    facts = tuple(dict.fromkeys(facts))
+    events = world.events(ingress, "CertificateNotUsed", "UnsupportedBackend", ingress_classes.INVALID_REASON)
+    facts = tuple(dict.fromkeys(str(each.get("message")) for each in events))
     if because:
         return Cause(about, f"is served at {where}, but not all of its services answer", facts, because)
     return Cause(about, f"is served at {where}", facts, healthy=True)
@@ -43,7 +41,8 @@ def _of_others(about: str, ingress: Obj, classes: dict[str, Obj]) -> Cause:
         return Cause(about, "has no class, so that no controller serves it", do=(command,))
     if name not in classes:
         known = ", ".join(sorted(classes)) or "none"
-        return Cause(about, f"has the class {name}, which does not exist; there is {known}", do=(command,))
+        steps = ("balsa up --ingress-nginx", command) if name == ingress_classes.NGINX else (command,)
+        return Cause(about, f"has the class {name}, which does not exist; there is {known}", do=steps)
     controller = classes[name]["spec"].get("controller")
     facts = [f"the controller {controller} has to serve it"]
     facts += [f"it says that it does, at {each}" for each in ingress_status.shown(ingress)]

@@ -1,6 +1,7 @@
 """Which Ingresses are Balsa's own controller's: those whose class names it, by `ingressClassName` or the older
 annotation, and those without any class as long as its class is the default one. All others belong to whoever serves
-their class."""
+their class. On request it stands in for ingress-nginx, until an IngressClass `nginx` exists: it makes none itself,
+since the real one could not be installed over it."""
 
 from __future__ import annotations
 
@@ -11,6 +12,25 @@ NAME = "balsa"
 CONTROLLER = "balsa.dev/ingress-controller"
 CLASS_ANNOTATION = "kubernetes.io/ingress.class"
 DEFAULT_ANNOTATION = "ingressclass.kubernetes.io/is-default-class"
+NGINX = "nginx"
+STANDS_IN_ANNOTATION = "balsa.dev/stands-in-for"
+INVALID_REASON = "InvalidAnnotation"  # of the event about an Ingress that is not served for that
+NGINX_PREFIX = "nginx.ingress.kubernetes.io/"
+NGINX_ANNOTATIONS = [
+    "auth-realm",
+    "auth-secret",
+    "auth-secret-type",
+    "auth-type",
+    "backend-protocol",
+    "force-ssl-redirect",
+    "from-to-www-redirect",
+    "proxy-body-size",
+    "proxy-read-timeout",
+    "rewrite-target",
+    "secure-backends",
+    "ssl-redirect",
+    "use-regex",
+]
 
 Object = dict[str, Any]
 
@@ -31,11 +51,15 @@ def class_of(ingress: Object) -> str:
 
 
 def is_ours(ingress: Object, classes: Iterable[Object]) -> bool:
-    ours = {
-        each["metadata"]["name"]: each for each in classes if each["spec"].get("controller") == CONTROLLER
-    }
-    name = class_of(ingress)
-    return name in ours if name else any(map(is_default, ours.values()))
+    by_name = {each["metadata"]["name"]: each for each in classes}
+    ours = {name: each for name, each in by_name.items() if each["spec"].get("controller") == CONTROLLER}
+    if not (name := class_of(ingress)):
+        return any(map(is_default, ours.values()))
+    return name in ours if name in by_name else any(stands_in_for(each) == name for each in ours.values())
+
+
+def stands_in_for(ingress_class: Object) -> str:
+    return str((ingress_class["metadata"].get("annotations") or {}).get(STANDS_IN_ANNOTATION) or "")
 
 
 def is_default(ingress_class: Object) -> bool:

@@ -44,6 +44,7 @@ class Options:
     service_account_key: PrivateKey | None = None
     legacy_token_clean_up_period_s: float = 365 * 24 * 3600.0
     supervisor_socket: str = ""  # of who starts programs at their first use; empty: nobody does
+    ingress_nginx: bool = False  # whether the built-in ingress controller stands in for that class
 
 
 @dataclass(frozen=True, slots=True)

@@ -2,7 +2,8 @@
 started when it is first needed: for an Ingress of this class, or for the Gateway API. Until then it takes no
 memory.
 
-A class that users have changed stays as they want it; one that they have deleted comes back with the next start.
+A class that users have changed stays as they want it, but for the annotation of `--ingress-nginx`; one
+that they have deleted comes back with the next start.
 """
 
 from __future__ import annotations
@@ -35,6 +36,7 @@ class IngressClassController(Controller):
     def __init__(self, context: Context) -> None:
         super().__init__(context)
         self._supervisor = context.options.supervisor_socket
+        self._stands_in_for = ingress_classes.NGINX if context.options.ingress_nginx else ""
         self._started = not self._supervisor
         if self._started:  # nobody could start it
             return
@@ -67,13 +69,18 @@ class IngressClassController(Controller):
         )
 
     async def _make_class(self) -> None:
-        if self.classes.get("", ingress_classes.NAME) is not None:
-            return
-        try:
-            await self.client.create(INGRESS_CLASSES, ingress_classes.made())
-        except StatusError as error:
-            if not is_already_exists(error):
-                raise
+        found = self.classes.get("", ingress_classes.NAME)
+        if found is None:
+            try:
+                await self.client.create(INGRESS_CLASSES, ingress_classes.made())
+            except StatusError as error:
+                if not is_already_exists(error):
+                    raise
+        if (ingress_classes.stands_in_for(found) if found else "") != self._stands_in_for:
+            annotations = {ingress_classes.STANDS_IN_ANNOTATION: self._stands_in_for or None}
+            await self.client.patch(
+                INGRESS_CLASSES, ingress_classes.NAME, {"metadata": {"annotations": annotations}}
+            )
 
 
 async def use(supervisor: str, component: str) -> None:

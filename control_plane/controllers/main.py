@@ -121,6 +121,12 @@ def parser() -> Parser:
         help="socket of the supervisor that starts the ingress controller at its first use",
     )
     parser.add_argument(
+        "--ingress-nginx",
+        choices=("on", "off"),
+        default="off",
+        help="have the built-in ingress controller serve the class nginx, while no such IngressClass exists",
+    )
+    parser.add_argument(
         "--node-monitor-period",
         type=parse_duration,
         default="1s",
@@ -221,6 +227,7 @@ def _options(args: argparse.Namespace) -> Options:
         signing_duration_s=args.cluster_signing_duration,
         legacy_token_clean_up_period_s=args.legacy_service_account_token_clean_up_period,
         supervisor_socket=args.supervisor_socket,
+        ingress_nginx=args.ingress_nginx == "on",
         service_account_key=load_private_key(Path(key_file)) if key_file else None,
     )
 

@@ -10,7 +10,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Any
 
 from certs.ca import KeyPair
-from control_plane.api import ingress_classes, ingress_status, meta
+from control_plane.api import ingress_classes, ingress_status, load_balancers, meta
 from control_plane.api.errors import StatusError, is_not_found
 from control_plane.api.ingress_status import HTTP, HTTPS, Point
 from control_plane.client.client import Client
@@ -18,7 +18,7 @@ from control_plane.client.errors import ConnectionFailed
 from control_plane.client.events import NORMAL, WARNING, EventRecorder
 from control_plane.client.gvr import GVR, INGRESS_CLASSES, INGRESSES, SECRETS, SERVICES
 from control_plane.client.informer import Informer, InformerFactory
-from node.ingress import from_ingress
+from node.ingress import from_ingress, nginx
 from node.ingress.backends import Backends
 from node.ingress.certificates import Certificates, Termination, pair_of
 from node.ingress.doors import RETRY_S, Doors
@@ -64,6 +64,9 @@ class IngressController:
         self._gateways = GatewayController(
             client, informers, self._mark, backends.service, self._pair, self._secrets.get
         )
+        self._informers = informers
+        self._passwords: Informer | None = None  # from the first Ingress on that has basic authentication
+        self._status: list[Object] = []  # as it was last written
         self._is_ready = False
 
     def _watch(self, informers: InformerFactory, gvr: GVR, field_selector: str = "") -> Informer:
@@ -115,7 +118,8 @@ class IngressController:
         ours = [each for each in self._ingresses.list() if ingress_classes.is_ours(each, classes)]
         of_ingresses = SCHEMES if ours else {}
         await self._gateways.prepare()
-        served, gateways = from_ingress.read(ours, self._backends.service), self._gateways.read(of_ingresses)
+        served = from_ingress.read(ours, self._backends.service, await self._passwords_of(ours))
+        gateways = self._gateways.read(of_ingresses)
         self._use_certificates(served, gateways.pairs, of_ingresses)
         ports = {**gateways.ports, **of_ingresses}
         self._router.tables = {
@@ -125,6 +129,14 @@ class IngressController:
         await self._listeners.want(ports)
         await self._tell(ours, served)
         await self._gateways.tell(gateways, self._listeners.address, self._shown_places)
+
+    async def _passwords_of(self, ours: Iterable[Object]) -> nginx.FindSecret:
+        if self._passwords is None:
+            if not any(map(nginx.needs_secrets, ours)):
+                return lambda *_: None
+            self._passwords = self._watch(self._informers, SECRETS, "type=Opaque")
+        await self._passwords.wait_synced()
+        return self._passwords.get
 
     def _pair(self, namespace: str, name: str) -> KeyPair | None:
         """Return a Secret's certificate and key, if they can be used."""
@@ -172,7 +184,14 @@ class IngressController:
             for reason, text in events:
                 if (reason, text) not in self._reported.get(meta.uid_of(ingress), ()):
                     self._recorder.event(ingress, NORMAL if reason == "Serving" else WARNING, reason, text)
-        self._reported = reported
+        await self._withdraw(self._reported.keys() - reported.keys())
+        self._reported, self._status = reported, status
+
+    async def _withdraw(self, uids: Collection[str]) -> None:
+        """Take our addresses from the Ingresses that have gone over to another class."""
+        for ingress in self._ingresses.list() if uids else ():
+            if meta.uid_of(ingress) in uids and load_balancers.ingress(ingress) == self._status:
+                await self._write_status(ingress, [])
 
     def _shown_places(self, port: int) -> list[str]:
         return [f"{place.address}:{place.port}" for place in self._listeners.places(port)]

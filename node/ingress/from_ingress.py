@@ -4,10 +4,12 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any
 
+from control_plane.api import ingress_classes
 from control_plane.api.support import networking, table
+from node.ingress import nginx
 from node.ingress.backends import external_backend, port_of, speaks_http2
 from node.ingress.routes import Destination, Kind, Refusal, Route
 
@@ -34,11 +36,23 @@ class Served:
     problems: dict[str, list[Problem]] = field(default_factory=lambda: defaultdict(list))
 
 
-def read(ingresses: Iterable[Object], service: FindService) -> Served:
+def read(
+    ingresses: Iterable[Object], service: FindService, secret: nginx.FindSecret = lambda *_: None
+) -> Served:
     """The oldest first: it keeps what several want."""
     served = Served()
-    for ingress in sorted(ingresses, key=_age):
-        _read_one(ingress, service, served)
+    readers = [_reader(each, service, secret, served) for each in sorted(ingresses, key=_age)]
+    with_patterns = {
+        host for each in readers if each.of_nginx and each.of_nginx.has_patterns for host in each.hosts
+    }
+    for each in readers:
+        _add_routes(each, with_patterns, served)
+        _add_secrets(each, served)
+    for each in readers:
+        for host in each.hosts if each.of_nginx and each.of_nginx.www_redirect else ():
+            other, route = nginx.www_redirect(each.about, host)
+            if host and "*" not in host:
+                served.routes.setdefault(other, [route])
     return served
 
 
@@ -47,50 +61,88 @@ def _age(ingress: Object) -> tuple[str, str, str]:
     return metadata.get("creationTimestamp") or "", metadata["namespace"], metadata["name"]
 
 
-def _read_one(ingress: Object, service: FindService, served: Served) -> None:
-    spec, metadata = ingress["spec"], ingress["metadata"]
+def _reader(ingress: Object, service: FindService, secret: nginx.FindSecret, served: Served) -> _Reader:
+    metadata, of_class = ingress["metadata"], ingress_classes.class_of(ingress)
     key = f"{metadata['namespace']}/{metadata['name']}"
-    findings = table.find(
-        networking.INGRESS, {"metadata": metadata}
-    )  # a backend is reported where it is read
+    # A backend is reported where it is read.
+    findings = table.find(networking.INGRESS, {"metadata": metadata, "spec": {"ingressClassName": of_class}})
     served.problems[key] += [Problem(table.REASON, str(each)) for each in findings]
-    reader = _Reader(f"ingress {key}", metadata["namespace"], _age(ingress), service, served.problems[key])
+    reader = _Reader(
+        key, ingress["spec"], metadata["namespace"], _age(ingress), service, served.problems[key]
+    )
+    if of_class == ingress_classes.NGINX:
+        try:
+            reader.of_nginx = nginx.read(ingress, secret)
+        except nginx.Invalid as error:
+            reader.of_nginx, reader.refusal = nginx.unread(ingress), reader.invalid(error)
     if why := table.refusal(findings):
         reader.refusal = 501, f"ingress {key} is not served, because {why}"
-    hosts = {rule.get("host") or "": rule for rule in spec.get("rules") or ()}
-    for rule in spec.get("rules") or ():
-        served.routes[rule.get("host") or ""] += reader.of_rule(rule)
-    if spec.get("defaultBackend"):
-        for host in {"", *hosts}:
-            served.routes[host].append(reader.route(spec["defaultBackend"], "/", Kind.PREFIX, last=True))
-    for tls in spec.get("tls") or ():
+    return reader
+
+
+def _add_routes(reader: _Reader, with_patterns: set[str], served: Served) -> None:
+    for rule in reader.spec.get("rules") or ():
+        host = rule.get("host") or ""
+        served.routes[host] += reader.of_rule(rule, host in with_patterns)
+    if backend := reader.spec.get("defaultBackend"):
+        for host in {"", *reader.hosts}:
+            served.routes[host].append(
+                reader.annotated(reader.route(backend, "/", Kind.PREFIX, last=True), host, None)
+            )
+
+
+def _add_secrets(reader: _Reader, served: Served) -> None:
+    for tls in reader.spec.get("tls") or ():
         if tls.get("secretName"):
-            for host in tls.get("hosts") or [host for host in hosts if host]:
-                secret = (metadata["namespace"], tls["secretName"])
+            for host in tls.get("hosts") or filter(None, reader.hosts):
+                secret = (reader.namespace, tls["secretName"])
                 if served.secrets.setdefault(host, secret) == secret:
-                    served.wanted_by[host].append(key)
+                    served.wanted_by[host].append(reader.key)
 
 
 @dataclass(slots=True)
 class _Reader:
-    about: str
+    key: str
+    spec: Object
     namespace: str
     age: tuple[str, str, str]
     service: FindService
     problems: list[Problem]
     refusal: Refusal | None = None  # of all its routes, which stay so that no wider one takes their requests
+    of_nginx: nginx.Annotations | None = None
 
-    def of_rule(self, rule: Object) -> Iterator[Route]:
+    @property
+    def about(self) -> str:
+        return f"ingress {self.key}"
+
+    @property
+    def hosts(self) -> list[str]:
+        return list(dict.fromkeys(rule.get("host") or "" for rule in self.spec.get("rules") or ()))
+
+    def of_rule(self, rule: Object, has_patterns: bool) -> Iterator[Route]:
         """`http` may be missing: then everything goes to the default backend."""
         for path in (rule.get("http") or {}).get("paths") or ():
-            text, kind = _path(path.get("path") or "/", path.get("pathType"))
-            yield self.route(path["backend"], text, kind)
+            written = path.get("path") or "/"
+            route = self.route(path["backend"], *_path(written, path.get("pathType")))
+            yield self.annotated(route, rule.get("host") or "", written if has_patterns else None)
 
     def route(self, backend: Object, path: str, kind: Kind, last: bool = False) -> Route:
         destination = self._destination(backend)
         return Route(
             self.about, path, kind, destinations=(destination,), refusal=self.refusal, age=self.age, last=last
         )
+
+    def annotated(self, route: Route, host: str, pattern: str | None) -> Route:
+        if self.of_nginx is None:
+            return route
+        has_tls = any(host in (each.get("hosts") or [host]) for each in self.spec.get("tls") or ())
+        try:
+            return nginx.applied(route, self.of_nginx, has_tls=has_tls, pattern=pattern)
+        except nginx.Invalid as error:
+            return replace(route, refusal=self.invalid(error))
+
+    def invalid(self, error: nginx.Invalid) -> Refusal:
+        return self._problem(503, ingress_classes.INVALID_REASON, f"{self.about} is not served: {error}")
 
     def _destination(self, backend: Object) -> Destination:
         if resource := backend.get("resource"):

@@ -28,6 +28,7 @@ from node.proxy.balancer import Balancer
 
 ANSWER_TIMEOUT_S = 300.0
 WELL_KNOWN = {"http": 80, "https": 443}
+_ACME = "/.well-known/acme-challenge/"  # is asked for before there is a certificate
 
 
 class Router:
@@ -54,6 +55,12 @@ class Router:
             return Answer(421, f"{request.host} needs a connection of its own, with a client certificate")
         if route.refusal is not None:
             return Answer(*route.refusal)
+        if route.https_only and entrance.scheme == "http" and not asked.path.startswith(_ACME):
+            return _redirected(route, Redirect(308, "https"), request, entrance)
+        if route.auth is not None and not route.auth.admits(asked.header("authorization")):
+            return Answer(401, f"{route.about} needs a user and a password", route.auth.challenge())
+        if 0 < route.max_body_bytes < request.length:
+            return Answer(413, f"{route.about} takes bodies of at most {route.max_body_bytes} bytes")
         if route.changes.cors is not None and cors.is_preflight(asked.method, asked.header):
             return Answer(200, "", _lines(route.changes.cors.of_preflight(asked.header)))
         if route.redirect is not None:
@@ -87,6 +94,8 @@ class Router:
                 authority = changes.host.encode()
             if changes.path is not None:
                 target = _with_path(request.target, renamed(path, route, changes.path))
+            if changes.target is not None:
+                target = changes.target(path_of(path), request.target.partition(b"?")[2])
             if changes.request:
                 lines = changed(lines, changes.request)
             if changes.response:
@@ -105,12 +114,14 @@ class Router:
         return Forward(
             self._balancer(destination),
             head,
-            route.timeout_s or ANSWER_TIMEOUT_S,
+            route.timeout_s or route.head_timeout_s or ANSWER_TIMEOUT_S,
             f"service {destination.namespace}/{destination.name}",
             partial(_all_changed, answer_changes) if answer_changes else None,
             self._copies(mirrors, head) if mirrors and not request.upgrade else (),
             destination.http2,
             route.timeout_s if route.timeout_s < math.inf else 0.0,
+            destination.tls,
+            route.max_body_bytes,
         )
 
     def _copies(self, mirrors: Sequence[Destination], head: bytes) -> tuple[Forward, ...]:

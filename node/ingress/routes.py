@@ -19,6 +19,7 @@ from enum import IntEnum
 from typing import Any
 from urllib.parse import parse_qsl, unquote
 
+from node.ingress.basic_auth import BasicAuth
 from node.ingress.cors import Cors
 
 Fits = Callable[[str], Any]  # whether a text matches
@@ -54,6 +55,7 @@ class Destination:
     http2: bool = False  # whether the servers speak it
     share: float = 1.0  # of the requests that a mirror gets
     redirect: Redirect | None = None  # instead of going there
+    tls: bool = False  # whether the servers speak it
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,6 +100,7 @@ class Changes:
     path: NewPath | None = None
     mirrors: tuple[Destination, ...] = ()
     cors: Cors | None = None
+    target: Callable[[str, bytes], bytes] | None = None  # makes a new one of the decoded path and the query
 
 
 NO_CHANGES = Changes()
@@ -124,6 +127,10 @@ class Route:
     last: bool = False  # only for what no other route of this host wants
     other_hosts: tuple[str, ...] = ()  # of more specific listeners, whose requests it never gets
     authorities: bytes = b""  # PEM: it serves only clients with a certificate of one of these
+    https_only: bool = False  # requests by HTTP are redirected
+    auth: BasicAuth | None = None
+    max_body_bytes: int = 0  # 0: any
+    head_timeout_s: float = 0.0  # instead of the usual one
 
     def order(self) -> tuple[Any, ...]:
         return not self.method, -len(self.headers), -len(self.query), self.age

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from control_plane.api import ingress_classes
 from control_plane.api.support.table import LABEL_SELECTOR, Only, Unsupported, each_of, fields, values
 
 _POLICY = values("Cluster Local")
@@ -29,7 +30,15 @@ SERVICE = fields(
 )
 
 _OF_OTHERS = "it is an annotation of another ingress controller"
+_NOT_NGINX = Only("unless its class is `nginx`", lambda _, whole: ingress_classes.class_of(whole) != "nginx")
+_OF_NGINX = {
+    ingress_classes.NGINX_PREFIX + name: Unsupported(
+        "it counts only for the class nginx", protects=name.startswith("auth-"), only=_NOT_NGINX
+    )
+    for name in ingress_classes.NGINX_ANNOTATIONS
+}
 _ANNOTATIONS = values(
+    **_OF_NGINX,
     **each_of(
         "*ingress.kubernetes.io/auth-* *ingress.kubernetes.io/*list-source-range *ingress.kubernetes.io/inbound-cidrs "
         "haproxy.org/auth-* haproxy.org/*list nginx.org/basic-auth-*",

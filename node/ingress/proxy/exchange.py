@@ -47,6 +47,8 @@ class Forward:
     mirrors: tuple[Forward, ...] = ()
     http2: bool = False
     deadline_s: float = 0.0
+    tls: bool = False
+    max_body_bytes: int = 0  # of a request in chunks, with their framing; 0: any
 
 
 class AnswerLines(Protocol):
@@ -75,14 +77,15 @@ class Client(Protocol):
 class Exchange:
     __slots__ = (
         "_answer", "_answer_body", "_attempts", "_body", "_client", "_connecting", "_early", "_failed", "_plan",
-        "_pool", "_request", "_server", "_timer", "_waiting", "_why", "is_tunnel",
+        "_pool", "_request", "_server", "_taken", "_timer", "_waiting", "_why", "is_tunnel",
     )  # fmt: skip
 
     def __init__(self, client: Client, request: Request, plan: Forward, pool: Pool) -> None:
         self._client = client
         self._request = request
         self._plan = plan
-        self._pool = pool
+        self._pool = pool.with_tls() if plan.tls else pool
+        self._taken = 0  # bytes of the request's body
         self._body: Body = body_of(request.length)
         self._server: ServerConnection | None = None
         self._connecting: asyncio.Task[None] | None = None
@@ -119,6 +122,8 @@ class Exchange:
         """`data`: what came after the head. Returns what belongs to the next request."""
         taken = self._body.feed(data) if data and not self._body.done else 0
         if taken:
+            if self._refuses(taken):
+                return data[taken:]
             self._waiting.append(data[:taken])
         if self._plan.deadline_s:
             self._timer = asyncio.get_running_loop().call_later(self._plan.deadline_s, self._expire)
@@ -132,7 +137,7 @@ class Exchange:
             self._server.transport.write(data)
             return b""
         taken = self._body.feed(data)
-        if taken:
+        if taken and not self._refuses(taken):
             part = data if taken == len(data) else data[:taken]
             if self._server is not None:
                 self._server.transport.write(part)
@@ -141,6 +146,18 @@ class Exchange:
                 if sum(map(len, self._waiting)) > MAX_WAITING_BYTES:
                     self._client.hold_back(True)
         return data[taken:]
+
+    def _refuses(self, taken: int) -> bool:
+        """Count more of the body, and end the exchange if that is too much."""
+        self._taken += taken
+        if not 0 < self._plan.max_body_bytes < self._taken:
+            return False
+        self.cancel()
+        if self._answer is None:
+            self._client.refuse(413, f"the body has more than {self._plan.max_body_bytes} bytes")
+        else:
+            self._client.abort()
+        return True
 
     def cancel(self) -> None:
         """The client is gone."""

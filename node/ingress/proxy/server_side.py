@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import socket
+import ssl
 from collections import defaultdict
 from collections.abc import Awaitable, Callable
 from typing import Protocol, cast
@@ -81,10 +82,20 @@ class ServerConnection(DataProtocol):
 
 
 class Pool:
-    def __init__(self, dial: Dial) -> None:
+    def __init__(self, dial: Dial, tls: ssl.SSLContext | None = None) -> None:
         self.dial = dial
+        self._tls = tls
+        self._with_tls: Pool | None = None
         self._loop = asyncio.get_running_loop()
         self._idle: dict[Backend, list[ServerConnection]] = defaultdict(list)
+
+    def with_tls(self) -> Pool:
+        """Return the pool of servers that speak TLS. As by ingress-nginx, their certificates are not verified."""
+        if self._with_tls is None:
+            context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+            context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+            self._with_tls = Pool(self.dial, context)
+        return self._with_tls
 
     def take(self, backend: Backend, repeatable: bool) -> ServerConnection | None:
         """An idle connection, the one used last first."""
@@ -100,7 +111,11 @@ class Pool:
         made = await self.dial(backend.address, backend.port, CONNECT_TIMEOUT_S)
         try:
             _, connection = await self._loop.create_connection(
-                lambda: ServerConnection(self, backend), sock=made
+                lambda: ServerConnection(self, backend),
+                sock=made,
+                ssl=self._tls,
+                server_hostname=self._tls and "",
+                ssl_handshake_timeout=self._tls and CONNECT_TIMEOUT_S,
             )
         except BaseException:
             made.close()
@@ -125,6 +140,8 @@ class Pool:
             self._idle.pop(connection.backend, None)
 
     def close_idle(self, longer_than_s: float = IDLE_S) -> None:
+        if self._with_tls is not None:
+            self._with_tls.close_idle(longer_than_s)
         oldest_s = self._loop.time() - longer_than_s
         for idle in list(self._idle.values()):
             for connection in [each for each in idle if each.idle_since_s <= oldest_s]:

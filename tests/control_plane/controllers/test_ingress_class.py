@@ -71,3 +71,20 @@ async def test_the_gateway_api(world: World) -> None:
     world.api.create(CUSTOM_RESOURCE_DEFINITIONS, {"metadata": {"name": "others.example.com"}})
     world.api.create(CUSTOM_RESOURCE_DEFINITIONS, {"metadata": {"name": GATEWAYS}})
     assert await world.next() == {"op": "use", "component": "ingress-controller"}
+
+
+@pytest.mark.parametrize(
+    ("before", "is_on", "after"), [(None, True, "nginx"), ("", True, "nginx"), ("nginx", False, "")]
+)
+async def test_the_class_says_whether_it_stands_in(tmp_path: Path, before, is_on, after) -> None:
+    api, made = FakeApi(), ingress_classes.made()
+    if before is not None:
+        made["metadata"]["annotations"][ingress_classes.STANDS_IN_ANNOTATION] = before
+        api.create(INGRESS_CLASSES, made)
+    options = Options(supervisor_socket=str(tmp_path / "s"), ingress_nginx=is_on)
+    running = asyncio.create_task(Manager(api.client(), options, [IngressClassController]).run())
+    await eventually(
+        lambda: [ingress_classes.stands_in_for(each) for each in api.list(INGRESS_CLASSES)] == [after]
+    )
+    running.cancel()
+    await asyncio.gather(running, return_exceptions=True)

@@ -111,7 +111,7 @@ class Wires:
 
 @pytest.fixture
 async def wires(virtual_time: Clock, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Wires]:
-    async def connect(factory: Any, sock: None) -> tuple[Wire, Any]:
+    async def connect(factory: Any, sock: None, **_tls) -> tuple[Wire, Any]:
         made.servers.append(Wire(factory()))
         return made.servers[-1], made.servers[-1].protocol
 

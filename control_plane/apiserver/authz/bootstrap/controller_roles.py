@@ -214,7 +214,7 @@ CONTROLLER_ROLES: dict[str, tuple[str, ...]] = {
     ),
     # Ours: it has the ingress controller started at its first use.
     "ingress-class-controller": (
-        f"create {READ} | networking.k8s.io | ingressclasses",
+        f"create patch {READ} | networking.k8s.io | ingressclasses",
         f"{READ} | networking.k8s.io | ingresses",
         f"{READ} | apiextensions.k8s.io | customresourcedefinitions",
         EVENTS,
