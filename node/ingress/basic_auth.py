@@ -76,7 +76,7 @@ def _md5_crypt(password: bytes, magic: bytes, salt: bytes) -> bytes:
     digest = _md5(password + magic + salt + filler + bits)
     for turn in range(1000):
         first, last = (password, digest) if turn % 2 else (digest, password)
-        digest = _md5(first + salt * bool(turn % 3) + password * bool(turn % 7) + last)
+        digest = _md5(first + (salt if turn % 3 else b"") + (password if turn % 7 else b"") + last)
     ordered = bytes(digest[at] for at in _MD5_ORDER)
     groups = [int.from_bytes(ordered[at : at + 3]) for at in range(0, 16, 3)]
     text = bytes(_DIGITS[each >> shift & 63] for each in groups for shift in (0, 6, 12, 18))

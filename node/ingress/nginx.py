@@ -54,7 +54,7 @@ class Annotations:
 
 
 def read(ingress: Object, secret: FindSecret) -> Annotations:
-    """Raises Invalid."""
+    """Parse the annotations of an Ingress. Raises Invalid."""
     given = ingress["metadata"].get("annotations") or {}
 
     def value(name: str, parse: Callable[[str], T], default: T) -> T:
@@ -66,7 +66,9 @@ def read(ingress: Object, secret: FindSecret) -> Annotations:
     auth = None
     if value("auth-type", partial(_one_of, "BASIC"), ""):
         is_map = value("auth-secret-type", partial(_one_of, "AUTH-FILE AUTH-MAP"), "") == "AUTH-MAP"
-        hashes = value("auth-secret", partial(_hashes, secret, ingress["metadata"]["namespace"], is_map), {})
+        hashes: dict[bytes, bytes] = value(
+            "auth-secret", partial(_hashes, secret, ingress["metadata"]["namespace"], is_map), {}
+        )
         auth = BasicAuth(value("auth-realm", str, ""), hashes)
     usual = "HTTPS" if value("secure-backends", _boolean, False) else "HTTP"
     return Annotations(

@@ -114,8 +114,8 @@ class Pool:
                 lambda: ServerConnection(self, backend),
                 sock=made,
                 ssl=self._tls,
-                server_hostname=self._tls and "",
-                ssl_handshake_timeout=self._tls and CONNECT_TIMEOUT_S,
+                server_hostname="" if self._tls else None,
+                ssl_handshake_timeout=CONNECT_TIMEOUT_S if self._tls else None,
             )
         except BaseException:
             made.close()

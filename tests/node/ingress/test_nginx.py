@@ -89,8 +89,8 @@ def test_patterns_count_for_the_whole_host_and_the_longest_wins():
 )
 def test_redirects(annotations, tls, options, location):
     found = decide([annotated(annotations, tls=[{"hosts": ["shop"]}] * tls)], "/a?b", **options)
-    said = (found.status, found.lines) if isinstance(found, Answer) else None
-    assert said == (location and (308, b"Location: %b\r\n" % location))
+    answer = (found.status, found.lines) if isinstance(found, Answer) else None
+    assert answer == (location and (308, b"Location: %b\r\n" % location))
 
 
 @pytest.mark.parametrize(
