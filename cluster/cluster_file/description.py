@@ -22,6 +22,21 @@ class Chart:
         return f"chart {self.release}"
 
 
+@dataclass(frozen=True, slots=True)
+class Build:
+    """An image to build. `args` are NAME=VALUE. `reaches_out`: its context is not below the file's directory."""
+
+    name: str
+    context: Path
+    dockerfile: Path | None = None
+    target: str = ""
+    args: tuple[str, ...] = ()
+    reaches_out: bool = False
+
+    def __str__(self) -> str:
+        return f"image {self.name}"
+
+
 @dataclass(slots=True)
 class Description:
     """`chosen` has settings as `settings.apply` takes them. `images` has names and the paths of archives."""
@@ -32,3 +47,4 @@ class Description:
     manifests: list[Path] = field(default_factory=list)
     warnings: list[str] = field(default_factory=list)
     charts: list[Chart] = field(default_factory=list)
+    builds: list[Build] = field(default_factory=list)

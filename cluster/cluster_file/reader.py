@@ -10,7 +10,7 @@ from typing import Any
 from certs import yaml_text
 from cluster import settings
 from cluster.cluster_file import entries, kind, nodes
-from cluster.cluster_file.description import Chart, Description
+from cluster.cluster_file.description import Build, Chart, Description
 from cluster.cluster_file.entries import BadFile, Entry
 from cluster.components import COMPONENTS
 from cluster.home import checked_name
@@ -23,6 +23,7 @@ HEAD = {"apiVersion": "balsa.dev/v1", "kind": "Cluster"}
 OTHER_KEYS = ("$schema", "name", "flags", "images", "manifests")
 ARCHIVE_STARTS, ARCHIVE_ENDS = (".", "/", "~"), (".tar", ".tar.gz", ".tgz", ".tar.zst")
 CHART_KEYS = ("chart", "name", "namespace", "values", "version", "repo")
+BUILD_KEYS = ("name", "build", "dockerfile", "target", "args")
 MAX_BYTES = 1 << 20
 STANDARD_INPUT = Path("-")
 _INGRESS_READY = "ingress-ready"  # by this label, kind's guide marks the node for ingress-nginx
@@ -71,7 +72,8 @@ def _own(top: Entry, directory: Path) -> Description:
     return Description(
         name=top.pairs()["name"].parsed(checked_name) if "name" in top.pairs() else "",  # an empty one too
         chosen=chosen,
-        images=[_image(each, directory) for each in _items(given, "images")],
+        images=[_image(each, directory) for each in _items(given, "images") if not each.is_mapping],
+        builds=[_build(each, directory) for each in _items(given, "images") if each.is_mapping],
         manifests=[_path(each, directory) for each in _items(given, "manifests") if not each.is_mapping],
         charts=[_chart(each, directory) for each in _items(given, "manifests") if each.is_mapping],
     )
@@ -124,6 +126,27 @@ def _chart(entry: Entry, directory: Path) -> Chart:
     values = given.get("values")
     files = () if values is None else [values] if values.is_scalar else values.items()
     return Chart(release, source, values=tuple(_path(each, directory) for each in files), **texts)
+
+
+def _build(entry: Entry, directory: Path) -> Build:
+    given = entry.fields(BUILD_KEYS)
+    if "name" not in given or "build" not in given:
+        entry.fail("expected a name, a path, or a mapping with the keys name and build")
+    try:
+        normalise(name := given["name"].text())
+    except InvalidName:
+        given["name"].fail(f"{name!r} is not the name of an image, such as shop:dev")
+    if not (context := _path(given["build"], directory)).is_dir():
+        given["build"].fail(f"{context} is no directory; name a Dockerfile with the key dockerfile")
+    args = given["args"].pairs() if "args" in given else {}
+    return Build(
+        name,
+        context,
+        _path(given["dockerfile"], context) if "dockerfile" in given else None,
+        given["target"].text() if "target" in given else "",
+        tuple(f"{key}={each.text()}" for key, each in args.items()),
+        reaches_out=not context.resolve().is_relative_to(directory.resolve()),
+    )
 
 
 def _image(entry: Entry, directory: Path) -> str | Path:

@@ -34,7 +34,10 @@ def schema() -> Schema:
         "name": {"description": "name of the cluster", **_TEXT, "pattern": f"^{NAME_PATTERN}$"},
         **of_settings,
         "flags": {"description": "further flags, by component", **flags},
-        "images": {"description": "names of images to pull, and paths of archives to load", **_list(_TEXT)},
+        "images": {
+            "description": "names of images to pull, paths of archives to load, and images to build",
+            **_list({"anyOf": [_TEXT, _build()]}),
+        },
         "manifests": {
             "description": "files, directories, kustomizations and charts to apply after the start",
             **_list({"anyOf": [_TEXT, _chart()]}),
@@ -88,6 +91,14 @@ def _node() -> Schema:
 def _chart() -> Schema:
     fields = dict.fromkeys(reader.CHART_KEYS, _SCALAR) | {"values": {"anyOf": [_TEXT, _list(_TEXT)]}}
     return {**_closed(fields), "required": ["chart"]}
+
+
+def _build() -> Schema:
+    args = {"type": "object", "additionalProperties": _SCALAR}
+    return {
+        **_closed(dict.fromkeys(reader.BUILD_KEYS, _TEXT) | {"args": args}),
+        "required": ["name", "build"],
+    }
 
 
 def _list(items: Schema) -> Schema:

@@ -5,19 +5,20 @@ from __future__ import annotations
 import asyncio
 import errno
 import time
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from functools import partial
 from typing import Any
 from urllib.parse import quote
 
 from certs.kubeconfig import KubeConfig
 from cluster import settings
-from cluster.client import ClusterClient
+from cluster.client import FAILURES, ClusterClient
 from cluster.cluster_spec import ClusterSpec
 from cluster.commands.hints import as_typed
 from cluster.components import ingress_controller
 from cluster.errors import ClusterError
 from cluster.home import Home
+from cluster.lifecycle import builds
 from cluster.lifecycle.progress import Progress
 from cluster.log_view import attempts
 from cluster.past import history_text
@@ -54,6 +55,23 @@ def wait(
         time.sleep(_POLL_S)
     if workloads:
         progress.done(f"{len(workloads)} workload{'' if len(workloads) == 1 else 's'} ready")
+
+
+def restart(
+    client: ClusterClient, objects: Sequence[Object], rebuilt: Collection[str], progress: Progress
+) -> None:
+    """Roll out the workloads whose images were built anew under the same names. Raises ClusterError."""
+    for each in objects:
+        if rebuilt and builds.is_outdated(each, rebuilt):
+            try:
+                _, why = client.change("PATCH", _path(each), builds.restart_patch())
+            except FAILURES as error:
+                why = str(error)
+            if why:
+                raise ClusterError(
+                    f"{_name(each)} still runs the earlier image, since its restart failed: {why}"
+                )
+            progress.done(f"{_name(each)} restarted")
 
 
 def _own_ingresses(client: ClusterClient, objects: Sequence[Object]) -> list[Object]:

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import os
 import sys
+from argparse import Namespace
 
 from cluster.commands import selection
 from cluster.commands.hints import as_typed, home_assignment
@@ -14,26 +15,37 @@ from cluster.home import HOME_VARIABLE, NAME_VARIABLE, Home
 from cluster.state import catalog, project
 
 _MAKING = ("up", "run", "join", "leave", "test-operator", "open")  # each finds its own
-_CHANGING = ("revert", "restore", "kill", "pause", "resume", "chaos", "cloud")
+_CHANGING = ("revert", "restore", "kill", "pause", "resume", "chaos", "cloud", "bench", "down")
 
 
 def choose(command: str) -> None:
-    """Select such a cluster and say so, or warn that a change goes to another cluster than kubectl's."""
+    """Select such a cluster, and say so."""
     if command in (*selection.ABOUT_ALL, *_MAKING):
         return
     is_named = bool(os.environ.get(HOME_VARIABLE) or os.environ.get(NAME_VARIABLE))
-    if not is_named and not _choose_by_project() and command != "down" and not _exists(Home.find()):
-        if (home := _of_kubectl()) is not None:
-            os.environ[HOME_VARIABLE] = str(home.root)
-            _say(f"using kubectl's cluster, {_shown(home)}")
-    elif command in _CHANGING:
-        _warn_if_kubectl_differs(Home.find())
+    if is_named or _choose_by_project() or command == "down" or _exists(Home.find()):
+        return
+    if (home := _of_kubectl()) is not None:
+        os.environ[HOME_VARIABLE] = str(home.root)
+        _say(f"using kubectl's cluster, {_shown(home)}")
 
 
-def _warn_if_kubectl_differs(meant: Home) -> None:
+def announce(args: Namespace) -> None:
+    """Name the cluster that a command changes, and warn if kubectl's is another."""
+    is_elsewhere = any(getattr(args, each, None) for each in ("kubeconfig", "endpoints"))
+    is_reading = getattr(args, "action", None) == "ls" or getattr(args, "dry_run", False)
+    if (
+        args.command_name not in _CHANGING
+        or is_elsewhere
+        or is_reading
+        or not (meant := Home.find()).spec.exists()
+    ):
+        return
     if (other := _of_kubectl()) is not None and other.root.resolve() != meant.root.resolve():
         how = f"for that one, begin the command with {home_assignment(other)}"
         _say(f"warning: this changes {_shown(meant)}, but kubectl's context is {_shown(other)}; {how}")
+    elif args.command_name != "down":  # which names it itself
+        _say(f"cluster: {_shown(meant)}")
 
 
 def _choose_by_project() -> bool:

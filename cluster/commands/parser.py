@@ -42,6 +42,7 @@ def run(words: list[str]) -> int:
         if name := getattr(args, "cluster_name", ""):
             selection.select(name)
         implied.choose(args.command_name)
+        implied.announce(args)
         _hide_from_git(args.command_name)
         _warn_of_other_code(args.command_name)
         status: int = args.run(args)

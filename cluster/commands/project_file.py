@@ -67,6 +67,7 @@ def risks(described: Description, objects: Iterable[dict[str, Any]]) -> list[str
     found += [
         f"gives {name} the flag {flag}" for name, flags in chosen.get("flags", {}).items() for flag in flags
     ]
+    found += [f"builds {each} from {each.context.resolve()}" for each in described.builds if each.reaches_out]
     found += [f"mounts {path} of this machine into pods" for each in objects for path in _host_paths(each)]
     return list(dict.fromkeys(found))
 

@@ -82,7 +82,13 @@ def preview(described: Description) -> list[str]:
 
     images = (f"would {'load' if isinstance(each, Path) else 'need'} {each}" for each in described.images)
     charts = (f"would install {each}" for each in described.charts if manifests.of_chart(each))
-    return [*images, *charts, *(f"would apply {each}" for each in manifests.read(described.manifests))]
+    built = (f"would build {each}" for each in described.builds)
+    return [
+        *images,
+        *built,
+        *charts,
+        *(f"would apply {each}" for each in manifests.read(described.manifests)),
+    ]
 
 
 class Contents:
@@ -115,10 +121,14 @@ def start(
     Raises ClusterError."""
     contents = contents or Contents(described)
     objects, progress = contents.objects, Progress(sys.stdout, time.monotonic())
-    if described.images or objects:
+    rebuilt: set[str] = set()
+    if described.images or described.builds or objects:
         from cluster.commands.image import wanted
 
         wanted.fetch(home, up.specification(home, wish), described.images)
+        rebuilt = wanted.build(home, described.builds, progress)
+    if not home.is_running():  # its containers are all made anew
+        rebuilt.clear()
     stored = _stored(home)
     has_ports = "ports" in wish.chosen or bool(stored and settings.PORTS.of(stored))
     if not (objects or has_ports):
@@ -133,6 +143,7 @@ def start(
     client = ClusterClient(home, spec_file.load(home) or up.specification(home, wish))
     try:
         _apply(client, home, described, contents.manifests, progress)
+        application.restart(client, objects, rebuilt, progress)
         if wait_s:
             application.wait(client, home, objects, wait_s, progress)
     finally:

@@ -20,19 +20,19 @@ _MAX_ERROR_CHARS = 2000
 @cache
 def kustomized(directory: Path) -> bytes:
     """Return the objects of a kustomization. Raises ClusterError."""
-    return _run(str(directory), "kubectl", "kustomize", str(directory.absolute()))
+    return run(str(directory), "kubectl", "kustomize", str(directory.absolute()))
 
 
 @cache
 def templated(chart: Chart) -> bytes:
     """Return what a chart would install, without its hooks for tests. Raises ClusterError."""
-    return _run(str(chart), "helm", "template", "--skip-tests", *_chart_arguments(chart))
+    return run(str(chart), "helm", "template", "--skip-tests", *_chart_arguments(chart))
 
 
 def install(home: Home, chart: Chart) -> None:
     """Install or upgrade a release. Raises ClusterError."""
     flags = ("--install", "--create-namespace", f"--kubeconfig={home.admin}")
-    _run(str(chart), "helm", "upgrade", *flags, *_chart_arguments(chart))
+    run(str(chart), "helm", "upgrade", *flags, *_chart_arguments(chart))
 
 
 def _chart_arguments(chart: Chart) -> list[str]:
@@ -41,18 +41,19 @@ def _chart_arguments(chart: Chart) -> list[str]:
     return [*flags, "--", chart.release, chart.source]
 
 
-def _run(what: str, program: str, *arguments: str) -> bytes:
+def run(what: str, program: str, *arguments: str, timeout_s: float = _TIMEOUT_S) -> bytes:
+    """Return the output of a program of the user's. Raises ClusterError."""
     if not shutil.which(program):
         raise ClusterError(f"{what} needs {program}, which is not on the PATH")
     # These would send helm to another server or context than its kubeconfig has.
     environment = {name: value for name, value in os.environ.items() if not name.startswith("HELM_KUBE")}
     try:
         done = subprocess.run(
-            [program, *arguments], stdin=subprocess.DEVNULL, capture_output=True, timeout=_TIMEOUT_S,
+            [program, *arguments], stdin=subprocess.DEVNULL, capture_output=True, timeout=timeout_s,
             env=environment, check=False,
         )  # fmt: skip
     except subprocess.TimeoutExpired:
-        raise ClusterError(f"{program} has not finished {what} within {_TIMEOUT_S:.0f} s") from None
+        raise ClusterError(f"{program} has not finished {what} within {timeout_s:.0f} s") from None
     if done.returncode:
         why = done.stderr.decode(errors="replace").strip()[-_MAX_ERROR_CHARS:]
         raise ClusterError(f"{program} fails for {what}: {why}")

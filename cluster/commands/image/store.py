@@ -142,7 +142,7 @@ async def _load_from_engine(store: Store, home: Home, name: str) -> None:
         await load_archive(store, home, file, reference)
 
 
-async def load_archive(store: Store, home: Home, file: Path, name: str) -> None:
+async def load_archive(store: Store, home: Home, file: Path, name: str, *, quietly: bool = False) -> None:
     from node.images import archive  # few commands need it
 
     bar = Bar(sys.stderr, file.name)
@@ -156,7 +156,8 @@ async def load_archive(store: Store, home: Home, file: Path, name: str) -> None:
     for each in loaded:
         for reference in each.names:
             decisions.forget(home.images, reference)
-            print(f"loaded {reference}")
+            if not quietly:
+                print(f"loaded {reference}")
 
 
 def prune(_: Home, __: Namespace) -> int:

@@ -1,21 +1,27 @@
-"""The images that a cluster file lists: archives are loaded, and what this machine lacks is pulled."""
+"""The images that a cluster file lists: built, loaded from archives, or pulled if this machine lacks them."""
 
 from __future__ import annotations
 
 import asyncio
 import sys
+import tempfile
 from collections.abc import Sequence
+from functools import partial
 from pathlib import Path
 
 from cluster import settings
+from cluster.cluster_file.description import Build
 from cluster.cluster_spec import ClusterSpec
 from cluster.commands.image import store as commands
 from cluster.errors import ClusterError
 from cluster.home import Home
+from cluster.lifecycle import builds
+from cluster.lifecycle.progress import Progress
 from cluster.state import pod_rights
 from node.images import engines
 from node.images.errors import ImagesError, Unreachable
 from node.images.interface import PullMode
+from node.images.reference import normalise
 from node.images.store import Store, directory
 from node.offline import is_offline
 
@@ -25,6 +31,29 @@ def fetch(home: Home, spec: ClusterSpec, images: Sequence[str | Path]) -> None:
     if images:
         mode = PullMode(settings.by_key()["pull"].get(spec))
         pod_rights.call(lambda: asyncio.run(_fetch(home, images, mode)))
+
+
+def build(home: Home, wanted: Sequence[Build], progress: Progress) -> set[str]:
+    """Build images and load those that are new; return the names that stood for another image before. Raises
+    ClusterError."""
+    store, replaced = Store(directory(), home.images), set()
+    for each in wanted:
+        reference = normalise(each.name)
+        before = store.name_of(reference)
+        with tempfile.TemporaryDirectory(prefix="balsa-build-") as scratch, progress.during(str(each)):
+            image_id = builds.build(each, Path(scratch))
+            if before is None or before.id != image_id or store.find(reference) is None:
+                archive = builds.save(each, image_id, Path(scratch))
+                pod_rights.call(partial(_load, store, home, archive, reference))
+        if before is not None and (after := store.name_of(reference)) is not None and after.id != before.id:
+            replaced.add(reference)
+        progress.done(str(each))
+    return replaced
+
+
+def _load(store: Store, home: Home, archive: Path, reference: str) -> None:
+    store.create()
+    asyncio.run(commands.load_archive(store, home, archive, reference, quietly=True))
 
 
 async def _fetch(home: Home, images: Sequence[str | Path], mode: PullMode) -> None:

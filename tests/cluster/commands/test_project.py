@@ -3,15 +3,18 @@
 import io
 import json
 import os
+import re
 import shutil
 import subprocess
+from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
 
 from cluster.commands import application, selection
+from cluster.commands.image import wanted
 from cluster.home import Home
-from cluster.lifecycle import tools
+from cluster.lifecycle import builds, tools
 from cluster.state import project
 from tests.cluster.simulated.cluster import SMALL
 
@@ -129,10 +132,15 @@ def test_kubectls_context_chooses_only_where_nothing_else_does(sim, shop):
     shutil.copy(sim.home.admin, sim.directory / "kubeconfig")
     assert shop("status").startswith("2> using kubectl's cluster, other\n")
     assert shop("down") == "no cluster is running in TMP/.balsa\n"
+    (mine := sim.home.root.with_name("mine")).mkdir()
+    shutil.copy(sim.home.spec, mine)
     assert shop("--name mine kill store").startswith(
         "2> warning: this changes mine, but kubectl's context is other; for that one, begin the command with"
     )
     assert "warning" not in shop("--name other resume store-1")
+    assert sim.announced == ["other"]
+    shop("--name other chaos ls")
+    assert sim.announced == []
 
 
 def test_git_never_sees_the_state_directory(sim, shop):
@@ -225,3 +233,39 @@ def test_up_ends_with_the_urls(sim, shop, monkeypatch):
 def test_when_a_workload_is_rolled_out(kind, spec, status, expected):
     workload = {"kind": kind, "metadata": {"generation": 2}, "spec": {"replicas": 2} | spec}
     assert application.is_rolled_out(workload | {"status": {"observedGeneration": 2} | status}) == expected
+
+
+def test_an_image_is_built_and_only_a_changed_one_restarts_its_workloads(sim, shop, monkeypatch):
+    def run(_what, program, verb, *flags, **_):
+        commands.append(" ".join([program, verb, *flags]))
+        given = dict(each.partition("=")[::2] for each in flags)
+        if verb == "build":
+            Path(given["--iidfile"]).write_text(image_id)
+
+    def load(store, _home, _archive, reference):
+        store.create()
+        store.save(image_id, {}, [], 7)
+        store.name(reference, image_id, source="loaded")
+
+    commands, image_id = [], "sha256:" + "a" * 64
+    monkeypatch.setattr(tools, "run", run)
+    monkeypatch.setattr(builds, "builder", lambda: "podman")
+    monkeypatch.setattr(wanted, "_load", load)
+    monkeypatch.setattr(wanted.pod_rights, "call", lambda work: work())
+    template = {"spec": {"containers": [{"name": "web", "image": "shop:dev"}]}}
+    write(sim, json.dumps(DEPLOYMENT | {"spec": {"template": template}}), "app/a.yaml")
+    write(sim, "images: [{name: 'shop:dev', build: app, target: dev, args: {A: 1}}]\nmanifests: [app]")
+    assert "✓ image shop:dev" in shop(f"up {TINY} --wait 0s")
+    assert re.fullmatch(
+        r"podman build --tag=shop:dev --iidfile=\S+ --target=dev --build-arg=A=1 \S+/app", commands[0]
+    )
+    assert "restarted" not in shop("up --wait 0s")
+    assert [each.split()[1] for each in commands] == ["build", "save", "build"]
+    image_id = "sha256:" + "b" * 64
+    assert "✓ deployment/web restarted" in shop("up --wait 0s")
+
+
+def test_a_build_outside_of_the_project_needs_a_yes(sim, shop):
+    write(sim, "images: [{name: a, build: ..}]", "shop/balsa.yaml")
+    assert "builds image a from TMP" in shop(f"up {TINY}", "shop")
+    assert not sim.processes.running

@@ -43,6 +43,7 @@ SUPERVISOR_PID, STANDBY_PID = 5_000_000, 6_000_000
 MOST_TURNS = 200  # of the supervisor at one moment
 SMALL = "--stores 1 --apiservers 1 --schedulers 0 --controller-managers 0 --cloud-controller-managers 0"
 
+_ANNOUNCEMENT = re.compile(r"^2> cluster: (.*)\n", re.M)
 _real_waitpid = os.waitpid
 
 
@@ -76,14 +77,17 @@ class SimulatedCluster(Servers, Network):
     # For tests
 
     def balsa(self, line: str) -> str:
-        """Run a command. Return what it prints, with "2> " before errors, and its exit status unless that is 0."""
+        """Run a command. Return what it prints, with "2> " before errors, and its exit status unless that is 0.
+        The line that names the cluster is kept in `announced`."""
         printed: list[str] = []
         with redirect_stdout(Stream(printed, "")), redirect_stderr(Stream(printed, "2> ")):
             try:
                 status = cli.main(shlex.split(line))
             except SystemExit as ended:
                 status, printed[:] = ended.code, "".join(printed).splitlines(keepends=True)[-1:]
-        return self.plain("".join(printed)) + (f"exit {status}\n" if status else "")
+        output = self.plain("".join(printed))
+        self.announced = _ANNOUNCEMENT.findall(output)
+        return _ANNOUNCEMENT.sub("", output) + (f"exit {status}\n" if status else "")
 
     def session(self, *lines: str) -> str:
         return "".join(f"$ {each}\n{self.balsa(each)}" for each in lines)

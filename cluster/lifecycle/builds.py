@@ -1,0 +1,76 @@
+"""The images that a cluster file builds, by the user's own Docker or Podman."""
+
+from __future__ import annotations
+
+import shutil
+import subprocess
+import time
+from collections.abc import Collection, Iterator
+from contextlib import suppress
+from functools import cache
+from pathlib import Path
+from typing import Any
+
+from cluster.cluster_file.description import Build
+from cluster.errors import ClusterError
+from cluster.lifecycle import tools
+from control_plane.api import meta
+from node.images.errors import InvalidName
+from node.images.reference import normalise
+
+_BUILDERS = ("docker", "podman")
+_ASK_TIMEOUT_S = 60.0
+_BUILD_TIMEOUT_S = 3600.0
+_RESTARTABLE = ("Deployment", "StatefulSet", "DaemonSet")
+
+
+def build(wanted: Build, scratch: Path) -> str:
+    """Build an image, and return its id. Raises ClusterError."""
+    flags = [f"--tag={wanted.name}", f"--iidfile={scratch / 'id'}"]
+    flags += [f"--file={wanted.dockerfile.absolute()}"] if wanted.dockerfile else []
+    flags += [f"--target={wanted.target}"] if wanted.target else []
+    flags += [f"--build-arg={each}" for each in wanted.args]
+    tools.run(
+        str(wanted), builder(), "build", *flags, str(wanted.context.absolute()), timeout_s=_BUILD_TIMEOUT_S
+    )
+    return (scratch / "id").read_text().strip()
+
+
+def save(wanted: Build, image_id: str, scratch: Path) -> Path:
+    """Write the image to an archive. By its id it has no name there, so Podman's `localhost/` stays out."""
+    tools.run(str(wanted), builder(), "save", f"--output={scratch / 'image.tar'}", image_id)
+    return scratch / "image.tar"
+
+
+@cache
+def builder() -> str:
+    """Return the first that works; Docker's client may be installed without an engine. Raises ClusterError."""
+    for name in filter(shutil.which, _BUILDERS):
+        with suppress(subprocess.TimeoutExpired):
+            asked = subprocess.run(
+                [name, "version"], capture_output=True, timeout=_ASK_TIMEOUT_S, check=False
+            )
+            if not asked.returncode:
+                return name
+    raise ClusterError(
+        "building an image needs Docker or Podman, and neither `docker version` nor `podman version` works"
+    )
+
+
+def restart_patch() -> dict[str, Any]:
+    """Return what `kubectl rollout restart` sends."""
+    now = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
+    return {"spec": {"template": {"metadata": {"annotations": {"kubectl.kubernetes.io/restartedAt": now}}}}}
+
+
+def is_outdated(workload: dict[str, Any], rebuilt: Collection[str]) -> bool:
+    """Say whether a workload that can be restarted uses one of these images. Pure."""
+    is_restartable = workload["apiVersion"] == "apps/v1" and workload["kind"] in _RESTARTABLE
+    return is_restartable and any(each in rebuilt for each in _images(workload))
+
+
+def _images(workload: dict[str, Any]) -> Iterator[str]:
+    pod = meta.nested(workload, "spec", "template", "spec", default={})
+    for container in (*(pod.get("initContainers") or ()), *(pod.get("containers") or ())):
+        with suppress(InvalidName):
+            yield normalise(str(container.get("image")))
