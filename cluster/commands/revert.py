@@ -1,4 +1,4 @@
-"""`balsa revert KIND/NAME --to TIME`: make one object as it was, from the journal.
+"""`balsa revert KIND/NAME --to TIME`: make an object, or a whole namespace, as it was, from the journal.
 
 It writes through the API, with the resourceVersion that it has read, so admission and validation apply, and a
 change that somebody makes meanwhile is never overwritten.
@@ -9,33 +9,31 @@ from __future__ import annotations
 import time
 from argparse import SUPPRESS, ArgumentParser, Namespace
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from certs.kubeconfig import KubeConfig
 from cluster import health
 from cluster.client import ApiClient, Refused
 from cluster.errors import ClusterError, Unavailable
-from cluster.past import history_text, journals, kinds, moment, revert, source
+from cluster.past import contents, history_text, journals, kinds, moment, revert, source
 from cluster.past.revert import Obj
 from cluster.state import spec_file
 from cluster.why import lookup
 from control_plane.api import meta
-from control_plane.client.gvr import GVR
+from control_plane.client.gvr import GVR, NAMESPACES, PERSISTENT_VOLUMES
 from control_plane.journal import BadJournal, Difference, Journal, Kind, Moment, NoKey, Reference
 
 MAX_ATTEMPTS = 5  # while a controller writes the status
 MANAGER = "?fieldManager=balsa-revert"
-NOT_WITH_IT = {
-    "Namespace": "the objects that were in it come back only one by one",
-    "PersistentVolumeClaim": "the journal has no contents of volumes",
-}
+NOT_WITH_IT = {"PersistentVolumeClaim": "the journal has no contents of volumes"}
 IMMUTABLE = ("immutable", "may not change", "Forbidden: updates to", "cannot change", "may not be changed")
 
 
 def arguments(parser: ArgumentParser) -> None:
     moment.allow_minus(parser)
     parser.epilog = (
-        "Example: balsa revert deployment/web --to -10m. An object that was deleted is created again."
+        "Example: balsa revert deployment/web --to -10m. An object that was deleted is created again. "
+        "A namespace brings its objects."
     )
     parser.add_argument("target", nargs="+", metavar="KIND/NAME", help="the object, such as deployment/web")
     parser.add_argument("--to", required=True, metavar="TIME", help=f"the moment, like {moment.FORMS}")
@@ -56,11 +54,19 @@ def run(args: Namespace) -> int:
     try:
         target = kinds.reference(args.target, args.namespace or source.default_namespace(home), journal)
         past = _as_it_was(journal, target, wanted)
+        inside = (
+            _inside(journal, target.name, past)
+            if (target.group, target.resource) == ("", "namespaces")
+            else []
+        )
     except (BadJournal, NoKey) as error:
         raise ClusterError(f"cannot read the journal in {home.journal}: {error}") from error
-    reversal = Reversal(ApiClient(KubeConfig.load(home.admin)), target, past)
+    api = ApiClient(KubeConfig.load(home.admin))
+    reversal = Reversal(api, target, past)
     try:
         print(*health.guarded(home, lambda: reversal.carry_out(args.dry_run)), sep="\n")
+        if inside:
+            health.guarded(home, lambda: _revert_all(api, target.name, inside, args.dry_run))
     except Unavailable as error:
         raise Unavailable(
             f"{error} The write may still be carried out." if not args.dry_run else error
@@ -100,6 +106,34 @@ def _as_it_was(journal: Journal, target: Reference, wanted: Moment) -> Past:
         others = history_text.elsewhere(target, map(Reference.parse, state.objects))
         raise ClusterError(absent + (_when_it_did(journal, target, state.revision) or others))
     return Past(journal.read(str(target), packed), state.revision, time_ms)
+
+
+def _inside(journal: Journal, namespace: str, past: Past) -> list[tuple[Reference, Past]]:
+    """Read what was in a namespace and is nobody's product, in the order of writing. Raises BadJournal, NoKey."""
+    found = []
+    for key, packed in journal.state(Moment(revision=past.revision)).objects.items():
+        if (each := Reference.parse(key)).namespace == namespace and not contents.is_passing(each):
+            obj = journal.read(key, packed)
+            found += [] if contents.is_made_by_others(each, obj) else [(each, replace(past, obj=obj))]
+    return sorted(found, key=lambda each: contents.rank(each[0], each[1].obj))
+
+
+def _revert_all(api: ApiClient, namespace: str, inside: list[tuple[Reference, Past]], dry_run: bool) -> None:
+    """Revert each, also after one has failed. Raises ClusterError at the end."""
+    is_gone = dry_run and api.find(NAMESPACES.path("", namespace)) is None
+    failed = 0
+    for target, past in inside:
+        try:
+            lines = Reversal(api, target, past).among_many(dry_run, is_gone=is_gone)
+        except ClusterError as error:
+            failed, lines = failed + 1, [str(error)]
+        for line in lines:
+            print(history_text.printable(line), flush=True)
+    print("note: controllers make their pods again, and objects that were created since then stay")
+    if failed:
+        raise ClusterError(
+            f"{failed} of the {len(inside)} objects in the namespace {namespace} were not reverted"
+        )
 
 
 def _when_it_did(journal: Journal, target: Reference, revision: int) -> str:
@@ -146,11 +180,37 @@ class Reversal:
             self._hand_back(result, managers)
         return self._report(past, present, result, dry_run)
 
+    def among_many(self, dry_run: bool, *, is_gone: bool) -> list[str]:
+        """Carry it out for an object of a namespace, without a word if it is as it was. Raises ClusterError."""
+        present, past = None if is_gone else self._api.find(self._path), self._past.obj
+        if present is None and contents.has_finished(past):
+            return [f"{self._named} is left out, since it had finished and would run again"]
+        if present is not None and revert.is_same(present, revert.replacement(past, present)):
+            return []
+        if is_gone or (dry_run and present is None):  # the server would miss its namespace, or its owner
+            lines = [f"{self._named} would be created again"]
+        else:
+            lines = [each for each in self.carry_out(dry_run) if not each.startswith("note: ")]
+        is_new_claim = present is None and past["kind"] == "PersistentVolumeClaim"
+        return [*lines, f"  {self._about_data()}"] if is_new_claim else lines
+
+    def _about_data(self) -> str:
+        volume = self._past.obj["spec"].get("volumeName")
+        found = self._api.find(PERSISTENT_VOLUMES.path("", volume)) if volume else None
+        if found is not None and found["spec"].get("persistentVolumeReclaimPolicy") == "Retain":
+            return f"its data are still in persistentvolume/{volume}; bind the claim to that by hand"
+        return "its data cannot come back: the journal has no contents of volumes"
+
     def _write(self, past: Obj, present: Obj | None, dry_run: bool) -> tuple[Obj | None, Obj]:
         """Return the object before and after. Raises Refused, and ClusterError if somebody else was faster."""
         query = f"{MANAGER}&dryRun=All" if dry_run else MANAGER
         if present is None:
-            return None, self._api.send("POST", self._collection + query, revert.replacement(past, None))
+            try:
+                return None, self._api.send("POST", self._collection + query, revert.replacement(past, None))
+            except Refused as error:  # a new namespace gets its service account at this very moment
+                is_usual = error.status == 409 and past["kind"] == "ServiceAccount"
+                if not is_usual or (present := self._api.find(self._path)) is None:
+                    raise
         for _ in range(MAX_ATTEMPTS):
             try:
                 return present, self._api.send("PUT", self._path + query, revert.replacement(past, present))

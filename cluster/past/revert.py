@@ -43,7 +43,8 @@ def replacement(past: Obj, present: Obj | None) -> Obj:
     for field in _assigned(past, present):
         _put(wanted, field, _at(present or {}, field))
     if present is not None:
-        wanted["metadata"] |= {name: present["metadata"][name] for name in ("uid", "resourceVersion")}
+        # What a dry run has created has no resourceVersion.
+        wanted["metadata"] |= {name: present["metadata"].get(name) for name in ("uid", "resourceVersion")}
     return wanted
 
 

@@ -53,7 +53,6 @@ def test_an_object_is_reverted_by_revision_or_by_time(shop):
     ]
     assert shop.balsa("revert ns/shop --to rev:23") == text("""
         namespaces/shop was created again, as it was at 2020-09-13 12:28:50
-        note: the objects that were in it come back only one by one
     """)
 
 
@@ -194,3 +193,45 @@ def test_owners_and_managers(cluster):
     metadata = cluster.get("configmaps", "web")["metadata"]
     assert (metadata["ownerReferences"], metadata["managedFields"]) == ([owner | {"uid": uid}], managers)
     assert [each.params for each in cluster.api.requests("PUT")] == [{"fieldManager": "balsa-revert"}] * 2
+
+
+def test_a_namespace_comes_back_with_what_no_controller_makes(cluster):
+    owned = {"metadata": {"ownerReferences": [{"kind": "ReplicaSet", "name": "a", "controller": True}]}}
+    with Recorder(cluster.home, ("/namespaces//shop", {})) as recorder:
+        recorder.note("apps/deployments/shop/web", {"spec": {}})
+        recorder.note("/pods/shop/web-1", owned)
+        recorder.note("/pods/shop/done", {"spec": {}, "status": {"phase": "Succeeded"}})
+        recorder.note("/persistentvolumeclaims/shop/db", {"kind": "PersistentVolumeClaim", "spec": {}})
+        recorder.note("/configmaps/shop/prices", {"data": {"tea": "3"}})
+        recorder.note("/configmaps/shop/kube-root-ca.crt", {})
+        recorder.note("/configmaps/default/other", {})  # 17
+    made = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "shop", "uid": "u"}}
+    cluster.answers["POST /api/v1/namespaces"] = (201, made)  # the double knows no dry run
+    dry = cluster.balsa("revert ns/shop --to rev:17 --dry-run")
+    assert (dry.count("would be created again"), cluster.names("configmaps")) == (4, [])
+    cluster.answers.clear()
+    assert cluster.balsa("revert ns/shop --to rev:17").replace(
+        ", as it was at 2020-09-13 12:27:50", ""
+    ) == text("""
+        namespaces/shop was created again
+        configmaps/prices -n shop was created again
+        persistentvolumeclaims/db -n shop was created again
+          its data cannot come back: the journal has no contents of volumes
+        deployments/web -n shop was created again
+        pods/done -n shop is left out, since it had finished and would run again
+        note: controllers make their pods again, and objects that were created since then stay
+    """)
+    assert (cluster.names("pods"), cluster.names("configmaps")) == ([], ["prices"])
+    assert "configmaps" not in cluster.balsa("revert ns/shop --to rev:17")
+
+
+def test_a_dry_run_of_a_deleted_object(shop):
+    shop.answers["POST /api/v1/namespaces/default/configmaps"] = (
+        201,
+        {
+            "apiVersion": "v1",
+            "kind": "ConfigMap",
+            "metadata": {"name": "old", "namespace": "default", "uid": "u"},
+        },
+    )
+    assert "would be created again" in shop.balsa("revert cm/old --to rev:10 --dry-run")
