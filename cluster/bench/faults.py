@@ -88,5 +88,9 @@ class Faults:
 def _drawn(entry: Entry, processes: schedule.Processes) -> schedule.Strike:
     rng = random.SystemRandom()
     names = [] if entry.kind == POD_KILL else schedule.candidates(entry, processes)
-    count = 0 if entry.leader or not names else entry.count or (len(names) if entry.target == "all" else 1)
+    count = (
+        0
+        if entry.leader or entry.hosting or not names
+        else entry.count or (len(names) if entry.target == "all" else 1)
+    )
     return schedule.drawn(entry, sorted(rng.sample(names, count)), rng)

@@ -1,6 +1,7 @@
 """The engine of `balsa chaos`: inject faults into a cluster, and report what its users saw.
 
-the plan             settings.py, words.py, plan.py, checks.py; schedule.py draws rounds from the seed (pure)
+the plan             settings.py, words.py, plan.py, checks.py; schedule.py draws rounds from the seed (pure);
+                     aim.py makes faults and checks for a workload
 a run                run.py; strikes.py injects, steady.py and probes.py watch
 the store's history  store_check.py, history.py, load.py, operations.py, linearizability.py
 the result           outcome.py (pure), changes.py, report.py and timeline.py, from the parts in `cluster/report/`

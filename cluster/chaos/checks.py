@@ -2,6 +2,7 @@
 
 http://127.0.0.1:30080/health status=200 contains=ok
 deployment/web condition=Available          pod/db-0 jsonpath={.status.phase}=Running namespace=shop
+service/web port=80 path=/healthz namespace=shop
 checks.py:orders_add_up
 """
 
@@ -18,10 +19,16 @@ from cluster.faults.kinds import MAX_LEASE_S
 from control_plane.apiserver.crd import jsonpath
 
 MAX_TIMEOUT_S = 600.0
-HTTP, OBJECT, PYTHON = "http", "object", "python"
+HTTP, OBJECT, PYTHON, SERVICE = "http", "object", "python", "service"
 COMMON = ("name", "every", "timeout", "tolerate")
-OPTIONS = {HTTP: ("status", "contains", "ca"), OBJECT: ("condition", "jsonpath", "namespace"), PYTHON: ()}
+OPTIONS = {
+    HTTP: ("status", "contains", "ca"),
+    OBJECT: ("condition", "jsonpath", "namespace"),
+    PYTHON: (),
+    SERVICE: ("path", "port", "status", "contains", "namespace"),
+}
 PACE = {HTTP: ("100ms", "2s"), OBJECT: ("250ms", "2s"), PYTHON: ("500ms", "10s")}  # every, timeout
+PACE[SERVICE] = PACE[OBJECT]
 _FIELD = re.compile(r"\{(?P<path>.+)\}(=(?P<value>.*))?")
 
 
@@ -41,7 +48,10 @@ class Check:
 def parse(text: str, tolerate_s: float) -> Check:
     """Parse the text of one check. Raises BadPlan."""
     subject, *rest = words.split(text)
-    kind = _kind(subject)
+    is_request = re.fullmatch(r"(services?|svc)/[^/]+", subject) and any(
+        each.startswith("path=") for each in rest
+    )
+    kind = SERVICE if is_request else _kind(subject)
     given = words.options(subject, rest, (*OPTIONS[kind], *COMMON))
     if "status" in given:
         words.number("status", given["status"], 100, 599)
@@ -52,7 +62,8 @@ def parse(text: str, tolerate_s: float) -> Check:
     return Check(
         kind=kind,
         subject=subject,
-        name=given.get("name") or f"{subject} {given.get('condition') or given.get('jsonpath', '')}".strip(),
+        name=given.get("name")
+        or f"{subject} {given.get('condition') or given.get('jsonpath') or given.get('path', '')}".strip(),
         options=given,
         every_s=words.seconds("every", given.get("every", PACE[kind][0]), MAX_TIMEOUT_S, 0.01),
         timeout_s=words.seconds("timeout", given.get("timeout", PACE[kind][1]), MAX_TIMEOUT_S, 0.01),

@@ -10,6 +10,7 @@ from cluster.errors import EXIT_INTERRUPTED
 EXIT_HELD, EXIT_VIOLATED, EXIT_BAD_PLAN, EXIT_UNPROVEN = range(4)
 MAX_OUTAGES = 10_000  # of one check; after that, the last one grows
 MAX_REASON_CHARS = 300
+_MAX_NAMED_PODS = 4
 SLOW_FACTOR, SLOW_MARGIN_S = (
     3.0,
     0.05,
@@ -123,10 +124,18 @@ class Blow:
     leader: bool
     from_s: float
     to_s: float
+    stopped_pods: list[str] = field(default_factory=list)
 
     def __str__(self) -> str:
         lasted = f" for {self.to_s - self.from_s:.1f} s" if self.to_s > self.from_s else ""
-        return f"{self.fault} {', '.join(self.struck)}{' (the leader)' if self.leader else ''}{lasted}"
+        text = f"{self.fault} {', '.join(self.struck)}{' (the leader)' if self.leader else ''}{lasted}"
+        is_news = self.stopped_pods and "/" not in self.struck[0]
+        return f"{text}, which stopped {_named(self.stopped_pods)}" if is_news else text
+
+
+def _named(pods: list[str]) -> str:
+    more = len(pods) - _MAX_NAMED_PODS
+    return ", ".join(pods[:_MAX_NAMED_PODS]) + (f" and {more} more" if more > 0 else "")
 
 
 @dataclass(slots=True)
@@ -203,6 +212,8 @@ class Outcome:
     def summary(self) -> str:
         faults = sum(len(each.blows) for each in self.rounds)
         text = f"The run had {faults} fault{'' if faults == 1 else 's'} in {self.seconds:.0f} s."
+        if faults:
+            text += f" {self._about_pods()}"
         if self.rounds and any(each.tolerate_s is not None for each in self.checks):
             text += f" {self._about_checks()}"
         if slow := sum(any(not one.is_about_api for one in each.slow) for each in self.rounds):
@@ -210,6 +221,14 @@ class Outcome:
         if self.linearizable_operations:
             text += f" {self.linearizable_operations:,} operations of the store were found linearizable."
         return text
+
+    def _about_pods(self) -> str:
+        stopped = dict.fromkeys(
+            pod for each in self.rounds for fault in each.blows for pod in fault.stopped_pods
+        )
+        if not stopped:
+            return "It stopped none of your pods; `balsa chaos deployment/NAME` aims at them."
+        return f"It stopped {_named(list(stopped))}."
 
     def _failures(self) -> list[Felt]:
         return [felt for each in self.rounds for felt in each.felt if felt.tolerate_s is not None]

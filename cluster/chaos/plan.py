@@ -39,8 +39,8 @@ HEADS = {"faults": ("kind", "target", "selector"), "checks": ("url", "object", "
 
 @dataclass(frozen=True, slots=True)
 class Entry:
-    """One line of faults. `target`: a process, a component, `all`, or a label selector; empty: any that fits.
-    `count`: how many of them; None: one, but all processes when it is injected by hand."""
+    """One line of faults. `target`: a process, a component, `all`, or a label selector or workload; empty: any
+    that fits. `count`: how many of them; None: one, but all processes when it is injected by hand."""
 
     kind: str
     target: str
@@ -52,6 +52,7 @@ class Entry:
     direction: str
     mode: str
     namespace: str
+    hosting: str = ""  # a workload or a selector: the target is a node that has one of its pods
 
 
 @dataclass(slots=True)
@@ -118,17 +119,21 @@ def _minutes(text: str) -> float:
 
 def entry(said: Sequence[str], default_for: str = DEFAULTS["for"]) -> Entry:
     """Parse the words of one fault. Raises BadPlan."""
-    kind, *rest = said
+    # `balsa kill` has a flag for it.
+    kind, *rest = ("leader" if each == "--leader" else each for each in said)
     known = ["count", *KINDS[words.choice("a fault", kind, list(KINDS))].options]
     if kind == POD_KILL:
         target = _selector(rest.pop(0) if rest else "")
     else:
         known += ["for", "leader"]
         target = rest.pop(0) if rest and "=" not in rest[0] and rest[0] != "leader" else KINDS[kind].component
+        known += ["hosting", "namespace"] if target == "node" else []
     given = {**DEFAULTS, "for": default_for, **words.options(kind, rest, known)}
     leader = words.choice("leader", given.get("leader", "false"), ("true", "false")) == "true"
     if leader and "count" in given:
         raise BadPlan("there is one leader, so leader takes no count")
+    if "hosting" in given and (leader or "count" in given):
+        raise BadPlan("hosting means one node, so it takes neither count nor leader")
 
     def span(name: str, most_s: float, least_s: float = 0.0) -> Span:
         return words.span(name, given[name], most_s, least_s) if name in known else (0.0, 0.0)
@@ -144,6 +149,7 @@ def entry(said: Sequence[str], default_for: str = DEFAULTS["for"]) -> Entry:
         direction=words.choice("direction", given.get("direction", "both"), DIRECTIONS),
         mode=words.choice("mode", given.get("mode", "fail"), DNS_MODES),
         namespace=given.get("namespace") or "default",
+        hosting=_selector(given["hosting"]) if "hosting" in given else "",
     )
 
 

@@ -5,16 +5,20 @@ from __future__ import annotations
 import asyncio
 import json
 import os
+import re
 import signal
 import ssl
 import sys
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
+from urllib.parse import unquote
 
 import aiohttp
 
+from certs.kubeconfig import KubeConfig
 from cluster.chaos import checks
 from cluster.chaos.checks import Check
 from cluster.chaos.words import BadPlan
@@ -22,7 +26,7 @@ from cluster.home import HOME_VARIABLE, Home
 from control_plane.api.errors import StatusError
 from control_plane.client.client import Client
 from control_plane.client.errors import ClientError
-from control_plane.client.gvr import GVR
+from control_plane.client.gvr import GVR, SERVICES
 
 MAX_BODY_BYTES = 1024 * 1024  # no more is read of an answer
 LOAD_TIMEOUT_S = 60.0
@@ -35,14 +39,27 @@ def opened(check: Check, home: Home, client: Client) -> AbstractAsyncContextMana
     """Entering raises BadPlan, and FAILURES."""
     if check.kind == checks.HTTP:
         return _http(check)
+    if check.kind == checks.SERVICE:
+        config = KubeConfig.load(home.admin)
+        return _http(replace(check, subject=config.server + _proxy_path(check)), config.ssl_context())
     return _object(check, client) if check.kind == checks.OBJECT else _Function(check, home)
 
 
+def _proxy_path(check: Check) -> str:
+    """The API server's proxy reaches a Service that has no port on this machine."""
+    name = ":".join(filter(None, (check.subject.partition("/")[2], check.options.get("port"))))
+    # Such a request would leave the proxy, with the administrator's rights.
+    if ".." in re.split("[/?#]", unquote(check.options["path"])):
+        raise BadPlan(f"the path of {check.subject} must not have `..`")
+    root = SERVICES.path(check.options.get("namespace", "default"), name, "proxy")
+    return f"{root}/{check.options['path'].removeprefix('/')}"
+
+
 @asynccontextmanager
-async def _http(check: Check) -> AsyncIterator[Probe]:
+async def _http(check: Check, context: ssl.SSLContext | None = None) -> AsyncIterator[Probe]:
     """Each try is a new connection, as a new visitor's is."""
     try:
-        context = ssl.create_default_context(cafile=check.options.get("ca"))
+        context = context or ssl.create_default_context(cafile=check.options.get("ca"))
     except OSError as error:
         raise BadPlan(f"the authority {check.options.get('ca')} cannot be read: {error.strerror}") from error
     statuses = [int(check.options["status"])] if "status" in check.options else range(200, 400)

@@ -24,7 +24,7 @@ from cluster.chaos.store_check import StoreCheck
 from cluster.chaos.words import BadPlan
 from cluster.client import ClusterClient
 from cluster.errors import ClusterError
-from cluster.faults.kinds import POD_KILL
+from cluster.faults.kinds import KINDS, POD_KILL
 from control_plane.client.client import Client
 from store.client import StoreError
 
@@ -97,6 +97,7 @@ class Run:
         rounds.append(round_ := Round(len(rounds) + 1, rounds[-1].to_s if rounds else self._clock()))
         try:
             before = await self._restarts()
+            planned = [await self._aimed(each) for each in planned]
             nodes = [name for each in planned for name in each.processes if name.startswith("node-")]
             self._before = steady.Before(nodes, await asyncio.to_thread(steady.pods_on, self._cluster, nodes))
             await asyncio.gather(*(self._strike(each, round_) for each in planned))
@@ -114,8 +115,15 @@ class Run:
             for line in (*round_.felt, *round_.remarks):
                 self._say(f"{'':>10}{line}")
 
+    async def _aimed(self, strike: Strike) -> Strike:
+        with suppress(ClusterError):  # the strike says so, when it is left out
+            return await asyncio.to_thread(strikes.aimed, self._cluster, strike, self._plan.spare)
+        return strike
+
     async def _strike(self, strike: Strike, round_: Round) -> None:
         await asyncio.sleep(strike.after_s)
+        lost = strike.processes if KINDS[strike.fault.kind].ends_pods else ()
+        hosted = await asyncio.to_thread(steady.pods_on, self._cluster, lost) if lost else {}
         began: list[float] = []
         try:
             lease, struck = await asyncio.to_thread(
@@ -131,7 +139,11 @@ class Run:
             return
         self._leases.append(lease)
         (now_s,) = began
-        round_.blows.append(Blow(str(strike.fault), struck, strike.entry.leader, now_s, now_s + strike.for_s))
+        killed = [f"{each} in {strike.entry.namespace}" for each in struck if strike.fault.kind == POD_KILL]
+        stopped = [*killed, *hosted]
+        round_.blows.append(
+            Blow(str(strike.fault), struck, strike.entry.leader, now_s, now_s + strike.for_s, stopped)
+        )
         self._say(f"{now_s:6.1f} s  round {round_.number}: {round_.blows[-1]}")
         await asyncio.sleep(strike.for_s)
 

@@ -29,7 +29,7 @@ Processes = Mapping[str, str]  # name → component
 
 @dataclass(frozen=True, slots=True)
 class Strike:
-    """`processes` is empty for a leader and for pods. `lot` chooses among pods."""
+    """`processes` is empty for a leader, for pods, and for the node that hosts one. `lot` chooses among pods."""
 
     entry: Entry
     fault: Fault
@@ -41,7 +41,10 @@ class Strike:
     def __str__(self) -> str:
         if self.fault.kind == POD_KILL:
             return f"{self.fault} {self.entry.count or 1} of {self.entry.target}"
-        whom = ", ".join(self.processes) or f"the leader of {self.entry.target}"
+        later = (
+            f"a node of {self.entry.hosting}" if self.entry.hosting else f"the leader of {self.entry.target}"
+        )
+        whom = ", ".join(self.processes) or later
         return f"{self.fault} {whom} for {self.for_s:.1f} s"
 
 
@@ -104,7 +107,7 @@ class Schedule:
             return drawn(entry, (), rng) if room[PODS] >= (entry.count or 1) else None
         names = candidates(entry, self._processes)
         names = [name for name in names if not {name, self._processes[name]} & self._plan.spare]
-        if entry.leader:
+        if entry.leader or entry.hosting:
             return drawn(entry, (), rng) if names and room[entry.target] > 0 else None
         count = entry.count or (len(names) if entry.target == "all" else 1)
         chosen = []

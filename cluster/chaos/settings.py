@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 SINGLE = {  # name of the flag and of the key in a file: what it takes, its default, help
+    "workload": ("KIND/NAME", "", "aim at its pods, and check its Services; the flag's name can be left out"),
+    "namespace": ("NAME", "", "namespace of that workload (default: that of your kubeconfig)"),
     "minutes": ("N", "", "how long new rounds begin (default: 2, unless --rounds is given)"),
     "rounds": ("N", "", "end after so many rounds"),
     "seed": ("N", "", "the same seed draws the same faults again (default: a new one)"),

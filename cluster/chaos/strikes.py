@@ -6,10 +6,13 @@ import dataclasses
 import random
 import time
 from collections.abc import Callable, Collection
+from typing import Any
 
 from cluster import control
+from cluster.chaos import aim
 from cluster.chaos.plan import Entry
 from cluster.chaos.schedule import Strike
+from cluster.chaos.words import BadPlan
 from cluster.client import FAILURES, ClusterClient
 from cluster.components import COMPONENTS
 from cluster.errors import ClusterError
@@ -52,7 +55,7 @@ def land(
         names = list(pods(ask, strike.entry))
         begins()
         return 0, _kill_pods(ask, strike, names)
-    names = list(strike.processes) or [_leader(ask, strike.entry.target, spare)]
+    names = list(aimed(ask, strike, spare).processes) or [_leader(ask, strike.entry.target, spare)]
     request: control.Inject = {
         "op": "inject",
         "fault": dataclasses.asdict(strike.fault),
@@ -62,6 +65,31 @@ def land(
     }
     begins()
     return control.call(ask.home, request)["id"], names
+
+
+def aimed(client: ClusterClient, strike: Strike, spare: Collection[str]) -> Strike:
+    """Return the strike with a node that has one of the pods now, if it asks for that."""
+    if strike.processes or not (entry := strike.entry).hosting:
+        return strike
+    hosts = {each["spec"].get("nodeName") for each in _running(client, entry.hosting, entry.namespace)}
+    if not (names := sorted(hosts.intersection(processes(client.home)).difference(spare))):
+        raise ClusterError(f"no node of this machine that may be struck has a running pod of {entry.hosting}")
+    return dataclasses.replace(strike, processes=(random.Random(strike.lot).choice(names),))
+
+
+def _running(client: ClusterClient, target: str, namespace: str) -> list[dict[str, Any]]:
+    try:
+        selector = aim.selector(client, target, namespace)
+    except BadPlan as error:  # in the midst of a run, that is no fault of the plan
+        raise ClusterError(str(error)) from error
+    found, why = client.api(gvr.target(gvr.PODS.path(namespace), {"labelSelector": selector}))
+    if found is None:
+        raise ClusterError(f"pods cannot be listed: {why}")
+    return [
+        each
+        for each in found["items"]
+        if each["status"].get("phase") == "Running" and not meta.is_deleting(each)
+    ]
 
 
 def _leader(client: ClusterClient, component: str, spare: Collection[str]) -> str:
@@ -80,21 +108,14 @@ def _leader(client: ClusterClient, component: str, spare: Collection[str]) -> st
 def pods(ask: ClusterClient, entry: Entry) -> dict[str, bool]:
     """Those that may be killed, the oldest first, and whether each is ready.
     Nobody would replace a pod without a controller."""
-    found, why = ask.api(gvr.target(gvr.PODS.path(entry.namespace), {"labelSelector": entry.target}))
-    if found is None:
-        raise ClusterError(f"pods cannot be listed: {why}")
-    living = [each["metadata"] for each in found["items"] if each["status"].get("phase") == "Running"]
-    names = [
-        each["name"]
-        for each in sorted(living, key=lambda each: (each["creationTimestamp"], each["name"]))
-        if not each.get("deletionTimestamp")
-        and any(by.get("controller") for by in each.get("ownerReferences", ()))
-    ]
+    living = _running(ask, entry.target, entry.namespace)
+    living.sort(key=lambda each: (each["metadata"]["creationTimestamp"], meta.name_of(each)))
+    names = [meta.name_of(each) for each in living if meta.controller_of(each)]
     if not names:
         raise ClusterError(
             f"no running pod with a controller matches {entry.target} in the namespace {entry.namespace}"
         )
-    ready = {meta.name_of(each) for each in found["items"] if meta.condition_is_true(each, "Ready")}
+    ready = {meta.name_of(each) for each in living if meta.condition_is_true(each, "Ready")}
     return {name: name in ready for name in names}
 
 

@@ -15,8 +15,8 @@ import yaml
 
 from certs import yaml_text
 from cluster import control
+from cluster.chaos import aim, report, schedule, strikes, words
 from cluster.chaos import plan as plans
-from cluster.chaos import report, schedule, strikes, words
 from cluster.chaos.outcome import EXIT_BAD_PLAN, EXIT_UNPROVEN, Outcome
 from cluster.chaos.plan import Plan, Settings
 from cluster.chaos.schedule import Schedule
@@ -29,6 +29,7 @@ from cluster.errors import ClusterError
 from cluster.faults.kinds import KINDS, OPTIONS, POD_KILL
 from cluster.report import files
 from cluster.state import spec_file
+from control_plane.client.gvr import SERVICES
 from store.component import output
 
 SEEDS = 1_000_000  # that are drawn: short enough to be typed
@@ -42,6 +43,7 @@ a fault is 'KIND [TARGET] [leader] [count=N] [for=3s..10s] [OPTION]'; a target i
 {_KINDS}
 
 examples:
+  balsa chaos deployment/shop
   balsa chaos --minutes 5 --check http://127.0.0.1:30080/health
   balsa chaos --fault node-loss --fault 'pod-kill app=web' --check 'deployment/web condition=Available'
   balsa chaos -f plan.yaml
@@ -62,7 +64,11 @@ def arguments(parser: ArgumentParser) -> None:
         )
     for name, (metavar, default, text) in SINGLE.items():
         parser.add_argument(
-            f"--{name}", dest=name, metavar=metavar, help=f"{text} (default: {default})" if default else text
+            *(["-n"] if name == "namespace" else []),
+            f"--{name}",
+            dest=name,
+            metavar=metavar,
+            help=f"{text} (default: {default})" if default else text,
         )
     parser.add_argument(
         "--report",
@@ -104,6 +110,8 @@ def run(args: Namespace) -> int:
 
 def _run(args: Namespace) -> int:
     settings = _settings(args)
+    plans.of(settings)  # what is wrong with it is said before the cluster is asked
+    _aim(settings)
     plan = plans.of(settings)
     wanted = Path(args.report)
     try:
@@ -136,6 +144,8 @@ def _carry_out(args: Namespace, client: ClusterClient, plan: Plan, rounds: Sched
             print(line, file=sys.stderr if args.output in output.FOR_PROGRAMS else sys.stdout, flush=True)
 
     say(f"The seed is {plan.seed}. Ctrl-C ends the run and heals the cluster.")
+    if args.workload and not args.checks:
+        say(f"It checks {'; '.join(each.name for each in plan.checks)}.")
     outcome = asyncio.run(Run(client, plan, say).run(rounds))
     outcome.marks = changes.marks(client.home, outcome.began)
     return outcome
@@ -163,6 +173,25 @@ def _settings(args: Namespace) -> Settings:
     return settings
 
 
+def _aim(settings: Settings) -> None:
+    """Put faults and checks in the place of a workload, unless some are given. A replay then needs no workload."""
+    workload, namespace = settings.single.pop("workload", ""), settings.single.pop("namespace", "")
+    if not workload:
+        if namespace:
+            raise BadPlan("--namespace is that of a workload; faults and checks take namespace=NAME")
+        return
+    from cluster.past import source  # it takes a while
+
+    client = ClusterClient(*spec_file.existing())
+    namespace = namespace or source.default_namespace(client.home)
+    found = aim.find(client, workload, namespace)
+    services, why = client.api(SERVICES.path(namespace))
+    if services is None:
+        raise ClusterError(f"services cannot be listed: {why}")
+    settings.repeated["faults"] = settings.repeated.get("faults") or aim.faults(workload, namespace)
+    settings.repeated["checks"] = settings.repeated.get("checks") or aim.checks(found, services["items"])
+
+
 def _preview(args: Namespace, plan: Plan, rounds: Schedule) -> int:
     """Print the rounds that would run if the cluster recovered at once."""
     shown, at_s = [], 0.0
@@ -187,7 +216,7 @@ def _inject(args: Namespace) -> int:
     client, rng = ClusterClient(*spec_file.existing()), random.SystemRandom()
     names = [] if entry.kind == POD_KILL else schedule.candidates(entry, strikes.victims(client.home))
     rng.shuffle(names)
-    strike = schedule.drawn(entry, [] if entry.leader else sorted(names[: entry.count]), rng)
+    strike = schedule.drawn(entry, [] if entry.leader or entry.hosting else sorted(names[: entry.count]), rng)
     lease, struck = strikes.land(client, strike, args.holder)
     lasting = f" for {strike.for_s:g} s; `balsa chaos heal {lease}` ends it sooner" if lease else ""
     _print(args, {"id": lease, "struck": struck}, [as_typed(f"{strike.fault} {', '.join(struck)}{lasting}")])

@@ -70,7 +70,7 @@ def _attach(parser: ArgumentParser) -> None:
         if isinstance(action, _SubParsersAction):
             for each in action.choices.values():
                 _attach(each)
-        elif completer := COMPLETERS.get((parser.prog, action.dest)) or COMPLETERS.get(("", action.dest)):
+        if completer := COMPLETERS.get((parser.prog, action.dest)) or COMPLETERS.get(("", action.dest)):
             vars(action)["completer"] = completer
 
 
@@ -94,6 +94,11 @@ def _objects(prefix: str, parsed_args: Namespace, **_: object) -> list[str]:
         return [f"{each}/" for each in _KINDS]
     resource = (fetch.NAMESPACED | fetch.OUTSIDE).get(target.resource_of(kind) or "")
     return [f"{kind}/{each}" for each in _names(parsed_args, resource)] if resource else []
+
+
+def _workloads(prefix: str, parsed_args: Namespace, **_: object) -> list[str]:
+    kinds = ("deployment/", "statefulset/", "daemonset/")
+    return [each for each in _objects(prefix, parsed_args) if each.startswith(kinds)]
 
 
 def _log_sources(prefix: str, parsed_args: Namespace, **_: object) -> list[str]:
@@ -133,6 +138,8 @@ COMPLETERS: dict[tuple[str, str], Callable[..., list[str]]] = {  # by command an
     **{(f"balsa {command}", "target"): _processes for command in ("kill", "pause", "resume")},
     **{(f"balsa {command}", "target"): _objects for command in ("why", "history", "revert")},
     ("balsa logs", "names"): _log_sources,
+    ("balsa chaos", "workload"): _workloads,
+    ("balsa chaos", "action"): _workloads,
     ("balsa bench", "workloads"): _keys_of("cluster.bench.plan", "WORKLOADS"),
     **dict.fromkeys(
         [("balsa bench", "fault"), ("balsa chaos", "faults"), ("balsa chaos inject", "words")],

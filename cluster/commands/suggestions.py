@@ -25,10 +25,33 @@ OF_KUBECTL = ("get", "apply", "describe", "exec", "scale", "rollout", "port-forw
 
 
 def with_flags_for_words(words: list[str]) -> list[str]:
-    """Accept `help [COMMAND]` and `version` for the flags of these names."""
+    """Accept `help [COMMAND]` and `version` for the flags of these names, a bare workload for chaos, and
+    the target of `kill` as a fault spells it."""
+    at = 2 if words[:1] == ["--name"] else 1 if words[:1] and words[0].startswith("--name=") else 0
+    command, rest = words[: at + 1], words[at + 1 :]
+    if command[at:] == ["chaos"] and rest[:1] == ["inject"]:
+        return [*command, *("leader" if each == "--leader" else each for each in rest)]
+    if command[at:] == ["chaos"]:
+        return [*command, *_with_workload_flag(rest)]
+    if command[at:] in (["kill"], ["pause"], ["resume"]):
+        parts = [part for each in rest for part in each.split() or [each]]
+        pairs = zip(["", *parts], parts, strict=False)
+        return [
+            *command,
+            *("--leader" if each == "leader" and last != "--name" else each for last, each in pairs),
+        ]
     if words[:1] == ["help"]:
         return [*words[1:], "--help"]
     return ["--version"] if words == ["version"] else words
+
+
+def _with_workload_flag(words: list[str]) -> list[str]:
+    """argparse would take the first word that is no flag's value for an action."""
+    for at, (last, each) in enumerate(zip(["", *words], words, strict=False)):
+        is_value = last.startswith("-") and "=" not in last and last != "--dry-run"
+        if not is_value and not each.startswith("-"):
+            return [*words[:at], "--workload", *words[at:]] if "/" in each else words
+    return words
 
 
 def for_command(words: list[str], known: Iterable[str]) -> str:

@@ -14,6 +14,7 @@ from tests.tables import text
 
 RUN = "chaos --seed 1 --store-clients 0 --order listed --rest 1s"
 OWNED = {"labels": {"app": "web"}, "ownerReferences": [{"controller": True}]}
+NO_PODS = " It stopped none of your pods; `balsa chaos deployment/NAME` aims at them."
 AVAILABLE = "--check 'deploy/web condition=Available every=500ms'"
 
 
@@ -36,7 +37,8 @@ def pod(sim, name, ready="True", phase="Running", metadata=OWNED, node="node-1")
 
 def run(sim, flags):
     """Leave out the lines that are always the same."""
-    return re.sub(r"(?m)^(The seed is|report:|replay:).*\n|^\n", "", sim.balsa(f"{RUN} {flags}"))
+    output = sim.balsa(f"{RUN} {flags}").replace(NO_PODS, "")
+    return re.sub(r"(?m)^(The seed is|report:|replay:).*\n|^\n", "", output)
 
 
 def test_everything_holds(cluster):
@@ -47,7 +49,7 @@ def test_everything_holds(cluster):
         "   0.2 s  round 1: kill store-2 (the leader) for 2.0 s\n"
         "   4.0 s  round 2: pause scheduler-1 for 5.0 s\n"
         "\n"
-        "Everything held. The run had 2 faults in 10 s.\n"
+        f"Everything held. The run had 2 faults in 10 s.{NO_PODS}\n"
         "report: report.html\n"
         "replay: balsa chaos --rounds 2 --seed 1 --order listed --rest 1s --store-clients 0 "
         "--fault 'kill store leader for=2s' --fault 'pause scheduler-1 for=5s'\n"
@@ -82,7 +84,16 @@ def test_for_programs(cluster):
             "number": 1,
             "from_s": 0.2,
             "to_s": 5.2,
-            "blows": [{"fault": "pause", "struck": ["node-1"], "leader": False, "from_s": 0.2, "to_s": 2.2}],
+            "blows": [
+                {
+                    "fault": "pause",
+                    "struck": ["node-1"],
+                    "leader": False,
+                    "from_s": 0.2,
+                    "to_s": 2.2,
+                    "stopped_pods": [],
+                }
+            ],
             "felt": [
                 {
                     "check": "deploy/web Available",
@@ -200,7 +211,7 @@ def test_killed_pods_have_to_be_replaced(cluster):
     assert run(cluster, "--rounds 1 --fault 'pod-kill app=web count=2'") == text("""
            0.2 s  round 1: pod-kill pod/b, pod/a
                   waiting: 1 of 3 pods of app=web are ready
-        Everything held. The run had 1 fault in 6 s.
+        Everything held. The run had 1 fault in 6 s. It stopped pod/b in default, pod/a in default.
     """)
     assert cluster.names("pods") == ["alone", "c", "d", "e", "pending", "succeeded"]
     assert [each.body for each in cluster.api.requests("DELETE")] == [{"gracePeriodSeconds": 0}] * 2
@@ -342,3 +353,41 @@ def test_a_killed_process_stays_away_until_its_fault_ends(cluster):
     cluster.balsa("chaos heal")
     cluster.settle()
     assert cluster.processes.starts == [(14.25, "node-1"), (16.26, "node-2")]
+
+
+def deployment(sim):
+    template = {"metadata": {"labels": {"app": "web"}}, "spec": {"containers": []}}
+    spec = {"selector": {"matchLabels": {"app": "web"}}, "template": template}
+    sim.put("apps/v1/deployments", "web", spec=spec, status={"readyReplicas": 1})
+
+
+def test_a_workload_stands_for_faults_at_its_pods_and_for_checks(cluster):
+    deployment(cluster)
+    assert cluster.balsa(f"{RUN} --dry-run deployment/web --rounds 4") == text("""
+        The seed is 1.
+        round 1: pod-kill 1 of deployment/web
+        round 2: node-loss a node of deployment/web for 6.3 s
+        round 3: partition a node of deployment/web for 3.2 s
+        round 4: slow-network (186 ms) a node of deployment/web for 8.4 s
+    """)
+    assert "deployment/shop cannot be read in the namespace x" in cluster.balsa("chaos deployment/shop -n x")
+    assert "'job/a' is no workload" in cluster.balsa("chaos job/a")
+
+
+def test_the_node_of_a_workload_is_chosen_when_the_fault_begins(cluster):
+    deployment(cluster)
+    pod(cluster, "web", node="node-2")
+    assert run(cluster, "deploy/web --rounds 1 --fault 'node-loss hosting=deploy/web for=1s'") == text("""
+        It checks deployment/web has a ready pod.
+           0.2 s  round 1: node-loss node-2 for 1.0 s, which stopped pod/web in default
+        Everything held. The run had 1 fault in 4 s. It stopped pod/web in default. Your checks never failed.
+    """)
+
+
+def test_kill_and_chaos_take_each_others_spelling(cluster):
+    cluster.leader = "store-2"
+    assert cluster.balsa("chaos inject pause store --leader for=1s").startswith("pause store-2 for 1 s")
+    assert cluster.announced == ["HOME"]
+    cluster.clock.sleep(2)
+    assert "store-2" in cluster.balsa("pause 'store leader'")
+    assert "store-2" in cluster.balsa("resume store leader")

@@ -28,6 +28,7 @@ def test_objects_and_namespaces_come_from_the_cluster(sim, monkeypatch):
     assert offered("why dep") == ["deployment/"]
     assert offered("why deploy/") == ["deploy/web"]
     assert offered("revert -n shop deployment/") == ["deployment/db"]
+    assert offered("chaos deployment/") == ["deployment/web"]
     assert offered("why -n sh") == ["shop"]
     assert offered("logs sto") == ["stock", "store", "store-1"]
 

@@ -1,0 +1,94 @@
+"""What `balsa chaos deployment/shop` stands for: faults that strike its pods, and checks of its Services."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Iterator
+from typing import Any
+
+from cluster.chaos.words import BadPlan
+from cluster.client import ClusterClient
+from control_plane.api import meta, selectors
+from control_plane.client import gvr
+
+Obj = dict[str, Any]
+
+_RESOURCES = {
+    **dict.fromkeys(("deployment", "deployments", "deploy"), gvr.DEPLOYMENTS),
+    **dict.fromkeys(("statefulset", "statefulsets", "sts"), gvr.STATEFUL_SETS),
+    **dict.fromkeys(("daemonset", "daemonsets", "ds"), gvr.DAEMON_SETS),
+}
+_OF_NODES = ("node-loss", "partition node", "slow-network node")
+_MAX_SERVICES = 8
+
+
+def is_workload(text: str) -> bool:
+    """A label's key could look the same, but its prefix would be a domain."""
+    kind, _, name = text.partition("/")
+    return kind.lower().removesuffix(".apps") in _RESOURCES and bool(name) and not set(name) & set("/=!, ")
+
+
+def find(client: ClusterClient, workload: str, namespace: str) -> Obj:
+    """Read a workload. Raises BadPlan."""
+    if not is_workload(workload):
+        raise BadPlan(
+            f"{workload!r} is no workload; name a deployment, statefulset or daemonset as KIND/NAME"
+        )
+    kind, _, name = workload.partition("/")
+    found, why = client.api(_RESOURCES[kind.lower().removesuffix(".apps")].path(namespace, name))
+    if found is None:
+        raise BadPlan(f"{workload} cannot be read in the namespace {namespace}: {why}")
+    return dict(found)
+
+
+def faults(workload: str, namespace: str) -> list[str]:
+    aimed = [f"pod-kill {workload}", *(f"{each} hosting={workload}" for each in _OF_NODES)]
+    return [f"{each} namespace={namespace}" for each in aimed]
+
+
+def checks(workload: Obj, services: list[Obj]) -> list[str]:
+    """Ask its Services as its readiness probes ask its pods; without Services, one pod has to be ready. Pure."""
+    template = workload["spec"]["template"]
+    labels = (template.get("metadata") or {}).get("labels") or {}
+    own = [
+        each
+        for each in services
+        if (wanted := each["spec"].get("selector")) and wanted.items() <= labels.items()
+    ]
+    found = [_check(each, template["spec"]["containers"]) for each in own[:_MAX_SERVICES]]
+    name = f"{workload['kind'].lower()}/{meta.name_of(workload)}"
+    # A status leaves both out at 0.
+    count = "numberAvailable" if workload["kind"] == "DaemonSet" else "readyReplicas"
+    found = found or [[name, f"jsonpath={{.status.{count}}}", f"name={name} has a ready pod"]]
+    return [shlex.join([*each, f"namespace={meta.namespace_of(workload)}"]) for each in found]
+
+
+def _check(service: Obj, containers: list[Obj]) -> list[str]:
+    name = meta.name_of(service)
+    for port, path in _probed(service, containers):
+        return [f"service/{name}", f"port={port}", f"path={path}"]
+    return [
+        f"endpoints/{name}",
+        "jsonpath={.subsets[*].addresses[*].ip}",
+        f"name=service/{name} has a ready pod",
+    ]
+
+
+def _probed(service: Obj, containers: list[Obj]) -> Iterator[tuple[int, str]]:
+    """Yield the Service's ports that lead to where a probe asks by plain HTTP, with the probe's path."""
+    for container in containers:
+        probe = meta.nested(container, "readinessProbe", "httpGet", default={})
+        if not probe or probe.get("scheme", "HTTP") != "HTTP" or probe.get("httpHeaders"):
+            continue
+        numbers = {each.get("name"): each["containerPort"] for each in container.get("ports") or ()}
+        for port in service["spec"].get("ports") or ():
+            target = port.get("targetPort", port["port"])
+            if numbers.get(target, target) == numbers.get(probe["port"], probe["port"]):
+                yield port["port"], "/" + probe.get("path", "").removeprefix("/")
+
+
+def selector(client: ClusterClient, target: str, namespace: str) -> str:
+    """Return the label selector that a target is, or that a workload has. Raises BadPlan."""
+    if not is_workload(target):
+        return target
+    return selectors.format_label_selector(find(client, target, namespace)["spec"]["selector"])

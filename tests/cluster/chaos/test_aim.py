@@ -1,0 +1,45 @@
+"""The checks that a workload's Services and readiness probes give."""
+
+import pytest
+
+from cluster.chaos import aim, checks, probes
+from cluster.chaos.words import BadPlan
+
+PROBE = {"httpGet": {"port": "http", "path": "/healthz"}}
+
+
+def checks_of(probe, selector):
+    container = {"ports": [{"name": "http", "containerPort": 8080}], "readinessProbe": probe}
+    template = {"metadata": {"labels": {"app": "web"}}, "spec": {"containers": [container]}}
+    metadata = {"name": "web", "namespace": "shop"}
+    ports = [{"port": 9090}, {"port": 80, "targetPort": 8080}]
+    service = {"metadata": metadata, "spec": {"selector": selector, "ports": ports}}
+    found = aim.checks(
+        {"kind": "Deployment", "metadata": metadata, "spec": {"template": template}}, [service]
+    )
+    return [checks.parse(each, 1) for each in found]
+
+
+@pytest.mark.parametrize(
+    ("probe", "selector", "name"),
+    [
+        (PROBE, {"app": "web"}, "service/web /healthz"),
+        ({"tcpSocket": {"port": 8080}}, {"app": "web"}, "service/web has a ready pod"),
+        (PROBE, {"app": "db"}, "deployment/web has a ready pod"),
+        (PROBE, None, "deployment/web has a ready pod"),
+    ],
+)
+def test_the_check_of_a_workload(probe, selector, name):
+    assert [each.name for each in checks_of(probe, selector)] == [name]
+
+
+def test_a_service_is_asked_at_the_port_that_leads_to_the_probe():
+    (check,) = checks_of(PROBE, {"app": "web"})
+    assert probes._proxy_path(check) == "/api/v1/namespaces/shop/services/web:80/proxy/healthz"
+
+
+@pytest.mark.parametrize("path", ["/../../secrets", "%2e%2e/x", "a/..?b"])
+def test_the_path_of_a_probe_stays_below_the_proxy(path):
+    (check,) = checks_of({"httpGet": {"port": 8080, "path": path}}, {"app": "web"})
+    with pytest.raises(BadPlan, match="must not have"):
+        probes._proxy_path(check)
