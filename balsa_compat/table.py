@@ -109,6 +109,7 @@ MODULES = {
 NAMES = {
     "cluster.chaos.settings": {"arguments": "cluster.commands.chaos", "EPILOG": "cluster.commands.chaos"},
     "cluster.client": {"Asker": "cluster.client:ClusterClient"},
+    "cluster.commands.bench.session": {"BUSY_LOAD": "cluster.bench.result"},
     "cluster.cluster_file.kind": {"NODE_PORTS": "node.network.port_mappings"},
     "cluster.cluster_spec": {
         "ClusterSpec.format": "balsa_compat.cluster:format_",

@@ -17,6 +17,7 @@ from cluster.bench.tally import Tally
 from cluster.chaos.outcome import Blow
 
 FORMAT = 1
+BUSY_LOAD = 1.5  # for each core
 FILE_MARK = re.compile(rb'\{\s*"balsa_bench":')
 PERCENTILES = {"p50": 50, "p90": 90, "p99": 99, "p99.9": 99.9, "max": 100}
 POINT_SAMPLES = 25  # slices are joined until a point has so many samples,
@@ -35,7 +36,8 @@ class Point(msgspec.Struct):
 
 
 class Impact(msgspec.Struct):
-    """What one fault did. `pause_s`: the longest time without a success, from its beginning to the next fault.
+    """What one fault did. `pause_s`: the longest time without a success that began while it lasted;
+    `later_pause_s`: a longer one before the next fault, which may have another cause.
     A throughput is None if the measurement has no time for it."""
 
     fault: str
@@ -46,6 +48,8 @@ class Impact(msgspec.Struct):
     before_per_s: float | None
     during_per_s: float | None
     after_per_s: float | None
+    later_pause_from_s: float = 0.0
+    later_pause_s: float = 0.0
 
 
 class Comparison(msgspec.Struct):
@@ -54,6 +58,7 @@ class Comparison(msgspec.Struct):
     baseline_per_s: float
     ratio: float
     p99_ratio: float | None
+    differences: list[str] = []  # in how the two were measured
 
 
 class Objective(msgspec.Struct):
@@ -111,6 +116,10 @@ class Outcome(msgspec.Struct, kw_only=True):
     remarks: list[str] = []
     interrupted: bool = False
 
+    @property
+    def was_busy(self) -> bool:
+        return self.load_average > BUSY_LOAD * self.cores
+
     def result_of(self, step: Step) -> Result | None:
         return next((each for each in self.results if each.step == step and each.succeeded), None)
 
@@ -145,7 +154,23 @@ def compare(ours: Result, baseline: Outcome) -> Comparison | None:
         return None
     our_p99, their_p99 = ours.latency_ms.get("p99"), theirs.latency_ms.get("p99")
     p99_ratio = round(our_p99 / their_p99, 3) if our_p99 and their_p99 else None
-    return Comparison(theirs.per_s, round(ours.per_s / theirs.per_s, 3), p99_ratio)
+    return Comparison(
+        theirs.per_s,
+        round(ours.per_s / theirs.per_s, 3),
+        p99_ratio,
+        list(_differences(ours, theirs, baseline)),
+    )
+
+
+def _differences(ours: Result, theirs: Result, baseline: Outcome) -> Iterator[str]:
+    own, others = ([each.fault.partition(" ")[0] for each in one.faults] for one in (ours, theirs))
+    if own != others:
+        then, now = ("; ".join(each.fault for each in one.faults) or "no fault" for one in (theirs, ours))
+        yield f"the baseline had {then}, and this run {now}"
+    elif theirs.failed and not theirs.faults:
+        yield f"{theirs.failed:,} requests of the baseline failed"
+    if baseline.was_busy:
+        yield f"the baseline's machine was busy, with a load of {baseline.load_average:.1f}"
 
 
 def percentiles_ms(latencies: Histogram) -> dict[str, float]:
@@ -179,14 +204,25 @@ def _impacts(tally: Tally, faults: Sequence[Blow]) -> Iterator[Impact]:
             return
         to_s, next_s = min(fault.to_s, tally.seconds), following.from_s if following else tally.seconds
         rates = (tally.per_s(*each) for each in pairwise((healthy_from_s, fault.from_s, to_s, next_s)))
-        pause_from_s, pause_to_s = tally.longest_pause(fault.from_s, next_s)
+        ends_s = to_s if to_s > fault.from_s else next_s  # a killed pod has no duration
+        pause_from_s, pause_to_s = tally.longest_pause(fault.from_s, next_s, ends_s)
+        later_from_s, later_to_s = tally.longest_pause(fault.from_s, next_s)
+        later = (
+            (round(later_from_s, 3), round(later_to_s - later_from_s, 3))
+            if later_from_s >= ends_s
+            else (0.0, 0.0)
+        )
+        before, during, after = (None if each is None else round(each, 2) for each in rates)
         yield Impact(
             f"{fault.fault} {', '.join(fault.struck)}{' (the leader)' if fault.leader else ''}",
             round(fault.from_s, 3),
             round(to_s, 3),
             round(pause_from_s, 3),
             round(pause_to_s - pause_from_s, 3),
-            *(None if each is None else round(each, 2) for each in rates),
+            before,
+            during,
+            after,
+            *later,
         )
         healthy_from_s = to_s
 

@@ -62,15 +62,15 @@ class Tally:
         self.to_s = max(self.from_s, min(self.to_s, now_s))
         del self.slices[max(1, math.ceil(round(self.seconds / self.slice_s, 6))) :]
 
-    def longest_pause(self, from_s: float, to_s: float) -> tuple[float, float]:
+    def longest_pause(self, from_s: float, to_s: float, begun_by_s: float = math.inf) -> tuple[float, float]:
         """Return the beginning and end of the longest time without a success between these seconds of the
-        measurement."""
+        measurement, of those that had begun by then."""
         pauses = [(each.pause_end_s - each.pause_s, each.pause_end_s) for each in self.slices]
         pauses.append((self.last_success_s - self.from_s, self.seconds))
         inside = [
             (max(began_s, from_s), min(ended_s, to_s))
             for began_s, ended_s in pauses
-            if began_s < to_s and ended_s > from_s
+            if began_s < min(to_s, begun_by_s) and ended_s > from_s
         ]
         return max(inside, key=lambda each: each[1] - each[0], default=(from_s, from_s))
 

@@ -14,6 +14,7 @@ EXIT_MEASURED, EXIT_FAILED, EXIT_BAD_USAGE = range(3)
 SATURATED_SHARE = 0.9  # of the time, in which the generator ran or waited for a core
 BEHIND_SHARE = 0.01  # of the requests that were due, never sent
 RECOVERED_SHARE = 0.5  # of the throughput before a fault
+_NOTABLE_PAUSE_S = 0.25
 
 
 def status(outcome: Outcome) -> int:
@@ -27,6 +28,10 @@ def of(outcome: Outcome) -> Verdict:
     results = outcome.results
     failures = [f"{each.step}: {why}." for each in results if (why := _failure(each))] + outcome.failures
     doubts = [f"{each.step}: {why}." for each in results for why in _doubts(each)]
+    if outcome.was_busy:
+        doubts.append(
+            f"This machine was busy at the start: a load of {outcome.load_average:.1f} on {outcome.cores} cores."
+        )
     impacts = [impact for each in results for impact in each.faults]
     if outcome.interrupted:
         tone, headline = WARNING, "The run was interrupted"
@@ -105,6 +110,12 @@ def _doubts(result: Result) -> Iterator[str]:
             f"the rate was not reached: {result.unsent:,} requests were due and never sent. "
             "It takes more --clients, or is more than the target can do"
         )
+    for each in result.compared.differences if result.compared else ():
+        yield f"the ratio compares unlike runs: {each}"
+    for impact in result.faults:
+        if impact.later_pause_s >= _NOTABLE_PAUSE_S:
+            pause = f"{duration(impact.later_pause_s * 1e3)} at {impact.later_pause_from_s:.1f} s"
+            yield f"a longer pause, of {pause}, came after the fault had ended, and may have another cause"
     if result.faults and MISSING in result.errors:
         yield f"{result.errors[MISSING]:,} events had not reached their watchers by the end"
     if result.latency_ms and not result.succeeded and not result.step.phase:

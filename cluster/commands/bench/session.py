@@ -34,7 +34,6 @@ WARM_UP_SHARE, MAX_WARM_UP_S = 0.2, 2.0
 PROGRESS_INTERVAL_S, LOG_INTERVAL_S = 0.2, 20.0  # on a terminal, and elsewhere
 FRAME_CHARS = 14  # that `Progress` puts around a text
 SPARE_FILES = 100
-BUSY_LOAD = 1.5  # for each core
 NEEDS = {
     "context": "kubeconfig",
     "cacert": "endpoints",
@@ -58,10 +57,6 @@ def measure(args: Namespace) -> int:
         cores=len(os.sched_getaffinity(0)),
         load_average=round(os.getloadavg()[0], 2),
     )
-    if outcome.load_average > BUSY_LOAD * outcome.cores:
-        outcome.remarks.append(
-            f"This machine was busy at the start: a load of {outcome.load_average:.1f} on {outcome.cores} cores."
-        )
     screen = _Screen(args.output in output.FOR_PROGRAMS, text.Table(settings.steps, baseline), target.name)
     if args.kubeconfig and target.api:
         names = {each.workload for each in settings.steps} - {"api-get"}

@@ -93,3 +93,24 @@ def test_the_report_has_scales_the_fault_and_percentiles_and_keeps_text_as_text(
         assert part in page
     assert "&lt;img src=x&gt;" in page
     assert not [each for each in ("<img", "<script", "<link", "url(") if each in page]
+
+
+def test_a_pause_after_a_fault_is_not_the_faults() -> None:
+    found = verdict.of(outcome_of("...x....xxx....", KILL))
+    assert "the longest pause was 1.00 s" in found.headline
+    assert "a longer pause, of 3.01 s at 8.0 s, came after the fault had ended" in str(found)
+
+
+def test_a_comparison_names_how_the_runs_differed() -> None:
+    baseline, outcome = outcome_of("...x....", KILL), outcome_of("...")
+    baseline.load_average = 36
+    outcome.results[0].compared = result.compare(outcome.results[0], baseline)
+    findings = str(verdict.of(outcome))
+    assert "the baseline had kill store-1 (the leader), and this run no fault" in findings
+    assert "the baseline's machine was busy, with a load of 36.0" in findings
+
+
+def test_a_busy_machine_takes_the_green_from_the_banner() -> None:
+    outcome = outcome_of("...")
+    outcome.load_average = 36
+    assert verdict.of(outcome).tone == verdict.WARNING
