@@ -8,7 +8,7 @@ from typing import Any
 
 from cluster import control, health
 from cluster.client import ClusterClient
-from cluster.cluster_spec import ClusterSpec, IpFamily
+from cluster.cluster_spec import ClusterSpec, IpFamily, numbered
 from cluster.commands import targets
 from cluster.commands.hints import as_typed
 from cluster.components import COMPONENTS
@@ -76,17 +76,29 @@ def run(args: Namespace) -> int:
 
 
 def _ask(home: Home, spec: ClusterSpec) -> tuple[dict[str, str], list[str], str]:
-    """Return the leaders, the remarks on load balancers, and why those are incomplete. Raises NotRunning."""
+    """Return the leaders, remarks on load balancers and images, and why those are incomplete.
+    Raises NotRunning."""
 
     def ask_api() -> tuple[dict[str, str], list[str]]:
         leased = targets.leaders(home, spec, COMPONENTS.keys() - {"store"})
-        return leased, _displaced_ports(ClusterClient(home, spec))
+        client = ClusterClient(home, spec)
+        return leased, [
+            *_displaced_ports(client),
+            *filter(None, [images.standing_in(home, _own_pods(client))]),
+        ]
 
     try:
         (leading, displaced), problem = health.guarded(home, ask_api), ""
     except Unavailable as error:
         leading, displaced, problem = {}, [], str(error)
     return leading | targets.leaders(home, spec, ["store"]), displaced, problem
+
+
+def _own_pods(client: ClusterClient) -> list[dict[str, Any]]:
+    """List the pods of this machine's real nodes."""
+    nodes = numbered("node", client.spec.counts["nodes"])
+    lists = (client.api(f"/api/v1/pods?fieldSelector=spec.nodeName%3D{each}")[0] for each in nodes)
+    return [pod for found in filter(None, lists) for pod in found["items"]]
 
 
 def _machines(client: ClusterClient) -> list[str]:

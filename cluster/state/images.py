@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
+from typing import Any
 
 from cluster import control
 from cluster.errors import ClusterError
@@ -12,6 +13,9 @@ from node.offline import is_offline
 from node.runtime.interface import ImageError
 from node.runtime.process import decisions, set_images
 from node.runtime.process.set_images import normalise
+
+_OWN_RUNTIME = "process://"  # begins the id of a container; simulated nodes run nothing
+_MAX_NAMED = 5
 
 
 def decided_for_host(home: Home) -> dict[str, str]:
@@ -41,6 +45,23 @@ def host_files_check(home: Home) -> Callable[[str], bool]:
         return reference in on_host or store.name_of(reference) is None
 
     return check
+
+
+def standing_in(home: Home, pods: Iterable[dict[str, Any]]) -> str:
+    """Name the images in whose place these pods run this machine's programs; "" if there are none."""
+    return remark(pods, host_files_check(home))
+
+
+def remark(pods: Iterable[dict[str, Any]], runs_host_files: Callable[[str], bool]) -> str:
+    statuses = (each for pod in pods for each in pod["status"].get("containerStatuses") or ())
+    started = (each for each in statuses if each.get("containerID", "").startswith(_OWN_RUNTIME))
+    names = sorted(
+        filter(runs_host_files, {each["image"] for each in started if "sha256:" not in each["imageID"]})
+    )
+    shown = ", ".join(names[:_MAX_NAMED]) + (
+        f" and {len(names) - _MAX_NAMED} more" if names[_MAX_NAMED:] else ""
+    )
+    return f"containers run the programs of this machine in place of {shown}" if names else ""
 
 
 def situation(home: Home) -> str:

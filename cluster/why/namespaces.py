@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from cluster.why import claims, nodes, pods, quotas, services, workloads
+from cluster.state import images
+from cluster.why import claims, ingresses, nodes, pods, quotas, services, workloads
 from cluster.why.cause import Cause, grouped
 from cluster.why.world import World, still_there
 from control_plane.api import meta
@@ -36,11 +37,12 @@ def explain_all(worlds: Sequence[World]) -> Cause:
     for world in worlds:
         if (namespace := world.get("namespaces", world.namespace)) is not None:
             wrong += [each for each in [explain(world, namespace)] if not each.healthy]
+    all_pods = (pod for world in worlds for pod in world.all("pods"))
+    facts = tuple(filter(None, (images.remark(all_pods, each.runs_host_files) for each in worlds[:1])))
     if not wrong:
-        return Cause(
-            "the cluster", "has no problem: its nodes and all objects in its namespaces work", healthy=True
-        )
-    return Cause("the cluster", "has problems", because=tuple(wrong))
+        says = "has no problem: its nodes and all objects in its namespaces work"
+        return Cause("the cluster", says, facts, healthy=True)
+    return Cause("the cluster", "has problems", facts, tuple(wrong))
 
 
 def _deleting(world: World, namespace: Obj, about: str) -> Cause:
@@ -78,5 +80,7 @@ def _problems(world: World) -> list[Cause]:
     found += [pods.explain(world, pod) for pod in world.all("pods") if meta.controller_of(pod) is None]
     found += [claims.explain(world, each) for each in world.all("persistentvolumeclaims")]
     found += [services.explain(world, each) for each in world.all("services")]
+    if world.knows("ingresses") and world.knows("ingressclasses"):
+        found += [ingresses.explain(world, each) for each in world.all("ingresses")]
     found += quotas.exhausted(world)
     return [each for each in found if not each.healthy]

@@ -85,8 +85,7 @@ class _Pull:
 
     def _warn_of_host(self, why: str) -> None:
         message = (
-            f'No registry can be reached for image "{self.image}", so its containers run the programs of this '
-            f"machine until the next `balsa up`: {why}"
+            f'Image "{self.image}" was not pulled, so its containers run the programs of this machine: {why}'
         )
         self.parts.warn(self.pod, "ImageNotPulled", message, self.container["name"])
 

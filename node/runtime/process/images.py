@@ -75,8 +75,8 @@ class ImageStore:
         config = KNOWN.get(repository(reference))
         if config is None:
             return None
-        why = decision.why if decision else ""
-        return on_host_files(reference, config, "Entrypoint" in config, why)  # base images run as root
+        is_stand_in = "Entrypoint" in config  # base images run as root
+        return on_host_files(reference, config, is_stand_in, self._why_not_pulled(decision))
 
     def resolve(self, image: str, has_command: bool) -> Image:
         """For a container that is made now. Raises ImageError."""
@@ -86,7 +86,7 @@ class ImageStore:
         decision = self._decision(reference)
         if has_command and (decision or not self._may_ask(reference)):
             self._names.add(reference)
-            return _only_a_name(reference, decision)
+            return self._only_a_name(reference, decision)
         reason = f" ({self.obstacle})" if self.obstacle else ""
         lacks = "needs its files" if has_command else "has no command of its own"
         raise ImageError(
@@ -106,10 +106,20 @@ class ImageStore:
         """Without a pull: it has been set or unpacked, or another container ran as it. Raises ImageError."""
         found, reference = self.find(image), normalise(image)
         if found is None and has_command and (decision := self._decision(reference)):
-            return _only_a_name(reference, decision)
+            return self._only_a_name(reference, decision)
         if found is None and has_command and reference in self._names and not self._may_ask(reference):
-            return _only_a_name(reference, None)
+            return self._only_a_name(reference, None)
         return found
+
+    def _only_a_name(self, reference: str, decision: Decision | None) -> Image:
+        return on_host_files(reference, {}, True, self._why_not_pulled(decision))
+
+    def _why_not_pulled(self, decision: Decision | None) -> str:
+        if decision is not None:
+            return f"no registry can be reached, and none is asked again until the next `balsa up`: {decision.why}"
+        return self.obstacle or (
+            "the cluster has --pull=off" if self._mode is PullMode.OFF else "BALSA_OFFLINE is set"
+        )
 
     def was_used(self, reference: str) -> None:
         self._names.add(reference)
@@ -247,10 +257,6 @@ class ImageStore:
             return await asyncio.to_thread(self._store.remove_unused, image_id)
         except InUse:
             return 0
-
-
-def _only_a_name(reference: str, decision: Decision | None) -> Image:
-    return on_host_files(reference, {}, True, decision.why if decision else "")
 
 
 def _error(error: ImagesError, remark: str = "") -> ImageError:

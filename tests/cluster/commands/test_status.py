@@ -215,3 +215,13 @@ def test_the_list_of_clusters(sim):
         "from the copy of the last start: cp TMP/home/cluster.json.good TMP/home/cluster.json\n"
     )
     assert sim.balsa("ls -o name") == "shop\n"
+
+
+def test_containers_on_the_programs_of_the_machine_are_named(sim):
+    sim.up(f"{SMALL} --nodes 1")
+    statuses = [
+        {"image": image, "imageID": image_id, "containerID": "process://1"}
+        for image, image_id in (("shop:dve", ""), ("real:1", "sha256:a"))
+    ]
+    sim.put("pods", "web", spec={"nodeName": "node-1"}, status={"containerStatuses": statuses})
+    assert "containers run the programs of this machine in place of shop:dve\n" in sim.balsa("status")

@@ -180,11 +180,12 @@ def test_events(kubectl: Kubectl, pod: str) -> None:
 $? events --for pod/web
 LAST SEEN   TYPE     REASON      OBJECT    MESSAGE
 <age>       Normal   Scheduled   Pod/web   Successfully assigned {namespace}/web to node-<number>
-<age>       Normal   Pulled      Pod/web   Container image "python:3" already present on machine<*>
+<age>       Warning  ImageNotPulled   Pod/web   Image "python:3" was not pulled<*>
 <age>       Normal   Created     Pod/web   {Created container: web|Created container web|Container created}
 <age>       Normal   Started     Pod/web   {Started container web|Container started}
 $ events --types=Warning
-No events found in {namespace} namespace.
+LAST SEEN   TYPE      REASON           OBJECT    MESSAGE
+<age>       Warning   ImageNotPulled   Pod/web   <*>
 $ get events --field-selector reason=Scheduled
 LAST SEEN   TYPE     REASON      OBJECT    MESSAGE
 <age>       Normal   Scheduled   pod/web   Successfully assigned {namespace}/web to node-<number>

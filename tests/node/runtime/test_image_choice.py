@@ -50,7 +50,7 @@ class Node:
         return (
             ("local files" if found.is_local else "files")
             if found.id
-            else f"programs {found.instead}".strip()
+            else f"programs {found.instead.rpartition(': ')[2]}"
         )
 
 
@@ -79,10 +79,10 @@ DOWN, NO_COMMAND = "rpc error: code = Unknown desc = down", ", and the container
         ("auto", "", Damaged, APP, True, DOWN.replace("Unknown", "FailedPrecondition"), 0),
         ("always", "", None, BASE, True, "files", 1),
         ("always", PULLED, Unreachable, APP, True, DOWN, 0),
-        ("off", PULLED, None, APP, True, "programs", 0),
+        ("off", PULLED, None, APP, True, "programs the cluster has --pull=off", 0),
         ("off", BUILT, None, APP, False, NO_COMMAND, 0),
         ("off", LOADED, None, APP, False, "local files", 0),
-        ("off", "", None, BASE, False, "programs", 0),
+        ("off", "", None, BASE, False, "programs the cluster has --pull=off", 0),
     ],
 )
 async def test_what_a_pull_gives(
@@ -106,10 +106,10 @@ async def test_what_a_pull_gives(
 @pytest.mark.parametrize(
     ("mode", "is_offline", "obstacle", "reference", "expected"),
     [
-        ("auto", True, "", APP, "programs"),
+        ("auto", True, "", APP, "programs BALSA_OFFLINE is set"),
         ("auto", True, "", "localhost/app:1", "files"),
         ("always", True, "", APP, "files"),
-        ("auto", False, "no overlays", APP, "programs"),
+        ("auto", False, "no overlays", APP, "programs no overlays"),
         ("always", False, "no overlays", APP, " (no overlays), and the container needs its files"),
     ],
 )
@@ -120,7 +120,7 @@ async def test_who_is_asked(
     node.images.obstacle = obstacle
     assert (node.images.present(reference, True), await node.get(reference)) == (None, expected)
     is_present = [node.images.present(reference, each) is not None for each in (True, False)]
-    assert is_present == [expected in ("files", "programs"), expected == "files"]
+    assert is_present == [expected.startswith(("files", "programs")), expected == "files"]
 
 
 async def test_the_first_decision_holds_for_all_nodes_of_a_run(
@@ -134,7 +134,10 @@ async def test_the_first_decision_holds_for_all_nodes_of_a_run(
         "programs down",
         "files",
     ]
-    assert (second.images.present(APP, True).instead, second.images.present(APP, False)) == ("down", None)
+    assert (second.images.present(APP, True).instead, second.images.present(APP, False)) == (
+        "no registry can be reached, and none is asked again until the next `balsa up`: down",
+        None,
+    )
     second.store.forget(BASE)
     assert (await first.get(BASE), await Node(tmp_path, "always").get()) == (DOWN, "files")
     assert [decisions.on_host(tmp_path / "images", 1, each) for each in "amz"] == [{}, {APP: "down"}, {}]
