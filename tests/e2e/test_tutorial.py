@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import re
 import shlex
+import shutil
 from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
@@ -15,29 +16,34 @@ from pathlib import Path
 import pytest
 
 from tests.e2e.project import ROOT, Project, needs_a_shell
+from tests.ports import free_port
 from tests.waiting import until
 
+SHOP = "examples/shop"
 PAGE = (ROOT / "docs" / "tutorial.md").read_text()
 STEPS = re.findall(r"^```sh\n(.*?)^```\n(?:\n```text\n(.*?)^```)?", PAGE, re.MULTILINE | re.DOTALL)
-ONLY_LOOKS = ("balsa status", "balsa why", "URL=")
+ONLY_LOOKS = ("balsa status", "balsa why", "curl --silent --show-error --fail http")
 """Steps that a reader repeats when the cluster has not got that far yet."""
-VARIES = re.compile(r"web(-[a-z0-9]+)+|(\d+[.hms]?)+")
+VARIES = re.compile(r"shop(-[a-z0-9]+)+|(\d+[.hms]?)+")
 
 
 @pytest.fixture
 def project(tmp_path: Path) -> Iterator[Project]:
     needs_a_shell()
     made = Project(tmp_path)
+    shutil.copytree(ROOT / SHOP, made.directory / SHOP, ignore=shutil.ignore_patterns(".balsa"))
     try:
         yield made
     finally:
-        made.run(".venv/bin/balsa down")
+        made.run("../../.venv/bin/balsa down", SHOP)
 
 
 def test_the_tutorial(project: Project) -> None:
-    printed = ""
+    printed, port, file = "", free_port(), project.directory / SHOP / "balsa.yaml"
+    assert file.read_text() in PAGE
+    file.write_text(file.read_text().replace("8080", str(port)))
     for commands, shown in STEPS:
-        step = partial(typed, project, commands)
+        step = partial(typed, project, commands.replace("8080", str(port)))
         if commands.startswith(ONLY_LOOKS):
             output = until(step, commands, wanted=lambda output, shown=shown: not missing(shown, output))
         else:
@@ -47,16 +53,16 @@ def test_the_tutorial(project: Project) -> None:
     killed = re.findall(r"killed (store-\d)", printed)[0]
     assert re.search(rf"{killed} +follower +running .* 1 +SIGKILL", printed)
     assert "spec.replicas: 3 → 5" in printed
-    assert re.search(r"web +5/5 ", printed)
-    assert not project.home.root.exists()
+    assert re.search(r"shop +5/5 ", printed)
+    assert not (project.directory / SHOP / ".balsa").exists()
 
 
 def typed(project: Project, commands: str) -> str:
-    """Run a step with the variables that the steps before it have set, and return its output."""
+    """Run a step with the variables and the directory that the steps before it have left, and return its output."""
     variables = project.user / "variables"
     variables.touch()
     kept = shlex.quote(str(variables))
-    script = f"set -a; . {kept}\n{commands}export -p > {kept}"
+    script = f'set -a; . {kept}; cd "$PWD"\n{commands}export -p > {kept}'
     if commands.startswith(ONLY_LOOKS):
         return project.run(script).stdout
     return project.type(script)

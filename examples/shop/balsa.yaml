@@ -1,0 +1,2 @@
+ports: ["8080:80"] # localhost:8080 leads to the Ingress
+manifests: [k8s/overlays/dev]

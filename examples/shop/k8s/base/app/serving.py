@@ -1,0 +1,50 @@
+"""What the three programs share: an HTTP server for one function, and a call of another service."""
+
+import signal
+import sys
+from collections.abc import Callable
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from urllib.request import urlopen
+
+MAX_BODY_BYTES = 4096
+
+
+def serve(answer: Callable[[bytes | None], str], media_type: str = "application/json") -> None:
+    """`answer` gets the body of a POST, or None for a GET."""
+
+    class Handler(BaseHTTPRequestHandler):
+        def do_GET(self) -> None:
+            self.reply(lambda: "ok" if self.path == "/healthz" else answer(None))
+
+        def do_POST(self) -> None:
+            self.reply(
+                lambda: answer(self.rfile.read(min(int(self.headers["Content-Length"] or 0), MAX_BODY_BYTES)))
+            )
+
+        def reply(self, make: Callable[[], str]) -> None:
+            try:
+                status, text = 200, make()
+            except ValueError:
+                status, text = 400, "name an item, as in item=tea"
+            except OSError:
+                status, text = 503, "a service that this one needs does not answer"
+            body = f"{text}\n".encode()
+            self.send_response(status)
+            self.send_header(
+                "Content-Type", f"{media_type if status == 200 else 'text/plain'}; charset=utf-8"
+            )
+            self.send_header("Content-Length", str(len(body)))
+            self.end_headers()
+            self.wfile.write(body)
+
+        def log_request(self, code: int | str = "-", size: int | str = "-") -> None:
+            if self.path != "/healthz":
+                super().log_request(code, size)
+
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit())
+    ThreadingHTTPServer(("", 8080), Handler).serve_forever()
+
+
+def call(service: str, body: bytes | None = None) -> str:
+    with urlopen(f"http://{service}/", body, timeout=2) as response:
+        return response.read().decode().strip()
