@@ -15,18 +15,16 @@ from cluster import settings
 from cluster.client import FAILURES, ClusterClient
 from cluster.cluster_spec import ClusterSpec
 from cluster.commands.hints import as_typed
-from cluster.components import ingress_controller
 from cluster.errors import ClusterError
 from cluster.home import Home
 from cluster.lifecycle import builds
 from cluster.lifecycle.progress import Progress
 from cluster.log_view import attempts
 from cluster.past import history_text
+from cluster.state.urls import Urls, served_port
 from cluster.why import fetch, render, target
 from control_plane.api import ingress_classes, meta
-from control_plane.api.protocols import UNPRIVILEGED_STEP
 from control_plane.cloud.local.load_balancers import refusal
-from node.network.port_mappings import PortMapping
 
 Object = dict[str, Any]
 
@@ -34,7 +32,6 @@ _WORKLOADS = {"Deployment": "apps/v1", "StatefulSet": "apps/v1", "DaemonSet": "a
 _NETWORKING = "networking.k8s.io/v1"
 _POLL_S = 0.25
 _MAX_EXPLAINED = 3
-_MAX_BARE_PORTS = 8  # some files of kind map the whole range of NodePorts
 
 
 def wait(
@@ -79,8 +76,12 @@ def _own_ingresses(client: ClusterClient, objects: Sequence[Object]) -> list[Obj
     ingresses = [each for each in objects if (each["apiVersion"], each["kind"]) == (_NETWORKING, "Ingress")]
     if not ingresses or not client.spec.counts["ingress_controllers"]:
         return []
-    classes = (client.api(f"/apis/{_NETWORKING}/ingressclasses")[0] or {}).get("items", ())
+    classes = _ingress_classes(client)
     return [each for each in ingresses if ingress_classes.is_ours(each, classes)]
+
+
+def _ingress_classes(client: ClusterClient) -> list[Object]:
+    return list((client.api(f"/apis/{_NETWORKING}/ingressclasses")[0] or {}).get("items", ()))
 
 
 def _is_done(client: ClusterClient, declared: Object) -> bool:
@@ -126,37 +127,20 @@ def _explanations(home: Home, workloads: Iterable[Object]) -> Iterator[str]:
 
 def urls(client: ClusterClient, objects: Sequence[Object]) -> list[str]:
     """List where these Ingresses and Services answer, or else the published ports."""
-    spec = client.spec
-    of_tcp = (each for each in settings.PORTS.of(spec) if each.protocol == "TCP")
-    published = {each.node_port: _served_port(each) for each in of_tcp}
-    own = dict(zip((80, 443), ingress_controller.ports(spec), strict=False))
-    found: list[str] = []
-    served = _own_ingresses(client, objects)
+    known, found = Urls(client.spec, _ingress_classes(client)), list[str]()
     for each in objects:
-        if each["kind"] == "Ingress" and (port := published.get(80) or (each in served and own.get(80))):
-            hosts = [rule.get("host") or "localhost" for rule in each["spec"].get("rules") or [{}]]
-            found += [_url(host, port) for host in hosts if "*" not in host]
-        elif (each["apiVersion"], each["kind"]) == ("v1", "Service") and (
-            service := client.api(_path(each))[0]
-        ):
-            ports = (port for port in service["spec"].get("ports") or () if port["protocol"] == "TCP")
-            numbers = [port["nodePort"] for port in ports if port.get("nodePort")]
-            found += [_url("localhost", published.get(number, number)) for number in numbers]
-    bare = (
-        [_url("localhost", each) for each in published.values()] if len(published) <= _MAX_BARE_PORTS else []
-    )
-    return list(dict.fromkeys(found or bare))
-
-
-def _url(host: str, port: int) -> str:
-    return f"http://{host}" if port == 80 else f"http://{host}:{port}"
+        if each["kind"] == "Ingress":
+            found += known.of_ingress(each)
+        elif (each["apiVersion"], each["kind"]) == ("v1", "Service") and (now := client.api(_path(each))[0]):
+            found += known.of_service(now)
+    return list(dict.fromkeys(found or known.of_published_ports()))
 
 
 def check_ports(before: ClusterSpec | None, spec: ClusterSpec, progress: Progress) -> None:
     """Look at the ports that a start is about to open. Raises ClusterError for one that cannot be had."""
     held = {each.place for each in settings.PORTS.of(before)} if before else set()
     for each in settings.PORTS.of(spec):
-        if (served := _served_port(each)) != each.port:
+        if (served := served_port(each)) != each.port:
             allow = "sudo sysctl net.ipv4.ip_unprivileged_port_start=0"
             progress.warn(f"port {each.port} needs root, so {served} stands for it; `{allow}` allows it")
         is_open = each.place in held or each.is_node_port or ":" in each.address
@@ -165,11 +149,6 @@ def check_ports(before: ClusterSpec | None, spec: ClusterSpec, progress: Progres
                 "another program listens there" if number == errno.EADDRINUSE else "this machine refuses that"
             )
             raise ClusterError(f"cannot open port {served} at {each.address}: {why}; nothing was changed")
-
-
-def _served_port(mapping: PortMapping) -> int:
-    is_refused = refusal("127.0.0.1", mapping.port, mapping.protocol) == errno.EACCES
-    return mapping.port + UNPRIVILEGED_STEP if is_refused else mapping.port
 
 
 def _path(obj: Object) -> str:
