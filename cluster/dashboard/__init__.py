@@ -13,10 +13,12 @@ costs nothing before.
     probe.py      probes the store while a page is open
     pulse.py      throughput, latency and gaps, from the probe's answers; pure
     incidents.py  kills, pauses and elections, from one look at the processes to the next; pure
-    usage.py      what the pods of each node use
+    usage.py      what pods use, each and by node
     feed.py       the board to one page, and then its changes
     forward.py    single questions to the API, as the user; logs and terminals
     reach.py      who reaches a service
+    applications.py  all that is wrong, and the URLs
+    edits.py      changes to objects, with their differences and their undo
 
 The API is asked with the credentials of whoever typed the command, so the page shows what kubectl would.
 """

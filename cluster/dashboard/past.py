@@ -117,11 +117,11 @@ def _entry(change: Noted, cause: Noted | None) -> Object:
         "at": change.time_ms,
         "title": history_text.title(change),
         "details": details,
-        "differences": {line: _sides(by_line[line]) for line in details if line in by_line},
+        "differences": {line: sides(by_line[line]) for line in details if line in by_line},
     }
 
 
-def _sides(difference: Difference) -> list[str | None]:
+def sides(difference: Difference) -> list[str | None]:
     """Return the path, and the values before and after as text; None for one that was not there."""
     values = (difference.before, difference.after)
     return [difference.path, *(None if each is None else _text(each) for each in values)]

@@ -11,7 +11,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from control_plane.api import meta, pod_resources
+from control_plane.api import load_balancers, meta, pod_resources
 from control_plane.api.tables import pods as pod_table
 from control_plane.api.tables.workloads import job_status
 from control_plane.client import gvr
@@ -144,6 +144,8 @@ def _cron_job(obj: Object) -> Row:
 def _service(obj: Object) -> Row:
     spec, status = obj.get("spec") or {}, obj.get("status") or {}
     points = (status.get("loadBalancer") or {}).get("ingress") or ()
+    served = load_balancers.served({**obj, "spec": spec})
+    elsewhere = {(each.port, each.protocol): {"servedAt": each.at} for each in served if each.at != each.port}
     return {
         "type": spec.get("type", ""),
         "ip": spec.get("externalName") or spec.get("clusterIP") or "",
@@ -156,6 +158,7 @@ def _service(obj: Object) -> Row:
                 "target": each.get("targetPort"),
                 "protocol": each.get("protocol", "TCP"),
                 "nodePort": each.get("nodePort"),
+                **elsewhere.get((each.get("port"), each.get("protocol", "TCP")), {}),
             }
             for each in spec.get("ports") or ()
         ],

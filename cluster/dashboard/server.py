@@ -5,7 +5,8 @@
     GET  /feed                         WebSocket: everything, as it changes (`feed`)
     GET  /terminal                     WebSocket: a shell in a container
     GET  /k8s/api/v1/…                 the API, for reading
-    GET  /why, /reach                  explanations
+    GET  /why, /reach, /applications   explanations
+    POST /edits, /edits/ID             a change to an object: what it would do, and then do it
     GET  /changes, /history            the journal: what happened to all objects, and to one
     GET  /rows, /past                  the journal: all rows as they were, and one object
     GET  /log/PROCESS                  the end of a process's log
@@ -30,15 +31,17 @@ import orjson
 from aiohttp import web
 
 from certs.kubeconfig import KubeConfig
-from cluster.dashboard import feed, files, forward, guard, machine, past, peers, reach
+from cluster.dashboard import applications, edits, feed, files, forward, guard, machine, past, peers, reach
 from cluster.dashboard.board import Board
 from cluster.dashboard.sessions import Sessions
 from cluster.errors import ClusterError
 from cluster.home import Home
 from cluster.log_view import attempts
 from cluster.past import journals
+from cluster.state import spec_file
 from cluster.why import fetch as why
 from cluster.why import render, target
+from cluster.why.world import World
 from control_plane.api.errors import StatusError
 from control_plane.client.client import Client
 from control_plane.client.errors import ConnectionFailed
@@ -47,6 +50,7 @@ from control_plane.journal import BadJournal, Journal, Moment, NoKey, Reference
 
 KEY_HEADER = "X-Balsa-Key"
 MAX_REQUEST_BYTES = 64 * 1024
+_MAX_EDIT_BYTES = 3 << 20  # as the API server has it
 FIRST_MESSAGE_TIMEOUT_S = 10.0
 HEARTBEAT_S = 20.0
 
@@ -66,6 +70,10 @@ class Server:
     scheme: str = "https"
     is_owner: bool = True
     files: dict[str, files.File] = field(default_factory=files.load)
+    _edits: edits.Edits = field(init=False)
+
+    def __post_init__(self) -> None:
+        self._edits = edits.Edits(self.client)
 
     def application(self) -> web.Application:
         app = web.Application(middlewares=[self._guarded], client_max_size=MAX_REQUEST_BYTES)
@@ -76,6 +84,9 @@ class Server:
         app.router.add_get("/k8s/{path:.*}", self._read)
         app.router.add_get("/why", self._why)
         app.router.add_get("/reach", self._reach)
+        app.router.add_get("/applications", self._applications)
+        app.router.add_post("/edits", self._propose)
+        app.router.add_post("/edits/{id}", self._carry_out)
         app.router.add_get("/changes", self._changes)
         app.router.add_get("/history", self._history)
         app.router.add_get("/rows", self._rows_at)
@@ -94,6 +105,8 @@ class Server:
             response = await handler(request)
         except web.HTTPException as error:
             response = _message(error.status, error.text or error.reason)
+        except edits.BadEdit as error:
+            response = _message(400, str(error))
         except StatusError as error:
             response = _message(error.code, error.message)
         except ConnectionFailed as error:
@@ -197,13 +210,31 @@ class Server:
     async def _why(self, request: web.Request) -> web.Response:
         resource, name = target.parse([request.query.get("kind", ""), request.query.get("name", "")])
         namespace = name if resource == "namespaces" else request.query.get("ns") or "default"
+        world = await self._world(namespace)
+        return _json(render.document(target.explain(world, resource, name), world.complaints))
+
+    async def _applications(self, _: web.Request) -> web.Response:
+        if len(self.board.rows["pods"]) > applications.MAX_PODS:
+            raise ClusterError("in a cluster of this size, only `balsa why` looks for causes")
+        return _json(applications.document(await self._world(""), spec_file.load(self.home)))
+
+    async def _world(self, namespace: str) -> World:
         world = await why.fetch(self.home, self.config, namespace)
         if self.is_owner:  # they are read from files, past RBAC
             world.last_lines = partial(attempts.last_lines, self.home)
-        return _json(render.document(target.explain(world, resource, name), world.complaints))
+        return world
 
     async def _reach(self, request: web.Request) -> web.Response:
         return _json(await reach.ask(self.client, request.query.get("ns", ""), request.query.get("name", "")))
+
+    # Changes
+
+    async def _propose(self, request: web.Request) -> web.Response:
+        asked = await _document(request.clone(client_max_size=_MAX_EDIT_BYTES))
+        return _json(await self._edits.propose(asked))
+
+    async def _carry_out(self, request: web.Request) -> web.Response:
+        return _json(await self._edits.carry_out(request.match_info["id"]))
 
     # The past
 

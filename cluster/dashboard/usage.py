@@ -1,4 +1,4 @@
-"""What the pods of each node use, from the metrics API, while a page is open.
+"""What pods use, each and by node, from the metrics API, while a page is open.
 
 The figures of the nodes themselves would be those of the one machine that they share, and so all the same.
 """
@@ -18,7 +18,8 @@ from control_plane.client.errors import ConnectionFailed
 from control_plane.client.gvr import GVR
 
 POD_METRICS = GVR("metrics.k8s.io", "v1beta1", "pods")
-INTERVAL_S = 10.0
+INTERVAL_S = 5.0
+_MAX_SAMPLES = 120
 UNWATCHED_S = 1.0
 MAX_NODES, MAX_PODS = 50, 1000  # beyond, the question is a load of its own: every node is asked
 
@@ -27,17 +28,36 @@ async def run(client: Client, board: Board) -> None:
     await board.loaded.wait()
     while True:
         if board.is_watched:
-            board.put("usage", "nodes", await _ask(client, board))
+            metrics = await _ask(client, board)
+            board.put(
+                "usage", "nodes", None if metrics is None else by_node(metrics, board.rows["pods"].values())
+            )
+            if metrics:
+                now_ms = board.now_ms()
+                board.record("podusage", str(now_ms), {"at": now_ms, "pods": by_pod(metrics)}, _MAX_SAMPLES)
         await asyncio.sleep(INTERVAL_S if board.is_watched else UNWATCHED_S)
 
 
-async def _ask(client: Client, board: Board) -> Row | None:
+async def _ask(client: Client, board: Board) -> list[dict[str, Any]] | None:
     if len(board.rows["nodes"]) > MAX_NODES or len(board.rows["pods"]) > MAX_PODS:
         return None
     try:
-        return by_node((await client.list(POD_METRICS)).items, board.rows["pods"].values())
+        return (await client.list(POD_METRICS)).items
     except (StatusError, ConnectionFailed):  # the page then shows requests alone
         return None
+
+
+def by_pod(metrics: Iterable[Mapping[str, Any]]) -> Row:
+    """Return cores and bytes by namespace/name. Pure."""
+    found = {}
+    for each in metrics:
+        total: pod_resources.Resources = {}
+        for container in each.get("containers") or ():
+            pod_resources.add(total, pod_resources.parse(container.get("usage")))
+        used = rows.amounts(total)
+        name = f"{meta.namespace_of(each)}/{meta.name_of(each)}"
+        found[name] = [round(used.get("cpu", 0), 4), int(used.get("memory", 0))]
+    return found
 
 
 def by_node(metrics: Iterable[Mapping[str, Any]], pods: Iterable[Row]) -> Row:

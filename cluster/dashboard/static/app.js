@@ -119,8 +119,8 @@ const KEYS = {
 };
 
 document.addEventListener("keydown", (event) => {
-  if (event.key === "Escape" && !panel.node.hidden && !document.querySelector("dialog[open]")) return go();
-  const isTyping = event.target.closest("input:not([type=range], [type=checkbox]), textarea, select");
+  if (event.key === "Escape" && !panel.node.hidden && !document.querySelector("dialog[open], textarea.text")) return go(); // no edit is lost
+  const isTyping = event.target.closest("input:not([type=range], [type=checkbox]), textarea, select, dialog");
   if (isTyping || event.ctrlKey || event.altKey || event.metaKey || localStorage.getItem("balsa-keys") === "off") return;
   const act = KEYS[event.key];
   if (!act) return;

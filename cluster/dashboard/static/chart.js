@@ -11,8 +11,8 @@ const PAUSE_MS = 4000; // samples further apart are not joined: no page was open
 export class Chart {
   /** `series`: [{ name, colour, value(sample) }], the one in front last; a value is null where nothing was measured.
    * `format(value)`: with its unit. `tick(value)`: for the scale. `least`: the scale reaches at least so far. */
-  constructor({ title, about, series, format, tick = format, least }) {
-    Object.assign(this, { title, series, format, tick, least });
+  constructor({ title, about, series, format, tick = format, least, pauseMs = PAUSE_MS }) {
+    Object.assign(this, { title, series, format, tick, least, pauseMs });
     this.canvas = element("canvas");
     this.hint = element("div.hint", { hidden: true });
     this.plot = element("div.plot", { role: "img" }, this.canvas, this.hint);
@@ -50,7 +50,7 @@ export class Chart {
     const y = (value) => box.bottom - (value / ticks.at(-1)) * (box.bottom - box.top);
     const pen = { context, colours: palette(), box, x, y };
     drawScales(pen, ticks.map((value) => [value, this.tick(value)]), timeTicks(start, end, (box.right - box.left) / TICK));
-    for (const each of this.series) for (const run of runsOf(samples, each.value, PAUSE_MS)) drawRun(pen, run, each);
+    for (const each of this.series) for (const run of runsOf(samples, each.value, this.pauseMs)) drawRun(pen, run, each);
     drawMarks(pen, marks);
     this.#drawPointer(pen, samples);
     this.plot.setAttribute("aria-label", `${this.title} over time; the highest value is ${this.format(highest)}`);

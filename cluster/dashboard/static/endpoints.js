@@ -23,9 +23,10 @@ export function health(service, points = []) {
   return { tone: "bad", text: "no endpoints" };
 }
 
-/** 80 → 8080, or 53/UDP. */
-export function portText({ port, target, protocol }) {
-  return `${port}${protocol === "TCP" ? "" : `/${protocol}`}${target && target !== port ? ` → ${target}` : ""}`;
+/** 80 → 8080, or 53/UDP. `servedAt`: the port that a rootless load balancer has in its place. */
+export function portText({ port, target, protocol, servedAt }) {
+  const outside = servedAt ? ` (served at ${servedAt})` : "";
+  return `${port}${protocol === "TCP" ? "" : `/${protocol}`}${outside}${target && target !== port ? ` → ${target}` : ""}`;
 }
 
 /** Where a browser on the cluster's machine reaches a node port; null if it cannot. */

@@ -132,5 +132,19 @@ export function describe({ kind, before, after, what: fields }) {
   if (before.state !== after.state) return `${what}: ${after.state}`;
   if (before.ready !== after.ready || before.of !== after.of) return `${what}: ${after.ready} of ${after.of} ready`;
   if (before.restarts !== after.restarts) return `${what}: restarted`;
-  return fields?.length ? `${what}: ${fields[0]}` : "";
+  const told = fields?.find((each) => kind !== "nodes" || !each.startsWith("status.images"));
+  return told ? `${what}: ${/: .*[{[]/.test(told) ? `${told.split(": ")[0]} has changed` : told}` : "";
+}
+
+/** Join the spots of a lane that would cover each other: `spots` are { mark, x, y } in the order of time. The most urgent one
+ * stands for them, with their `count`, at the place of the first. */
+export function joined(spots, gap) {
+  const last = new Map(); // lane → its latest group
+  const groups = [];
+  for (const spot of spots) {
+    const group = last.get(spot.mark.lane);
+    if (!group || spot.x - group.x >= gap) last.set(spot.mark.lane, groups[groups.push({ ...spot, count: 1 }) - 1]);
+    else Object.assign(group, { count: group.count + 1 }, group.mark.tone !== "bad" && { mark: spot.mark });
+  }
+  return groups;
 }

@@ -51,8 +51,8 @@ export function latestNews(world) {
   return { ...tell(incident, world.rows("processes").get(incident.process), world.about.isOwner), at: incident.at, since: endOf(incident) };
 }
 
-/** The cluster's state when nothing is news: { tone, title, steps }. */
-export function verdict(world) {
+/** The cluster's state when nothing is news: { tone, title, steps }. `problems` are those of `balsa why`. */
+export function verdict(world, problems = []) {
   const processes = [...world.rows("processes").values()];
   const nodes = [...world.rows("nodes").values()];
   if (!processes.length) return { tone: "done", title: "Looking at the cluster …", steps: [] };
@@ -61,6 +61,12 @@ export function verdict(world) {
     ...nodes.filter((row) => row.tone === "bad").map((row) => `${row.name} is ${row.state}`),
   ];
   if (faults.length) return { tone: "bad", title: "The cluster is degraded", steps: faults.slice(0, 3).map((text) => ["bad", text]) };
+  const pods = { ok: 0, busy: 0, bad: 0, done: 0 };
+  for (const { tone } of world.rows("pods").values()) pods[tone]++;
+  const told = (tone) => problems.slice(0, 2).map(({ about, says }) => [tone, `${about} ${says}`]);
+  if (pods.bad) return { tone: "bad", title: `${plural(pods.bad, "pod")} ${pods.bad === 1 ? "is" : "are"} failing`, steps: told("bad") };
+  if (pods.busy) return { tone: "busy", title: `${plural(pods.busy, "pod")} ${pods.busy === 1 ? "is" : "are"} not ready`, steps: told("busy") };
+  if (problems.length) return { tone: "busy", title: `${plural(problems.length, "object")} ${problems.length === 1 ? "has" : "have"} a problem`, steps: told("busy") };
   const running = processes.filter((row) => row.state === "running").length;
   const steps = [`${running} processes run`, ...(nodes.length ? [`${plural(nodes.length, "node")} ready`] : [])];
   return { tone: "ok", title: "The cluster is healthy", steps: steps.map((text) => ["ok", text]) };

@@ -85,7 +85,7 @@ def _without_kinds() -> web.Application:
         return web.json_response({"items": []})
 
     api = web.Application()
-    api.router.add_get("/{root:apis?}/", discovery)
+    api.router.add_get("/{path:.*}", discovery)
     return api
 
 

@@ -18,6 +18,7 @@ from control_plane.journal.notes import Note
 from tests import browser
 from tests.browser import Page
 from tests.cluster.dashboard import crowd
+from tests.cluster.dashboard.one_object import OneObject
 from tests.control_plane.journal.test_journal import begin
 from tests.waiting import until
 
@@ -245,3 +246,65 @@ async def test_any_kind_is_listed_a_secret_is_hidden_and_a_log_is_searched(tmp_p
         assert page.run("[document.querySelector('.panel').hidden, document.images.length]") == [False, 0]
 
     await show(tmp_path, a_board(1), use, "resources/secrets", an_api(asked))
+
+
+def click(page: Page, text: str, within: str = "body") -> None:
+    buttons = f"[...document.querySelectorAll('{within} button')]"
+    page.until(
+        f"{buttons}.some((each) => each.checkVisibility() && each.innerText === '{text}' && !each.click())"
+    )
+
+
+async def test_an_object_is_scaled_edited_restarted_and_deleted_after_its_differences(tmp_path: Path) -> None:
+    api, board = OneObject(), a_board(1)
+    row = {"name": "web", "ns": "shop", "state": "2 of 2 ready", "tone": "ok", "of": 2, "ready": 2, "made": 0}
+    board.load("deployments", {"u": row})
+
+    def confirm(page: Page, shown: str, button: str = "Apply") -> None:
+        assert shown in page.until("document.querySelector('dialog')?.innerText")
+        click(page, button, "dialog")
+        page.until("!document.querySelector('dialog')")
+
+    def use(page: Page) -> None:
+        page.run("location.hash = '#/cluster/deployments/shop/web/yaml'")
+        page.until("document.querySelector('.actions input')?.value === '2'")
+        page.run("document.querySelector('.actions input').value = 5")
+        for button, replicas in (("Cancel", 2), ("Apply", 5)):
+            click(page, "Scale")
+            confirm(page, "spec.replicas\n2\n5", button)
+            assert api.obj["spec"] == {"replicas": replicas}
+        click(page, "Undo")
+        confirm(page, "spec.replicas\n5\n2")
+        click(page, "Edit")
+        page.run(f"document.querySelector('textarea').value += '\\n  note: {MARKUP}'")
+        page.press("Escape")  # it must not lose the text
+        click(page, "Review")
+        confirm(page, MARKUP)
+        assert (api.obj["spec"], page.run("document.images.length")) == ({"replicas": 2, "note": MARKUP}, 0)
+        click(page, "Restart")
+        confirm(page, "restartedAt")
+        click(page, "Delete")
+        confirm(page, "is deleted", "Delete")
+        assert api.obj is None
+        click(page, "Undo")
+        confirm(page, "is created again")
+        assert "restartedAt" in str(api.obj)
+
+    await show(tmp_path, board, use, api=api.application)
+
+
+async def test_a_failing_pod_heads_the_first_page_and_a_pod_shows_what_it_uses(tmp_path: Path) -> None:
+    board = a_board(2)
+    board.load("processes", {"store-1": crowd.process("store-1", "leader")})
+    board.load("pods", {"p0": crowd.pod(0, "node-1", "CrashLoopBackOff")})
+
+    def use(page: Page) -> None:
+        page.until("document.querySelector('.notice[data-tone=bad] h2')?.innerText === '1 pod is failing'")
+        sample = {"at": board.now_ms(), "pods": {"default/web-1": [0.25, 40 << 20]}}
+        loop.call_soon_threadsafe(board.record, "podusage", "1", sample, 1)
+        page.run("location.hash = '#/cluster/pods/default/web-1'")
+        figures = "[...document.querySelectorAll('.usage .figure')].map((each) => each.innerText).join()"
+        page.until(f"{figures} === '250m,40 MiB'")
+
+    loop = asyncio.get_running_loop()
+    await show(tmp_path, board, use, view="")

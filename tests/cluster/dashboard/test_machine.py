@@ -269,9 +269,10 @@ def test_usage_is_asked_for_while_somebody_looks_at_a_small_cluster(sim, board):
         board.open()
         await asyncio.sleep(1)
         assert board.rows["usage"] == {"nodes": {"node-1": {"cpu": 0.5}}}
+        assert [each["pods"] for each in board.rows["podusage"].values()][-1:] == [{"b/a": [0.5, 0]}]
         for kind in ("pods", "nodes"):
             board.put(kind, "one more", {})
-            await asyncio.sleep(9)
+            await asyncio.sleep(4)
             assert board.rows["usage"]
             await asyncio.sleep(1)
             assert not board.rows["usage"]

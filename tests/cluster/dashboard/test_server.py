@@ -91,7 +91,17 @@ async def test_the_page_itself_is_open_and_may_load_nothing_foreign(browser: Bro
 
 
 @pytest.mark.parametrize(
-    "path", [f"/k8s{POD}", "/why?kind=pod&name=x", "/reach", "/log/store-1", "/changes", "/past", "/nothing"]
+    "path",
+    [
+        f"/k8s{POD}",
+        "/why?kind=pod&name=x",
+        "/reach",
+        "/applications",
+        "/log/store-1",
+        "/changes",
+        "/past",
+        "/nothing",
+    ],
 )
 async def test_nothing_of_the_cluster_without_a_login(server: Server, browser: Browser, path: str) -> None:
     expected = 404 if path == "/nothing" else 401

@@ -40,7 +40,7 @@ export class History {
   }
 }
 
-function difference(path, before, after) {
+export function difference(path, before, after) {
   return element("div.difference", {}, element("div", {}, path),
     before === null ? null : element("del", {}, before), after === null ? null : element("ins", {}, after));
 }

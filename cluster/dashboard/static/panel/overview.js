@@ -1,5 +1,6 @@
 // What an object is and why it is so: the chain of causes, its state, who made it and what it made.
 
+import { causeItem } from "../causes.js";
 import { askJson } from "../connection.js";
 import { dot, element, pill } from "../dom.js";
 import { health, pointsByService } from "../endpoints.js";
@@ -7,6 +8,7 @@ import { ownerTree, SINGULAR } from "../objects.js";
 import { readObject } from "../reading.js";
 import { ports } from "../views/services.js";
 import { facts, fields } from "./facts.js";
+import { Usage } from "./usage.js";
 
 const REFRESH_MS = 700;
 
@@ -17,7 +19,8 @@ export class Overview {
     this.facts = element("div");
     this.tree = element("section", { "aria-label": "Owners" });
     this.reach = element("section", { "aria-label": "Who reaches it" });
-    this.node = element("div", {}, this.why, this.reach, this.facts, this.tree);
+    this.usage = kind === "pods" ? new Usage(world, row) : null;
+    this.node = element("div", {}, this.why, this.usage?.node, this.reach, this.facts, this.tree);
     this.#load();
     if (kind === "services") this.#showPods();
     this.#drawTree();
@@ -35,6 +38,7 @@ export class Overview {
 
   update(row, changes, isTouched) {
     this.row = row;
+    if (changes?.some(({ kind }) => kind === "podusage") !== false) this.usage?.draw();
     if (isTouched) this.timer ??= setTimeout(() => {
       this.timer = null;
       this.#load();
@@ -132,11 +136,4 @@ function reachers({ open, clients }) {
     element("li", {}, dot(admitted ? "ok" : "bad"), `${ns}/${name}`,
       element("span.muted", {}, admitted === pods ? "" : admitted ? ` ${admitted} of ${pods} pods` : " is kept away"));
   return [element("ul.tree", {}, clients.map(item))];
-}
-
-function causeItem({ about, says, healthy, facts: known, log, because }) {
-  return element("li.cause", {}, dot(healthy ? "ok" : "bad"), element("b", {}, about), ` ${says}`,
-    known.length ? element("ul.plain", {}, known.map((fact) => element("li.muted", {}, fact))) : null,
-    log?.length ? element("pre", { "aria-label": "Its last lines" }, log.join("\n")) : null,
-    because.length ? element("ul", {}, because.map(causeItem)) : null);
 }

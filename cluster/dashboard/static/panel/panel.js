@@ -3,6 +3,7 @@
 import { element, pill, setText } from "../dom.js";
 import { icon } from "../icons.js";
 import { find, placeOf, SINGULAR } from "../objects.js";
+import { actions } from "./actions.js";
 import { Events } from "./events.js";
 import { History } from "./history.js";
 import { Logs } from "./logs.js";
@@ -38,6 +39,7 @@ export class Panel {
     this.go = go;
     this.title = element("h2", { tabindex: "-1", id: "panel-title" });
     this.state = element("p.panel-state");
+    this.actions = element("div.actions");
     this.tabs = element("div.tabs", { role: "tablist", onkeydown: (event) => this.#arrow(event) });
     this.content = element("div.panel-content", { role: "tabpanel", id: "panel-content", tabindex: "-1" });
     this.node = element(
@@ -47,6 +49,7 @@ export class Panel {
       this.state,
       this.tabs,
       this.content,
+      this.actions,
     );
     world.addEventListener("time", () => {
       clearTimeout(this.settling);
@@ -124,6 +127,8 @@ export class Panel {
     const [id, row] = this.found;
     this.part = new TABS[this.tab][1]({ world: this.world, kind: this.target.kind, id, row, go: this.go });
     this.content.replaceChildren(this.part.node);
+    const { kind } = this.target;
+    this.actions.replaceChildren(...(placeOf(kind, this.world.catalog) ? actions(this.world, kind, row, this.title.textContent) : []));
   }
 
   update(changes) {
@@ -147,6 +152,7 @@ export class Panel {
 
   #describe() {
     const row = this.found?.[1];
+    this.actions.hidden = !row || this.isGone || !this.world.isLive;
     if (!row) {
       this.state.replaceChildren(this.world.states[this.target.kind]?.state === "live" ? "There is no such object at this moment." : "Loading …");
       return;

@@ -1,10 +1,13 @@
-// The whole object as YAML, without the bookkeeping of who manages which field, as in `kubectl get -o yaml`.
+// The whole object as YAML, without the bookkeeping of who manages which field, as in `kubectl get -o yaml`; and its editor.
 
 import { element, setText } from "../dom.js";
+import { change } from "../edits.js";
 import { highlighted } from "../highlight.js";
+import { placeOf } from "../objects.js";
 import { readObject } from "../reading.js";
 import { withoutValues } from "../secrets.js";
 import { yaml } from "../yaml.js";
+import { address } from "./actions.js";
 
 const MAX_COLOURED_CHARS = 300_000;
 
@@ -17,7 +20,9 @@ export class Spec {
     this.copy = element("button.small", { onclick: () => this.#copy() }, "Copy");
     this.reveal = element("button.small", { onclick: () => this.#toggle(), hidden: !this.hides }, "Show values");
     this.again = element("button.small", { onclick: () => this.#load(), hidden: true }, "It has changed: show again");
-    this.node = element("div.filled", {}, element("div.tools", {}, this.copy, this.reveal, this.again), this.text);
+    this.edit = element("button.small", { onclick: () => this.#edit(), hidden: true }, "Edit");
+    this.tools = element("div.tools", {}, this.copy, this.edit, this.reveal, this.again);
+    this.node = element("div.filled", {}, this.tools, this.text);
     this.#load();
   }
 
@@ -32,15 +37,36 @@ export class Spec {
   }
 
   async #load() {
-    this.again.hidden = true;
+    this.again.hidden = this.edit.hidden = true;
     try {
       const object = await readObject(this.world, this.kind, this.row);
       delete object.metadata.managedFields;
       this.yaml = yaml(this.hides ? withoutValues(object) : object);
+      this.edit.hidden = this.hides || !this.world.isLive || !placeOf(this.kind, this.world.catalog);
       this.text.replaceChildren(...(this.yaml.length > MAX_COLOURED_CHARS ? [this.yaml] : highlighted(this.yaml).map(lineNode)));
     } catch (error) {
       setText(this.text, error.message);
     }
+  }
+
+  #edit() {
+    const field = element("textarea.text", { "aria-label": "YAML", spellcheck: "false" }, this.yaml);
+    const refusal = element("span.problem", { role: "alert" });
+    const leave = () => {
+      this.node.replaceChildren(this.tools, this.text);
+      this.#load();
+    };
+    const review = async () => {
+      setText(refusal, "");
+      try {
+        if (await change({ ...address(this.world, this.kind, this.row), verb: "edit", yaml: field.value }, `Edit ${this.row.name}`)) leave();
+      } catch (error) {
+        setText(refusal, error.message);
+      }
+    };
+    this.node.replaceChildren(
+      element("div.tools", {}, element("button.small.primary", { onclick: review }, "Review"), element("button.small", { onclick: leave }, "Discard"), refusal), field);
+    field.focus();
   }
 
   async #copy() {

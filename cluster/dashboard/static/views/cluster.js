@@ -3,8 +3,9 @@
 
 import { dot, element, keyed, pill, setText } from "../dom.js";
 import { Filter, NamespaceChoice } from "../filter.js";
-import { duration, number, sortable } from "../format.js";
+import { cores, duration, number, size, sortable } from "../format.js";
 import { Grid } from "../grid.js";
+import { latestUsage } from "../panel/usage.js";
 import { PodMap } from "../podmap.js";
 
 const TONES = [
@@ -70,7 +71,7 @@ export class ClusterView {
     this.kind = kind;
     this.grid = new Grid({
       label: LISTS[kind],
-      columns: columns(kind, () => this.world.now()),
+      columns: columns(kind, this.world),
       open: (id) => this.open(kind, id),
       point: (id) => this.map.highlight(id),
     });
@@ -122,7 +123,7 @@ export class ClusterView {
 
 const haystack = (row) => `${row.ns}/${row.name} ${row.node ?? ""} ${row.state} ${row.ip ?? ""}`;
 
-function columns(kind, now) {
+function columns(kind, world) {
   const name = {
     title: "Name", width: "minmax(7rem, 3fr)", text: (row) => row.name, key: (row) => sortable(row.name),
   };
@@ -133,7 +134,7 @@ function columns(kind, now) {
     title: "Status", width: "10.4rem", text: (row) => row.state, key: (row) => row.state, render: (row, text) => pill(row.tone, text),
   };
   const age = {
-    title: "Age", width: "3.2rem", wide: true, text: (row) => duration(now() / 1000 - row.made), key: (row) => -row.made,
+    title: "Age", width: "3.2rem", wide: true, text: (row) => duration(world.now() / 1000 - row.made), key: (row) => -row.made,
   };
   if (kind === "nodes") {
     const field = (title, name_) => ({ title, width: "4.5rem", wide: true, text: (row) => row[name_] });
@@ -147,5 +148,7 @@ function columns(kind, now) {
   const node = {
     title: "Node", width: "minmax(5.2rem, 1fr)", wide: true, text: (row) => row.node || "–", key: (row) => sortable(row.node),
   };
-  return [name, namespace, ready, state, restarts, node, age];
+  const used = (title, at, format) => ({ title, width: "4.2rem", wide: true, text: (row) => format(latestUsage(world, row)?.[at]) });
+  const usage = [used("CPU", 0, (value) => (value === undefined ? "–" : cores(value))), used("Memory", 1, size)];
+  return [name, namespace, ready, state, restarts, ...usage, node, age];
 }

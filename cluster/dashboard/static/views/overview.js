@@ -1,10 +1,11 @@
-// The first page, the living cluster: what has just happened, the store and who leads it, the control plane, throughput and
-// latency, and the nodes with their pods.
+// The first page, the living cluster: what has just happened, what is wrong with the applications and where they answer, the
+// store and who leads it, the control plane, throughput and latency, and the nodes with their pods.
 
 import { element, setText } from "../dom.js";
 import { number } from "../format.js";
 import { latestNews, verdict } from "../news.js";
 import { Notice } from "../notice.js";
+import { Applications } from "../overview/applications.js";
 import { Charts } from "../overview/charts.js";
 import { Members } from "../overview/members.js";
 import { Nodes } from "../overview/nodes.js";
@@ -16,9 +17,10 @@ const OF_PROCESSES = ["processes", "gauges", "incidents"];
 export class OverviewView {
   tellsNews = true;
 
-  constructor({ world, open }) {
+  constructor({ world, open, go }) {
     this.world = world;
     this.notice = new Notice();
+    this.applications = new Applications({ world, go, learnt: () => this.tick() });
     this.members = new Members({ world, open });
     this.parts = new Parts({ world, open });
     this.charts = new Charts(world);
@@ -27,6 +29,7 @@ export class OverviewView {
     const hint = element("p.muted.note", {}, "Measured while this page is open. For some load, run ", element("code", {}, "balsa bench"));
     this.node = element("div.view.page.overview", {},
       element("div.headline", {}, this.notice.node, element("div.card.stats", {}, this.counts)),
+      this.applications.node,
       element("div.plane", {}, this.members.node, this.parts.node),
       this.charts.node, this.nodes.node);
     this.tools = [hint, this.charts.length];
@@ -39,6 +42,7 @@ export class OverviewView {
 
   /** Pods may change a hundred times a second, so nodes are drawn by the clock. */
   tick() {
+    this.applications.tick();
     const counts = this.nodes.draw();
     COUNTS.forEach(([tone], at) => {
       setText(this.counts[at].firstChild, number(counts[tone]));
@@ -60,7 +64,7 @@ export class OverviewView {
   }
 
   #drawProcesses() {
-    this.notice.show(latestNews(this.world) ?? verdict(this.world));
+    this.notice.show(latestNews(this.world) ?? verdict(this.world, this.applications.problems));
     this.members.draw();
     this.parts.draw();
   }

@@ -4,8 +4,8 @@
 import { askJson } from "../connection.js";
 import { canvasFont, dot, element, fitCanvas, keyed, palette } from "../dom.js";
 import { Filter } from "../filter.js";
-import { clock, when } from "../format.js";
-import { chainOf, timeline } from "../lanes.js";
+import { clock, compact, when } from "../format.js";
+import { chainOf, joined, timeline } from "../lanes.js";
 import { timeTicks } from "../scale.js";
 import { drawSign } from "../signs.js";
 
@@ -22,6 +22,8 @@ const TICK = 90; // pixels between times, at least
 const LISTED = 60;
 const MAX_CHAIN = 300;
 const MAX_LINKS = 1500;
+const LINKED_MS = 3000; // in a longer stretch, only the chosen change has its lines
+const GAP = 22; // pixels within which the marks of a lane are one, with their number
 const LEAD_MS = 60_000; // causes may lie before what is shown
 const LEARN_MS = 2500;
 const MAX_NOTED = 20_000;
@@ -126,9 +128,10 @@ export class TimelineView {
     const chosen = !this.world.isLive && marks.find((mark) => mark.at === this.world.moment && keyOf(mark) === this.chosen);
     const chain = chosen ? chainOf(chosen, marks) : new Set();
     const visible = new Set(shown);
-    drawLinks(context, colours.done, 0.6, links.filter(({ to }) => visible.has(to)).slice(-MAX_LINKS), x, y);
+    const isClose = end - start <= LINKED_MS;
+    if (isClose) drawLinks(context, colours.done, 0.6, links.filter(({ to }) => visible.has(to)).slice(-MAX_LINKS), x, y);
     drawLinks(context, colours.accent, 2, links.filter(({ from, to }) => chain.has(from) && chain.has(to)), x, y);
-    this.spots = shown.map((mark) => ({ mark, x: x(mark.at), y: y(mark.lane) }));
+    this.spots = joined(shown.map((mark) => ({ mark, x: x(mark.at), y: y(mark.lane) })), isClose || chosen ? 0 : GAP);
     const isBad = ({ mark }) => Number(mark.tone === "bad");
     for (const spot of this.spots.toSorted((a, b) => isBad(a) - isBad(b))) drawMark(context, colours, spot); // failures on top
     const now = Math.round(this.world.isLive ? width - 2 : x(this.world.moment));
@@ -206,7 +209,7 @@ export class TimelineView {
     const near = this.#near(event);
     this.hint.hidden = !near;
     if (!near) return;
-    this.hint.textContent = `${clock(near.mark.at)} ${near.mark.author ?? ""}\n${near.mark.text}`;
+    this.hint.textContent = `${clock(near.mark.at)} ${near.mark.author ?? ""}\n${near.mark.text}${near.count > 1 ? `\nand ${near.count - 1} more` : ""}`;
     this.hint.style.transform = `translate(${Math.min(x + 12, this.area.clientWidth - this.hint.offsetWidth - 4)}px, ${y + 14}px)`;
   }
 }
@@ -239,7 +242,9 @@ function drawLinks(context, colour, width, links, x, y) {
   context.stroke();
 }
 
-function drawMark(context, colours, { mark, x, y }) {
+function drawMark(context, colours, { mark, x, y, count }) {
   const size = mark.tone === "bad" ? 11 : 9;
+  Object.assign(context, { fillStyle: colours.muted, font: canvasFont(10), textAlign: "center" });
+  if (count > 1) context.fillText(compact(count), x, y - 11);
   drawSign(context, x - size / 2, y - size / 2, size, mark.tone ?? "done", colours);
 }

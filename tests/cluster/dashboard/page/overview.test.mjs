@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 
 import { cores, milliseconds, shortName } from "../../../../cluster/dashboard/static/format.js";
-import { timeline } from "../../../../cluster/dashboard/static/lanes.js";
+import { describe, joined, timeline } from "../../../../cluster/dashboard/static/lanes.js";
 import { latestNews, verdict } from "../../../../cluster/dashboard/static/news.js";
 import { loadsOf, mostUrgent } from "../../../../cluster/dashboard/static/overview/loads.js";
 import { newestIndex } from "../../../../cluster/dashboard/static/processes.js";
@@ -14,7 +14,7 @@ const member = (name, more) => ({ name, component: "store", state: "running", to
 const ELECTION = { at: 1000, process: "store-1", cause: "was killed", terms: [2, 3], successor: "store-2", gap: [1000, 1140] };
 
 function worldAt(now, incidents, { isLive = true, processes = [member("store-1")] } = {}) {
-  const kinds = { incidents: incidents.entries(), processes: processes.map((row) => [row.name, row]), nodes: [] };
+  const kinds = { incidents: incidents.entries(), processes: processes.map((row) => [row.name, row]), nodes: [], pods: [] };
   const rows = new Map(Object.entries(kinds).map(([kind, entries]) => [kind, new Map(entries)]));
   return { isLive, about: { isOwner: true }, now: () => now, rows: (kind) => rows.get(kind) };
 }
@@ -75,4 +75,19 @@ test("amounts have units, and pods short names", () => {
   assert.deepEqual([0.0004, 0.1 + 0.2, 1.5].map(cores), ["1m", "300m", "1.5"]);
   assert.deepEqual([2.44, 140.2, 1480].map(milliseconds), ["2.4 ms", "140 ms", "1.5 s"]);
   assert.equal(shortName({ name: "web-57cc-487lw", labels: { "pod-template-hash": "57cc" } }), "web-…-487lw");
+});
+
+test("a cluster is not called healthy beside a problem of an application", () => {
+  const found = verdict(worldAt(0, []), [{ about: "service/web", says: "has no endpoints" }]);
+  assert.deepEqual([found.tone, ...words(found)], ["busy", "1 object has a problem", "service/web has no endpoints"]);
+});
+
+test("marks that would cover each other are one, and a failure stands for them", () => {
+  const spots = [[0, 0, "ok"], [1, 1, "ok"], [5, 0, "bad"], [9, 0, "ok"], [30, 0, "ok"]].map(([x, lane, tone]) => ({ x, mark: { lane, tone } }));
+  assert.deepEqual(joined(spots, 22).map(({ x, count, mark }) => [x, count, mark.tone]), [[0, 3, "bad"], [1, 1, "ok"], [30, 1, "ok"]]);
+});
+
+test("the timeline prints no JSON of a status", () => {
+  const told = (what) => describe({ kind: "nodes", before: { name: "a" }, after: { name: "a" }, what: [what] });
+  assert.deepEqual([told('status.images: [{"names":[]}] (new)'), told('status.addresses: [{"a":1}] (new)')], ["", "node/a: status.addresses has changed"]);
 });
