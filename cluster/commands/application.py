@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import errno
+import os
 import time
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from functools import partial
@@ -25,6 +26,7 @@ from cluster.state.urls import Urls, served_port
 from cluster.why import fetch, render, target
 from control_plane.api import ingress_classes, meta
 from control_plane.cloud.local.load_balancers import refusal
+from node.proxy.host_ports import TakenPort
 
 Object = dict[str, Any]
 
@@ -134,6 +136,25 @@ def urls(client: ClusterClient, objects: Sequence[Object]) -> list[str]:
         elif (each["apiVersion"], each["kind"]) == ("v1", "Service") and (now := client.api(_path(each))[0]):
             found += known.of_service(now)
     return list(dict.fromkeys(found or known.of_published_ports()))
+
+
+def taken_node_ports(client: ClusterClient) -> list[TakenPort]:
+    """Try the node ports of Services without a ready pod. The proxy opens them, and notices, only later."""
+    refused = [
+        TakenPort(_namespace(each), meta.name_of(each), "127.0.0.1", number, "TCP", os.strerror(error))
+        for each in (client.api("/api/v1/services")[0] or {}).get("items", ())
+        for port in each["spec"].get("ports") or ()
+        if port["protocol"] == "TCP"
+        and (number := port.get("nodePort"))
+        and (error := refusal("127.0.0.1", number, "TCP"))
+    ]
+    endpoints = (client.api("/api/v1/endpoints")[0] or {}).get("items", ()) if refused else ()
+    served = {
+        (_namespace(each), meta.name_of(each))
+        for each in endpoints
+        if any(subset.get("addresses") for subset in each.get("subsets") or ())
+    }
+    return [each for each in refused if each[:2] not in served]
 
 
 def check_ports(before: ClusterSpec | None, spec: ClusterSpec, progress: Progress) -> None:

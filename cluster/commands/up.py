@@ -13,7 +13,9 @@ from pathlib import Path
 from typing import Any
 
 from cluster import settings
+from cluster.client import ClusterClient
 from cluster.cluster_file.description import Description
+from cluster.cluster_spec import ClusterSpec
 from cluster.commands import project_file, selection, start
 from cluster.commands.doctor import kubectl_version
 from cluster.commands.hints import as_typed, home_assignment
@@ -25,6 +27,8 @@ from cluster.lifecycle.changes import ChangeRequest
 from cluster.lifecycle.progress import Progress
 from cluster.state import images, layout, project, spec_file
 from cluster.supervisor import owner
+from cluster.wording import counted
+from node.proxy import host_ports
 
 PLACE = (
     "A cluster without a name is stored in .balsa in the working directory, or in the directory that "
@@ -161,9 +165,20 @@ def run(args: Namespace) -> int:
         print(as_typed(f"other machines reach it at {spec.listen}; `balsa token` lets them join"))
     if of_images := images.situation(home):
         print(as_typed(of_images))
+    for each in _taken_ports(home, spec, is_copy=args.saved is not None):
+        print(f"warning: service/{each.service} in {each.namespace}: {each}")
     if urls:
         print("your application answers at:", *(f"  {each}" for each in urls), sep="\n")
     return 0
+
+
+def _taken_ports(home: Home, spec: ClusterSpec | None, *, is_copy: bool) -> list[host_ports.TakenPort]:
+    found = host_ports.taken(home.nodes / host_ports.LOCK)
+    if is_copy and spec is not None:
+        from cluster.commands import application  # it takes a while
+
+        found += application.taken_node_ports(ClusterClient(home, spec))
+    return list({each[:5]: each for each in found}.values())
 
 
 def _as_project(
@@ -215,7 +230,17 @@ def _dry_run(home: Home, request: ChangeRequest, of_file: list[str]) -> int:
         if COMPONENTS[process.component].at_first_use:
             print("# at its first use:")
         print(as_typed(shlex.join(["balsa", process.component, *process.argv])))
+    print(f"# in short: {_in_short(spec)}")
     return 0
+
+
+def _in_short(spec: ClusterSpec) -> str:
+    counts = (
+        counted(spec.counts[each], each[:-1].replace("_", " "))
+        for each in ("nodes", "hollow_nodes", "stores")
+    )
+    given = (each for each in (settings.PORTS, settings.MOUNTS) if each.get(spec) != each.default)
+    return "; ".join([", ".join(counts), *(f"{each.name} {each.get(spec)}" for each in given)])
 
 
 def _component_flag(text: str) -> tuple[str, str]:

@@ -11,6 +11,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from cluster.client import ClusterClient
 from cluster.commands import application, selection
 from cluster.commands.image import wanted
 from cluster.home import Home
@@ -269,3 +270,12 @@ def test_a_build_outside_of_the_project_needs_a_yes(sim, shop):
     write(sim, "images: [{name: a, build: ..}]", "shop/balsa.yaml")
     assert "builds image a from TMP" in shop(f"up {TINY}", "shop")
     assert not sim.processes.running
+
+
+def test_a_node_port_is_tried_while_its_service_has_no_ready_pod(sim, monkeypatch):
+    sim.up(TINY)
+    monkeypatch.setattr(application, "refusal", lambda *_: 98)
+    for name, number in (("waiting", 30001), ("served", 30002)):
+        sim.put("services", name, spec={"ports": [{"protocol": "TCP", "nodePort": number}]})
+    sim.put("endpoints", "served", subsets=[{"addresses": [{"ip": "10.0.0.1"}]}])
+    assert [each.port for each in application.taken_node_ports(ClusterClient(sim.home, sim.spec))] == [30001]

@@ -12,6 +12,7 @@ from cluster.commands import up as up_command
 from cluster.commands.doctor.finding import Finding
 from cluster.home import Home
 from cluster.state import images, intents, pki
+from node.proxy import host_ports
 from tests.cluster.simulated.cluster import SMALL, names_in
 from tests.tables import text
 
@@ -105,8 +106,17 @@ def test_a_dry_run_of_a_change(sim):
         "scheduler",
         "# at its first use:",
         "ingress-controller",
+        "# in short: 0 nodes, 0 hollow nodes, 1 store",
     ]
     assert sim.spec.counts["schedulers"] == 0
+
+
+def test_up_names_the_node_ports_that_another_cluster_has(sim):
+    sim.up(TINY)
+    sim.home.nodes.mkdir(exist_ok=True)
+    taken = '[["shop", "web", "127.0.0.1", 30080, "TCP", "Address already in use"]]'
+    (sim.home.nodes / host_ports.LOCK).write_text(taken)
+    assert "warning: service/web in shop: TCP port 127.0.0.1:30080 is taken" in sim.balsa("up")
 
 
 def test_without_namespaces_pods_share_the_loopback_interface(sim):
