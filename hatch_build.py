@@ -1,7 +1,7 @@
 """Compile the optional C extension (control_plane/api/native) for a wheel, or in place for a checkout; and note
 in a package which commit it was built from.
 
-Without a compiler or Python's headers the package is built without it, and runs as pure Python.
+Without a compiler or Python's headers, and on macOS, the package is built without it, and runs as pure Python.
 """
 
 from __future__ import annotations
@@ -11,6 +11,7 @@ import runpy
 import shlex
 import shutil
 import subprocess
+import sys
 import sysconfig
 import tempfile
 import zlib
@@ -67,6 +68,8 @@ def compile_extension(sources: Path, binary: Path) -> str:
     """Return why it could not be compiled, or ""."""
     if os.environ.get("BALSA_PURE_PYTHON"):
         return "BALSA_PURE_PYTHON is set"
+    if sys.platform == "darwin":  # it needs other flags and wheel tags; without Xcode, `cc` opens a dialog
+        return "it is not built on macOS"
     crc = zlib.crc32(b"".join(each.read_bytes() for each in sorted(sources.glob("*.[ch]"))))
     command = [
         *shlex.split(os.environ.get("CC") or "cc"),

@@ -70,6 +70,8 @@ def os_file(today: Function, self: disk.OsFile, path: Path, flags: int) -> None:
 
 
 def reserve(self: disk.OsFile, size_bytes: int) -> None:
+    if not hasattr(os, "posix_fallocate"):
+        return
     try:
         os.posix_fallocate(self._descriptor, 0, size_bytes)
     except OSError as error:

@@ -7,6 +7,8 @@ import stat
 from contextlib import suppress
 from pathlib import Path
 
+from certs import durability
+
 PRIVATE_MODE = 0o600
 PUBLIC_MODE = 0o644
 
@@ -49,4 +51,4 @@ def _write(path: Path, data: bytes, mode: int) -> None:
         os.fchmod(descriptor, mode)  # the umask may have taken bits away, or the file may be left over
         file.write(data)  # all of it: a disk that is nearly full takes a part at first
         file.flush()
-        os.fsync(descriptor)
+        durability.sync(descriptor)

@@ -9,12 +9,13 @@ gRPC is loaded at the first connection only, since few need it.
 
 from __future__ import annotations
 
-import os
 from collections.abc import AsyncIterator
+from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
 from control_plane.api import protobuf_wire as wire
+from store.component.unix_sockets import short_address
 
 Fields = dict[str, Any]
 
@@ -86,16 +87,13 @@ class Connection:
 
         self._error: type[Exception] = grpc.RpcError
         self._messages = messages
-        # Paths of sockets are limited to 108 bytes, state directories are not.
-        self._directory = os.open(path.parent, os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)
-        target = f"unix:///proc/self/fd/{self._directory}/{path.name}"
+        self._address = ExitStack()
+        target = f"unix://{self._address.enter_context(short_address(path))}"
         self._channel: Any = grpc.aio.insecure_channel(target, options=channel_options())
 
     async def close(self) -> None:
         await self._channel.close()
-        if self._directory >= 0:
-            os.close(self._directory)
-            self._directory = -1
+        self._address.close()
 
     async def call(
         self, method: str, request: tuple[str, Fields], answer: str, timeout_s: float, wait: bool = False

@@ -5,12 +5,11 @@ revision up to which the journal is complete."""
 
 from __future__ import annotations
 
-import os
 import socket
 import struct
-from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
+
+from store.component.unix_sockets import short_address
 
 SOCKET = "recorder.sock"
 TIMEOUT_S = 3.0
@@ -43,13 +42,3 @@ def listen(directory: Path) -> socket.socket:
     (directory / SOCKET).unlink(missing_ok=True)
     with short_address(directory / SOCKET) as address:
         return socket.create_server(address, family=socket.AF_UNIX)
-
-
-@contextmanager
-def short_address(path: Path) -> Iterator[str]:
-    """The address of a socket has 107 bytes at most, and its own path may be longer."""
-    descriptor = os.open(path.parent, os.O_PATH)
-    try:
-        yield f"/proc/self/fd/{descriptor}/{path.name}"
-    finally:
-        os.close(descriptor)

@@ -12,6 +12,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from certs import durability
 from control_plane.journal.encoder import Encoder, Recorded
 from control_plane.journal.format import SUFFIX, Changes, Head, Kind, frames
 from control_plane.journal.sealing import Seal
@@ -162,7 +163,7 @@ class NewSegment:
 
     def sync(self) -> None:
         """A file that had lost some of what it begins with would show wrong states. Raises OSError."""
-        os.fdatasync(self.file)
+        durability.sync_data(self.file)
 
     def close(self) -> None:
         if self.file >= 0:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import resource
 from collections.abc import Callable, Iterator, Mapping
+from contextlib import suppress
 from pathlib import Path
 
 from prometheus_client import CollectorRegistry, GCCollector, PlatformCollector, ProcessCollector
@@ -74,7 +75,7 @@ class Metrics(Collector):
             ("etcd_server_proposals_applied_total", "Index of the last entry applied.", status.applied_index),
             ("etcd_disk_wal_size_bytes", "Size of the write-ahead log.", status.wal_size_bytes),
             ("etcd_network_known_peers", "Other members.", len(self._peers())),
-            ("os_fd_used", "Open file descriptors.", len(list(Path("/proc/self/fd").iterdir()))),
+            ("os_fd_used", "Open file descriptors.", _open_files()),
             ("os_fd_limit", "Their limit.", resource.getrlimit(resource.RLIMIT_NOFILE)[0]),
         )
 
@@ -184,3 +185,11 @@ class Metrics(Collector):
         for peer, stats in peers.items():
             stats.round_trips.add_to(times, [peer])
         yield times
+
+
+def _open_files() -> int:
+    """Count this process's file descriptors; 0 where the system does not list them."""
+    for directory in ("/proc/self/fd", "/dev/fd"):
+        with suppress(FileNotFoundError):
+            return len(list(Path(directory).iterdir()))
+    return 0

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import argparse
 import http.client
-import os
 import sys
 from binascii import a2b_base64
 from collections.abc import Iterator
@@ -18,6 +17,7 @@ from urllib.parse import urlsplit
 
 import orjson
 
+from certs import durability
 from certs.errors import CertsError
 from store.api import credentials, etcd_restore, flags, recovery, snapshot_file
 from store.api.etcd_buckets import EtcdView
@@ -122,7 +122,7 @@ def _save(args: argparse.Namespace) -> None:
             for blob in _salvage(args) if args.data_dir is not None else _download(args):
                 file.write(blob)
             file.flush()
-            os.fsync(file.fileno())
+            durability.sync(file.fileno())
         snapshot_file.check(aside)
         aside.replace(args.file)
     finally:

@@ -28,6 +28,7 @@ GRACE_PERIOD_S = 20.0
 SETTLED_S = 10.0
 TRIM_INTERVAL_S = 60.0
 OPEN_FILES = 65536
+FEWER_OPEN_FILES = 10240  # OPEN_MAX of macOS, which may refuse more whatever its hard limit says
 EXIT_FORCED = 130
 CLOSED = "the handler is closed"
 # Objects of the API are many small dicts without cycles: looking for cycles after every 700 of them, as is the
@@ -89,7 +90,10 @@ def allow_open_files() -> None:
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     wanted = OPEN_FILES if hard == resource.RLIM_INFINITY else min(OPEN_FILES, hard)
     if soft != resource.RLIM_INFINITY and soft < wanted:
-        resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
+        try:
+            resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
+        except ValueError:
+            resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, min(wanted, FEWER_OPEN_FILES)), hard))
 
 
 async def _supervised(args: argparse.Namespace, main: Main, works_in_batches: bool) -> None:

@@ -15,6 +15,7 @@ from functools import cache
 from pathlib import Path
 from typing import Protocol
 
+from certs import durability
 from store.component import faults as of_process
 from store.raft.segment_file import SegmentFile
 
@@ -92,8 +93,8 @@ class OsFile:
         self._unsynced_bytes += written
 
     def sync(self) -> None:
-        os.fdatasync(self._descriptor)
-        if self._unsynced_bytes >= BULK_BYTES:
+        durability.sync_data(self._descriptor)
+        if self._unsynced_bytes >= BULK_BYTES and hasattr(os, "posix_fadvise"):
             os.posix_fadvise(self._descriptor, 0, 0, os.POSIX_FADV_DONTNEED)
         self._unsynced_bytes = 0
 
@@ -112,7 +113,7 @@ class _OverwrittenFile:
             raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
 
     def sync(self) -> None:
-        os.fdatasync(self._descriptor)
+        durability.sync_data(self._descriptor)
 
     def close(self) -> None:
         os.close(self._descriptor)
@@ -163,7 +164,7 @@ class OsDisk:
     def truncate(self, path: Path, size_bytes: int) -> None:
         with path.open("r+b") as file:
             file.truncate(size_bytes)
-            os.fsync(file.fileno())
+            durability.sync(file.fileno())
 
     def rename(self, old: Path, new: Path) -> None:
         old.replace(new)
@@ -174,7 +175,7 @@ class OsDisk:
     def sync_dir(self, path: Path) -> None:
         descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
         try:
-            os.fsync(descriptor)
+            durability.sync(descriptor)
         finally:
             os.close(descriptor)
 

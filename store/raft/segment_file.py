@@ -15,6 +15,8 @@ import mmap
 import os
 from pathlib import Path
 
+from certs import durability
+
 BLOCK_BYTES = 4096
 BUFFER_BYTES = 256 * 1024
 ZEROS_BYTES = 256 * 1024
@@ -37,7 +39,7 @@ class SegmentFile:
             raise
         self._is_dirty = False
         self._buffer = _aligned(BUFFER_BYTES)
-        self._is_direct = self._set_flags(os.O_DIRECT)
+        self._is_direct = hasattr(os, "O_DIRECT") and self._set_flags(os.O_DIRECT)
 
     def write(self, data: bytes) -> None:
         self._pending += data
@@ -46,7 +48,7 @@ class SegmentFile:
     def sync(self) -> None:
         if self._is_dirty:
             self._write_blocks()
-        os.fdatasync(self._descriptor)
+        durability.sync_data(self._descriptor)
 
     def close(self) -> None:
         os.close(self._descriptor)
@@ -77,6 +79,8 @@ class SegmentFile:
 
     def _reserve(self, size_bytes: int, may_do_without: bool) -> int:
         """How much is reserved. A log that is there already must open on a full disk too."""
+        if not hasattr(os, "posix_fallocate"):  # macOS
+            return 0
         try:
             os.posix_fallocate(self._descriptor, 0, size_bytes)
         except OSError as error:

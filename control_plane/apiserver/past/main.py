@@ -30,10 +30,10 @@ from control_plane.apiserver.past.sources import JournalSource, SnapshotSource
 from control_plane.apiserver.past.state import UnreadableState
 from control_plane.apiserver.past.views import Source, Views
 from control_plane.apiserver.server import HTTPServer
-from control_plane.journal.catch_up import short_address
 from store.component import logs
 from store.component.flags import Parser, parse_duration
 from store.component.process import FatalError, Lifecycle, run
+from store.component.unix_sockets import short_address
 
 COMPONENT = "past"
 CONTROL = "control.sock"

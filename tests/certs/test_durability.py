@@ -1,0 +1,74 @@
+"""Where the system has F_FULLFSYNC, everything that must survive a power loss is synced by it."""
+
+import errno
+import fcntl
+import os
+
+import pytest
+
+from certs import durability
+from certs.files import write_atomic
+from store.raft.disk import BULK_BYTES, OsDisk
+from tests.without_linux import F_FULLFSYNC
+
+
+@pytest.fixture
+def calls(monkeypatch):
+    found = []
+    monkeypatch.setattr(os, "fsync", lambda _: found.append("fsync"))
+    monkeypatch.setattr(os, "fdatasync", lambda _: found.append("fdatasync"))
+    return found
+
+
+@pytest.fixture
+def macos(monkeypatch, calls):
+    monkeypatch.setattr(durability, "FULL_SYNC", F_FULLFSYNC)
+    monkeypatch.setattr(fcntl, "fcntl", lambda _, command: calls.append(command))
+    for name in ("fdatasync", "posix_fallocate", "posix_fadvise", "O_DIRECT"):
+        monkeypatch.delattr(os, name)
+
+
+def write_and_sync(file):
+    file.write(b"x" * BULK_BYTES)
+    file.sync()
+    file.close()
+
+
+SYNCS = {
+    "segment": (lambda path: write_and_sync(OsDisk().create(path, 4 * BULK_BYTES)), "fdatasync"),
+    "reopened segment": (lambda path: write_and_sync(OsDisk().append(path, 4 * BULK_BYTES)), "fdatasync"),
+    "snapshot": (lambda path: write_and_sync(OsDisk().create(path)), "fdatasync"),
+    "mark": (lambda path: write_and_sync(OsDisk().overwrite(path)), "fdatasync"),
+    "truncation": (lambda path: OsDisk().truncate(path, 0), "fsync"),
+    "directory": (lambda path: OsDisk().sync_dir(path.parent), "fsync"),
+    "key": (lambda path: write_atomic(path, b"x"), "fsync"),
+}
+
+
+@pytest.mark.parametrize("what", SYNCS)
+@pytest.mark.parametrize("system", ["linux", "macos"])
+def test_each_sync_is_the_durable_one_of_its_system(what, system, calls, tmp_path, request):
+    act, on_linux = SYNCS[what]
+    (tmp_path / "file").touch()
+    if system == "macos":
+        request.getfixturevalue("macos")
+    act(tmp_path / "file")
+    assert calls == [F_FULLFSYNC if system == "macos" else on_linux]
+
+
+def test_only_a_file_system_without_it_gets_a_plain_sync(macos, calls, monkeypatch):
+    def fail(*_):
+        raise OSError(numbers.pop(0), "failed")
+
+    numbers = [errno.ENOTSUP, errno.EIO]
+    monkeypatch.setattr(fcntl, "fcntl", fail)
+    durability.sync_data(0)
+    with pytest.raises(OSError, match="failed"):
+        durability.sync_data(0)
+    assert calls == ["fsync"]
+
+
+def test_a_system_with_neither_call_syncs_everything(calls, monkeypatch):
+    monkeypatch.delattr(os, "fdatasync")
+    durability.sync_data(0)
+    assert calls == ["fsync"]
