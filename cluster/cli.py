@@ -14,6 +14,9 @@ from cluster import surroundings
 from cluster.errors import EXIT_INTERRUPTED, ClusterError
 
 COLLECT_AFTER = 100_000  # new objects; imports make many, and none of them is garbage
+# These need only POSIX: `balsa envtest`, and the components that it runs.
+PORTABLE = ("envtest", "store", "apiserver", "controller-manager", "scheduler", "hollow-node")
+HELP = ("-h", "--help", "help")
 
 
 def main(argv: Sequence[str] | None = None) -> int:
@@ -39,6 +42,8 @@ def _run(words: list[str]) -> int:
 
         completion.answer()
     words = selection.take(words, 0)
+    if sys.platform != "linux" and _answer_without_linux(words):
+        return 0
     if words[:1] == ["at"]:  # it is typed again and again, and needs little
         from cluster.commands import at
 
@@ -46,6 +51,23 @@ def _run(words: list[str]) -> int:
     from cluster.commands import parser  # it takes a while to import, in which Ctrl-C may come
 
     return parser.run(words)
+
+
+def _answer_without_linux(words: list[str]) -> bool:
+    """Answer for a command that needs Linux, whose module may not even import here. Return True if its help was
+    asked for and printed, and False for any other command. Raises ClusterError if it was to be run."""
+    from cluster.commands import COMMANDS
+    from cluster.components import AT_FIRST_USE, COMPONENTS
+
+    purposes = dict.fromkeys((*COMPONENTS, *AT_FIRST_USE), "run a component of a cluster")
+    purposes |= {each.name: each.help for each in COMMANDS}
+    meant = next((word for word in words if word not in HELP and not word.startswith("-")), "")
+    if meant not in purposes or meant in PORTABLE:
+        return False
+    if not any(word in HELP for word in words[:2]):
+        raise ClusterError(f"`balsa {meant}` needs Linux; on this system you can use `balsa envtest`")
+    print(f"balsa {meant}: {purposes[meant]}. It needs Linux.")
+    return True
 
 
 if __name__ == "__main__":
