@@ -5,13 +5,14 @@ from __future__ import annotations
 from argparse import ArgumentParser, ArgumentTypeError, Namespace
 
 from cluster.components.hollow_node import MAX_NODES
-from cluster.envtest import assets
+from cluster.envtest import assets, failures
 from cluster.envtest.programs import Extras
 
 
 def arguments(parser: ArgumentParser) -> None:
     parser.epilog = (
-        "Example: KUBEBUILDER_ASSETS=$(balsa envtest --controllers garbage-collector,namespace) go test ./..."
+        "Example: KUBEBUILDER_ASSETS=$(balsa envtest --controllers garbage-collector,namespace) go test ./... "
+        f"If a suite cannot start, the reason is in ~/.cache/balsa/envtest/{failures.FILE}."
     )
     parser.add_argument(
         "--controllers",

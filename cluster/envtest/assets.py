@@ -5,24 +5,16 @@ from __future__ import annotations
 import hashlib
 import shlex
 import shutil
-import sys
 from contextlib import suppress
 from pathlib import Path
 
 from certs.files import write_atomic
+from cluster.envtest import children
 from cluster.envtest.programs import Extras
-from cluster.supervisor import fork
 from store.component import user_directories
 
 EXECUTABLE = 0o755
-BOOT = """\
-import sys
-sys.path.insert(0, sys.argv.pop(1))
-from balsa_compat import hook
-hook.leave_out()
-from cluster.envtest.programs import main
-sys.exit(main(sys.argv[1:]))
-"""
+BOOT = children.BOOT.format(module="programs")
 # envtest asks each program for --help before it starts it, and looks for flags there. Python would take a second.
 SCRIPT = """\
 #!/bin/sh
@@ -47,9 +39,7 @@ def ensure(extras: Extras) -> Path:
 
 
 def _script(program: str, extras: Extras) -> bytes:
-    words = [sys.executable, "-I", "-c", BOOT, str(fork.SOURCE_ROOT), program, *extras.words()]
-    if not sys.flags.no_user_site and sys.prefix == sys.base_prefix:  # it may be installed with pip --user
-        words[1] = "-P"
+    words = [*children.interpreter(BOOT), program, *extras.words()]
     return SCRIPT.format(program=program, component=COMPONENTS[program], command=shlex.join(words)).encode()
 
 

@@ -7,17 +7,25 @@ administrators by a token that only they are given.
 from __future__ import annotations
 
 import argparse
-import os
+import io
 import secrets
-import signal
-import sys
 import tempfile
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import redirect_stderr
 from dataclasses import dataclass
 from pathlib import Path
 
+from cluster.envtest import failures
+from cluster.envtest.flags import Table, translate
+from cluster.errors import StartFailed
+from store.component import logs
+from store.component.flags import Parser
+
+EXIT_USAGE = 2
 WILDCARDS = {"0.0.0.0": "127.0.0.1", "::": "::1"}
 ALONE = ("--leader-elect=false", "--secure-port=0")
+
+log = logs.get("envtest")
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,56 +44,94 @@ class Extras:
         return cls(words[0], bool(int(words[1])), int(words[2]))
 
 
-def main(argv: list[str]) -> int:
-    program, extras, flags = argv[0], Extras.of(argv[1:4]), argv[4:]
-    if program == "etcd":
-        from store.api.main import main as store
+class Refused(StartFailed):
+    """The suite's flags cannot be followed. Each argument is one reason."""
 
-        return store([each for each in flags if not each.startswith("--unsafe-no-fsync")])
+
+def main(argv: list[str]) -> int:
+    program, extras, words = argv[0], Extras.of(argv[1:4]), argv[4:]
+    try:
+        return _etcd(words) if program == "etcd" else _apiserver(words, extras)
+    except StartFailed as error:
+        failures.report(program, list(error.args))
+        return EXIT_USAGE if isinstance(error, Refused) else 1
+
+
+def _etcd(words: list[str]) -> int:
+    from cluster.envtest.etcd_flags import TABLE
+    from store.api.main import main as store
+    from store.api.main import parser
+
+    flags, _ = _accept(words, TABLE, parser())
+    return _serve("store", store, flags)
+
+
+def _apiserver(words: list[str], extras: Extras) -> int:
     from cluster.supervisor import fork
 
     fork.import_aiohttp()
+    from cluster.envtest import children
+    from cluster.envtest.apiserver_flags import TABLE
+    from control_plane.apiserver.config import parser
     from control_plane.apiserver.main import main as apiserver
 
-    flags = ["--enable-add-ons=false", *flags]
+    flags, args = _accept(["--enable-add-ons=false", *words], TABLE, parser())
     if extras == Extras():
-        return apiserver(flags)
+        return _serve("apiserver", apiserver, flags)
     with tempfile.TemporaryDirectory(prefix="balsa-envtest-") as directory:
-        tokens, children = _start_extras(extras, flags, Path(directory))
-        try:
-            return apiserver([*flags, f"--token-auth-file={tokens}"])
-        finally:
-            for pid in children:  # they have nothing to save
-                os.kill(pid, signal.SIGKILL)
-                os.waitpid(pid, 0)
+        tokens, wanted = _prepare_extras(extras, args, Path(directory))
+        with children.running(wanted):
+            return _serve("apiserver", apiserver, [*flags, f"--token-auth-file={tokens}"])
 
 
-def _start_extras(extras: Extras, flags: list[str], directory: Path) -> tuple[Path, list[int]]:
-    """Return the API server's file of tokens, and the PIDs."""
+def _accept(words: list[str], table: Table, parser: Parser) -> tuple[list[str], argparse.Namespace]:
+    """Return the component's flags and their values, and log what is left out. Raises Refused."""
+    result = translate(words, table, parser.flag_names())
+    reasons = [f"{flag} is refused: {reason}" for flag, reason in result.refused.items()]
+    try:
+        with redirect_stderr(io.StringIO()) as usage:
+            args = parser.parse(result.flags)
+    except SystemExit as ended:
+        if not ended.code:  # --help
+            raise
+        raise Refused(*reasons, usage.getvalue().partition(": error: ")[2].strip()) from None
+    if reasons:
+        raise Refused(*reasons)
+    logs.setup(args.v, args.log_format)
+    for flag, reason in result.ignored.items():
+        log.warning("ignored", flag=flag, reason=reason)
+    return result.flags, args
+
+
+def _serve(component: str, serve: Callable[[list[str]], int], flags: list[str]) -> int:
+    """Run the component until it is stopped. Raises StartFailed with the reason in its log."""
+    with failures.LastError(component) as last:
+        if serve(flags):
+            raise StartFailed(last.reason)
+    return 0
+
+
+def _prepare_extras(
+    extras: Extras, args: argparse.Namespace, directory: Path
+) -> tuple[Path, dict[str, list[str]]]:
+    """Return the API server's file of tokens, and the flags of each component. Raises StartFailed."""
     from certs.kubeconfig import KubeConfig
-    from cluster import components
-    from cluster.supervisor import fork
-    from control_plane.apiserver import config, serving_certificate
+    from control_plane.apiserver import serving_certificate
     from store.component.process import FatalError
 
-    args = config.parser().parse(flags)
     try:
         certificate, _ = serving_certificate.files(args)
         given = args.token_auth_file.read_text() if args.token_auth_file else ""
     except (FatalError, OSError) as error:
-        sys.exit(f"kube-apiserver: {error}")
+        raise StartFailed(str(error)) from error
     token, tokens, kubeconfig = secrets.token_hex(32), directory / "tokens.csv", directory / "kubeconfig"
     tokens.write_text(f"{token},balsa:envtest,balsa:envtest,system:masters\n{given}")
     host = WILDCARDS.get(args.bind_address, args.bind_address)
     server = f"https://{f'[{host}]' if ':' in host else host}:{args.secure_port}"
     KubeConfig(server, certificate.read_bytes(), token=token).write(kubeconfig)
-    wanted = dict(_extra_flags(extras, args, certificate))
-    for name in wanted:
-        components.load(name)
-    return tokens, [
-        fork.start(name, [f"--kubeconfig={kubeconfig}", *more], fork.INHERITED, (), title=name)
-        for name, more in wanted.items()
-    ]
+    return tokens, {
+        name: [f"--kubeconfig={kubeconfig}", *more] for name, more in _extra_flags(extras, args, certificate)
+    }
 
 
 def _extra_flags(extras: Extras, args: argparse.Namespace, ca: Path) -> Iterator[tuple[str, list[str]]]:

@@ -57,6 +57,10 @@ class Parser(argparse.ArgumentParser):
             flag, type=parse_bool, nargs="?", const=True, default=default, metavar="true|false", help=help
         )
 
+    def flag_names(self) -> set[str]:
+        """Return every flag that it takes, with its dashes."""
+        return set(self._option_string_actions)
+
     def parse(self, argv: Sequence[str]) -> argparse.Namespace:
         """Parse, with the file's values as defaults. Exits with status 2 and one line on an error, as
         argparse does."""

@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 import contextlib
+import re
 import subprocess
 import sys
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
+from typing import NamedTuple
 
 import pytest
 
@@ -13,34 +16,64 @@ from certs import serviceaccount
 from certs.ca import CertificateAuthority
 from certs.kubeconfig import KubeConfig
 from cluster.client import ApiClient, Refused
+from cluster.envtest import etcd_flags
 from cluster.errors import ClusterError
+from cluster.supervisor import process_table
+from store.api import flags as store_flags
+from tests import without_linux
 from tests.ports import free_port
 from tests.waiting import until
 
+# As `Configure().Append` writes them: each value is a flag of its own.
+TUNED_APISERVER = """
+    --endpoint-reconciler-type=none --feature-gates=ValidatingAdmissionPolicy=true --runtime-config=batch/v1=true
+    --disable-admission-plugins=Priority --disable-admission-plugins=PodSecurityPolicy --insecure-port=0
+"""
+TUNED_ETCD = "--unsafe-no-fsync=true --log-outputs=stderr --heartbeat-interval=1000 --election-timeout=10000"
 
-def envtest(tmp_path: Path, *flags: str) -> subprocess.CompletedProcess[str]:
-    command = [sys.executable, "-m", "cluster.cli", "envtest", *flags]
-    environment = {"XDG_CACHE_HOME": str(tmp_path / "cache"), "PATH": "/usr/bin:/bin"}
-    return subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
+
+class Pair(NamedTuple):
+    client: Callable[..., ApiClient]  # makes one for a user with groups
+    store_url: str
+    apiserver: subprocess.Popen
+
+
+def environment(tmp_path: Path) -> dict[str, str]:
+    return {"XDG_CACHE_HOME": str(tmp_path / "cache"), "TMPDIR": str(tmp_path), "PATH": "/usr/bin:/bin"}
+
+
+def balsa(
+    tmp_path: Path, *words: str, python: Sequence[str | Path] = (sys.executable,)
+) -> subprocess.CompletedProcess[str]:
+    command = [*python, "-m", "cluster.cli", *words]
+    return subprocess.run(command, env=environment(tmp_path), capture_output=True, text=True, check=False)
+
+
+def assets_for(tmp_path: Path, *flags: str, python: Sequence[str | Path] = (sys.executable,)) -> Path:
+    done = balsa(tmp_path, "envtest", *flags, python=python)
+    assert (done.returncode, done.stderr) == (0, "")
+    return Path(done.stdout.strip())
 
 
 @contextlib.contextmanager
-def pair(tmp_path: Path, *flags: str):
-    """Yield a function that makes a client for a user with groups."""
-    assets, authority = Path(envtest(tmp_path, *flags).stdout.strip()), CertificateAuthority.create("envtest")
+def pair(tmp_path: Path, assets: Path, enter: Sequence[str] = ()) -> Iterator[Pair]:
+    authority = CertificateAuthority.create("envtest")
     authority.issue_server("localhost", ["127.0.0.1"]).write(
         tmp_path / "apiserver.crt", tmp_path / "apiserver.key"
     )
     (tmp_path / "ca.crt").write_bytes(authority.cert_pem)
     serviceaccount.create_key(tmp_path / "sa.key", tmp_path / "sa.pub")
     store, peer, port = f"http://127.0.0.1:{free_port()}", f"http://localhost:{free_port()}", free_port()
-    etcd = f"--data-dir={tmp_path}/data --listen-peer-urls={peer} --listen-client-urls={store}"
+    etcd = (
+        f"--data-dir={tmp_path}/data --listen-peer-urls={peer} --listen-client-urls={store} "
+        f"--advertise-client-urls={store} {TUNED_ETCD}"
+    )
     apiserver = (
         f"--etcd-servers={store} --cert-dir={tmp_path} --bind-address=127.0.0.1 --secure-port={port} "
         f"--client-ca-file={tmp_path}/ca.crt --authorization-mode=RBAC --allow-privileged=true "
         "--service-cluster-ip-range=10.0.0.0/24 --disable-admission-plugins=ServiceAccount "
         f"--service-account-issuer=https://127.0.0.1:{port}/ --service-account-key-file={tmp_path}/sa.pub "
-        f"--service-account-signing-key-file={tmp_path}/sa.key"
+        f"--service-account-signing-key-file={tmp_path}/sa.key {TUNED_APISERVER}"
     )
 
     def client(user: str, *groups: str) -> ApiClient:
@@ -50,6 +83,7 @@ def pair(tmp_path: Path, *flags: str):
         )
 
     def answers() -> bool:
+        assert [each.poll() for each in started] == [None, None]
         with contextlib.suppress(ClusterError):
             return bool(
                 client("admin", "system:masters").find("/api/v1/namespaces/default/services/kubernetes")
@@ -57,19 +91,20 @@ def pair(tmp_path: Path, *flags: str):
         return False
 
     started = [
-        subprocess.Popen([assets / "etcd", *etcd.split(), f"--advertise-client-urls={store}"]),
-        subprocess.Popen([assets / "kube-apiserver", *apiserver.split()]),
+        subprocess.Popen([*enter, assets / program, *flags.split()], env=environment(tmp_path))
+        for program, flags in (("etcd", etcd), ("kube-apiserver", apiserver))
     ]
     try:
         until(answers, "the API server", 90)
-        yield client
+        yield Pair(client, store, started[1])
     finally:
-        statuses = [(each.terminate(), each.wait(60))[1] for each in reversed(started)]
-    assert statuses == [0, 0]
+        statuses = [(each.terminate(), each.wait(60))[1] for each in started[::-1] if not each.returncode]
+    assert set(statuses) == {0}
 
 
 def test_it_is_the_bare_pair_with_the_controllers_that_were_chosen(tmp_path: Path) -> None:
-    with pair(tmp_path, "--controllers", "garbagecollector,namespace") as client:
+    assets = assets_for(tmp_path, "--controllers", "garbagecollector,namespace")
+    with pair(tmp_path, assets) as (client, _, _):
         admin, maps = client("admin", "system:masters"), "/api/v1/namespaces/shop/configmaps"
         assert [each["metadata"]["name"] for each in admin.find("/api/v1/services")["items"]] == [
             "kubernetes"
@@ -90,6 +125,68 @@ def test_it_is_the_bare_pair_with_the_controllers_that_were_chosen(tmp_path: Pat
 
 
 def test_an_unknown_controller_is_named_at_once(tmp_path: Path) -> None:
-    done = envtest(tmp_path, "--controllers", "garbage")
+    done = balsa(tmp_path, "envtest", "--controllers", "garbage")
     assert (done.returncode, done.stdout) == (2, "")
     assert "unknown controllers: garbage" in done.stderr
+
+
+def test_a_program_that_cannot_start_leaves_its_reason_where_the_help_says(tmp_path: Path) -> None:
+    command = [assets_for(tmp_path) / "etcd", "--listen-client-urls=http://127.0.0.1"]
+    done = subprocess.run(command, env=environment(tmp_path), stderr=subprocess.DEVNULL, check=False)
+    reason = "etcd: --listen-client-urls: 'http://127.0.0.1' is not https://HOST:PORT"
+    assert done.returncode == 1
+    assert reason in (tmp_path / "cache/balsa/envtest/last-failure.log").read_text()
+    assert "balsa/envtest/last-failure.log" in "".join(balsa(tmp_path, "envtest", "--help").stdout.split())
+
+
+def test_every_flag_of_etcd_is_classified() -> None:
+    text = subprocess.run(["etcd", "--help"], capture_output=True, text=True, check=True).stdout
+    real = set(re.findall(r"^  --([\w-]+)", text, re.MULTILINE))
+    own = {each.removeprefix("--") for each in store_flags.parser().flag_names()}
+    assert len(real) > 70
+    assert real - own - set(etcd_flags.TABLE.names()) == set()
+
+
+@pytest.fixture
+def other_python(tmp_path: Path) -> list[str | Path]:
+    return [*without_linux.HIDE_PROC, without_linux.interpreter(tmp_path / "python")]
+
+
+def test_without_linux_a_deployment_gets_ready_and_nothing_outlives_the_api_server(
+    tmp_path: Path, other_python: list[str | Path], capfd: pytest.CaptureFixture[str]
+) -> None:
+    assets = assets_for(tmp_path, "--controllers=*", "--scheduler", "--nodes=2", python=other_python)
+    web, labels = "/apis/apps/v1/namespaces/default/deployments", {"app": "web"}
+    template = {"metadata": {"labels": labels}, "spec": {"containers": [{"name": "web", "image": "web"}]}}
+    spec = {"replicas": 2, "selector": {"matchLabels": labels}, "template": template}
+    with pair(tmp_path, assets, without_linux.HIDE_PROC) as (client, store_url, apiserver):
+        admin = client("admin", "system:masters")
+        admin.send("POST", web, {"metadata": {"name": "web"}, "spec": spec})
+        until(lambda: admin.find(f"{web}/web")["status"].get("readyReplicas") == 2, "ready pods", 90)
+
+        syncs = tmp_path / "python" / without_linux.SYNCS
+        before = syncs.stat().st_size
+        admin.send("DELETE", f"{web}/web")
+        assert syncs.stat().st_size > before
+        until(lambda: not admin.find("/api/v1/pods")["items"], "the pods' end")
+        assert b"os_fd_used" in subprocess.check_output(
+            ["curl", "-sS", "--noproxy", "*", f"{store_url}/metrics"]
+        )
+
+        children = process_table.descendants(apiserver.pid)
+        assert len(children) == 3
+        apiserver.kill()
+        apiserver.wait()
+        until(lambda: {process_table.state(each) for each in children} <= {"", "Z"}, "the children's end")
+    output = capfd.readouterr().err
+    assert "Traceback" not in output
+    assert 'ignored flag=--endpoint-reconciler-type reason="it only matters where' in output
+
+
+def test_without_linux_other_commands_say_so(tmp_path: Path, other_python: list[str | Path]) -> None:
+    done = balsa(tmp_path, "up", python=other_python)
+    assert (done.returncode, done.stdout, done.stderr.count("\n")) == (1, "", 1)
+    assert "`balsa up` needs Linux" in done.stderr
+    for words, expected in (("--help", "Start and stop:"), ("--version", "balsa "), ("up -h", "needs Linux")):
+        done = balsa(tmp_path, *words.split(), python=other_python)
+        assert (done.returncode, done.stderr, expected in done.stdout) == (0, "", True)

@@ -11,7 +11,7 @@ from cluster import components
 from cluster.envtest import programs
 from cluster.supervisor import fork
 from control_plane.apiserver import main as apiserver
-from store.api import main as store
+from store.component import logs
 from tests.cluster.simulated.cluster import names_in
 
 
@@ -50,13 +50,6 @@ def test_wrong_flags(sim, flags):
     assert sim.balsa(f"envtest {flags}").endswith("exit 2\n")
 
 
-def test_alone_they_pass_their_flags_on(monkeypatch):
-    monkeypatch.setattr(store, "main", list)
-    monkeypatch.setattr(apiserver, "main", list)
-    assert programs.main(["etcd", "", "0", "0", "--a", "--unsafe-no-fsync=true"]) == ["--a"]
-    assert programs.main(["kube-apiserver", "", "0", "0", "--a"]) == ["--enable-add-ons=false", "--a"]
-
-
 @pytest.mark.parametrize(
     ("extras", "address", "server", "expected"),
     [
@@ -83,9 +76,11 @@ def test_the_extras_are_administrators_and_end_with_the_api_server(
         return 5_000_000 + len(started)
 
     def serve(flags):
-        return Path(flags[-1].removeprefix("--token-auth-file=")).read_text().splitlines()
+        tokens.extend(Path(flags[-1].removeprefix("--token-auth-file=")).read_text().splitlines())
+        return 0
 
-    started, configs, ended = {}, [], []
+    started, configs, ended, tokens = {}, [], [], []
+    monkeypatch.setattr(logs, "setup", lambda *_: None)
     monkeypatch.setattr(fork, "start", start)
     monkeypatch.setattr(components, "load", lambda _: None)
     monkeypatch.setattr(apiserver, "main", serve)
@@ -97,7 +92,7 @@ def test_the_extras_are_administrators_and_end_with_the_api_server(
         f"--token-auth-file={tmp_path}/tokens",
         "--etcd-servers=http://127.0.0.1:1",
     ]
-    tokens = programs.main(
+    programs.main(
         ["kube-apiserver", *extras.split(" "), *flags, f"--bind-address={address}", "--secure-port=7000"]
     )
     assert tokens == [f"{configs[0].token},balsa:envtest,balsa:envtest,system:masters", "theirs,jane,1"]

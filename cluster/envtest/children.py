@@ -1,0 +1,69 @@
+"""Components that run as children of the API server's process, and end with it however it ends.
+
+On Linux a child is a fork, which the kernel kills with its parent. macOS has no such call, and its system libraries
+do not survive a fork. There a child is a new interpreter, which exits when the pipe on its stdin loses its writer.
+"""
+
+from __future__ import annotations
+
+import os
+import signal
+import subprocess
+import sys
+import threading
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager
+
+from cluster import components, source
+
+BOOT = """\
+import sys
+sys.path.insert(0, sys.argv.pop(1))
+from balsa_compat import hook
+hook.leave_out()
+from cluster.envtest.{module} import main
+sys.exit(main(sys.argv[1:]))
+"""
+
+
+def interpreter(boot: str) -> list[str]:
+    """Return the command that runs `boot` with this installation, whatever the suite's directory holds."""
+    may_be_of_user = not sys.flags.no_user_site and sys.prefix == sys.base_prefix  # pip install --user
+    return [sys.executable, "-P" if may_be_of_user else "-I", "-c", boot, str(source.ROOT)]
+
+
+@contextmanager
+def running(wanted: Mapping[str, Sequence[str]]) -> Iterator[None]:
+    """Run each component with its flags, and kill them afterwards: they have nothing to save."""
+    with ExitStack() as stack:
+        (_fork if sys.platform == "linux" else _spawn)(wanted, stack)
+        yield
+
+
+def _fork(wanted: Mapping[str, Sequence[str]], stack: ExitStack) -> None:
+    from cluster.supervisor import fork
+
+    for name in wanted:
+        components.load(name)
+    for name, flags in wanted.items():
+        pid = fork.start(name, flags, fork.INHERITED, (), title=name)
+        stack.callback(os.waitpid, pid, 0)
+        stack.callback(os.kill, pid, signal.SIGKILL)
+
+
+def _spawn(wanted: Mapping[str, Sequence[str]], stack: ExitStack) -> None:
+    for name, flags in wanted.items():
+        command = [*interpreter(BOOT.format(module="children")), name, *flags]
+        child = stack.enter_context(subprocess.Popen(command, stdin=subprocess.PIPE, process_group=0))
+        stack.callback(child.kill)
+
+
+def main(argv: list[str]) -> int:
+    """Run a component in a child that `_spawn` has started."""
+    threading.Thread(target=_exit_with_parent, name="lifeline", daemon=True).start()
+    return components.load(argv[0])(argv[1:])
+
+
+def _exit_with_parent() -> None:
+    os.read(0, 1)  # nothing is ever written
+    os._exit(1)
