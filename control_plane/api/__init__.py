@@ -4,7 +4,7 @@ the build.
 what is served     version, resources, registry, custom, releases (--emulated-version), discovery, openapi/,
                    feature_gates
 schemas            sources, build, schema_table; schema, schema_nodes, schema_types, schema_extensions
-decoding           body, decode, json_errors, raw_json, protobuf, protobuf_wire, protobuf_special,
+decoding           body, decode, nested_schemas, json_errors, raw_json, protobuf, protobuf_wire, protobuf_special,
                    protobuf_plan; native/ is the optional C extension
 a write            defaults/, strategy/, validation/, conversion, former_versions, errors
 kubectl get        tables/

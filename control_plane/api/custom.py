@@ -46,8 +46,8 @@ class CustomKind(Protocol):
         """The object with typed metadata and without fields that the schema does not know, which are told.
         Raises DecodeError."""
 
-    def default(self, obj: Object) -> None:
-        """Fill in what the schema has defaults for."""
+    def default(self, obj: Object, keeps_nulls: bool = False) -> None:
+        """Fill in what the schema has defaults for, and drop the nulls that it does not allow."""
 
     def prune(self, obj: Object) -> None:
         """Remove what the schema does not have, and add no defaults."""

@@ -42,9 +42,7 @@ class Decoded:
 def decode(node: Node, value: Any) -> Decoded:
     """Check and normalize one JSON object. Raises DecodeError."""
     if type(value) is not dict:
-        raise DecodeError(
-            f"json: cannot unmarshal {_json_type(value)} into Go value of type {node.go_type()}"
-        )
+        raise DecodeError(f"json: cannot unmarshal {json_type(value)} into Go value of type {node.go_type()}")
     if native.extension is not None:
         made = native.extension.normalize(node, value, _Walk().value)
         if made is not NotImplemented:
@@ -74,7 +72,7 @@ class _Walk:
 
     def struct(self, node: Node, value: Any) -> Object:
         if type(value) is not dict:
-            self.fail(node, _json_type(value))
+            self.fail(node, json_type(value))
         fields = node.fields
         path = self.path
         self.structs.append(node.go_struct)
@@ -82,14 +80,14 @@ class _Walk:
             raise DecodeError("json: exceeded max depth")
         out: Object = {}
         for key, item in value.items():
-            if item is None:
-                continue
             child = fields.get(key)
             if child is None:
-                if node.preserve_unknown:
-                    out[key] = item
-                else:
+                if not node.preserve_unknown:
                     self.unknown.append(f"unknown field {quote(self.where(key))}")
+                elif item is not None:
+                    out[key] = item
+                continue
+            if item is None:
                 continue
             kind = child.type
             if kind == 0 and type(item) is str:  # strings are most of what there is
@@ -114,29 +112,31 @@ class _Walk:
 
     def string(self, node: Node, item: Any) -> str:
         if type(item) is not str:
-            self.fail(node, _json_type(item))
+            self.fail(node, json_type(item))
         return item
 
     def integer(self, node: Node, item: Any) -> int:
         if type(item) is not int:
-            self.fail(node, f"number {item}" if type(item) is float else _json_type(item))
+            self.fail(node, f"number {item}" if type(item) is float else json_type(item))
         if not -(1 << (node.bits - 1)) <= item < 1 << (node.bits - 1):
             self.fail(node, f"number {item}")
         return item
 
     def boolean(self, node: Node, item: Any) -> bool:
         if type(item) is not bool:
-            self.fail(node, _json_type(item))
+            self.fail(node, json_type(item))
         return item
 
     def number(self, node: Node, item: Any) -> Any:
         if type(item) not in (int, float):
-            self.fail(node, _json_type(item))
+            self.fail(node, json_type(item))
         return int(item) if abs(item) < _EXPONENT_FROM and item == int(item) else item
 
     def base64(self, node: Node, item: Any) -> str:
+        if type(item) is list and all(type(each) is int and 0 <= each < 256 for each in item):
+            return binascii.b2a_base64(bytes(item), newline=False).decode()  # Go takes bytes as numbers, too
         if type(item) is not str:
-            self.fail(node, _json_type(item))
+            self.fail(node, json_type(item))
         return _base64(item)
 
     def quantity(self, node: Node, item: Any) -> str:
@@ -147,14 +147,14 @@ class _Walk:
 
     def array(self, node: Node, items: Any) -> list[Any]:
         if type(items) is not list:
-            self.fail(node, _json_type(items))
+            self.fail(node, json_type(items))
         child = node.element
         assert child is not None, "a list has elements"
         path = self.path
         if child.type is Type.STRING:
             for item in items:
                 if type(item) is not str and item is not None:
-                    self.fail(child, _json_type(item))
+                    self.fail(child, json_type(item))
             return [item or "" for item in items]
         out = []
         for index, item in enumerate(items):
@@ -165,13 +165,13 @@ class _Walk:
 
     def map(self, node: Node, items: Any) -> Object:
         if type(items) is not dict:
-            self.fail(node, _json_type(items))
+            self.fail(node, json_type(items))
         child = node.element
         assert child is not None, "a map has values"
         if child.type is Type.STRING:
             for item in items.values():
                 if type(item) is not str and item is not None:
-                    self.fail(child, _json_type(item))
+                    self.fail(child, json_type(item))
             return {key: item or "" for key, item in items.items()}
         out = {}
         for key, item in items.items():
@@ -195,12 +195,12 @@ class _Walk:
             return item
         if type(item) is int and -(1 << 31) <= item < 1 << 31:
             return item
-        shown = f"number {item}" if type(item) in (int, float) else _json_type(item)
+        shown = f"number {item}" if type(item) in (int, float) else json_type(item)
         raise DecodeError(f"json: cannot unmarshal {shown} into Go value of type int32")
 
     def time(self, node: Node, item: Any) -> str | None:
         if type(item) is not str:
-            raise DecodeError(f"json: cannot unmarshal {_json_type(item)} into Go value of type string")
+            raise DecodeError(f"json: cannot unmarshal {json_type(item)} into Go value of type string")
         if item.startswith(_ZERO_TIME) and _parse_time(item) == _NEVER:
             return None
         return _micro_time(item) if node.type is Type.MICRO_TIME else _time(item)
@@ -236,7 +236,8 @@ _DECODERS: dict[int, Callable[[_Walk, Node, Any], Any]] = {
 }
 
 
-def _json_type(value: Any) -> str:
+def json_type(value: Any) -> str:
+    """Name a value's type as Go's decoder does."""
     match value:
         case bool():
             return "bool"

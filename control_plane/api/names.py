@@ -225,6 +225,15 @@ def sysctl(value: str) -> Problems:
     return [f"must have at most {SUBDOMAIN_MAX} characters and match regex ^{_SYSCTL}$"]
 
 
+def meant_ip(value: str) -> str:
+    """Return the usual spelling of an address with leading zeros, or of a mapped one; "" for what is no address."""
+    try:
+        address = ipaddress.ip_address(_without_zeros(value))
+    except ValueError:
+        return ""
+    return "" if "%" in value else str(getattr(address, "ipv4_mapped", None) or address)
+
+
 def ip(value: str) -> Problems:
     """An address that all programs read alike: no octet that could be octal, no IPv4 in IPv6's clothes."""
     if _USUAL_IPV4_RE.fullmatch(value):  # an endpoints object has hundreds, and `ipaddress` is slow

@@ -58,7 +58,7 @@ class Node:
         self.go_struct = self.name.rpartition(".")[2]
         self.bits: int = spec.get("w", 64)
         self.is_pointer = bool(spec.get("p"))
-        self.drop_empty = bool(spec.get("o")) and not self.is_pointer
+        self.drop_empty = bool(spec.get("o")) and not self.is_pointer and self.type is not Type.ANY
         self.patch_merge_key: str = spec.get("mk", "")
         self.patch_strategy: tuple[str, ...] = tuple(filter(None, spec.get("ms", "").split(",")))
         self.list_type: str = spec.get("lt", "")  # "", atomic, set, map

@@ -24,9 +24,10 @@ Object = dict[str, Any]
 DEFINITIONS = "customresourcedefinitions.apiextensions.k8s.io"
 
 
-def default(resource: Resource, obj: Object) -> None:
+def default(resource: Resource, obj: Object, is_applied: bool = False) -> None:
+    """Fill in defaults. An applied custom object keeps its nulls, and validation refuses those that may not be."""
     if resource.custom_kind is not None:
-        resource.custom_kind.default(obj)
+        resource.custom_kind.default(obj, keeps_nulls=is_applied)
         return
     defaults.apply(resource.group, resource.version, resource.kind, obj)
 

@@ -124,6 +124,8 @@ def custom_resource_definition(obj: Object) -> None:
     if spec.get("conversion") is None:  # one without a strategy is refused
         spec["conversion"] = {"strategy": "None"}
     conversion = spec["conversion"]
+    if conversion.get("webhook") == {}:
+        del conversion["webhook"]
     service = ((conversion.get("webhook") or {}).get("clientConfig") or {}).get("service")
     if service is not None:
         fill(service, {"port": 443})

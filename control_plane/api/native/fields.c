@@ -85,7 +85,8 @@ static PyObject *created(const Walk *walk, PyObject *value, PyObject *node, int 
 
 static int add_created(const Walk *walk, PyObject *tree, PyObject *key, PyObject *value, PyObject *node, int depth)
 {
-    if (PyDict_Check(value) && number(node, TYPE) == T_STRUCT && !is(node, IS_POINTER) && !is(node, IS_ATOMIC)) {
+    int is_struct = PyDict_Check(value) && number(node, TYPE) == T_STRUCT && !is(node, IS_POINTER);
+    if (is_struct && !(is(node, IS_ATOMIC) && PyDict_Size(value))) {
         PyObject *members = created(walk, value, node, depth);
         if (!members || PyDict_Size(members))
             return add_field(walk, tree, key, members);

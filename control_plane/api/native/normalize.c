@@ -36,9 +36,9 @@ static int fill_struct(PyObject *out, PyObject *node, PyObject *value, PyObject 
 {
     PyObject *fields = attribute(node, FIELDS), *key, *item;
     for (Py_ssize_t at = 0; fields && PyDict_Next(value, &at, &key, &item);) {
-        if (item == Py_None)
-            continue;
         PyObject *child = PyDict_GetItem(fields, key);
+        if (child && item == Py_None)
+            continue;
         long type = number(child, TYPE);
         PyObject *made = type < 0 ? NULL : normalized(child, type, item, leaf, depth + 1);
         if (made && (made == Py_None || (type != T_STRUCT && PyObject_Not(made) && is(child, DROP_EMPTY))))

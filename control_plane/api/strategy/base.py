@@ -147,7 +147,7 @@ class Strategy:
     def kept_by_status(self) -> tuple[str, ...]:
         """What of the metadata a write of the status does not change."""
         if self.resource.custom:
-            return _OWN_METADATA
+            return (*_OWN_METADATA, "generateName", "deletionTimestamp", "deletionGracePeriodSeconds")
         return _KEPT_BY_STATUS.get(self.resource.group_resource, ())
 
     def unowned(self, subresource: str) -> tuple[tuple[str, ...], ...]:

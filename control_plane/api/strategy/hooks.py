@@ -186,6 +186,14 @@ def _drop_topology(slice_: Object, old: Object | None = None) -> None:
         slice_["endpoints"] = [
             {key: each[key] for key in each if key != "deprecatedTopology"} for each in endpoints
         ]
+        if old is not None:  # what is dropped counts as a change all the same
+            slice_["metadata"]["generation"] = old["metadata"].get("generation", 0) + 1
+
+
+def _drop_node_config(node: Object, old: Object | None = None) -> None:
+    """Drop `status.config`, which belonged to a feature that is gone, unless the node has it already."""
+    if "config" in node.get("status", ()) and meta.nested(old or {}, "status", "config") is None:
+        del node["status"]["config"]
 
 
 def _annotate(obj: Object, key: str, value: str) -> None:
@@ -268,6 +276,7 @@ HOOKS: Mapping[str, Hooks] = {
     "namespaces": Hooks(
         create=_create_namespace, update=_update_namespace, subresources={"finalize": _finalize_namespace}
     ),
+    "nodes": Hooks(create=_drop_node_config, status_update=_drop_node_config),
     "services": Hooks(create=service.prepare, update=service.prepare_update),
     "secrets": Hooks(create=_create_secret, update=_update_secret),
     "persistentvolumes": Hooks(create=_create_volume, status_update=_update_volume_status),

@@ -16,7 +16,7 @@ def qos_class(spec: Mapping[str, Any]) -> str:
     """Guaranteed: every container limits cpu and memory and requests the same. BestEffort: nobody asks
     for either.
     """
-    if spec.get("resources"):
+    if spec.get("resources") is not None:
         holders = [spec["resources"]]
     else:
         containers = [*(spec.get("initContainers") or ()), *(spec.get("containers") or ())]

@@ -57,10 +57,9 @@ def _drop_what_the_type_lost(spec: Object, before: Object) -> None:
         unchanged = _node_ports(spec) == _node_ports(before)
         for port in spec.get("ports") or () if unchanged else ():
             port.pop("nodePort", None)
-        if spec.get("externalTrafficPolicy") == before.get("externalTrafficPolicy") and not spec.get(
-            "externalIPs"
-        ):
-            spec.pop("externalTrafficPolicy", None)
+    is_same_policy = spec.get("externalTrafficPolicy") == before.get("externalTrafficPolicy")
+    if is_same_policy and _is_external(before) and not _is_external(spec):
+        spec.pop("externalTrafficPolicy", None)
     if before.get("type") == "LoadBalancer" != spec.get("type"):
         for key in ("allocateLoadBalancerNodePorts", "loadBalancerClass"):
             if spec.get(key) == before.get(key):
@@ -85,6 +84,11 @@ def _node_ports(spec: Object) -> list[Any]:
 
 def _has_cluster_ip(spec: Object) -> bool:
     return spec.get("type", "ClusterIP") in _WITH_CLUSTER_IP
+
+
+def _is_external(spec: Object) -> bool:
+    type_ = spec.get("type", "ClusterIP")
+    return type_ in _WITH_NODE_PORTS or (type_ == "ClusterIP" and bool(spec.get("externalIPs")))
 
 
 def _needs_health_check(spec: Object) -> bool:

@@ -91,7 +91,7 @@ def validate_create(resource: Resource, obj: Object, api_version: str = "") -> l
 def validate_update(
     resource: Resource, new: Object, old: Object, subresource: str = "", api_version: str = ""
 ) -> list[FieldError]:
-    found = [*metadata.validate_update(new, old), *metadata.validate(resource, new)]
+    found = [*metadata.validate_update(new, old), *metadata.validate(resource, new, subresource)]
     if resource.custom_kind is not None:
         return [*found, *resource.custom_kind.validate(new, old, subresource)]
     if resource.resource == "events":
@@ -119,4 +119,5 @@ def _desired_state(obj: Object) -> Object:
     state = {
         key: value for key, value in obj.items() if key not in ("metadata", "status", "apiVersion", "kind")
     }
-    return state | {"annotations": (obj.get("metadata") or {}).get("annotations")}
+    found = obj.get("metadata") or {}
+    return state | {"annotations": found.get("annotations"), "generateName": found.get("generateName")}

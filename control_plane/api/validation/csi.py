@@ -183,10 +183,10 @@ def volume_attachment(obj: Object) -> Errors:
         yield errors.required(
             "spec.source.persistentVolumeName", "must specify non empty persistentVolumeName"
         )
-    elif volume is not None:
-        yield from problems("spec.source.persistentVolumeName", volume, names.dns_subdomain(volume))
     elif inline is not None:
         yield from _inline("spec.source.inlineVolumeSpec", inline)
+    if volume is not None:
+        yield from problems("spec.source.persistentVolumeName", volume, names.dns_subdomain(volume))
     node = spec.get("nodeName", "")
     yield from problems("spec.nodeName", node, names.dns_subdomain(node))
 

@@ -43,12 +43,32 @@ NAME_RULES: dict[str, names.Check] = {
 }
 """Every other name is a DNS subdomain."""
 
+_PREFIX_CHECKED_ONCE = {  # an update may give these any generateName that fits in a path
+    "podtemplates",
+    "resourcequotas",
+    "services",
+    "customresourcedefinitions.apiextensions.k8s.io",
+    *(f"{name}.apps" for name in ("controllerrevisions", "daemonsets", "deployments", "replicasets")),
+    "statefulsets.apps",
+    "horizontalpodautoscalers.autoscaling",
+    "cronjobs.batch",
+    "leases.coordination.k8s.io",
+    "servicecidrs.networking.k8s.io",
+    "resourceslices.resource.k8s.io",
+    "priorityclasses.scheduling.k8s.io",
+    "csidrivers.storage.k8s.io",
+}
 
-def validate(resource: Resource, obj: Object) -> Errors:
+
+def validate(resource: Resource, obj: Object, updated: str | None = None) -> Errors:
+    """`updated` is the subresource of an update, "" for the object itself, and None for a create."""
     metadata: dict[str, Any] = obj.get("metadata") or {}
     rule = NAME_RULES.get(resource.group_resource, names.dns_subdomain)
     if prefix := metadata.get("generateName"):
-        yield from problems("metadata.generateName", prefix, rule(names.as_prefix(prefix)))
+        found = [] if updated is None else list(names.path_segment(names.as_prefix(prefix)))
+        if updated is None or not (updated == "status" or resource.group_resource in _PREFIX_CHECKED_ONCE):
+            found += (each for each in rule(names.as_prefix(prefix)) if each not in found)
+        yield from problems("metadata.generateName", prefix, found)
     if name := metadata.get("name"):
         yield from problems("metadata.name", name, rule(name))
     else:

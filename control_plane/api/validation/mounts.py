@@ -104,7 +104,7 @@ def devices(path: str, container: Mapping[str, Any], volumes: Mapping[str, Any])
             targets.add(target)
         if any(mount.get("name") == name for mount in mounted):
             yield errors.invalid_value(f"{where}.name", name, "must not already exist in volumeMounts")
-        if any(mount.get("mountPath") == target for mount in mounted):
+        if target in {mount.get("name"): mount.get("mountPath") for mount in mounted}.values():
             why = "must not already exist as a path in volumeMounts"
             yield errors.invalid_value(f"{where}.devicePath", target, why)
 

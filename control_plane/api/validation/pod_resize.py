@@ -23,13 +23,13 @@ _NO_RESTART = "non-sidecar init containers with a resize policy of RestartContai
 
 def resize(new: Object, old: Object) -> Errors:
     spec, before = spec_of(new), spec_of(old)
-    yield from newly_wrong(pods.pod, new, old)
     if _MIRROR in meta.annotations(old):
-        yield errors.forbidden_field("", "static pods cannot be resized")
+        yield errors.forbidden_field("[]", "static pods cannot be resized")
         return
     if (before.get("os") or {}).get("name") == "windows":
-        yield errors.forbidden_field("", "windows pods cannot be resized")
+        yield errors.forbidden_field("[]", "windows pods cannot be resized")
         return
+    yield from newly_wrong(pods.pod, new, old)
     quality = (old.get("status") or {}).get("qosClass") or qos_class(before)
     if qos_class(spec) != quality:
         yield errors.invalid_value("spec", quality, "Pod QOS Class may not change as a result of resizing")

@@ -65,11 +65,12 @@ def _key(toleration: dict[str, Any]) -> dict[str, Any]:
 
 def _gates(spec: dict[str, Any], before: dict[str, Any]) -> Errors:
     had = {gate.get("name") for gate in before.get("schedulingGates") or ()}
-    for index, gate in enumerate(spec.get("schedulingGates") or ()):
-        if gate.get("name") not in had:
+    places = {gate.get("name"): index for index, gate in enumerate(spec.get("schedulingGates") or ())}
+    for name, index in places.items():
+        if name not in had:
             yield errors.forbidden_field(
                 f"spec.schedulingGates[{index}].name",
-                f"only deletion is allowed, but found new scheduling gate '{gate.get('name', '')}'",
+                f"only deletion is allowed, but found new scheduling gate '{name or ''}'",
             )
 
 
@@ -108,7 +109,7 @@ def _difference(spec: dict[str, Any], before: dict[str, Any]) -> str:
 def ephemeral_containers(new: Object, old: Object) -> Errors:
     """They are added, never changed or taken away."""
     if pod_annotations.MIRROR in meta.annotations(old):
-        yield errors.forbidden_field("", "static pods do not support ephemeral containers")
+        yield errors.forbidden_field("[]", "static pods do not support ephemeral containers")
         return
     yield from newly_wrong(pods.pod, new, old)
     spec, before = spec_of(new), spec_of(old)

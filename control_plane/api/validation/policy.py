@@ -9,6 +9,7 @@ from control_plane.api.validation import metadata
 from control_plane.api.validation.registry import (
     Errors,
     Object,
+    dig,
     on_create,
     problems,
     spec_of,
@@ -34,13 +35,13 @@ def pod_disruption_budget(obj: Object) -> Errors:
 
 @on_create("apiservices.apiregistration.k8s.io")
 def api_service(obj: Object) -> Errors:
-    spec, name = spec_of(obj), (obj.get("metadata") or {}).get("name", "")
+    spec = spec_of(obj)
     group, version = spec.get("group", ""), spec.get("version", "")
     expected = f"{version}.{group}"
-    if name and name != expected and not names.path_segment(name):
-        yield errors.invalid_value(
-            "metadata.name", name, f'must be `spec.version+"."+spec.group`: {errors.quote(expected)}'
-        )
+    for key in ("generateName", "name"):
+        if (name := dig(obj, "metadata", key)) and name != expected and not names.path_segment(name):
+            why = f'must be `spec.version+"."+spec.group`: {errors.quote(expected)}'
+            yield errors.invalid_value(f"metadata.{key}", name, why)
     if group:
         yield from problems("spec.group", group, names.dns_subdomain(group))
     elif version != "v1":

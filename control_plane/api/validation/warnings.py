@@ -125,8 +125,20 @@ def _service(obj: Object, _: Object | None) -> Iterator[str]:
         yield 'spec.externalName is ignored when spec.type is not "ExternalName"'
     for index, address in enumerate(external or () if not headless else ()):
         yield from pod_warnings.address(f"spec.externalIPs[{index}]", address)
+    yield from _unchecked_address("spec.loadBalancerIP", spec.get("loadBalancerIP", ""))
     if spec.get("trafficDistribution") == "PreferClose":
         yield 'spec.trafficDistribution: "PreferClose" is deprecated; use "PreferSameZone"'
+
+
+def _unchecked_address(path: str, text: str) -> Iterator[str]:
+    """Warn of an address that validation would refuse in other fields."""
+    if text and names.ip(text) and (meant := names.meant_ip(text)):
+        yield (
+            f"{path}: non-standard IP address {errors.quote(text)} will be considered invalid in a future Kubernetes "
+            f"release: use {errors.quote(meant)}"
+        )
+    elif text:
+        yield from pod_warnings.address(path, text)
 
 
 def _ingress(obj: Object, old: Object | None) -> Iterator[str]:
@@ -166,8 +178,8 @@ def _secret(obj: Object, _: Object | None) -> Iterator[str]:
         yield problem
 
 
-def _account(obj: Object, _: Object | None) -> Iterator[str]:
-    if _annotation(obj, _SECRETS):
+def _account(obj: Object, old: Object | None) -> Iterator[str]:
+    if _annotation(obj, _SECRETS) and not _annotation(old or {}, _SECRETS):
         yield (
             f"metadata.annotations[{_SECRETS}]: deprecated in v1.32+; prefer separate namespaces to isolate access to "
             "mounted secrets"

@@ -40,7 +40,7 @@ def validate_update(conversion: Object, before: Object) -> Errors:
     """One that was bad when the definition was made may stay so."""
     bundle, old = _bundle_of(conversion), _bundle_of(before)
     was_good = not old or _has_certificates(old)
-    if bundle and was_good and not _has_certificates(bundle):
+    if conversion.get("strategy") == "Webhook" and bundle and was_good and not _has_certificates(bundle):
         why = "unable to load root certificates: unable to parse bytes as PEM block"
         yield errors.invalid_value("spec.conversion.webhookClientConfig.caBundle", bundle, why)
 

@@ -128,6 +128,9 @@ def _parts(versions: list[dict[str, Any]]) -> Errors:
     for path, version in _holders(versions, "selectableFields"):
         if (schema := _schema_of(version)) is not None:
             yield from _selectable(version.get("selectableFields") or [], schema, f"{path}.selectableFields")
+        elif path == "spec" and version.get("selectableFields"):
+            why = "may only be set when validations.schema is included"
+            yield errors.invalid_value("spec.selectableFields", "", why)
 
 
 def _holders(versions: list[dict[str, Any]], key: str) -> list[tuple[str, dict[str, Any]]]:

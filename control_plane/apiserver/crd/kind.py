@@ -92,9 +92,10 @@ class CustomVersion:
         unknown = [*objectmeta.coerce(obj, self.schema), *prune(obj, self.schema)]
         return Decoded(obj, [f"unknown field {errors.quote(path)}" for path in unknown])
 
-    def default(self, obj: Object) -> None:
+    def default(self, obj: Object, keeps_nulls: bool = False) -> None:
         defaulting.default(obj, self.schema)
-        defaulting.drop_nulls(obj, self.schema)
+        if not keeps_nulls:
+            defaulting.drop_nulls(obj, self.schema)
 
     def prune(self, obj: Object) -> None:
         numbers.shorten(obj)

@@ -89,10 +89,12 @@ def _type_meta(embedded: Object, path: str) -> Iterator[FieldError]:
 
 
 def _object_meta(embedded: Object, path: str) -> Iterator[FieldError]:
-    held = embedded.get("metadata")
-    if not isinstance(held, dict):
-        return
     where = f"{path}.metadata"
+    try:  # that of a default has not been decoded
+        held = decode(_holder(), {"metadata": embedded.get("metadata")}).object.get("metadata", {})
+    except DecodeError as error:
+        yield errors.invalid_value(where, embedded["metadata"], str(error))
+        return
     for key in ("generateName", "name"):
         for problem in names.path_segment(held.get(key) or ""):
             yield errors.invalid_value(f"{where}.{key}", held[key], problem)

@@ -12,9 +12,9 @@ from typing import Any
 
 import orjson
 
-from control_plane.api import errors
+from control_plane.api import errors, nested_schemas
 from control_plane.api.body import BodyError, in_order
-from control_plane.api.decode import DecodeError, decode, decode_error, strict_error
+from control_plane.api.decode import DecodeError, decode, decode_error, json_type, strict_error
 from control_plane.api.schema import definition, lookup
 from control_plane.apiserver import codecs
 from control_plane.apiserver.core import Context
@@ -79,6 +79,8 @@ def normalized(ctx: Context, obj: Object, gvk: GVK) -> tuple[Object, list[str]]:
     if node is not None:
         decoded = decode(node, obj)
         obj, unknown = decoded.object, decoded.unknown
+        if gvk[2] == "CustomResourceDefinition":
+            nested_schemas.decode_in(obj)
     elif not isinstance(obj.get("metadata", {}), dict):
         raise DecodeError("json: cannot unmarshal into Go struct field .metadata of type v1.ObjectMeta")
     obj.setdefault("metadata", {})
@@ -118,8 +120,13 @@ def _check_kind(obj: Object, gvk: GVK) -> None:
     """Fill in what the client left out; refuse what is another kind than the URL's."""
     group, version, kind = gvk
     expected = f"{group}/{version}" if group else version
-    api_version = obj.get("apiVersion") or expected
-    given = obj.get("kind") or kind
+    for key in ("apiVersion", "kind"):
+        if not isinstance(obj.get(key), str | None):
+            why = f"json: cannot unmarshal {json_type(obj[key])} into Go struct field .{key} of type string"
+            raise errors.bad_request(f"couldn't get version/kind; json parse error: {why}")
+    api_version, given = obj.get("apiVersion"), obj.get("kind")
+    api_version = expected if api_version in (None, "", "/") else api_version
+    given = kind if given in (None, "") else given
     if api_version != expected:
         raise errors.bad_request(
             f"the API version in the data ({api_version}) does not match the expected API version ({expected})"

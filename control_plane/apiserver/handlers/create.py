@@ -31,7 +31,7 @@ async def create(ctx: Context) -> Response:
 
 async def create_object(ctx: Context, obj: Object, options: WriteOptions) -> Object:
     """Carry a decoded object of the request's version to the store; the object as it is stored."""
-    rules.default(ctx.resource, obj)
+    rules.default(ctx.resource, obj, managers.is_apply(ctx))
     if not obj["metadata"].keys().isdisjoint(lifecycle.DELETION):  # nobody is to own them
         lifecycle.clear_server_fields(obj)
     write.drop_repeated_owners(ctx, obj)

@@ -64,7 +64,7 @@ async def patched(ctx: Context, patch_body: bytes, stored: Object, options: Writ
         _check_kind(result, resource.gvk)
         result = checked(ctx, result, resource.gvk, _untouched(ctx, result, served), patch_body, options)
     update.check_name(ctx, result)
-    rules.default(resource, result)
+    rules.default(resource, result, is_apply(ctx))
     return write.to_storage_version(ctx, result)
 
 

@@ -76,7 +76,8 @@ def _merge(current: Object, patch: Any, _: PatchSchema | None) -> Any:
 def _strategic(current: Object, patch: Any, schema: PatchSchema | None) -> Any:
     if not isinstance(patch, dict):
         raise MalformedPatch("invalid JSON document")
-    fields = {key: value for key, value in patch.items() if key not in ("apiVersion", "kind")}
+    typed = [key for key in ("apiVersion", "kind") if isinstance(patch.get(key), str | None)]
+    fields = {key: value for key, value in patch.items() if key not in typed}
     return apply_strategic_merge_patch(current, fields, schema)  # it is of the kind that was asked for
 
 

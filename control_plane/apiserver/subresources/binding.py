@@ -25,6 +25,9 @@ async def create(ctx: Context) -> Response:
     name = binding["metadata"].get("name", "")
     if not ctx.info.name:  # a POST to `bindings` names its pod in the body only
         ctx = replace(ctx, info=ctx.info.but(name=name, resource="pods", subresource="binding"))
+        binding["metadata"].pop(
+            "uid", None
+        )  # as with any new object; only the subresource takes it for the pod's
     elif name and name != ctx.info.name:
         raise errors.bad_request("name in URL does not match name in Binding object")
     _check_target(ctx, binding)

@@ -328,3 +328,9 @@ def test_the_ends_of_an_integers_range(field: str, bits: int) -> None:
 def test_where_base64_goes_wrong(text: str, at: int) -> None:
     with pytest.raises(DecodeError, match=f"illegal base64 data at input byte {at}$"):
         decode(node("", "v1", "Secret"), {"data": {"a": text}})
+
+
+def test_an_unknown_field_is_reported_though_it_is_null() -> None:
+    assert decode(node("", "v1", "ConfigMap"), {"data": None, "other": None}).unknown == [
+        'unknown field "other"'
+    ]

@@ -143,7 +143,7 @@ CREATED = [
     ((f"volumeattributesclasses.{STORAGE}", {"driverName": "d"}), "parameters required"),
     (attachment(), "source required"),
     (attachment(persistentVolumeName="v"), ""),
-    (attachment(persistentVolumeName=""), "persistentVolumeName required"),
+    (attachment(persistentVolumeName=""), "persistentVolumeName invalid, persistentVolumeName required"),
     (attachment(persistentVolumeName="V"), "persistentVolumeName invalid"),
     (attachment(persistentVolumeName="v", inlineVolumeSpec=CSI), "source forbidden"),
     (attachment(inlineVolumeSpec=CSI), ""),

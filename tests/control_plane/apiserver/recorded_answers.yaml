@@ -62,6 +62,17 @@ v1 ConfigMap:
   answer: ['400 invalid field selector: unescaped character in value: 61']
 - list: 'fieldSelector=b%3D1,a%5Cb%3D1'
   answer: ['400 "a\\b" is not a known field selector: only "metadata.name", "metadata.namespace"']
+- merge: {data: {}, binaryData: {a: [1, 2]}}
+  look: binaryData
+  answer: ['data[a]: Invalid value: "a": duplicate of key present in binaryData']
+- merge: {kind: [a]}
+  answer: ['patch: Invalid value: …: couldn''t get version/kind; json parse error: json: cannot unmarshal array into Go struct field .kind of type string']
+- with: {apiVersion: /}
+  answer: [accepted]
+- merge: {metadata: {generateName: a/b}}
+  answer:
+  - 'metadata.generateName: Invalid value: "a/b": a lowercase RFC 1123 subdomain…'
+  - 'metadata.generateName: Invalid value: "a/b": may not contain ''/'''
 
 v1 Pod:
 - list: fieldSelector=spec.host=a
@@ -190,6 +201,24 @@ v1 Pod:
   answer:
   - 'metadata.annotations[kubernetes.io/config.mirror]: Forbidden: may not add mirror pod annotation'
   - 'metadata.annotations[kubernetes.io/config.mirror]: Invalid value: "a": must set spec.nodeName if mirror pod annotation is set'
+- with: {spec: {resources: {}, containers: [{name: c, image: i, resources: {limits: {cpu: 1, memory: 1Gi}}}]}}
+  look: status.qosClass
+  answer: [shows "BestEffort"]
+- merge: {spec: {schedulingGates: [{name: a}, {name: a}]}}
+  answer:
+  - 'spec.schedulingGates[1].name: Forbidden: only deletion is allowed, but found new scheduling gate ''a'''
+  - 'spec.schedulingGates[1]: Duplicate value: "a"'
+- with: {spec: {os: {name: windows}}}
+  merge: {spec: {containers: [{name: c, image: i, resources: {requests: {/a: 1}}}]}}
+  via: resize
+  answer: ['[]: Forbidden: windows pods cannot be resized']
+- merge: {metadata: {generateName: A_}}
+  via: status
+  answer: [accepted]
+- with: {spec: {volumes: [{name: a, emptyDir: {}}], containers: [{name: c, image: i, volumeMounts: [{name: a, mountPath: /a}, {name: a, mountPath: /b}], volumeDevices: [{name: d, devicePath: /a}]}]}}
+  answer:
+  - 'spec.containers[0].volumeDevices[0].name: Not found: "d"'
+  - 'spec.containers[0].volumeMounts[0].mountPath: Invalid value: "/a": must not already exist as a path in volumeDevices'
 
 v1 PodTemplate:
 - with: {template: {spec: {volumes: [{name: s, image: {}}]}}}
@@ -223,11 +252,28 @@ v1 Service:
   via: status
   merge: {}
   answer: [accepted]
+- with: {spec: {loadBalancerIP: '::ffff:192.0.2.1'}}
+  answer:
+  - accepted
+  - '299 - "spec.loadBalancerIP: non-standard IP address \"::ffff:192.0.2.1\" will be considered invalid in a future Kubernetes release: use \"192.0.2.1\""'
+- with: {spec: {loadBalancerIP: 192.0.2.01}}
+  answer:
+  - accepted
+  - '299 - "spec.loadBalancerIP: non-standard IP address \"192.0.2.01\" will be considered invalid in a future Kubernetes release: use \"192.0.2.1\""'
+- with: {spec: {externalIPs: [192.0.2.1]}}
+  merge: {spec: {externalIPs: null}}
+  look: spec.externalTrafficPolicy
+  answer: [shows null]
+- merge: {metadata: {generateName: A_}}
+  answer: [accepted]
 
 v1 ServiceAccount:
 - with: {secrets: [{name: a, kind: Pod}]}
   look: secrets
   answer: ['shows [{"name": "a"}]']
+- with: {metadata: {annotations: {kubernetes.io/enforce-mountable-secrets: 'true'}}}
+  merge: {metadata: {labels: {a: b}}}
+  answer: [accepted]
 
 v1 Endpoints:
 - with: {subsets: [{addresses: [{ip: a}, {ip: 0.0.0.0}]}]}
@@ -246,6 +292,9 @@ discovery.k8s.io/v1 EndpointSlice:
   - '299 - "spec.addressType: FQDN endpoints are deprecated"'
 - with: {ports: [{protocol: ''}]}
   answer: ['ports[0].protocol: Unsupported value: "": supported values: "SCTP", "TCP", "UDP"']
+- merge: {endpoints: [{addresses: [192.0.2.1], deprecatedTopology: {a: b}}]}
+  look: metadata.generation
+  answer: [shows 2]
 
 v1 Event:
 - with: {eventTime: '2026-01-01T00:00:00Z'}
@@ -297,6 +346,13 @@ v1 Node:
   answer:
   - 'status.addresses[1]: Duplicate value: …'
   - 'status.capacity.cpu: Invalid value: "-1": must be greater than or equal to 0'
+- with: {status: {config: {error: a}}}
+  look: status.config
+  answer: [shows null]
+- merge: {status: {config: {error: a}}}
+  via: status
+  look: status.config
+  answer: [shows null]
 
 v1 PersistentVolume:
 - list: fieldSelector=metadata.namespace%3Da
@@ -341,6 +397,11 @@ apps/v1 ControllerRevision:
   answer: ['data: Required value: data must be a valid JSON object']
 - merge: {data: null}
   answer: ['data: …field is immutable']
+- with: {data: []}
+  answer: ['data: Required value: data must be a valid JSON object']
+- with: {data: {a: null}}
+  look: data
+  answer: ['shows {}']
 
 apps/v1 DaemonSet:
 - with: {spec: {updateStrategy: {rollingUpdate: {maxUnavailable: '1'}}}}
@@ -512,6 +573,9 @@ networking.k8s.io/v1 NetworkPolicy:
   answer:
   - 'spec.ingress[0].ports[0].endPort: Invalid value: 80: must be greater than or equal to `port`'
   - 'spec.ingress[0].ports[0].protocol: Unsupported value: "": supported values: "TCP", "UDP", "SCTP"'
+- with: {spec: {podSelector: {matchLabels: null}}}
+  look: 'metadata.managedFields.0.fieldsV1.f:spec'
+  answer: ['shows {"f:ingress": {}, "f:policyTypes": {}}']
 
 networking.k8s.io/v1 ServiceCIDR:
 - merge: {spec: {cidrs: [a]}}
@@ -567,6 +631,10 @@ storage.k8s.io/v1 VolumeAttachment:
   - 'spec.source.inlineVolumeSpec.cinder.volumeID: Required value'
   - 'spec.source.inlineVolumeSpec.csi: Forbidden: may not specify more than 1 volume type'
   - 'spec.source.inlineVolumeSpec.volumeMode: Forbidden: may not specify volumeMode other than Filesystem in the context of inline volumes'
+- with: {spec: {source: {persistentVolumeName: ''}}}
+  answer:
+  - 'spec.source.persistentVolumeName: Invalid value: "": a lowercase RFC 1123 subdomain…'
+  - 'spec.source.persistentVolumeName: Required value: must specify non empty persistentVolumeName'
 
 flowcontrol.apiserver.k8s.io/v1 PriorityLevelConfiguration:
 - with: {spec: {limited: {limitResponse: {type: Queue, queuing: {queues: -1, handSize: 2}}}}}
@@ -595,6 +663,8 @@ apiregistration.k8s.io/v1 APIService:
 - via: status
   merge: {status: {conditions: [{type: A}]}}
   answer: ['status.conditions[0].status: Unsupported value: "": supported values: "True", "False", "Unknown"']
+- merge: {metadata: {generateName: a-}}
+  answer: ['metadata.generateName: Invalid value: "a-": must be `spec.version+"."+spec.group`: "v1.s9.example.com"']
 
 admissionregistration.k8s.io/v1 ValidatingAdmissionPolicy:
 - with: {spec: {failurePolicy: '', matchConstraints: {matchPolicy: '', resourceRules: [{apiGroups: [a], apiVersions: [v1], operations: [CREATE], resources: [a, '*'], scope: ''}]}}}
@@ -752,6 +822,20 @@ apiextensions.k8s.io/v1 CustomResourceDefinition:
   answer:
   - accepted
   - 299 - "unrecognized format \"other\""
+- with: {spec: {conversion: {strategy: None, webhook: {}}}}
+  look: spec.conversion
+  answer: ['shows {"strategy": "None"}']
+- with: {spec: {versions: [{name: v1, served: true, storage: true, selectableFields: [{jsonPath: .a}]}]}}
+  answer:
+  - 'spec.selectableFields: Invalid value: "": may only be set when validations.schema is included'
+  - 'spec.versions[0].schema.openAPIV3Schema: Required value'
+- with: {spec: {versions: [{name: v1, served: true, storage: true, schema: {openAPIV3Schema: {type: object, additionalProperties: 1}}}]}}
+  answer: ['400 CustomResourceDefinition in version "v1" cannot be handled as a CustomResourceDefinition: boolean or JSON schema expected']
+- with: {spec: {versions: [{name: v1, served: true, storage: true, schema: {openAPIV3Schema: {type: object, items: a, properties: {a: {type: array, items: {type: string, nullable: false, title: '', other: 1}}}}}}]}}
+  look: spec.versions.0.schema
+  answer: ['shows {"openAPIV3Schema": {"properties": {"a": {"items": {"type": "string"}, "type": "array"}}, "type": "object"}}']
+- with: {spec: {versions: [{name: v1, served: true, storage: true, schema: {openAPIV3Schema: {type: object, properties: {a: {type: array, items: {type: string, maxLength: a}}}}}}]}}
+  answer: ['400 CustomResourceDefinition in version "v1" cannot be handled as a CustomResourceDefinition: json: cannot unmarshal string into Go struct…']
 
 coordination.k8s.io/v1 Lease:
 - with: {metadata: {finalizers: [mine]}}

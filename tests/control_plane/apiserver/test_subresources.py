@@ -61,6 +61,13 @@ def test_scale(api: Harness, namespace: str) -> None:
 # --- binding
 
 
+def test_only_the_subresource_takes_the_uid_of_a_binding_for_the_pods(api: Harness, pods: str) -> None:
+    make_pod(api, pods, "p")
+    binding = {"metadata": {"name": "p", "uid": "other"}, "target": {"name": "n1"}}
+    assert api.request("POST", pods + "/p/binding", binding).status == 409
+    assert api.request("POST", pods.replace("/pods", "/bindings"), binding).status == 201
+
+
 @pytest.mark.parametrize("collection", [False, True], ids=["subresource", "collection"])
 def test_a_pod_is_bound_once(api: Harness, pods: str, collection: bool) -> None:
     make_pod(api, pods, "p")

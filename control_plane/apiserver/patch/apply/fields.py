@@ -138,6 +138,23 @@ def _key_default(node: Node, name: str) -> Any:
     return KEY_DEFAULTS.get(name, field.unset if field.is_always_written or name == "name" else None)
 
 
+def is_in(value: Any, path: Path, node: Node | None) -> bool:
+    """Tell whether the value has something at this path. Raises MalformedPatch."""
+    for step in path:
+        if is_atomic(node, value):
+            return False
+        if isinstance(value, dict):
+            if not step.startswith("f:") or step[2:] not in value:
+                return False
+            value, node = value[step[2:]], child(node, step[2:])
+        else:
+            assert node is not None, "a list that is not atomic is declared"
+            if not (found := [each for each in value if element_key(each, node) == step]):
+                return False
+            value, node = found[-1], node.element
+    return True
+
+
 def with_containers(paths: Iterable[Path]) -> set[Path]:
     """The paths and every field above them."""
     found: set[Path] = set()

@@ -68,7 +68,9 @@ async def apply(
             _remember_before(managers, live, node, now, reset | unowned)
         config = remove(config, set(reset), node)
         wanted = _outside(unowned, fields.flatten(config, node)) - UNMANAGED
-        return await _apply(live or {}, config, wanted, node, manager, force, now, managers, versions)
+        return await _apply(
+            live or {}, config, wanted, node, manager, force, now, managers, versions, schema_changes
+        )
     except MalformedPatch as error:
         raise errors.bad_request(f"error decoding patch: {error}") from error
     except RecursionError as error:
@@ -85,6 +87,7 @@ async def _apply(
     now: str,
     managers: Managers,
     versions: Versions,
+    is_custom: bool,
 ) -> Object:
     last = managers.owned.get(manager, Owned(NOTHING))
     merged = merge(unmanaged(present), config, node)
@@ -98,7 +101,7 @@ async def _apply(
     for other, paths in conflicts.items():
         managers.give_up(other, paths)
     _forget_missing(managers, pairs)
-    pruned = merged if pruned is merged else without_emptied(pruned)
+    pruned = merged if pruned is merged else without_emptied(pruned, keeps=is_custom)
     return _with_managers(last_applied.keep(pruned, config, manager.name), managers)
 
 
@@ -142,7 +145,12 @@ def _changed(live: Object, new: Object, node: Node | None) -> Paths:
     changed = (p for p, value in after.items() if p not in before or not _equal(before[p], value))
     added = frozenset(changed) - UNMANAGED
     emptied = {path for path in added if path not in before and fields.is_container(after[path])}
-    return added - (emptied & fields.with_containers(before)) if emptied else added
+    above = {  # the containers that are new, or take the place of a value
+        path
+        for path in fields.with_containers(added) - added
+        if (path in before and not fields.is_container(before[path])) or not fields.is_in(live, path, node)
+    }
+    return (added - (emptied & fields.with_containers(before)) if emptied else added) | above
 
 
 def _equal(one: Any, other: Any) -> bool:
@@ -160,8 +168,8 @@ def _gone(old: Object, new: Object, node: Node | None) -> Paths:
     """Return the paths that only the old object has."""
     before, after = fields.flatten_differences(old, new, node)
     lacking = fields.with_containers(before.keys() - after.keys()) - fields.with_containers(after)
-    # What was left out as the same may still be below one of these.
-    return frozenset(lacking - fields.with_containers(fields.flatten(new, node))) if lacking else NOTHING
+    # One of these may still be there: empty, or with what was left out as the same.
+    return frozenset(path for path in lacking if not fields.is_in(new, path, node))
 
 
 def _conflict_error(conflicts: Mapping[Manager, Paths]) -> errors.StatusError:

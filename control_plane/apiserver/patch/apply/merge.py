@@ -82,10 +82,10 @@ class _Emptied(dict[str, Any]):
     """A map that has lost its last member."""
 
 
-def without_emptied(value: Any) -> Any:
-    """Drop the maps that `remove` has emptied. Who owned one keeps it, so settle the owners first."""
+def without_emptied(value: Any, keeps: bool = False) -> Any:
+    """Drop the maps that `remove` has emptied, or with `keeps` make them plain ones. Who owned one keeps it, so
+    settle the owners first."""
     if isinstance(value, dict):
-        return {
-            key: without_emptied(inner) for key, inner in value.items() if not isinstance(inner, _Emptied)
-        }
-    return [without_emptied(each) for each in value] if isinstance(value, list) else value
+        kept = (key for key, inner in value.items() if keeps or not isinstance(inner, _Emptied))
+        return {key: without_emptied(value[key], keeps) for key in kept}
+    return [without_emptied(each, keeps) for each in value] if isinstance(value, list) else value

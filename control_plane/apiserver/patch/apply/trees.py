@@ -36,7 +36,7 @@ def _created(value: Object, node: Node | None) -> Tree:
     for key, inner in value.items():
         below = child(node, key)
         if isinstance(inner, dict):
-            if is_atomic(below, inner):
+            if inner and is_atomic(below, inner):
                 found[FIELD + key] = {}
             elif below is not None and below.type is Type.STRUCT and not below.is_pointer:
                 if fields := _created(inner, below):

@@ -95,6 +95,18 @@ class TestOwnership:
         assert made["data"] == {"a": "1", "b": "2"}
         assert owners(made) == {"ann": {".data.a"}, "bob": {".data.b"}}
 
+    def test_a_field_that_comes_back_is_a_conflict_with_its_owner(self) -> None:
+        entry = {"manager": "bob", "operation": "Update", "apiVersion": "v1", "fieldsV1": {"f:data": {}}}
+        with pytest.raises(StatusError, match=r'"bob" using v1: \.data$'):
+            ssa(config_map(managedFields=[entry]), config_map({"a": "1"}), CONFIG_MAP)
+
+    def test_a_list_that_is_emptied_keeps_its_owner(self) -> None:
+        made = ssa(None, config_map(finalizers=["a/b"]), CONFIG_MAP)
+        fields = {"f:metadata": {"f:finalizers": {}}}
+        entry = {"manager": "bob", "operation": "Update", "apiVersion": "v1", "fieldsV1": fields}
+        made["metadata"]["managedFields"].append(entry)
+        assert owners(ssa(made, config_map(), CONFIG_MAP)) == {"bob": {".metadata.finalizers"}}
+
     def test_what_is_not_applied_any_more_goes(self) -> None:
         made = ssa(None, config_map({"a": "1", "b": "2"}), CONFIG_MAP)
         made = ssa(made, config_map({"a": "1"}), CONFIG_MAP)

@@ -1,0 +1,51 @@
+"""Decodes the schemas of a definition that stand where Go takes either a schema or something else.
+
+To `decode`, `items` and its like are free-form JSON. Go reads them with a decoder of their own, which drops unknown
+fields without a word.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+from control_plane.api import meta, schema
+from control_plane.api.decode import DecodeError, decode
+
+Object = dict[str, Any]
+
+_PROPS = "io.k8s.apiextensions-apiserver.pkg.apis.apiextensions.v1.JSONSchemaProps"
+
+
+def decode_in(definition: Object) -> None:
+    """Finish a decoded CustomResourceDefinition in place. Raises DecodeError."""
+    for version in meta.nested(definition, "spec", "versions") or ():
+        if root := meta.nested(version, "schema", "openAPIV3Schema"):
+            _finish(root)
+
+
+def _finish(props: Object) -> None:
+    for key in ("properties", "patternProperties", "definitions"):
+        for child in props.get(key, {}).values():
+            _finish(child)
+    for key in ("allOf", "anyOf", "oneOf"):
+        for child in props.get(key, ()):
+            _finish(child)
+    if "not" in props:
+        _finish(props["not"])
+    for key in ("additionalProperties", "additionalItems"):
+        if key in props and not isinstance(props[key], bool):
+            if not isinstance(props[key], dict):
+                raise DecodeError("boolean or JSON schema expected")
+            props[key] = _decoded(props[key])
+    if isinstance(items := props.pop("items", None), dict):
+        props["items"] = _decoded(items)
+    elif isinstance(items, list) and items:
+        props["items"] = [_decoded({} if each is None else each) for each in items]
+
+
+def _decoded(value: Any) -> Object:
+    node = schema.definition(_PROPS)
+    assert node is not None
+    props = decode(node, value).object
+    _finish(props)
+    return props

@@ -1,0 +1,53 @@
+"""What an apply of a custom object does with nulls, with emptied maps, and with metadata through the status."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+
+import pytest
+
+from tests.control_plane.apiserver.crd.conftest import Custom
+from tests.control_plane.apiserver.crd.samples import cron_tab, definition
+from tests.control_plane.apiserver.preparation import Answer
+
+APPLY = {"Content-Type": "application/apply-patch+yaml"}
+
+Apply = Callable[..., Answer]
+
+
+@pytest.fixture
+def apply(custom: Custom, namespace: str) -> Apply:
+    crd = definition()
+    path = f"{custom.establish(crd)}/namespaces/{namespace}/crontabs/a"
+
+    def send(manager: str = "ann", below: str = "", metadata: Any = None, **spec: Any) -> Answer:
+        body = cron_tab(crd, **spec) | {"metadata": {"name": "a", **(metadata or {})}}
+        return custom.api.request("PATCH", f"{path}{below}?fieldManager={manager}", body, APPLY)
+
+    return send
+
+
+def test_a_null_is_refused_unless_a_default_takes_its_place(apply: Apply) -> None:
+    refusal = 'spec.mode: Invalid value: "null": spec.mode in body must be of type string'
+    assert refusal in apply(mode=None).body["message"]
+    assert apply(image=None).body["spec"]["image"] == "busybox"
+    assert refusal in apply(mode=None).body["message"]
+
+
+def test_a_map_that_loses_its_last_member_stays(apply: Apply) -> None:
+    apply(free={"a": 1})
+    assert apply(free={}).body["spec"]["free"] == {}
+
+
+def test_a_map_in_place_of_a_value_is_a_conflict(apply: Apply) -> None:
+    apply(free={"a": True})
+    assert apply("bob", free={"a": {"b": 1}}).body["message"].endswith('"ann": .spec.free.a')
+
+
+def test_the_status_ignores_metadata(apply: Apply) -> None:
+    apply()
+    metadata = {"generateName": "a-", "deletionGracePeriodSeconds": 5}
+    answer = apply(below="/status", metadata=metadata)
+    assert answer.status == 200
+    assert not answer.body["metadata"].keys() & metadata.keys()
