@@ -155,8 +155,12 @@ def _struct(random: Random, depth: int) -> Object:
 def _list(random: Random, depth: int) -> Object:
     kind = random.choice(("", "atomic", "set", "map", "map"))
     schema = {"type": "array", "maxItems": 4, **({"x-kubernetes-list-type": kind} if kind else {})}
+    while kind == "set":
+        # Not of numbers: to the rules of kube-apiserver, such a set with a whole number is not equal to itself.
+        if (items := _scalar(random, depth + 1)).get("type") != "number":
+            return schema | {"items": items}
     if kind != "map":
-        return schema | {"items": (_scalar if kind == "set" else _schema)(random, depth + 1)}
+        return schema | {"items": _schema(random, depth + 1)}
     item = _struct(random, depth + 1) | {"required": ["name"]}
     item["properties"] |= {"name": {"type": "string"}, "port": {"type": "integer", "default": 80}}
     return schema | {"items": item, "x-kubernetes-list-map-keys": random.choice((["name"], ["name", "port"]))}

@@ -173,10 +173,35 @@ def peculiarities(shape: Shape, obj: Object, edit: Edit) -> str:
     """Name what is unusual about a change, so that a known difference can be tied to it.
 
     `+empty`: it has a null, or an empty list or map. `+keys`: a keyed list has a key twice, or an item without one.
+    `+zero`: it has Go's zero time. `+large`: it has a number that is too large for 32 bits.
+    `+null`: it has a null. `+suspended`: it is about the resources of a job that is suspended.
     """
     lists = (each for each in drawing.places(shape, obj) if each.is_set and each.shape.type == "array")
     has_bad_keys = any(_has_bad_keys(each.shape.schema, at(obj, each.steps)) for each in lists)
-    return ("+empty" if _has_empty(edit.value) else "") + ("+keys" if has_bad_keys else "")
+    text = "" if edit.value is GONE else json.dumps(edit.value)
+    found = {
+        "+empty": _has_empty(edit.value),
+        "+keys": has_bad_keys,
+        "+null": has_null(edit.value),
+        "+suspended": at(obj, ("spec", "suspend")) is True
+        and ("resources" in edit.steps or '"resources"' in text),
+        "+zero": '"0001-01-01T' in text,
+        "+large": bool(re.search(r'(?<!")\b2147483648\b', text)),
+    }
+    return "".join(name for name, is_so in found.items() if is_so)
+
+
+def has_null(value: Any) -> bool:
+    if isinstance(value, dict | list):
+        return any(map(has_null, value.values() if isinstance(value, dict) else value))
+    return value is None
+
+
+def reads_null(patch: list[Object], stored: Object) -> bool:
+    """Tell whether a JSON patch tests or moves a part of the object that has a null."""
+    pointers = (each.get("from", each["path"]) for each in patch if each["op"] in ("test", "move"))
+    steps = ([int(step) if step.isdigit() else step for step in each.split("/")[1:]] for each in pointers)
+    return any(has_null(at(stored, tuple(each))) for each in steps)
 
 
 def _has_empty(value: Any) -> bool:

@@ -16,10 +16,10 @@ REWORDED = {
     ', "RestartAllContainers"': "",  # its gate is on since 1.36
     '"NoSchedule", "None"': '"NoSchedule"',  # pkg/apis/resource/validation
 }
-_LISTED = {
-    section: [re.compile(each["line"], re.DOTALL) for each in entries]
-    for section, entries in yaml.safe_load(Path(__file__).with_name("known.yaml").read_text()).items()
-}
+_SECTIONS = yaml.safe_load(Path(__file__).with_name("known.yaml").read_text())
+_HARMLESS = [re.compile(each["line"], re.DOTALL) for each in _SECTIONS["harmless"]]
+_LISTED = {re.compile(each["line"], re.DOTALL): each for entries in _SECTIONS.values() for each in entries}
+_FURTHER_CAUSE = re.compile(r"\S+ \S+ cause .*: absent ≠ seen", re.DOTALL)
 
 
 def reworded(message: str) -> str:
@@ -29,9 +29,15 @@ def reworded(message: str) -> str:
 
 
 def are_harmless(lines: Iterable[str]) -> bool:
-    return all(any(each.search(line) for each in _LISTED["harmless"]) for line in lines)
+    return all(any(each.search(line) for each in _HARMLESS) for line in lines)
 
 
 def unexplained(lines: Iterable[str]) -> list[str]:
-    patterns = [each for section in _LISTED.values() for each in section]
-    return [line for line in lines if not any(each.search(line) for each in patterns)]
+    """Return those of one request's differences that are not listed."""
+    reasons = {line: [entry for each, entry in _LISTED.items() if each.search(line)] for line in lines}
+    is_last = any(entry.get("last") for entries in reasons.values() for entry in entries)
+    return [
+        line
+        for line, entries in reasons.items()
+        if not (entries or (is_last and _FURTHER_CAUSE.fullmatch(line)))
+    ]

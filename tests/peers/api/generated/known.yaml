@@ -1,5 +1,7 @@
 # The differences that may stay. Each has its reason and a pattern for its lines, which `Pair.compare` writes:
 # `Kind verb[/subresource][+peculiarity] what`, where `what` ends with what Kubernetes has, `≠`, and what Balsa has.
+# With `last`, Kubernetes looks no further once it has found that cause, so Balsa may name more in the same refusal.
+# edits.py explains the peculiarities, and ownership.py the notes behind a manager's name.
 
 # A walk goes on after these.
 harmless:
@@ -21,7 +23,7 @@ version:
   - why: 'the same file: a duplicate names the item, not its key'
     line: '^Resource(Claim|Slice)\w* \S+ cause \S+ FieldValueDuplicate '
   - why: 'the same file: counters are in slices of their own, and a wrong name is reported at the map'
-    line: '^ResourceSlice .*(only one of `sharedCounters` or `devices`|must reference a counterSet|\.counters\S* FieldValueInvalid)'
+    line: '^ResourceSlice .*(only one of `sharedCounters` or `devices`|must reference a counterSet|\.counters(\[.*\])? FieldValueInvalid)'
   - why: 'pkg/apis/core/validation/validation.go: an empty name of a driver is required, and nothing else'
     line: 'cause \S+(driver|drivers\[\d+\]\.name|attacher) FieldValueInvalid Invalid value: "": a lowercase .*: seen ≠ absent$'
   - why: 'the same file: restart rules of init containers need a policy, and those of sidecars are allowed'
@@ -39,7 +41,7 @@ version:
   - why: 'the same file: other words for a wrong name'
     line: '^ResourceClaim\w* \S+ (cause|text) \S+\.(match|distinct)Attribute '
   - why: 'the same file: a wrong name is reported at the map, and an attribute without a value is invalid'
-    line: '^ResourceSlice \S+ cause spec\.devices\[\d+\]\.(attributes|capacity)\S* .*(C identifier|exactly one value|domain|name)'
+    line: '^ResourceSlice \S+ (cause|text) spec\.devices\[\d+\]\.(attributes|capacity)(\[.*\])? .*(C identifier|exactly one value|domain|name)'
   - why: 'pkg/apis/batch/validation/validation.go: other words'
     line: '^Job \w+/status\S* .*status\.startTime .*unsuspended job'
   - why: 'pkg/registry/core/replicationcontroller/strategy.go: an update warns of the new template, not of the old one'
@@ -50,12 +52,24 @@ version:
     line: '^CustomResourceDefinition \S+ warning .*unrecognized format .*: absent ≠ seen$'
   - why: 'pkg/apis/core/validation/validation.go: a pod with resources of its own can be resized'
     line: '^Pod \w+/resize\S* .*pods with pod-level resources cannot be resized'
+    last: true
   - why: 'apiextensions-apiserver/pkg/apiserver/schema/cel/validation.go: as with any failed rule'
     line: '^(Thing|CustomResourceDefinition) \S+ text \S+ FieldValueDuplicate: Duplicate value: "(array|object|string|integer|number|boolean|)" ≠'
   - why: 'pkg/apis/core/validation/validation.go: a resize does not restart an init container that is no sidecar'
     line: '(cause|code 20\d ≠ 422:) \S+resizePolicy\[\d+\]\.restartPolicy .*for non-sidecar initContainers'
   - why: 'apimachinery/pkg/labels/selector.go: a set may have several empty values'
     line: ' list code 400 ≠ 200: unable to parse requirement: found ''\)'', expected: '','', or identifier'
+  - why: 'pkg/apis/core/validation/validation.go: a container''s resource may be mapped to several requests'
+    line: '^Pod \w+/status\S* cause status\.extendedResourceClaimStatus\.requestMappings\[\d+\]\.\w+ FieldValueDuplicate '
+  - why: 'the same file: the resources of any init container can be resized'
+    line: '^Pod \w+/resize\S* .*(resources for non-sidecar init containers are immutable|for init or sidecar containers are mutable: absent ≠ seen$)'
+  - why: 'pkg/registry/networking/servicecidr/strategy.go: a write of the status owns no ranges, and meets no owner'
+    line: '^ServiceCIDR apply/status\S* code 409 ≠ 200: .*1 conflict: .*: \.spec\.cidrs ≠'
+  - why: 'structured-merge-diff/v6/typed/remove.go: a map or list that an apply empties stays, and does not become null'
+    line: '^Thing apply(?!\S*\+null)\S* ((cause|code 422 ≠ 200:) \S+ FieldValueTypeInvalid Invalid value: "null": \S* in body must be of type (object|array): "null"(: seen ≠ absent)?|object\S+: None ≠ (\{\}|\[\]))$'
+    last: true
+  - why: 'pkg/apis/batch/validation/validation.go: the resources of a suspended job may change'
+    line: '^Job \S+\+suspended\S* (code 422 ≠ 200: spec\.template \S+ field is immutable|cause spec\.template \S+ field is immutable: seen ≠ absent)$'
 
 on purpose:
   - why: a wrong kind or version is explained without Go's schemes
@@ -108,53 +122,72 @@ on purpose:
     line: ' strategic\S* code 500 ≠ 422: list element types are not identical'
   - why: a port that is there twice is reported once; Kubernetes first gives both one node port, and reports that too
     line: '^Service create\+keys cause spec\.ports\[\d+\]\.nodePort FieldValueDuplicate .*: seen ≠ absent$'
+  - why: what Go writes as null is left out, so it has no owner
+    line: ' object\.managedFields\[[^]]*; null\] '
+  - why: and so an apply that sets such a time meets no conflict, nor one that repeats a list with such times
+    line: ' apply/status\S* code 409 ≠ 200: Apply failed with 1 conflict: [^\n]*(\.last(Heartbeat|Probe|Update|Transition|PhaseTransition)Time|batch/v1: \.status\.conditions) ≠ None$'
+  - why: who removes a field takes all owners below it along; in Kubernetes those of fields that were never stored stay
+    line: ' object\.managedFields\[[^]]*; missing\] .*: owned ≠ absent$'
+  - why: an atomic list keeps its owner while its JSON stays the same; Kubernetes compares Go's values, in which 1000m is not 1
+    line: ' object\.managedFields\[[^]]*; same list\] '
+  - why: the time 0001-01-01T00:00:00Z is an unset one; Go keeps a pointer to it, and writes null
+    line: '^\S+ \S+\+zero\S* (object\.status\.lastPhaseTransitionTime: None ≠|(cause|code 422 ≠ 200:) metadata\.deletionTimestamp FieldValueInvalid field is immutable)'
+  - why: a quantity has one spelling, so that equal ones compare equal; Go keeps a plus sign
+    line: '(object\S+: \+1 ≠ 1$| text \S+ FieldValueInvalid: .*\+1\b.* ≠ [^+]*$)'
+  - why: a number that has wrapped around has other causes than one that is too large
+    line: ' strategic\S*\+large\S* cause .*: seen ≠ absent$'
+  - why: a patch that deletes a list and orders it too is no 500
+    line: ' strategic\S* code 500 ≠ (200|422): expected a \[\]interface \{\}, but received a %!s\(<nil>\)'
+  - why: nor is an order that does not fit a patch which is invalid as well
+    line: ' strategic\S* code 500 ≠ 422: The order in patch list'
+  - why: a patch of a custom object's status that names another UID is a conflict; Kubernetes ignores the UID there
+    line: '^Thing (?!update)\w+/status\S* code (200|422) ≠ 409: .*Precondition failed: UID'
+  - why: a default is validated as a value is; Kubernetes refuses any number where a junctor without a type has a format
+    line: '^CustomResourceDefinition \S+ (cause|code 422 ≠ 20\d:) \S+\.default\b\S* \S+ .*(in body must be of type (float|double|int32|int64): |must validate all the schemas \(allOf\))'
+    last: true
+  - why: a JSON patch does not find the nulls that Go writes
+    line: '^\S+ json\S*\+reads-null (code 422 ≠ 200|message): the server rejected our request|^\S+ json\S*\+reads-null code 200 ≠ 422: None ≠ the server rejected'
+  - why: nor does an apply meet the owner of a node's topologyKeys, where Go writes them as null
+    line: '^CSINode apply\S* (code 409 ≠ (200|422): Apply failed with 1 conflict: [^\n]*\.topologyKeys ≠|message: .*\.topologyKeys)'
+  - why: a node without drivers has an empty list, into which a patch is merged; Go has null, which a patch replaces
+    line: '^CSINode \S+ object\.managedFields\[[^]]*\] /spec/drivers: |^CSINode strategic\S*\+keys\S* code 422 ≠ 200: spec\.drivers\[1\]\.name FieldValueDuplicate '
+  - why: an error that an apply has emptied is gone; in Go its null time is left
+    line: '^VolumeAttachment apply/status\S* object\.status\.(attach|detach)Error: \{''time'': None\} ≠ absent$'
+  - why: the keys of managed fields are in the order of structured-merge-diff; in a custom object Kubernetes sorts them as texts
+    line: '^Thing \S+ object\.managedFields\[[^]]*\] in order: '
+  - why: a swap capacity that a write of the status has let in does not stand in the way of other changes
+    line: '^Node (?!create)\S+ (cause|code 422 ≠ 200:) metadata\.nodeSwapStatus\.capacity '
+  - why: claims count as volumes in their own order, not in that of Go's maps
+    line: '^StatefulSet \S+ (cause|text) spec\.template\.spec\.volumes\[[01]\]\.(name|persistentVolumeClaim\.claimName) FieldValue(Required|Invalid)'
+  - why: an applied time that is none is refused; Kubernetes reads it as unset in a custom object's metadata
+    line: '^Thing apply\S* code (200|422) ≠ 400: .* cannot be handled as a Thing: parsing time '
 
 # Balsa's faults.
 open:
-  - why: an empty list is taken for an unset one
-    line: '^\S+ \S+\+empty\S* .*resizePolicy FieldValueForbidden .*Ephemeral Container'
   - why: who owns the items of a keyed list that has a key twice, or none
     line: '^\S+ \S+\+keys object\.managedFields'
   - why: the words for a value of the wrong type, which name Go's types
-    line: '(message:|text patch) .*(cannot unmarshal|cannot restore|unrecognized type|cannot convert|parsing time).* ≠ .*(cannot unmarshal|parsing time)'
+    line: '(message:|text patch|text \S+\.default\b\S*\.metadata) .*(cannot unmarshal|cannot restore|unrecognized type|cannot convert|parsing time).* ≠ .*(cannot unmarshal|parsing time)'
   - why: a patch that names another UID is a conflict, as an update is; Balsa's controllers count on it
     line: ' code 422 ≠ 409: .*metadata\.uid: Invalid value: .*field is immutable.* ≠ .*Precondition failed: UID'
-  - why: no warning of an unknown field whose value is null
-    line: ' warning .*unknown field \\.(\S+\.)?(-|-1|0|7|a)\\.\": seen ≠ absent$'
-  - why: a quantity loses its plus sign
-    line: 'object\S+: \+1 ≠ 1$'
   - why: expressions of admission are compiled only once all else is valid
     line: 'cause \S+[eE]xpression FieldValueInvalid .*(compilation failed|must evaluate to).*: seen ≠ absent$'
   - why: and so is the label for admin access looked at
     line: 'cause \S+\.adminAccess FieldValueForbidden .*: seen ≠ absent$'
   - why: an applied custom object is checked for types only once it is merged, and a built-in one may have a key twice or none
     line: '^(Thing apply\S* code 500 ≠ (200|409|422)|\S+ apply\S*\+keys code 500 ≠ (200|409|422)): failed to create typed patch object'
-  - why: an applied null is dropped from a custom object, where Kubernetes refuses it
-    line: '^Thing apply\S* code 422 ≠ 200: (\S+ FieldValueTypeInvalid Invalid value: "null"|<nil> .*some validation rules were not checked)'
   - why: an empty list or map is taken for an unset one
     line: '^\S+ \S+\+empty\S* .*\.(resources|restartPolicyRules|ports|resizePolicy) FieldValueForbidden .*Ephemeral Container(: seen ≠ absent)?$'
-  - why: the keys of managed fields are sorted as texts, also where they are numbers
-    line: '^Thing \S+ object\.managedFields\[[^]]*\] in order: .*(v:-?\d|\"port\":)'
   - why: the value is printed otherwise
     line: '^(FlowSchema \S+ text spec\.distinguisherMethod\.type|CertificateSigningRequest \S+ text spec\.request) \S+: \w+ value: …'
-  - why: autoscaling/v1 does not repeat the utilization in an annotation
-    line: '^HorizontalPodAutoscaler .*autoscaling\.alpha\.kubernetes\.io/current-metrics: .* ≠ absent$'
-  - why: a topology that is dropped does not count as a generation
-    line: '^EndpointSlice \S+ object\.metadata\.generation: '
   - why: all causes come at once; Kubernetes reports those of a service's addresses first and alone
     line: '^Service \S+ cause spec\.(clusterIPs|ipFamilies)\[\d\] FieldValueInvalid .*(may not change once set|can not be unset): absent ≠ seen$'
   - why: a definition whose group or plural changes is also told that its name is wrong
     line: '^CustomResourceDefinition (?!create)\S+ cause metadata\.name .*must be spec\.names\.plural.*: absent ≠ seen$'
-  - why: a node's status keeps the obsolete config
-    line: '^Node \S+ (object\.status\.config: absent ≠|object\.managedFields\[.*\] /(status/config|spec/configSource)|message: .*\.spec\.configSource)'
   - why: a name of a volume is validated in an update too
     line: '^VolumeAttachment (?!create)\S+ cause spec\.source\.persistentVolumeName FieldValueInvalid .*: absent ≠ seen$'
   - why: unknown fields are named in another order
     line: 'text patch \S+ .*strict decoding error: unknown field \S+, unknown field .* ≠ .*strict decoding error: unknown field \S+, unknown'
-  - why: a JSON patch that copies from nowhere makes such a field, too
-    line: ' json\S* .*strict decoding error: unknown field \\?"(\S+\.)?(-|-1|0|7|a)\\?"(: seen ≠ absent)?$'
-  - why: an empty object or list in a field for any JSON is taken for an unset one
-    line: '^ControllerRevision \S+ (code 20\d ≠ 422:|text) data .*data is mandatory$'
   - why: the words for wrong base64 lack their beginning
     line: 'text patch .*error decoding from json: illegal base64 data .* ≠ .*illegal base64 data'
   - why: an attacher's name is validated in an update too
@@ -171,27 +204,27 @@ open:
     line: '^HorizontalPodAutoscaler .* spec\.behavior\.scale(Up|Down)\.policies FieldValueRequired '
   - why: Kubernetes warns of a directive in an item that a strategic patch adds
     line: ' strategic\S* warning .*unknown field \S+\$(retainKeys|patch|setElementOrder\S*|deleteFrom\S*)\\"": seen ≠ absent$'
-  - why: what Go writes as null in place of an empty list has no owner
-    line: ' object\.managedFields\[[^]]*\] (/endpoints|/spec/limits|\S+/podFailurePolicy/rules): owned ≠ absent$'
   - why: an empty overhead is taken for none
     line: '^Pod create\+empty\S* code 403 ≠ \d+: .*Pod Overhead set without corresponding RuntimeClass'
-  - why: a node's topologyKeys, which Go writes as null, have other owners
-    line: '^CSINode \S+ (message: .*\.topologyKeys|object\.managedFields\[[^]]*\] /spec/drivers: absent ≠ owned$)'
-  - why: a default is validated against junctors and formats otherwise, and its path begins without a dot
-    line: '^CustomResourceDefinition \S+ (cause|text) \S+\.default\b\S* \S+ .*(must validate|must not validate|in body must be of type)'
   - why: an empty list in a schema is taken for a field that is set, or for one that is not
     line: '^CustomResourceDefinition \S+\+empty\S* .*(are allowed at the root of the schema if the status|items must be a schema object and not an array)'
   - why: an item whose merge key is null is refused as one without it
     line: ' strategic\S*\+keys code (200|422) ≠ 400: .* ≠ map: \{\} does not contain declared merge key'
-  - why: the API version / is not taken for none
-    line: ' code 20\d ≠ 400: None ≠ the API version in the data \(/\) '
-  - why: a field that the strategy has dropped keeps an owner, and an apply meets it otherwise
-    line: '^PersistentVolumeClaim apply\S* (object\.managedFields\[[^]]*\] /spec/dataSourceRef: absent ≠ owned$|message: - \.spec\.dataSourceRef\n)'
   - why: a default at the root of a schema may have unknown fields
     line: '^CustomResourceDefinition \S+ cause \S+\.default FieldValueInvalid .*must not have unknown fields: seen ≠ absent$'
-  - why: an empty list of metrics, which Go writes as null, has no owner
-    line: '^HorizontalPodAutoscaler \S+ object\.managedFields\[[^]]*\] /status/currentMetrics: owned ≠ absent$'
-  - why: whether rules are evaluated depends on the schema's causes alone, not on those of the metadata
-    line: '^Thing create\S* cause <nil> .*some validation rules were not checked.*: seen ≠ absent$'
+  - why: whether rules are evaluated depends on the schema's causes alone, not on those of the metadata or on an emptied map
+    line: '^Thing (create\S* cause|apply\S* (cause|code 422 ≠ 200:)) <nil> .*some validation rules were not checked[^≠]*(≠ absent)?$'
   - why: an applied item of a keyed list may not have an unknown field, though the list preserves them
     line: '^Thing apply\S* code 200 ≠ 400: None ≠ .*\]\.\w+: field not declared in schema$'
+  - why: autoscaling/v1 does not repeat the utilization in an annotation
+    line: '^HorizontalPodAutoscaler \S+ object\.(metadata\.annotations(\.|: \{'')autoscaling\.alpha\.kubernetes\.io/current-metrics\b.* ≠ absent|managedFields\[[^]]*autoscaling/v1[^]]*\] /metadata/annotations(/autoscaling\.alpha\S+)?: owned ≠ absent)$'
+  - why: other causes for a default that fails a junctor or a format
+    line: '^CustomResourceDefinition \S+ (cause|text) \S+\.default\b\S* \S+ .*(must validate|must not validate|in body must be of type)'
+  - why: an applied definition may not have fields below subresources.status, which Kubernetes drops
+    line: '^CustomResourceDefinition apply\S* code (200|422) ≠ 400: .*\.subresources\.status\.\w+: field not declared in schema$'
+  - why: a map of an unknown type is refused without a word about the rules below it that use oldSelf
+    line: '^CustomResourceDefinition \S+ cause \S+\.rule FieldValueInvalid .*uncorrelatable portion.*: seen ≠ absent$'
+  - why: the annotation that a write of the status cannot remove keeps its owner
+    line: '^DaemonSet \w+/status\S* object\.managedFields\[[^]]*\] /metadata/annotations(/deprecated\.daemonset\.template\.generation)?: '
+  - why: a fraction for an integer in an item of a keyed list has a second cause
+    line: '^Thing \S+ cause <nil> .*Checked value must be of type integer \(default format\) in \S+\]\.port: absent ≠ seen$'

@@ -12,7 +12,7 @@ from urllib.parse import urlencode
 import orjson
 
 from tests.peers.api.comparing import ABSENT, differences, plain
-from tests.peers.api.generated import edits, known
+from tests.peers.api.generated import edits, known, ownership
 from tests.peers.api.generated.drawing import Object, Steps
 from tests.peers.api.sides import Sides
 
@@ -71,6 +71,7 @@ class Pair:
     def __init__(self, sides: Sides) -> None:
         self._connections = [side.connection() for side in sides]
         self._counterparts: dict[Any, Any] = {}
+        self._stored: Object = {}
         self.compared = 0
 
     def close(self) -> None:
@@ -82,10 +83,18 @@ class Pair:
         answers = self.send(request)
         real, ours = (_comparable(request, *answer) for answer in answers)
         label = f"{request.kind} {request.verb}/{request.subresource}".rstrip("/") + request.peculiarities
-        lines = [] if real == ours else [f"{label} {each}" for each in _differences(real, ours)]
+        if (
+            request.verb == "json"
+            and request.kind != "Thing"
+            and edits.reads_null(request.body, self._stored)
+        ):
+            label += "+reads-null"
+        bodies = [orjson.loads(raw) for _, _, raw in answers]
+        found = [] if real == ours else list(_differences(real, ours))
+        lines = [f"{label} {each}" for each in ownership.noted(found, *bodies, self._stored)]
         is_accepted = real["code"] < 300 and known.are_harmless(lines)
         has_unknown_fields = any("unknown field" in each for each in real.get("warnings", ()))
-        return Outcome(*(orjson.loads(raw) for _, _, raw in answers), is_accepted, has_unknown_fields, lines)
+        return Outcome(*bodies, is_accepted, has_unknown_fields, lines)
 
     def send(self, request: Request) -> list[tuple[int, list[str], bytes]]:
         headers = {"Content-Type": _PATCH_TYPES.get(request.verb, "application/json"), "User-Agent": "walker"}
@@ -97,7 +106,7 @@ class Pair:
 
     def follow(self, real: Object, ours: Object) -> None:
         """Note what each side has drawn for one object, so that a request may name its UID or its version."""
-        self._counterparts = dict(_unequal_scalars(real, ours))
+        self._counterparts, self._stored = dict(_unequal_scalars(real, ours)), real
 
     def _translated(self, value: Any, key: str = "") -> Any:
         if isinstance(value, dict):
@@ -209,6 +218,7 @@ def _cause(cause: Object) -> list[str]:
         message = "field is immutable"
     elif message.startswith("Forbidden"):
         message = message.partition("\n")[0]  # a diff follows
+    message = re.sub(r"(?<=selfType)\d+", "", message)  # the time at which a rule was compiled
     message = message.replace("\\u003c", "<").replace("\\u003e", ">")
     return [where, cause.get("reason", ""), known.reworded(message)]
 

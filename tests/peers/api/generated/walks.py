@@ -130,7 +130,7 @@ class _Walk:
             outcome = self._compare(request)
             if (
                 outcome.is_accepted
-                and "+keys" not in request.peculiarities
+                and not {"keys", "zero"} & set(request.peculiarities.split("+"))
                 and self._is_same_object(obj, new, outcome)
             ):
                 self._near = edit.steps if isinstance(edit.value, dict | list) else self._near

@@ -1,0 +1,51 @@
+"""Notes on owned fields, by which a known difference between managed fields is told from others.
+
+- `null`: Kubernetes writes the field as null.
+- `missing`: Kubernetes' object does not have the field.
+- `same list`: it is an atomic list, and the request has left it as it was.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from typing import Any
+
+from tests.peers.api.generated.drawing import Object
+
+_LINE = re.compile(
+    r"^(object\.managedFields\[[^]]*)(\] )(.*)(: (?:owned ≠ absent|absent ≠ owned))$", re.DOTALL
+)
+_MISSING = object()
+
+
+def noted(lines: list[str], real: Object, ours: Object, stored: Object) -> list[str]:
+    """Put the notes behind the managers' names. `stored` is what Kubernetes had before the request."""
+    if not any(map(_LINE.match, lines)):
+        return lines
+    notes: dict[str, str] = {}
+    for side in (real, ours):
+        for entry in side["metadata"].get("managedFields", ()):
+            _collect(entry["fieldsV1"], "", real, stored, notes)
+    return [_LINE.sub(lambda m: m[1] + notes.get(m[3], "") + "".join(m.groups()[1:]), each) for each in lines]
+
+
+def _collect(fields: Object, path: str, value: Any, before: Any, notes: dict[str, str]) -> None:
+    if value is None or value is _MISSING:
+        notes[path] = "; null" if value is None else "; missing"
+    elif isinstance(value, list) and value == before and not fields:
+        notes[path] = "; same list"
+    for key, below in fields.items():
+        if key != ".":
+            _collect(below, f"{path}/{key.removeprefix('f:')}", _at(value, key), _at(before, key), notes)
+
+
+def _at(value: Any, key: str) -> Any:
+    if key.startswith("f:"):
+        return value.get(key[2:], _MISSING) if isinstance(value, dict) else _MISSING
+    named = json.loads(key[2:])
+    for item in value if isinstance(value, list) else ():
+        has_keys = key.startswith("k:") and isinstance(item, dict)
+        if all(item.get(name, named[name]) == named[name] for name in named) if has_keys else item == named:
+            return item
+    return _MISSING
