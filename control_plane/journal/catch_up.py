@@ -29,6 +29,8 @@ def catch_up(directory: Path) -> int | None:
 
 def _is_paused(connection: socket.socket) -> bool:
     """Say whether the process at the other end is stopped, so that waiting for it is in vain."""
+    if not hasattr(socket, "SO_PEERCRED"):
+        return False
     credentials = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _CREDENTIALS.size)
     try:
         stat = Path(f"/proc/{_CREDENTIALS.unpack(credentials)[0]}/stat").read_text()
