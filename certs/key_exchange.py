@@ -16,10 +16,10 @@ WITH_BETTER_DEFAULTS = (3, 5)
 _SET_GROUPS_LIST = 92
 
 
-def choose_curves(context: ssl.SSLContext) -> None:
+def choose_curves(context: ssl.SSLContext, curves: bytes = CURVES) -> None:
     """Where this interpreter hides its OpenSSL, handshakes only take longer."""
     if ssl.OPENSSL_VERSION_INFO[:2] >= WITH_BETTER_DEFAULTS:
         return
     if found := openssl.of(context):
         library, address = found
-        library.SSL_CTX_ctrl(address, _SET_GROUPS_LIST, 0, CURVES)
+        library.SSL_CTX_ctrl(address, _SET_GROUPS_LIST, 0, curves)

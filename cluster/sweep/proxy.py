@@ -18,6 +18,7 @@ from yarl import URL
 
 from certs import tls
 from certs.ca import CertificateAuthority
+from certs.key_exchange import choose_curves
 from certs.kubeconfig import KubeConfig
 from cluster.home import Home
 from control_plane.api.errors import StatusError
@@ -34,6 +35,8 @@ LOOPBACK = "127.0.0.1"
 IDLE_TUNNEL_S = 3600.0
 LONGEST_EVENT_BYTES = 2 * MAX_BODY_SIZE_BYTES
 LENGTH_BYTES = 4  # of a frame in protobuf
+# Some operators connect for each request, and P-384 takes six times as long. TLS 1.3 requires P-256 of everybody.
+_FAST_CURVES = b"X25519:P-256"
 _OF_ONE_HOP = frozenset(
     {"host", "connection", "content-length", "transfer-encoding", "accept-encoding", "expect"}
 )
@@ -162,6 +165,8 @@ def _serving_context(home: Home) -> ssl.SSLContext:
     authority = CertificateAuthority.load(home.pki / "ca.crt", home.pki / "ca.key")
     certificate, key = home.pki / "sweep.crt", home.pki / "sweep.key"
     authority.issue_server("balsa-test-operator", (LOOPBACK, HOST_ADDRESS, HOST_NAME)).write(certificate, key)
-    return tls.server_context(
+    context = tls.server_context(
         certificate, key, home.pki / "ca.crt", require_client_cert=False, min_tls13=False
     )
+    choose_curves(context, _FAST_CURVES)
+    return context
