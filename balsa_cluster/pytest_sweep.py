@@ -63,4 +63,5 @@ class Swept(pytest.Item):
 def _flags(options: Mapping[str, Any]) -> Iterator[str]:
     for name, given in options.items():
         for each in given if isinstance(given, list | tuple) else [given]:
-            yield f"--{name.replace('_', '-')}={each}"
+            flag = f"--{name.replace('_', '-')}"
+            yield from [flag] if each is True else [] if each is False else [f"{flag}={each}"]

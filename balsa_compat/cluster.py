@@ -17,6 +17,7 @@ from cluster.home import Home
 from cluster.lifecycle.changes import ChangeRequest
 from cluster.state import spec_file
 
+WAITS_IN_VAIN = 2
 FIRST_COUNTS = {
     "stores": 3,
     "apiservers": 2,

@@ -109,6 +109,12 @@ MODULES = {
 NAMES = {
     "cluster.chaos.settings": {"arguments": "cluster.commands.chaos", "EPILOG": "cluster.commands.chaos"},
     "cluster.client": {"Asker": "cluster.client:ClusterClient"},
+    "cluster.sweep.run": {"LOOK_INTERVAL_S": "cluster.sweep.idleness"},
+    "cluster.sweep.sweep": {
+        "Calm": "cluster.sweep.baseline_runs:BaselineRuns",
+        "BASELINES": "cluster.sweep.baseline_runs",
+        "WAITS_IN_VAIN": "balsa_compat.cluster",
+    },
     "cluster.commands.bench.session": {"BUSY_LOAD": "cluster.bench.result"},
     "cluster.cluster_file.kind": {"NODE_PORTS": "node.network.port_mappings"},
     "cluster.cluster_spec": {

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import statistics
 from typing import Any
 
@@ -9,7 +10,7 @@ from tests.examples.operators import gallery
 
 
 def run() -> dict[str, Any]:
-    outcome = gallery.sweep("whole_application")
+    outcome = gallery.sweep("whole_application", f"--jobs={2 * len(os.sched_getaffinity(0))}")
     return {
         "writes": len(outcome["writes"]),
         "runs": outcome["runs"],

@@ -5,18 +5,22 @@ from __future__ import annotations
 import asyncio
 import dataclasses
 import logging
+import math
 import os
 import shlex
 import sys
 import time
 from argparse import ArgumentParser, ArgumentTypeError, Namespace, RawDescriptionHelpFormatter
 from collections.abc import Callable, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import AsyncExitStack, ExitStack
+from functools import partial
 from pathlib import Path
 
 import uvloop
 
 from cluster.chaos.outcome import EXIT_BAD_PLAN, EXIT_UNPROVEN
-from cluster.commands import hints
+from cluster.commands import hints, selection
 from cluster.commands import run as run_command
 from cluster.commands import up as up_command
 from cluster.errors import EXIT_INTERRUPTED, ClusterError, Interrupted
@@ -26,9 +30,10 @@ from cluster.lifecycle.manifests import Manifest
 from cluster.lifecycle.progress import Progress, error_line
 from cluster.report import files
 from cluster.supervisor import fork, process_table
-from cluster.sweep import faults, report, scenarios, stage, text
+from cluster.sweep import faults, records, report, scenarios, stage, text
 from cluster.sweep.fields import Ignored
-from cluster.sweep.outcome import Outcome
+from cluster.sweep.invariants import Invariant
+from cluster.sweep.outcome import NOT_RUN, UNCONFIRMED, Outcome
 from cluster.sweep.scenarios import Step
 from cluster.sweep.settings import BadPlan, Settings
 from cluster.sweep.sweep import Sweep
@@ -41,21 +46,35 @@ SIMULATED_NODES = {"nodes": 0, "hollow_nodes": 3}  # whose pods get ready, whate
 IN_A_SWEEP = "BALSA_SWEEP"  # tells the test kit that a cluster runs already
 LINE_INTERVAL_S = 15.0  # of progress, where the output is no terminal
 EPILOG = """\
-faults: kill, lose (the answer), 409, 429, 500, hold (a watch), 410 (broken watches), stale (an older view)
+faults: kill, lose (the answer), 409, 429, 500, hold (a watch), 410 (broken watches), stale (an older view),
+        down (until the next change), race (another writer), overlap (a paused leader wakes)
 
 examples:
   balsa test-operator --operator 'kopf run shop.py' --scenario ./scenario.sh
   balsa test-operator --operator ./manager --setup config/crd/bases --scenario v1.yaml v2.yaml delete:v2.yaml
   balsa test-operator --operator deployment/shop --setup deploy.yaml --scenario shop.yaml --only kill@7
 
-exit status: 0 no run differs, 1 there are findings, 2 the flags are wrong, 3 nothing was proven, 130 interrupted
+exit status: 0 no run differs, 1 there are findings, 2 the flags are wrong, 3 too little was proven, 130 interrupted
 """
 DURATIONS = {
     "settle": "time without a write after which a step has settled; less if the state equals the baseline",
     "patience": "how long the repetition of a run that differs waits for a late retry",
     "timeout": "longest time of a command of the scenario; half of it is the longest time to settle",
-    "budget": "time after which no further run begins",
+    "budget": "time after the baseline runs in which runs begin; the next sweep goes on from there",
 }
+_NOT_REPLAYED = (
+    "--only",
+    "--budget",
+    "--report",
+    "--junit",
+    "-o",
+    "--output",
+    "--jobs",
+    "--shard",
+    "--state",
+    "--accept",
+)
+_MAX_JOBS = 32
 _FLAGS = {"patience": ["--retry-timeout", "--patience"]}  # the second is that of earlier releases
 
 
@@ -75,7 +94,8 @@ def arguments(parser: ArgumentParser) -> None:
         nargs="+",
         action="extend",
         metavar="STEP",
-        help="steps, in turn: a command, a file or directory of manifests to apply, or delete:FILE",
+        help="steps, in turn: a command, a file or directory of manifests to apply, delete:FILE, "
+        "or operator:COMMAND or operator:FILE for the operator's next version",
     )
     add(
         "--setup",
@@ -100,6 +120,40 @@ def arguments(parser: ArgumentParser) -> None:
         metavar="KIND[/NAME][:PATH]",
         help="what may differ; repeatable",
     )
+    add(
+        "--invariant",
+        action="append",
+        default=[],
+        metavar="[KIND[/NAME]:]CEL",
+        help="has to hold at every revision; repeatable",
+    )
+    add("--accept", type=Path, metavar="FILE", help="findings that do not fail the sweep, one on each line")
+    add(
+        "--jobs",
+        type=_jobs,
+        default=1,
+        metavar="N",
+        help="runs at a time, each on its own cluster (default: 1)",
+    )
+    add(
+        "--shard",
+        type=_shard,
+        default=(1, 1),
+        metavar="I/N",
+        help="make only this part of the runs, such as 2/8",
+    )
+    add(
+        "--exhaustive",
+        action="store_true",
+        help="try writes of the same sort too, and take every run to its end",
+    )
+    add("--allow-incomplete", action="store_true", help="exit with 0 although the budget has left runs out")
+    add(
+        "--state",
+        type=Path,
+        metavar="FILE",
+        help="where --budget notes the runs that were made (default: in ~/.cache)",
+    )
     add("--only", default="", metavar="FAULT,…", help="try only these, such as kill@7 or stale")
     usual = Settings("", ())
     for name, meaning in DURATIONS.items():
@@ -110,7 +164,7 @@ def arguments(parser: ArgumentParser) -> None:
             type=_duration,
             default=default_s,
             metavar="DURATION",
-            help=f"{meaning} (default: {default_s:g}s)",
+            help=f"{meaning} (default: {default_s:g}s)" if math.isfinite(default_s) else meaning,
         )
     output.add_flag(parser, "text")
     add("--report", type=Path, metavar="FILE", help="write an HTML report; a file of yours is never replaced")
@@ -133,24 +187,55 @@ def _run(args: Namespace) -> int:
     definitions, steps = scenarios.read(settings.scenario)
     setup = [*definitions, *scenarios.read_manifests(settings.setup)]
     stage.check_deployment(settings, setup)
+    stage.check_upgrades(settings, steps)
     writers = _writers(args)
-    outcome, is_interrupted = Outcome(time.time(), settings.operator), False
-    fork.become_subreaper()
+    state = args.state or (records.usual_state_file(settings) if math.isfinite(settings.budget_s) else None)
+    settings = dataclasses.replace(settings, made_before=records.made_before(state) if state else ())
+    outcome = Outcome(time.time(), settings.operator, may_be_incomplete=args.allow_incomplete)
+    outcome.accepted = records.accepted(args.accept) if args.accept else []
     try:
-        usual = {**ONE_OF_EACH, **({"nodes": 1} if settings.deployment else SIMULATED_NODES)}
-        with run_command.temporary_cluster(args, usual) as (home, variables), launch.interrupted_by_signals():
-            uvloop.run(_sweep(home, settings, {**variables, IN_A_SWEEP: "1"}, setup, steps, outcome))
+        _on_clusters(args, settings, setup, steps, outcome)
     except KeyboardInterrupt:
+        outcome.is_interrupted = True
         if not outcome.runs:
             raise
-        is_interrupted = True
+    except (ClusterError, StoreError) as error:
+        outcome.problem = str(error)
+        raise
+    finally:  # the report of an earlier sweep must not pass for this one's
+        outcome.seconds = round(time.time() - outcome.began, 1)
+        for path, write in writers.items():
+            path.write_text(write(outcome), encoding="utf-8")
+    _print(args, outcome, list(writers))
+    if state:
+        _note_made(state, settings, outcome)
+    return EXIT_INTERRUPTED if outcome.is_interrupted else outcome.status
+
+
+def _on_clusters(
+    args: Namespace, settings: Settings, setup: Sequence[Manifest], steps: Sequence[Step], outcome: Outcome
+) -> None:
+    usual = {**ONE_OF_EACH, **SIMULATED_NODES, **({"nodes": 1} if settings.deployment else {})}
+    fork.become_subreaper()
+    try:
+        with ExitStack() as stack:
+            clusters = [
+                stack.enter_context(run_command.temporary_cluster(args, usual)) for _ in range(args.jobs)
+            ]
+            with launch.interrupted_by_signals():
+                uvloop.run(_sweep(clusters, settings, setup, steps, outcome))
     finally:
         process_table.kill_descendants(os.getpid())
-    outcome.seconds = round(time.time() - outcome.began, 1)
-    for path, write in writers.items():
-        path.write_text(write(outcome), encoding="utf-8")
-    _print(args, outcome, list(writers))
-    return EXIT_INTERRUPTED if is_interrupted else outcome.status
+
+
+def _note_made(state: Path, settings: Settings, outcome: Outcome) -> None:
+    made = (each.lasting_name for each in outcome.trials if each.verdict not in (NOT_RUN, UNCONFIRMED))
+    try:
+        records.note_made(state, settings.made_before, made)
+    except OSError as error:
+        print(
+            f"warning: the next sweep begins anew, since {state} cannot be written: {error}", file=sys.stderr
+        )
 
 
 def _settings(args: Namespace) -> Settings:
@@ -158,10 +243,25 @@ def _settings(args: Namespace) -> Settings:
     faults.check(only)
     for each in args.ignore:
         Ignored.parse(each)
+    for each in args.invariant:
+        Invariant(each)
+    if args.jobs > 1 and selection.typed_name:
+        raise BadPlan("--name is that of one cluster, and --jobs needs several")
     if not all(each.strip() for each in (args.operator, *args.scenario, *args.check)):
         raise BadPlan("a command is empty")
     durations = {f"{name}_s": getattr(args, name) for name in DURATIONS}
-    return Settings(args.operator, args.scenario, args.setup, args.check, args.ignore, only, **durations)
+    return Settings(
+        args.operator,
+        args.scenario,
+        args.setup,
+        args.check,
+        args.ignore,
+        only,
+        **durations,
+        invariants=args.invariant,
+        is_exhaustive=args.exhaustive,
+        shard=args.shard,
+    )
 
 
 def _writers(args: Namespace) -> dict[Path, Callable[[Outcome], str]]:
@@ -174,14 +274,15 @@ def _writers(args: Namespace) -> dict[Path, Callable[[Outcome], str]]:
 
 
 async def _sweep(
-    home: Home,
+    clusters: Sequence[tuple[Home, Mapping[str, str]]],
     settings: Settings,
-    variables: Mapping[str, str],
     setup: Sequence[Manifest],
     steps: Sequence[Step],
     outcome: Outcome,
 ) -> None:
     logging.disable(logging.WARNING)  # of connections that the faults break
+    # A thread waits for each instance of the operator, and for each step.
+    asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(4 * len(clusters)))
     ignored = [Ignored.parse(each) for each in settings.ignored]
     if name := settings.deployment:
         ignored += [
@@ -192,8 +293,15 @@ async def _sweep(
     doing = ["preparing"]
     shown = asyncio.create_task(_show_progress(doing, outcome))
     try:
-        async with stage.prepared(home, settings, variables, setup, steps) as prepared:
-            await Sweep(prepared, settings, outcome, lambda what: doing.__setitem__(0, what), _replay).run(
+        async with AsyncExitStack() as stack:
+            stages = [stage.Stage(home, settings, steps, stack) for home, _ in clusters]
+            await asyncio.gather(
+                *(
+                    each.prepare({**variables, IN_A_SWEEP: "1"}, setup)
+                    for each, (_, variables) in zip(stages, clusters, strict=True)
+                )
+            )
+            await Sweep(stages[0], settings, outcome, partial(doing.__setitem__, 0), _replay, stages[1:]).run(
                 ignored
             )
     finally:
@@ -219,7 +327,7 @@ def _replay(fault: str) -> str:
     """Return the command as it was typed, for one fault."""
     words, typed = [], iter(sys.argv[1:])
     for word in typed:
-        if word.partition("=")[0] not in ("--only", "--budget", "--report", "--junit", "-o", "--output"):
+        if word.partition("=")[0] not in _NOT_REPLAYED:
             words.append(word)
         elif "=" not in word:
             next(typed, None)
@@ -229,6 +337,8 @@ def _replay(fault: str) -> str:
 def _print(args: Namespace, outcome: Outcome, written: Sequence[Path]) -> None:
     if args.output in output.FOR_PROGRAMS:
         whole = {"status": outcome.status, "runs": outcome.runs, **dataclasses.asdict(outcome)}
+        whole["causes"] = [[each.fault for each in group] for group in outcome.by_cause()]
+        whole["to_accept"] = sorted({line for each in outcome.findings for line in each.signatures})
         output.print_document(whole, args.output)
         return
     print(*text.lines(outcome), *(f"wrote {each}" for each in written), sep="\n")
@@ -238,3 +348,16 @@ def _duration(word: str) -> float:
     if (seconds := parse_duration(word)) <= 0:
         raise ArgumentTypeError("must be longer than 0s")
     return seconds
+
+
+def _jobs(word: str) -> int:
+    if not (word.isdecimal() and 1 <= int(word) <= _MAX_JOBS):
+        raise ArgumentTypeError(f"must be a number from 1 to {_MAX_JOBS}")
+    return int(word)
+
+
+def _shard(word: str) -> tuple[int, int]:
+    own, _, count = word.partition("/")
+    if not (own.isdecimal() and count.isdecimal() and 1 <= int(own) <= int(count)):
+        raise ArgumentTypeError("must be a part and the number of parts, such as 2/8")
+    return int(own), int(count)

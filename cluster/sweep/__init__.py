@@ -4,10 +4,11 @@ writes.
 The operator and the scenario reach a temporary cluster through a proxy in this process, which injects the faults.
 So no API server has a hook for them.
 
-pure        settings; names (which are random), writes, faults (what is tried, in which order), fields and baseline
-            (what differs from the baseline runs), outcome
-one run     run; injection (the fault), watches, older_view, proxy, observer (the store's changes), operators,
-            scenarios, programs
-all runs    sweep, stage (what they share)
+pure        settings; names (which are random), writes, faults (what is tried, in which order), races; fields,
+            choices, baseline and baseline_runs (what differs from those runs), invariants; mistakes, rights,
+            outcome
+one run     run; injection (the fault), watches, older_view, proxy, observer (the store's changes), idleness (the
+            clock of all waits), operators, scenarios, programs
+all runs    sweep, stage (a cluster for one run at a time), records (what the next sweep needs)
 results     text, report (HTML and JUnit)
 """

@@ -10,6 +10,7 @@ from typing import Any
 import orjson
 
 from cluster.sweep import fields, names
+from cluster.sweep.choices import Choices
 from cluster.sweep.fields import Ignored, Object, Path
 from cluster.sweep.names import Names, Place, Resource
 from control_plane.api.resources import TABLE
@@ -95,6 +96,7 @@ class Baseline:
             obj["metadata"].get("uid", "-"): f"<the UID of {names.shown(obj['kind'], self._known.of(place))}>"
             for place, obj in state.objects.items()
         }
+        choices = Choices(state.objects.values())
         groups: dict[Place, _Group] = {}
         for place, obj in state.objects.items():
             kind, metadata = obj["kind"], obj["metadata"]
@@ -105,7 +107,7 @@ class Baseline:
             group.creations += state.creations.get(place, 0)
             group.finalizers += metadata.get("finalizers", ()) if metadata.get("deletionTimestamp") else ()
             with_status = place.resource[0] not in BUILT_IN_GROUPS or place.resource in scope.statuses
-            for path, value in fields.of(obj, uids, with_status).items():
+            for path, value in choices.general(fields.of(obj, uids, with_status)).items():
                 if not self._is_ignored(kind, place.name, path):
                     group.values[path] = sorted([*group.values[path], value], key=repr)
         return groups

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+import re
+import zlib
+from collections.abc import Container, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
 
@@ -20,6 +22,7 @@ KILL, LOSE, CONFLICT, THROTTLE, FAIL, HOLD, BREAK, STALE = (
     "410",
     "stale",
 )
+DOWN, RACE, OVERLAP = "down", "race", "overlap"
 WORDS = {
     KILL: "killed after {}",
     LOSE: "no answer to {}",
@@ -29,10 +32,25 @@ WORDS = {
     HOLD: "watch held back from {} on",
     BREAK: "watches broken with 410 from {} on",
     STALE: "restarted on the view before {}",
+    DOWN: "down after {} until the scenario's next change",
+    RACE: "another writer just before {}",
+    OVERLAP: "paused before {} while a second instance took over",
 }
 MAX_BREAKS = 30
 # The lower, the sooner. Published bugs are mostly of stale views and crashes, and few need a particular status.
-_RANKS = {KILL: 1, BREAK: 1, FAIL: 3, CONFLICT: 4, STALE: 5, HOLD: 6, LOSE: 6, THROTTLE: 7}
+_RANKS = {
+    KILL: 1,
+    BREAK: 1,
+    RACE: 2,
+    FAIL: 3,
+    DOWN: 4,
+    OVERLAP: 5,
+    CONFLICT: 4,
+    STALE: 5,
+    HOLD: 6,
+    LOSE: 6,
+    THROTTLE: 7,
+}
 _RANKS_BY_VERB = {
     (STALE, "delete"): 0,
     (STALE, "deletecollection"): 0,
@@ -78,15 +96,19 @@ def plan(
     found = [
         Fault(kind, number, point)
         for number, (point, write) in enumerate(writes.items(), 1)
-        for kind in _kinds(write, watched)
+        for kind in _kinds(write, watched, len(changes))
     ]
     breaks = [Fault(BREAK, number) for number, resource in enumerate(changes, 1) if resource in watched]
     return sorted([*breaks[:MAX_BREAKS], *found], key=_rank)
 
 
-def _kinds(write: Write, watched: frozenset[Resource]) -> Iterator[str]:
+def _kinds(write: Write, watched: frozenset[Resource], changes: int) -> Iterator[str]:
     """Only what Kubernetes can do: a conflict needs a write that names a resourceVersion."""
-    yield from (KILL, LOSE, THROTTLE, FAIL, STALE)
+    yield from (KILL, LOSE, THROTTLE, FAIL, STALE, OVERLAP)
+    if write.change < changes:
+        yield DOWN
+    if write.target.verb in ("update", "patch") and not write.target.subresource:
+        yield RACE
     if write.conditional:
         yield CONFLICT
     if write.target.place.resource in watched:
@@ -97,6 +119,50 @@ def _rank(fault: Fault) -> int:
     return _RANKS_BY_VERB.get(
         (fault.kind, fault.point.target.verb if fault.point else ""), _RANKS[fault.kind]
     )
+
+
+def one_of_each_sort(
+    faults: Sequence[Fault], writes: Mapping[Point, Write], named: Container[Fault] = ()
+) -> list[Fault]:
+    """Keep the first of the faults that test the same code in the same way, and those that were `named`."""
+    first: dict[object, Fault] = {}
+    for each in faults:
+        first.setdefault(_sort(each, writes), each)
+    return [each for each in faults if each in named or first[_sort(each, writes)] is each]
+
+
+def _sort(fault: Fault, writes: Mapping[Point, Write]) -> tuple[object, ...]:
+    if fault.point is None:
+        return fault.kind, fault.number
+    write, target = writes[fault.point], fault.point.target
+    if fault.kind == STALE:  # only the objects that are watched get the older view
+        return STALE, write.view
+    if fault.kind == THROTTLE:  # a client library repeats the request, or else it is an error like 500
+        return THROTTLE, target.verb
+    shape = write.fields or re.sub(r"\d+", "", target.place.name)
+    return fault.kind, write.change, target.verb, target.place.resource, target.subresource, shape
+
+
+def last_kills(faults: Sequence[Fault], writes: Mapping[Point, Write]) -> set[Fault]:
+    """Return the last kill after each change. What an operator has forgotten shows only in later steps."""
+    kills = sorted((each for each in faults if each.kind == KILL), key=lambda each: each.number)
+    return set({writes[each.point].change: each for each in kills if each.point}.values())
+
+
+def of_shard(faults: Sequence[Fault], writes: Mapping[Point, Write], shard: int, shards: int) -> list[Fault]:
+    """Divide by what is the same on every machine, which the order of an operator's writes is not."""
+
+    def key(fault: Fault) -> object:
+        if fault.point is None or fault.kind in (STALE, THROTTLE):
+            return fault.kind, fault.point is None and fault.number
+        return (
+            fault.kind,
+            writes[fault.point].change,
+            fault.point.target.verb,
+            fault.point.target.place.resource,
+        )
+
+    return [each for each in faults if zlib.crc32(repr(key(each)).encode()) % shards == shard - 1]
 
 
 def check(only: Sequence[str]) -> None:

@@ -6,7 +6,7 @@ import base64
 import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
-from fnmatch import fnmatchcase
+from fnmatch import fnmatchcase, translate
 from typing import Any
 
 from cluster.sweep.settings import BadPlan
@@ -23,7 +23,14 @@ _HISTORY = (
     "spec.nodeName",
     "spec.clusterIP*",
     "spec.ports*.nodePort",
+    "spec.healthCheckNodePort",
+    "spec.volumeName",
+    "metadata.annotations.volume.*kubernetes.io/*",
+    "metadata.annotations.pv.kubernetes.io/*",
+    "metadata.annotations.endpoints.kubernetes.io/last-change-trigger-time",
+    "metadata.labels.topology.kubernetes.io/*",
 )
+_IS_HISTORY = re.compile("|".join(translate(each) for each in _HISTORY)).match
 _LIST_KEYS = ("type", "name")
 
 
@@ -81,9 +88,16 @@ def of(obj: Object, owners_of_uids: Mapping[str, str], with_status: bool) -> dic
             value = "<current>" if value == metadata.get("generation") else "<behind>"
         elif isinstance(value, str):
             value = "<a time>" if TIME.fullmatch(value) else owners_of_uids.get(value, value)
-        if not any(_matches(dotted(path), each) for each in _HISTORY):
+        if not _IS_HISTORY(dotted(path)):
             found[path] = value
     return found
+
+
+def changed(before: Object, after: Object) -> tuple[str, ...]:
+    """Return the paths that differ, without their numbers."""
+    old, new = (of(each, {}, with_status=True) for each in (before, after))
+    paths = (each for each in old.keys() | new.keys() if old.get(each) != new.get(each))
+    return tuple(sorted({re.sub(r"\d+", "", dotted(each)) for each in paths}))
 
 
 def _leaves(value: Any, path: Path) -> Iterator[tuple[Path, Any]]:

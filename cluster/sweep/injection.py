@@ -5,20 +5,28 @@ from __future__ import annotations
 import asyncio
 import time
 from collections import Counter
+from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import replace
+from typing import Any
 
-from cluster.sweep import faults, older_view, writes
+from cluster.sweep import faults, fields, names, older_view, races, writes
+from cluster.sweep.baseline import Difference
 from cluster.sweep.faults import Fault
+from cluster.sweep.fields import Object
 from cluster.sweep.names import Names, Place, Resource
 from cluster.sweep.observer import Observer
 from cluster.sweep.older_view import OlderView
 from cluster.sweep.operators import Operator
 from cluster.sweep.proxy import Proxy, head_of
+from cluster.sweep.races import Race
 from cluster.sweep.watches import Watches
 from cluster.sweep.writes import Target, Write
 from control_plane.api import errors
 from control_plane.apiserver.messages import MAX_BODY_SIZE_BYTES, PROTOBUF, Request, Response
 from control_plane.apiserver.routes import RequestInfo, request_info
+from control_plane.client.client import Client
+from control_plane.client.gvr import GVR
 
 MAX_WRITES = 10_000  # that are noted in one run
 NO_ANSWER = 0
@@ -33,7 +41,13 @@ NO_WATCH_LIST = "sendInitialEvents is forbidden for watch unless the WatchList f
 
 class Injection:
     def __init__(
-        self, proxy: Proxy, observer: Observer, operator: Operator, fault: Fault | None, known: Names
+        self,
+        proxy: Proxy,
+        observer: Observer,
+        operator: Operator,
+        fault: Fault | None,
+        known: Names,
+        other_writer: Client | None = None,
     ) -> None:
         self.fault = fault
         self.writes: list[Write] = []
@@ -45,6 +59,12 @@ class Injection:
         self.struck_revision = 0  # of the store, just before
         self.active_at_s = time.monotonic()  # of what is no write, and yet shows that the run goes on
         self.is_over = False
+        self.under_way = 0  # requests of the operator
+        self.lost: list[Difference] = []  # of the other writer
+        self.may_wake, self.has_one_instance = asyncio.Event(), asyncio.Event()
+        self.has_one_instance.set()
+        self._other_writer = other_writer
+        self._race: Race | None = None
         self._proxy, self._observer, self._operator, self._known = proxy, observer, operator, known
         self._changes_before = 0
         self._read: set[tuple[int, str, str]] = set()
@@ -54,6 +74,11 @@ class Injection:
     @property
     def changes_since_strike(self) -> int:
         return len(self.changes) - self._changes_before
+
+    @property
+    def watching(self) -> frozenset[str]:
+        """The resources that the operator has watched in this life."""
+        return frozenset(name for *how, name in self._read if how == [self._operator.lives, "watch"])
 
     def note_activity(self) -> None:
         self.active_at_s = time.monotonic()
@@ -66,6 +91,7 @@ class Injection:
             return self._proxy.tunnel(request, body)
         if not writes.is_write(info, request.query):
             return await self._proxy.forward(request, body)
+        await self.has_one_instance.wait()
         if self.fault == Fault(faults.BREAK, len(self.changes) + 1) and not self.has_struck:
             self._strike()
             self.watches.hold()
@@ -78,12 +104,19 @@ class Injection:
 
     async def of_operator(self, request: Request) -> Response:
         info, body = await _parsed(request)
+        await self._operator.hold_if_paused(request)
         if self.is_over or not self._operator.admits(request):
             raise ConnectionResetError("this operator is as good as dead")
+        self.under_way += 1
+        try:
+            return await self._pass_on(request, info, body)
+        finally:
+            self.under_way -= 1
+
+    async def _pass_on(self, request: Request, info: RequestInfo, body: bytes) -> Response:
         if writes.is_write(info, request.query):
-            return await asyncio.shield(
-                self._write(request, info, body)
-            )  # it is noted, also if the operator dies
+            # It is noted, also if the operator dies.
+            return await asyncio.shield(self._write(request, info, body))
         resource = (info.group, info.resource)
         if resource == writes.LEASES and info.verb in writes.VERBS:
             self.leases.add(writes.target_of(info, writes.metadata_of(body)).place)
@@ -124,14 +157,14 @@ class Injection:
     async def _write(self, request: Request, info: RequestInfo, body: bytes) -> Response:
         metadata = writes.metadata_of(body)
         target = writes.target_of(info, metadata)
-        write = Write(
-            target, NO_ANSWER, False, bool(metadata.get("resourceVersion")) and info.verb != "create"
-        )
+        is_conditional = bool(metadata.get("resourceVersion")) and info.verb != "create"
+        write = Write(target, NO_ANSWER, False, is_conditional, change=len(self.changes))
         if self.view is not None:
             self.view.is_in_the_present = True
         revision = await self._observer.caught_up()
         if self._is_due(target) and self._last.get(target) != (body, self._observer.version_of(target.place)):
-            revision = await self._before(write, revision)
+            revision = await self._before(write, revision, info)
+        before, write = self._observer.object_at(target.place), replace(write, view=self._view())
         response = await self._proxy.forward(request, body)
         version = str(writes.metadata_of(response.body).get("resourceVersion") or "")
         is_effective = response.status < 300 and (not version.isdigit() or int(version) > revision)
@@ -142,8 +175,27 @@ class Injection:
         self._effective[writes.general(target, self._known)] += is_effective
         if is_due and is_effective:
             self._after(write, revision)
+        if is_effective and before is not None and (self.fault is None or self._race is not None):
+            write = await self._looked_at(write, metadata, before)
         self._note(write)
         return response
+
+    def _view(self) -> int:
+        watched = self.watches.watched
+        return sum(count for place, count in self._observer.changes.items() if place.resource in watched)
+
+    async def _looked_at(self, write: Write, sent: Mapping[str, Any], before: Object) -> Write:
+        """Learn what a write has changed, and whether it has undone the other writer's change."""
+        await self._observer.caught_up()
+        place, race = write.target.place, self._race
+        if (after := self._observer.object_at(place)) is None or write.target.verb not in ("update", "patch"):
+            return write
+        if race is not None and race.place == place and not write.target.subresource:
+            self._race, subject = None, names.shown(after["kind"], self._known.of(place))
+            if how := race.loss(write, sent, after):
+                text = f"the operator undoes the other writer's change of {subject}: {how}"
+                self.lost.append(Difference(races.LOST, subject, text=text))
+        return replace(write, fields=fields.changed(before, after))
 
     def _is_due(self, target: Target) -> bool:
         point = self.fault.point if self.fault is not None and not self.has_struck else None
@@ -151,7 +203,7 @@ class Injection:
             return False
         return self._effective[point.target] == point.occurrence - 1
 
-    async def _before(self, write: Write, revision: int) -> int:
+    async def _before(self, write: Write, revision: int, info: RequestInfo) -> int:
         """Strike before a write is applied, and return the store's revision then. Raises StatusError."""
         assert self.fault is not None
         kind = self.fault.kind
@@ -165,21 +217,49 @@ class Injection:
         elif kind == faults.CONFLICT:  # a real one, so that the event of the other writer comes too
             self._strike()
             await self._observer.touch(write.target.place)
-            return await self._observer.caught_up()
-        return revision
+        elif kind == faults.RACE:
+            await self._write_first(write.target.place, info.version)
+        elif kind == faults.OVERLAP:
+            await self._overlap()
+        else:
+            return revision
+        return await self._observer.caught_up()
+
+    async def _write_first(self, place: Place, version: str) -> None:
+        if (obj := self._observer.object_at(place)) is None or self._other_writer is None:
+            return
+        race = Race(place, obj, any(each.target == Target("create", place) for each in self.writes))
+        resource = GVR(place.resource[0], version, place.resource[1], bool(place.namespace))
+        with suppress(errors.StatusError):  # then the fault has not struck
+            await self._other_writer.patch(resource, place.name, race.patch(), place.namespace)
+            self._race = race
+            self._strike()
+
+    async def _overlap(self) -> None:
+        """Keep this write until its instance wakes. Raises ConnectionResetError if the run has ended by then."""
+        self._strike()
+        self.has_one_instance.clear()
+        self._operator.pause()
+        self.under_way -= 1
+        await self.may_wake.wait()
+        self.under_way += 1
+        if self.is_over:
+            raise ConnectionResetError("the run has ended")
 
     def _after(self, write: Write, revision: int) -> None:
         """Strike when a write has been applied. Raises ConnectionResetError."""
         assert self.fault is not None
         kind = self.fault.kind
-        if kind not in (faults.STALE, faults.KILL, faults.LOSE):
+        if kind not in (faults.STALE, faults.KILL, faults.DOWN, faults.LOSE):
             return
         self._strike()
         self.struck_revision = revision
-        if kind == faults.KILL:
+        if kind == faults.DOWN:
+            self._operator.may_start.clear()
+        if kind in (faults.KILL, faults.DOWN):
             self._operator.kill()
         if kind != faults.STALE:
-            remark = "then the operator is killed" if kind == faults.KILL else "the answer is lost"
+            remark = "the answer is lost" if kind == faults.LOSE else "then the operator is killed"
             self._note(replace(write, remark=remark))
             raise ConnectionResetError(remark)
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections import Counter
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 
 from cluster.snapshots import plan
@@ -18,12 +19,16 @@ from store.client.types import Compare, KeyValue, Op
 
 EVERYTHING = b"\0"
 
+# It gets the place, the object before and after, and all objects.
+Listener = Callable[[Place, Object | None, Object | None, Iterable[Object]], None]
+
 
 class Observer:
     def __init__(self, store: StoreClient) -> None:
         self.changed_at_s = time.monotonic()
         self.changes: Counter[Place] = Counter()
         self.kinds: dict[Resource, str] = {}
+        self.listener: Listener | None = None
         self._store = store
         self._objects: dict[Place, Object] = {}
         self._creations: Counter[Place] = Counter()
@@ -57,6 +62,9 @@ class Observer:
     def state(self) -> State:
         return State(dict(self._objects), dict(self._creations))
 
+    def object_at(self, place: Place) -> Object | None:
+        return self._objects.get(place)
+
     def version_of(self, place: Place) -> str:
         return str(self._objects[place]["metadata"]["resourceVersion"]) if place in self._objects else ""
 
@@ -85,13 +93,14 @@ class Observer:
             return
         self.changed_at_s = time.monotonic()
         self.changes[place] += 1
-        if is_deleted:
-            self._objects.pop(place, None)
-            return
-        with suppress(codec.Undecodable):
-            obj = self._objects[place] = codec.decode_stored(kv.value, kv.mod_revision)
-            self.kinds[place.resource] = obj["kind"]
-            self._creations[place] += kv.version == 1
+        before = self._objects.pop(place, None)
+        if not is_deleted:
+            with suppress(codec.Undecodable):
+                obj = self._objects[place] = codec.decode_stored(kv.value, kv.mod_revision)
+                self.kinds[place.resource] = obj["kind"]
+                self._creations[place] += kv.version == 1
+        if self.listener is not None and (before or place in self._objects):
+            self.listener(place, before, self._objects.get(place), self._objects.values())
 
 
 def _key(place: Place) -> bytes:

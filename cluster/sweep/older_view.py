@@ -24,7 +24,7 @@ class OlderView:
     def __init__(self, revision: int, watched: Container[Resource]) -> None:
         self.revision = revision
         self._watched = watched
-        self.is_in_the_present = False
+        self.is_in_the_present = self.was_seen = False
         self._read: set[tuple[str, ...]] = set()
 
     def covers(self, info: RequestInfo, query: Query) -> bool:
@@ -37,7 +37,9 @@ class OlderView:
             self.is_in_the_present = True
             return False
         self._read.add(collection)
-        return version == "0" or not self.is_in_the_present
+        is_old = version == "0" or not self.is_in_the_present
+        self.was_seen |= is_old
+        return is_old
 
     def list_query(self, query: Query) -> str:
         kept = {name: query[name] for name in _OF_A_SELECTION if name in query}

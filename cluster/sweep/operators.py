@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-from cluster.sweep import programs
+from cluster.sweep import idleness, programs
 from cluster.sweep.programs import Program
 from cluster.sweep.settings import BadPlan
 from control_plane.api import meta
@@ -17,28 +18,43 @@ from control_plane.api.errors import StatusError, missing_is_fine
 from control_plane.apiserver.messages import Request
 from control_plane.client.client import Client
 from control_plane.client.gvr import DEPLOYMENTS, PODS
+from control_plane.client.streams.duplex import first_of
 
 FIRST_RESTART_S, LONGEST_RESTART_S = 0.1, 2.0
+OWN_NODE = {
+    "key": "balsa.dev/operator",
+    "effect": "NoSchedule",
+}  # the taint of the node that is the operator's
+_PIDS_FRESH_S = 2.0
+_PORT = "KUBERNETES_SERVICE_PORT"
 
 
 class Operator(ABC):
     def __init__(self, log: Path) -> None:
         self.lives = 0
         self.exits = 0  # by itself, in this run
+        self.status = 0  # of the last of them
         self.is_up = False  # it has read objects in this life
+        self.may_start = asyncio.Event()
         self._log = log
         self._killed = asyncio.Event()
+        self._paused = asyncio.Event()  # this life is set aside, and the next one is to begin
+        self._pids: tuple[int, float, list[int]] = (0, 0.0, [])  # of which life, and from when
 
     async def keep_running(self, after_each_life: Callable[[], Awaitable[None]]) -> None:
         """Run it for one run of the scenario, until cancelled."""
         self.exits = 0
         self._log.write_bytes(b"")
-        while True:
+        self.may_start.set()
+        while await self.may_start.wait():
             self.lives, self.is_up = self.lives + 1, False
             self._killed.clear()
+            self._paused.clear()
             await self._live()
             await after_each_life()
-            if self._killed.is_set():
+            if self._paused.is_set():
+                self._say("the operator is paused, and a second instance starts")
+            elif self._killed.is_set():
                 self._say("the operator is killed, and starts again")
             else:
                 await asyncio.sleep(min(FIRST_RESTART_S * 2 ** min(self.exits, 10), LONGEST_RESTART_S))
@@ -48,8 +64,34 @@ class Operator(ABC):
         self.is_up, self.exits = False, 0
         self._killed.set()
 
+    def pause(self) -> None:
+        """Suspend this life until `wake`, and begin another one beside it."""
+        self.is_up, self.exits = False, 0
+        self._paused.set()
+
+    def wake(self) -> None:
+        self._say("the paused instance goes on")
+
+    async def end_paused(self) -> None:  # noqa: B027 - one that never pauses has nothing to end
+        """End the life that was paused, as the loss of its lease would."""
+
+    def change_command(self, command: str) -> None:  # noqa: B027 - a Deployment has none
+        """Use this one from the next life on; "" stands for the first."""
+
     def admits(self, request: Request) -> bool:
         return not self._killed.is_set()
+
+    async def hold_if_paused(self, request: Request) -> None:  # noqa: B027 - a stopped process sends none
+        """Keep a request of the paused life waiting."""
+
+    def is_busy(self) -> bool:
+        life, found_s, pids = self._pids
+        if life != self.lives or time.monotonic() > found_s + _PIDS_FRESH_S:
+            self._pids = (self.lives, time.monotonic(), pids := self._find_pids())
+        return idleness.wants_cpu(pids)
+
+    def _find_pids(self) -> list[int]:
+        return []
 
     async def log(self) -> str:
         return programs.tail(self._log)
@@ -66,25 +108,52 @@ class Operator(ABC):
 class Command(Operator):
     def __init__(self, command: str, environment: Mapping[str, str], log: Path) -> None:
         super().__init__(log)
-        self._command = command
+        self._first = self._command = command
         self._environment = {"PYTHONUNBUFFERED": "1", **environment}
         self._program: Program | None = None
+        self._set_aside: Program | None = None
 
     def kill(self) -> None:
         super().kill()
         if self._program is not None:
             self._program.kill()
 
+    def pause(self) -> None:
+        super().pause()
+        self._set_aside = self._program
+        if self._set_aside is not None:
+            self._set_aside.pause(True)
+
+    def wake(self) -> None:
+        super().wake()
+        if self._set_aside is not None:
+            self._set_aside.pause(False)
+
+    async def end_paused(self) -> None:
+        if self._set_aside is not None:
+            self._set_aside.kill()
+        self._set_aside = None
+
+    def change_command(self, command: str) -> None:
+        self._command = command or self._first
+
+    def _find_pids(self) -> list[int]:
+        return self._program.pids() if self._program is not None else []
+
     async def _live(self) -> None:
+        async def until_it_ends() -> None:
+            self.status = await program.wait()
+
         program = self._program = Program(self._command, self._environment, self._log)
         try:
-            status = await program.wait()
+            await first_of(until_it_ends(), self._paused.wait())
         finally:
             self._program = None
-            program.kill()
-        if not self._killed.is_set():
+            if program is not self._set_aside:
+                program.kill()
+        if not (self._killed.is_set() or self._paused.is_set()):
             self.exits += 1
-            self._say(f"the operator has ended with status {status}")
+            self._say(f"the operator has ended with status {self.status}")
 
 
 class Deployment(Operator):
@@ -101,6 +170,10 @@ class Deployment(Operator):
         )
         self._selector = ",".join(map("=".join, labels.items()))
         self._tokens: dict[str, int] = {}
+        self._paused_life, self._paused_pods = 0, list[str]()
+        self._awake = asyncio.Event()
+        variables = deployment["spec"]["template"]["spec"]["containers"][0].get("env") or ()
+        self._mark = next((f"{_PORT}={each['value']}\0" for each in variables if each["name"] == _PORT), "")
 
     @classmethod
     async def find(cls, client: Client, name: str, log: Path) -> Deployment:
@@ -112,20 +185,62 @@ class Deployment(Operator):
             )
         return cls(client, found[0], log)
 
+    def pause(self) -> None:
+        super().pause()
+        self._paused_life = self.lives
+        self._awake.clear()
+
+    def wake(self) -> None:
+        super().wake()
+        self._awake.set()
+
+    async def end_paused(self) -> None:
+        pods, self._paused_life, self._paused_pods = self._paused_pods, 0, []
+        self._awake.set()
+        await self._delete(pods)
+
     def admits(self, request: Request) -> bool:
+        if not super().admits(request):
+            return False
         token = request.headers.get("Authorization", "")
-        return (not token or self._tokens.setdefault(token, self.lives) == self.lives) and super().admits(
-            request
-        )
+        return not token or self._tokens.setdefault(token, self.lives) in (self.lives, self._paused_life)
+
+    async def hold_if_paused(self, request: Request) -> None:
+        if self._tokens.get(request.headers.get("Authorization", "")) == self._paused_life:
+            await self._awake.wait()
+
+    def _find_pids(self) -> list[int]:
+        """Its processes have the proxy's port in their environment. Those of another user cannot be seen."""
+        found = []
+        for path in Path("/proc").glob("[0-9]*/environ") if self._mark else ():
+            with suppress(OSError):
+                found += [int(path.parent.name)] if self._mark.encode() in path.read_bytes() else []
+        return found
 
     async def log(self) -> str:
         await self._keep_logs()
         return await super().log()
 
     async def _live(self) -> None:
-        await self._client.patch(DEPLOYMENTS, self.name, {"spec": {"replicas": 1}}, self.namespace)
-        await self._killed.wait()
-        for pod in await self._keep_logs():
+        await self._scale(1)
+        await first_of(self._killed.wait(), self._paused.wait())
+        pods = await self._keep_logs()
+        if self._paused.is_set():
+            self._paused_pods = pods
+            for pod in pods:  # their ReplicaSet lets them go, and makes another
+                await self._client.patch(
+                    PODS, pod, {"metadata": {"labels": {"pod-template-hash": None}}}, self.namespace
+                )
+            return
+        if not self.may_start.is_set():
+            await self._scale(0)
+        await self._delete(pods)
+
+    async def _scale(self, replicas: int) -> None:
+        await self._client.patch(DEPLOYMENTS, self.name, {"spec": {"replicas": replicas}}, self.namespace)
+
+    async def _delete(self, pods: list[str]) -> None:
+        for pod in pods:
             with missing_is_fine():
                 await self._client.delete(PODS, pod, self.namespace, grace_period_s=0)
 
@@ -147,7 +262,7 @@ class Deployment(Operator):
 
 def pointed_to(deployment: dict[str, Any], host: str, port: int) -> dict[str, Any]:
     """Return an operator's Deployment without pods, whose containers will take the proxy for the API server."""
-    ours = {"KUBERNETES_SERVICE_HOST": host, "KUBERNETES_SERVICE_PORT": str(port)}
+    ours = {"KUBERNETES_SERVICE_HOST": host, _PORT: str(port)}
     spec, template = deployment["spec"], deployment["spec"]["template"]
 
     def pointed(container: dict[str, Any]) -> dict[str, Any]:
@@ -159,3 +274,13 @@ def pointed_to(deployment: dict[str, Any], host: str, port: int) -> dict[str, An
 
     pod = {**template["spec"], "containers": [pointed(each) for each in template["spec"]["containers"]]}
     return {**deployment, "spec": {**spec, "replicas": 0, "template": {**template, "spec": pod}}}
+
+
+def pinned_to(deployment: dict[str, Any], node: str) -> dict[str, Any]:
+    """Return an operator's Deployment whose pods run on this node, which is closed to others."""
+    template = deployment["spec"]["template"]
+    pod = template["spec"] | {
+        "nodeSelector": (template["spec"].get("nodeSelector") or {}) | {"kubernetes.io/hostname": node},
+        "tolerations": [*(template["spec"].get("tolerations") or ()), OWN_NODE | {"operator": "Exists"}],
+    }
+    return deployment | {"spec": deployment["spec"] | {"template": template | {"spec": pod}}}

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass, field
 
 from cluster.chaos.outcome import EXIT_HELD, EXIT_UNPROVEN, EXIT_VIOLATED
@@ -14,7 +15,7 @@ SAME, LATE, DIFFERS, UNREPEATED, UNCONFIRMED, NOT_REACHED, NOT_RUN = (
     "differs",
     "differed once",
     "differed, and was not repeated",
-    "its write did not come",
+    "its fault took no effect",
     "not run",
 )
 
@@ -28,6 +29,14 @@ class Finding:
     writes: list[str]
     log: str
     replay: str
+    mistake: str = ""  # the write that the operator has added or left out
+
+    @property
+    def signatures(self) -> list[str]:
+        """The lines that accept it."""
+        kind = self.fault.partition("@")[0] or "baseline"
+        lines = (f"{kind} {each.subject}: {each.kind} {each.path}" for each in self.differences)
+        return list(dict.fromkeys(" ".join(each.split()) for each in lines))
 
     @property
     def headline(self) -> str:
@@ -42,6 +51,7 @@ class Trial:
     cause: str
     verdict: str = NOT_RUN
     seconds: float = 0.0
+    lasting_name: str = ""
 
 
 @dataclass(slots=True)
@@ -54,40 +64,89 @@ class Outcome:
     slowest_recovery_s: float = 0.0
     restore_s: float = 0.0  # the median
     seconds: float = 0.0
+    alike: int = 0  # faults that were left out for one of the same sort
+    has_no_lease: bool = False
+    unused_rights: list[str] = field(default_factory=list)
+    accepted: list[str] = field(default_factory=list)  # the user's lines
+    may_be_incomplete: bool = False
+    is_interrupted: bool = False
+    problem: str = ""  # why nothing could be tried
 
     def count(self, *verdicts: str) -> int:
         return sum(each.verdict in verdicts for each in self.trials)
 
     @property
     def runs(self) -> int:
-        return len(self.trials) - self.count(NOT_RUN)
+        return len(self.trials) - self.count(NOT_RUN, NOT_REACHED)
+
+    def is_accepted(self, finding: Finding) -> bool:
+        return all(any(_accepts(line, each) for line in self.accepted) for each in finding.signatures)
+
+    def by_cause(self) -> list[list[Finding]]:
+        """Group the findings that are not accepted by the operator's mistake, or else by their first difference."""
+        groups: list[list[Finding]] = []
+        for each in (one for one in self.findings if not self.is_accepted(one)):
+            group = next((group for group in groups if _has_one_cause(group[0], each)), None)
+            if group is None:
+                groups.append(group := [])
+            group.append(each)
+        return groups
 
     @property
     def status(self) -> int:
-        if self.findings:
-            return EXIT_VIOLATED
-        is_open = self.count(UNCONFIRMED) and not self.count(LATE)
-        return EXIT_HELD if self.count(SAME, LATE) and not is_open else EXIT_UNPROVEN
+        return EXIT_VIOLATED if self.by_cause() else EXIT_UNPROVEN if self.doubt else EXIT_HELD
+
+    @property
+    def doubt(self) -> str:
+        """Say why the lack of a finding proves too little; "" if it is enough."""
+        if self.problem or not self.runs:
+            return self.problem or "no run was made"
+        if self.count(UNCONFIRMED) and not (self.may_be_incomplete and self.count(LATE)):
+            return "a run differed, and was not repeated"
+        if self.count(NOT_RUN) and (self.is_interrupted or not self.may_be_incomplete):
+            return f"only {self.runs} of {counted(len(self.trials), 'run')} were made"
+        return "most faults took no effect" if self.count(NOT_REACHED) > self.runs else ""
 
     @property
     def headline(self) -> str:
-        if self.findings and not self.trials:
-            return "The operator fails without any fault"
-        differing = self.count(DIFFERS)
+        if not self.trials and (self.findings or self.problem):
+            return "The operator fails without any fault" if self.findings else "Nothing was tried"
+        differing, causes = self.count(DIFFERS), len(self.by_cause())
         message = f"{differing or 'none'} differ{'s' if differing < 2 else ''} from the baseline run"
-        return f"{counted(len(self.writes), 'write')}, {counted(self.runs, 'run')}: {message}"
+        message += f", for {counted(causes, 'cause')}" if 0 < causes < differing else ""
+        return f"{counted(len(self.writes), 'write')}, {self.runs} of {counted(len(self.trials), 'run')}: {message}"
 
     def remarks(self) -> list[str]:
         late = f"reached the baseline state only after up to {self.slowest_recovery_s:.0f} s"
+        cut = "the interruption" if self.is_interrupted else "the budget"
         remarks = {
             LATE: f"{late}; a shorter retry delay speeds the sweep up",
             UNREPEATED: "differed once, and not when repeated",
-            UNCONFIRMED: "differed, and the budget left no time to wait for a late retry",
-            NOT_REACHED: "did not come to the write of the fault",
-            NOT_RUN: "did not fit into the budget",
+            UNCONFIRMED: f"differed, and {cut} left no time to wait for a late retry",
+            NOT_REACHED: "had a fault that took no effect, and did not count",
+            NOT_RUN: "had not begun at the interruption"
+            if self.is_interrupted
+            else "did not fit into the budget; the next sweep begins there",
         }
-        return [
-            f"{counted(self.count(verdict), 'run')} {text}"
-            for verdict, text in remarks.items()
-            if self.count(verdict)
+        found = [
+            f"{counted(self.count(key), 'run')} {text}" for key, text in remarks.items() if self.count(key)
         ]
+        if known := sum(map(self.is_accepted, self.findings)):
+            found.append(f"{counted(known, 'run')} had only accepted findings")
+        signatures = [each for finding in self.findings for each in finding.signatures]
+        unused = (line for line in self.accepted if not any(_accepts(line, each) for each in signatures))
+        return found + [f"accepted, but not found: {line}" for line in unused if not self.count(NOT_RUN)]
+
+    def notes(self) -> list[str]:
+        """Say what was not planned."""
+        alike = f"{counted(self.alike, 'fault')} of the same sorts as others left out; --exhaustive tries all"
+        lease = "the operator holds no lease, so no two instances overlapped; --only overlap tries that"
+        return [text for text, is_due in ((alike, self.alike), (lease, self.has_no_lease)) if is_due]
+
+
+def _accepts(line: str, signature: str) -> bool:
+    return re.fullmatch(".*".join(map(re.escape, line.split("*"))), signature) is not None
+
+
+def _has_one_cause(one: Finding, other: Finding) -> bool:
+    return one.differences[0] == other.differences[0] or (bool(one.mistake) and one.mistake == other.mistake)

@@ -32,10 +32,22 @@ class Program:
     async def wait(self) -> int:
         return await asyncio.to_thread(self._process.wait)
 
+    def pids(self) -> list[int]:
+        pid = self._process.pid
+        return [pid, *process_table.descendants(pid)] if self._process.returncode is None else []
+
+    def pause(self, is_paused: bool) -> None:
+        """Stop or continue it. The guard goes on, so that it still ends with this process."""
+        assert self._process.stdin is not None
+        pipe = f"/proc/self/fd/{self._process.stdin.fileno()}"
+        for pid in self.pids():
+            with suppress(OSError):
+                if not ((own := Path(f"/proc/{pid}/fd/3")).exists() and own.samefile(pipe)):
+                    os.kill(pid, signal.SIGSTOP if is_paused else signal.SIGCONT)
+
     def kill(self) -> None:
         """Kill it with all that it has started."""
-        strays = process_table.descendants(self._process.pid) if self._process.returncode is None else []
-        for pid in (-self._process.pid, *strays):
+        for pid in (-self._process.pid, *self.pids()[1:]):
             with suppress(ProcessLookupError, PermissionError):
                 os.kill(pid, signal.SIGKILL)
         assert self._process.stdin is not None

@@ -24,28 +24,45 @@ _CLASSES = {
 
 
 def page(outcome: Outcome) -> str:
-    summary = " ".join(f"{each}." for each in [f"The sweep took {outcome.seconds:.0f} s", *outcome.remarks()])
-    findings = [text.printable(each.headline) for each in outcome.findings]
+    sentences = [
+        outcome.problem,
+        f"The sweep took {outcome.seconds:.0f} s",
+        *outcome.remarks(),
+        *outcome.notes(),
+    ]
+    summary = text.printable(" ".join(f"{each[0].upper()}{each[1:]}." for each in sentences if each))
+    findings = [text.printable(each[0].headline) for each in outcome.by_cause()]
     verdict = parts.Verdict(TONES.get(outcome.status, parts.WARNING), outcome.headline, summary, findings)
     writes = parts.table(("Write", "Request"), enumerate(outcome.writes, 1), (1,))
     trials = parts.table(("Fault", "What happened", "Result", "Time"), map(_trial, outcome.trials), (0, 1, 2))
     tables = [parts.card("Writes of the baseline run", writes), parts.card("Runs", trials)]
+    if outcome.unused_rights:
+        unused = tag("ul", *(tag("li", each) for each in outcome.unused_rights))
+        tables.insert(0, parts.card("Rights that the operator never used", unused))
     return parts.document(
         COMMAND,
         outcome.began,
         [outcome.operator],
         verdict,
-        *map(_finding, outcome.findings),
+        *(_finding(*each) for each in outcome.by_cause()),
         *(tables if outcome.trials else []),
     )
 
 
-def _finding(finding: Finding) -> Markup:
+def _finding(finding: Finding, *others: Finding) -> Markup:
+    also = f"Also with {', '.join(each.fault for each in others)}. " if others else ""
+    found = filter(None, (finding.mistake, *(each.text for each in finding.differences)))
+    accepting = dict.fromkeys(line for each in (finding, *others) for line in each.signatures)
     return parts.card(
         finding.cause[:1].upper() + finding.cause[1:],
-        tag("ul", *(tag("li", text.printable(each.text)) for each in finding.differences)),
-        parts.note(f"Seen after {finding.step}. This command repeats it:"),
+        tag("ul", *(tag("li", text.printable(each)) for each in found)),
+        parts.note(f"Seen after {finding.step}. {also}This command repeats it:"),
         tag("pre", finding.replay),
+        tag(
+            "details",
+            tag("summary", "The lines that accept it"),
+            tag("pre", text.printable("\n".join(accepting))),
+        ),
         tag(
             "details", tag("summary", "The operator's writes"), tag("pre", "\n".join(finding.writes)), open=""
         ),
@@ -63,8 +80,8 @@ def _trial(trial: Trial) -> list[object]:
 
 
 def junit(outcome: Outcome) -> str:
-    """Each fault is a test case, and so is the baseline run."""
-    findings = {each.fault: each for each in outcome.findings}
+    """Each fault is a test case, and so are the baseline run and the sweep as a whole."""
+    findings = {each.fault: each for each in outcome.findings if not outcome.is_accepted(each)}
     trials = [
         Trial("", "without any fault", verdicts.DIFFERS if "" in findings else verdicts.SAME),
         *outcome.trials,
@@ -74,9 +91,13 @@ def junit(outcome: Outcome) -> str:
         root,
         "testsuite",
         name=text.printable(outcome.operator),
-        tests=str(len(trials)),
+        tests=str(len(trials) + 1),
         time=f"{outcome.seconds:.1f}",
     )
+    whole = SubElement(suite, "testcase", classname=f"balsa.{COMMAND}", name="the sweep proves something")
+    if outcome.doubt and not findings:
+        SubElement(whole, "error", message=text.printable(outcome.doubt))
+    SubElement(whole, "system-out").text = outcome.headline
     for trial in trials:
         name = f"{trial.fault or 'baseline'}: {trial.cause}"
         case = SubElement(suite, "testcase", classname=f"balsa.{COMMAND}", name=name, time=str(trial.seconds))
@@ -84,7 +105,13 @@ def junit(outcome: Outcome) -> str:
             failure = SubElement(case, "failure", message=text.printable(finding.differences[0].text))
             failure.text = f"{text.details(finding)}\nagain: {finding.replay}"
         elif trial.verdict not in (verdicts.SAME, verdicts.LATE):
-            SubElement(case, "skipped", message=trial.verdict)
+            SubElement(
+                case, "skipped", message="accepted" if trial.verdict == verdicts.DIFFERS else trial.verdict
+            )
+    counts = {"runs made": outcome.runs, "runs planned": len(outcome.trials)}
+    suite.insert(0, properties := Element("properties"))
+    properties.extend(Element("property", name=name, value=str(each)) for name, each in counts.items())
+    suite.set("errors", str(len(suite.findall("testcase/error"))))
     suite.set("failures", str(len(findings)))
     suite.set("skipped", str(len(suite.findall("testcase/skipped"))))
     return f'<?xml version="1.0" encoding="utf-8"?>\n{tostring(root, encoding="unicode")}\n'

@@ -4,26 +4,31 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 
 from cluster.sweep import faults, names, programs
 from cluster.sweep.baseline import STUCK, Difference, State
 from cluster.sweep.faults import Fault
+from cluster.sweep.fields import Object
+from cluster.sweep.idleness import LOOK_INTERVAL_S, Idleness
 from cluster.sweep.injection import Injection
-from cluster.sweep.names import Resource
+from cluster.sweep.invariants import Invariant
+from cluster.sweep.names import Place, Resource
 from cluster.sweep.observer import Observer
 from cluster.sweep.older_view import OlderView
 from cluster.sweep.operators import Operator
 from cluster.sweep.scenarios import Step, Tools
-from cluster.sweep.settings import Settings
+from cluster.sweep.settings import BadPlan, Settings
 from cluster.sweep.writes import Write
-from store.component.overload import stretched
+from store.component.overload import Deadline, stretched
 
 RESTLESS, SILENT, FAILED = "never settles", "does not start", "fails"
-LOOK_INTERVAL_S = 0.02
-CHANGES_MISSED = {faults.HOLD: 1, faults.BREAK: 2}  # of the scenario, unless it waits for the operator
+# Of the scenario, unless it waits for the operator.
+CHANGES_MISSED = {faults.HOLD: 1, faults.BREAK: 2, faults.DOWN: 1}
+_UPGRADE: Resource = ("", "the operator's version")
+_ABSENCES = (faults.KILL, faults.DOWN, faults.OVERLAP)
 
 Compare = Callable[[int, State, Sequence[Write]], list[Difference]]  # by the number of the step
 
@@ -31,7 +36,7 @@ Compare = Callable[[int, State, Sequence[Write]], list[Difference]]  # by the nu
 @dataclass(slots=True)
 class Result:
     fault: Fault | None
-    has_struck: bool = False
+    has_struck: bool = False  # and the operator has felt it
     writes: Sequence[Write] = ()
     changes: Sequence[Resource] = ()
     watched: frozenset[Resource] = frozenset()
@@ -40,6 +45,8 @@ class Result:
     step: str = ""  # the last one that was begun
     waited_s: float = 0.0  # the longest, for a state to equal the baseline
     log: str = ""
+    first_watched: frozenset[str] = frozenset()  # before the first step
+    is_elected: bool = False  # it has held a lease
 
 
 class _Ended(Exception):
@@ -49,7 +56,8 @@ class _Ended(Exception):
 
 @dataclass(slots=True)
 class Run:
-    """Without `compare` it is a baseline run."""
+    """Without `compare` it is a baseline run. `first_watched`: an operator that watches these resources has
+    started. With `ends_early`, the run ends when the operator has got over its fault."""
 
     settings: Settings
     steps: Sequence[Step]
@@ -59,135 +67,246 @@ class Run:
     injection: Injection
     compare: Compare | None = None
     patience_s: float = 0.0
+    first_watched: frozenset[str] = frozenset()
+    ends_early: bool = False
+    invariants: Sequence[Invariant] = ()
+    _clock: Idleness = field(init=False)
+    _broken: list[Difference | BadPlan] = field(init=False, default_factory=list)  # invariants
+    _was_felt: bool = field(init=False, default=True)
 
     async def result(self) -> Result:
-        injection, result = self.injection, Result(self.injection.fault)
+        """Carry it out. Raises BadPlan."""
+        injection, operator, result = self.injection, self.operator, Result(self.injection.fault)
+        self._clock = Idleness(
+            # An operator that ends again and again may need something of the scenario, such as a definition.
+            lambda: bool(operator.is_up or operator.exits or not operator.may_start.is_set()),
+            lambda: injection.under_way > 0 or operator.is_busy(),
+            lambda: max(self.observer.changed_at_s, injection.active_at_s),
+        )
+        operator.change_command("")
+        operator.is_up = False
+        self.observer.listener = (
+            self._check_invariants if self.invariants and self._kind != faults.RACE else None
+        )
+        try:
+            await self._beside_the_operator(result)
+        finally:
+            self.observer.listener, injection.is_over = None, True
+            injection.may_wake.set()
+            injection.has_one_instance.set()
+            await operator.end_paused()
+        result.is_elected |= bool(injection.leases)
+        await self._free_leases()
+        if wrong := next((each for each in self._broken if isinstance(each, BadPlan)), None):
+            raise wrong
+        is_withheld = injection.watches.has_withheld or self._kind not in (faults.HOLD, faults.BREAK)
+        result.has_struck = injection.has_struck and self._was_felt and is_withheld
+        result.writes, result.changes = injection.writes, injection.changes
+        result.watched = frozenset(injection.watches.watched)
+        return result
+
+    @property
+    def _kind(self) -> str:
+        return self.injection.fault.kind if self.injection.fault else ""
+
+    @property
+    def _is_deaf(self) -> bool:
+        return self.injection.watches.are_held or not self.operator.may_start.is_set()
+
+    async def _beside_the_operator(self, result: Result) -> None:
         async with asyncio.TaskGroup() as group:
-            tasks = [
-                group.create_task(self.operator.keep_running(self._free_leases)),
-                group.create_task(self._end_hold()),
-            ]
+            works = (
+                self.operator.keep_running(self._free_leases),
+                self._clock.count(),
+                self._end_hold(),
+                self._end_overlap(),
+            )
+            tasks = [group.create_task(each) for each in works]
+            await asyncio.sleep(0)  # the operator's first life has begun
             try:
                 await self._go_through(result)
             except _Ended as ended:
                 result.differences, result.log = list(ended.differences), await self.operator.log()
-            injection.is_over = True
+            self.injection.is_over = True
             for task in tasks:
                 task.cancel()
-        await self._free_leases()
-        result.has_struck, result.writes, result.changes = (
-            injection.has_struck,
-            injection.writes,
-            injection.changes,
-        )
-        result.watched = frozenset(injection.watches.watched)
-        return result
 
     async def _go_through(self, result: Result) -> None:
-        await self._quiet(self.settings.pause_s)
+        await self._quiet(self.settings.pause_s / (4 if self.first_watched else 1))
+        result.first_watched = self.injection.watching
         for number, step in enumerate(self.steps):
-            result.step = step.name
-            if how := await step.failure(self.tools):
-                raise _Ended(
-                    Difference(FAILED, step.name, text=f"the scenario {how}"), *self._differences(number)
-                )
-            self.injection.note_activity()
-            if number == len(self.steps) - 1:
+            result.step, is_last = step.name, number == len(self.steps) - 1
+            await self._take(step, number)
+            if is_last:
                 await self._last_faults(number, result)
-            await self._settle(number, result)
+            is_same = await self._settle(number, result, is_final=is_last)
             result.states.append(self.observer.state())
+            if self.injection.has_struck and self._kind == faults.RACE:
+                raise _Ended(*self.injection.lost)
+            is_over = (
+                self.injection.has_struck and is_same and not self._is_deaf and self._kind != faults.STALE
+            )
+            if self.ends_early and is_over:
+                await self._settle(number, result, is_final=True)
+                return
         for check in self.settings.checks:
             if how := await programs.failure_of(
                 check, self.tools.environment, self.tools.log, self.tools.timeout_s
             ):
                 raise _Ended(Difference(FAILED, check, text=f"the check `{check}` {how}"))
 
+    async def _take(self, step: Step, number: int) -> None:
+        """Carry out a step. Raises _Ended."""
+        if step.upgrades:
+            self.operator.may_start.clear()
+            self.operator.change_command(step.command)
+            self.operator.kill()
+        was_down = not self.operator.may_start.is_set() and not step.upgrades
+        how = await step.failure(self.tools)
+        if step.upgrades:
+            self.injection.changes.append(_UPGRADE)
+            self.operator.may_start.set()
+        if how:
+            # A change that the operator's webhook has to admit cannot come while it is down.
+            self._was_felt = not was_down and not (
+                self._kind in _ABSENCES and "failed calling webhook" in how
+            )
+            raise _Ended(
+                Difference(FAILED, step.name, text=f"the scenario {how}"), *self._differences(number)
+            )
+        self.injection.note_activity()
+
     async def _last_faults(self, number: int, result: Result) -> None:
         """End a hold that no further change will end, or restart the operator on its older view."""
-        injection, fault = self.injection, self.injection.fault
-        if fault is None or fault.kind not in (faults.STALE, *CHANGES_MISSED):
-            return
-        if fault.kind == faults.STALE:
-            await self._settle(number, result)
+        injection = self.injection
+        if self._kind in CHANGES_MISSED:
+            await self._quiet(self.settings.pause_s)
+            self._release()
+        elif self._kind == faults.STALE:
+            await self._settle(number, result, is_final=False)
             if not injection.has_struck:
                 return
-            injection.view = OlderView(injection.struck_revision, frozenset(injection.watches.watched))
+            view = injection.view = OlderView(injection.struck_revision, frozenset(injection.watches.watched))
             injection.watches.hold()
             self.operator.kill()
-        await self._quiet(2 * self.settings.pause_s)
-        injection.view = None
-        self._release()
+            await self._quiet(2 * self.settings.pause_s)
+            injection.view, self._was_felt = None, view.was_seen
+            self._release()
 
     async def _end_hold(self) -> None:
-        injection, fault = self.injection, self.injection.fault
-        while fault is not None and fault.kind in CHANGES_MISSED:
+        while self._kind in CHANGES_MISSED:
             await asyncio.sleep(LOOK_INTERVAL_S)
-            has_missed = injection.changes_since_strike >= CHANGES_MISSED[fault.kind]
-            if self._quiet_s() >= (self.settings.pause_s / 2 if has_missed else self.settings.settle_s):
+            has_missed = self.injection.changes_since_strike >= CHANGES_MISSED[self._kind]
+            if self._clock.quiet_s >= (self.settings.pause_s / 2 if has_missed else self.settings.settle_s):
                 self._release()
 
     def _release(self) -> None:
-        if self.injection.watches.are_held and self.injection.fault is not None:
-            self.injection.watches.release(broken=self.injection.fault.kind == faults.BREAK)
+        if self._is_deaf:
+            self.injection.watches.release(broken=self._kind == faults.BREAK)
+            self.operator.may_start.set()
             self.injection.note_activity()
 
-    async def _settle(self, number: int, result: Result) -> None:
-        """Wait until nothing is written, and then for a while for the baseline state. Raises _Ended."""
-        if self.compare is None:
-            await self._quiet(stretched(self.settings.settle_s))
+    async def _end_overlap(self) -> None:
+        """Let the second instance do its work, then both, and then end the first. The scenario waits meanwhile."""
+        injection = self.injection
+        while self._kind == faults.OVERLAP and not injection.has_struck:  # noqa: ASYNC110
+            await asyncio.sleep(LOOK_INTERVAL_S)
+        if self._kind != faults.OVERLAP:
             return
-        # What an operator still does after an early step shows after the next one.
-        is_early = number < len(self.steps) - 1 and not self.injection.watches.are_held
-        await self._quiet(self.settings.pause_s / (2 if is_early else 1))
-        began_s = time.monotonic()
-        held_s = self.settings.settle_s * self.injection.watches.are_held
-        end_s = began_s + held_s + max(self.patience_s, stretched(2 * self.settings.settle_s))
-        while (differences := self._differences(number)) and not self._may_go_on(differences):
-            if time.monotonic() >= end_s:
-                raise _Ended(*differences)
-            seen_s = self.observer.changed_at_s
-            while self.observer.changed_at_s == seen_s and time.monotonic() < end_s:  # noqa: ASYNC110
-                await asyncio.sleep(LOOK_INTERVAL_S)
+        with suppress(_Ended):
             await self._quiet(self.settings.pause_s)
+        self._was_felt = self.operator.is_up and not self.operator.exits
+        self.operator.wake()
+        injection.may_wake.set()
+        injection.note_activity()
+        with suppress(_Ended):  # two instances may fight for as long as both run
+            await self._quiet(self.settings.pause_s, most_s=self.settings.settle_s)
+        await self.operator.end_paused()
+        injection.has_one_instance.set()
+        injection.note_activity()
+
+    async def _settle(self, number: int, result: Result, *, is_final: bool) -> bool:
+        """Wait until nothing is written, and then for a while for the baseline state. Return whether that was
+        reached; an operator that hears nothing need not. Raises _Ended."""
+        settings = self.settings
+        if self.compare is None:
+            await self._quiet(settings.settle_s)
+            return True
+        # What an operator still does after an early step shows after the next one.
+        await self._alone_and_quiet(settings.pause_s / (1 if is_final or self._is_deaf else 2))
+        began_s, held_s = time.monotonic(), settings.settle_s if self._is_deaf else 0.0
+        end_s = self._clock.total_s + held_s + max(self.patience_s, stretched(2 * settings.settle_s))
+        while (differences := self._differences(number)) and not self._may_go_on(differences):
+            if self._clock.total_s >= end_s:
+                raise _Ended(*differences)
+            seen = (self.observer.changed_at_s, self.operator.lives)
+            while seen == (self.observer.changed_at_s, self.operator.lives) and self._clock.total_s < end_s:  # noqa: ASYNC110
+                await asyncio.sleep(LOOK_INTERVAL_S)
+            await self._alone_and_quiet(settings.pause_s)
         result.waited_s = max(result.waited_s, time.monotonic() - began_s)
+        return not differences
 
     def _may_go_on(self, differences: Sequence[Difference]) -> bool:
         """An operator that hears nothing is to miss the next step too. But a user waits for a deletion to end."""
-        return self.injection.watches.are_held and all(each.kind != STUCK for each in differences)
+        return self._is_deaf and all(each.kind != STUCK for each in differences)
 
     def _differences(self, number: int) -> list[Difference]:
-        return self.compare(number, self.observer.state(), self.injection.writes) if self.compare else []
+        """The other writer's change may have any effect; all that counts then is that it stays."""
+        if self.compare is None or (self._kind == faults.RACE and self.injection.has_struck):
+            return []
+        return self.compare(number, self.observer.state(), self.injection.writes)
 
-    async def _quiet(self, quiet_s: float) -> None:
-        """Wait until the operator runs and nothing has been written for so long. Raises _Ended."""
-        before = self.observer.changes.copy()
-        with suppress(TimeoutError):
-            async with asyncio.timeout(stretched(self.settings.timeout_s / 2) + quiet_s):
-                while self._quiet_s() < quiet_s or not await self._is_still_quiet(quiet_s):  # noqa: ASYNC110
-                    await asyncio.sleep(LOOK_INTERVAL_S)
+    def _check_invariants(
+        self, place: Place, old: Object | None, new: Object | None, everything: Iterable[Object]
+    ) -> None:
+        for invariant in () if self._broken else self.invariants:
+            try:
+                self._broken += filter(None, [invariant.violation(place, old, new, everything)])
+            except BadPlan as error:
+                self._broken.append(error)
+
+    async def _alone_and_quiet(self, quiet_s: float) -> None:
+        while True:
+            await self.injection.has_one_instance.wait()
+            try:
+                await self._quiet(quiet_s)
+            except _Ended:
+                if self.injection.has_one_instance.is_set():
+                    raise
+            if self.injection.has_one_instance.is_set():
                 return
-        if not (self.operator.is_up or self.operator.exits):
-            raise _Ended(
-                Difference(SILENT, "the operator", text="the operator reads no object from the API server")
-            )
-        (place, count), *_ = (self.observer.changes - before or self.observer.changes).most_common(1)
-        subject = names.shown(self.observer.kinds.get(place.resource, ""), place)
-        raise _Ended(
-            Difference(
-                RESTLESS, "the operator", text=f"the writes never stop: {subject} changed {count:,} times"
-            )
-        )
 
-    async def _is_still_quiet(self, quiet_s: float) -> bool:
-        """On a busy machine it may be this process that has heard nothing."""
-        await self.observer.caught_up()
-        return self._quiet_s() >= quiet_s
+    async def _quiet(self, quiet_s: float, most_s: float = 0.0) -> None:
+        """Wait until the operator runs, and has been idle for so long since the last write. Raises _Ended."""
+        before, operator = self.observer.changes.copy(), self.operator
+        start = Deadline(self.settings.timeout_s)
+        end_s = self._clock.total_s + (most_s or self.settings.timeout_s / 2) + max(quiet_s, self._start_s)
+        while not (self._is_quiet(quiet_s) and await self.observer.caught_up() and self._is_quiet(quiet_s)):
+            if self._broken:
+                break
+            if start.has_passed() and not (operator.is_up or operator.exits):
+                raise _Ended(
+                    Difference(
+                        SILENT, "the operator", text="the operator reads no object from the API server"
+                    )
+                )
+            if self._clock.total_s >= end_s and (changes := self.observer.changes - before):
+                ((place, count),) = changes.most_common(1)
+                subject = names.shown(self.observer.kinds.get(place.resource, ""), place)
+                text = f"the writes never stop: {subject} changed {count:,} times"
+                raise _Ended(Difference(RESTLESS, "the operator", text=text))
+            await asyncio.sleep(LOOK_INTERVAL_S)
+        if self._broken:
+            raise _Ended(*(each for each in self._broken if isinstance(each, Difference)))
 
-    def _quiet_s(self) -> float:
-        """An operator that ends again and again may need something of the scenario, such as a definition."""
-        if not (self.operator.is_up or self.operator.exits):
-            return 0.0
-        return time.monotonic() - max(self.observer.changed_at_s, self.injection.active_at_s)
+    def _is_quiet(self, quiet_s: float) -> bool:
+        return self._clock.quiet_s >= max(quiet_s, self._start_s)
+
+    @property
+    def _start_s(self) -> float:
+        """How long to wait for an operator that does not watch yet what it does in the baseline runs."""
+        is_starting = self.operator.may_start.is_set() and not self.first_watched <= self.injection.watching
+        return self.settings.settle_s if is_starting else 0.0
 
     async def _free_leases(self) -> None:
         """The next life would wait for the lease of this one to run out."""

@@ -15,6 +15,7 @@ from cluster.sweep import programs
 from cluster.sweep.settings import BadPlan
 
 DELETE = "delete:"
+UPGRADE = "operator:"
 DEFINITION = "CustomResourceDefinition"
 
 
@@ -30,15 +31,18 @@ class Tools:
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """A command, or else manifests."""
+    """A command, or else manifests. With `upgrades`, they are the operator's next version."""
 
     name: str
     command: str = ""
     objects: Sequence[Manifest] = ()
     deletes: bool = False
+    upgrades: bool = False
 
     async def failure(self, tools: Tools) -> str:
         """Carry it out. Return what went wrong, or ""."""
+        if self.command and self.upgrades:
+            return ""
         if self.command:
             return await programs.failure_of(self.command, tools.environment, tools.log, tools.timeout_s)
         try:
@@ -59,6 +63,9 @@ def read(words: Sequence[str]) -> tuple[list[Manifest], list[Step]]:
     definitions: list[Manifest] = []
     steps = []
     for word in words:
+        if word.startswith(UPGRADE):
+            steps.append(_upgrade(word, word.removeprefix(UPGRADE).strip()))
+            continue
         path = Path(word.removeprefix(DELETE))
         if not _is_manifest(word, path):
             steps.append(Step(word, command=word))
@@ -71,6 +78,14 @@ def read(words: Sequence[str]) -> tuple[list[Manifest], list[Step]]:
     if not steps:
         raise BadPlan("the scenario has nothing but definitions of custom resources")
     return definitions, steps
+
+
+def _upgrade(word: str, version: str) -> Step:
+    if not version:
+        raise BadPlan(f"{UPGRADE} needs the command of the operator's next version, or its manifests")
+    if _is_manifest(version, Path(version)):
+        return Step(word, objects=read_manifests([Path(version)]), upgrades=True)
+    return Step(word, command=version, upgrades=True)
 
 
 def read_manifests(paths: Sequence[Path]) -> list[Manifest]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -30,7 +31,11 @@ class Settings:
     settle_s: float = 2.0
     patience_s: float = 70.0  # kopf retries a handler after a minute
     timeout_s: float = 60.0
-    budget_s: float = 600.0
+    budget_s: float = math.inf
+    invariants: Sequence[str] = ()
+    is_exhaustive: bool = False
+    shard: tuple[int, int] = (1, 1)  # this one, of so many
+    made_before: Sequence[str] = ()  # the lasting names of faults, the latest last
 
     @property
     def deployment(self) -> str:

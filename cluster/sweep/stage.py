@@ -1,4 +1,4 @@
-"""What all runs of a sweep share: the proxy, the observer, the operator, and the state that each starts from."""
+"""A cluster for one run at a time: its proxy, observer and operator, and the state that each run starts from."""
 
 from __future__ import annotations
 
@@ -15,21 +15,28 @@ from cluster.lifecycle import manifests
 from cluster.lifecycle.manifests import Manifest
 from cluster.snapshots.restore import States
 from cluster.state import spec_file
-from cluster.sweep import operators
+from cluster.sweep import operators, rights
 from cluster.sweep.faults import Fault
+from cluster.sweep.fields import Object
 from cluster.sweep.injection import Injection
+from cluster.sweep.invariants import Invariant
 from cluster.sweep.names import Names
 from cluster.sweep.observer import Observer
 from cluster.sweep.operators import Operator
 from cluster.sweep.proxy import LOOPBACK, Proxy
+from cluster.sweep.rights import Right
 from cluster.sweep.run import Compare, Result, Run
 from cluster.sweep.scenarios import Step, Tools
 from cluster.sweep.settings import BadPlan, Settings
 from control_plane.apiserver.messages import Request, Response
+from control_plane.apiserver.routes import request_info
 from control_plane.client.client import Client
+from control_plane.client.gvr import NODES
 from node.network.addresses import HOST_ADDRESS
 
 MOST_PAUSES = 40  # that the setup may take to come to rest
+_MAX_RIGHTS = 10_000
+_FIRST_NODE = "node-1"
 
 
 class Stage:
@@ -40,6 +47,9 @@ class Stage:
         spec = spec_file.load(home)
         assert spec is not None, "the cluster runs"
         self.restore_s: list[float] = []
+        self.invariants = [Invariant(each) for each in settings.invariants]
+        self.used_rights: set[Right] = set()
+        self.granted_rights: set[Right] = set()
         self._home, self._settings, self._steps, self._stack = home, settings, steps, stack
         self._cluster = ClusterClient(home, spec)
         self._states = States(home, self._cluster)
@@ -47,7 +57,8 @@ class Stage:
         store = self._cluster.store_access.client()
         self.observer = Observer(store)
         self._injection: Injection | None = None
-        for close in (store.close, self._states.close, self._proxy.close):
+        self._admin = Client(self._proxy.admin, "balsa-test-operator")
+        for close in (self._admin.close, store.close, self._states.close, self._proxy.close):
             stack.push_async_callback(close)
 
     async def prepare(self, environment: Mapping[str, str], setup: Sequence[Manifest]) -> None:
@@ -59,6 +70,7 @@ class Stage:
         client = ClusterClient(self._home, through_proxy)
         self._tools = Tools(client, environment, self._home.log_of("scenario"), self._settings.timeout_s)
         self.operator = await self._operator(await self._proxy.listen(self._of_operator), environment, setup)
+        self.granted_rights = rights.granted([each.content for each in setup], self._settings.deployment)
         for _ in range(MOST_PAUSES):
             seen_s = self.observer.changed_at_s
             await asyncio.sleep(self._settings.pause_s)
@@ -67,14 +79,23 @@ class Stage:
         self._start = await self._states.take()
 
     async def run(
-        self, fault: Fault | None, known: Names, compare: Compare | None = None, patience_s: float = 0.0
+        self,
+        fault: Fault | None,
+        known: Names,
+        compare: Compare | None = None,
+        patience_s: float = 0.0,
+        *,
+        first_watched: frozenset[str] = frozenset(),
+        ends_early: bool = False,
     ) -> Result:
         """Restore the start state and run the scenario once. Raises ClusterError, StoreError."""
         began_s = time.monotonic()
         await self._states.restore(self._start)
         await self.observer.begin_run()
         self.restore_s.append(time.monotonic() - began_s)
-        injection = self._injection = Injection(self._proxy, self.observer, self.operator, fault, known)
+        injection = self._injection = Injection(
+            self._proxy, self.observer, self.operator, fault, known, self._admin
+        )
         return await Run(
             self._settings,
             self._steps,
@@ -84,6 +105,9 @@ class Stage:
             injection,
             compare,
             patience_s,
+            first_watched,
+            ends_early,
+            self.invariants,
         ).result()
 
     async def _operator(
@@ -92,24 +116,48 @@ class Stage:
         log, name = self._home.log_of("operator"), self._settings.deployment
         has_namespaces = control.call(self._home, {"op": "status"})["network"] == "netns"
         host = HOST_ADDRESS if has_namespaces else LOOPBACK
-        pointed = [
-            replace(each, content=operators.pointed_to(each.content, host, port))
-            if is_named(each, name)
-            else each
-            for each in setup
+        node = await self._own_node() if name else ""
+
+        def pointed(objects: Sequence[Manifest]) -> list[Manifest]:
+            return [
+                replace(each, content=own(each.content)) if is_named(each, name) else each for each in objects
+            ]
+
+        def own(deployment: Object) -> Object:
+            found = operators.pointed_to(deployment, host, port)
+            return operators.pinned_to(found, node) if node else found
+
+        await asyncio.to_thread(manifests.apply, self._cluster, pointed(setup), lambda _: None)
+        self._steps = [
+            replace(each, objects=pointed(each.objects)) if each.upgrades else each for each in self._steps
         ]
-        await asyncio.to_thread(manifests.apply, self._cluster, pointed, lambda _: None)
         if name:
-            client = await self._stack.enter_async_context(Client(self._proxy.admin, "balsa-test-operator"))
-            return await operators.Deployment.find(client, name, log)
+            return await operators.Deployment.find(self._admin, name, log)
         kubeconfig = self._home.pki / "operator.kubeconfig"
         replace(self._proxy.admin, server=f"https://{LOOPBACK}:{port}").write(kubeconfig)
         return operators.Command(self._settings.operator, {**environment, "KUBECONFIG": str(kubeconfig)}, log)
+
+    async def _own_node(self) -> str:
+        """Keep a real node for the operator, if others are simulated, and return its name. Raises BadPlan."""
+        counts = self._cluster.spec.counts
+        if not counts["nodes"]:
+            raise BadPlan(
+                "a Deployment needs a real node, since nothing runs on a simulated one; leave out --nodes 0"
+            )
+        if not counts["hollow_nodes"]:
+            return ""
+        taints = (await self._admin.get(NODES, _FIRST_NODE))["spec"].get("taints") or ()
+        kept = [each for each in taints if "kubernetes.io/" not in each["key"]]  # controllers keep theirs
+        await self._admin.patch(NODES, _FIRST_NODE, {"spec": {"taints": [*kept, operators.OWN_NODE]}})
+        return _FIRST_NODE
 
     async def _of_scenario(self, request: Request) -> Response:
         return await self._current().of_scenario(request)
 
     async def _of_operator(self, request: Request) -> Response:
+        if len(self.used_rights) < _MAX_RIGHTS:
+            info = request_info(request.method, request.path, request.query)
+            self.used_rights.update(rights.needed(info, request.headers.get("Content-Type", "")))
         return await self._current().of_operator(request)
 
     def _current(self) -> Injection:
@@ -146,3 +194,13 @@ def check_deployment(settings: Settings, setup: Sequence[Manifest]) -> None:
             operators.pointed_to(each.content, LOOPBACK, 0)
     except (KeyError, TypeError, AttributeError):
         raise BadPlan(f"{found[0]} has no spec.template.spec.containers") from None
+
+
+def check_upgrades(settings: Settings, steps: Sequence[Step]) -> None:
+    """Check that each later version is of the same sort as the first. Raises BadPlan."""
+    for step in (each for each in steps if each.upgrades):
+        if not settings.deployment and not step.command:
+            raise BadPlan(f"{step.name}: the operator is a command, so its next version has to be one")
+        if settings.deployment and not any(is_named(each, settings.deployment) for each in step.objects):
+            raise BadPlan(f"{step.name}: expected manifests with the Deployment {settings.deployment!r}")
+        check_deployment(settings, step.objects)

@@ -1,183 +1,224 @@
-"""All runs: the baseline runs, then each fault, then again whatever differed.
+"""All runs: the baseline runs, then each fault, then again whatever differed. Each stage takes the next one.
 
 A run that differs may only be slow: many operators retry after a minute. So its repetition waits that long, unless
-such waits have been in vain. Once an operator has recovered late, such repetitions come last.
+such a wait has confirmed the same differences. Once an operator has recovered late, such repetitions come last.
 """
 
 from __future__ import annotations
 
+import asyncio
 import statistics
 import time
-from collections import Counter, deque
-from collections.abc import Callable, Sequence
-from functools import lru_cache
+from collections import ChainMap, deque
+from collections.abc import Awaitable, Callable, Sequence
 
-from cluster.sweep import faults, outcome, writes
-from cluster.sweep.baseline import Baseline, Difference, Scope, State
+from cluster.sweep import faults, outcome, rights, writes
+from cluster.sweep.baseline_runs import BaselineRuns
 from cluster.sweep.faults import Fault
 from cluster.sweep.fields import Ignored
-from cluster.sweep.names import Names, Place, Resource
+from cluster.sweep.invariants import VIOLATED
+from cluster.sweep.names import Names
 from cluster.sweep.outcome import Finding, Outcome, Trial
-from cluster.sweep.run import RESTLESS, Result
-from cluster.sweep.settings import Settings, Unproven
+from cluster.sweep.run import RESTLESS, SILENT, Result
+from cluster.sweep.settings import BadPlan, Settings, Unproven
 from cluster.sweep.stage import Stage
-from cluster.sweep.writes import Write
+from cluster.wording import counted
 
 CALM_RUNS = 3
-WAITS_IN_VAIN = 2  # for one family of faults
 SHOWN_WRITES = 30
-BASELINES = 64
 
 Tell = Callable[[str], None]
 Replay = Callable[[str], str]
 
 
-class Calm:
-    """What the baseline runs have taught."""
-
-    def __init__(self, runs: Sequence[Result], ignored: Sequence[Ignored]) -> None:
-        self._runs, self._ignored = runs, tuple(ignored)
-        self.names = Names(
-            [{*(each.target.place for each in run.writes), *_places(run.states)} for run in runs]
-        )
-        by_run = [writes.points(run.writes, self.names) for run in runs]
-        order, self.is_in_order = writes.common(by_run)
-        self.writes = {point: by_run[0][point] for point in order}
-        self._written = [each for run in runs for each in run.writes]
-        self._changed = frozenset(each for run in runs for each in run.changes)
-        self._baseline = lru_cache(BASELINES)(self._make_baseline)
-
-    def faults(self) -> list[Fault]:
-        return faults.plan(self.writes, self._runs[0].changes, self._runs[0].watched)
-
-    def stuck(self) -> list[Difference]:
-        return self._baseline(-1, self._scope(())).stuck()
-
-    def compare(self, step: int, state: State, written: Sequence[Write]) -> list[Difference]:
-        return self._baseline(step, self._scope(written)).differences(state)
-
-    def _scope(self, written: Sequence[Write]) -> Scope:
-        targets = {each.target for each in (*self._written, *written) if each.effective}
-        statuses: frozenset[Resource] = frozenset(
-            each.place.resource for each in targets if each.subresource == "status"
-        )
-        return Scope(self._changed | {each.place.resource for each in targets}, statuses, self._ignored)
-
-    def _make_baseline(self, step: int, scope: Scope) -> Baseline:
-        return Baseline([run.states[step] for run in self._runs], self.names, scope)
-
-
-def _places(states: Sequence[State]) -> set[Place]:
-    return {place for state in states for place in (*state.objects, *state.creations)}
-
-
 class Sweep:
-    def __init__(self, stage: Stage, settings: Settings, found: Outcome, tell: Tell, replay: Replay) -> None:
-        self._stage, self._settings, self._found, self._tell, self._replay = (
-            stage,
-            settings,
-            found,
-            tell,
-            replay,
-        )
-        self._end_s = time.monotonic() + settings.budget_s
-        self._in_vain: Counter[str] = Counter()
+    def __init__(
+        self,
+        stage: Stage,
+        settings: Settings,
+        found: Outcome,
+        tell: Tell,
+        replay: Replay,
+        others: Sequence[Stage] = (),
+    ) -> None:
+        self._stages, self._settings, self._found = [stage, *others], settings, found
+        self._tell, self._replay = tell, replay
+        self._kinds = ChainMap(*(each.observer.kinds for each in self._stages))
         self._recovers_late: set[str] = set()
+        self._waiting: deque[tuple[Fault, Result | None]] = deque()
+        self._missed: set[Fault] = set()  # they took no effect once
 
     async def run(self, ignored: Sequence[Ignored]) -> None:
         """Fill in the outcome. Raises Unproven, BadPlan."""
         runs = await self._baseline_runs()
         if not runs:
             return
-        baseline = self._baseline = Calm(runs, ignored)
-        if not baseline.writes:
-            raise Unproven("the operator writes nothing in this scenario, or never the same twice")
-        self._found.writes = [point.target.shown(self._stage.observer.kinds) for point in baseline.writes]
+        baseline = self._baseline = BaselineRuns(runs, ignored)
+        self._check(baseline)
+        self._found.writes = [point.target.shown(self._kinds) for point in baseline.writes]
         if stuck := baseline.stuck():
-            runs[0].differences, runs[0].log = stuck, await self._stage.operator.log()
+            runs[0].differences, runs[0].log = stuck, await self._stages[0].operator.log()
             self._keep(runs[0], "")
-        trials = {
-            each: Trial(self._name(each), self._cause(each))
-            for each in faults.chosen(baseline.faults(), self._settings.only)
+        self._trials = {
+            each: Trial(self._name(each), self._cause(each), lasting_name=each.lasting_name())
+            for each in self._plan(baseline)
         }
-        self._found.trials = list(trials.values())
-        await self._try_all(trials)
-        self._found.restore_s = round(statistics.median(self._stage.restore_s), 3)
+        self._found.trials = list(self._trials.values())
+        self._waiting.extend((each, None) for each in self._trials)
+        self._began_s = time.monotonic()
+        await self._on_all_stages(self._try_faults)
+        self._found.restore_s = round(statistics.median(self._stages[0].restore_s), 3)
+        used = {right for each in self._stages for right in each.used_rights}
+        self._found.unused_rights = rights.unused(self._stages[0].granted_rights, used)
+
+    def _check(self, baseline: BaselineRuns) -> None:
+        if not baseline.common:
+            raise Unproven("the operator writes nothing in this scenario, or never the same twice")
+        for each in self._stages[0].invariants:
+            if not each.was_evaluated:
+                raise BadPlan(f"--invariant {each}: no such object changes in this scenario")
+
+    def _plan(self, baseline: BaselineRuns) -> list[Fault]:
+        settings, possible = self._settings, baseline.faults()
+        if not baseline.is_elected and not any(each.startswith(faults.OVERLAP) for each in settings.only):
+            possible = [each for each in possible if each.kind != faults.OVERLAP]
+            self._found.has_no_lease = not settings.only
+        wanted = faults.chosen(possible, settings.only)
+        named = faults.chosen(possible, [each for each in settings.only if "@" in each] or ["none"])
+        kept = wanted if settings.is_exhaustive else faults.one_of_each_sort(wanted, baseline.writes, named)
+        self._found.alike = len(wanted) - len(kept)
+        self._to_the_end = faults.last_kills(kept, baseline.writes) | set(named)
+        age = {name: at for at, name in enumerate(settings.made_before)}
+        own = faults.of_shard(kept, baseline.writes, *settings.shard)
+        return sorted(own, key=lambda each: age.get(each.lasting_name(), -1))
+
+    async def _on_all_stages(self, work: Callable[[Stage], Awaitable[None]]) -> None:
+        tasks = [asyncio.ensure_future(work(each)) for each in self._stages]
+        try:
+            await asyncio.gather(*tasks)
+        finally:
+            for each in tasks:
+                each.cancel()
+            await asyncio.wait(tasks)
 
     async def _baseline_runs(self) -> list[Result]:
-        """Return none if the operator never settles, which is a finding. Raises Unproven."""
+        """Return none if the operator fails twice without a fault, which is a finding. Raises Unproven."""
         runs: list[Result] = []
-        failed = None
-        while len(runs) < CALM_RUNS:
-            self._tell(f"baseline run {len(runs) + 1} of {CALM_RUNS}")
-            result = await self._stage.run(None, Names())
-            if not result.differences:
-                runs.append(result)
-            elif result.differences[0].kind != RESTLESS:
-                raise Unproven(
-                    f"without any fault, {result.differences[0].text}\nThe operator's log:\n{result.log}"
-                )
-            elif failed is not None:
-                self._keep(result, "")
-                return []
-            else:
-                failed = result
-        if not any(run.writes for run in runs):
-            raise Unproven(
-                f"the operator writes nothing in this scenario. Its log:\n{await self._stage.operator.log()}"
-            )
-        return runs
+        failed: list[Result] = []
+        begun = 0
 
-    async def _try_all(self, trials: dict[Fault, Trial]) -> None:
-        waiting: deque[tuple[Fault, Result | None]] = deque((each, None) for each in trials)
-        while waiting and time.monotonic() < self._end_s:
-            fault, suspect = waiting.popleft()
-            began_s, trial = time.monotonic(), trials[fault]
-            self._tell(
-                f"{fault} again" if suspect else f"run {self._found.runs + 1} of {len(trials)}: {fault}"
+        async def work(stage: Stage) -> None:
+            nonlocal begun
+            while begun - len(failed) < CALM_RUNS and len(failed) < 2:
+                begun += 1
+                self._tell(f"baseline run {len(runs) + 1} of {CALM_RUNS}")
+                result = await stage.run(None, Names())
+                await _require_work(result, stage)
+                (failed if result.differences else runs).append(result)
+
+        await self._on_all_stages(work)
+        if len(failed) < 2:
+            return runs
+        self._keep(failed[-1], "")
+        return []
+
+    async def _try_faults(self, stage: Stage) -> None:
+        while self._waiting and time.monotonic() < self._began_s + self._settings.budget_s:
+            fault, suspect = self._waiting.popleft()
+            began_s, trial = time.monotonic(), self._trials[fault]
+            self._tell(f"{fault} again" if suspect else self._progress(fault))
+            trial.verdict = await (
+                self._repeat(stage, fault, suspect) if suspect else self._try(stage, fault)
             )
-            if suspect is not None:
-                trial.verdict = await self._repeat(fault, suspect)
-            elif not (result := await self._run(fault, self._settings.settle_s)).differences:
-                trial.verdict = outcome.SAME if result.has_struck else outcome.NOT_REACHED
-            else:
-                trial.verdict = outcome.UNCONFIRMED
-                (waiting.append if fault.family in self._recovers_late else waiting.appendleft)(
-                    (fault, result)
-                )
             trial.seconds = round(trial.seconds + time.monotonic() - began_s, 2)
 
-    async def _repeat(self, fault: Fault, first: Result) -> str:
-        is_known = any(set(first.differences) <= set(each.differences) for each in self._found.findings)
-        waits = fault.family in self._recovers_late or not (
-            is_known or self._in_vain[fault.family] >= WAITS_IN_VAIN
+    def _progress(self, fault: Fault) -> str:
+        total, taken_s = len(self._trials), time.monotonic() - self._began_s
+        done = total - self._found.count(outcome.NOT_RUN)
+        line = f"{done} of {counted(total, 'run')} made, now {fault}"
+        if not done:
+            return line
+        left_s = min(taken_s / done * (total - done), self._settings.budget_s - taken_s)
+        return f"{line}, about {f'{left_s / 60:.0f} min' if left_s > 90 else f'{left_s:.0f} s'} left"
+
+    async def _try(self, stage: Stage, fault: Fault) -> str:
+        result = await self._run(stage, fault, self._settings.settle_s)
+        if not _is_valid(result):
+            if fault not in self._missed:
+                self._missed.add(fault)
+                self._waiting.append((fault, None))
+            return outcome.NOT_REACHED
+        if not result.differences:
+            return outcome.SAME
+        (self._waiting.append if fault.family in self._recovers_late else self._waiting.appendleft)(
+            (fault, result)
         )
-        again = await self._run(fault, self._settings.patience_s if waits else 2 * self._settings.settle_s)
+        return outcome.UNCONFIRMED
+
+    async def _repeat(self, stage: Stage, fault: Fault, first: Result) -> str:
+        is_known = any(set(first.differences) <= set(each.differences) for each in self._found.findings)
+        waits = fault.family in self._recovers_late or not is_known
+        again = await self._run(stage, fault, self._settings.patience_s if waits else self._settings.settle_s)
+        is_valid = _is_valid(again)
         again.differences = [each for each in again.differences if each in first.differences]
-        if again.differences and first.has_struck and again.has_struck:
-            self._in_vain[fault.family] += waits
+        if again.differences and is_valid:
             self._keep(again, self._name(fault))
             return outcome.DIFFERS
-        if again.log or again.waited_s < 2 * self._settings.settle_s:
+        if again.log or not is_valid or again.waited_s < 2 * self._settings.settle_s:
             return outcome.UNREPEATED
         self._recovers_late.add(fault.family)
         self._found.slowest_recovery_s = max(self._found.slowest_recovery_s, round(again.waited_s, 1))
         return outcome.LATE
 
-    async def _run(self, fault: Fault, retry_timeout_s: float) -> Result:
-        return await self._stage.run(fault, self._baseline.names, self._baseline.compare, retry_timeout_s)
+    async def _run(self, stage: Stage, fault: Fault, retry_timeout_s: float) -> Result:
+        settings, baseline = self._settings, self._baseline
+        goes_on = (
+            settings.is_exhaustive or settings.checks or settings.invariants or fault in self._to_the_end
+        )
+        return await stage.run(
+            fault,
+            baseline.names,
+            baseline.compare,
+            retry_timeout_s,
+            first_watched=baseline.first_watched,
+            ends_early=not goes_on,
+        )
 
     def _keep(self, result: Result, name: str) -> None:
-        cause = self._cause(result.fault) if result.fault else "without any fault"
-        lines = list(writes.lines(result.writes, self._stage.observer.kinds))
+        cause, differences, mistake = "without any fault", result.differences, ""
+        if result.fault:
+            mistakes = self._baseline.mistakes(result, self._kinds)
+            cause, differences = self._cause(result.fault), mistakes.worded(differences)
+            mistake = mistakes.behind(differences) if result.fault.kind != faults.RACE else ""
+        lines = list(writes.lines(result.writes, self._kinds))
         if len(lines) > 2 * SHOWN_WRITES:
             lines[SHOWN_WRITES:-SHOWN_WRITES] = [f"… {len(lines) - 2 * SHOWN_WRITES:,} more"]
-        self._found.findings.append(
-            Finding(name, cause, result.step, result.differences, lines, result.log, self._replay(name))
+        finding = Finding(
+            name, cause, result.step, differences, lines, result.log, self._replay(name), mistake
         )
+        self._found.findings.append(finding)
 
     def _name(self, fault: Fault) -> str:
         return str(fault) if self._baseline.is_in_order else fault.lasting_name()
 
     def _cause(self, fault: Fault) -> str:
-        return fault.shown(self._stage.observer.kinds)
+        return fault.shown(self._kinds)
+
+
+def _is_valid(result: Result) -> bool:
+    """An operator that was too slow to start has not been tested either."""
+    return result.has_struck and all(each.kind != SILENT for each in result.differences)
+
+
+async def _require_work(result: Result, stage: Stage) -> None:
+    """Check that a baseline run can teach anything. Raises Unproven."""
+    if result.differences and result.differences[0].kind not in (RESTLESS, VIOLATED):
+        raise Unproven(f"without any fault, {result.differences[0].text}\nThe operator's log:\n{result.log}")
+    if not (result.writes or result.differences):
+        operator = stage.operator
+        does = (
+            f"keeps ending with status {operator.status}"
+            if operator.exits
+            else "writes nothing in this scenario"
+        )
+        raise Unproven(f"the operator {does}. Its log:\n{await operator.log()}")

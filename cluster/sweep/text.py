@@ -9,20 +9,26 @@ from textwrap import indent
 from cluster.sweep.outcome import Finding, Outcome
 
 SHOWN_DIFFERENCES, SHOWN_WRITES, SHOWN_LOG_LINES = 5, 12, 10
+_SHOWN_SIGNATURES = 12  # the report and the JSON have all
 _CONTROLS = re.compile(r"\x1b\[[0-9;]*m|[\x00-\x08\x0b-\x1f\x7f-\x9f]")
 
 
 def lines(outcome: Outcome) -> Iterator[str]:
-    """Findings with the same differences as an earlier one get two lines."""
+    """Tell each cause once, with the other faults that have shown it."""
     yield outcome.headline
-    seen: set[frozenset[object]] = set()
-    for finding in outcome.findings:
-        yield printable(f"✗ {finding.headline}")
-        if (differences := frozenset(finding.differences)) not in seen:
-            seen.add(differences)
-            yield indent(details(finding, SHOWN_WRITES, SHOWN_LOG_LINES), "  ")
-        yield f"  again: {finding.replay}"
-    yield from (f"! {each}" for each in outcome.remarks())
+    for first, *others in outcome.by_cause():
+        yield printable(f"✗ {first.headline}")
+        yield indent(details(first, SHOWN_WRITES, SHOWN_LOG_LINES), "  ")
+        if others:
+            yield printable(f"  also with: {', '.join(each.fault for each in others)}")
+        yield f"  again: {first.replay}"
+        accepting = dict.fromkeys(line for each in (first, *others) for line in each.signatures)
+        yield from (printable(f"  to accept: {each}") for each in list(accepting)[:_SHOWN_SIGNATURES])
+    yield from (printable(f"! {each}") for each in outcome.remarks())
+    yield from (f"note: {each}" for each in outcome.notes())
+    if outcome.unused_rights:
+        yield "rights that the operator never used:"
+        yield from (printable(f"  {each}") for each in outcome.unused_rights)
 
 
 def details(finding: Finding, most_writes: int = 0, most_log_lines: int = 0) -> str:
@@ -33,6 +39,7 @@ def details(finding: Finding, most_writes: int = 0, most_log_lines: int = 0) -> 
     return printable(
         "\n".join(
             [
+                *filter(None, [finding.mistake]),
                 *more,
                 f"seen after: {finding.step}",
                 "the last writes:",

@@ -21,6 +21,7 @@ EXPIRED = errors.expired("too old resource version").status()
 class Watches:
     def __init__(self) -> None:
         self.watched: set[Resource] = set()
+        self.has_withheld = False
         self._held: Resource | None = None  # None: all
         self._flowing = asyncio.Event()
         self._flowing.set()
@@ -49,6 +50,7 @@ class Watches:
         async def copy(write: Write) -> None:
             async for frame in proxy.events(answer):
                 if self._held in (None, resource) and resource not in NOISE:
+                    self.has_withheld |= self.are_held
                     await self._flowing.wait()  # meanwhile the rest waits in the API server
                 if broken.is_set():
                     return

@@ -18,7 +18,7 @@ from cluster.past import journals
 from cluster.saved import file, load, objects
 from cluster.snapshots import restore
 from cluster.supervisor import loop, watchdog
-from cluster.sweep import faults, injection, programs, sweep
+from cluster.sweep import faults, injection, programs
 from node.network.links import MTU_BYTES
 from store.api.service import MAX_REQUEST_BYTES, QUOTA_BYTES
 from store.component.overload import MOST_SLOWDOWN
@@ -60,7 +60,6 @@ PROMISED = {
     "what a slow network holds back": [slow_cable.MAX_HELD_BYTES, late.MAX_WAITING],
     "writes of one run": [injection.MAX_WRITES],
     "changes of the scenario": [faults.MAX_BREAKS],
-    "repeated runs that wait": [sweep.WAITS_IN_VAIN],
     "what one measurement writes": [budget.LIMIT_BYTES],
     "clients; watchers": [bench.MAX_CLIENTS, bench.MAX_CLIENTS, bench.MAX_SIZE_BYTES],
     "objects or pods": [bench.MAX_OBJECTS, bench.MAX_RATE, bench.MAX_SECONDS, bench.MAX_WRITE_BYTES],

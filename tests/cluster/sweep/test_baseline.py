@@ -95,3 +95,19 @@ def test_the_user_can_ignore_more(ignored, count):
 def test_a_wrong_pattern_is_refused():
     with pytest.raises(BadPlan, match=r"KIND\[/NAME\]"):
         Ignored.parse(":status")
+
+
+def placed(node, address, port, shown=""):
+    """A shop that copies what the cluster has chosen for its pod and its Service."""
+    annotations = {"volume.kubernetes.io/selected-node": node}
+    own = shop(metadata={"annotations": annotations}, status={node: f"{shown or address}:80", "port": port})
+    pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {}, "status": {"podIPs": [{"ip": address}]}}
+    service = {"apiVersion": "v1", "kind": "Service", "metadata": {}, "spec": {"ports": [{"nodePort": port}]}}
+    others = {Place(("", each["kind"]), "default", "a"): each for each in (pod, service)}
+    return State({**state(own).objects, **others}, {})
+
+
+def test_what_the_cluster_has_chosen_never_counts_but_a_former_address_does():
+    runs = [placed("hollow-0002", "10.0.0.2", 30002)] * 3
+    assert told(runs, placed("hollow-0003", "10.0.0.3", 30003)) == []
+    assert len(told(runs, placed("hollow-0003", "10.0.0.3", 30003, shown="10.0.0.2"))) == 1

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from xml.etree import ElementTree
 
 import pytest
@@ -10,7 +11,7 @@ from cluster.sweep import faults, report, text, writes
 from cluster.sweep.baseline import Difference
 from cluster.sweep.names import Names, Place
 from cluster.sweep.older_view import OlderView
-from cluster.sweep.outcome import DIFFERS, NOT_RUN, SAME, UNCONFIRMED, Finding, Outcome, Trial
+from cluster.sweep.outcome import DIFFERS, NOT_REACHED, NOT_RUN, SAME, UNCONFIRMED, Finding, Outcome, Trial
 from cluster.sweep.settings import BadPlan
 from cluster.sweep.writes import Target, Write
 from control_plane.apiserver.routes import request_info
@@ -33,7 +34,10 @@ def planned():
 
 def test_only_possible_faults_are_planned_and_the_likeliest_come_first():
     names = " ".join(map(str, planned()))
-    assert names == ("stale@2 410@1 kill@1 kill@2 500@1 500@2 409@1 stale@1 lose@1 hold@1 lose@2 429@1 429@2")
+    assert names == (
+        "stale@2 410@1 kill@1 kill@2 race@1 500@1 500@2 down@1 409@1 down@2 stale@1 overlap@1 overlap@2 "
+        "lose@1 hold@1 lose@2 429@1 429@2"
+    )
 
 
 def test_a_fault_is_chosen_by_kind_by_number_or_by_its_target():
@@ -64,10 +68,39 @@ def test_a_consistent_read_is_never_old_once_the_operator_has_seen_the_present()
 
 
 @pytest.mark.parametrize(
-    ("verdicts", "status"), [([SAME, NOT_RUN], 0), ([NOT_RUN], 3), ([SAME, UNCONFIRMED], 3)]
+    ("verdicts", "status"),
+    [
+        ([SAME, NOT_RUN], 3),
+        ([NOT_RUN], 3),
+        ([SAME, UNCONFIRMED], 3),
+        ([SAME, NOT_REACHED], 0),
+        ([SAME, NOT_REACHED, NOT_REACHED], 3),
+    ],
 )
 def test_nothing_is_proven_without_a_run_or_with_an_open_difference(verdicts, status):
-    assert Outcome(0, "op", trials=[Trial("kill@1", "", each) for each in verdicts]).status == status
+    outcome = Outcome(0, "op", trials=[Trial("kill@1", "", each) for each in verdicts])
+    assert (outcome.status, "<error " in report.junit(outcome)) == (status, bool(status))
+
+
+def test_one_fault_stands_for_those_of_its_sort():
+    done = [
+        write("create", SECRETS, "db-0"),
+        write("create", SECRETS, "db-1"),
+        replace(write("create", SECRETS, "web"), view=1),
+        replace(write("create", SECRETS, "db-2"), change=1, view=1),
+        *(
+            replace(write("patch", SHOPS, name), fields=(field,), view=1)
+            for name, field in ("ax", "bx", "cy")
+        ),
+    ]
+    points = writes.points(done, Names())
+    wanted = faults.chosen(faults.plan(points, [], frozenset()), ["kill", "stale", "429"])
+    kept = faults.one_of_each_sort(wanted, points)
+    assert " ".join(map(str, kept)) == "kill@1 kill@3 kill@4 kill@5 kill@7 stale@1 stale@3 429@1 429@5"
+    assert sorted(map(str, faults.last_kills(kept, points))) == ["kill@4", "kill@7"]
+    shards = [faults.of_shard(kept, points, each, 3) for each in (1, 2, 3)]
+    assert sorted(str(each) for shard in shards for each in shard) == sorted(map(str, kept))
+    assert max(map(len, shards)) < len(kept)
 
 
 def test_an_operators_log_stays_text_in_every_report():

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 from types import SimpleNamespace
-from unittest.mock import Mock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
@@ -27,7 +28,16 @@ class Cluster:
 
     def __init__(self, fault: Fault | None = None) -> None:
         self.revision, self.objects, self.applied, self.queries, self.touched = 1000, {}, [], [], []
-        self.operator = SimpleNamespace(admits=lambda _: True, kill=Mock(), lives=1, is_up=False)
+        self.operator = SimpleNamespace(
+            admits=lambda _: True,
+            kill=Mock(),
+            lives=1,
+            is_up=False,
+            hold_if_paused=AsyncMock(),
+            may_start=asyncio.Event(),
+        )
+        self.operator.may_start.set()
+        self.changes = {}
         self.injection = Injection(self, self, self.operator, fault, Names())
 
     async def forward(self, request: Request, body: bytes = b"", query: str | None = None) -> Response:
@@ -48,6 +58,9 @@ class Cluster:
 
     async def caught_up(self) -> int:
         return self.revision
+
+    def object_at(self, place: Place) -> None:
+        return None
 
     def version_of(self, place: Place) -> str:
         return self.objects.get(place.name, ("", ""))[1]
@@ -78,6 +91,7 @@ def request(method: str, url: str, value: str = "", **metadata: str) -> Request:
         (faults.THROTTLE, 429, False),
         (faults.FAIL, 500, False),
         (faults.KILL, "reset", True),
+        (faults.DOWN, "reset", True),
         (faults.LOSE, "reset", True),
         (faults.STALE, 200, True),
         (faults.HOLD, 200, True),
@@ -96,11 +110,12 @@ async def test_only_the_second_effective_write_to_the_target_is_hit(
     assert cluster.injection.has_struck
     assert [await cluster.update("a", each) for each in ("a3", "a4")] == [200, 200]
     assert ("a2" in cluster.applied) is is_applied
-    assert cluster.operator.kill.call_count == (1 if kind == faults.KILL else 0)
+    assert cluster.operator.kill.call_count == (1 if kind in (faults.KILL, faults.DOWN) else 0)
+    assert cluster.operator.may_start.is_set() is (kind != faults.DOWN)
     assert cluster.injection.watches.are_held is (kind == faults.HOLD)
     assert cluster.touched == ([("a", "b2")] if kind == faults.CONFLICT else [])
     assert cluster.injection.struck_revision == (
-        1003 if kind in (faults.KILL, faults.LOSE, faults.STALE) else 0
+        1003 if kind in (faults.KILL, faults.DOWN, faults.LOSE, faults.STALE) else 0
     )
 
 

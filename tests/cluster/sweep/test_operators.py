@@ -8,7 +8,7 @@ import pytest
 
 from cluster.client import ClusterClient
 from cluster.supervisor import process_table
-from cluster.sweep import operators, programs, scenarios
+from cluster.sweep import idleness, operators, programs, scenarios
 from cluster.sweep.settings import BadPlan
 from control_plane.client.client import Client
 from tests.cluster.simulated.cluster import SMALL
@@ -38,6 +38,17 @@ async def test_a_program_is_killed_with_all_that_it_has_started(tmp_path):
     program.kill()
     assert await program.wait() == -9
     await eventually(lambda: process_table.state(stray) in ("", "Z"))
+
+
+async def test_a_paused_program_wants_no_cpu_and_its_guard_goes_on(tmp_path):
+    program = programs.Program("echo; while :; do :; done", ENVIRONMENT, log := tmp_path / "log")
+    await eventually(log.read_text)
+    await eventually(lambda: idleness.wants_cpu(program.pids()))
+    program.pause(True)
+    await eventually(lambda: [process_table.state(each) for each in program.pids()] == ["T", "S"])
+    assert not idleness.wants_cpu(program.pids())
+    program.kill()
+    assert await program.wait() == -9
 
 
 def test_the_tail_of_a_log_is_bounded(tmp_path):

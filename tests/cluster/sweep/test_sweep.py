@@ -12,7 +12,8 @@ import pytest
 
 from cluster.commands import sweep as command
 from cluster.snapshots.informers import Informers
-from cluster.sweep import operators, programs, stage
+from cluster.sweep import idleness, operators, programs, stage
+from cluster.sweep.injection import Injection
 from tests.cluster.simulated.store import WatchedStore
 from tests.cluster.sweep import toys
 from tests.tables import text
@@ -22,7 +23,8 @@ CREATE, BOTH = "--scenario 'create shop'", "--scenario 'create shop' 'delete sho
 
 @pytest.fixture
 def sweep(sim, monkeypatch):
-    WatchedStore(monkeypatch)
+    monkeypatch.setenv("XDG_CACHE_HOME", str(sim.directory / "cache"))
+    monkeypatch.setattr(command, "LINE_INTERVAL_S", 1000)
     monkeypatch.setattr(tempfile, "tempdir", str(sim.directory))
     monkeypatch.setattr(command, "uvloop", SimpleNamespace(run=asyncio.run))
     monkeypatch.setattr(command.logging, "disable", lambda _: None)
@@ -33,6 +35,7 @@ def sweep(sim, monkeypatch):
 
     def run(operator, flags):
         """Leave out the start of the cluster, and the flags that all tests have."""
+        WatchedStore(monkeypatch)
         usual = f"test-operator --settle 0.4s --operator {shlex.quote(operator)}"
         monkeypatch.setattr(sys, "argv", ["balsa", *shlex.split(f"{usual} {flags}")])
         output = sim.balsa(f"{usual} {flags}").replace(usual, "…")
@@ -43,28 +46,25 @@ def sweep(sim, monkeypatch):
 
 def trials(output):
     document = json.JSONDecoder().raw_decode(output[output.index("{") :])[0]
-    return [
-        f"{each['fault']}: {each['verdict']} in {each['seconds']}" for each in document["trials"]
-    ], document
+    return [f"{each['fault']}: {each['verdict']}" for each in document["trials"]], document
 
 
 def test_a_sound_operator(sweep):
     output = sweep("operator", f"{BOTH} --only '410,stale@3,kill@1,lose@2,429@4' -o json")
     found, document = trials(output)
     assert found == [
-        "stale@3: same in 0.76",
-        "410@1: same in 0.56",
-        "410@2: same in 0.64",
-        "kill@1: same in 0.42",
-        "lose@2: same in 0.4",
-        "429@4: same in 0.48",
+        "stale@3: same",
+        "410@1: same",
+        "410@2: same",
+        "kill@1: same",
+        "lose@2: same",
+        "429@4: same",
     ]
     assert (document["writes"], document["status"], document["runs"]) == (
         ["create Secret/shop-a", "create Secret/shop-b", "delete Secret/shop-a", "delete Secret/shop-b"],
         0,
         6,
     )
-    assert (document["restore_s"], document["seconds"]) == (0.0, 8.7)
 
 
 def test_an_operator_that_cannot_be_killed_between_two_writes(sweep, sim):
@@ -72,28 +72,32 @@ def test_an_operator_that_cannot_be_killed_between_two_writes(sweep, sim):
         "operator trusts-a", f"{CREATE} --only=kill,lose@1 --retry-timeout 3s --junit j.xml --report r.html"
     )
     assert output == text("""
-        2 writes, 3 runs: 2 differ from the baseline run
+        2 writes, 3 of 3 runs: 2 differ from the baseline run, for 1 cause
         ✗ killed after write 1 (create Secret/shop-a): Secret/shop-b never appears
+          the operator leaves out a write of the baseline runs: create Secret/shop-b
           seen after: create shop
           the last writes:
             create Secret/shop-a: 201 (then the operator is killed)
           the operator's log:
             --- the operator is killed, and starts again
+          also with: lose@1
           again: balsa … --scenario 'create shop' --retry-timeout 3s --only kill@1
-        ✗ no answer to write 1 (create Secret/shop-a): Secret/shop-b never appears
-          again: balsa … --scenario 'create shop' --retry-timeout 3s --only lose@1
+          to accept: kill Secret/shop-b: missing
+          to accept: lose Secret/shop-b: missing
         wrote r.html
         wrote j.xml
         exit 1
     """)
     junit = (sim.directory / "j.xml").read_text()
-    assert re.findall(r'<testsuite .*?>|<testcase.*? name="(.*?)" time="(.*?)"', junit)[1:] == [
-        ("baseline: without any fault", "0.0"),
-        ("kill@1: killed after write 1 (create Secret/shop-a)", "4.7"),
-        ("kill@2: killed after write 2 (create Secret/shop-b)", "0.45"),
-        ("lose@1: no answer to write 1 (create Secret/shop-a)", "2.46"),
+    assert re.findall(r'<testcase.*? name="(.*?)"', junit) == [
+        "the sweep proves something",
+        "baseline: without any fault",
+        "kill@1: killed after write 1 (create Secret/shop-a)",
+        "kill@2: killed after write 2 (create Secret/shop-b)",
+        "lose@1: no answer to write 1 (create Secret/shop-a)",
     ]
-    assert 'tests="4"' in junit
+    assert 'tests="5"' in junit
+    assert '<property name="runs made" value="3" /><property name="runs planned" value="3" />' in junit
     assert 'failures="2" skipped="0"' in junit
     assert "Killed after write 1 (create Secret/shop-a)" in (sim.directory / "r.html").read_text()
 
@@ -102,49 +106,129 @@ def test_an_operator_that_misses_a_deletion(sweep):
     found, document = trials(
         sweep("operator needs-events", f"{BOTH} --only 410,stale@3 --retry-timeout 1s -o json")
     )
-    assert found == ["stale@3: same in 0.76", "410@1: same in 0.56", "410@2: differs in 3.16"]
+    assert found == ["stale@3: same", "410@1: same", "410@2: differs"]
     assert [(each["cause"], each["step"], len(each["differences"])) for each in document["findings"]] == [
         ("watches broken with 410 from the scenario's change 2 on", "delete shop", 2)
     ]
 
 
-def test_only_the_first_waits_for_a_retry_that_never_comes(sweep):
-    flags = f"{CREATE} 'create depot' --only 500,429@1 --retry-timeout 4s -o json"
-    assert trials(sweep("operator gives-up", flags))[0] == [
-        "500@1: differs in 5.54",
-        "500@2: differs in 2.38",
-        "500@3: differs in 5.88",
-        "500@4: differs in 2.68",
-        "429@1: differs in 2.34",
+def test_each_new_difference_waits_for_a_late_retry_and_names_the_write(sweep):
+    _, document = trials(sweep("operator gives-up", f"{CREATE} --only 500,429@1 --retry-timeout 4s -o json"))
+    assert [each["seconds"] > 4 for each in document["trials"]] == [True, False, False]
+    assert (
+        document["findings"][0]["mistake"]
+        == "the operator gives up on a write that got 500: create Secret/shop-a"
+    )
+
+
+def test_an_operator_that_starts_slowly_has_no_finding(sweep):
+    found, _ = trials(sweep("slow 15", f"{CREATE} --only kill@1 --retry-timeout 1s -o json"))
+    assert found == ["kill@1: same"]
+
+
+def test_an_operator_that_waits_for_a_cpu_is_not_idle(sweep, monkeypatch):
+    monkeypatch.setattr(idleness, "wants_cpu", lambda _: True)
+    found, _ = trials(sweep("operator none 3", f"{CREATE} --only 500@1 --retry-timeout 1s -o json"))
+    assert found == ["500@1: same"]
+
+
+def test_a_fault_that_takes_no_effect_is_no_run(sweep, monkeypatch):
+    monkeypatch.setattr(Injection, "_is_due", lambda *_: False)
+    assert sweep("operator", f"{CREATE} --only kill@1") == text("""
+        2 writes, 0 of 1 run: none differs from the baseline run
+        ! 1 run had a fault that took no effect, and did not count
+        exit 3
+    """)
+
+
+def test_the_next_change_comes_while_the_operator_is_down(sweep):
+    found, _ = trials(
+        sweep("operator needs-events", f"{BOTH} --only down@2,kill@2 --retry-timeout 1s -o json")
+    )
+    assert found == ["kill@2: same", "down@2: differs"]
+
+
+def test_the_operators_version_changes_as_a_step(sweep):
+    flags = f"{CREATE} 'operator:operator trusts-a' 'create depot' --only kill --retry-timeout 1s -o json"
+    assert trials(sweep("operator", flags))[0] == [
+        "kill@1: same",
+        "kill@2: same",
+        "kill@3: differs",
+        "kill@4: same",
     ]
+
+
+def test_an_invariant_holds_at_every_revision(sweep):
+    flags = f"{BOTH} --only kill@1 --invariant"
+    assert sweep(
+        "operator", f"{flags} 'Secret/*-a: oldObject == null || !has(objects.ConfigMap)'"
+    ).startswith("4 writes, 1 of 1 run: none differs")
+    assert sweep("operator", f"{flags} 'Secret: object != null'").splitlines()[:2] == [
+        "The operator fails without any fault",
+        "✗ without any fault: `Secret: object != null` does not hold when Secret/shop-a is deleted",
+    ]
+    assert "has no value when Secret/shop-a is created: no such key" in sweep(
+        "operator", f"{flags} Secret:object.x"
+    )
+    assert sweep("operator", f"{flags} Secrets:true").endswith(
+        "no such object changes in this scenario\nexit 2\n"
+    )
+
+
+def test_only_a_new_finding_fails_a_sweep(sweep, sim):
+    flags = f"{CREATE} --only kill@1,lose@1 --retry-timeout 1s --accept accepted --junit j.xml"
+    (sim.directory / "accepted").write_text("# until it is fixed\nkill Secret/shop-b: missing\n")
+    output = sweep("operator trusts-a", flags)
+    assert (re.findall("✗ (.*?) write", output), output[-7:]) == (["no answer to"], "exit 1\n")
+    (sim.directory / "accepted").write_text("* Secret/*-b: missing\nstale Secret/a: made again")
+    assert sweep("operator trusts-a", flags) == text("""
+        2 writes, 2 of 2 runs: 2 differ from the baseline run
+        ! 2 runs had only accepted findings
+        ! accepted, but not found: stale Secret/a: made again
+        wrote j.xml
+    """)
+    assert 'errors="0" failures="0"' in (sim.directory / "j.xml").read_text()
 
 
 def test_a_late_retry_is_no_finding(sweep):
     assert sweep("operator none 5", f"{CREATE} --only 500,429@1") == text("""
-        2>   500@2 again
-        2 writes, 3 runs: none differs from the baseline run
+        2 writes, 3 of 3 runs: none differs from the baseline run
         ! 3 runs reached the baseline state only after up to 5 s; a shorter retry delay speeds the sweep up
     """)
 
 
-def test_what_does_not_fit_into_the_budget(sweep, sim):
-    assert sweep("operator gives-up", f"{CREATE} --only 500 --budget 2s --junit j.xml") == text("""
-        2 writes, 0 runs: none differs from the baseline run
-        ! 2 runs did not fit into the budget
+def test_what_does_not_fit_into_the_budget_comes_first_the_next_time(sweep, sim):
+    flags = f"{CREATE} --only 500 --budget 10ms"
+    assert sweep("operator", f"{flags} --junit j.xml") == text("""
+        2 writes, 1 of 2 runs: none differs from the baseline run
+        ! 1 run did not fit into the budget; the next sweep begins there
         wrote j.xml
         exit 3
     """)
-    assert re.findall(r'skipped(?: message)?="(.*?)"', (sim.directory / "j.xml").read_text()) == [
-        "2",
-        "not run",
-        "not run",
-    ]
+    assert '<error message="only 1 of 2 runs were made"' in (sim.directory / "j.xml").read_text()
+    for first, second in ((2, 1), (1, 2)):
+        found, document = trials(sweep("operator", f"{flags} --allow-incomplete -o json"))
+        assert (found, document["status"]) == ([f"500@{first}: same", f"500@{second}: not run"], 0)
+
+
+def test_a_state_file_of_format_1_is_read_and_another_file_is_kept(sweep, sim):
+    flags, state = f"{CREATE} --only 500 --budget 10ms -o json --state state", sim.directory / "state"
+    state.write_text('{"balsa_sweep":1,"made":["500@create:secrets/default/shop-a:1"]}')
+    assert trials(sweep("operator", flags))[0] == ["500@2: same", "500@1: not run"]
+    state.write_text("mine")
+    assert (sweep("operator", flags)[-7:], state.read_text()) == ("exit 2\n", "mine")
+
+
+def test_a_sweep_that_tries_nothing_replaces_an_earlier_junit_file(sweep, sim):
+    sweep("operator", f"{CREATE} --only kill@1 --junit j.xml")
+    sweep("idle", f"{CREATE} --junit j.xml")
+    assert '<error message="the operator writes nothing' in (sim.directory / "j.xml").read_text()
 
 
 def test_what_is_ignored_may_differ(sweep):
     assert (
         sweep("operator trusts-a", f"{CREATE} --only kill@1 --ignore 'secret/*-b'")
-        == "2 writes, 1 run: none differs from the baseline run\n"
+        == "2 writes, 1 of 1 run: none differs from the baseline run\n"
     )
 
 
@@ -177,6 +261,7 @@ def test_an_operator_that_ends_is_started_again_with_a_backoff(sweep):
         == "2> balsa: without any fault, the scenario does not end within 6 s: it printed nothing"
     )
     assert output.count("--- the operator has ended with status 3") == 6
+    assert sweep("exit 3", CREATE).startswith("2> balsa: the operator keeps ending with status 3. Its log:")
 
 
 def test_a_scenario_or_a_check_that_fails_without_a_fault(sweep):
@@ -200,8 +285,10 @@ def test_an_interrupted_sweep_reports_what_it_has(sweep, sim):
 
     sim.clock.after(6, interrupt)
     assert sweep("operator", CREATE) == text("""
-        2 writes, 4 runs: none differs from the baseline run
-        ! 7 runs did not fit into the budget
+        2 writes, 4 of 9 runs: none differs from the baseline run
+        ! 5 runs had not begun at the interruption
+        note: 2 faults of the same sorts as others left out; --exhaustive tries all
+        note: the operator holds no lease, so no two instances overlapped; --only overlap tries that
         exit 130
     """)
 
@@ -229,7 +316,7 @@ def test_wrong_flags(sweep, sim):
     assert all(each.endswith("\nexit 2\n") for each in outputs)
     assert "".join(each.removesuffix("exit 2\n") for each in outputs) == (
         "2> balsa: --only melt: a fault is KIND or KIND@WRITE, and the kinds are kill, lose, 409, "
-        "429, 500, hold, 410, stale\n"
+        "429, 500, hold, 410, stale, down, race, overlap\n"
         "2> balsa: --ignore /: write KIND[/NAME][:PATH], such as 'Shop/*:status.attempts'\n"
         "2> balsa: a command is empty\n"
         "2> balsa: nothing can be written to a/b\n"

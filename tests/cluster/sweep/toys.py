@@ -87,6 +87,9 @@ class Program:
     def kill(self):
         self._task.cancel()
 
+    def pids(self):
+        return []
+
     async def _send(self, method, target, obj=None):
         async def read(_):
             return json.dumps(obj).encode() if obj else b""
@@ -120,6 +123,10 @@ class Program:
     async def idle(self):
         await self._list("secrets")
         await self.hang()
+
+    async def slow(self, start_s, *words):
+        await asyncio.sleep(float(start_s))
+        await self.operator(*words)
 
     async def restless(self):
         await self._list("secrets")

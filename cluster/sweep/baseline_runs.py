@@ -1,0 +1,65 @@
+"""What the baseline runs have taught: the names, the writes, and the state after each step. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from functools import lru_cache
+
+from cluster.sweep import faults, writes
+from cluster.sweep.baseline import Baseline, Difference, Scope, State
+from cluster.sweep.faults import Fault
+from cluster.sweep.fields import Ignored
+from cluster.sweep.mistakes import Mistakes
+from cluster.sweep.names import Names, Place, Resource
+from cluster.sweep.run import Result
+from cluster.sweep.writes import Write
+
+BASELINES = 64
+
+
+class BaselineRuns:
+    """`writes` has those of all runs in their usual order, and then those that only some have made."""
+
+    def __init__(self, runs: Sequence[Result], ignored: Sequence[Ignored]) -> None:
+        self._runs, self._ignored = runs, tuple(ignored)
+        self.names = Names(
+            [{*(each.target.place for each in run.writes), *_places(run.states)} for run in runs]
+        )
+        by_run = [writes.points(run.writes, self.names) for run in runs]
+        self.common, self.is_in_order = writes.common(by_run)
+        self.writes = {point: by_run[0][point] for point in self.common}
+        for point, write in (each for run in by_run for each in run.items()):
+            self.writes.setdefault(point, write)
+        self.first_watched = frozenset.intersection(*(run.first_watched for run in runs))
+        self.is_elected = any(run.is_elected for run in runs)
+        self._written = [each for run in runs for each in run.writes]
+        self._changed = frozenset(each for run in runs for each in run.changes)
+        self._baseline = lru_cache(BASELINES)(self._make_baseline)
+
+    def faults(self) -> list[Fault]:
+        return faults.plan(self.writes, self._runs[0].changes, self._runs[0].watched)
+
+    def stuck(self) -> list[Difference]:
+        return self._baseline(-1, self._scope(())).stuck()
+
+    def compare(self, step: int, state: State, written: Sequence[Write]) -> list[Difference]:
+        return self._baseline(step, self._scope(written)).differences(state)
+
+    def mistakes(self, result: Result, kinds: Mapping[Resource, str]) -> Mistakes:
+        due = [each for each in self.common if self.writes[each].change <= len(result.changes)]
+        ever = {each for each, write in self.writes.items() if write.change <= len(result.changes)}
+        return Mistakes(result.writes, due, ever, self.names, kinds)
+
+    def _scope(self, written: Sequence[Write]) -> Scope:
+        targets = {each.target for each in (*self._written, *written) if each.effective}
+        statuses: frozenset[Resource] = frozenset(
+            each.place.resource for each in targets if each.subresource == "status"
+        )
+        return Scope(self._changed | {each.place.resource for each in targets}, statuses, self._ignored)
+
+    def _make_baseline(self, step: int, scope: Scope) -> Baseline:
+        return Baseline([run.states[step] for run in self._runs], self.names, scope)
+
+
+def _places(states: Sequence[State]) -> set[Place]:
+    return {place for state in states for place in (*state.objects, *state.creations)}

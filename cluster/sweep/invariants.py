@@ -1,0 +1,64 @@
+"""What the user says has to hold at every revision: `[KIND[/NAME]:] EXPRESSION`, in CEL. Pure."""
+
+from __future__ import annotations
+
+import re
+from collections import defaultdict
+from collections.abc import Iterable
+from fnmatch import fnmatchcase
+
+from cluster.sweep import names
+from cluster.sweep.baseline import Difference
+from cluster.sweep.fields import Object
+from cluster.sweep.names import Place
+from cluster.sweep.settings import BadPlan
+from control_plane import cel
+
+VIOLATED = "invariant"
+_FORM = re.compile(r"(?:(?P<kind>\w+)(?:/(?P<name>[\w.*?-]+))?:)?(?P<expression>.*)", re.DOTALL)
+_VARIABLES = {"object": cel.DYN, "oldObject": cel.DYN, "objects": cel.DYN}
+
+
+class Invariant:
+    def __init__(self, text: str) -> None:
+        """Compile it. Raises BadPlan."""
+        parts = _FORM.fullmatch(text.strip())
+        assert parts is not None
+        self._text, self._kind, self._name = text, (parts["kind"] or "").lower(), parts["name"] or "*"
+        try:
+            self._program = cel.compile_expression(parts["expression"], _VARIABLES)
+        except cel.CompileError as error:
+            raise BadPlan(f"--invariant {text}: {error}") from error
+        self.was_evaluated = False
+
+    def __str__(self) -> str:
+        return self._text
+
+    def violation(
+        self, place: Place, old: Object | None, new: Object | None, everything: Iterable[Object]
+    ) -> Difference | None:
+        """Check one change. Raises BadPlan if the expression has no value."""
+        kind = (new or old or {})["kind"]
+        if self._kind not in ("", kind.lower()) or not fnmatchcase(place.name, self._name):
+            return None
+        self.was_evaluated = True
+        change = (
+            f"{names.shown(kind, place)} is {'created' if old is None else 'changed' if new else 'deleted'}"
+        )
+        values = {"object": new, "oldObject": old, "objects": cel.Lazy(lambda: _by_kind(everything))}
+        try:
+            holds = self._program.evaluate(values)
+        except cel.CELError as error:
+            raise BadPlan(f"--invariant {self} has no value when {change}: {error}") from error
+        if not isinstance(holds, bool):
+            raise BadPlan(f"--invariant {self} is neither true nor false when {change}")
+        return (
+            None if holds else Difference(VIOLATED, self._text, text=f"`{self}` does not hold when {change}")
+        )
+
+
+def _by_kind(everything: Iterable[Object]) -> dict[str, list[Object]]:
+    found = defaultdict(list)
+    for each in everything:
+        found[each["kind"]].append(each)
+    return dict(found)

@@ -1,0 +1,64 @@
+"""What the operator did wrong in a run that differs: the writes that it added or left out. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import replace
+
+from cluster.sweep import baseline, names, writes
+from cluster.sweep.baseline import Difference
+from cluster.sweep.names import Names, Resource
+from cluster.sweep.writes import Point, Write
+
+
+class Mistakes:
+    """`usual`: the writes that all baseline runs had made by then. `ever`: those that any has made."""
+
+    def __init__(
+        self,
+        written: Sequence[Write],
+        usual: Collection[Point],
+        ever: Collection[Point],
+        known: Names,
+        kinds: Mapping[Resource, str],
+    ) -> None:
+        made = writes.points(written, known)
+        self._kinds = kinds
+        self._added = [each for each in made if each not in ever]
+        self._left_out = [each for each in usual if each not in made]
+        self._refused = {
+            writes.general(each.target, known): each.status for each in written if each.status >= 300
+        }
+
+    def worded(self, differences: Sequence[Difference]) -> list[Difference]:
+        """Put the telling ones first. A finalizer that stays is not the fault where the deletion is."""
+        deleted = {self._subject(each) for each in self._added if each.target.verb == "delete"}
+        found = [
+            replace(each, text=f"{each.subject} is deleted, though it is still in use")
+            if each.kind == baseline.STUCK and each.subject in deleted
+            else each
+            for each in differences
+        ]
+        return sorted(
+            found, key=lambda each: (each.subject not in deleted, "annotations" in each.path, bool(each.path))
+        )
+
+    def behind(self, differences: Sequence[Difference]) -> str:
+        """Name the write that explains one of these best; "" if none does."""
+        for subject in dict.fromkeys(each.subject for each in differences):
+            for point in (each for each in self._added if self._subject(each) == subject):
+                return (
+                    f"the operator makes a write that no baseline run has: {point.target.shown(self._kinds)}"
+                )
+            for point in (each for each in self._left_out if self._subject(each) == subject):
+                status = self._refused.get(point.target)
+                how = (
+                    f"gives up on a write that got {status}"
+                    if status
+                    else "leaves out a write of the baseline runs"
+                )
+                return f"the operator {how}: {point.target.shown(self._kinds)}"
+        return ""
+
+    def _subject(self, point: Point) -> str:
+        return names.shown(self._kinds.get(point.target.place.resource, ""), point.target.place)
