@@ -22,6 +22,7 @@ KOPF = "kopf run --standalone --namespace default {}.py"
 PYTHON = "python {}.py"
 CREATE, GROW = ["small.yaml"], ["small.yaml", "large.yaml"]
 DELETE = ["small.yaml", "delete:small.yaml"]
+READY = "--invariant=Shop: !has(object.status) || objects.ConfigMap.exists(each, each.metadata.name == 'db')"
 
 
 class Case(NamedTuple):
@@ -29,6 +30,7 @@ class Case(NamedTuple):
     scenario: list[str]
     fault: str  # one that shows the bug
     finding: str
+    flags: tuple[str, ...] = ()
 
 
 GALLERY = {
@@ -44,15 +46,21 @@ GALLERY = {
     "cached_count": Case(PYTHON, CREATE, "hold@1", "of ConfigMap/db-member-*, and 1 in the baseline run"),
     "missed_deletion": Case(PYTHON, DELETE, "410@2", "Secret/db is left over"),
     "missed_step": Case(PYTHON, ["large.yaml", "small.yaml"], "410@2", "ConfigMap/db-1 is left over"),
+    "finalizer_last": Case(PYTHON, DELETE, "down@1", "Secret/db is left over"),
+    "lost_update": Case(PYTHON, CREATE, "race@2", "undoes the other writer's change of ConfigMap/shops"),
+    "two_leaders": Case(PYTHON, CREATE, "overlap@1", "there are 2 of ConfigMap/db-backup-*"),
+    "migration": Case(PYTHON, [*CREATE, "operator:python migration.py 2"], "kill@2", "data.format"),
+    "ready_too_early": Case(PYTHON, CREATE, "", "does not hold when Shop/db is changed", (READY,)),
     "restless": Case(PYTHON, CREATE, "", "the writes never stop: Shop/db"),
 }
 CASES = {**GALLERY, "whole_application": Case(PYTHON, [*GROW, "delete:small.yaml"], "", "")}  # it has no bug
+CASES["a_new_shop"] = Case("python whole_application.py", GROW, "", "")
 
 
 def words(name: str, *flags: str) -> list[str]:
     case = CASES[name]
     chosen = ["--operator", case.command.format(name), "--setup", "crd.yaml", "--scenario", *case.scenario]
-    return [*Balsa(HERE).words, "test-operator", *chosen, *flags]
+    return [*Balsa(HERE).words, "test-operator", *chosen, *case.flags, *flags]
 
 
 def environment(repaired: bool = False) -> dict[str, str]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
@@ -43,6 +44,53 @@ def test_a_stale_view_and_a_broken_watch_show_their_bugs_and_a_twin_passes() -> 
             assert outcome["status"] == 1
             assert GALLERY[name].finding in gallery.told(outcome)[GALLERY[name].fault]
     assert (twin.result()["status"], twin.result()["runs"]) == (0, 2)
+
+
+def test_a_change_while_it_is_down_another_writer_and_a_second_instance_show_their_bugs() -> None:
+    def sweep(name):
+        return gallery.sweep(name, *QUICKLY, "--only", GALLERY[name].fault)
+
+    names = ("finalizer_last", "lost_update", "two_leaders")
+    with ThreadPoolExecutor() as pool:
+        for name, outcome in zip(names, pool.map(sweep, names), strict=True):
+            assert GALLERY[name].finding in gallery.told(outcome)[GALLERY[name].fault]
+
+
+def test_a_deployment_runs_on_the_real_node_and_its_pods_on_simulated_ones(tmp_path: Path) -> None:
+    named = {"metadata": {"name": "shop"}}
+    labels, rbac = {"app": "operator"}, {"apiVersion": "rbac.authorization.k8s.io/v1", **named}
+    container = {
+        "name": "operator",
+        "image": "python:3",
+        "command": ["python3", "-u", "/code/whole_application.py"],
+        "volumeMounts": [{"name": "code", "mountPath": "/code"}],
+    }
+    pod = {"containers": [container], "volumes": [{"name": "code", "configMap": {"name": "shop"}}]}
+    template = {"metadata": {"labels": labels}, "spec": pod}
+    code = {name: (HERE / name).read_text() for name in ("plain.py", "whole_application.py")}
+    rules = [
+        {
+            "apiGroups": ["*"],
+            "resources": ["*"],
+            "verbs": ["get", "list", "watch", "create", "patch", "bind"],
+        },
+        {"apiGroups": [""], "resources": ["nodes"], "verbs": ["delete"]},
+    ]
+    objects = [
+        {"apiVersion": "v1", "kind": "ConfigMap", **named, "data": code},
+        {"apiVersion": "apps/v1", "kind": "Deployment", **named,
+         "spec": {"selector": {"matchLabels": labels}, "template": template}},
+        {**rbac, "kind": "ClusterRole", "rules": rules},
+        {**rbac, "kind": "ClusterRoleBinding", "roleRef": {"kind": "ClusterRole", "name": "shop"},
+         "subjects": [{"kind": "ServiceAccount", "name": "default", "namespace": "default"}]},
+    ]  # fmt: skip
+    (setup := tmp_path / "operator.yaml").write_text("\n---\n".join(map(json.dumps, objects)))
+    flags = ("--operator=deployment/shop", f"--setup={setup}", "--settle=1s", "--only=down@2,overlap@3")
+    is_simulated = "object.metadata.name.startsWith('shop-') == (object.spec.nodeName == 'node-1')"
+    invariant = f"--invariant=Pod: object == null || !has(object.spec.nodeName) || {is_simulated}"
+    outcome = gallery.sweep("a_new_shop", *flags, invariant)
+    assert (outcome["status"], outcome["runs"]) == (0, 2), outcome
+    assert outcome["unused_rights"] == ["nodes: delete", "*.*: bind"]
 
 
 def test_a_marked_test_is_a_scenario(tmp_path: Path) -> None:
