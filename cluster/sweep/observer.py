@@ -98,9 +98,16 @@ class Observer:
             with suppress(codec.Undecodable):
                 obj = self._objects[place] = codec.decode_stored(kv.value, kv.mod_revision)
                 self.kinds[place.resource] = obj["kind"]
-                self._creations[place] += kv.version == 1
+                self._creations[place] += kv.version == 1 and not self._is_garbage(obj)
         if self.listener is not None and (before or place in self._objects):
             self.listener(place, before, self._objects.get(place), self._objects.values())
+
+    def _is_garbage(self, obj: Object) -> bool:
+        """Every cache is behind at times. What is made then for an owner that is gone is collected harmlessly."""
+        owners = {each["uid"] for each in obj["metadata"].get("ownerReferences", ())}
+        return bool(owners) and not any(
+            each["metadata"].get("uid") in owners for each in self._objects.values()
+        )
 
 
 def _key(place: Place) -> bytes:

@@ -25,6 +25,8 @@ def needed(info: RequestInfo, content_type: str) -> Iterator[Right]:
         yield Right(info.group, resource, info.verb)
         if "apply-patch" in content_type:  # it may create the object
             yield Right(info.group, resource, "create")
+        if info.verb == "watch":  # an informer lists where the server streams no list
+            yield Right(info.group, resource, "list")
 
 
 def granted(setup: Sequence[Object], deployment: str) -> set[Right]:
@@ -58,7 +60,8 @@ def unused(rights: Iterable[Right], used: Collection[Right]) -> list[str]:
     for right in sorted(rights):
         uses = sorted({each.verb for each in used if _covers(right, each)})
         if not uses or right.verb == _ALL:
-            name = f"{right.resource}.{right.group}".rstrip(".")
+            resource, slash, subresource = right.resource.partition("/")
+            name = f"{resource}.{right.group}".rstrip(".") + slash + subresource
             verbs[name].append(f"all but {', '.join(uses)}" if uses else right.verb)
     return [f"{name}: {', '.join(each)}" for name, each in verbs.items()]
 

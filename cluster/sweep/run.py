@@ -189,15 +189,20 @@ class Run:
             view = injection.view = OlderView(injection.struck_revision, frozenset(injection.watches.watched))
             injection.watches.hold()
             self.operator.kill()
-            await self._quiet(2 * self.settings.pause_s)
+            await self._quiet(2 * self.settings.pause_s, most_s=self.settings.settle_s)
             injection.view, self._was_felt = None, view.was_seen
             self._release()
 
     async def _end_hold(self) -> None:
+        """An operator that hears nothing may never rest, which is no fault of its own; so that has a limit too."""
+        injection, settings, seen, since_s = self.injection, self.settings, -1, 0.0
         while self._kind in CHANGES_MISSED:
             await asyncio.sleep(LOOK_INTERVAL_S)
-            has_missed = self.injection.changes_since_strike >= CHANGES_MISSED[self._kind]
-            if self._clock.quiet_s >= (self.settings.pause_s / 2 if has_missed else self.settings.settle_s):
+            if not self._is_deaf or seen != len(injection.changes):
+                seen, since_s = len(injection.changes), self._clock.total_s
+            has_missed = injection.changes_since_strike >= CHANGES_MISSED[self._kind]
+            is_quiet = self._clock.quiet_s >= (settings.pause_s / 2 if has_missed else settings.settle_s)
+            if is_quiet or self._clock.total_s - since_s >= 2 * settings.settle_s:
                 self._release()
 
     def _release(self) -> None:
@@ -219,7 +224,8 @@ class Run:
         self.operator.wake()
         injection.may_wake.set()
         injection.note_activity()
-        with suppress(_Ended):  # two instances may fight for as long as both run
+        with suppress(_Ended):
+            # Two instances may fight for as long as both run.
             await self._quiet(self.settings.pause_s, most_s=self.settings.settle_s)
         await self.operator.end_paused()
         injection.has_one_instance.set()
@@ -277,7 +283,8 @@ class Run:
                 return
 
     async def _quiet(self, quiet_s: float, most_s: float = 0.0) -> None:
-        """Wait until the operator runs, and has been idle for so long since the last write. Raises _Ended."""
+        """Wait until the operator runs, and has been idle for so long since the last write. With `most_s`, it need
+        not come to rest. Raises _Ended."""
         before, operator = self.observer.changes.copy(), self.operator
         start = Deadline(self.settings.timeout_s)
         end_s = self._clock.total_s + (most_s or self.settings.timeout_s / 2) + max(quiet_s, self._start_s)
@@ -291,6 +298,8 @@ class Run:
                     )
                 )
             if self._clock.total_s >= end_s and (changes := self.observer.changes - before):
+                if most_s:
+                    return
                 ((place, count),) = changes.most_common(1)
                 subject = names.shown(self.observer.kinds.get(place.resource, ""), place)
                 text = f"the writes never stop: {subject} changed {count:,} times"

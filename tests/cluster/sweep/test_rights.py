@@ -31,10 +31,10 @@ def test_only_the_roles_of_its_account_count_and_an_apply_may_create():
         *rights.needed(
             request_info("PATCH", "/api/v1/namespaces/a/pods/b", {}), "application/apply-patch+yaml"
         ),
-        *rights.needed(request_info("GET", "/api/v1/secrets", {}), ""),
+        *rights.needed(request_info("GET", "/api/v1/secrets", {"watch": ["1"]}), ""),
     }
     assert rights.unused(rights.granted(setup, "shop"), used) == [
         "pods: delete",
         "pods/status: create, delete, patch",
-        "secrets: all but list",
+        "secrets: all but list, watch",
     ]

@@ -132,6 +132,11 @@ def test_an_operator_that_waits_for_a_cpu_is_not_idle(sweep, monkeypatch):
     assert found == ["500@1: same"]
 
 
+def test_what_a_stale_cache_makes_for_a_deleted_owner_is_no_finding(sweep):
+    found, _ = trials(sweep("owning", f"{BOTH} --only 410@2 --retry-timeout 1s -o json"))
+    assert found == ["410@2: same"]
+
+
 def test_a_fault_that_takes_no_effect_is_no_run(sweep, monkeypatch):
     monkeypatch.setattr(Injection, "_is_due", lambda *_: False)
     assert sweep("operator", f"{CREATE} --only kill@1") == text("""

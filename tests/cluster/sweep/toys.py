@@ -124,6 +124,32 @@ class Program:
         await self._list("secrets")
         await self.hang()
 
+    async def owning(self):
+        """From its cache, it keeps one Secret for each ConfigMap. The garbage collector is in here too."""
+        names, revision = await self._list("configmaps")
+
+        async def on_event(frame):
+            if frame and (event := json.loads(frame))["type"] != "ERROR":
+                (names.add if event["type"] == "PUT" else names.discard)(event["name"])
+
+        async def follow():
+            await (await self._send("GET", f"configmaps?watch=1&resourceVersion={revision}")).stream(on_event)
+            names.intersection_update((await self._list("configmaps"))[0])
+
+        async def work():
+            while True:
+                owners, there = (await self._list("configmaps"))[0], (await self._list("secrets"))[0]
+                for name in there - owners:
+                    await self._send("DELETE", f"secrets/{name}")
+                for name in names - there:
+                    references = [] if name in owners else [{"uid": "gone"}]
+                    await self._send(
+                        "POST", "secrets", {"metadata": {"name": name, "ownerReferences": references}}
+                    )
+                await asyncio.sleep(0.05)
+
+        await asyncio.gather(follow(), work())
+
     async def slow(self, start_s, *words):
         await asyncio.sleep(float(start_s))
         await self.operator(*words)
