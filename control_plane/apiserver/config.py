@@ -249,6 +249,13 @@ def config(args: argparse.Namespace) -> Config:
         raise FatalError("--service-cluster-ip-range does not contain an address range")
     if len({network.version for network in networks}) < len(networks):
         raise FatalError("--service-cluster-ip-range may have one address range for each IP family")
+    if (
+        args.enable_priority_and_fairness
+        and args.max_requests_inflight + args.max_mutating_requests_inflight <= 0
+    ):
+        raise FatalError(
+            "--max-requests-inflight and --max-mutating-requests-inflight must add up to something positive"
+        )
     try:
         audit = audit_options.options(args)
     except BadOptions as error:

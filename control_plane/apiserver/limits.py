@@ -6,6 +6,7 @@ comes too late is told to come again in a second. Long-running requests and the 
 
 from __future__ import annotations
 
+import math
 from abc import ABC, abstractmethod
 from functools import partial
 from typing import Protocol
@@ -64,7 +65,7 @@ class Limits:
         max_reads: int = MAX_READS_IN_FLIGHT,
         max_writes: int = MAX_WRITES_IN_FLIGHT,
     ) -> None:
-        self._most = {"readOnly": max_reads, "mutating": max_writes}
+        self._most = {"readOnly": max_reads or math.inf, "mutating": max_writes or math.inf}  # 0 is no limit
         self._in_flight = in_flight
 
     async def admit(self, request: Request, info: RequestInfo, user: UserInfo) -> Admitted | None:

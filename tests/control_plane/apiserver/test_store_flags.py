@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+from types import SimpleNamespace
+
 import pytest
 
 from control_plane.apiserver.config import Config, config, parser
+from control_plane.apiserver.limits import InFlight, Limits
+from control_plane.apiserver.routes import request_info
 from store.component.process import FatalError
 
 KEYS = ("--tls-cert-file=a", "--tls-private-key-file=b", "--client-ca-file=c")
@@ -23,3 +27,10 @@ def test_what_cannot_work_is_refused() -> None:
         parsed("--etcd-servers=https://127.0.0.1:2379")
     with pytest.raises(FatalError, match="is not supported"):
         parsed("--etcd-servers=http://127.0.0.1:2379", "--allow-privileged=false")
+    with pytest.raises(FatalError, match="must add up to something positive"):
+        parsed("--etcd-servers=http://a", "--max-requests-inflight=0", "--max-mutating-requests-inflight=0")
+
+
+async def test_a_limit_of_0_requests_is_none() -> None:
+    info, user = request_info("GET", "/api/v1/pods", {}), SimpleNamespace(groups=())
+    assert await Limits(InFlight(), 0, 1).admit(None, info, user) is not None
