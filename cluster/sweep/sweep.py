@@ -47,6 +47,9 @@ class Sweep:
         self._recovers_late: set[str] = set()
         self._waiting: deque[tuple[Fault, Result | None]] = deque()
         self._missed: set[Fault] = set()  # they took no effect once
+        self._changed: set[Fault] = (
+            set()
+        )  # after a late retry they differed in another way, which has to repeat too
 
     async def run(self, ignored: Sequence[Ignored]) -> None:
         """Fill in the outcome. Raises Unproven, BadPlan."""
@@ -160,6 +163,15 @@ class Sweep:
         waits = fault.family in self._recovers_late or not is_known
         again = await self._run(stage, fault, self._settings.patience_s if waits else self._settings.settle_s)
         is_valid = _is_valid(again)
+        if (
+            is_valid
+            and again.differences
+            and set(again.differences).isdisjoint(first.differences)
+            and fault not in self._changed
+        ):
+            self._changed.add(fault)
+            self._waiting.append((fault, again))
+            return outcome.UNCONFIRMED
         again.differences = [each for each in again.differences if each in first.differences]
         if again.differences and is_valid:
             self._keep(again, self._name(fault))

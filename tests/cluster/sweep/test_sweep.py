@@ -195,6 +195,11 @@ def test_only_a_new_finding_fails_a_sweep(sweep, sim):
     assert 'errors="0" failures="0"' in (sim.directory / "j.xml").read_text()
 
 
+def test_the_harm_that_a_late_retry_does_is_a_finding(sweep):
+    _, document = trials(sweep("operator litters 5", f"{CREATE} --only 500@1 --retry-timeout 8s -o json"))
+    assert document["findings"][0]["differences"][0]["text"] == "ConfigMap/litter is left over"
+
+
 def test_a_late_retry_is_no_finding(sweep):
     assert sweep("operator none 5", f"{CREATE} --only 500,429@1") == text("""
         2 writes, 3 of 3 runs: none differs from the baseline run

@@ -161,7 +161,8 @@ class Program:
             await asyncio.sleep(0.04)
 
     async def operator(self, bug="", retry_s="0.05"):
-        """Its bugs: it "gives-up" after an error, "trusts-a" to mean that b is there too, or "needs-events"."""
+        """Its bugs: it "gives-up" after an error, "trusts-a" to mean that b is there too, "needs-events",
+        or "litters" at a retry."""
         self._bug, self._retry_s = bug, float(retry_s)
         while True:
             names, revision = await self._list("configmaps")
@@ -190,3 +191,5 @@ class Program:
             if self._bug == "gives-up":
                 return
             await asyncio.sleep(self._retry_s)
+            if self._bug == "litters":
+                await self._send("PUT", "configmaps/litter", {"metadata": {"name": "litter"}})
