@@ -16,6 +16,7 @@ from control_plane.api.defaults.registry import (
 )
 from control_plane.api.pod_resources import HUGE_PAGES, is_pod_level, of_container, of_containers
 
+_MAX_IMAGE_NAME_CHARS = 255
 _POD_SPEC = {
     "restartPolicy": "Always",
     "dnsPolicy": "ClusterFirst",
@@ -104,6 +105,9 @@ def pull_policy(image: str) -> str:
     """Always for `latest`, which is what no tag and no digest means. What is no reference has no tag."""
     found = _REFERENCE.fullmatch(image)
     if found is None or _HEX_64.fullmatch(image):
+        return "IfNotPresent"
+    name = image[: found.start("tag") - 1] if found["tag"] else image.partition("@")[0]
+    if len(name) > _MAX_IMAGE_NAME_CHARS:
         return "IfNotPresent"
     latest = found["tag"] == "latest" or not (found["tag"] or found["digest"])
     return "Always" if latest else "IfNotPresent"

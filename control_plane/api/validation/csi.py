@@ -22,7 +22,7 @@ from control_plane.api.validation.registry import (
 )
 
 _GROUP = "storage.k8s.io"
-_MAX_NAME, _MAX_NODE_ID = 63, 192
+_MAX_NAME, _MAX_NODE_ID = 63, 256
 _MAX_PARAMETERS, _MAX_PARAMETERS_BYTES = 512, 256 * 1024
 _MIN_TOKEN_S, _MAX_TOKEN_S = 600, 1 << 32
 _MIN_REPORT_PERIOD_S = 10
@@ -158,9 +158,8 @@ def csi_storage_capacity(obj: Object) -> Errors:
     yield from metadata.label_selector("nodeTopology", obj.get("nodeTopology"))
     name = obj.get("storageClassName", "")
     yield from problems("storageClassName", name, names.dns_subdomain(name))
-    for key in ("capacity", "maximumVolumeSize"):
-        if key in obj and parse_or_zero(obj[key]).nanos < 0:
-            yield errors.invalid_value(key, str(obj[key]), NOT_NEGATIVE)
+    if parse_or_zero(obj.get("capacity")).nanos < 0:
+        yield errors.invalid_value("capacity", str(obj["capacity"]), NOT_NEGATIVE)
 
 
 @on_update(f"csistoragecapacities.{_GROUP}")

@@ -65,7 +65,7 @@ def validate(resource: Resource, obj: Object, updated: str | None = None) -> Err
     metadata: dict[str, Any] = obj.get("metadata") or {}
     rule = NAME_RULES.get(resource.group_resource, names.dns_subdomain)
     if prefix := metadata.get("generateName"):
-        found = [] if updated is None else list(names.path_segment(names.as_prefix(prefix)))
+        found = [] if updated is None else list(names.path_segment(f"{prefix}a"))
         if updated is None or not (updated == "status" or resource.group_resource in _PREFIX_CHECKED_ONCE):
             found += (each for each in rule(names.as_prefix(prefix)) if each not in found)
         yield from problems("metadata.generateName", prefix, found)

@@ -25,6 +25,7 @@ _SURPRISING = "this is used in {}, which can result in surprising behavior; a DN
 _TOPOLOGY_HINTS = "service.kubernetes.io/topology-aware-hints"
 _INGRESS_CLASS = "kubernetes.io/ingress.class"
 _STORAGE_CLASS = "volume.beta.kubernetes.io/storage-class"
+_MANAGED_BY = "endpoints.kubernetes.io/managed-by"
 _SECRETS = "kubernetes.io/enforce-mountable-secrets"
 _FINALIZERS = {"orphan", "foregroundDeletion", "kubernetes"}
 _OLD_VOLUMES = {
@@ -237,6 +238,16 @@ def _csi_driver(obj: Object, old: Object | None) -> Iterator[str]:
         )
 
 
+def _endpoints(obj: Object, _: Object | None) -> Iterator[str]:
+    if ((obj.get("metadata") or {}).get("labels") or {}).get(_MANAGED_BY) == "endpoint-controller":
+        return  # it writes many addresses, and each in the usual way
+    for index, subset in enumerate(obj.get("subsets") or ()):
+        for key in ("addresses", "notReadyAddresses"):
+            for number, each in enumerate(subset.get(key) or ()):
+                if ":" in each.get("ip", ""):
+                    yield from pod_warnings.address(f"subsets[{index}].{key}[{number}].ip", each["ip"])
+
+
 def _endpoint_slice(obj: Object, old: Object | None) -> Iterator[str]:
     if old is None and obj.get("addressType") == "FQDN":
         yield "spec.addressType: FQDN endpoints are deprecated"
@@ -264,6 +275,7 @@ def _unknown_formats(definition: Object) -> set[str]:
 
 _RULES: Mapping[str, Callable[[Object, Object | None], Iterator[str]]] = {
     "services": _service,
+    "endpoints": _endpoints,
     "customresourcedefinitions.apiextensions.k8s.io": _definition,
     "endpointslices.discovery.k8s.io": _endpoint_slice,
     "csistoragecapacities.storage.k8s.io": _capacity,

@@ -26,6 +26,8 @@ COLUMN_TYPES = ("boolean", "date", "integer", "number", "string")
 COLUMN_FORMATS = ["byte", "date", "date-time", "double", "float", "int32", "int64", "password"]
 MAX_SELECTABLE_FIELDS = 8
 MAX_DEPRECATION_CHARS = 256
+_NO_SCHEMA = "may only be set when `version.schema.openAPIV3Schema` is not included"
+_NO_SHARED_SCHEMA = "may only be set when validations.schema is included"
 
 
 @on_create(DEFINITIONS)
@@ -107,8 +109,7 @@ def _selectable_by_version(versions: list[dict[str, Any]]) -> Errors:
     if all(each.get("schema") == first.get("schema") for each in others):
         for index, each in enumerate(versions):
             if each.get("selectableFields"):
-                why = "may only be set when `version.schema.openAPIV3Schema` is not included"
-                yield errors.invalid_value(f"spec.versions[{index}].selectableFields", "", why)
+                yield errors.invalid_value(f"spec.versions[{index}].selectableFields", "", _NO_SCHEMA)
 
 
 def _parts(versions: list[dict[str, Any]]) -> Errors:
@@ -128,9 +129,9 @@ def _parts(versions: list[dict[str, Any]]) -> Errors:
     for path, version in _holders(versions, "selectableFields"):
         if (schema := _schema_of(version)) is not None:
             yield from _selectable(version.get("selectableFields") or [], schema, f"{path}.selectableFields")
-        elif path == "spec" and version.get("selectableFields"):
-            why = "may only be set when validations.schema is included"
-            yield errors.invalid_value("spec.selectableFields", "", why)
+        elif version.get("selectableFields"):
+            why = _NO_SHARED_SCHEMA if path == "spec" else _NO_SCHEMA
+            yield errors.invalid_value(f"{path}.selectableFields", "", why)
 
 
 def _holders(versions: list[dict[str, Any]], key: str) -> list[tuple[str, dict[str, Any]]]:

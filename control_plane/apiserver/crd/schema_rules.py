@@ -53,11 +53,10 @@ class Where:
 
 def validate(schema: Schema, path: str, status_enabled: bool) -> list[FieldError]:
     found = list(_root(schema, path, status_enabled))
-    shape = structural.validate(schema, path)
-    if not shape:
-        shape = list(_defaults(schema, path, is_root=True))
-    found += shape
-    found += _schema(schema, Where(path, is_root=True, root=path))
+    keywords = list(_schema(schema, Where(path, is_root=True, root=path)))
+    if not any(each.detail.endswith(" is not supported") for each in keywords):  # or else it has no structure
+        found += structural.validate(schema, path) or _defaults(schema, path, is_root=True)
+    found += keywords
     if not found:
         from control_plane.apiserver.crd.cel_checks import check  # loads a compiler
 

@@ -219,6 +219,9 @@ v1 Pod:
   answer:
   - 'spec.containers[0].volumeDevices[0].name: Not found: "d"'
   - 'spec.containers[0].volumeMounts[0].mountPath: Invalid value: "/a": must not already exist as a path in volumeDevices'
+- with: {spec: {containers: [{name: c, image: $64$64$64$64}]}}
+  look: spec.containers.0.imagePullPolicy
+  answer: [shows "IfNotPresent"]
 
 v1 PodTemplate:
 - with: {template: {spec: {volumes: [{name: s, image: {}}]}}}
@@ -266,6 +269,8 @@ v1 Service:
   answer: [shows null]
 - merge: {metadata: {generateName: A_}}
   answer: [accepted]
+- merge: {metadata: {generateName: ..}}
+  answer: [accepted]
 
 v1 ServiceAccount:
 - with: {secrets: [{name: a, kind: Pod}]}
@@ -281,6 +286,11 @@ v1 Endpoints:
   - 'subsets[0].addresses[0].ip: Invalid value: "a": must be a valid IP address'
   - 'subsets[0].addresses[0].ip: Invalid value: "a": must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)'
   - 'subsets[0].addresses[1].ip: Invalid value: "0.0.0.0": may not be unspecified (0.0.0.0)'
+- with: {subsets: [{notReadyAddresses: [{ip: '2001:DB8:0::1'}]}]}
+  answer:
+  - accepted
+  - 299 - "v1 Endpoints is deprecated in v1.33+; use discovery.k8s.io/v1 EndpointSlice"
+  - '299 - "subsets[0].notReadyAddresses[0].ip: IPv6 address \"2001:DB8:0::1\" should be in RFC 5952 canonical format (\"2001:db8::1\")"'
 
 discovery.k8s.io/v1 EndpointSlice:
 - with: {endpoints: [{addresses: [192.0.2.1], deprecatedTopology: {a: b}}]}
@@ -617,6 +627,8 @@ storage.k8s.io/v1 CSINode:
   answer:
   - 'spec.drivers: …field is immutable'
   - 'spec.drivers[0]: Duplicate value: "a"'
+- with: {spec: {drivers: [{name: a.example.com, nodeID: $64$64$64$64}]}}
+  answer: [accepted]
 
 storage.k8s.io/v1 CSIStorageCapacity:
 - with: {nodeTopology: {matchLabels: {beta.kubernetes.io/os: a}, matchExpressions: [{key: beta.kubernetes.io/arch, operator: Exists}]}}
@@ -624,6 +636,8 @@ storage.k8s.io/v1 CSIStorageCapacity:
   - accepted
   - '299 - "nodeTopology.matchExpressions[0].key: beta.kubernetes.io/arch is deprecated since v1.14; use \"kubernetes.io/arch\" instead"'
   - '299 - "nodeTopology.matchLabels.beta.kubernetes.io/os: deprecated since v1.14; use \"kubernetes.io/os\" instead"'
+- with: {maximumVolumeSize: '-1'}
+  answer: [accepted]
 
 storage.k8s.io/v1 VolumeAttachment:
 - with: {spec: {source: {persistentVolumeName: null, inlineVolumeSpec: {accessModes: [ReadWriteOnce], volumeMode: Block, cinder: {}, csi: {}}}}}
@@ -836,6 +850,12 @@ apiextensions.k8s.io/v1 CustomResourceDefinition:
   answer: ['shows {"openAPIV3Schema": {"properties": {"a": {"items": {"type": "string"}, "type": "array"}}, "type": "object"}}']
 - with: {spec: {versions: [{name: v1, served: true, storage: true, schema: {openAPIV3Schema: {type: object, properties: {a: {type: array, items: {type: string, maxLength: a}}}}}}]}}
   answer: ['400 CustomResourceDefinition in version "v1" cannot be handled as a CustomResourceDefinition: json: cannot unmarshal string into Go struct…']
+- with: {spec: {versions: [{name: v1, served: true, storage: true, schema: {openAPIV3Schema: {$ref: a}}}]}}
+  answer: ['spec.validation.openAPIV3Schema.$ref: Forbidden: $ref is not supported']
+- with: {spec: {versions: [{name: v1, served: true, storage: true, schema: {openAPIV3Schema: {type: object}}}, {name: v2, selectableFields: [{jsonPath: .a}]}]}}
+  answer:
+  - 'spec.versions[1].schema.openAPIV3Schema: Required value'
+  - 'spec.versions[1].selectableFields: Invalid value: "": may only be set when `version.schema.openAPIV3Schema` is not included'
 
 coordination.k8s.io/v1 Lease:
 - with: {metadata: {finalizers: [mine]}}

@@ -156,3 +156,9 @@ def test_an_embedded_object_has_a_kind_unless_v2_says_nothing_of_it(v2: bool) ->
         ["k", "apiVersion", "kind", "metadata"],
     )
     assert ("properties" in b, "properties" in shown({PRESERVE: True}, v2)) == (not v2, not v2)
+
+
+def test_a_default_with_metadata_of_a_wrong_type_is_refused() -> None:
+    default = {"apiVersion": "v1", "kind": "Pod", "metadata": {"labels": 1}}
+    embedded = {"type": "object", EMBEDDED: True, PRESERVE: True, "default": default}
+    assert problems(with_schema(spec_schema({"a": embedded})), "[a].") == ["default.metadata Invalid"]

@@ -64,7 +64,7 @@ version:
   - why: 'the same file: the resources of any init container can be resized'
     line: '^Pod \w+/resize\S* .*(resources for non-sidecar init containers are immutable|for init or sidecar containers are mutable: absent ≠ seen$)'
   - why: 'pkg/registry/networking/servicecidr/strategy.go: a write of the status owns no ranges, and meets no owner'
-    line: '^ServiceCIDR apply/status\S* code 409 ≠ 200: .*1 conflict: .*: \.spec\.cidrs ≠'
+    line: '^ServiceCIDR apply/status\S* (code 409 ≠ (200|422)|message): Apply failed with 1 conflict: .*: \.spec\.cidrs ≠'
   - why: 'structured-merge-diff/v6/typed/remove.go: a map or list that an apply empties stays, and does not become null'
     line: '^Thing apply(?!\S*\+null)\S* ((cause|code 422 ≠ 200:) \S+ FieldValueTypeInvalid Invalid value: "null": \S* in body must be of type (object|array): "null"(: seen ≠ absent)?|object\S+: None ≠ (\{\}|\[\]))$'
     last: true
@@ -82,8 +82,12 @@ on purpose:
     line: ' strategic\S* code 500 ≠ (200|422): unable to find api field in struct (RawExtension|JSON)'
   - why: an invalid range is reported once
     line: '^Node \S+ cause spec\.podCIDRs (InternalError|FieldValueInvalid .*one CIDR for each).*: seen ≠ absent$'
+  - why: and so is an invalid address
+    line: '^Pod \S+ cause status\.(pod|host)IPs InternalError .*failed to check for dual stack.*: seen ≠ absent$'
   - why: a client's mistake is no 500
     line: ' apply\S* code 500 ≠ 400: failed to (create typed patch|convert new) object'
+  - why: nor is a null in a set, which validation refuses as an empty value
+    line: ' apply\S*\+null\S* code 500 ≠ 422: failed to create typed patch object .*an element that''s an explicit null ≠'
   - why: nor is a malformed patch
     line: ' strategic\S* code 5\d\d ≠ 400: '
   - why: nor a binding without a node
@@ -121,7 +125,7 @@ on purpose:
   - why: a malformed list in a patch is no 500
     line: ' strategic\S* code 500 ≠ 422: list element types are not identical'
   - why: a port that is there twice is reported once; Kubernetes first gives both one node port, and reports that too
-    line: '^Service create\+keys cause spec\.ports\[\d+\]\.nodePort FieldValueDuplicate .*: seen ≠ absent$'
+    line: '^Service create\S*\+keys\S* cause spec\.ports\[\d+\]\.nodePort FieldValueDuplicate .*: seen ≠ absent$'
   - why: what Go writes as null is left out, so it has no owner
     line: ' object\.managedFields\[[^]]*; null\] '
   - why: and so an apply that sets such a time meets no conflict, nor one that repeats a list with such times
@@ -143,10 +147,10 @@ on purpose:
   - why: a patch of a custom object's status that names another UID is a conflict; Kubernetes ignores the UID there
     line: '^Thing (?!update)\w+/status\S* code (200|422) ≠ 409: .*Precondition failed: UID'
   - why: a default is validated as a value is; Kubernetes refuses any number where a junctor without a type has a format
-    line: '^CustomResourceDefinition \S+ (cause|code 422 ≠ 20\d:) \S+\.default\b\S* \S+ .*(in body must be of type (float|double|int32|int64): |must validate all the schemas \(allOf\))'
+    line: '^CustomResourceDefinition \S+ (cause|code 422 ≠ 20\d:) \S+\.default\b\S* \S+ .*(in body must be of type (float|double|int32|int64|): |must validate (all the schemas|at least one schema|one and only one schema) )'
     last: true
   - why: a JSON patch does not find the nulls that Go writes
-    line: '^\S+ json\S*\+reads-null (code 422 ≠ 200|message): the server rejected our request|^\S+ json\S*\+reads-null code 200 ≠ 422: None ≠ the server rejected'
+    line: '^\S+ json\S*\+reads-null\S* (code 422 ≠ 200|message): the server rejected our request|^\S+ json\S*\+reads-null\S* code 200 ≠ 422: None ≠ the server rejected'
   - why: nor does an apply meet the owner of a node's topologyKeys, where Go writes them as null
     line: '^CSINode apply\S* (code 409 ≠ (200|422): Apply failed with 1 conflict: [^\n]*\.topologyKeys ≠|message: .*\.topologyKeys)'
   - why: a node without drivers has an empty list, into which a patch is merged; Go has null, which a patch replaces
@@ -161,11 +165,18 @@ on purpose:
     line: '^StatefulSet \S+ (cause|text) spec\.template\.spec\.volumes\[[01]\]\.(name|persistentVolumeClaim\.claimName) FieldValue(Required|Invalid)'
   - why: an applied time that is none is refused; Kubernetes reads it as unset in a custom object's metadata
     line: '^Thing apply\S* code (200|422) ≠ 400: .* cannot be handled as a Thing: parsing time '
+  - why: a JSON patch compares texts; Kubernetes compares their JSON, in which it has escaped <, > and &
+    line: '^\S+ json\S*\+tests-escaped\S* (code 422 ≠ 200|message): the server rejected our request'
+  - why: a dry run checks the range of a node port; in Kubernetes only the real request does
+    line: '^Service \S+ code 20\d ≠ 422: spec\.(ports\[\d+\]\.nodePort|healthCheckNodePort) .*provided port is not in the valid range'
+  - why: an annotation that the server overwrites is not read first
+    line: '^DaemonSet \S+ (code (4\d\d|500) ≠ \d+:|cause patch) .*strconv\.ParseInt: parsing '
+    last: true
 
 # Balsa's faults.
 open:
   - why: who owns the items of a keyed list that has a key twice, or none
-    line: '^\S+ \S+\+keys object\.managedFields'
+    line: '^\S+ \S+\+keys\S* object\.managedFields| object\.managedFields\[[^]]*; twice\] '
   - why: the words for a value of the wrong type, which name Go's types
     line: '(message:|text patch|text \S+\.default\b\S*\.metadata) .*(cannot unmarshal|cannot restore|unrecognized type|cannot convert|parsing time).* ≠ .*(cannot unmarshal|parsing time)'
   - why: a patch that names another UID is a conflict, as an update is; Balsa's controllers count on it
@@ -175,13 +186,13 @@ open:
   - why: and so is the label for admin access looked at
     line: 'cause \S+\.adminAccess FieldValueForbidden .*: seen ≠ absent$'
   - why: an applied custom object is checked for types only once it is merged, and a built-in one may have a key twice or none
-    line: '^(Thing apply\S* code 500 ≠ (200|409|422)|\S+ apply\S*\+keys code 500 ≠ (200|409|422)): failed to create typed patch object'
+    line: '^(Thing apply\S* code 500 ≠ (200|409|422)|\S+ apply\S*\+keys\S* code 500 ≠ (200|409|422)): failed to create typed patch object'
   - why: an empty list or map is taken for an unset one
     line: '^\S+ \S+\+empty\S* .*\.(resources|restartPolicyRules|ports|resizePolicy) FieldValueForbidden .*Ephemeral Container(: seen ≠ absent)?$'
   - why: the value is printed otherwise
     line: '^(FlowSchema \S+ text spec\.distinguisherMethod\.type|CertificateSigningRequest \S+ text spec\.request) \S+: \w+ value: …'
   - why: all causes come at once; Kubernetes reports those of a service's addresses first and alone
-    line: '^Service \S+ cause spec\.(clusterIPs|ipFamilies)\[\d\] FieldValueInvalid .*(may not change once set|can not be unset): absent ≠ seen$'
+    line: '^Service \S+\+addresses cause .*: absent ≠ seen$'
   - why: a definition whose group or plural changes is also told that its name is wrong
     line: '^CustomResourceDefinition (?!create)\S+ cause metadata\.name .*must be spec\.names\.plural.*: absent ≠ seen$'
   - why: a name of a volume is validated in an update too
@@ -209,7 +220,7 @@ open:
   - why: an empty list in a schema is taken for a field that is set, or for one that is not
     line: '^CustomResourceDefinition \S+\+empty\S* .*(are allowed at the root of the schema if the status|items must be a schema object and not an array)'
   - why: an item whose merge key is null is refused as one without it
-    line: ' strategic\S*\+keys code (200|422) ≠ 400: .* ≠ map: \{\} does not contain declared merge key'
+    line: ' strategic\S*\+keys\S* code (200|422) ≠ 400: .* ≠ map: \{\} does not contain declared merge key'
   - why: a default at the root of a schema may have unknown fields
     line: '^CustomResourceDefinition \S+ cause \S+\.default FieldValueInvalid .*must not have unknown fields: seen ≠ absent$'
   - why: whether rules are evaluated depends on the schema's causes alone, not on those of the metadata or on an emptied map
@@ -222,9 +233,21 @@ open:
     line: '^CustomResourceDefinition \S+ (cause|text) \S+\.default\b\S* \S+ .*(must validate|must not validate|in body must be of type)'
   - why: an applied definition may not have fields below subresources.status, which Kubernetes drops
     line: '^CustomResourceDefinition apply\S* code (200|422) ≠ 400: .*\.subresources\.status\.\w+: field not declared in schema$'
-  - why: a map of an unknown type is refused without a word about the rules below it that use oldSelf
-    line: '^CustomResourceDefinition \S+ cause \S+\.rule FieldValueInvalid .*uncorrelatable portion.*: seen ≠ absent$'
+  - why: the rules of a definition are compiled only once its whole schema is valid
+    line: '^CustomResourceDefinition \S+ cause \S+\.(rule|messageExpression) FieldValueInvalid .*(uncorrelatable portion|compilation failed).*: seen ≠ absent$'
   - why: the annotation that a write of the status cannot remove keeps its owner
     line: '^DaemonSet \w+/status\S* object\.managedFields\[[^]]*\] /metadata/annotations(/deprecated\.daemonset\.template\.generation)?: '
   - why: a fraction for an integer in an item of a keyed list has a second cause
     line: '^Thing \S+ cause <nil> .*Checked value must be of type integer \(default format\) in \S+\]\.port: absent ≠ seen$'
+  - why: preserveUnknownFields is refused without a second word about the schema's defaults
+    line: '^CustomResourceDefinition \S+ cause spec\.preserveUnknownFields .*in order to use defaults in the schema: seen ≠ absent$'
+  - why: a set that has an item twice may be equal to the old one for a rule, which Kubernetes names as a further cause
+    line: '^Thing \S+\+keys\S* cause \S+ \S+ \w+ value: "array": failed rule: self == oldSelf: seen ≠ absent$'
+  - why: the JSONPath in a warning of a policy's type check is not parsed
+    line: '^ValidatingAdmissionPolicy \w+/status\S* (cause|code 422 ≠ 200:) \S+\.fieldRef .*invalid JSONPath'
+  - why: the path within a default begins without a dot
+    line: '^CustomResourceDefinition \S+ text \S+\.default\.\S+ \S+ [^≠]*: \.(\S+ in body .*) ≠ [^≠]*: \1$'
+  - why: a service account whose name could be none is only not found
+    line: '^Pod \S+ message: .*error looking up service account .*invalid resource name .* ≠ .* not found$'
+  - why: other words for a selectable field whose path is a lone dot
+    line: '^CustomResourceDefinition \S+ text \S+\.jsonPath FieldValueInvalid: Invalid value: "\.": is an invalid path'

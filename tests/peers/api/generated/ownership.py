@@ -2,6 +2,7 @@
 
 - `null`: Kubernetes writes the field as null.
 - `missing`: Kubernetes' object does not have the field.
+- `twice`: it is, or is part of, an item whose key another item has too.
 - `same list`: it is an atomic list, and the request has left it as it was.
 """
 
@@ -16,7 +17,7 @@ from tests.peers.api.generated.drawing import Object
 _LINE = re.compile(
     r"^(object\.managedFields\[[^]]*)(\] )(.*)(: (?:owned ≠ absent|absent ≠ owned))$", re.DOTALL
 )
-_MISSING = object()
+_MISSING, _TWICE = object(), object()
 
 
 def noted(lines: list[str], real: Object, ours: Object, stored: Object) -> list[str]:
@@ -33,6 +34,8 @@ def noted(lines: list[str], real: Object, ours: Object, stored: Object) -> list[
 def _collect(fields: Object, path: str, value: Any, before: Any, notes: dict[str, str]) -> None:
     if value is None or value is _MISSING:
         notes[path] = "; null" if value is None else "; missing"
+    elif value is _TWICE:
+        notes[path] = "; twice"
     elif isinstance(value, list) and value == before and not fields:
         notes[path] = "; same list"
     for key, below in fields.items():
@@ -41,11 +44,16 @@ def _collect(fields: Object, path: str, value: Any, before: Any, notes: dict[str
 
 
 def _at(value: Any, key: str) -> Any:
+    if value is _TWICE:
+        return value
     if key.startswith("f:"):
         return value.get(key[2:], _MISSING) if isinstance(value, dict) else _MISSING
+    items = [each for each in value if _has_key(each, key)] if isinstance(value, list) else []
+    return _TWICE if len(items) > 1 else next(iter(items), _MISSING)
+
+
+def _has_key(item: Any, key: str) -> bool:
     named = json.loads(key[2:])
-    for item in value if isinstance(value, list) else ():
-        has_keys = key.startswith("k:") and isinstance(item, dict)
-        if all(item.get(name, named[name]) == named[name] for name in named) if has_keys else item == named:
-            return item
-    return _MISSING
+    if key.startswith("k:") and isinstance(item, dict):
+        return all(item.get(name, named[name]) == named[name] for name in named)
+    return item == named

@@ -83,18 +83,31 @@ class Pair:
         answers = self.send(request)
         real, ours = (_comparable(request, *answer) for answer in answers)
         label = f"{request.kind} {request.verb}/{request.subresource}".rstrip("/") + request.peculiarities
-        if (
-            request.verb == "json"
-            and request.kind != "Thing"
-            and edits.reads_null(request.body, self._stored)
-        ):
-            label += "+reads-null"
+        label += self._circumstances(request, real)
         bodies = [orjson.loads(raw) for _, _, raw in answers]
         found = [] if real == ours else list(_differences(real, ours))
         lines = [f"{label} {each}" for each in ownership.noted(found, *bodies, self._stored)]
         is_accepted = real["code"] < 300 and known.are_harmless(lines)
         has_unknown_fields = any("unknown field" in each for each in real.get("warnings", ()))
         return Outcome(*bodies, is_accepted, has_unknown_fields, lines)
+
+    def _circumstances(self, request: Request, real: Object) -> str:
+        """Name the peculiarities that only Kubernetes' object or answer shows.
+
+        `+reads-null`: a JSON patch tests or moves what has a null.
+        `+tests-escaped`: it tests a text with a character that Go escapes.
+        `+addresses`: a service is refused only for them.
+        """
+        is_json = request.verb == "json" and request.kind != "Thing"
+        fields = [each[0] for each in real.get("causes", ())] if request.kind == "Service" else []
+        found = {
+            "+reads-null": is_json and edits.reads_null(request.body, self._stored),
+            "+tests-escaped": request.verb == "json"
+            and any(each["op"] == "test" and re.search("[<>&]", str(each["value"])) for each in request.body),
+            "+addresses": fields
+            and all(each.startswith(("spec.clusterIP", "spec.ipFamil")) for each in fields),
+        }
+        return "".join(name for name, is_so in found.items() if is_so)
 
     def send(self, request: Request) -> list[tuple[int, list[str], bytes]]:
         headers = {"Content-Type": _PATCH_TYPES.get(request.verb, "application/json"), "User-Agent": "walker"}
