@@ -26,9 +26,7 @@ class Mistakes:
         self._kinds = kinds
         self._added = [each for each in made if each not in ever]
         self._left_out = [each for each in usual if each not in made]
-        self._refused = {
-            writes.general(each.target, known): each.status for each in written if each.status >= 300
-        }
+        self._refused = {writes.general(each.target, known) for each in written if each.status >= 300}
 
     def worded(self, differences: Sequence[Difference]) -> list[Difference]:
         """Put the telling ones first. A finalizer that stays is not the fault where the deletion is."""
@@ -51,10 +49,9 @@ class Mistakes:
                     f"the operator makes a write that no baseline run has: {point.target.shown(self._kinds)}"
                 )
             for point in (each for each in self._left_out if self._subject(each) == subject):
-                status = self._refused.get(point.target)
                 how = (
-                    f"gives up on a write that got {status}"
-                    if status
+                    "gives up on a write that was refused"
+                    if point.target in self._refused
                     else "leaves out a write of the baseline runs"
                 )
                 return f"the operator {how}: {point.target.shown(self._kinds)}"

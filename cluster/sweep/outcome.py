@@ -149,4 +149,7 @@ def _accepts(line: str, signature: str) -> bool:
 
 
 def _has_one_cause(one: Finding, other: Finding) -> bool:
-    return one.differences[0] == other.differences[0] or (bool(one.mistake) and one.mistake == other.mistake)
+    """One difference can have several causes, as an object that is left over or made again."""
+    if one.mistake and other.mistake:
+        return one.mistake == other.mistake
+    return one.differences[0] == other.differences[0]

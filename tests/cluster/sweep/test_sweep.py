@@ -117,7 +117,7 @@ def test_each_new_difference_waits_for_a_late_retry_and_names_the_write(sweep):
     assert [each["seconds"] > 4 for each in document["trials"]] == [True, False, False]
     assert (
         document["findings"][0]["mistake"]
-        == "the operator gives up on a write that got 500: create Secret/shop-a"
+        == "the operator gives up on a write that was refused: create Secret/shop-a"
     )
 
 
