@@ -198,7 +198,9 @@ class Strategy:
         if self.resource.custom and not self.resource.has_status:
             ignored = {"metadata"}  # without a subresource of its own the status is like any other field
         keys = (set(new) | set(old)) - ignored
-        if any(new.get(key) != old.get(key) for key in keys):
+        if self.resource.custom:
+            return not all(_is_same(new.get(key), old.get(key)) for key in keys)
+        if any((new.get(key) or None) != (old.get(key) or None) for key in keys):  # empty is unset
             return True
         key = _METADATA_COUNTS.get(self.resource.group_resource)
         return key is not None and _of_metadata(new, key) != _of_metadata(old, key)
@@ -242,6 +244,15 @@ def _keep(new: Object, old: Object, key: str) -> None:
         new[key] = copied(old[key]) if isinstance(old[key], dict | list) else old[key]
     else:
         new.pop(key, None)
+
+
+def _is_same(one: Any, other: Any) -> bool:
+    """Compare JSON values. To Python, 1 is equal to true."""
+    if isinstance(one, dict) and isinstance(other, dict):
+        return one.keys() == other.keys() and all(_is_same(value, other[key]) for key, value in one.items())
+    if isinstance(one, list) and isinstance(other, list):
+        return len(one) == len(other) and all(map(_is_same, one, other))
+    return one == other and isinstance(one, bool) == isinstance(other, bool)
 
 
 def _of_metadata(obj: Object, key: str) -> dict[str, str]:

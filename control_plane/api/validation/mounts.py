@@ -29,7 +29,7 @@ def mounts(path: str, container: Mapping[str, Any], volumes: Mapping[str, Any]) 
         taken.add(target)
         if any(device.get("name") == name for device in devices):
             yield errors.invalid_value(f"{where}.name", name, "must not already exist in volumeDevices")
-        if any(device.get("devicePath") == target for device in devices):
+        if devices and target in {each.get("name"): each.get("devicePath") for each in devices}.values():
             why = "must not already exist as a path in volumeDevices"
             yield errors.invalid_value(f"{where}.mountPath", target, why)
         yield from _part(path, where, mount)

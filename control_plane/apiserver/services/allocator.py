@@ -118,7 +118,8 @@ class ServiceAllocator:
         except ValueError:
             inside = False
         if not inside:
-            why = f"provided IP is not in the valid range. The range of valid IPs is {_listed(networks)}"
+            why = f"the provided IP ({address}) is not in the valid range. "
+            why += f"The range of valid IPs is {_listed(networks)}"
         elif (name := _canonical(address)) not in held and name in self._addresses:
             why = "provided IP is already allocated"
         else:

@@ -222,6 +222,12 @@ v1 Pod:
 - with: {spec: {containers: [{name: c, image: $64$64$64$64}]}}
   look: spec.containers.0.imagePullPolicy
   answer: [shows "IfNotPresent"]
+- with: {spec: {containers: [{name: c, image: i, volumeMounts: [{name: m, mountPath: /a}], volumeDevices: [{name: d, devicePath: /a}, {name: d, devicePath: /b}]}]}}
+  answer:
+  - 'spec.containers[0].volumeDevices[0].devicePath: Invalid value: "/a": must not already exist as a path in volumeMounts'
+  - 'spec.containers[0].volumeDevices[0].name: Not found: "d"'
+  - 'spec.containers[0].volumeDevices[1].name: Invalid value: "d": must be unique'
+  - 'spec.containers[0].volumeDevices[1].name: Not found: "d"'
 
 v1 PodTemplate:
 - with: {template: {spec: {volumes: [{name: s, image: {}}]}}}
@@ -305,6 +311,10 @@ discovery.k8s.io/v1 EndpointSlice:
 - merge: {endpoints: [{addresses: [192.0.2.1], deprecatedTopology: {a: b}}]}
   look: metadata.generation
   answer: [shows 2]
+- with: {ports: []}
+  merge: {ports: null}
+  look: metadata.generation
+  answer: [shows 1]
 
 v1 Event:
 - with: {eventTime: '2026-01-01T00:00:00Z'}

@@ -76,7 +76,7 @@ def test_a_named_address_and_port_are_taken_once(api: Harness, path: str) -> Non
     [
         (
             {"clusterIP": "192.168.1.1"},
-            "provided IP is not in the valid range. The range of valid IPs is 10.96",
+            "the provided IP (192.168.1.1) is not in the valid range. The range of valid IPs is 10.96",
         ),
         (
             {"type": "NodePort", "ports": [{"port": 80, "nodePort": 80}]},

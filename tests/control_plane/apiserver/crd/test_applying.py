@@ -51,3 +51,8 @@ def test_the_status_ignores_metadata(apply: Apply) -> None:
     answer = apply(below="/status", metadata=metadata)
     assert answer.status == 200
     assert not answer.body["metadata"].keys() & metadata.keys()
+
+
+def test_true_in_place_of_1_is_a_new_generation(apply: Apply) -> None:
+    apply(free={"a": 1})
+    assert apply(free={"a": True}).body["metadata"]["generation"] == 2

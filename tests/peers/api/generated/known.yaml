@@ -70,6 +70,8 @@ version:
     last: true
   - why: 'pkg/apis/batch/validation/validation.go: the resources of a suspended job may change'
     line: '^Job \S+\+suspended\S* (code 422 ≠ 200: spec\.template \S+ field is immutable|cause spec\.template \S+ field is immutable: seen ≠ absent)$'
+  - why: 'apiextensions-apiserver/pkg/apiserver/validation/formats.go: a number keeps its format, which a wrong type then names'
+    line: '^Thing \S+ text \S+ FieldValueTypeInvalid: .* must be of type (number|integer): .* ≠ .* must be of type (float|double|int32|int64): '
 
 on purpose:
   - why: a wrong kind or version is explained without Go's schemes
@@ -95,11 +97,11 @@ on purpose:
   - why: kube-apiserver panics
     line: ' code 599 ≠ 4\d\d: '
   - why: Go tells an empty list or map from one that is unset, and counts that as a change; Balsa does not
-    line: '^\S+ \S+\+empty\S* (object\.(managedFields|metadata\.generation)|.*(immutable|claims may not be set))'
+    line: '^\S+ \S+\+empty\S* (object\.(managedFields|metadata\.generation)|.*(immutable|claims may not be set|updates to parameters are forbidden))'
   - why: what these subresources drop gets no manager; in Kubernetes the writer owns it
     line: '^Pod \w+/(resize|ephemeralcontainers)\S* object\.managedFields'
   - why: Balsa has it, though its gate is closed by default
-    line: '^StatefulSet .*rollingUpdate\.maxUnavailable'
+    line: '^StatefulSet (.*rollingUpdate\.maxUnavailable|\S+\+unavailable object\.metadata\.generation: )'
   - why: pods of a node without namespaces have such addresses
     line: 'subsets\S+ .*loopback range|endpoints\S+ .*loopback range'
   - why: Kubernetes lets a number that is too large wrap around in these patches; Balsa refuses it
@@ -135,7 +137,7 @@ on purpose:
   - why: an atomic list keeps its owner while its JSON stays the same; Kubernetes compares Go's values, in which 1000m is not 1
     line: ' object\.managedFields\[[^]]*; same list\] '
   - why: the time 0001-01-01T00:00:00Z is an unset one; Go keeps a pointer to it, and writes null
-    line: '^\S+ \S+\+zero\S* (object\.status\.lastPhaseTransitionTime: None ≠|(cause|code 422 ≠ 200:) metadata\.deletionTimestamp FieldValueInvalid field is immutable)'
+    line: '^\S+ \S+\+zero\S* (object\.\S+\.(lastPhaseTransitionTime|timeAdded): None ≠|object\.metadata\.generation: |(cause|code 422 ≠ 200:) metadata\.deletionTimestamp FieldValueInvalid field is immutable)'
   - why: a quantity has one spelling, so that equal ones compare equal; Go keeps a plus sign
     line: '(object\S+: \+1 ≠ 1$| text \S+ FieldValueInvalid: .*\+1\b.* ≠ [^+]*$)'
   - why: a number that has wrapped around has other causes than one that is too large
@@ -147,7 +149,7 @@ on purpose:
   - why: a patch of a custom object's status that names another UID is a conflict; Kubernetes ignores the UID there
     line: '^Thing (?!update)\w+/status\S* code (200|422) ≠ 409: .*Precondition failed: UID'
   - why: a default is validated as a value is; Kubernetes refuses any number where a junctor without a type has a format
-    line: '^CustomResourceDefinition \S+ (cause|code 422 ≠ 20\d:) \S+\.default\b\S* \S+ .*(in body must be of type (float|double|int32|int64|): |must validate (all the schemas|at least one schema|one and only one schema) )'
+    line: '^CustomResourceDefinition \S+\+format (cause|code 422 ≠ 20\d:|code 20\d ≠ 422:) \S+\.default\b\S* \S+ .*(in body must be of type (float|double|int32|int64|): |must validate (all the schemas|at least one schema|one and only one schema) )'
     last: true
   - why: a JSON patch does not find the nulls that Go writes
     line: '^\S+ json\S*\+reads-null\S* (code 422 ≠ 200|message): the server rejected our request|^\S+ json\S*\+reads-null\S* code 200 ≠ 422: None ≠ the server rejected'
@@ -172,6 +174,10 @@ on purpose:
   - why: an annotation that the server overwrites is not read first
     line: '^DaemonSet \S+ (code (4\d\d|500) ≠ \d+:|cause patch) .*strconv\.ParseInt: parsing '
     last: true
+  - why: a token of blanks is invalid; Kubernetes takes it for none, and answers that the anonymous user is authenticated
+    line: '^TokenReview create\S* object\.status\.(authenticated: True ≠ absent|error: absent ≠ invalid bearer token)$'
+  - why: Apiversion is an unknown field; Go reads it as apiVersion once, when it looks for the kind
+    line: '^\S+ \S+ code 400 ≠ 20\d: \S+ in version "unknown" cannot be handled '
 
 # Balsa's faults.
 open:
@@ -237,8 +243,8 @@ open:
     line: '^CustomResourceDefinition \S+ cause \S+\.(rule|messageExpression) FieldValueInvalid .*(uncorrelatable portion|compilation failed).*: seen ≠ absent$'
   - why: the annotation that a write of the status cannot remove keeps its owner
     line: '^DaemonSet \w+/status\S* object\.managedFields\[[^]]*\] /metadata/annotations(/deprecated\.daemonset\.template\.generation)?: '
-  - why: a fraction for an integer in an item of a keyed list has a second cause
-    line: '^Thing \S+ cause <nil> .*Checked value must be of type integer \(default format\) in \S+\]\.port: absent ≠ seen$'
+  - why: a fraction for an integer in an item of a list has a second cause
+    line: '^Thing \S+ cause <nil> .*Checked value must be of type integer \(default format\) in \S+\](\.port)?: absent ≠ seen$'
   - why: preserveUnknownFields is refused without a second word about the schema's defaults
     line: '^CustomResourceDefinition \S+ cause spec\.preserveUnknownFields .*in order to use defaults in the schema: seen ≠ absent$'
   - why: a set that has an item twice may be equal to the old one for a rule, which Kubernetes names as a further cause
@@ -251,3 +257,11 @@ open:
     line: '^Pod \S+ message: .*error looking up service account .*invalid resource name .* ≠ .* not found$'
   - why: other words for a selectable field whose path is a lone dot
     line: '^CustomResourceDefinition \S+ text \S+\.jsonPath FieldValueInvalid: Invalid value: "\.": is an invalid path'
+  - why: a definition that is invalid anyway is not told that a rule's field has no type
+    line: '^CustomResourceDefinition \S+ cause \S+ InternalError .*failed to construct type information.*: seen ≠ absent$'
+  - why: a service that is invalid anyway is not told that it needs another policy for two families
+    line: '^Service \S+\+addresses cause spec\.ipFamilyPolicy .*when multiple IP families are specified: seen ≠ absent$'
+  - why: other words for a keyed list with several schemas for its items
+    line: '^CustomResourceDefinition \S+ cause \S+\.items .*(must only have a single schema|must have a schema) if x-kubernetes-list-type is map: '
+  - why: a binding, which is not stored, gets no warning of its repeated owners
+    line: '^Binding create\S* warning .*ownerReferences contains duplicate entries.*: seen ≠ absent$'

@@ -92,10 +92,11 @@ class Pair:
         return Outcome(*bodies, is_accepted, has_unknown_fields, lines)
 
     def _circumstances(self, request: Request, real: Object) -> str:
-        """Name the peculiarities that only Kubernetes' object or answer shows.
+        """Name the peculiarities that the change alone does not show.
 
         `+reads-null`: a JSON patch tests or moves what has a null.
         `+tests-escaped`: it tests a text with a character that Go escapes.
+        `+format`: a junctor of a schema has a format. `+unavailable`: a StatefulSet has a maxUnavailable.
         `+addresses`: a service is refused only for them.
         """
         is_json = request.verb == "json" and request.kind != "Thing"
@@ -104,6 +105,8 @@ class Pair:
             "+reads-null": is_json and edits.reads_null(request.body, self._stored),
             "+tests-escaped": request.verb == "json"
             and any(each["op"] == "test" and re.search("[<>&]", str(each["value"])) for each in request.body),
+            "+format": request.kind == "CustomResourceDefinition" and _has_format_in_junctor(request.body),
+            "+unavailable": request.kind == "StatefulSet" and "maxUnavailable" in str(request.body),
             "+addresses": fields
             and all(each.startswith(("spec.clusterIP", "spec.ipFamil")) for each in fields),
         }
@@ -122,6 +125,8 @@ class Pair:
         self._counterparts, self._stored = dict(_unequal_scalars(real, ours)), real
 
     def _translated(self, value: Any, key: str = "") -> Any:
+        if isinstance(value, dict) and value.get("op") == "test":  # the field's name is in the path
+            return value | {"value": self._translated(value["value"], value["path"].rpartition("/")[2])}
         if isinstance(value, dict):
             return {name: self._translated(inner, name) for name, inner in value.items()}
         if isinstance(value, list):
@@ -152,6 +157,16 @@ class Pair:
                     kept.append(step)
             pending += [(*above, step) for step in (kept if isinstance(value, dict) else range(len(kept)))]
         return request
+
+
+def _has_format_in_junctor(value: Any, is_inside: bool = False) -> bool:
+    if isinstance(value, list):
+        return any(_has_format_in_junctor(each, is_inside) for each in value)
+    return isinstance(value, dict) and any(
+        (is_inside and key == "format")
+        or _has_format_in_junctor(inner, key in ("allOf", "anyOf", "oneOf", "not"))
+        for key, inner in value.items()
+    )
 
 
 def _answer(connection: HTTPConnection) -> tuple[int, list[str], bytes]:
