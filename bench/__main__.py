@@ -97,6 +97,7 @@ DRIVERS = {  # name: module or module:function, and what it measures
     "baseline-stall": ("bench.store.former_stall", "store-stall with a quarter of the data, likewise"),
     "baseline-start": ("bench.former.start", "idle, likewise"),
     "baseline-idle": ("bench.former.start:run_idle", "CPU time and memory of an idle cluster, likewise"),
+    "baseline-sweep": ("bench.cluster.sweep:run_beside_baseline", "sweep, likewise"),
     "after-load": ("bench.cluster.after_load:run", "memory five minutes after an hour of `balsa bench`"),
     "envtest": (
         "bench.cluster.envtest",

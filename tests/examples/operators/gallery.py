@@ -57,10 +57,10 @@ CASES = {**GALLERY, "whole_application": Case(PYTHON, [*GROW, "delete:small.yaml
 CASES["a_new_shop"] = Case("python whole_application.py", GROW, "", "")
 
 
-def words(name: str, *flags: str) -> list[str]:
+def words(name: str, *flags: str, program: list[str] | None = None) -> list[str]:
     case = CASES[name]
     chosen = ["--operator", case.command.format(name), "--setup", "crd.yaml", "--scenario", *case.scenario]
-    return [*Balsa(HERE).words, "test-operator", *chosen, *case.flags, *flags]
+    return [*(program or Balsa(HERE).words), "test-operator", *chosen, *case.flags, *flags]
 
 
 def environment(repaired: bool = False) -> dict[str, str]:
@@ -68,9 +68,9 @@ def environment(repaired: bool = False) -> dict[str, str]:
     return {**os.environ, "PATH": path, "PYTHONPATH": str(HERE), "REPAIRED": str(int(repaired))}
 
 
-def sweep(name: str, *flags: str, repaired: bool = False) -> dict:
+def sweep(name: str, *flags: str, repaired: bool = False, program: list[str] | None = None) -> dict:
     done = subprocess.run(
-        words(name, "-o", "json", *flags),
+        words(name, "-o", "json", *flags, program=program),
         cwd=HERE,
         env=environment(repaired),
         capture_output=True,
