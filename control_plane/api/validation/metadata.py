@@ -66,7 +66,8 @@ def validate(resource: Resource, obj: Object, updated: str | None = None) -> Err
     rule = NAME_RULES.get(resource.group_resource, names.dns_subdomain)
     if prefix := metadata.get("generateName"):
         found = [] if updated is None else list(names.path_segment(f"{prefix}a"))
-        if updated is None or not (updated == "status" or resource.group_resource in _PREFIX_CHECKED_ONCE):
+        is_lenient = updated == "status" or resource.custom or resource.group_resource in _PREFIX_CHECKED_ONCE
+        if updated is None or not is_lenient:
             found += (each for each in rule(names.as_prefix(prefix)) if each not in found)
         yield from problems("metadata.generateName", prefix, found)
     if name := metadata.get("name"):

@@ -56,3 +56,9 @@ def test_the_status_ignores_metadata(apply: Apply) -> None:
 def test_true_in_place_of_1_is_a_new_generation(apply: Apply) -> None:
     apply(free={"a": 1})
     assert apply(free={"a": True}).body["metadata"]["generation"] == 2
+
+
+def test_only_a_new_object_needs_a_prefix_that_is_a_name(apply: Apply) -> None:
+    assert apply(metadata={"generateName": "A_"}).status == 422
+    apply()
+    assert apply(metadata={"generateName": "A_"}).status == 200

@@ -17,7 +17,7 @@ version:
   - why: 'pkg/registry/networking/servicecidr/strategy.go: a write of the object leaves the status alone'
     line: '^ServiceCIDR \w+(\+\w+)* object\.(status|managedFields\[.*\] /status)'
   - why: 'pkg/registry/resource/resourceclaim/strategy.go, and likewise: a write of the status owns no metadata'
-    line: '^(ServiceCIDR|ResourceClaim) \w+/status\S* object\.managedFields\[.*\] /(metadata/|spec/cidrs)'
+    line: '^(ServiceCIDR|ResourceClaim) \w+/status\S* object\.managedFields\[.*\] /(metadata/|spec/cidrs|spec: )'
   - why: 'pkg/apis/resource/validation/validation.go: a spec that cannot change is not validated again'
     line: '^ResourceClaim(Template)? (?!create)\S+ cause spec\.\S+ .*: seen ≠ absent$'
   - why: 'the same file: a duplicate names the item, not its key'
