@@ -6,6 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from control_plane.api.errors import StatusError
 from control_plane.apiserver.config import Config, config, parser
 from control_plane.apiserver.limits import InFlight, Limits
 from control_plane.apiserver.routes import request_info
@@ -31,6 +32,9 @@ def test_what_cannot_work_is_refused() -> None:
         parsed("--etcd-servers=http://a", "--max-requests-inflight=0", "--max-mutating-requests-inflight=0")
 
 
-async def test_a_limit_of_0_requests_is_none() -> None:
+async def test_reads_and_writes_have_their_own_limits_and_0_is_none() -> None:
     info, user = request_info("GET", "/api/v1/pods", {}), SimpleNamespace(groups=())
-    assert await Limits(InFlight(), 0, 1).admit(None, info, user) is not None
+    limits, write = Limits(InFlight(), 0, 1), info.but(verb="create")
+    assert all([await limits.admit(None, each, user) for each in (info, info, write)])
+    with pytest.raises(StatusError, match="Too many requests"):
+        await limits.admit(None, write, user)
