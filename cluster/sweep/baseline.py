@@ -181,7 +181,10 @@ def _of_fields(subject: str, group: _Group, runs: Sequence[_Group]) -> Iterator[
     always = {path for path, count in counts.items() if count == len(runs)}
     above = {path[:end] for path in always for end in range(len(path))} | {()}
     open_ended = {_last_known(path, above) for path in counts.keys() - always}
+    passed = _passed_conditions(group, runs[0])
     for path in sorted(always | group.values.keys()):
+        if any(path[: len(each)] == each for each in passed):
+            continue
         found, usual = group.values.get(path), runs[0].values.get(path)
         if path not in always:
             is_fine = _last_known(path, above) in open_ended
@@ -192,6 +195,16 @@ def _of_fields(subject: str, group: _Group, runs: Sequence[_Group]) -> Iterator[
             yield Difference(
                 DIFFERENT, subject, fields.dotted(path), f"{subject} differs: {fields.dotted(path)} is {both}"
             )
+
+
+def _passed_conditions(one: _Group, other: _Group) -> set[Path]:
+    """A condition that is false here and absent there tells only whether the operator has seen it be true."""
+    return {
+        path[:-1]
+        for here, there in ((one, other), (other, one))
+        for path, values in here.values.items()
+        if path[-3::2] == ("conditions", "status") and values == ["False"] and path not in there.values
+    }
 
 
 def _last_known(path: Path, above: set[Path]) -> Path:

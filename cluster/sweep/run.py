@@ -260,7 +260,10 @@ class Run:
         """The other writer's change may have any effect; all that counts then is that it stays."""
         if self.compare is None or (self._kind == faults.RACE and self.injection.has_struck):
             return []
-        return self.compare(number, self.observer.state(), self.injection.writes)
+        found = self.compare(number, self.observer.state(), self.injection.writes)
+        # Annotations often note what an operator saw first, and this one may have missed a step.
+        has_missed = self._kind in CHANGES_MISSED and self.injection.changes_since_strike > 0
+        return [each for each in found if not (has_missed and each.path.startswith("metadata.annotations."))]
 
     def _check_invariants(
         self, place: Place, old: Object | None, new: Object | None, everything: Iterable[Object]

@@ -111,3 +111,14 @@ def test_what_the_cluster_has_chosen_never_counts_but_a_former_address_does():
     runs = [placed("hollow-0002", "10.0.0.2", 30002)] * 3
     assert told(runs, placed("hollow-0003", "10.0.0.3", 30003)) == []
     assert len(told(runs, placed("hollow-0003", "10.0.0.3", 30003, shown="10.0.0.2"))) == 1
+
+
+@pytest.mark.parametrize(
+    ("usual", "found", "count"), [("False", "", 0), ("", "False", 0), ("True", "", 2), ("True", "False", 1)]
+)
+def test_a_false_condition_may_be_absent(usual, found, count):
+    def with_progress(status):
+        conditions = [{"type": "Ready"}, *([{"type": "Progressing", "status": status}] if status else [])]
+        return state(shop(status={"conditions": conditions}))
+
+    assert len(told([with_progress(usual)] * 3, with_progress(found))) == count

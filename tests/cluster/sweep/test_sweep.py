@@ -153,6 +153,13 @@ def test_the_next_change_comes_while_the_operator_is_down(sweep):
     assert found == ["kill@2: same", "down@2: differs"]
 
 
+def test_an_annotation_may_tell_that_a_step_was_missed(sweep):
+    found, _ = trials(
+        sweep("operator notes", f"{CREATE} 'create depot' --only down@1 --retry-timeout 1s -o json")
+    )
+    assert found == ["down@1: same"]
+
+
 def test_the_operators_version_changes_as_a_step(sweep):
     flags = f"{CREATE} 'operator:operator trusts-a' 'create depot' --only kill --retry-timeout 1s -o json"
     assert trials(sweep("operator", flags))[0] == [

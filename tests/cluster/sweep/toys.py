@@ -162,7 +162,7 @@ class Program:
 
     async def operator(self, bug="", retry_s="0.05"):
         """Its bugs: it "gives-up" after an error, "trusts-a" to mean that b is there too, "needs-events",
-        or "litters" at a retry."""
+        or "litters" at a retry. That it "notes" what it saw is none."""
         self._bug, self._retry_s = bug, float(retry_s)
         while True:
             names, revision = await self._list("configmaps")
@@ -182,7 +182,8 @@ class Program:
                 wanted = {f"{name}-{part}" for name in names for part in "ab"}
                 for name in sorted(wanted - there):
                     if not (self._bug == "trusts-a" and f"{name[:-1]}a" in there):
-                        await self._send("POST", "secrets", {"metadata": {"name": name}})
+                        note = {"annotations": {"of": str(len(names))}} if self._bug == "notes" else {}
+                        await self._send("POST", "secrets", {"metadata": {"name": name, **note}})
                 for name in sorted(there - wanted) if deleted or self._bug != "needs-events" else ():
                     await self._send("DELETE", f"secrets/{name}")
                 return
