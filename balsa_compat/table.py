@@ -109,7 +109,6 @@ MODULES = {
 NAMES = {
     "cluster.chaos.settings": {"arguments": "cluster.commands.chaos", "EPILOG": "cluster.commands.chaos"},
     "cluster.client": {"Asker": "cluster.client:ClusterClient"},
-    "cluster.sweep.run": {"LOOK_INTERVAL_S": "cluster.sweep.idleness"},
     "cluster.sweep.sweep": {
         "Calm": "cluster.sweep.baseline_runs:BaselineRuns",
         "BASELINES": "cluster.sweep.baseline_runs",
