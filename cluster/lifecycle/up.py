@@ -301,7 +301,8 @@ def _prepare(home: Home, spec: ClusterSpec) -> None:
         pki.ensure(home, spec)
     except CertsError as error:
         raise StateDamaged(
-            f"{error}; restore it, or make new certificates for the same data: "
+            f"{error}; restore it, start over with `balsa down --delete`, "
+            "or make new certificates for the same data: "
             f"mv {shlex.quote(str(home.pki))} {shlex.quote(f'{home.pki}.old')}"
         ) from error
     except OSError as error:

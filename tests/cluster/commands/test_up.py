@@ -277,10 +277,10 @@ def test_what_keeps_a_stopped_cluster_from_starting(sim):
         "exit 1\n"
     )
     (sim.home.pki / "ca.key").write_text("?")
-    assert sim.balsa("up").partition("; ")[2] == text("""
-        restore it, or make new certificates for the same data: mv HOME/pki HOME/pki.old
-        exit 1
-    """)
+    assert sim.balsa("up").partition("; ")[2] == (
+        "restore it, start over with `balsa down --delete`, or make new certificates for the same data: "
+        "mv HOME/pki HOME/pki.old\nexit 1\n"
+    )
     sim.home.spec.unlink()
     assert sim.balsa("up") == (
         "starting the cluster in HOME\n"
