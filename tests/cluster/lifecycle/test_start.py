@@ -91,7 +91,11 @@ def test_stopped_by_another_command(balsa: Balsa) -> None:
     while not balsa.processes() or not (balsa.home / "kubeconfig").exists():
         assert process.poll() is None
         time.sleep(0.005)
-    assert balsa.run("down").stdout == f"stopped the cluster in {balsa.home}\n"
+    process.send_signal(signal.SIGSTOP)  # or else the start may be over before `down` has begun
+    try:
+        assert balsa.run("down").stdout == f"stopped the cluster in {balsa.home}\n"
+    finally:
+        process.send_signal(signal.SIGCONT)
     _, error = process.communicate(timeout=TIMEOUT_S)
     assert balsa.processes() == []
     assert len(error.splitlines()) == 1

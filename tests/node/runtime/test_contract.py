@@ -288,9 +288,12 @@ async def test_an_image_is_here_once_a_container_ran_as_it(runtime: Runtime) -> 
     assert await runtime.image_status("example/tool:1", True) is None
     await runtime.pull_image("example/tool:1", True)
     found = await runtime.image_status("example/tool:1", True)
-    assert found == ImageStatus("docker.io/example/tool:1", is_stand_in=True)
+    why = "the cluster has --pull=off"
+    assert found == ImageStatus("docker.io/example/tool:1", is_stand_in=True, instead=why)
     assert await runtime.image_status("example/tool:1", False) is None, "there is nothing that it would run"
-    assert await runtime.image_status("busybox", False) == ImageStatus("docker.io/library/busybox:latest")
+    assert await runtime.image_status("busybox", False) == ImageStatus(
+        "docker.io/library/busybox:latest", instead=why
+    )
 
 
 async def test_image_volumes(pods: Pods, isolated: None) -> None:
