@@ -137,7 +137,8 @@ class Run:
         for number, step in enumerate(self.steps):
             result.step, is_last = step.name, number == len(self.steps) - 1
             await self._take(step, number)
-            if is_last:
+            # What one version has never heard of, the next one may rightly do in another way.
+            if is_last or (self._kind in CHANGES_MISSED and self.steps[number + 1].upgrades):
                 await self._last_faults(number, result)
             is_same = await self._settle(number, result, is_final=is_last)
             result.states.append(self.observer.state())

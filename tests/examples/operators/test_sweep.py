@@ -56,6 +56,11 @@ def test_a_change_while_it_is_down_another_writer_and_a_second_instance_show_the
             assert GALLERY[name].finding in gallery.told(outcome)[GALLERY[name].fault]
 
 
+def test_a_version_hears_of_all_changes_before_the_next_takes_over_in_a_sweep_with_jobs() -> None:
+    outcome = gallery.sweep("migration", *QUICKLY, "--only=410@1,down@1", "--jobs=2", repaired=True)
+    assert (gallery.told(outcome), outcome["status"], outcome["runs"]) == ({}, 0, 2)
+
+
 def test_a_deployment_runs_on_the_real_node_and_its_pods_on_simulated_ones(tmp_path: Path) -> None:
     named = {"metadata": {"name": "shop"}}
     labels, rbac = {"app": "operator"}, {"apiVersion": "rbac.authorization.k8s.io/v1", **named}
