@@ -36,6 +36,7 @@ from control_plane.client.errors import ConnectionFailed, LeadershipLost
 from control_plane.client.gvr import LEASES
 from control_plane.client.types import BOOKMARK, DELETED, Obj
 from store.component import logs
+from store.component.overload import stretched
 from store.component.ticks import until_tick
 from store.component.timeouts import AdaptiveTimeout
 
@@ -47,6 +48,7 @@ JITTER_FACTOR = 1.2  # candidates wait between one and 1 + this many periods
 EXPIRY_SLACK_S = 0.01
 LONGEST_LOOK_PERIODS = 3  # between two looks at a record; what is more was a pause, and counts for no more
 LONGEST_LOOK_S = 1.5  # likewise, where periods are short
+RELEASE_TIMEOUT_S = 2.0  # without a majority of the store, it would hold up the stop
 RELEASE_TRIES = 5
 TRY_S = 5.0  # without an answer: two of them fit into the deadline that is the default
 LONGEST_TRY_S = 30.0
@@ -131,6 +133,13 @@ class LeaderElector:
     @property
     def holder(self) -> str:
         return self._observed.holder
+
+    async def keep_running(self, on_started: OnStarted) -> None:
+        """As `run`, for work that can begin again: wait for the lease once more whenever it is lost."""
+        while True:
+            with suppress(LeadershipLost):
+                await self.run(on_started)
+                return
 
     async def run(self, on_started: OnStarted) -> None:
         """Wait for the lease, then run the work for as long as it is held. Cancel it to step down cleanly."""
@@ -320,7 +329,7 @@ class LeaderElector:
     async def _release(self) -> None:
         """So that the next one need not wait. A failure only costs them that wait."""
         with suppress(StatusError, ConnectionFailed, TimeoutError):
-            async with asyncio.timeout(self._renew_deadline_s):
+            async with asyncio.timeout(min(self._renew_deadline_s, stretched(RELEASE_TIMEOUT_S))):
                 for _ in range(RELEASE_TRIES):
                     if await self._try_release():
                         log.info("lease released", lease=self._name)

@@ -48,8 +48,10 @@ async def serve(
     if health is not None:
         await health.start()
     renewal = asyncio.create_task(keep_renewed(client, args.kubeconfig))
+    leading = asyncio.create_task(_lead(manager, elector, lifecycle))
     try:
-        await lifecycle.until_stopped(asyncio.create_task(_lead(manager, elector, lifecycle)))
+        await lifecycle.until_stopped(leading)
+        await leading  # it releases the lease, or a standby would wait until that has run out
     finally:
         renewal.cancel()
         await manager.stop()

@@ -1,0 +1,24 @@
+"""A controller manager that is stopped lets a standby take over at once."""
+
+from __future__ import annotations
+
+import asyncio
+from types import SimpleNamespace
+from unittest.mock import AsyncMock
+
+from control_plane.client.gvr import LEASES
+from control_plane.controllers import main, manager
+from store.component.process import Lifecycle
+from tests.control_plane.fakeapi import FakeApi
+
+
+async def test_it_releases_its_lease() -> None:
+    api, lifecycle = FakeApi(), Lifecycle()
+
+    async def run() -> None:
+        lifecycle.stopping.set()
+        await asyncio.Event().wait()
+
+    args = main.parser().parse_args(["--kubeconfig=none"])
+    await manager.serve(args, lifecycle, api.client(), lambda _: SimpleNamespace(run=run, stop=AsyncMock()))
+    assert api.get(LEASES, "kube-controller-manager", "kube-system")["spec"]["holderIdentity"] == ""
