@@ -130,6 +130,7 @@ def _member_flags(parser: Parser) -> None:
         False,
         "add this member to the cluster automatically, as a new member if its data is lost",
     )
+    parser.add_bool("--stay-learner", False, "with --rejoin: do not vote until somebody promotes this member")
     add(
         "--initial-cluster-token",
         default="etcd-cluster",

@@ -212,6 +212,9 @@ class StoreClient:
         """Make a learner that has caught up a voter."""
         await self._write("/v3/cluster/member/promote", {"ID": str(id)})
 
+    async def member_update(self, id: int, peer_urls: Sequence[str]) -> None:
+        await self._write("/v3/cluster/member/update", {"ID": str(id), "peerURLs": list(peer_urls)})
+
     async def member_remove(self, id: int) -> None:
         await self._write("/v3/cluster/member/remove", {"ID": str(id)})
 
