@@ -93,6 +93,11 @@ def parser() -> Parser:
         required=True,
         help="URLs of the store's members, comma-separated",
     )
+    add(
+        "--etcd-servers-file",
+        type=Path,
+        help="file with one such URL in each line; it is followed, and counts in place of --etcd-servers",
+    )
     add("--etcd-cafile", type=Path, help="CA of the store's certificates")
     add("--etcd-certfile", type=Path, help="client certificate for the store")
     add("--etcd-keyfile", type=Path, help="private key of that certificate")

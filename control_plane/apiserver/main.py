@@ -13,10 +13,13 @@ import gc
 import signal
 import socket
 from collections.abc import Callable
+from contextlib import suppress
 from functools import partial
+from pathlib import Path
 
 from certs.errors import CertsError
 from control_plane.api import feature_gates, schema
+from control_plane.api.errors import StatusError
 from control_plane.api.registry import Registry
 from control_plane.apiserver.config import Config, config, parser
 from control_plane.apiserver.egress import listener_in
@@ -27,9 +30,11 @@ from control_plane.apiserver.wiring import Server, build
 from store.client.errors import StoreError
 from store.component import logs
 from store.component.process import FatalError, Lifecycle, run
+from store.component.ticks import tick
 
 COMPONENT = "apiserver"
 WITHDRAW_TIMEOUT_S = 1.0
+MEMBERS_INTERVAL_S = 1.0
 
 log = logs.get(COMPONENT)
 
@@ -69,6 +74,8 @@ async def _main(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
     ]
     if settings.listen_fds:
         tasks.append(asyncio.create_task(_stand_back_without_store(server, http, sockets[0])))
+    if args.etcd_servers_file is not None:
+        tasks.append(asyncio.create_task(_follow_members(server, args.etcd_servers_file)))
     if settings.compaction_interval_s:
         compactor = Compactor(server.client, settings.compaction_interval_s)
         tasks.append(asyncio.create_task(compactor.run()))
@@ -111,6 +118,16 @@ async def _bootstrap(server: Server) -> None:
     await asyncio.gather(*background)
 
 
+async def _follow_members(server: Server, file: Path) -> None:
+    """Members come and go with their machines, and a restart for each would disturb clients."""
+    while True:
+        with suppress(OSError, ValueError):  # the last list stays in use
+            if set(urls := file.read_text().split()) != set(server.client.endpoints):
+                server.client.set_endpoints(urls)
+                log.info("the store has other members", store=",".join(urls))
+        await tick(MEMBERS_INTERVAL_S)
+
+
 async def _stand_back_without_store(server: Server, http: HTTPServer, shared: socket.socket) -> None:
     core = server.core
 
@@ -143,8 +160,8 @@ async def _stop(server: Server, http: HTTPServer, settings: Config) -> None:
         await asyncio.sleep(settings.watch_grace_s)
     try:
         async with asyncio.timeout(WITHDRAW_TIMEOUT_S):
-            await server.kubernetes_service.withdraw()
-    except (StoreError, TimeoutError) as error:
+            await server.kubernetes_service.withdraw(None if settings.listens_on_advertised else server.core)
+    except (StoreError, StatusError, TimeoutError) as error:
         log.warning("cannot withdraw this server's endpoint", reason=error)
     await http.stop()
 

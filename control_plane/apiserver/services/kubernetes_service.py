@@ -60,18 +60,24 @@ class KubernetesService:
             except (StoreError, StatusError) as error:
                 log.warning("cannot renew this server's endpoint", reason=error)
 
-    async def withdraw(self) -> None:
-        """Leave the endpoints at once: called on a clean stop. Others remove the address when they see it gone."""
+    async def withdraw(self, core: Core | None = None) -> None:
+        """Leave the endpoints on a clean stop: at once with `core`, or else when another server sees it."""
         if self._lease:
             await self._client.lease_revoke(self._lease)
+            if core is not None:
+                await self._write_endpoints(core)
 
     async def _reconcile(self, core: Core) -> None:
         await self._hold_lease()
+        await self._write_endpoints(core)
+
+    async def _write_endpoints(self, core: Core) -> None:
+        """The address of the last server stays, for its successor."""
         for _ in range(_WRITE_ATTEMPTS):  # a server that was faster may not have seen our lease
             found = await self._client.range(LEASES, prefix_end(LEASES), keys_only=True)
             addresses = sorted({kv.key[len(LEASES) :].decode().partition("/")[0] for kv in found.kvs})
             wanted = (endpoints(addresses, self._port), endpoint_slice(addresses, self._port))
-            if all([await _write(core, each) for each in wanted]):
+            if not addresses or all([await _write(core, each) for each in wanted]):
                 return
 
     async def _hold_lease(self) -> None:
