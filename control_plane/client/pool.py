@@ -68,6 +68,7 @@ class Pool:
         self._opening: set[asyncio.Task[None]] = set()
         self._opening_streams = asyncio.Semaphore(MAX_OPENING)
         self._slots = asyncio.Semaphore(max_in_flight or MAX_REQUESTS_IN_FLIGHT)
+        self._is_aborted = False
 
     async def request(
         self, method: str, target: str, headers: Mapping[str, str], body: bytes | None, timeout_s: float
@@ -114,6 +115,13 @@ class Pool:
             self._idle.pop().close()
         if self._sweep is not None:
             self._sweep.cancel()
+
+    async def abort(self) -> None:
+        """Close, and fail the requests that are under way."""
+        self._is_aborted = True
+        for connection in list(self._sent):
+            connection.abort()
+        await self.close()
 
     # ---- connections
 
@@ -196,6 +204,9 @@ class Pool:
                 await tls_layer.connect(connection, self._host, self._port, self._ssl)
         except (OSError, TimeoutError) as error:  # TLS errors are OSErrors
             raise NotSent(f"{self._host_header}: {str(error) or type(error).__name__}") from error
+        if self._is_aborted:
+            connection.abort()
+            raise NotSent(f"{self._host_header}: the client has moved to another server")
         return connection
 
 

@@ -163,6 +163,12 @@ class HttpTransport:
         for body in self._streams:
             body.close()
 
+    async def abort(self) -> None:
+        """Close, and fail the requests that are under way."""
+        if self._pool is not None:
+            await self._pool.abort()
+        await self.close()
+
     def _authorized(self, headers: Mapping[str, str]) -> Mapping[str, str]:
         token = self._token.get()
         return {**headers, "Authorization": f"Bearer {token}"} if token else headers

@@ -30,6 +30,12 @@ def parser() -> Parser:
     add("--node-name", "--hostname-override", default=socket.gethostname(), help="name of the node")
     add("--kubeconfig", required=True, metavar="FILE", help="kubeconfig file for the API server")
     add(
+        "--server-list",
+        type=Path,
+        metavar="FILE",
+        help="file with the URLs of API servers to fail over between",
+    )
+    add(
         "--root-dir",
         required=True,
         metavar="DIR",

@@ -19,6 +19,7 @@ from certs import tls
 from certs.errors import CertsError
 from certs.kubeconfig import KubeConfig
 from control_plane.api.quantity import ZERO, Quantity, QuantityError, parse
+from control_plane.client import failover
 from control_plane.client.client import Client
 from node.agent import dns, image_flags
 from node.agent.agent import Agent, Options
@@ -64,7 +65,8 @@ async def _run(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
         raise FatalError(str(error)) from error
     network = _network(args, root)
     runtime = await _runtime(args, root, network)
-    client = Client(config, "kubelet")
+    transport = failover.listed_in(args.server_list, config) if args.server_list else None
+    client = Client(config, "kubelet", transport=transport)
     options = replace(_options(args, root, network, runtime), client_authorities=authorities)
     agent = Agent(options, client, runtime, network)
     reloader = asyncio.create_task(tls.Reloader(context, args.tls_cert_file, args.tls_private_key_file).run())
