@@ -68,6 +68,7 @@ class IngressController:
         self._passwords: Informer | None = None  # from the first Ingress on that has basic authentication
         self._status: list[Object] = []  # as it was last written
         self._is_ready = False
+        self.writes_status = True  # of the controllers of several machines, one does
 
     def _watch(self, informers: InformerFactory, gvr: GVR, field_selector: str = "") -> Informer:
         informer = informers.informer(gvr, field_selector=field_selector)
@@ -127,8 +128,18 @@ class IngressController:
             for port in ports
         }
         await self._listeners.want(ports)
-        await self._tell(ours, served)
-        await self._gateways.tell(gateways, self._listeners.address, self._shown_places)
+        if self.writes_status:
+            await self._tell(ours, served)
+            await self._gateways.tell(gateways, self._listeners.address, self._shown_places)
+
+    async def lead(self) -> None:
+        """Write the statuses until cancelled."""
+        self.writes_status = True
+        self._wake.set()
+        try:
+            await asyncio.Event().wait()
+        finally:
+            self.writes_status = False
 
     async def _passwords_of(self, ours: Iterable[Object]) -> nginx.FindSecret:
         if self._passwords is None:

@@ -10,6 +10,8 @@ from pathlib import Path
 from certs.errors import CertsError
 from certs.kubeconfig import KubeConfig
 from control_plane.client.client import Client
+from control_plane.client.leader_election import LeaderElector
+from control_plane.client.leader_flags import LOCK_NAMESPACE
 from control_plane.client.renewal import keep_renewed
 from node.ingress.server import IngressServer, Settings
 from node.network.egress.policy import Egress
@@ -20,6 +22,7 @@ from store.component.serving import add_serving_flags, health_server
 
 COMPONENT = "ingress-controller"
 DEFAULT_PORT = 10254
+LEASE = "balsa-ingress-controller"
 DRAIN_S = 7.0  # after a second of parting; the supervisor waits for 10
 
 
@@ -61,6 +64,12 @@ def parser() -> Parser:
         help="ranges of pods and services; backends elsewhere are reached from this machine",
     )
     add("--egress", type=Egress, choices=list(Egress), default=Egress.ON, help="as the flag of a node")
+    add(
+        "--leader-elect-identity",
+        default="",
+        metavar="NAME",
+        help="name in the lease whose holder writes the statuses; without one, this process does",
+    )
     add_serving_flags(parser, DEFAULT_PORT)
     return parser
 
@@ -90,6 +99,10 @@ async def _main(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
             asyncio.create_task(keep_renewed(client, args.kubeconfig)),
             asyncio.create_task(server.run()),
         ]
+        if args.leader_elect_identity:
+            server.controller.writes_status = False
+            elector = LeaderElector(client, LEASE, LOCK_NAMESPACE, args.leader_elect_identity)
+            tasks.append(asyncio.create_task(elector.keep_running(server.controller.lead)))
         try:
             await lifecycle.until_stopped(*tasks)
         finally:

@@ -233,6 +233,8 @@ CLUSTER_ROLES: dict[str, tuple[str, ...]] = {
     ),
     "balsa:ingress-controller": (
         EVENTS,
+        "create list watch | coordination.k8s.io | leases",
+        "get update | coordination.k8s.io | leases | balsa-ingress-controller",
         f"{READ} | core | configmaps namespaces pods secrets services",
         f"{READ} | discovery.k8s.io | endpointslices",
         f"{READ} | networking.k8s.io | ingressclasses ingresses networkpolicies",
