@@ -42,6 +42,10 @@ class PullClient:
         """From an engine of this machine, by its socket. Raises ImagesError."""
         await self._once({"take": reference, "engine": str(engine), "id": engine_id})
 
+    async def load(self, reference: str, file: Path) -> None:
+        """Load an archive with one image. Raises ImagesError."""
+        await self._once({"load": reference, "file": str(file)})
+
     async def restore(self, image_id: str) -> None:
         """One that was loaded, for the users of now. Raises ImagesError."""
         await self._once({"restore": image_id})

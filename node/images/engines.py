@@ -20,11 +20,10 @@ import json
 import os
 import re
 import socket
-import threading
 import time
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
-from concurrent.futures import Future
 from contextlib import closing, contextmanager
+from functools import partial
 from http import HTTPStatus
 from pathlib import Path
 from typing import Any, NamedTuple, Protocol
@@ -34,6 +33,7 @@ from node.images import disk, docker_context
 from node.images.containerd import SOCKET, Containerd
 from node.images.errors import EngineFailed, PullFailed, Unusable
 from node.images.reference import DOCKER
+from store.component.blocking import in_thread
 
 TIMEOUT_S = 60.0  # systemd starts Podman's service, and often Docker's, at the first connection
 EXPORT_TIMEOUT_S = 600.0  # without a byte of an archive: a large one is collected before it is sent
@@ -107,21 +107,15 @@ class Finder:
         if not self._engines:
             return "", None
         async with self._asking:
-            answer: Future[tuple[str, Engine | None]] = Future()
-            answer.set_running_or_notify_cancel()
-            # Not the loop's executor: the agent would wait for that when it stops.
-            threading.Thread(target=self._ask, args=(reference, answer), daemon=True).start()
-            return await asyncio.wrap_future(answer)
+            return await in_thread(partial(self._ask, reference))
 
-    def _ask(self, reference: str, answer: Future[tuple[str, Engine | None]]) -> None:
+    def _ask(self, reference: str) -> tuple[str, Engine | None]:
         having = ((found, each) for each in self._engines if (found := self._usable_id(each, reference)))
         try:
-            answer.set_result(next(having, ("", None)))
+            return next(having, ("", None))
         except EngineFailed as error:
             advice = f"it may have this image, so repair or stop it, or start the cluster with {SWITCH}=off"
-            answer.set_exception(EngineFailed(f"{error}; {advice}"))
-        except Exception as error:
-            answer.set_exception(error)
+            raise EngineFailed(f"{error}; {advice}") from None
 
 
 class Docker:

@@ -66,10 +66,14 @@ async def _answer(
 
 async def outcome(request: dict[str, Any], puller: Puller, store: Store) -> dict[str, str]:
     """Do what is asked, and say what went wrong. The agent waits for this, so nothing is raised."""
-    name = request.get("pull") or request.get("take") or request["restore"]
+    name = request.get("pull") or request.get("take") or request.get("load") or request["restore"]
     try:
         if "restore" in request:
             await packed.restore(store, name)
+        elif "load" in request:
+            from node.images import archive  # few machines need it
+
+            await archive.load(store, Path(request["file"]), name=name)
         elif "take" in request:
             await _take(store, name, engines.at(Path(request["engine"])), request["id"])
         else:
