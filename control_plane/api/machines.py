@@ -1,14 +1,15 @@
 """What the API holds about a machine that has joined the cluster. Pure.
 
 Its Node has the label `JOINED`, and annotations with its address. Its credential is a bearer token that does not
-expire, as certificates do while a laptop sleeps. A Secret has the token's hash and the Node's UID, so whoever deletes
-the Node locks the machine out.
+expire, as certificates do while a laptop sleeps. A Secret has the token's hash and the Node's UID, so whoever
+deletes the Node locks the machine out.
 """
 
 from __future__ import annotations
 
 import hashlib
 import secrets
+from dataclasses import dataclass
 from ipaddress import IPv4Network
 
 PROTOCOL = "1"  # of joining and of the overlay network; both ends have to agree
@@ -34,6 +35,27 @@ GROUP, BOOTSTRAPPERS = "balsa:machines", "system:bootstrappers:kubeadm:default-n
 NODE_USER = "system:node:"
 NAMESPACE = "kube-system"
 TOKEN_PREFIX = "balsa-machine:"
+KEYS_TYPE = "balsa.dev/control-plane-keys"  # of the Secret by which a token hands them over
+
+MOST_SERVERS = 7
+SERVER_GATEWAYS = IPv4Network("172.30.0.232/29")  # a part of the API servers' range
+
+
+@dataclass(frozen=True, slots=True)
+class Server:
+    """A control-plane machine. The first machine has the `number` 0, and each other one is a joined node too.
+    `uid` tells it from a machine that has replaced it."""
+
+    name: str
+    address: str
+    number: int = 0
+    uid: str = ""
+    is_relayed: bool = False
+
+    @property
+    def gateway(self) -> str:
+        """The address of its fabric, at which pods reach its API server."""
+        return str(SERVER_GATEWAYS[self.number] if self.number else FABRIC[1])
 
 
 def node_ip(pod_cidr: str, cluster_cidr: str) -> str:

@@ -72,16 +72,19 @@ class NoteWriter:
 
 
 class NoteReader:
-    """Reads the notes of all processes."""
+    """Reads the notes of all other processes and, unless `without_own` is set, those of this one."""
 
-    def __init__(self, journal: Path) -> None:
+    def __init__(self, journal: Path, without_own: bool = False) -> None:
+        self._skipped = (f"{os.getpid()}-",) if without_own else ()
         self._directory = journal / NOTES
         self._read: dict[str, tuple[int, bytes]] = {}  # by file: how far, and the beginning of a line
 
     def read(self, now_s: float) -> Iterator[Note]:
         """What is new. Raises OSError."""
         with os.scandir(self._directory) as entries:
-            found = {each.name: each.stat() for each in entries if each.name.endswith(SUFFIX)}
+            named = [each for each in entries if each.name.endswith(SUFFIX)]
+            found = {each.name: each.stat() for each in named if not each.name.startswith(self._skipped)}
+        self._read = {name: read for name, read in self._read.items() if name in found}
         for name, status in found.items():
             at, rest = self._read.get(name, (0, b""))
             if status.st_size > at:
@@ -91,7 +94,6 @@ class NoteReader:
                 yield from filter(None, map(_note, lines))
             elif now_s - status.st_mtime > KEEP_S:
                 (self._directory / name).unlink(missing_ok=True)
-                self._read.pop(name, None)
 
     def _from(self, name: str, at: int) -> bytes:
         with (self._directory / name).open("rb") as file:

@@ -1,10 +1,11 @@
-"""The agent that every machine of a cluster with several runs once.
+"""The agent that every machine of a cluster with several runs.
 
 main         flags and wiring
 nodes        what Node objects say about machines (pure)
-enrolment    on the first machine: admits machines, certifies them, and lets them leave
-reachability on the first machine: whether VXLAN still passes to each joined one (pure)
-image_server   on the first machine: hands out its loaded and built images
+servers      on a control-plane machine: which others there are
+enrolment    there: admits machines, certifies them, and lets them leave
+reachability there: whether VXLAN still passes to each joined one (pure)
+image_server   there: hands out its loaded and built images
 membership   on a joined machine: its record, and its requests for certificates
 image_proxy  on a joined machine: the socket at which its node asks for those images
 """

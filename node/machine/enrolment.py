@@ -1,4 +1,4 @@
-"""The first machine admits others. It answers their CertificateSigningRequests, and removes those that leave.
+"""The control plane admits machines. It answers their CertificateSigningRequests, and removes those that leave.
 
 Who has a bootstrap token gets a Node, a range of pods and a lasting credential. Who has that credential gets a new
 certificate for its kubelet API, which is good for nothing else.
@@ -113,8 +113,13 @@ class Enrolment:
         given = meta.annotations(request)
         address = nodes.usable_address(given.get(machines.ADDRESS, ""))
         _check_unique(name, address, there)
-        if address == self.address:
+        first = next((each for each in self.settings.servers if not each.number), None)
+        if address in (self.address, first and first.address):
             raise Denied("this is the cluster's first machine; `balsa up --nodes N` adds nodes here")
+        if first and name == first.name:
+            raise Denied(
+                f"{name} is the name of the cluster's first machine; choose another with --node-name"
+            )
         if not (pods := nodes.free_range(there, self.settings.cluster_cidr, self.local_nodes)):
             raise Denied(f"the cluster has no room for another node in {self.settings.cluster_cidr}")
         annotations = {

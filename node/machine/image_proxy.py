@@ -1,9 +1,16 @@
-"""On a joined machine: a Unix socket that its node takes for an engine, which leads to the first machine."""
+"""On a joined machine: a Unix socket that its node takes for an engine, which leads to the control plane.
+
+Its machines are asked together, and the first of them that has the image gives it. One that was silent is left out
+for a while, so that a lost machine does not delay every container.
+"""
 
 from __future__ import annotations
 
+import asyncio
 import socket
+import time
 from collections.abc import Callable
+from http import HTTPStatus
 from pathlib import Path
 
 import aiohttp
@@ -17,14 +24,17 @@ from node.network.overlay.peers import FIRST
 from store.component.overload import stretched
 
 ANSWER_TIMEOUT_S = 3.0
+LEFT_OUT_S = 10.0
+_FAILURES = (aiohttp.ClientError, TimeoutError, OSError)
 
 
 class ImageProxy:
     def __init__(self, config: KubeConfig, store: Store, new_socket: Callable[[], socket.socket]) -> None:
         """`new_socket` makes one in the node's network."""
         self._store = store
+        self.gateways = [str(FIRST.ip)]  # of the control-plane machines
+        self._silent_at: dict[str, float] = {}
         self._session = aiohttp.ClientSession(
-            f"https://{FIRST.ip}:{PORT}",
             connector=aiohttp.TCPConnector(
                 ssl=config.ssl_context(), socket_factory=lambda _: new_socket(), force_close=True
             ),
@@ -42,20 +52,46 @@ class ImageProxy:
         return runner
 
     async def _answer(self, request: web.Request) -> web.StreamResponse:
-        timeout = aiohttp.ClientTimeout(sock_connect=stretched(ANSWER_TIMEOUT_S), sock_read=EXPORT_TIMEOUT_S)
         try:
-            answer = await self._session.get(request.raw_path, timeout=timeout)
-        except (aiohttp.ClientError, TimeoutError, OSError) as error:
+            answer = await self._get(await self._source(request), request.raw_path)
+        except _FAILURES as error:
             # What is here runs on while the link is cut. In place of anything else, a stranger's image might.
             name = request.match_info["name"]
             if self._store.name_of(name) or name.startswith(
                 "localhost/"
             ):  # the second: as Podman calls the same
                 raise web.HTTPNotFound from error
-            raise web.HTTPBadGateway(text=f"the cluster's first machine does not answer: {error}") from error
+            raise web.HTTPBadGateway(text=f"the cluster's control plane does not answer: {error}") from error
         async with answer:
             response = web.StreamResponse(status=answer.status)
             await response.prepare(request)
             async for piece in answer.content.iter_any():
                 await response.write(piece)
             return response
+
+    async def _source(self, request: web.Request) -> str:
+        """Choose the machine that has the image, or else one that answers. Raises `_FAILURES`."""
+        since = time.monotonic() - LEFT_OUT_S
+        self._silent_at = {each: at for each, at in self._silent_at.items() if at > since}
+        gateways = [each for each in self.gateways if each not in self._silent_at] or self.gateways
+        if len(gateways) == 1:
+            return gateways[0]
+        path = f"{request.raw_path.rpartition('/')[0]}/json"
+        statuses = await asyncio.gather(*(self._status(each, path) for each in gateways))
+        if not any(statuses):
+            raise TimeoutError("none of its machines does")
+        # An error says more than a 404, since that machine's engine may have the image.
+        ranks = [(status != HTTPStatus.OK, not status, status == HTTPStatus.NOT_FOUND) for status in statuses]
+        return gateways[ranks.index(min(ranks))]
+
+    async def _status(self, gateway: str, path: str) -> int:
+        try:
+            async with await self._get(gateway, path) as answer:
+                return answer.status
+        except _FAILURES:
+            self._silent_at[gateway] = time.monotonic()
+            return 0
+
+    async def _get(self, gateway: str, path: str) -> aiohttp.ClientResponse:
+        timeout = aiohttp.ClientTimeout(connect=stretched(ANSWER_TIMEOUT_S), sock_read=EXPORT_TIMEOUT_S)
+        return await self._session.get(f"https://{gateway}:{PORT}{path}", timeout=timeout)

@@ -1,4 +1,4 @@
-"""The first machine hands its own images to joined ones: those that were loaded, pushed or built here.
+"""A control-plane machine hands its own images to joined ones: those that were loaded, pushed or built here.
 
 It speaks the two calls of Docker's API that `node.images.engines` uses, over TLS, inside the cluster's network.
 """
@@ -46,17 +46,19 @@ class ImageServer:
         await self._require_machine(request)
         reference, known = request.match_info["name"], self._store.name_of(request.match_info["name"])
         try:
-            members = self._members(known) if known else None
+            members = members_of(self._store, known) if known else None
             image_id, engine = (known.id, None) if known and members else await self._engines.find(reference)
             if not image_id:
                 raise web.HTTPNotFound
             if request.match_info["what"] == "json":
                 return web.json_response({"Id": image_id})
             return await (
-                self._of_engine(request, engine, reference) if engine else _archive(request, members or {})
+                self._of_engine(request, engine, reference)
+                if engine
+                else send_archive(request, members or {})
             )
         except (ImagesError, OSError) as error:
-            raise web.HTTPInternalServerError(text=f"on the first machine: {error}") from error
+            raise web.HTTPInternalServerError(text=f"on a control-plane machine: {error}") from error
 
     async def _require_machine(self, request: web.Request) -> None:
         """Pods reach this port too."""
@@ -65,23 +67,6 @@ class ImageServer:
             if machines.GROUP in meta.nested(review, "status", "user", "groups", default=()):
                 return
         raise web.HTTPUnauthorized
-
-    def _members(self, name: Name) -> Members | None:
-        """Return the files of an image that was pushed or loaded. Raises ImagesError."""
-        store = self._store
-        if name.digest and (blobs := (store.document(name.id) or {}).get("blobs")):
-            index = {"manifests": [{"digest": name.digest.partition("@")[2]}]}
-            files = {f"blobs/sha256/{each}": store.pushed_blob(f"sha256:{each}") for each in blobs}
-            return {**files, "index.json": json.dumps(index).encode()}
-        if name.source != LOADED:
-            return None
-        if not (store.is_packed(name.id) and store.packed_config(name.id).exists()):
-            raise ImagesError(f"{name.name} was loaded by an older version of Balsa; load it again")
-        config = store.packed_config(name.id).read_bytes()
-        diff_ids = json.loads(config)["rootfs"]["diff_ids"]
-        manifest = [{"Config": "config", "Layers": list(map(hex_of, diff_ids))}]
-        layers = {hex_of(each): store.packed_layer(each) for each in diff_ids}
-        return {**layers, "config": config, "manifest.json": json.dumps(manifest).encode()}
 
     async def _of_engine(self, request: web.Request, engine: Engine, reference: str) -> web.StreamResponse:
         self._store.create()
@@ -95,7 +80,24 @@ class ImageServer:
         return response
 
 
-async def _archive(request: web.Request, members: Members) -> web.StreamResponse:
+def members_of(store: Store, name: Name) -> Members | None:
+    """Return the files of an image that was pushed or loaded. Raises ImagesError."""
+    if name.digest and (blobs := (store.document(name.id) or {}).get("blobs")):
+        index = {"manifests": [{"digest": name.digest.partition("@")[2]}]}
+        files = {f"blobs/sha256/{each}": store.pushed_blob(f"sha256:{each}") for each in blobs}
+        return {**files, "index.json": json.dumps(index).encode()}
+    if name.source != LOADED:
+        return None
+    if not (store.is_packed(name.id) and store.packed_config(name.id).exists()):
+        raise ImagesError(f"{name.name} was loaded by an older version of Balsa; load it again")
+    config = store.packed_config(name.id).read_bytes()
+    diff_ids = json.loads(config)["rootfs"]["diff_ids"]
+    manifest = [{"Config": "config", "Layers": list(map(hex_of, diff_ids))}]
+    layers = {hex_of(each): store.packed_layer(each) for each in diff_ids}
+    return {**layers, "config": config, "manifest.json": json.dumps(manifest).encode()}
+
+
+async def send_archive(request: web.Request, members: Members) -> web.StreamResponse:
     entries = [tarfile.TarInfo(name) for name in members]
     for entry, content in zip(entries, members.values(), strict=True):
         entry.size = len(content) if isinstance(content, bytes) else content.stat().st_size

@@ -6,7 +6,7 @@ import argparse
 import asyncio
 import datetime
 import socket
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack, closing, suppress
 from functools import cache, partial
 from pathlib import Path
@@ -21,11 +21,13 @@ from certs.kubeconfig import KubeConfig
 from control_plane.api import machines, meta, remote_nodes
 from control_plane.api.errors import StatusError
 from control_plane.api.meta import Object
+from control_plane.client import failover
 from control_plane.client.client import Client
 from control_plane.client.errors import ClientError
 from control_plane.client.events import EventRecorder
 from control_plane.client.gvr import CERTIFICATE_SIGNING_REQUESTS, NODES
 from control_plane.client.informer import Informer, InformerFactory
+from control_plane.client.leader_election import LeaderElector
 from node.images import engines
 from node.images.store import Store, directory
 from node.machine import image_server, membership, nodes, reachability
@@ -35,10 +37,11 @@ from node.machine.image_server import ImageServer
 from node.machine.membership import Membership
 from node.machine.nodes import Settings
 from node.machine.reachability import Reachability
+from node.machine.servers import Servers
 from node.network.errors import NetworkError
 from node.network.fabric import Fabric
 from node.network.namespaces import HolderClient, run_in
-from node.network.overlay import peers, probe
+from node.network.overlay import probe
 from node.network.overlay.device import Overlay
 from node.offline import is_offline
 from store.component import logs, process
@@ -46,7 +49,7 @@ from store.component.flags import Parser
 from store.component.process import FatalError, Lifecycle
 from store.component.serving import add_serving_flags, health_server
 
-COMPONENT = "machine-agent"
+COMPONENT, LEASE = "machine-agent", "balsa-machine-admission"
 RETRY_S, LOOK_INTERVAL_S, CERTIFICATE_TIMEOUT_S = 2.0, 60.0, 30.0
 PASSING = (StatusError, ClientError, NetworkError, OSError, Denied, TimeoutError)
 
@@ -71,7 +74,9 @@ def parser() -> Parser:
     add("--image-dir", type=Path, required=True, metavar="DIR", help="as the flag of a node")
     add("--membership", type=Path, metavar="FILE", help="on a machine that has joined: its record")
     add("--image-socket", type=Path, metavar="PATH", help="there: where its node asks for images")
-    add("--cluster-cidr", metavar="CIDR", help="on the first machine: the range of all pods")
+    add("--server-list", type=Path, metavar="FILE", help="there: where it notes the URLs of all API servers")
+    flags.add_bool("--vxlan", True, "serve VXLAN; on a joined control-plane machine another agent does")
+    add("--cluster-cidr", metavar="CIDR", help="on a control-plane machine: the range of all pods")
     add("--local-nodes", type=int, default=0, metavar="N", help="there: how many nodes it has")
     add("--node-flag", action="append", default=[], metavar="FLAG", help="there: a flag for joined nodes")
     add("--cluster-signing-cert-file", type=Path, metavar="FILE", help="there: the CA that certifies them")
@@ -81,40 +86,78 @@ def parser() -> Parser:
 
 
 async def _main(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
+    await serve(args, lifecycle, Servers())
+
+
+async def serve(args: argparse.Namespace, lifecycle: Lifecycle, servers: Servers, *others: Work) -> None:
+    """Run the agent until it is stopped, and `others` beside it."""
     async with AsyncExitStack() as stack:
         try:
             config = KubeConfig.load(args.kubeconfig)
+            transport = failover.listed_in(args.server_list, config) if args.server_list else None
             client = await stack.enter_async_context(
-                Client(config, f"balsa-{COMPONENT}", field_manager=COMPONENT)
+                Client(config, f"balsa-{COMPONENT}", field_manager=COMPONENT, transport=transport)
             )
             informers = InformerFactory(client)
             stack.push_async_callback(informers.stop)
-            loops = await (_joined if args.membership else _first)(args, config, client, informers, stack)
+            loops = await (
+                _joined(args, config, client, informers, stack)
+                if args.membership
+                else _server(args, servers, client, informers, stack)
+            )
         except (CertsError, NetworkError, OSError, ValueError) as error:
             raise FatalError(f"cannot serve VXLAN at {args.address}:{args.port}: {error}") from error
         await informers.start()
-        tasks = [asyncio.ensure_future(each()) for each in loops]
+        tasks = [asyncio.ensure_future(each()) for each in (*loops, *others)]
+        stack.push_async_callback(asyncio.wait, tasks)
         for task in tasks:
             stack.callback(task.cancel)
         await lifecycle.until_stopped(*tasks)
 
 
-async def _first(
-    args: argparse.Namespace, _: KubeConfig, client: Client, informers: InformerFactory, stack: AsyncExitStack
+async def _server(
+    args: argparse.Namespace,
+    servers: Servers,
+    client: Client,
+    informers: InformerFactory,
+    stack: AsyncExitStack,
 ) -> list[Work]:
-    overlay = _overlay(args, stack)
-    settings = Settings(args.cluster_cidr, args.mtu, overlay.is_relayed, tuple(args.node_flag))
+    overlay = _overlay(args, stack) if args.vxlan else None
     authority = CertificateAuthority.load(args.cluster_signing_cert_file, args.cluster_signing_key_file)
-    enrolment = Enrolment(client, authority, settings, args.address, args.local_nodes)
     joined = informers.informer(NODES, label_selector=machines.JOINED)
     requests = informers.informer(
         CERTIFICATE_SIGNING_REQUESTS, field_selector=f"spec.signerName={machines.SIGNER}"
     )
-    store, own = Store(directory(), args.image_dir), () if is_offline() else engines.of_machine()
     fabric, events = Fabric.attach(args.network_directory), EventRecorder(client, COMPONENT)
     stack.push_async_callback(events.close)
     pings = stack.enter_context(closing(run_in(fabric.path, probe.Pings)))
-    listener = fabric.listen(str(peers.FIRST.ip), image_server.PORT)
+    await _listen(args, client, fabric, stack)
+
+    def enrolment() -> Enrolment:
+        """The settings are the same whichever machine writes them."""
+        first = [each.is_relayed for each in servers.known if not each.number]
+        is_relayed = any(first) if servers.known else overlay is not None and overlay.is_relayed
+        settings = Settings(args.cluster_cidr, args.mtu, is_relayed, tuple(args.node_flag), servers.known)
+        return Enrolment(client, authority, settings, args.address, args.local_nodes)
+
+    async def connect() -> None:
+        if overlay is not None:
+            others = [each for each in servers.known if each.name != servers.own]
+            overlay.connect(nodes.peers(joined.list(), args.cluster_cidr, [args.address], others))
+
+    duties: list[Work] = [
+        _Follower(joined, lambda: _each(joined, enrolment().look_after), servers),
+        _Follower(requests, lambda: _each(requests, enrolment().answer)),
+        partial(_keep_probing, args, client, events, joined, pings),
+    ]
+    leading = [partial(_while_leading, client, servers.own, duties)] if servers.own else duties
+    return [_Follower(joined, connect, servers), *leading]
+
+
+async def _listen(args: argparse.Namespace, client: Client, fabric: Fabric, stack: AsyncExitStack) -> None:
+    """Serve images inside the cluster's network, and health checks."""
+    store, own = Store(directory(), args.image_dir), () if is_offline() else engines.of_machine()
+    listener = fabric.listen(fabric.address, image_server.PORT)
     context = tls.server_context(args.tls_cert_file, args.tls_private_key_file, None)
     stack.push_async_callback(
         (await ImageServer(client, store, engines.Finder(own)).start(listener, context)).cleanup
@@ -123,15 +166,20 @@ async def _first(
         await health.start()
         stack.push_async_callback(health.stop)
 
-    async def connect() -> None:
-        overlay.connect(nodes.peers(joined.list(), args.cluster_cidr, [args.address]))
-        await _each(joined, enrolment.look_after)
 
-    return [
-        partial(_follow, joined, connect),
-        partial(_follow, requests, partial(_each, requests, enrolment.answer)),
-        partial(_keep_probing, args, client, events, joined, pings),
-    ]
+async def _while_leading(client: Client, identity: str, duties: Sequence[Work]) -> None:
+    """One machine at a time admits others, or two could hand out the same range of pods."""
+
+    async def work() -> None:
+        async with asyncio.TaskGroup() as group:
+            for each in duties:
+                group.create_task(_awaited(each))
+
+    await LeaderElector(client, LEASE, machines.NAMESPACE, identity).keep_running(work)
+
+
+async def _awaited(work: Work) -> None:
+    await work()
 
 
 async def _joined(
@@ -143,26 +191,26 @@ async def _joined(
 ) -> list[Work]:
     own = Membership.read(args.membership)
     overlay, cluster_cidr = _overlay(args, stack, own.node_ip), own.settings.cluster_cidr
-    overlay.connect([peers.first_machine(own.first, cluster_cidr, own.settings.is_relayed)])
+    overlay.connect(nodes.peers((), cluster_cidr, [args.address], own.servers))
     joined = informers.informer(NODES, label_selector=machines.JOINED)
     of_node = HolderClient(args.network_directory).open(f"node/{own.name}").path
     proxy = ImageProxy(config, Store(directory(), args.image_dir), partial(run_in, of_node, socket.socket))
+    proxy.gateways = [each.gateway for each in own.servers]
     stack.push_async_callback((await proxy.start(args.image_socket)).cleanup)
     annotations = {machines.ADDRESS: args.address, machines.RELAYED: str(overlay.is_relayed).lower()}
 
     async def connect() -> None:
         if (node := joined.get("", own.name)) is None:
             return
-        settings = _remember(args.membership, node)
-        others = nodes.peers(
-            [each for each in joined.list() if each is not node], cluster_cidr, [args.address, own.first]
-        )
-        overlay.connect([peers.first_machine(own.first, cluster_cidr, settings.is_relayed), *others])
+        servers = _remember(args.membership, node, args.server_list).servers
+        proxy.gateways = [each.gateway for each in servers]
+        others = [each for each in joined.list() if each is not node]
+        overlay.connect(nodes.peers(others, cluster_cidr, [args.address], servers))
         if not annotations.items() <= meta.annotations(node).items():
             await client.patch(NODES, own.name, {"metadata": {"annotations": annotations}})
 
     files = Path(args.tls_cert_file), Path(args.tls_private_key_file)
-    return [partial(_follow, joined, connect), partial(_keep_certified, client, own.name, *files)]
+    return [_Follower(joined, connect), partial(_keep_certified, client, own.name, *files)]
 
 
 def _overlay(args: argparse.Namespace, stack: AsyncExitStack, node_ip: str = "") -> Overlay:
@@ -173,26 +221,35 @@ def _overlay(args: argparse.Namespace, stack: AsyncExitStack, node_ip: str = "")
     return overlay
 
 
-def _remember(path: Path, node: Object) -> Settings:
+def _remember(path: Path, node: Object, server_list: Path | None) -> Membership:
     """Note the cluster's settings for the supervisor, which restarts the processes that they change."""
     own = Membership.read(path)
-    with suppress(ValueError):  # the first machine writes them again
+    with suppress(ValueError):  # the control plane writes them again
         if (settings := Settings.of(node)) != own.settings:
-            (own := replace(own, settings=settings)).write(path)
-    return own.settings
+            own = replace(own, settings=settings)
+            if server_list is not None:
+                own.list_servers(server_list)
+            own.write(path)
+    return own
 
 
-async def _follow(informer: Informer, work: Work) -> None:
-    """Do `work` after every change, and again while it fails."""
-    changed = asyncio.Event()
-    informer.add_handler(*[lambda *_: changed.set()] * 3)
-    await informer.wait_synced()
-    while True:
-        changed.clear()
-        if await _succeeds(work):
-            await changed.wait()
-        else:
-            await asyncio.sleep(RETRY_S)
+class _Follower:
+    """Does `work` after every change, and again while it fails. It can be cancelled and called again."""
+
+    def __init__(self, informer: Informer, work: Work, servers: Servers | None = None) -> None:
+        self._informer, self._work, self._changed = informer, work, asyncio.Event()
+        informer.add_handler(*[lambda *_: self._changed.set()] * 3)
+        if servers is not None:
+            servers.on_change.append(self._changed.set)
+
+    async def __call__(self) -> None:
+        await self._informer.wait_synced()
+        while True:
+            self._changed.clear()
+            if await _succeeds(self._work):
+                await self._changed.wait()
+            else:
+                await asyncio.sleep(RETRY_S)
 
 
 async def _each(informer: Informer, handle: Callable[[Object], Awaitable[Any]]) -> None:

@@ -13,6 +13,7 @@ from certs import ca
 from certs.ca import KeyPair
 from certs.files import write_atomic
 from control_plane.api import machines, meta
+from control_plane.api.machines import Server
 from control_plane.client.client import Client
 from control_plane.client.gvr import CERTIFICATE_SIGNING_REQUESTS
 from node.machine.enrolment import Denied
@@ -23,7 +24,7 @@ FIRST_LOOK_S, LONGEST_LOOK_S = 0.02, 1.0
 
 
 class Membership(msgspec.Struct, frozen=True):
-    """machine.json. `first` and `port` are where the cluster listens; `address` was this machine's last."""
+    """machine.json. `first` and `port` are where it has joined the cluster; `address` was this machine's last."""
 
     format: int
     name: str
@@ -37,6 +38,16 @@ class Membership(msgspec.Struct, frozen=True):
     @property
     def node_ip(self) -> str:
         return machines.node_ip(self.pod_cidr, self.settings.cluster_cidr)
+
+    @property
+    def servers(self) -> tuple[Server, ...]:
+        """The control-plane machines, this one first if it is one."""
+        known = self.settings.servers or (Server("", self.first, is_relayed=self.settings.is_relayed),)
+        return tuple(sorted(known, key=lambda each: each.name != self.name))
+
+    def list_servers(self, path: Path) -> None:
+        """Write the URLs of the API servers, for the clients that fail over. Raises OSError."""
+        write_atomic(path, "".join(f"https://{each.address}:{self.port}\n" for each in self.servers).encode())
 
     @classmethod
     def read(cls, path: Path) -> Membership:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from contextlib import suppress
 from ipaddress import IPv4Address, IPv4Network, ip_network
 from itertools import islice
@@ -10,19 +10,21 @@ from itertools import islice
 import msgspec
 
 from control_plane.api import machines, meta
-from control_plane.api.machines import MOST_NODES, POD_PREFIX, node_ip
+from control_plane.api.machines import MOST_NODES, POD_PREFIX, Server, node_ip
 from control_plane.api.meta import Object
 from control_plane.api.remote_nodes import has_joined
-from node.network.overlay.peers import Peer
+from node.network.overlay.peers import Peer, first_machine
 
 
-class Settings(msgspec.Struct, frozen=True):
-    """What the first machine tells the others."""
+class Settings(msgspec.Struct, frozen=True, omit_defaults=True):
+    """What the control plane tells the joined machines. `servers` is empty while only the first machine can run
+    it."""
 
     cluster_cidr: str
     mtu: int
     is_relayed: bool
     node_flags: tuple[str, ...]
+    servers: tuple[Server, ...] = ()
 
     def text(self) -> str:
         return msgspec.json.encode(self).decode()
@@ -50,18 +52,30 @@ def usable_address(text: str) -> str:
     return str(address)
 
 
-def peers(nodes: Iterable[Object], cluster_cidr: str, own_addresses: Iterable[str]) -> list[Peer]:
-    """List the joined machines. Of two with one address the one that runs counts: the other is off, and will get
+def peers(
+    nodes: Iterable[Object],
+    cluster_cidr: str,
+    own_addresses: Collection[str],
+    servers: Collection[Server] = (),
+) -> list[Peer]:
+    """List the other machines. Of two with one address the one that runs counts: the other is off, and will get
     another address when it comes back."""
     found: dict[str, Peer] = {}
+    gateways = {(each.name, each.address): (f"{each.gateway}/32",) for each in servers if each.number}
     for node in sorted(filter(has_joined, nodes), key=_is_ready):
         annotations, pods = meta.annotations(node), node["spec"].get("podCIDR", "")
         with suppress(ValueError):
             address = usable_address(annotations.get(machines.ADDRESS, ""))
+            ranges = (pods, *gateways.get((meta.name_of(node), address), ()))
             found[address] = Peer(
-                address, node_ip(pods, cluster_cidr), (pods,), annotations.get(machines.RELAYED) == "true"
+                address, node_ip(pods, cluster_cidr), ranges, annotations.get(machines.RELAYED) == "true"
             )
-    return [found[each] for each in found.keys() - set(own_addresses)]
+    first = {
+        each.address: first_machine(each.address, cluster_cidr, each.is_relayed)
+        for each in servers
+        if not each.number
+    }
+    return [peer for address, peer in {**first, **found, **first}.items() if address not in own_addresses]
 
 
 def _is_ready(node: Object) -> bool:

@@ -30,6 +30,7 @@ DEVICE, TO_RELAYS = "vxlan0", "vxlan1"
 DEVICES = {DEVICE: VNI, TO_RELAYS: VNI + 1}
 TABLE, PEERS = "balsa-overlay", "peers"
 BEFORE_ALL = -300  # the priority of the filter
+ORPHAN_RETRIES = "3"  # three seconds; the default takes nearly two minutes
 SOURCE_OFFSET = 6  # in an Ethernet header
 
 
@@ -79,6 +80,8 @@ class Overlay:
     def _set_up(self) -> None:
         _admit(())
         links.spare_bridges()
+        # After a crash, unclosed connections keep this namespace alive, and with it the device's UDP port.
+        links.sysctl("net/ipv4/tcp_orphan_retries", ORPHAN_RETRIES)
         # Nodes take all nodes for their neighbours, so the fabric answers for those of other machines.
         links.sysctl(f"net/ipv4/conf/{links.FABRIC_BRIDGE}/proxy_arp", "1")
         links.sysctl(f"net/ipv4/neigh/{links.FABRIC_BRIDGE}/proxy_delay", "0")

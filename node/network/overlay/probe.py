@@ -28,6 +28,7 @@ class Probe:
     def __init__(self, address: str, first: tuple[str, int]) -> None:
         """Raises OSError if the port is taken."""
         self.address, self._first = address, first
+        self.gateway = str(FIRST.ip)  # of the machine that is to answer
         self._socket = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
         self._socket.setsockopt(socket.IPPROTO_IP, IP_MTU_DISCOVER, IP_PMTUDISC_PROBE)
         self._socket.settimeout(INTERVAL_S)
@@ -61,7 +62,7 @@ class Probe:
         return False
 
     def _ping(self, node_ip: str, size_bytes: int) -> bytes:
-        ends = socket.inet_aton(node_ip) + FIRST.ip.packed
+        ends = socket.inet_aton(node_ip) + socket.inet_aton(self.gateway)
         ip = _summed(
             lambda sum_: (
                 struct.pack("!BxH2xHBBH", 0x45, size_bytes, DONT_FRAGMENT, TTL, socket.IPPROTO_ICMP, sum_)

@@ -101,3 +101,17 @@ def test_of_two_machines_with_one_address_the_running_one_is_the_peer() -> None:
         node("impostor", "10.244.96.0/24", "192.0.2.10"),
     ]
     assert [each.gateway for each in nodes.peers(there, CIDR, ["192.0.2.10"])] == ["172.30.0.109"]
+
+
+def test_a_servers_fabric_is_reached_through_that_machine_and_no_namesake():
+    servers = [
+        machines.Server("first", "192.0.2.1"),
+        machines.Server("b", "192.0.2.2", 1),
+        machines.Server("c", "192.0.2.3", 2),
+    ]
+    joined = [node("b", "10.244.100.0/24", "192.0.2.2"), node("c", "10.244.99.0/24", "192.0.2.9")]
+    assert {each.address: each.ranges[-1] for each in nodes.peers(joined, CIDR, [], servers)} == {
+        "192.0.2.1": CIDR,
+        "192.0.2.2": "172.30.0.233/32",
+        "192.0.2.9": "10.244.99.0/24",
+    }

@@ -56,7 +56,7 @@ async def test_work_follows_changes_and_is_repeated_while_one_object_fails(
     informer = world.informers.informer(NODES)
     for name in codes:
         world.api.create(NODES, {"metadata": {"name": name}})
-    world.run(main._follow(informer, lambda: main._each(informer, handle)))
+    world.run(main._Follower(informer, lambda: main._each(informer, handle))())
     await asyncio.sleep(20)
     world.api.delete(NODES, "b")
     await asyncio.sleep(20)

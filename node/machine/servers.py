@@ -1,0 +1,21 @@
+"""The control-plane machines as the agent of one of them knows them now."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from control_plane.api.machines import Server
+
+
+class Servers:
+    """`own` is the name of this machine, and empty while no other one can run the control plane."""
+
+    def __init__(self, own: str = "", known: tuple[Server, ...] = ()) -> None:
+        self.own, self.known = own, known
+        self.on_change: list[Callable[[], None]] = []
+
+    def set(self, known: tuple[Server, ...]) -> None:
+        if known != self.known:
+            self.known = known
+            for notify in self.on_change:
+                notify()
