@@ -7,7 +7,8 @@ lost, as with `kubectl config`; `has_comments` says whether there are any.
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, replace
 from typing import Any
 
 import yaml
@@ -31,16 +32,25 @@ class FormerNames:
 
 
 def merge(
-    text: str, name: str, config: KubeConfig, *, make_current: bool, former: FormerNames | None = None
+    text: str,
+    name: str,
+    config: KubeConfig,
+    *,
+    make_current: bool,
+    former: FormerNames | None = None,
+    servers: Mapping[str, str] | None = None,
 ) -> str:
     """The file's new text, with a cluster, a user and a context called `name`; the same text when nothing is to be
-    changed. Raises Unreadable."""
+    changed. Each of `servers`, which are URLs by name, gets the context NAME@SERVER. Raises Unreadable."""
     root = _root(text)
     document = config.document(name, name)
     cluster, user, context = (document[kind][0] for kind in ("clusters", "users", "contexts"))
     changed = [_put(root, "clusters", cluster), _put(root, "users", user)]
     old = former.context if former else name
     changed += [_put_context(root, each, context["context"], old) for each in dict.fromkeys((name, old))]
+    changed.append(
+        _put_servers(root, name, config, {f"{name}@{key}": url for key, url in (servers or {}).items()})
+    )
     if former is not None:
         changed.append(_refresh(root, "clusters", {**cluster, "name": former.cluster}))
         changed.append(_refresh(root, "users", {**user, "name": former.user}))
@@ -52,15 +62,30 @@ def merge(
 def remove(text: str, name: str) -> str:
     """Without the cluster, user and context `name`. Raises Unreadable."""
     root = _root(text)
+    return _text(root) if _drop(root, lambda each: each.partition("@")[0] == name) else text
+
+
+def _put_servers(root: MappingNode, name: str, config: KubeConfig, servers: Mapping[str, str]) -> bool:
+    changed = [_drop(root, lambda each: each.startswith(f"{name}@") and each not in servers)]
+    for each, url in servers.items():
+        cluster = replace(config, server=url).document(each, name)["clusters"][0]
+        changed += [
+            _put(root, "clusters", cluster),
+            _put_context(root, each, {"cluster": each, "user": name}, name),
+        ]
+    return any(changed)
+
+
+def _drop(root: MappingNode, goes: Callable[[str], bool]) -> bool:
     changed = []
     for kind in ("clusters", "users", "contexts"):
         entries = _entries(root, kind)
-        kept = [each for each in entries.value if _scalar(each, "name") != name]
+        kept = [each for each in entries.value if not goes(_scalar(each, "name"))]
         changed.append(len(kept) < len(entries.value))
         entries.value[:] = kept
-    if _scalar(root, "current-context") == name:
+    if goes(_scalar(root, "current-context")):
         changed.append(_set(root, "current-context", _node("")))
-    return _text(root) if any(changed) else text
+    return any(changed)
 
 
 def current_context(text: str) -> str:

@@ -19,6 +19,7 @@ bottom, each layer imports only those below it:
     object_names.py     KIND/NAME, as kubectl reads it
     wording.py          numbers with their nouns
     health.py           why a cluster cannot answer
+    machine_status.py, other_servers.py     how the control-plane machines stand; requests to them
     client.py, control.py, stop.py          HTTPS to the components; the supervisor's control socket
     store_access.py     endpoints and credentials of the store, or of an existing etcd
     home.py, cluster_spec.py, errors.py     the paths, the specification and the errors that all share

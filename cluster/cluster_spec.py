@@ -8,6 +8,8 @@ from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from typing import NamedTuple
 
+from control_plane.api.machines import Server
+
 
 class NetworkMode(StrEnum):
     AUTO = "auto"
@@ -21,9 +23,12 @@ class IpFamily(StrEnum):
 
 
 ETCD_PREFIX = "/registry"
+SHARED_MEMBER = "store-1"  # the one that other machines reach
 MTU_BYTES = 1450  # what VXLAN leaves of an Ethernet
 SERVICE_CIDR_6 = "fd00:10:96::/112"
 CLUSTER_CIDR_6 = "fd00:10:244::/56"
+# What a control-plane machine serves to the others, by the distance from the port of `listen`.
+STORE_CLIENTS, STORE_PEERS, MACHINE_AGENT = SERVER_PORTS = (1, 2, 3)
 
 
 class Bounds(NamedTuple):
@@ -45,6 +50,15 @@ class NodeShape:
 
     labels: dict[str, str] = field(default_factory=dict)
     taints: list[str] = field(default_factory=list)
+
+
+@dataclass(frozen=True, slots=True)
+class Identity:
+    """Which `Server` this machine is."""
+
+    name: str
+    number: int
+    uid: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,6 +88,47 @@ class ClusterSpec:
     etcd_prefix: str = ETCD_PREFIX
     listen: str = ""  # ADDRESS:PORT, for other machines
     mtu: int = MTU_BYTES  # between pods of two machines
+    tls_san: str = ""  # further names of the API servers, with commas
+    machine: Identity | None = None  # from the first `balsa token --control-plane` on
+    load_balancer_range: str = ""  # on a joined machine: that of the first one
+    servers: tuple[Server, ...] = ()  # all control-plane machines; `state.roster` stores them
+    epoch: int = 1  # likewise
+
+    @property
+    def is_joined(self) -> bool:
+        """Whether this is a control-plane machine besides the first."""
+        return self.machine is not None and self.machine.number > 0
+
+    @property
+    def is_removed(self) -> bool:
+        return self.machine is not None and self.other_servers() == list(self.servers) != []
+
+    def own_server(self) -> Server:
+        """Describe this machine, with the address that it has now."""
+        own = self.machine or Identity("", 0, "")
+        return Server(own.name, self.outside()[0], own.number, own.uid)
+
+    def other_servers(self) -> list[Server]:
+        return [each for each in self.servers if self.machine and each.uid != self.machine.uid]
+
+    def url_of(self, server: Server, distance: int = 0) -> str:
+        """Return the URL of a machine's API, or of one of its `SERVER_PORTS`."""
+        return f"https://{server.address}:{self.outside()[1] + distance}"
+
+    def store_token(self) -> str:
+        """Return the name from which the IDs of the store follow. After a recovery it is another store."""
+        return self.token if self.epoch == 1 else f"{self.token}-{self.epoch}"
+
+    def gateway(self) -> str:
+        return self.own_server().gateway
+
+    def qualified(self, process: str) -> str:
+        """Return the name of a process among those of all machines."""
+        return f"{self.machine.name}/{process}" if self.machine else process
+
+    def node_names(self) -> list[str]:
+        """List the real nodes of this machine."""
+        return [self.own_server().name] if self.is_joined else numbered("node", self.counts["nodes"])
 
     def outside(self) -> tuple[str, int]:
         """Return the address and the port for other machines; an empty address where there are none."""
@@ -122,10 +177,14 @@ class ClusterSpec:
     def store_names(self) -> list[str]:
         return numbered("store", self.count("stores"))
 
+    def store_members(self) -> dict[str, str]:
+        """Return the client URLs of the members of Balsa's store by process, those of this machine first."""
+        own = {name: f"https://127.0.0.1:{self.ports[f'{name}/client']}" for name in self.store_names()}
+        others = self.other_servers() if own else ()
+        return own | {f"{each.name}/{SHARED_MEMBER}": self.url_of(each, STORE_CLIENTS) for each in others}
+
     def store_endpoints(self) -> list[str]:
-        if self.etcd_servers:
-            return self.etcd_servers.split(",")
-        return [f"https://127.0.0.1:{self.ports[f'{name}/client']}" for name in self.store_names()]
+        return self.etcd_servers.split(",") if self.etcd_servers else list(self.store_members().values())
 
     def server(self) -> str:
         return f"https://127.0.0.1:{self.ports['apiserver']}"
@@ -144,6 +203,11 @@ class ClusterSpec:
     def service_address(self) -> str:
         """Return the first address of the service range: the `kubernetes` Service's."""
         return str(next(ipaddress.ip_network(self.service_cidr).hosts()))
+
+
+def member_name(server: Server) -> str:
+    """Return the name that the store knows a machine's member by."""
+    return f"{server.name}-store" if server.number else SHARED_MEMBER
 
 
 def numbered(kind: str, count: int) -> list[str]:

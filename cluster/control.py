@@ -48,6 +48,13 @@ class Renew(TypedDict):
     op: Literal["renew"]
 
 
+class Follow(TypedDict):
+    """Replace the pending processes, one at a time, until there are none: another machine has changed the
+    cluster."""
+
+    op: Literal["follow"]
+
+
 class Signal(TypedDict):
     """Send a signal, such as "SIGKILL". A paused process is resumed after `for_s`."""
 
@@ -133,7 +140,7 @@ class Stop(TypedDict):
     now: NotRequired[bool]
 
 
-_Command = Use | Change | Freezing | Upgrade | Stop  # their answer is empty
+_Command = Use | Follow | Change | Freezing | Upgrade | Stop  # their answer is empty
 Request = GetStatus | GetPending | Renew | Signal | Start | Inject | Faults | Listener | Handover | _Command
 
 
@@ -177,6 +184,7 @@ class Status(TypedDict):
     code: NotRequired[Identity]
     without_ipv6: NotRequired[str]
     etcd: NotRequired[dict[str, str] | None]  # the fields of a `StoreAccess`
+    store_members: NotRequired[dict[str, str]]  # their URLs, if they are on several machines
     by_load: NotRequired[list[Scaling]]
 
 

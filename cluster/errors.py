@@ -4,6 +4,7 @@ ClusterError               one line for the user, who can do something about it
 ├── AlreadyRunning
 ├── NotRunning
 ├── Unavailable            it runs and cannot answer: no majority, no API server
+│   └── Waiting            it has started, and waits for other machines
 ├── WrongDirectory         it is used for something else, or cannot be used
 ├── StateDamaged           a file of the state directory cannot be used
 │   └── StateNewer         by this Balsa: a newer one has written it
@@ -17,6 +18,10 @@ from __future__ import annotations
 
 EXIT_INTERRUPTED = 130
 NO_OWN_STORE = "this cluster runs on an existing etcd, whose members Balsa neither starts nor disturbs"
+REMOVED_SERVER = (
+    "the cluster has removed this control-plane machine; `balsa leave` tidies up here, and the line of "
+    "`balsa token --control-plane` with --rejoin adds it again with its volumes"
+)
 
 
 class ClusterError(Exception):
@@ -30,6 +35,9 @@ class NotRunning(ClusterError): ...
 
 
 class Unavailable(ClusterError): ...
+
+
+class Waiting(Unavailable): ...
 
 
 class WrongDirectory(ClusterError): ...

@@ -25,7 +25,7 @@ from typing import Any, TypeVar
 import orjson
 
 from certs.errors import CertsError
-from cluster import client, control
+from cluster import client, control, other_servers
 from cluster.errors import ClusterError, NotRunning, Unavailable
 from cluster.home import Home
 from cluster.store_access import StoreAccess
@@ -45,6 +45,10 @@ T = TypeVar("T")
 def trouble(home: Home, *, api: bool = True) -> str:
     """Say why the cluster cannot answer at this moment, or return "". Raises NotRunning, ClusterError."""
     rows = processes(home)
+    if members := _spread_members(home):
+        return _minority(home, members) or diagnose(
+            [row for row in rows if row["component"] != "store"], api=api
+        )
     etcd = None if _members(rows) else control.call(home, {"op": "status"}).get("etcd")
     return (etcd_trouble(StoreAccess(**etcd)) if etcd else "") or diagnose(rows, api=api)
 
@@ -96,7 +100,7 @@ def _watch(home: Home, api: bool, ended: threading.Event) -> None:
     election = Deadline(ELECTION_S)
     while not ended.wait(LOOK_INTERVAL_S):
         require(home, api=api)
-        rows = processes(home)
+        rows = [] if _spread_members(home) else processes(home)
         cause = leaderless(rows, dict(store_statuses(home, rows)))
         if not cause:
             election = Deadline(ELECTION_S)
@@ -137,6 +141,35 @@ def store_statuses(home: Home, rows: Sequence[Row]) -> Iterator[tuple[str, dict[
                 status, body = client.request("POST", url, context, b"{}")
                 if status == 200:
                     yield row["name"], orjson.loads(body)
+
+
+def _spread_members(home: Home) -> dict[str, str]:
+    """Return the URLs of the store's members by name if they are on several machines, or else nothing."""
+    return control.call(home, {"op": "status"}).get("store_members", {}) if home.roster.exists() else {}
+
+
+def _minority(home: Home, members: Mapping[str, str]) -> str:
+    """Say so if the store has members on several machines, and too few of them answer; else return ""."""
+    context = client.store_context(home)
+
+    def health_of(name: str) -> int:
+        try:
+            return client.request("GET", f"{members[name]}/readyz", context, timeout_s=ETCD_TIMEOUT_S)[0]
+        except client.FAILURES:
+            return 0
+
+    silent = []
+    for names in (list(members)[:1], list(members)[1:]):  # nearly always, this machine's member settles it
+        for name, status in other_servers.together(health_of, names):
+            if status == HTTPStatus.OK:
+                return ""
+            silent += [] if status else [name]
+    if len(members) - len(silent) > len(members) // 2:  # they are electing a leader
+        return ""
+    return (
+        f"The store has no majority: no answer from {_listed(sorted(silent))}. "
+        "Start their machines with `balsa up`; if they are lost, see docs/guides/high-availability.md."
+    )
 
 
 def etcd_trouble(etcd: StoreAccess) -> str:

@@ -16,7 +16,9 @@ A named cluster has the same files in `~/.local/share/balsa/clusters/NAME`.
 .balsa/snapshots/.restoring  is there while a restore has not finished
 .balsa/faults/<process>    what `balsa chaos` has broken in it, for as long as that lasts
 .balsa/owner               the process with which a cluster ends that is not to stay
-.balsa/machine.json        on a machine that has joined a cluster elsewhere, in place of cluster.json
+.balsa/machine.json        on a machine that has joined a cluster; with cluster.json if it runs the control plane
+.balsa/servers.json        the control-plane machines, once there can be several
+.balsa/api-servers         their URLs, for a joined node; store-members has those for the API servers
 .balsa/project.json        the balsa.yaml that the cluster was made from
 .balsa/.gitignore          keeps git away from all this
 .balsa/lock                held (flock) by the supervisor as long as it lives; its pid is inside
@@ -89,6 +91,13 @@ class Home:
         self.owner = self.root / "owner"
         self.project = self.root / "project.json"
         self.membership = self.root / "machine.json"
+        self.roster = self.root / "servers.json"
+        self.api_servers = self.root / "api-servers"
+        self.store_members = self.root / "store-members"
+
+    def is_worker(self) -> bool:
+        """Report whether this machine has joined a cluster as a node alone."""
+        return self.membership.exists() and not self.spec.exists()
 
     @property
     def name(self) -> str:

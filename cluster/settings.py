@@ -14,11 +14,12 @@ Its class says where the value is kept:
 from __future__ import annotations
 
 import os
+import re
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, replace
 from enum import StrEnum
-from ipaddress import IPv4Address, IPv4Network
+from ipaddress import IPv4Address, IPv4Network, ip_address
 from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
@@ -38,6 +39,8 @@ from node.network.port_mappings import PortMapping
 
 MAX_PORT = 65535
 USUAL_API_PORT = 6443
+MAX_NAME_LENGTH = 253
+_DNS_NAME = r"(\*\.)?([a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\.)*[a-z]([a-z0-9-]{0,61}[a-z0-9])?"
 MTUS = range(576, 65_486)
 ON, OFF = "on", "off"
 RESERVED_RANGES = ("0.0.0.0/8", "127.0.0.0/8", "169.254.0.0/16", "172.30.0.0/24", "224.0.0.0/3")
@@ -204,7 +207,8 @@ class Listen(Field):
         return f"{address}:{_number(port, 1, MAX_PORT) if colon else USUAL_API_PORT}"
 
     def put(self, spec: ClusterSpec, value: str | None) -> ClusterSpec:
-        return super().put(spec, value).with_counts({machine_agent.COUNT: int(bool(value))})
+        alone = spec if value else replace(spec, machine=None, servers=())
+        return super().put(alone, value).with_counts({machine_agent.COUNT: int(bool(value))})
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -285,6 +289,19 @@ def misplaced(spec: ClusterSpec, root: Path) -> str:
             "backslash in a path; set $BALSA_HOME to another directory, or use --runtime process"
         )
     return ""
+
+
+def _server_names(text: str) -> str:
+    """Parse DNS names and addresses, and spell them as a certificate does."""
+    names = []
+    for each in text.lower().split(","):
+        try:
+            names.append(str(ip_address(each)))
+        except ValueError:
+            if len(each) > MAX_NAME_LENGTH or not re.fullmatch(_DNS_NAME, each):
+                raise ValueError(f"{each!r} is neither a DNS name nor an IP address") from None
+            names.append(each)
+    return ",".join(dict.fromkeys(names))
 
 
 def _etcd_file(name: str, meaning: str) -> Parsed:
@@ -453,6 +470,14 @@ SETTINGS: list[Setting] = [
         metavar="ADDRESS[:PORT]",
         default="127.0.0.1 alone",
         help=f"serve the API (port {USUAL_API_PORT}), NodePorts and ingress there too, and let machines join",
+    ),
+    Parsed(
+        name="tls-san",
+        group=Group.MACHINES,
+        metavar="NAME,...",
+        default="none",
+        help="further DNS names or addresses in the API servers' certificates, such as that of a load balancer",
+        convert=_server_names,
     ),
     Parsed(
         name="mtu",

@@ -7,6 +7,7 @@ import importlib
 from collections.abc import Callable
 from types import ModuleType
 
+from cluster.client import ClusterClient
 from cluster.components import (
     apiserver,
     cloud_controller_manager,
@@ -42,6 +43,13 @@ register(machine_agent.COMPONENT)
 
 # What no cluster is made of: a command starts it when it needs it.
 AT_FIRST_USE = {"past": "control_plane.apiserver.past.main"}
+
+
+def not_back(client: ClusterClient, process: str, component: str) -> str:
+    """Say why a restarted process cannot do its work yet, or return "". Those of a joined node have no port that
+    we could ask."""
+    is_of_joined_node = process in (node.JOINED, machine_agent.OF_VXLAN)
+    return "" if is_of_joined_node else COMPONENTS[component].not_back(client, process)
 
 
 def load(component: str) -> Callable[[list[str]], int]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import http.client
 import re
+from dataclasses import replace
 
 from cluster import control
 from cluster.client import FAILURES, REQUEST_TIMEOUT_S, ClusterClient
@@ -32,7 +33,7 @@ def _flags(place: Place) -> tuple[str, ...]:
     address, port = place.advertise
     has_own = address == FABRIC_ADDRESS
     return (
-        *StoreAccess.of(place.home, spec).flags(),
+        *_store_flags(place),
         f"--tls-cert-file={pki}/apiserver.crt",
         f"--tls-private-key-file={pki}/apiserver.key",
         f"--client-ca-file={pki}/ca.crt",
@@ -47,6 +48,8 @@ def _flags(place: Place) -> tuple[str, ...]:
         f"--kubelet-client-certificate={pki}/apiserver-kubelet-client.crt",
         f"--kubelet-client-key={pki}/apiserver-kubelet-client.key",
         f"--kubelet-certificate-authority={pki}/ca.crt",
+        # The first machine's nodes have its loopback as their ExternalIP.
+        *(["--kubelet-preferred-address-types=InternalIP"] if spec.is_joined else []),
         f"--requestheader-client-ca-file={pki}/front-proxy-ca.crt",
         "--requestheader-allowed-names=front-proxy-client",
         f"--proxy-client-cert-file={pki}/front-proxy-client.crt",
@@ -60,9 +63,27 @@ def _flags(place: Place) -> tuple[str, ...]:
     )
 
 
+def _store_flags(place: Place) -> list[str]:
+    """The members of other machines are in a file, so that no API server restarts when they change."""
+    access = StoreAccess.of(place.home, place.spec)
+    if place.spec.machine is None or place.spec.etcd_servers:
+        return access.flags()
+    return [
+        *replace(access, servers=access.endpoints[0]).flags(),
+        f"--etcd-servers-file={place.home.store_members}",
+    ]
+
+
 def _leaves(spec: ClusterSpec) -> list[Leaf]:
     own = (addresses.of_api_server(number) for number in range(1, spec.bounds("apiservers").most + 1))
-    names = (*LOCAL, *API_NAMES, spec.service_address(), *own, *filter(None, spec.outside()[:1]))
+    outside = filter(None, (spec.outside()[0], *spec.tls_san.split(",")))
+    names = (
+        *LOCAL,
+        *API_NAMES,
+        spec.service_address(),
+        *([spec.gateway()] if spec.is_joined else own),
+        *outside,
+    )
     return [
         Leaf("apiserver", "ca", "kube-apiserver", sans=names),
         Leaf("apiserver-kubelet-client", "ca", "kube-apiserver-kubelet-client", ("system:masters",)),

@@ -23,6 +23,11 @@ def load_balancer_range(spec: ClusterSpec) -> str:
     return f"127.{1 + number // 256}.{number % 256}.0/24"
 
 
+def range_in_use(spec: ClusterSpec) -> str:
+    """Return the range of the cluster's load balancers, or "" if it has no cloud."""
+    return load_balancer_range(spec) if spec.counts["cloud_controller_managers"] else spec.load_balancer_range
+
+
 def _flags(place: Place) -> tuple[str, ...]:
     return (
         *leased.flags(place, NAME),

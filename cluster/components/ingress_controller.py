@@ -17,9 +17,9 @@ def _ports(process: str) -> tuple[str, ...]:
 
 def address(spec: ClusterSpec) -> str:
     """The last one of the load balancers' range, which no service gets; empty where there is no such range."""
-    if f"{cloud_controller_manager.NAME}-1" not in spec.ports:
-        return ""
-    return str(IPv4Network(cloud_controller_manager.load_balancer_range(spec))[-1])
+    has_own = f"{cloud_controller_manager.NAME}-1" in spec.ports
+    found = cloud_controller_manager.load_balancer_range(spec) if has_own else spec.load_balancer_range
+    return str(IPv4Network(found)[-1]) if found else ""
 
 
 def ports(spec: ClusterSpec) -> tuple[int, ...]:
@@ -40,6 +40,7 @@ def _flags(place: Place) -> tuple[str, ...]:
         f"--https-port={ports[f'{place.name}/https']}",
         f"--address={address(place.spec)}",
         *([f"--external-ip={place.spec.outside()[0]}"] if place.spec.listen else []),
+        *([f"--leader-elect-identity={place.spec.qualified(place.name)}"] if place.spec.machine else []),
         f"--secure-port={place.port}",
         "--bind-address=127.0.0.1",
         f"--tls-cert-file={pki / NAME}.crt",

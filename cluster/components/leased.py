@@ -13,7 +13,7 @@ def flags(place: Place, component: str) -> tuple[str, ...]:
     return (
         f"--kubeconfig={pki / component}.kubeconfig",
         "--leader-elect=true",
-        f"--leader-elect-identity={place.name}",
+        f"--leader-elect-identity={place.spec.qualified(place.name)}",
         f"--secure-port={place.port}",
         "--bind-address=127.0.0.1",
         f"--tls-cert-file={pki / component}.crt",
@@ -28,10 +28,11 @@ def leaf(component: str) -> Leaf:
 
 
 def holder(lease: str) -> Callable[[ClusterClient], str]:
-    """The process that holds this Lease of kube-system."""
+    """The process that holds this Lease of kube-system; one of another machine is MACHINE/PROCESS."""
 
     def ask_for_it(client: ClusterClient) -> str:
         answer, _ = client.api(f"/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/{lease}")
-        return str((answer or {}).get("spec", {}).get("holderIdentity") or "")
+        identity = str((answer or {}).get("spec", {}).get("holderIdentity") or "")
+        return identity.removeprefix(client.spec.qualified(""))
 
     return ask_for_it

@@ -5,9 +5,10 @@ from __future__ import annotations
 from cluster.cluster_spec import ClusterSpec
 from cluster.components import node
 from cluster.components.component import LOCAL, Component, Count, Leaf, Place
-from node.network import addresses
 
 NAME, COUNT = "machine-agent", "machine_agents"
+OF_VXLAN = "vxlan-agent"  # on a joined control-plane machine, the process that any joined machine has
+FOR_SERVERS = "server-agent"  # the certificate that the agent shows to other control-plane machines
 FOR_ALL_NODES = ("--egress=", "--proxy-mode=", "--pull=", "--seccomp-default", "--quick-stop")
 
 
@@ -31,19 +32,24 @@ def _flags(place: Place) -> tuple[str, ...]:
         f"--tls-cert-file={home.pki / NAME}.crt",
         f"--tls-private-key-file={home.pki / NAME}.key",
         f"--client-ca-file={home.pki}/ca.crt",
+        *([f"--state-directory={home.root}"] if spec.machine else []),
+        *(["--vxlan=false"] if spec.is_joined else []),
     )
 
 
 def _leaves(spec: ClusterSpec) -> list[Leaf]:
     """It has the CA's key, so no lesser role would hold it back."""
-    names = (*LOCAL, addresses.of_api_server(1))
+    names = (*LOCAL, spec.gateway())
     leaf = Leaf(NAME, "ca", f"balsa:{NAME}", ("system:masters",), names, kubeconfig=True)
-    return [leaf] if spec.listen else []
+    for_servers = (
+        [Leaf(FOR_SERVERS, "store-ca", FOR_SERVERS, sans=spec.outside()[:1])] if spec.machine else []
+    )
+    return [leaf, *for_servers] if spec.listen else []
 
 
 COMPONENT = Component(
     name=NAME,
-    module="node.machine.main",
+    module="cluster.machines.agent",
     count=Count(COUNT, default=0, most=1, is_implied=True),
     flags=_flags,
     leaves=_leaves,

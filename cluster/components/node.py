@@ -19,6 +19,7 @@ EVICTION_HARD = (
     "memory.available<100Mi,nodefs.available<1%,nodefs.inodesFree<1%,"
     "imagefs.available<1%,imagefs.inodesFree<1%,pid.available<100"
 )
+JOINED = "node"  # the process of a joined machine's node
 PREFIX_OF_NODE = {4: 24, 6: 64}  # by IP version
 IMAGE_GC_HIGH_PERCENT, IMAGE_GC_LOW_PERCENT = 97, 95  # kubelet's 85 and 80, for the same reason
 THRESHOLDS = (
@@ -101,8 +102,8 @@ def _ingress_ports(spec: ClusterSpec) -> list[str]:
 
 
 def _load_balancers(spec: ClusterSpec) -> list[str]:
-    there = spec.counts["cloud_controller_managers"] > 0
-    return [f"--load-balancer-range={cloud_controller_manager.load_balancer_range(spec)}"] if there else []
+    found = cloud_controller_manager.range_in_use(spec)
+    return [f"--load-balancer-range={found}"] if found else []
 
 
 def _names(spec: ClusterSpec) -> list[str]:

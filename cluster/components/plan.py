@@ -72,6 +72,11 @@ def _process(component: Component, place: Place) -> Process:
         final=component.final,
         stop_phase=component.stop_phase,
         parting_s=component.parting_s,
-        outside=place.spec.listen if "outside" in component.listen else "",
+        outside=_outside(place.spec) if "outside" in component.listen else "",
         server=place.spec.server() if component.stop_phase is StopPhase.CLIENT else "",
     )
+
+
+def _outside(spec: ClusterSpec) -> str:
+    """The names count too: an API server that restarts shows its new certificate at once."""
+    return " ".join(filter(None, (spec.listen, spec.tls_san)))

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from contextlib import suppress
 
-from cluster import health
+from cluster import health, other_servers
 from cluster.client import ClusterClient
-from cluster.cluster_spec import ClusterSpec
+from cluster.cluster_spec import SHARED_MEMBER, STORE_CLIENTS, STORE_PEERS, ClusterSpec, member_name
 from cluster.components.component import LOCAL, Component, Count, Leaf, Place, Stage, StopPhase
 from cluster.errors import ClusterError
 from store.component.exits import EXIT_REMOVED
@@ -19,20 +19,25 @@ def _ports(process: str) -> tuple[str, str]:
 def _flags(place: Place) -> tuple[str, ...]:
     home, spec, name = place.home, place.spec, place.name
 
-    def url(member: str, listener: str) -> str:
-        return f"https://127.0.0.1:{spec.ports[f'{member}/{listener}']}"
+    def urls(member: str, listener: str, distance: int) -> list[str]:
+        """Other machines reach one member. The URL that it advertises comes last."""
+        own = f"https://127.0.0.1:{spec.ports[f'{member}/{listener}']}"
+        return [own, spec.url_of(spec.own_server(), distance)] if _is_shared(spec, member) else [own]
 
-    cluster = ",".join(f"{member}={url(member, 'peer')}" for member in spec.store_names())
+    clients, peers = urls(name, "client", STORE_CLIENTS), urls(name, "peer", STORE_PEERS)
+    cluster = {_known_as(spec, each): urls(each, "peer", STORE_PEERS)[-1] for each in spec.store_names()}
+    cluster |= {member_name(each): spec.url_of(each, STORE_PEERS) for each in spec.other_servers()}
+    is_added = name in spec.joining or bool(spec.other_servers())
     return (
-        f"--name={name}",
+        f"--name={_known_as(spec, name)}",
         f"--data-dir={home.stores / name}",
-        f"--listen-client-urls={url(name, 'client')}",
-        f"--advertise-client-urls={url(name, 'client')}",
-        f"--listen-peer-urls={url(name, 'peer')}",
-        f"--initial-advertise-peer-urls={url(name, 'peer')}",
-        f"--initial-cluster={cluster}",
-        f"--initial-cluster-state={'existing' if name in spec.joining else 'new'}",
-        f"--initial-cluster-token={spec.token}",
+        f"--listen-client-urls={','.join(clients)}",
+        f"--advertise-client-urls={clients[-1]}",
+        f"--listen-peer-urls={','.join(peers)}",
+        f"--initial-advertise-peer-urls={peers[-1]}",
+        f"--initial-cluster={','.join(map('='.join, cluster.items()))}",
+        f"--initial-cluster-state={'existing' if is_added else 'new'}",
+        f"--initial-cluster-token={spec.store_token()}",
         f"--cert-file={home.pki / name}.crt",
         f"--key-file={home.pki / name}.key",
         f"--trusted-ca-file={home.pki}/store-ca.crt",
@@ -40,19 +45,31 @@ def _flags(place: Place) -> tuple[str, ...]:
         f"--peer-key-file={home.pki / name}.key",
         f"--peer-trusted-ca-file={home.pki}/store-ca.crt",
         "--rejoin",
+        *(["--stay-learner"] if spec.other_servers() else []),  # `machines.voters` promotes it
     )
 
 
+def _is_shared(spec: ClusterSpec, process: str) -> bool:
+    return spec.machine is not None and process == SHARED_MEMBER
+
+
+def _known_as(spec: ClusterSpec, process: str) -> str:
+    return member_name(spec.own_server()) if _is_shared(spec, process) else process
+
+
 def _leaves(spec: ClusterSpec) -> list[Leaf]:
-    members = [Leaf(name, "store-ca", name, sans=LOCAL) for name in spec.store_names()]
+    def names(process: str) -> tuple[str, ...]:
+        return (*LOCAL, spec.outside()[0]) if _is_shared(spec, process) else LOCAL
+
+    members = [Leaf(name, "store-ca", _known_as(spec, name), sans=names(name)) for name in spec.store_names()]
     return [*members, Leaf("store-client", "store-ca", "root")]
 
 
 def _ready(client: ClusterClient) -> Stage:
     def missing() -> str:
         reason = ""
-        for endpoint in client.spec.store_endpoints():
-            answer, reason = client.store(f"{endpoint}/health")
+        for name in client.spec.store_names():
+            answer, reason = client.store(f"{client.spec.store_members()[name]}/health")
             if answer and str(answer.get("health")) == "true":
                 return ""
         return reason or "no leader is elected yet"
@@ -68,6 +85,8 @@ def _not_back(client: ClusterClient, process: str) -> str:
 
 def _leader(client: ClusterClient) -> str:
     """Return the member that leads a majority, or "". Members that are paused or cut off are not waited for."""
+    if client.spec.other_servers():
+        return other_servers.store_leader(client)
     with suppress(ClusterError):
         rows = health.processes(client.home)
         for name, status in (
@@ -86,7 +105,9 @@ COMPONENT = Component(
     stop_phase=StopPhase.STORE,
     ports=_ports,
     final={EXIT_REMOVED: "removed from the cluster"},
-    first_flags=frozenset({"--initial-cluster", "--initial-cluster-state"}),
+    first_flags=frozenset(
+        {"--initial-cluster", "--initial-cluster-state", "--initial-cluster-token", "--stay-learner"}
+    ),
     leaves=_leaves,
     ready=_ready,
     not_back=_not_back,

@@ -4,6 +4,7 @@ up           the story of `balsa up`: prepare the state, fork the supervisor (`l
 changes      apply the requested settings to the stored specification (pure)
 reconfigure  validate a change (`flag_check`) and carry it out: `rollout`, `store_size`, `node_removal`
 etcd         check an existing etcd, and mark the cluster's keys in it; `store_move` copies them to another store
+shared       what a start does besides on one of several control-plane machines
 declared     the objects that follow from the settings: labels and taints of nodes, the registry's announcement
 manifests    read and apply the manifests of a cluster file; `tools` runs kubectl and helm for them
 power        turn the machines of the local cloud off and on

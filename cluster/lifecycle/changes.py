@@ -11,6 +11,8 @@ from cluster.cluster_spec import ClusterSpec, NodeShape
 from cluster.errors import ClusterError
 from cluster.lifecycle.progress import Progress
 
+_OF_FIRST_MACHINE = ("nodes", "hollow_nodes", "cloud_controller_managers", "zones", "ip_family")
+
 
 @dataclass(frozen=True, slots=True)
 class ChangeRequest:
@@ -37,7 +39,23 @@ def apply(spec: ClusterSpec, wish: ChangeRequest) -> ClusterSpec:
     for setting, old, new in _changed_settings(spec, changed):
         if why := setting.refusal(old, new):
             raise ClusterError(why)
+        if why := _refusal_of_server(spec, changed, setting):
+            raise ClusterError(f"--{setting.name}: {why}; nothing was changed")
     return changed
+
+
+def _refusal_of_server(spec: ClusterSpec, changed: ClusterSpec, setting: settings.Setting) -> str:
+    if spec.is_joined and setting.key in _OF_FIRST_MACHINE:
+        return "only the cluster's first machine has this setting"
+    if setting.key == "stores" and (spec.other_servers() or spec.is_joined):
+        return "the store has one member on each control-plane machine; `balsa join` adds one"
+    if (
+        setting.key == "listen"
+        and changed.outside()[1] != spec.outside()[1]
+        and (spec.other_servers() or spec.is_joined)
+    ):
+        return f"all control-plane machines listen at port {spec.outside()[1]}"
+    return ""
 
 
 def refusal(spec: ClusterSpec, wish: ChangeRequest) -> str:

@@ -46,14 +46,14 @@ class MovingLine:
 class Progress(MovingLine):
     def __init__(self, out: TextIO, began_s: float) -> None:
         super().__init__(out)
-        self._began_s = began_s
+        self.began_s = began_s
         self._colours = self._moves and not os.environ.get("NO_COLOR")
 
     def say(self, text: str) -> None:
         self._write(f"{text}\n")
 
     def waiting(self, name: str) -> None:
-        seconds = time.monotonic() - self._began_s
+        seconds = time.monotonic() - self.began_s
         frame = FRAMES[int(seconds * FRAMES_PER_S) % len(FRAMES)]
         self._replace(f"  {self._paint(_DIM, self._line(frame, name, seconds))}")
 
@@ -81,7 +81,7 @@ class Progress(MovingLine):
 
     def done(self, name: str) -> None:
         """Show a stage as reached now."""
-        self.reached(name, time.monotonic() - self._began_s)
+        self.reached(name, time.monotonic() - self.began_s)
 
     def warn(self, text: str) -> None:
         self.clear()

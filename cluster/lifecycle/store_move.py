@@ -20,7 +20,7 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import replace
 
 from cluster import stop
-from cluster.cluster_spec import ClusterSpec
+from cluster.cluster_spec import SHARED_MEMBER, STORE_PEERS, ClusterSpec
 from cluster.components import plan
 from cluster.errors import ClusterError
 from cluster.home import Home
@@ -106,8 +106,12 @@ def _found_store(home: Home, spec: ClusterSpec, revision: int) -> None:
     """Create the members of an empty store whose first write comes after `revision`."""
     machine = etcd_restore.of_values({}, revision)
     peers = {name: [f"https://127.0.0.1:{spec.ports[f'{name}/peer']}"] for name in spec.store_names()}
+    if spec.machine is not None:
+        peers[SHARED_MEMBER] = [spec.url_of(spec.own_server(), STORE_PEERS)]
     for name in peers:
-        snapshot_command.write_member(home.stores / name, machine, Membership.initial(peers, spec.token))
+        snapshot_command.write_member(
+            home.stores / name, machine, Membership.initial(peers, spec.store_token())
+        )
 
 
 @contextmanager

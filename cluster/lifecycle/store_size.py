@@ -51,7 +51,7 @@ def _resize(home: Home, spec: ClusterSpec, count: int, began: float, progress: P
     while spec.counts["stores"] < count:
         spec = _add(home, spec, began, progress)
     while spec.counts["stores"] > count:
-        spec = _remove(home, spec, began, progress)
+        spec = remove_last(home, spec, began, progress)
     rollout.roll(home, spec, began, progress)
     _delete(home, f"store-{count + 1}")  # if its removal was interrupted
     return spec
@@ -73,7 +73,7 @@ def _add(home: Home, spec: ClusterSpec, began: float, progress: Progress) -> Clu
         return _join(home, larger, name, began, progress)
     except ClusterError:
         with contextlib.suppress(ClusterError):
-            _remove(home, larger, began, progress)
+            remove_last(home, larger, began, progress)
         raise
 
 
@@ -101,7 +101,7 @@ def _not_joined(client: ClusterClient, name: str) -> str:
     return UNPROMOTED if member.get("isLearner") else ""
 
 
-def _remove(home: Home, spec: ClusterSpec, began: float, progress: Progress) -> ClusterSpec:
+def remove_last(home: Home, spec: ClusterSpec, began: float, progress: Progress) -> ClusterSpec:
     """Remove the last member."""
     number = spec.counts["stores"]
     name = f"store-{number}"
@@ -141,7 +141,7 @@ def _members(client: ClusterClient, besides: str) -> list[dict[str, Any]]:
 def _ask(api: ClusterClient, besides: str, path: str, body: dict[str, Any]) -> dict[str, Any]:
     """Send a request to any member but the one that joins or leaves. Raises ClusterError."""
     why = "it has no other member"
-    for name, endpoint in zip(api.spec.store_names(), api.spec.store_endpoints(), strict=True):
+    for name, endpoint in api.spec.store_members().items():
         if name == besides:
             continue
         try:

@@ -27,6 +27,7 @@ from cluster.errors import (
     NotRunning,
     StartFailed,
     StateDamaged,
+    Waiting,
     WrongDirectory,
 )
 from cluster.home import Home
@@ -44,7 +45,19 @@ from cluster.lifecycle import (
 )
 from cluster.lifecycle.changes import ChangeRequest
 from cluster.lifecycle.progress import Progress
-from cluster.state import catalog, git, instances, intents, layout, pki, ports, spec_file, unfinished_restore
+from cluster.state import (
+    catalog,
+    git,
+    instances,
+    intents,
+    layout,
+    pki,
+    ports,
+    shared_settings,
+    spec_file,
+    unfinished_restore,
+)
+from cluster.store_access import StoreAccess
 from cluster.supervisor import network
 from node.runtime import inherited
 
@@ -64,12 +77,13 @@ def up(
     *,
     exec_: bool = False,
     meanwhile: Callable[[], object] = lambda: None,
+    progress: Progress | None = None,
 ) -> dict[str, float]:
     """Start the cluster, and return the seconds at which each stage was reached. A first start that fails leaves no
     cluster; one that is running already is changed as it runs, and waited for. `meanwhile` is work that the caller
     wants done while the processes start. Raises ClusterError."""
-    began = time.monotonic()
-    progress = Progress(sys.stdout, began)
+    began = progress.began_s if progress else time.monotonic()
+    progress = progress or Progress(sys.stdout, began)
     _check_directory(home)
     instances.restore(home)
     upgrade.upgrade(home, began, progress, check=lambda: specification(home, wish))
@@ -83,6 +97,8 @@ def up(
     try:
         with launch.interrupted_by_signals():
             stored, spec, reached = _start(home, wish, lock, exec_, began, progress, meanwhile)
+    except Waiting:
+        raise
     except BaseException as error:
         progress.clear()
         _tidy(home, is_first)
@@ -123,6 +139,8 @@ def _choose_store(home: Home, request: ChangeRequest, progress: Progress) -> Non
     from cluster.lifecycle import etcd, store_move  # most clusters need neither
 
     wanted = reconfigure.wanted(home, stored, request)
+    if request.move_data and (stored.other_servers() or stored.is_joined):
+        raise ClusterError("--move-data needs the first machine as the only one of the control plane")
     if request.move_data:
         store_move.move(home, stored, wanted, progress)
     elif bool(stored.etcd_servers) != bool(wanted.etcd_servers):
@@ -179,6 +197,7 @@ def _join(home: Home, request: ChangeRequest, began: float, progress: Progress) 
         with contextlib.suppress(ClusterError):  # what a change left undone that was interrupted
             rollout.roll(home, spec, began, progress)
     health.require_unless_starting(home)
+    _require_majority(home, grown, home.is_running, progress)
     reached = _wait(home, grown, home.is_running, began, progress)
     _finish(home, spec, grown, request, began, progress)
     return reached
@@ -228,6 +247,9 @@ def _start(
         wanted = specification(home, request)
         if stored is not None:
             _tell(stored, wanted, progress)
+            shared_settings.remove_unused_copies(home, stored)
+            if stored.listen and stored.outside()[1] == wanted.outside()[1]:
+                ports.await_vxlan_port(*wanted.outside())
         spec = wanted if stored is None else reconfigure.grown(stored, wanted)
         if request.fill is not None:
             intents.Fill(source=request.source).write(home)
@@ -244,12 +266,27 @@ def _start(
     try:
         signal.pthread_sigmask(signal.SIG_UNBLOCK, launch.ENDINGS)
         meanwhile()
+        _require_majority(home, spec, supervisor.is_alive, progress)
         with _kept_unless_started(home, stored):
             reached = _wait(home, spec, supervisor.is_alive, began, progress)
+    except Waiting:
+        raise
     except BaseException:
         supervisor.stop()
         raise
     return stored, spec, reached
+
+
+def _require_majority(
+    home: Home, spec: ClusterSpec, is_alive: Callable[[], bool], progress: Progress
+) -> None:
+    """Raise Waiting if this machine needs others that are not there. After a power failure, one has to be the
+    first."""
+    if spec.other_servers():
+        from cluster.lifecycle import shared
+
+        if why := shared.missing_majority(home, is_alive, progress):
+            raise Waiting(why)
 
 
 @contextlib.contextmanager
@@ -288,6 +325,10 @@ def _finish(
     if stored is not None:
         spec = unfinished.finish_resize(home, spec, request, began, progress)
         reconfigure.settle(home, stored, spec, request, began, progress)
+    if spec.machine is not None and (request.chosen or request.reset):
+        from cluster.lifecycle import shared
+
+        shared.share(home, spec, request, progress)
 
 
 def _prepare(home: Home, spec: ClusterSpec) -> None:
@@ -307,7 +348,12 @@ def _prepare(home: Home, spec: ClusterSpec) -> None:
         ) from error
     except OSError as error:
         raise _explain(home, error) from error
-    if spec.etcd_servers:
+    if spec.machine is not None:
+        from cluster.lifecycle import shared
+
+        shared.prepare(home, spec)
+    # The etcd may run on other control-plane machines, which are still off.
+    if spec.etcd_servers and not (spec.other_servers() and health.etcd_trouble(StoreAccess.of(home, spec))):
         from cluster.lifecycle import etcd
 
         etcd.require(home, spec)

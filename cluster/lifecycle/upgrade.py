@@ -40,7 +40,7 @@ def upgrade(home: Home, began: float, progress: Progress, check: Callable[[], ob
     if source.is_same(status.get("code")):
         return
     check()
-    spec = None if home.membership.exists() else spec_file.load(home)
+    spec = None if home.is_worker() else spec_file.load(home)
     if "code" not in status:
         progress.say(
             "the cluster runs an earlier release of Balsa; restarting it, and its pods, with this one"
@@ -66,7 +66,7 @@ def resume(descriptor: int) -> int:
     logs.setup(2, "text")
     try:
         previous = record.read(descriptor)
-        if Home(Path(previous.home)).membership.exists():
+        if Home(Path(previous.home)).is_worker():
             from cluster.supervisor import joined
 
             return joined.resume(previous)

@@ -1,6 +1,7 @@
 """The files of a cluster's state directory; `cluster.home` has their paths.
 
 spec_file    cluster.json and components.json, with their formats
+roster       the control-plane machines; `store_record` has the original, with their `shared_settings`
 catalog      all clusters of this user
 project      the balsa.yaml that a cluster was made from
 git          the .gitignore that hides the directory

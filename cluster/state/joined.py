@@ -2,13 +2,18 @@
 
 from __future__ import annotations
 
+import dataclasses
+
+from msgspec.structs import replace
+
+from cluster.cluster_spec import ClusterSpec
 from cluster.components import machine_agent, node
 from cluster.components.plan import Process
 from cluster.errors import ClusterError, StateDamaged
 from cluster.home import Home
 from node.machine.membership import Membership
 
-NODE, DIRECTORY = "node", "node-joined"
+NODE, DIRECTORY = node.JOINED, "node-joined"
 
 
 class Files:
@@ -28,10 +33,20 @@ def load(home: Home) -> Membership:
         raise StateDamaged(f"cannot read {home.membership}: {error}") from error
 
 
+def beside_control_plane(home: Home, spec: ClusterSpec) -> list[Process]:
+    """List the processes of a control-plane machine's own node. Raises ClusterError."""
+    own = load(home)
+    local = [each for each in spec.flags.get(NODE, ()) if not each.startswith(machine_agent.FOR_ALL_NODES)]
+    own = replace(own, address=spec.outside()[0], own_flags=(*own.own_flags, *local))
+    agent, of_node = processes(home, own, spec.ports[NODE])
+    return [dataclasses.replace(agent, name=machine_agent.OF_VXLAN), of_node]
+
+
 def processes(home: Home, own: Membership, kubelet_port: int) -> list[Process]:
     files = Files(home)
     common = (
         f"--kubeconfig={files.kubeconfig}",
+        f"--server-list={home.api_servers}",
         f"--network-directory={home.network}",
         f"--image-dir={home.images}",
         f"--tls-cert-file={files.certificate}",

@@ -2,7 +2,8 @@
 
 The context of a named cluster is `balsa-NAME`, on every machine. Others are `balsa-DIRECTORY-XXXX`, so that those
 of several clusters differ in one file and in a `KUBECONFIG` of several; XXXX is of the cluster's token. In the
-cluster's own file the context `balsa` leads to it too.
+cluster's own file the context `balsa` leads to it too. kubectl cannot fail over, so each of several control-plane
+machines has the context `…@MACHINE`.
 """
 
 from __future__ import annotations
@@ -42,20 +43,24 @@ def refresh(home: Home, spec: ClusterSpec) -> None:
     """Give the cluster's own kubeconfig the present address and valid certificates. What the user has changed there
     stays; a file that cannot be read is put aside. Raises CertsError, OSError."""
     admin, name = KubeConfig.load(home.admin), context_name(home, spec)
-    text = ""
+    text, servers = "", _servers(spec)
     try:
         text = _read(home.kubeconfig)
-        merged = kubeconfig_merge.merge(text, name, admin, make_current=False, former=FORMER)
+        merged = kubeconfig_merge.merge(text, name, admin, make_current=False, former=FORMER, servers=servers)
     except Unreadable:
         home.kubeconfig.rename(home.kubeconfig.with_name("kubeconfig.damaged"))
-        merged = kubeconfig_merge.merge("", name, admin, make_current=True, former=FORMER)
+        merged = kubeconfig_merge.merge("", name, admin, make_current=True, former=FORMER, servers=servers)
     if merged != text:
         write_atomic(home.kubeconfig, merged.encode())
     for path in {target(home, os.environ), _default()}:
-        _renew_copy(path, name, admin)
+        _renew_copy(path, name, admin, servers)
 
 
-def _renew_copy(path: Path, name: str, admin: KubeConfig) -> None:
+def _servers(spec: ClusterSpec) -> dict[str, str]:
+    return {each.name: spec.url_of(each) for each in spec.servers}
+
+
+def _renew_copy(path: Path, name: str, admin: KubeConfig, servers: Mapping[str, str]) -> None:
     """Renew the certificate in the user's kubeconfig. What `merge` has put into the user's file would end with its
     certificate. This happens unasked, and so only where it takes nothing away; `merge` does it in any case."""
     with contextlib.suppress(Unreadable, OSError, ClusterError):
@@ -64,7 +69,7 @@ def _renew_copy(path: Path, name: str, admin: KubeConfig) -> None:
             return
         with _locked(real):
             text = _read(real)
-            merged = kubeconfig_merge.merge(text, name, admin, make_current=False)
+            merged = kubeconfig_merge.merge(text, name, admin, make_current=False, servers=servers)
             if merged != text:
                 _replace(real, text, merged)
 
@@ -79,7 +84,9 @@ def merge(home: Home, spec: ClusterSpec, path: Path) -> str:
         with _locked(real):
             text = _read(real)
             before = kubeconfig_merge.current_context(text)
-            merged = kubeconfig_merge.merge(text, name, KubeConfig.load(home.admin), make_current=True)
+            merged = kubeconfig_merge.merge(
+                text, name, KubeConfig.load(home.admin), make_current=True, servers=_servers(spec)
+            )
             if merged != text:
                 _replace(real, text, merged)
     except Unreadable as error:

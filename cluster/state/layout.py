@@ -25,7 +25,7 @@ from node import linux, subordinate_ids
 from node.agent.errors import VolumeError
 from node.agent.volumes import cleanup
 
-_CERTIFICATES = ("*.crt", "*.key", "*.pub", "*.kubeconfig")
+_CERTIFICATES = ("*.crt", "*.key", "*.pub", "*.kubeconfig", "*.shared")
 # In the order of removal, so that one that was interrupted can be repeated: its intent and the certificates, by
 # which the directory is known, go last. Of a folder: which names in it are Balsa's; a file has none.
 MADE: dict[str, tuple[str, ...]] = {
@@ -40,6 +40,10 @@ MADE: dict[str, tuple[str, ...]] = {
     "owner": (),
     "project.json": (),
     "machine.json": (),
+    "servers.json": (),
+    "api-servers": (),
+    "store-members": (),
+    "copied-images.json": (),
     "images.sock": (),
     "snapshots": ("*",),
     "store": ("store-*",),

@@ -29,6 +29,8 @@ from cluster.home import Home
 from cluster.state import kubeconfigs
 
 AUTHORITIES = ("ca", "store-ca", "front-proxy-ca")
+# What all control-plane machines have in common. Each issues its own leaves.
+SHARED_FILES = (*(f"{name}.{ending}" for name in AUTHORITIES for ending in ("crt", "key")), "sa.key")
 
 
 def leaves(spec: ClusterSpec) -> list[Leaf]:
@@ -40,6 +42,8 @@ def leaves(spec: ClusterSpec) -> list[Leaf]:
 def ensure(home: Home, spec: ClusterSpec) -> None:
     """Make or renew what needs it. Raises certs.errors.CertsError, OSError."""
     with _locked(home.pki):
+        if spec.other_servers():
+            _require_keys(home)
         authorities = {name: _authority(home.pki, name, f"balsa-{name}") for name in AUTHORITIES}
         _ensure_signing_key(home.pki / "sa.key", home.pki / "sa.pub")
         for leaf in leaves(spec):
@@ -81,6 +85,14 @@ def _locked(directory: Path) -> Iterator[None]:
         yield
     finally:
         os.close(descriptor)
+
+
+def _require_keys(home: Home) -> None:
+    """No other machine would trust what a new key signs."""
+    if missing := [name for name in SHARED_FILES if not (home.pki / name).exists()]:
+        raise Unreadable(
+            f"{home.pki / missing[0]} is missing, and the other control-plane machines have a copy"
+        )
 
 
 def _ensure_signing_key(private: Path, public: Path) -> None:

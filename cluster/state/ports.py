@@ -5,11 +5,14 @@ from __future__ import annotations
 import errno
 import random
 import socket
+import time
 from collections.abc import Iterable
 
 from cluster.errors import PortTaken
+from store.component.overload import Deadline
 
 BACKLOG = 1024
+LINGER_S, _POLL_S = 10.0, 0.1
 LASTING = range(15_000, 29_000)  # below the ports of connections (32768 and up) and NodePorts
 
 
@@ -55,6 +58,20 @@ def check_free(port: int, owner: str) -> None:
             probe.bind(("127.0.0.1", port))
         except OSError as error:
             raise _explain(port, owner, error) from error
+
+
+def await_vxlan_port(address: str, port: int) -> None:
+    """Wait a little while the network of a run that has crashed still has the UDP port."""
+    deadline = Deadline(LINGER_S)
+    while not deadline.has_passed():
+        with socket.socket(type=socket.SOCK_DGRAM) as probe:
+            try:
+                probe.bind((address, port))
+            except OSError as error:
+                if error.errno == errno.EADDRINUSE:
+                    time.sleep(_POLL_S)
+                    continue
+        return
 
 
 def check_outside(address: str, port: int) -> None:

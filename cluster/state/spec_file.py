@@ -10,7 +10,8 @@ names the number and touches nothing.
 
 cluster.json has the settings of its first release, which calls others damaged. So what belongs to components that
 came later is in components.json, and a cluster that is older than a component starts with the default number of it.
-That file has format 2 only for a cluster on an existing etcd, which an older version would start on an empty store.
+That file has format 2 only for a cluster on an existing etcd, which an older version would start on an empty store,
+and format 3 only on a control-plane machine that may be one of several.
 A change to both files is first written whole as an intent, so that a killed command leaves no half of it.
 """
 
@@ -33,13 +34,13 @@ from cluster.cluster_spec import ClusterSpec
 from cluster.components import COMPONENTS
 from cluster.errors import NotRunning, StateDamaged, StateNewer
 from cluster.home import Home
-from cluster.state import intents, ports
+from cluster.state import intents, ports, roster
 
 T = TypeVar("T")
 
 FORMAT = 3
 READABLE = (1, 2, 3)  # a start writes the newest
-COMPONENTS_FORMAT = 2
+COMPONENTS_FORMAT = 3
 # What cluster.json is about.
 COUNTS = ("stores", "apiservers", "schedulers", "controller_managers", "nodes", "hollow_nodes")
 FIRST_COMPONENTS = ("store", "apiserver", "scheduler", "controller-manager", "node", "hollow-node")
@@ -52,7 +53,7 @@ _DIVIDED = ("counts", "ports", "flags")
 _LATER_FIELDS = tuple(
     each.name
     for each in dataclasses.fields(ClusterSpec)
-    if each.name not in ("token", *FIRST_FIELDS, *_DIVIDED)
+    if each.name not in ("token", "servers", "epoch", *FIRST_FIELDS, *_DIVIDED)
 )
 
 
@@ -87,7 +88,8 @@ def _documents(spec: ClusterSpec) -> tuple[dict[str, Any], dict[str, Any]]:
     counts, later_counts = _divide(spec.counts, lambda name: name in COUNTS)
     first: dict[str, Any] = {"format": FORMAT, "token": spec.token, **{name: counts[name] for name in COUNTS}}
     first |= {name: getattr(spec, name) for name in FIRST_FIELDS}
-    later: dict[str, Any] = {"format": COMPONENTS_FORMAT if spec.etcd_servers else 1, "counts": later_counts}
+    oldest_reader = COMPONENTS_FORMAT if spec.machine else 2 if spec.etcd_servers else 1
+    later: dict[str, Any] = {"format": oldest_reader, "counts": later_counts}
     default = ClusterSpec()
     later |= {
         name: value for name in _LATER_FIELDS if (value := getattr(spec, name)) != getattr(default, name)
@@ -156,6 +158,9 @@ def _with_later_components(home: Home, spec: ClusterSpec, data: bytes | None) ->
     fields: dict[str, Any] = {name: {**getattr(later, name), **getattr(spec, name)} for name in _DIVIDED}
     # Earlier releases wrote "" for a default.
     fields |= {name: value for name in _LATER_FIELDS if (value := getattr(later, name)) != ""}
+    if later.machine is not None:
+        machines = roster.load(home)
+        fields |= {"servers": machines.servers, "epoch": machines.epoch}
     return dataclasses.replace(spec, **fields)
 
 
@@ -183,7 +188,7 @@ def existing() -> tuple[Home, ClusterSpec]:
     spec = load(home)
     if spec is None and home.membership.exists():
         raise NotRunning(
-            "this machine has joined a cluster elsewhere; type this command on its first machine"
+            "this machine has joined a cluster elsewhere; type this command on a control-plane machine"
         )
     if spec is None:
         raise NotRunning(f"there is no cluster in {home.root}; `balsa up` starts one")

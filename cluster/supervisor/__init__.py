@@ -6,7 +6,7 @@ succession     how it is replaced itself: by its `standby` when it is killed, by
 requests       check what comes through the control socket
 listeners      sockets that it holds for nodes and the ingress controller
 watchdog       find the processes that hang
-rolling        replace processes one at a time, as its client
+rolling        replace processes one at a time, as its client; `restart_lock` makes machines take turns
 spawn          start a process that any supervisor can hold
 fork, heap     start a component as a fork that shares the supervisor's imported code
 autoscale      the number of API servers, by their CPU load

@@ -5,17 +5,19 @@ from __future__ import annotations
 import os
 import socket
 import sys
+from contextlib import suppress
 from dataclasses import asdict
 from functools import partial
 from pathlib import Path
 from typing import Any
 
+from certs.files import write_atomic
 from cluster.cluster_spec import ClusterSpec, NetworkMode
-from cluster.components import plan
+from cluster.components import ingress_controller, plan
 from cluster.components.child import Child
 from cluster.errors import ClusterError
 from cluster.home import Home
-from cluster.state import instances, ports, spec_file
+from cluster.state import instances, joined, ports, spec_file
 from cluster.store_access import StoreAccess
 from cluster.supervisor import fork, scope, store_members
 from cluster.supervisor.autoscale import Numbers
@@ -65,6 +67,7 @@ def resume(previous: Record) -> int:
     mode = NetworkMode(previous.facts["network"])
     fabric = Fabric.attach(home.network) if mode is NetworkMode.NETNS else None
     network = ClusterNetwork(mode, previous.facts["network_reason"], home, fabric, sockets.get("fabric"))
+    network.adopt()
     made = _Made(home, spec, network, sockets)
     for each in previous.children:
         made.numbers.use(each.component)
@@ -132,11 +135,23 @@ class _Made:
     def processes(self) -> list[plan.Process]:
         network = self._network
         self.facts["etcd"] = asdict(StoreAccess.of(self.home, self.spec)) if self.spec.etcd_servers else None
+        if self.spec.machine is not None:
+            self._note_servers(self.spec)
         spec = network.possible(self.numbers.applied(self.spec))
         node_flags = partial(network.node_flags, ip_family=spec.ip_family)
-        return plan.processes(
+        own = plan.processes(
             spec, self.home, node_flags, network.advertise(self.spec), network.egress_flags()
         )
+        return [*own, *(joined.beside_control_plane(self.home, spec) if spec.is_joined else ())]
+
+    def _note_servers(self, spec: ClusterSpec) -> None:
+        """Tell the API servers and `health` where the store's members are."""
+        self.numbers.use(ingress_controller.NAME)  # the controller manager that would ask may run elsewhere
+        self.facts["store_members"] = spec.store_members() if spec.other_servers() else {}
+        urls = "".join(f"{each}\n" for each in spec.store_endpoints()).encode()
+        with suppress(OSError):  # such as a full disk; the next look tries again
+            if not self.home.store_members.exists() or self.home.store_members.read_bytes() != urls:
+                write_atomic(self.home.store_members, urls)
 
     def processes_now(self) -> list[plan.Process]:
         """Plan the processes from the stored specification. An API server keeps the socket of a previous port until

@@ -10,6 +10,7 @@ import dataclasses
 import os
 import secrets
 import socket
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -19,6 +20,7 @@ from cluster.cluster_spec import ClusterSpec, IpFamily, NetworkMode
 from cluster.components import machine_agent
 from cluster.errors import ClusterError
 from cluster.home import Home
+from control_plane.api import machines
 from node import linux
 from node.dns.names import CLUSTER_DOMAIN, usual_address
 from node.network import addresses, fabric, ipv6, links
@@ -62,13 +64,13 @@ class ClusterNetwork:
             if wanted is NetworkMode.NETNS:
                 raise ClusterError(f"the network mode netns is not available on this machine: {reason}")
             return cls(NetworkMode.LOOPBACK, reason, home)
-        return cls._create_netns(home, allowed)
+        return cls._create_netns(home, allowed, spec)
 
     @classmethod
-    def _create_netns(cls, home: Home, allowed: Capabilities) -> ClusterNetwork:
+    def _create_netns(cls, home: Home, allowed: Capabilities, spec: ClusterSpec) -> ClusterNetwork:
         fabric.enter(allowed)
         try:
-            made = Fabric.create(home.network)
+            made = Fabric.create(home.network, f"{spec.gateway()}/{machines.FABRIC.prefixlen}")
             listener = run_in(made.path, lambda: _shared_listener(made.address))
         except (NetworkError, OSError) as error:
             raise ClusterError(f"cannot set up the cluster's network: {error}") from error
@@ -84,6 +86,12 @@ class ClusterNetwork:
         except (NetworkError, OSError) as error:
             raise ClusterError(f"cannot set up the cluster's network: {error}") from error
         return True
+
+    def adopt(self) -> None:
+        """Bring the network of the code before an upgrade up to date."""
+        if self.fabric is not None:
+            with suppress(NetworkError, OSError):  # a lost one is repaired soon
+                run_in(self.fabric.path, partial(_take_api_addresses, self.fabric.address))
 
     def without_ipv6(self) -> str:
         """Say why clusters have IPv4 only here, or return ""."""
@@ -141,11 +149,17 @@ def repair(home: Home, made: Fabric) -> bool:
 def _shared_listener(gateway: str) -> socket.socket:
     """Listen at the addresses of all API servers. The kernel prefers the listener that a server has at its own, so
     this one gets the clients of a server that is gone, for any other to accept."""
-    for each in addresses.API_SERVERS:
-        links.make_local(str(each), gateway)
+    _take_api_addresses(gateway)
     listener = socket.create_server(("", API_PORT), backlog=BACKLOG, reuse_port=True)
     listener.setblocking(False)
     return listener
+
+
+def _take_api_addresses(gateway: str) -> None:
+    """In the fabric. Earlier releases took those of other control-plane machines too."""
+    for each in addresses.FIRST_API_SERVERS if gateway == addresses.of_api_server(1) else ():
+        links.make_local(str(each), gateway)
+    links.release_local(str(addresses.API_SERVERS[-1]))
 
 
 def ranges(wanted: str) -> dict[str, str]:

@@ -81,6 +81,7 @@ class RenewingSupervisor(ReplaceableSupervisor):
     def __init__(self, renewal: Renewal, **fields: Any) -> None:
         super().__init__(**fields, housekeeping=self._renew_or_log)
         self._renewal = renewal
+        self._follows = False  # all that is pending is to be rolled out, and not only what is outdated
 
     def renew(self) -> list[str]:
         """Renew what is due, and return the names of the processes that restart. Raises ClusterError."""
@@ -103,11 +104,15 @@ class RenewingSupervisor(ReplaceableSupervisor):
         """Have a child restart the outdated processes, since waiting for each would block us."""
 
         def start(lifeline: int) -> int:
-            run, output = partial(rolling.replace_outdated, self.home), self.home.log_of(control.SUPERVISOR)
+            run, output = (
+                partial(rolling.replace_unasked, self.home, self._follows),
+                self.home.log_of(control.SUPERVISOR),
+            )
             return fork.start_function(run, output, [lifeline], title=_ROLLOUT, lifeline=lifeline)
 
         is_due = any(each.is_outdated and each.pid and not each.kill_at for each in self.children.values())
-        if is_due and not any(each.process.name == _ROLLOUT for each in self.helpers):
+        self._follows = self._follows and bool(self._pending())
+        if (is_due or self._follows) and not any(each.process.name == _ROLLOUT for each in self.helpers):
             self._start_helper(_ROLLOUT, start)
 
     def _renew_or_log(self) -> None:
@@ -115,7 +120,12 @@ class RenewingSupervisor(ReplaceableSupervisor):
             self.renew()
         except ClusterError as error:  # such as a full disk
             log.error("trying again at the next look", reason=error)
-        self._roll()
+        with suppress(ClusterError):  # the specification cannot be read; `balsa up` says why
+            self._roll()
 
     def _handle(self, message: dict[str, Any]) -> Mapping[str, Any]:
+        if message.get("op") == "follow":
+            self._follows = True
+            self._roll()
+            return {}
         return {"restarted": self.renew()} if message.get("op") == "renew" else super()._handle(message)

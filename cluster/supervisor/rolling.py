@@ -1,7 +1,8 @@
 """Replace processes one at a time, each ready before the next, as a client of the supervisor.
 
 `balsa up` does so for changed settings and new code, and a child of the supervisor for renewed certificates. They
-take turns by a lock. A process that ends instead of becoming ready stops the rollout: the others run on as before.
+take turns by a lock, and machines by `restart_lock`. A process that ends instead of becoming ready stops the
+rollout: the others run on as before.
 """
 
 from __future__ import annotations
@@ -10,11 +11,11 @@ import fcntl
 import os
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 
 from cluster import control, health
 from cluster.client import ClusterClient
-from cluster.components import COMPONENTS
+from cluster.components import COMPONENTS, not_back
 from cluster.errors import ClusterError, StartFailed
 from cluster.health import Row
 from cluster.home import Home
@@ -44,17 +45,27 @@ def replace_pending(client: ClusterClient, waiting: Waiting, only_outdated: bool
         if only_outdated:
             names = [name for name in names if name in rows and _may_renew(rows[name], rows.values())]
         for name in sorted(names, key=lambda name: name not in rows or not health.absence(rows[name])):
-            _await_replicas(client, name, waiting)
-            control.call(client.home, {"op": "change", "process": name})
-            yield f"{name} {wait(client, name, waiting)}"
+            with _among_machines(client, rows.get(name), waiting):
+                _await_replicas(client, name, waiting)
+                control.call(client.home, {"op": "change", "process": name})
+                outcome = wait(client, name, waiting)
+            yield f"{name} {outcome}"
 
 
 def replace_outdated(home: Home) -> int:
     """Restart the outdated processes, and return an exit status. The output goes to the supervisor's log."""
+    return replace_unasked(home, all_pending=False)
+
+
+def replace_unasked(home: Home, all_pending: bool) -> int:
+    """As `replace_outdated`; with `all_pending`, also those whose settings have changed."""
     try:
-        if (spec := spec_file.load(home)) is not None:
-            for _ in replace_pending(ClusterClient(home, spec), lambda _: None, only_outdated=True):
-                pass
+        while (spec := spec_file.load(home)) is not None:
+            done = list(
+                replace_pending(ClusterClient(home, spec), lambda _: None, only_outdated=not all_pending)
+            )
+            if not (done and all_pending):  # or else more may have changed meanwhile
+                break
     except ClusterError as error:
         print(f"the restart of outdated processes has stopped: {error}")
         return 1
@@ -75,6 +86,15 @@ def turn(home: Home, waiting: Waiting) -> Iterator[None]:
         os.close(lock)
 
 
+def is_under_way(home: Home) -> bool:
+    """Report whether somebody replaces processes now."""
+    lock = os.open(home.logs, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        return not _try_lock(lock)
+    finally:
+        os.close(lock)
+
+
 def wait(client: ClusterClient, name: str, waiting: Waiting) -> str:
     """Wait until a process is ready or gone, and return "started" or "ended". Raises StartFailed."""
     deadline = Deadline(TIMEOUT_S)
@@ -82,13 +102,26 @@ def wait(client: ClusterClient, name: str, waiting: Waiting) -> str:
         if row["state"] != "stopping":
             if health.has_crashed(row):
                 raise Crashed(name)
-            if not (missing := COMPONENTS[row["component"]].not_back(client, name)):
+            if not (missing := not_back(client, name, row["component"])):
                 return "started"
             if deadline.has_passed():
                 raise StartFailed(f"{name} is not ready after {TIMEOUT_S:.0f} s: {missing}")
         waiting(name)
         time.sleep(POLL_INTERVAL_S)
     return "ended"
+
+
+def _among_machines(client: ClusterClient, row: Row | None, waiting: Waiting) -> AbstractContextManager[None]:
+    if (
+        row is None
+        or row["component"] not in _REPLICATED
+        or health.absence(row)
+        or not client.spec.other_servers()
+    ):
+        return nullcontext()
+    from cluster.supervisor import restart_lock  # most clusters have one machine
+
+    return restart_lock.held(client, row["name"], waiting)
 
 
 def _needed_first(rows: Sequence[Row], name: str) -> list[Row]:

@@ -18,6 +18,8 @@ def loss(home: Home, spec: ClusterSpec) -> str:
     """Return the message for a store whose majority has lost its data, or ""."""
     if spec.etcd_servers or not home.good_spec.exists():  # the second: the cluster has never been up
         return ""
+    if spec.other_servers():  # most members are there, and the one here comes back only if they have a leader
+        return ""
     names = [name for name in spec.store_names() if name not in spec.joining]
     lost = [name for name in names if not _has_data(home.stores / name)]
     if len(lost) <= (len(names) - 1) // 2:

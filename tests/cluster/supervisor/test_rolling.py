@@ -6,6 +6,7 @@ import types
 import pytest
 
 from cluster import control
+from cluster.cluster_spec import ClusterSpec
 from cluster.components import COMPONENTS
 from cluster.errors import ClusterError
 from cluster.home import Home
@@ -19,7 +20,7 @@ class Cluster:
     """A supervisor whose processes are all outdated, and ready at the third poll after a restart."""
 
     def __init__(self, home):
-        self.client = types.SimpleNamespace(home=home)
+        self.client = types.SimpleNamespace(home=home, spec=ClusterSpec())
         self.rows = {
             name: {"name": name, "component": name[:-2], "state": "running", "pid": 2**30, "outdated": True}
             for name in NAMES

@@ -1,0 +1,136 @@
+"""How each control-plane machine stands, and how many of them the cluster could lose now."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Any
+
+import orjson
+
+from cluster import client, other_servers
+from cluster.client import ClusterClient
+from cluster.cluster_spec import SHARED_MEMBER, member_name
+from cluster.other_servers import Report
+from control_plane.api.machines import Server
+
+UP, SILENT = "up", "does not answer"
+_VOTERS = ("leader", "follower")
+WORKING = ("", "learner", *_VOTERS)  # values of `Machine.store`
+
+
+@dataclass(frozen=True, slots=True)
+class Machine:
+    """`store` is the role of its member, and empty on an existing etcd. `votes` counts its voting members, running
+    or not. `parts` says how many processes of each component run, and `problems` names those that do not."""
+
+    name: str
+    address: str
+    state: str
+    store: str
+    votes: int
+    parts: dict[str, int]
+    problems: list[str]
+
+    @property
+    def serves(self) -> bool:
+        return self.state == UP and "apiserver" in self.parts
+
+    @property
+    def is_well(self) -> bool:
+        return self.serves and self.store in WORKING
+
+
+def survey(cluster: ClusterClient) -> list[Machine]:
+    """Ask all machines, which takes `other_servers.TIMEOUT_S` if one is off."""
+    spec = cluster.spec
+    servers = sorted([spec.own_server(), *spec.other_servers()], key=lambda each: each.number)
+    urls = {
+        name.rpartition("/")[0]: url
+        for name, url in spec.store_members().items()
+        if name.endswith(SHARED_MEMBER)
+    }
+    urls = {each.name: url for each in servers if (url := urls.get(each.name, urls.get("")))}
+
+    def look(asked: tuple[Server, bool]) -> Any:
+        server, for_store = asked
+        if for_store:
+            return other_servers.member_status(cluster, urls[server.name]) if urls else None
+        return other_servers.reports(cluster, [server])[server]
+
+    found = dict(other_servers.together(look, [(each, store) for each in servers for store in (False, True)]))
+    members = next((_members(cluster, urls[each.name]) for each in servers if found[each, True]), [])
+    return [
+        _machine(each, found[each, False], _role(found[each, True]) if urls else "", _votes(each, members))
+        for each in servers
+    ]
+
+
+def tolerated(machines: Sequence[Machine]) -> int:
+    """Return how many machines may still be lost, whichever they are; -1 if too many are lost already. Pure."""
+    spare = sum(each.serves for each in machines) - 1
+    if not any(each.store for each in machines):
+        return spare
+    working = sorted(
+        (each.votes for each in machines if each.store in _VOTERS and each.state == UP), reverse=True
+    )
+    majority = sum(each.votes for each in machines) // 2 + 1
+    return min(spare, sum(sum(working[lost:]) >= majority for lost in range(len(working) + 1)) - 1)
+
+
+def verdict(machines: Sequence[Machine]) -> str:
+    """Say in a sentence what `tolerated` means. Pure."""
+    count, has_etcd = tolerated(machines), not any(each.store for each in machines)
+    if count > 0:
+        more = "more " if any(not each.serves for each in machines) else ""
+        text = f"the control plane survives the loss of any {count} {more}machine{'s' if count > 1 else ''}"
+        return text + (", as far as the etcd does" if has_etcd else "")
+    if count < 0:
+        return "the control plane has lost too many machines"
+    if unwell := [each.name for each in machines if not each.is_well]:
+        return (
+            f"the control plane tolerates no loss of a further machine; start or replace {', '.join(unwell)}"
+        )
+    needed = 2 if has_etcd else 3
+    return f"the control plane tolerates no loss of a machine, which takes {needed} of them"
+
+
+def _machine(server: Server, report: Report | None, role: str, votes: int) -> Machine:
+    rows = report["processes"] if report else []
+    faults = sorted(
+        {fault for row in rows for fault in row.get("faults", ()) if fault.startswith("machine-")}
+    )
+    state = SILENT if report is None else f"has the fault {', '.join(faults)}" if faults else UP
+    parts = Counter(row["component"] for row in rows if row["state"] == "running")
+    problems = [
+        f"{row['name']} is {row['state']}" for row in rows if row["state"] != "running" and not faults
+    ]
+    return Machine(server.name, server.address, state, role, votes, dict(parts), problems)
+
+
+def _role(status: Mapping[str, Any] | None) -> str:
+    if status is None:
+        return SILENT
+    if not int(status.get("leader") or 0):
+        return "has no leader"
+    return (
+        "learner" if status.get("isLearner") else _VOTERS[status["leader"] != status["header"]["member_id"]]
+    )
+
+
+def _votes(server: Server, members: Sequence[Mapping[str, Any]]) -> int:
+    """The first machine may still have several members."""
+    names = [each.get("name", "") for each in members if not each.get("isLearner")]
+    return sum(
+        name == member_name(server) if server.number else name.removeprefix("store-").isdigit()
+        for name in names
+    )
+
+
+def _members(cluster: ClusterClient, url: str) -> list[dict[str, Any]]:
+    with suppress(*client.FAILURES, orjson.JSONDecodeError):
+        _, body = client.request("POST", f"{url}/v3/cluster/member/list", cluster.store_context, b"{}")
+        return list(orjson.loads(body).get("members", ()))
+    return []

@@ -1,0 +1,37 @@
+"""`balsa machine-agent`: the agent of `node.machine`, and on a control-plane machine that of `server_agent` too."""
+
+from __future__ import annotations
+
+import argparse
+from functools import cache
+from pathlib import Path
+
+from node.machine import main as of_nodes
+from node.machine.servers import Servers
+from store.component import process
+from store.component.flags import Parser
+from store.component.process import Lifecycle
+
+
+def main(argv: list[str]) -> int:
+    return process.run(of_nodes.COMPONENT, parser(), argv, _main)
+
+
+@cache
+def parser() -> Parser:
+    flags = of_nodes.parser.__wrapped__()
+    text = "on one of several control-plane machines: its state, which is kept in step with the others"
+    flags.add_argument("--state-directory", type=Path, metavar="DIR", help=text)
+    return flags
+
+
+async def _main(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
+    if args.state_directory is None:
+        await of_nodes.serve(args, lifecycle, Servers())
+        return
+    from cluster.machines.server_agent import (
+        ServerAgent,
+    )  # it needs the store's client, and much of the launcher
+
+    agent = ServerAgent(args.state_directory)
+    await of_nodes.serve(args, lifecycle, agent.servers, agent.run)

@@ -1,0 +1,118 @@
+"""Ask the control-plane machines of a cluster, this one included, through their agents. It blocks.
+
+A machine that is off says nothing, so all are asked at once, and briefly. `machines.server_api` is the other side.
+"""
+
+from __future__ import annotations
+
+import queue
+import threading
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
+from http import HTTPStatus
+from typing import Any, TypeVar
+
+import orjson
+
+from cluster import client, control
+from cluster.client import ClusterClient
+from cluster.cluster_spec import MACHINE_AGENT, STORE_CLIENTS
+from cluster.errors import ClusterError, NoSuchProcess, Unavailable
+from control_plane.api.machines import Server
+
+T = TypeVar("T")
+R = TypeVar("R")
+
+TIMEOUT_S = 1.5
+
+Report = dict[str, Any]  # the supervisor's status, with `uid`, `generation` and `is_changing`
+
+
+def ask(
+    cluster: ClusterClient, server: Server, path: str, body: object = None, timeout_s: float = TIMEOUT_S
+) -> Any:
+    """Return the answer of a machine's agent. Raises Unavailable if there is none, ClusterError if it refuses."""
+    url, data = (
+        cluster.spec.url_of(server, MACHINE_AGENT) + path,
+        None if body is None else orjson.dumps(body),
+    )
+    try:
+        context = client.store_context(cluster.home)
+        status, answer = client.request("POST" if data else "GET", url, context, data, timeout_s=timeout_s)
+    except client.FAILURES as error:
+        why = getattr(error, "strerror", None) or error
+        raise Unavailable(f"{server.name} does not answer at {server.address}: {why}") from error
+    if status != HTTPStatus.OK:
+        kind = NoSuchProcess if status == HTTPStatus.NOT_FOUND else ClusterError
+        raise kind(f"{server.name}: {answer.decode(errors='replace')}")
+    return orjson.loads(answer)
+
+
+def call(cluster: ClusterClient, machine: str, request: control.Request) -> Any:
+    """Send a request to the supervisor of a machine; "" is this one. Raises ClusterError."""
+    if machine in ("", cluster.spec.own_server().name):
+        return control.call(cluster.home, request)  # type: ignore[arg-type]
+    if (
+        server := next((each for each in cluster.spec.other_servers() if each.name == machine), None)
+    ) is None:
+        raise NoSuchProcess(f"there is no control-plane machine {machine!r}; `balsa status` lists them")
+    ask(cluster, server, "/roster")  # briefly, since it may be off
+    return ask(cluster, server, "/supervisor", request, control.TIMEOUT_S)
+
+
+def reports(cluster: ClusterClient, servers: Iterable[Server]) -> dict[Server, Report | None]:
+    """Ask machines how they stand. One that does not answer, or is another by now, has None."""
+
+    def report(server: Server) -> Report | None:
+        with suppress(ClusterError):
+            found: Report = ask(cluster, server, "/status")
+            return found if found["uid"] == server.uid else None
+        return None
+
+    return dict(sorted(together(report, servers), key=lambda each: each[0].number))
+
+
+def member_status(cluster: ClusterClient, url: str) -> dict[str, Any] | None:
+    """Return the etcd status of a member of Balsa's store, or None if it does not answer."""
+    with suppress(*client.FAILURES, orjson.JSONDecodeError):
+        status, body = client.request(
+            "POST", f"{url}/v3/maintenance/status", cluster.store_context, b"{}", timeout_s=TIMEOUT_S
+        )
+        return orjson.loads(body) if status == HTTPStatus.OK else None
+    return None
+
+
+def store_leader(cluster: ClusterClient) -> str:
+    """Return the process of the member that leads, or ""."""
+    members = cluster.spec.store_members()
+    for name, status in together(lambda each: member_status(cluster, members[each]), members):
+        if status and status.get("leader") == status.get("header", {}).get("member_id"):
+            return name
+    return ""
+
+
+def is_alive(cluster: ClusterClient, server: Server) -> bool:
+    """Report whether a machine's agent answers, or its member of the store: either may be restarting."""
+    if any(reports(cluster, [server]).values()):
+        return True
+    url = cluster.spec.url_of(server, STORE_CLIENTS)
+    return not cluster.spec.etcd_servers and member_status(cluster, url) is not None
+
+
+def together(work: Callable[[T], R], items: Iterable[T]) -> Iterator[tuple[T, R]]:
+    """Yield each item with its result as soon as that is there. Nobody waits for those that are not read."""
+    results: queue.SimpleQueue[tuple[T, Any, Exception | None]] = queue.SimpleQueue()
+
+    def run(item: T) -> None:
+        try:
+            results.put((item, work(item), None))
+        except Exception as error:
+            results.put((item, None, error))
+
+    threads = [threading.Thread(target=run, args=(each,), daemon=True) for each in items]
+    for thread in threads:
+        thread.start()
+    for item, result, error in (results.get() for _ in threads):
+        if error is not None:
+            raise error
+        yield item, result

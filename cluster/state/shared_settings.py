@@ -1,0 +1,108 @@
+"""The settings that all control-plane machines have in common, with the files that they name.
+
+All else is a machine's own: its address and ports, its numbers of processes, and the first machine's nodes and
+cloud. A file travels under the hash of its content. A machine that names a file with that content keeps its own
+path, and any other one gets a copy in `pki/`.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import msgspec
+
+from certs.files import write_atomic
+from cluster.cluster_spec import ClusterSpec
+from cluster.components import cloud_controller_manager, machine_agent
+from cluster.errors import ClusterError
+from cluster.home import Home
+
+MAX_FILES_BYTES = 256 * 1024  # together
+_FILE_FIELDS = ("etcd_cafile", "etcd_certfile", "etcd_keyfile", "etcd_password_file")
+_FIELDS = (
+    *("token", "service_cidr", "cluster_cidr", "node_port_range", "mtu", "tls_san"),
+    *("etcd_servers", "etcd_user", "etcd_prefix", *_FILE_FIELDS),
+)
+_COMPONENTS = ("store", "apiserver", "scheduler", "controller-manager", "ingress-controller", "node")
+_INGRESS = "ingress_controllers"
+_READ_FROM_FILES = ("file", "-config", "-certificate", "-key", "-authority")  # the ends of such flags
+_REFERENCE, _SUFFIX = "sha256:", ".shared"
+
+
+class Shared(msgspec.Struct, frozen=True):
+    fields: dict[str, Any]
+    flags: dict[str, list[str]]
+    files: dict[str, bytes]  # by what stands for their paths in the two others
+    ingress_controllers: int
+    load_balancer_range: str
+
+
+def of(spec: ClusterSpec) -> Shared:
+    """Collect a machine's shared settings, and read their files. Raises ClusterError."""
+    paths = _references(spec)
+    fields = {name: getattr(spec, name) for name in _FIELDS}
+    names = {path: reference for path, (reference, _) in paths.items()}
+    files = dict(paths.values())
+    if sum(map(len, files.values())) > MAX_FILES_BYTES:
+        raise ClusterError(f"the files {', '.join(paths)} have more than {MAX_FILES_BYTES:,} bytes together")
+    return Shared(
+        *_renamed(fields, _flags(spec), names),
+        files,
+        spec.counts[_INGRESS],
+        cloud_controller_manager.range_in_use(spec),
+    )
+
+
+def adopted(home: Home, spec: ClusterSpec, shared: Shared) -> ClusterSpec:
+    """Return a machine's specification with these settings, and write the files that it lacks. Raises OSError."""
+    paths = {reference: path for path, (reference, _) in _references(spec).items()}
+    for reference in shared.files.keys() - paths.keys():
+        copy = home.pki / (hashlib.sha256(shared.files[reference]).hexdigest()[:16] + _SUFFIX)
+        write_atomic(copy, shared.files[reference])
+        paths[reference] = str(copy)
+    known = {name: value for name, value in shared.fields.items() if name in _FIELDS}
+    fields, flags = _renamed(known, shared.flags, paths)
+    for component, previous in _flags(spec).items():
+        if (wanted := flags.get(component, [])) != previous:
+            spec = spec.without_flags(component, previous).with_flags(component, wanted)
+    if spec.is_joined:
+        fields["load_balancer_range"] = shared.load_balancer_range
+    return replace(spec.with_counts({_INGRESS: shared.ingress_controllers}), **fields)
+
+
+def remove_unused_copies(home: Home, spec: ClusterSpec) -> None:
+    """Delete the copies of files that no setting names any more. No process may run."""
+    copies = set(home.pki.glob(f"*{_SUFFIX}"))
+    for each in copies and copies - set(map(Path, _references(spec))):
+        each.unlink(missing_ok=True)
+
+
+def _flags(spec: ClusterSpec) -> dict[str, list[str]]:
+    flags = {name: spec.flags.get(name, []) for name in _COMPONENTS}
+    return {**flags, "node": [each for each in flags["node"] if each.startswith(machine_agent.FOR_ALL_NODES)]}
+
+
+def _references(spec: ClusterSpec) -> dict[str, tuple[str, bytes]]:
+    """Map the path of each file that is there to its reference and its content."""
+    flags = (each.partition("=") for given in _flags(spec).values() for each in given)
+    paths = [getattr(spec, name) for name in _FILE_FIELDS]
+    paths += [value for name, _, value in flags if name.endswith(_READ_FROM_FILES)]
+    try:
+        contents = {each: Path(each).read_bytes() for each in paths if Path(each).is_file()}
+    except OSError as error:
+        raise ClusterError(f"cannot read {error.filename}: {error.strerror}") from error
+    return {path: (_REFERENCE + hashlib.sha256(data).hexdigest(), data) for path, data in contents.items()}
+
+
+def _renamed(
+    fields: dict[str, Any], flags: dict[str, list[str]], names: dict[str, str]
+) -> tuple[dict[str, Any], dict[str, list[str]]]:
+    def renamed(flag: str) -> str:
+        name, _, value = flag.partition("=")
+        return f"{name}={names[value]}" if value in names else flag
+
+    files = {name: names.get(fields[name], fields[name]) for name in _FILE_FIELDS if name in fields}
+    return {**fields, **files}, {component: list(map(renamed, given)) for component, given in flags.items()}

@@ -1,0 +1,108 @@
+"""The record of the control plane: its machines and their shared settings, as one key of the store.
+
+The key lies beside the cluster's objects. So no user of the API can give the machines flags, and neither `restore`
+nor `revert` touches it. The settings may hold the keys of encryption at rest, and are sealed with a key that only
+the machines have.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+from collections.abc import Awaitable, Callable
+from typing import TypeVar
+
+import msgspec
+
+from cluster.cluster_spec import ETCD_PREFIX, ClusterSpec
+from cluster.errors import ClusterError, StateNewer, Unavailable
+from cluster.home import Home
+from cluster.state import roster
+from cluster.state.roster import Roster
+from cluster.state.shared_settings import Shared
+from cluster.store_access import StoreAccess
+from control_plane.journal.sealing import NoKey, Seal
+from store.client import Compare, Op, StoreClient, StoreError
+from store.component.overload import stretched
+
+T = TypeVar("T")
+
+KEY = f"{ETCD_PREFIX}.balsa_servers".encode()
+TIMEOUT_S = 5.0
+_ATTEMPTS = 10  # of a change, while others change it too
+
+
+class Record(msgspec.Struct, frozen=True):
+    roster: Roster
+    sealed: bytes
+
+    @classmethod
+    def of(cls, home: Home, servers: Roster, shared: Shared) -> Record:
+        return cls(servers, _seal(home).close(msgspec.json.encode(shared), KEY.decode()))
+
+    def shared(self, home: Home) -> Shared:
+        """Open the settings. Raises ClusterError."""
+        try:
+            return msgspec.json.decode(_seal(home).open(self.sealed, KEY.decode()), type=Shared)
+        except (NoKey, msgspec.MsgspecError) as error:
+            raise ClusterError(f"cannot read the cluster's settings: {error}") from error
+
+
+def run(home: Home, spec: ClusterSpec, work: Callable[[StoreClient], Awaitable[T]]) -> T:
+    """Return what `work` does with a client of the store. Raises ClusterError."""
+
+    async def with_client() -> T:
+        async with StoreAccess.of(home, spec).client(stretched(TIMEOUT_S)) as client:
+            return await work(client)
+
+    try:
+        return asyncio.run(with_client())
+    except StoreError as error:
+        raise Unavailable(f"the store does not answer: {error}") from error
+
+
+async def read(client: StoreClient) -> Record | None:
+    """Return the record, if there is one yet. Raises StoreError, ClusterError."""
+    return (await _read(client))[0]
+
+
+async def change(client: StoreClient, changed: Callable[[Record | None], Record]) -> Record:
+    """Replace the record by what a function makes of it, and return that. Raises StoreError, ClusterError."""
+    for _ in range(_ATTEMPTS):
+        before, revision = await _read(client)
+        if (after := changed(before)) == before:
+            return after
+        put = Op.put(KEY, msgspec.json.encode(after))
+        if (await client.txn([Compare.mod_revision(KEY, "=", revision)], [put])).succeeded:
+            return after
+    raise ClusterError("other machines keep changing the control plane; try again in a moment")
+
+
+async def change_roster(client: StoreClient, changed: Callable[[Roster], Roster]) -> Record:
+    """As `change`, for the machines alone."""
+
+    def with_roster(record: Record | None) -> Record:
+        if record is None:
+            raise ClusterError("the store has no record of control-plane machines")
+        return Record(changed(record.roster), record.sealed)
+
+    return await change(client, with_roster)
+
+
+async def _read(client: StoreClient) -> tuple[Record | None, int]:
+    for each in (await client.range(KEY)).kvs:
+        try:
+            record = msgspec.json.decode(each.value, type=Record)
+        except msgspec.MsgspecError as error:
+            raise ClusterError(f"the key {KEY.decode()} of the store is damaged: {error}") from error
+        if record.roster.format > roster.FORMAT:
+            raise StateNewer("another machine runs a newer version of Balsa; upgrade this one")
+        return record, each.mod_revision
+    return None, 0
+
+
+def _seal(home: Home) -> Seal:
+    try:
+        return Seal(hashlib.sha256(KEY + (home.pki / "sa.key").read_bytes()).digest())
+    except OSError as error:
+        raise ClusterError(f"cannot read {error.filename}: {error.strerror}") from error

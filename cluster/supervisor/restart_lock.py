@@ -1,0 +1,86 @@
+"""One control-plane machine at a time restarts a member of the store or an API server.
+
+The lock is a key under a lease of the store, so it is free again soon after its holder has lost its power. A store
+that does not answer has nothing left to protect, and the restart may be what repairs it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import threading
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+
+from cluster import other_servers
+from cluster.client import ClusterClient
+from cluster.cluster_spec import ETCD_PREFIX, SHARED_MEMBER
+from cluster.errors import ClusterError, Unavailable
+from cluster.state import store_record
+from store.client import Compare, Op, StoreClient
+from store.component.overload import Deadline
+
+KEY = f"{ETCD_PREFIX}.balsa_restart".encode()
+TTL_S = 15
+TIMEOUT_S = 180.0  # for the lock
+MEMBERS_TIMEOUT_S = 15.0
+_POLL_S = 0.1
+
+
+@contextmanager
+def held(client: ClusterClient, process: str, waiting: Callable[[str], object]) -> Iterator[None]:
+    """Hold the lock while the block restarts a process. Raises ClusterError."""
+    taken, done = threading.Event(), threading.Event()
+
+    def hold() -> None:
+        with suppress(Unavailable):
+            store_record.run(client.home, client.spec, lambda store: _hold(store, taken, done))
+
+    holder, deadline = threading.Thread(target=hold, daemon=True), Deadline(TIMEOUT_S)
+    holder.start()
+    try:
+        while not taken.wait(_POLL_S) and holder.is_alive():
+            waiting("a restart on another machine")
+            if deadline.has_passed():
+                raise ClusterError(f"{process} is not restarted while another machine restarts its processes")
+        if taken.is_set() and process == SHARED_MEMBER:
+            _await_spare_member(client, waiting)
+        yield
+    finally:
+        done.set()
+        holder.join()
+
+
+async def _hold(store: StoreClient, taken: threading.Event, done: threading.Event) -> None:
+    lease = (await store.lease_grant(TTL_S)).id
+    keeper = store.lease_keeper(lease, TTL_S)
+    try:
+        while not done.is_set():
+            is_free = [Compare.version(KEY, "=", 0)]
+            if not taken.is_set() and (await store.txn(is_free, [Op.put(KEY, b"", lease)])).succeeded:
+                taken.set()
+            await asyncio.sleep(_POLL_S)
+    finally:
+        await keeper.close()
+        await store.lease_revoke(lease)
+
+
+def _await_spare_member(client: ClusterClient, waiting: Callable[[str], object]) -> None:
+    """Wait until the other machines have a majority by themselves. Of two machines, one never has."""
+    members, deadline = client.spec.store_members(), Deadline(MEMBERS_TIMEOUT_S)
+    others = [name for name in members if name != SHARED_MEMBER]
+    while len(members) > 2:
+        found = dict(
+            other_servers.together(lambda name: other_servers.member_status(client, members[name]), others)
+        )
+        unwell = sorted(
+            name for name, status in found.items() if not (status and int(status.get("leader") or 0))
+        )
+        if len(others) - len(unwell) > len(members) // 2:
+            return
+        if deadline.has_passed():
+            raise ClusterError(
+                f"{SHARED_MEMBER} is not restarted while {', '.join(unwell)} cannot take its place"
+            )
+        waiting(SHARED_MEMBER)
+        time.sleep(_POLL_S)
