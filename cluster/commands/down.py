@@ -77,7 +77,7 @@ def _down(home: Home, args: Namespace) -> None:
 
 def _check_deletable(home: Home) -> None:
     """Raise NotRunning, before anything is stopped, if there is no cluster to delete."""
-    if not intents.is_deleting(home) and (home.membership.exists() or intents.Join.read(home)):
+    if not intents.is_deleting(home) and (_is_needed_elsewhere(home) or intents.Join.read(home)):
         raise ClusterError("this machine has joined a cluster elsewhere; `balsa leave` ends that")
     if layout.is_removable(home):
         return
@@ -89,7 +89,19 @@ def _check_deletable(home: Home) -> None:
     raise NotRunning(f"there is no cluster in {home.root}; nothing was deleted{hint}")
 
 
+def _is_needed_elsewhere(home: Home) -> bool:
+    """Report whether the machine has joined a cluster that it is not the last control-plane machine of."""
+    with suppress(ClusterError):
+        if (spec := spec_file.load(home)) is not None:
+            return spec.is_joined and bool(spec.other_servers())
+    return home.membership.exists()
+
+
 def _delete(home: Home) -> None:
+    if home.roster.exists():
+        from cluster.machines import autostart
+
+        autostart.disable(home)
     _forget_contexts(home)
     of_etcd = _left_in_etcd(home)
     left = layout.remove(home)

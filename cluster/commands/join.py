@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import os
 import re
+import shlex
 import socket
 import sys
 import time
@@ -10,19 +12,23 @@ from argparse import ArgumentParser, ArgumentTypeError, Namespace
 from collections.abc import Callable
 from contextlib import suppress
 
-from cluster import settings, stop
+from certs.kubeconfig import KubeConfig
+from cluster import health, machine_status, settings, stop
+from cluster.client import ApiClient, ClusterClient
+from cluster.cluster_spec import ClusterSpec
 from cluster.commands.hints import as_typed
 from cluster.errors import ClusterError
 from cluster.home import Home
 from cluster.lifecycle import launch, upgrade
 from cluster.lifecycle.progress import Progress
+from cluster.state import kubeconfigs, spec_file
 from cluster.supervisor import fork
 
 LABEL = r"[a-z0-9]([a-z0-9.-]{0,61}[a-z0-9])?"
 
 
 def arguments(parser: ArgumentParser) -> None:
-    parser.epilog = "`balsa token` on the cluster's first machine prints this command."
+    parser.epilog = "`balsa token` on a control-plane machine prints this command."
     add = parser.add_argument
     add("server", type=_server, metavar="ADDRESS[:PORT]", help="where the cluster listens")
     add(
@@ -38,6 +44,17 @@ def arguments(parser: ArgumentParser) -> None:
         type=_like("sha256:[0-9a-f]{64}", "sha256: with 64 hexadecimal digits"),
         metavar="HASH",
         help="hash of the public key of the cluster's CA",
+    )
+    add(
+        "--control-plane",
+        action="store_true",
+        help="run the control plane too; it replaces a lost machine of this name",
+    )
+    add(
+        "--certificate-key",
+        type=_like("[0-9a-f]{64}", "64 hexadecimal digits"),
+        metavar="KEY",
+        help="with --control-plane: the key that opens the cluster's keys",
     )
     add(
         "--node-name",
@@ -69,26 +86,57 @@ def run(args: Namespace) -> int:
     home, began = Home.resolve(), time.monotonic()
     fork.import_aiohttp()
     from cluster.machines import autostart, join
-    from cluster.state import joined
 
+    if args.control_plane != bool(args.certificate_key):
+        raise ClusterError(
+            "--control-plane and --certificate-key need each other; `balsa token --control-plane` prints both"
+        )
     first, port = args.server
-    name = args.node_name or (joined.load(home).name if args.rejoin else _host_name())
+    name = _own_name(home, args)
     wanted = join.Request(first, port, args.token, args.pinned, name, args.node_flag)
     of_autostart: list[str] = []
 
     def enable() -> None:
         of_autostart.append(autostart.BY_HAND if args.no_autostart else autostart.enable(home))
 
+    progress = Progress(sys.stdout, began)
     with launch.interrupted_by_signals():
-        (join.rejoin if args.rejoin else join.join)(home, wanted, Progress(sys.stdout, began), enable)
-    print(f"this machine is the node {wanted.name} after {time.monotonic() - began:.1f} s")
+        if args.control_plane:
+            from cluster.machines import servers
+
+            servers.join_as_server(home, wanted, args.certificate_key, progress, enable, args.rejoin)
+        else:
+            (join.rejoin if args.rejoin else join.join)(home, wanted, progress, enable)
+    role = "the control-plane machine" if args.control_plane else "the node"
+    print(f"this machine is {role} {wanted.name} after {time.monotonic() - began:.1f} s")
+    if args.control_plane and (spec := spec_file.load(home)) is not None:
+        print(as_typed(machine_status.verdict(machine_status.survey(ClusterClient(home, spec)))))
+        print(f"for kubectl: export KUBECONFIG={shlex.quote(str(home.kubeconfig))}")
     print(as_typed(of_autostart[0]))
     return 0
+
+
+def _own_name(home: Home, args: Namespace) -> str:
+    from cluster.state import joined
+
+    spec = spec_file.load(home) if args.rejoin else None
+    if spec is None or spec.machine is None:
+        return str(args.node_name or (joined.load(home).name if args.rejoin else _host_name()))
+    if not args.control_plane:
+        raise ClusterError(
+            "this is a control-plane machine; it takes the line of `balsa token --control-plane`"
+        )
+    if args.node_name not in (None, spec.machine.name):
+        raise ClusterError(f"this machine's volumes belong to {spec.machine.name}, so it keeps that name")
+    return spec.machine.name
 
 
 def leave_arguments(parser: ArgumentParser) -> None:
     parser.epilog = (
         "Pods are stopped at once. To move them gently first: kubectl drain NAME --ignore-daemonsets"
+    )
+    parser.add_argument(
+        "machine", nargs="?", help="remove this lost control-plane machine instead; a name or an address"
     )
     parser.add_argument(
         "--delete-volumes", action="store_true", help="delete this node's local volumes with all data"
@@ -101,18 +149,26 @@ def leave(args: Namespace) -> int:
     from node.agent.volumes.local_path import DIRECTORY
 
     home, name, has_left = Home.resolve(), "NAME", False
+    if args.machine:
+        return _remove_lost(args.machine)
     if intents.is_deleting(home):  # the cluster was told before that began
         member.forget(home)
         print(f"this machine has left the cluster, and {home.root} is tidied up")
         return 0
-    if not home.membership.exists() and intents.Join.read(home) is None:
+    spec = spec_file.load(home) if home.roster.exists() else None
+    is_server = spec is not None and spec.machine is not None
+    if not (is_server or home.membership.exists()) and intents.Join.read(home) is None:
         raise ClusterError(f"this machine has joined no cluster in {home.root}")
-    volumes = sorted(each.name for each in (joined.Files(home).node / DIRECTORY).glob("*"))
+    volumes = sorted(
+        each.name for each in (*home.nodes.glob(f"*/{DIRECTORY}/*"), *home.root.glob("cloud/disks/*"))
+    )
     if volumes and not args.delete_volumes:
         raise ClusterError(
             f"this node holds the data of local volumes ({', '.join(volumes)}); nothing was changed. "
             "--delete-volumes deletes them, and `balsa join … --rejoin` takes them to another cluster"
         )
+    if spec is not None and is_server:
+        return _leave_as_server(home, spec)
     with Progress(sys.stdout, time.monotonic()).during("leaving"):
         stop.stop(home)
         with suppress(ClusterError):  # damaged files do not keep anybody in
@@ -125,6 +181,37 @@ def leave(args: Namespace) -> int:
     print(f"this machine has left the cluster, and {home.root} is tidied up")
     if not has_left:
         print(f"the cluster could not be told; there, type: kubectl delete node {name}")
+    return 0
+
+
+def _leave_as_server(home: Home, spec: ClusterSpec) -> int:
+    from cluster.machines import autostart, member, servers
+
+    with Progress(sys.stdout, time.monotonic()).during("leaving"):
+        has_left = servers.leave(home, spec)
+    autostart.disable(home)
+    kubeconfigs.forget(home, spec, os.environ)
+    member.forget(home)
+    print(f"this machine has left the cluster, and {home.root} is tidied up")
+    if not has_left:
+        print(f"the cluster could not be told; there, type: balsa leave {spec.own_server().name}")
+    return 0
+
+
+def _remove_lost(name: str) -> int:
+    from cluster.machines import servers
+
+    home, spec = spec_file.existing()
+    if (
+        lost := next((each for each in spec.other_servers() if name in (each.name, each.address)), None)
+    ) is None:
+        raise ClusterError(
+            f"there is no other control-plane machine {name!r}; `balsa status` lists them, and "
+            "`kubectl delete node` removes a node"
+        )
+    health.require(home)
+    servers.remove_lost(ClusterClient(home, spec), lost, ApiClient(KubeConfig.load(home.admin)))
+    print(f"{lost.name} is removed from the cluster, with its nodes; the keys on its disk stay valid")
     return 0
 
 

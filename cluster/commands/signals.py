@@ -6,7 +6,8 @@ import signal
 from argparse import ArgumentParser, Namespace
 from collections.abc import Callable
 
-from cluster import control, health, stop
+from cluster import control, health, other_servers, stop
+from cluster.client import ClusterClient
 from cluster.cluster_spec import ClusterSpec
 from cluster.commands import targets
 from cluster.errors import NO_OWN_STORE, ClusterError
@@ -15,7 +16,10 @@ from cluster.state import spec_file
 
 
 def arguments(parser: ArgumentParser) -> None:
-    parser.add_argument("target", help="a process (store-1), a component (store), supervisor or all")
+    parser.add_argument(
+        "target",
+        help="a process (store-1, or m2/store-1 on another machine), a component (store), supervisor or all",
+    )
     parser.add_argument("--leader", action="store_true", help="only the leader of the component")
 
 
@@ -28,13 +32,17 @@ def _signaller(signal_name: str, past: str) -> Callable[[Namespace], int]:
             print(f"{past} {args.target} (pid {_signal_supervisor(home, signal_name)})")
             return 0
         rows = health.processes(home)
-        if args.leader and signal_name == "SIGCONT":
+        if "/" in args.target and spec.machine and not args.leader:
+            names = [args.target]
+        elif args.leader and signal_name == "SIGCONT":
             names = targets.suspended(rows, args.target)
         else:
             leading = _leader(home, spec, args.target) if args.leader else {}
             names = targets.resolve(rows, args.target, leading, args.leader)
         for name in names:
-            answer = control.call(home, {"op": "signal", "process": name, "signal": signal_name})
+            machine, _, process = name.rpartition("/")
+            request: control.Signal = {"op": "signal", "process": process, "signal": signal_name}
+            answer = other_servers.call(ClusterClient(home, spec), machine, request)
             print(f"{past} {name} (pid {answer['pid']})")
         return 0
 

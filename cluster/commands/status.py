@@ -4,16 +4,18 @@ from __future__ import annotations
 
 import sys
 from argparse import ArgumentParser, Namespace
+from dataclasses import asdict
 from typing import Any
 
-from cluster import control, health
+from cluster import control, health, machine_status
 from cluster.client import ClusterClient
-from cluster.cluster_spec import ClusterSpec, IpFamily, numbered
+from cluster.cluster_spec import ClusterSpec, IpFamily
 from cluster.commands import targets
 from cluster.commands.hints import as_typed
 from cluster.components import COMPONENTS
-from cluster.errors import Unavailable
+from cluster.errors import REMOVED_SERVER, ClusterError, Unavailable
 from cluster.home import Home
+from cluster.machine_status import Machine
 from cluster.state import images, instances, spec_file, unfinished_restore
 from cluster.supervisor import process_table
 from control_plane.api import load_balancers, machines, meta
@@ -26,11 +28,15 @@ def arguments(parser: ArgumentParser) -> None:
 
 
 def run(args: Namespace) -> int:
-    if (home := Home.find()).membership.exists():
+    servers: list[Machine] = []
+    if (home := Home.find()).is_worker():
         spec, leading, (displaced, problem) = ClusterSpec(), dict[str, str](), _membership(home)
     else:
         home, spec = spec_file.existing()
+        if spec.is_removed:
+            raise ClusterError(REMOVED_SERVER)
         leading, displaced, problem = _ask(home, spec)
+        servers = machine_status.survey(ClusterClient(home, spec)) if spec.machine else []
         if spec.listen:
             displaced.append(f"other machines reach the cluster at {spec.listen}")
             displaced += [] if problem else _machines(ClusterClient(home, spec))
@@ -54,6 +60,14 @@ def run(args: Namespace) -> int:
             "taken_ports": [each._asdict() for each in taken],
             "trouble": problem,
             "etcd": members,
+            **(
+                {
+                    "machines": list(map(asdict, servers)),
+                    "tolerated_losses": machine_status.tolerated(servers),
+                }
+                if servers
+                else {}
+            ),
         }
         output.print_document(document, args.output)
         return 1 if problem else 0
@@ -68,6 +82,8 @@ def run(args: Namespace) -> int:
         mixture,
     ]
     _print_processes(status["processes"], leaders, memory)
+    if servers:
+        _print_machines(servers)
     _print_summary(status, spec, remarks, memory)
     if problem:
         sys.stdout.flush()
@@ -96,7 +112,7 @@ def _ask(home: Home, spec: ClusterSpec) -> tuple[dict[str, str], list[str], str]
 
 def _own_pods(client: ClusterClient) -> list[dict[str, Any]]:
     """List the pods of this machine's real nodes."""
-    nodes = numbered("node", client.spec.counts["nodes"])
+    nodes = client.spec.node_names()
     lists = (client.api(f"/api/v1/pods?fieldSelector=spec.nodeName%3D{each}")[0] for each in nodes)
     return [pod for found in filter(None, lists) for pod in found["items"]]
 
@@ -173,7 +189,9 @@ def _document(row: health.Row, leaders: set[str], memory: dict[str, int]) -> dic
 
 def _print_processes(processes: list[health.Row], leaders: set[str], memory: dict[str, int]) -> None:
     header = ("NAME", "ROLE", "STATE", "PID", "PORT", "UPTIME", "RESTARTS", "LAST EXIT", "MEMORY")
-    leading = {row["component"]: row["name"] for row in processes if row["name"] in leaders}
+    leading = {
+        name.rpartition("/")[2].rpartition("-")[0]: name for name in leaders
+    }  # also on another machine
     rows = [
         (
             row["name"], _role(row, leading.get(row["component"])), row["state"], str(row["pid"] or "-"),
@@ -183,6 +201,17 @@ def _print_processes(processes: list[health.Row], leaders: set[str], memory: dic
         for row in processes
     ]  # fmt: skip
     output.print_table([header, *rows])
+
+
+def _print_machines(servers: list[Machine]) -> None:
+    def parts(machine: Machine) -> str:
+        running = (name if count == 1 else f"{name} × {count}" for name, count in machine.parts.items())
+        return "; ".join([", ".join(running), *machine.problems]) or "-"
+
+    print()
+    rows = [(each.name, each.address, each.state, each.store or "-", parts(each)) for each in servers]
+    output.print_table([("MACHINE", "ADDRESS", "STATE", "STORE", "PARTS"), *rows])
+    print(as_typed(machine_status.verdict(servers)))
 
 
 def _print_summary(

@@ -10,23 +10,33 @@ from dataclasses import replace
 from certs import ca, yaml_text
 from cluster import control, health
 from cluster.client import ClusterClient
-from cluster.cluster_spec import IpFamily
+from cluster.cluster_spec import ClusterSpec, IpFamily
+from cluster.commands.hints import as_typed
 from cluster.commands.kubeconfig import lifetime
 from cluster.errors import ClusterError
-from cluster.machines import invitation
+from cluster.home import Home
+from cluster.lifecycle.progress import Progress
+from cluster.machines import invitation, keys
 from cluster.state import spec_file
 from control_plane.api import meta
+
+TTL_S, CONTROL_PLANE_TTL_S = 24 * 3600.0, 2 * 3600.0  # as kubeadm's token, and its keys
 
 
 def arguments(parser: ArgumentParser) -> None:
     parser.add_argument(
         "--ttl",
         type=lifetime,
-        default="24h",
         metavar="DURATION",
-        help="how long machines can join with it (default: 24h)",
+        help="how long machines can join with it (default: 24h, and 2h with --control-plane)",
     )
-    parser.add_argument(
+    kind = parser.add_mutually_exclusive_group()
+    kind.add_argument(
+        "--control-plane",
+        action="store_true",
+        help="for a machine that also runs the control plane; the line gives all of the cluster's keys",
+    )
+    kind.add_argument(
         "--kubeconfig",
         action="store_true",
         help="print a file for a real kubelet's --bootstrap-kubeconfig instead",
@@ -41,6 +51,9 @@ def run(args: Namespace) -> int:
         raise ClusterError("machines can join only a cluster that has network namespaces; see `balsa doctor`")
     if not args.kubeconfig and spec.ip_family != IpFamily.IPV4:
         raise ClusterError("machines cannot join a dual-stack cluster: only IPv4 passes between them")
+    args.ttl = args.ttl or (CONTROL_PLANE_TTL_S if args.control_plane else TTL_S)
+    if args.control_plane:
+        spec = _open_up(home, spec)
     client = ClusterClient(home, spec)
     token, config = (
         health.guarded(home, lambda: invitation.create(client, args.ttl)),
@@ -49,12 +62,27 @@ def run(args: Namespace) -> int:
     if args.kubeconfig:
         print(yaml_text.dump(replace(config, token=token).document("balsa", "bootstrap")), end="")
     else:
-        print(
-            f"balsa join {spec.listen} --token {token} --discovery-token-ca-cert-hash {ca.key_hash(config.ca_data)}"
-        )
+        line = f"balsa join {spec.listen} --token {token}"
+        line += f" --discovery-token-ca-cert-hash {ca.key_hash(config.ca_data)}"
+        if args.control_plane:
+            line += f" --control-plane --certificate-key {health.guarded(home, lambda: keys.offer(client, token))}"
+        print(line)
+        if args.control_plane:
+            print("# whoever has this line gets all of the cluster's keys, for good", file=sys.stderr)
     revocation = f"kubectl delete secret -n kube-system bootstrap-token-{token.partition('.')[0]}"
     print(
         f"# valid until {meta.rfc3339(time.time() + args.ttl)}; this ends it sooner: {revocation}",
         file=sys.stderr,
     )
     return 0
+
+
+def _open_up(home: Home, spec: ClusterSpec) -> ClusterSpec:
+    from cluster.machines import autostart, servers  # they take a while
+
+    health.require(home)
+    is_new, progress = spec.machine is None, Progress(sys.stderr, time.monotonic())
+    spec = servers.open_up(home, spec, progress)
+    if is_new:
+        progress.say(as_typed(f"# {autostart.enable(home)}"))
+    return spec

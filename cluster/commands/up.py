@@ -20,7 +20,7 @@ from cluster.commands import project_file, selection, start
 from cluster.commands.doctor import kubectl_version
 from cluster.commands.hints import as_typed, home_assignment
 from cluster.components import COMPONENTS, plan
-from cluster.errors import ClusterError
+from cluster.errors import ClusterError, Waiting
 from cluster.home import HOME_VARIABLE, Home
 from cluster.lifecycle import changes, unfinished, up
 from cluster.lifecycle.changes import ChangeRequest
@@ -66,6 +66,10 @@ def arguments(parser: ArgumentParser) -> None:
     switch(
         "--move-data",
         help="with other --etcd-servers, or with --reset etcd-servers: stop the cluster and copy its objects there",
+    )
+    switch(
+        "--cluster-reset",
+        help="after most control-plane machines are lost for good: go on with this one alone",
     )
 
 
@@ -131,8 +135,15 @@ def run(args: Namespace) -> int:
     )
     if not args.dry_run:
         unfinished.clear(home, Progress(sys.stdout, began), from_saved=args.saved is not None)
-    if home.membership.exists():
-        if request != ChangeRequest({}) or args.file or args.saved or args.dry_run or args.delete_after:
+    if home.is_worker():
+        if (
+            request != ChangeRequest({})
+            or args.file
+            or args.saved
+            or args.dry_run
+            or args.delete_after
+            or args.cluster_reset
+        ):
             raise ClusterError(
                 "this machine has joined a cluster elsewhere, whose first machine has its settings"
             )
@@ -148,16 +159,32 @@ def run(args: Namespace) -> int:
     contents = start.Contents(described)
     started = _as_project(home, args.file, described, contents, must_ask=found is not None)
     owner.choose(home, args.delete_after)
-    urls = start.start(
-        home,
-        request,
-        described,
-        exec_=args.exec,
-        meanwhile=_kubectl,
-        started=started,
-        wait_s=args.wait,
-        contents=contents,
-    )
+    if args.cluster_reset:
+        from cluster.machines import recovery
+
+        recovery.reset(home, Progress(sys.stdout, began))
+    try:
+        urls = start.start(
+            home,
+            request,
+            described,
+            exec_=args.exec,
+            meanwhile=_kubectl,
+            started=started,
+            wait_s=args.wait,
+            contents=contents,
+        )
+    except Waiting as error:
+        if (request.chosen.keys() - {"listen"}) or request.reset or contents.objects:
+            raise Waiting(
+                f"{error} Type this command again then; the others do not know of it yet."
+            ) from error
+        Progress(sys.stdout, began).warn(
+            as_typed(f"this machine runs, and goes on waiting for the others. {error}")
+        )
+        return 0
+    if home.membership.exists():
+        _await_own_node(home, Progress(sys.stdout, began))
     print(f"the cluster is ready after {time.monotonic() - began:.1f} s. Now type:")
     for line in advice(home):
         print(f"  {line}")
@@ -170,6 +197,13 @@ def run(args: Namespace) -> int:
     if urls:
         print("your application answers at:", *(f"  {each}" for each in urls), sep="\n")
     return 0
+
+
+def _await_own_node(home: Home, progress: Progress) -> None:
+    from cluster.machines import member
+
+    if why := member.start(home, progress):
+        progress.warn(as_typed(f"{why}; the node goes on trying"))
 
 
 def _taken_ports(home: Home, spec: ClusterSpec | None, *, is_copy: bool) -> list[host_ports.TakenPort]:

@@ -1,5 +1,21 @@
-"""Other machines: how they are invited, how they join and leave, and how other people get in.
+"""A cluster on several machines.
 
-on the first machine   invitation (bootstrap tokens), guests (kubeconfigs for other people)
-on the other one       discovery (whom to trust), join, member (start, status, leave), autostart
+invitation   bootstrap tokens
+discovery    whom a joining machine trusts
+join         becoming a node
+member       a joined node's start, status and leaving
+autostart    the systemd unit
+guests       kubeconfigs for other people
+agent        the program `machine-agent`
+
+The control plane on several machines:
+
+servers        how such machines join and leave
+keys           the hand-over of the cluster's keys
+voters         which members of the store vote
+recovery       going on after a lost majority
+server_agent   keeps a machine in step with the store's record
+server_api     what it serves to the others
+image_copies   copies of their images
+authors        copies of the authors of their requests
 """

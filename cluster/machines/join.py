@@ -42,9 +42,15 @@ from node.network.overlay import peers, probe
 from node.network.overlay.probe import Probe
 from store.component.overload import stretched
 
-ADMISSION_TIMEOUT_S, SMALL_TIMEOUT_S, LARGE_TIMEOUT_S = 20.0, 4.0, 1.0
+ADMISSION_TIMEOUT_S, SMALL_TIMEOUT_S, LARGE_TIMEOUT_S = (
+    40.0,
+    4.0,
+    1.0,
+)  # the first outlasts a lost machine's Lease
 SIZE_TIMEOUT_S = 0.15  # of each size that is tried for the message
 KNOWN_RETRY_S = 0.02
+
+_Start = Callable[[Home, Progress], str]
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,15 +64,19 @@ class Request:
 
 
 def join(
-    home: Home, wanted: Request, progress: Progress, last_step: Callable[[], object] = lambda: None
+    home: Home,
+    wanted: Request,
+    progress: Progress,
+    last_step: Callable[[], object] = lambda: None,
+    start: _Start | None = None,
 ) -> None:
     """Return when the node is Ready. Until `last_step` is done, the join counts as unfinished. Raises
     ClusterError."""
     unfinished.finish_deletion(home, progress)
     if home.membership.exists() and intents.Join.read(home) is not None:
-        rejoin(home, wanted, progress, last_step)  # its node may have run since, and have volumes
+        rejoin(home, wanted, progress, last_step, start)  # its node may have run since, and have volumes
         return
-    allowed = _check_machine(home)
+    allowed = check_machine(home)
     bootstrap = discovery.discover(f"{wanted.first}:{wanted.port}", wanted.token, wanted.pinned)
     progress.done("cluster trusted")
     own_config = _pending_config(home, bootstrap, wanted.name)
@@ -81,7 +91,7 @@ def join(
             progress.done("VXLAN passes")
         _store(home, own, own_config, pair)
         _check_flags(home, own)
-        if why := member.start(home, progress):
+        if why := (start or member.start)(home, progress):
             raise ClusterError(why)
         undo.pop_all()
     last_step()
@@ -89,7 +99,11 @@ def join(
 
 
 def rejoin(
-    home: Home, wanted: Request, progress: Progress, last_step: Callable[[], object] = lambda: None
+    home: Home,
+    wanted: Request,
+    progress: Progress,
+    last_step: Callable[[], object] = lambda: None,
+    start: _Start | None = None,
 ) -> None:
     """Point a joined machine to `wanted`, and return when its node is Ready. Raises ClusterError."""
     before = joined.load(home)
@@ -117,7 +131,7 @@ def rejoin(
         undo.pop_all()
     last_step()
     intents.Join.clear(home)
-    if why := member.start(home, progress):
+    if why := (start or member.start)(home, progress):
         raise ClusterError(why)
 
 
@@ -162,7 +176,8 @@ def _whereabouts(way: Probe, allowed: fabric.Capabilities) -> dict[str, str]:
     return {machines.ADDRESS: way.address, machines.RELAYED: str(is_relayed).lower()}
 
 
-def _check_machine(home: Home) -> fabric.Capabilities:
+def check_machine(home: Home) -> fabric.Capabilities:
+    """Return what the kernel allows. Raises ClusterError unless a new machine can join here."""
     if home.membership.exists():
         own = joined.load(home)
         raise ClusterError(
@@ -236,6 +251,7 @@ def _admission(
 def _probe_path(way: Probe, own: Membership) -> None:
     """Check that VXLAN packets pass between the two machines. Raises ClusterError."""
     between, mtu = f"between {own.address} and {own.first}", own.settings.mtu
+    way.gateway = next((each for each in own.servers if each.address == own.first), own.servers[0]).gateway
     if not way.passes(own.node_ip, probe.SMALL_BYTES, stretched(SMALL_TIMEOUT_S)):
         raise ClusterError(
             f"VXLAN does not pass {between}: open UDP port {own.port} on both machines, in both directions. "
@@ -265,6 +281,7 @@ def _store(home: Home, own: Membership, config: KubeConfig, pair: KeyPair) -> No
         write_atomic(files.ca, config.ca_data, PUBLIC_MODE)
         config.write(files.kubeconfig, user=own.name)
         pair.write(files.certificate, files.key)
+        own.list_servers(home.api_servers)
         own.write(home.membership)
     except OSError as error:
         raise ClusterError(f"cannot write to {home.root}: {error.strerror}") from error

@@ -7,13 +7,14 @@ import signal
 import time
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from http import HTTPStatus
 
 import orjson
 
 from certs.errors import CertsError
 from certs.kubeconfig import KubeConfig
-from cluster import client, stop
+from cluster import client, other_servers, stop
 from cluster.errors import AlreadyRunning, ClusterError, StartFailed, StateDamaged
 from cluster.home import Home
 from cluster.lifecycle import crash_loop, launch
@@ -23,6 +24,7 @@ from cluster.supervisor import joined as supervisor
 from cluster.supervisor import network
 from control_plane.api import machines, meta
 from control_plane.api.meta import Object
+from control_plane.client import failover
 from store.component.overload import Deadline
 
 READY_TIMEOUT_S, LEAVING_TIMEOUT_S, POLL_S = 60.0, 20.0, 0.05
@@ -39,9 +41,12 @@ class _Refused(ClusterError):
 def start(home: Home, progress: Progress) -> str:
     """Start the node unless it runs, and wait for it. Return why it is not Ready, or "". It runs on in any case:
     its cluster may come back. Raises ClusterError."""
-    name, config = joined.load(home).name, config_of(home)
-    with suppress(AlreadyRunning):
-        _launch(home)
+    name = joined.load(home).name
+    if not home.is_running():
+        _credential(home)
+        with suppress(AlreadyRunning):
+            _launch(home)
+    config = config_of(home)  # with threads, and so after the fork
     deadline = Deadline(READY_TIMEOUT_S)
     while True:
         progress.waiting(f"{name} Ready")
@@ -112,10 +117,28 @@ def forget(home: Home) -> list[str]:
 
 
 def config_of(home: Home) -> KubeConfig:
+    """Return the machine's credential, for an API server that is ready if one is. Raises StateDamaged."""
+    config = _credential(home)
+    urls = failover.servers(home.api_servers, config)
+    answers = other_servers.together(partial(_is_ready, config), urls if urls[1:] else ())
+    return replace(config, server=next((url for url, is_ready in answers if is_ready), urls[0]))
+
+
+def _credential(home: Home) -> KubeConfig:
     try:
         return KubeConfig.load(joined.Files(home).kubeconfig)
     except CertsError as error:
         raise StateDamaged(f"{error}; `balsa leave` tidies up, and `balsa join` gets a new one") from error
+
+
+def _is_ready(config: KubeConfig, url: str) -> bool:
+    with suppress(*client.FAILURES):
+        timeout_s = other_servers.TIMEOUT_S
+        return (
+            client.request("GET", f"{url}/readyz", config.ssl_context(), timeout_s=timeout_s)[0]
+            == HTTPStatus.OK
+        )
+    return False
 
 
 def _launch(home: Home) -> None:

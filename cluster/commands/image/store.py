@@ -10,12 +10,15 @@ from argparse import Namespace
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
+from cluster import other_servers
+from cluster.client import ClusterClient
 from cluster.commands.hints import as_typed
 from cluster.commands.image.progress import Bar, mib
 from cluster.errors import ClusterError
 from cluster.home import Home
-from cluster.state import pod_rights
+from cluster.state import pod_rights, spec_file
 from cluster.state.images import decided_for_host
+from control_plane.api.machines import Server
 from node.images import uses
 from node.images.errors import ImagesError, InUse, Unreachable
 from node.images.reference import normalise
@@ -26,6 +29,7 @@ from store.component import output
 
 HEADER = ("IMAGE", "ID", "SIZE", "USED")
 ID_LENGTH = 12
+COPY_TIMEOUT_S = 1800.0
 STANDARD_INPUT = "-"
 
 
@@ -158,6 +162,28 @@ async def load_archive(store: Store, home: Home, file: Path, name: str, *, quiet
             decisions.forget(home.images, reference)
             if not quietly:
                 print(f"loaded {reference}")
+    _copy_to_other_machines(home)
+
+
+def _copy_to_other_machines(home: Home) -> None:
+    """Return when the other control-plane machines have what was loaded."""
+    if not (home.roster.exists() and home.is_running()) or (spec := spec_file.load(home)) is None:
+        return
+    client, body = ClusterClient(home, spec), {"machine": spec.own_server().name}
+
+    def copy(server: Server) -> list[str]:
+        try:
+            other_servers.ask(client, server, "/roster")  # briefly, since it may be off
+            return [
+                f"{server.name}: {each}"
+                for each in other_servers.ask(client, server, "/images", body, COPY_TIMEOUT_S)
+            ]
+        except ClusterError as error:
+            return [f"{error}; it copies the image when it is back"]
+
+    for _, problems in other_servers.together(copy, spec.other_servers()):
+        for each in problems:
+            print(f"warning: {each}", file=sys.stderr)
 
 
 def prune(_: Home, __: Namespace) -> int:

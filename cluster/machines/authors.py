@@ -1,0 +1,66 @@
+"""Each control-plane machine's journal sees every change, but only the server that answered a request knows its
+author. So the machines stream their notes to each other, in time for the recorder, which waits a second for
+them."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Callable
+from contextlib import closing, suppress
+
+import aiohttp
+import msgspec
+from aiohttp import web
+
+from cluster.cluster_spec import MACHINE_AGENT, ClusterSpec
+from cluster.home import Home
+from control_plane.journal.notes import Note, NoteReader, NoteWriter
+
+INTERVAL_S = 0.1
+SILENCE_S = 10.0  # and a machine is taken for lost
+_SIGN_OF_LIFE_S = SILENCE_S / 4
+_RETRY_S = 0.5
+
+_encode, _decode = msgspec.json.Encoder().encode_lines, msgspec.json.Decoder(Note).decode
+
+
+async def send(home: Home, request: web.Request) -> web.StreamResponse:
+    """Stream the notes of this machine's API servers, one in each line, until the client has gone."""
+    reader, response, sent_at = (
+        NoteReader(home.journal, without_own=True),
+        web.StreamResponse(),
+        time.monotonic(),
+    )
+    await response.prepare(request)
+    with suppress(ConnectionError):
+        while True:
+            lines = b""
+            with suppress(OSError):  # there is no journal yet
+                lines = _encode(reader.read(time.time()))
+            if lines or time.monotonic() - sent_at > _SIGN_OF_LIFE_S:
+                await response.write(lines or b"\n")
+                sent_at = time.monotonic()
+            await asyncio.sleep(INTERVAL_S)
+    return response
+
+
+async def follow(home: Home, session: aiohttp.ClientSession, spec: Callable[[], ClusterSpec]) -> None:
+    """Write the notes of the other machines beside this one's, until cancelled."""
+    streams: dict[str, asyncio.Task[None]] = {}
+    with closing(NoteWriter(home.journal)) as writer:
+        async with asyncio.TaskGroup() as group:
+            while True:
+                urls = [f"{spec().url_of(each, MACHINE_AGENT)}/notes" for each in spec().other_servers()]
+                streams = {url: task for url, task in streams.items() if not task.done()}
+                for url in set(urls) - streams.keys():
+                    streams[url] = group.create_task(_receive(session, url, writer))
+                await asyncio.sleep(_RETRY_S)
+
+
+async def _receive(session: aiohttp.ClientSession, url: str, writer: NoteWriter) -> None:
+    with suppress(aiohttp.ClientError, OSError, ValueError):
+        async with session.get(url) as answer:
+            async for line in answer.content:
+                if line.strip():
+                    writer.write(_decode(line))

@@ -1,0 +1,166 @@
+"""Every control-plane machine has every loaded and pushed image, so that images outlive the machine that got them.
+
+Each asks the others for their names, and copies the image of one that is newer than what it has seen.
+copied-images.json keeps those times, so an image that is removed here is not copied again, and a copy does not
+count as newer than its original.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import fcntl
+from collections.abc import Callable
+from contextlib import suppress
+from urllib.parse import quote
+
+import aiohttp
+import msgspec
+from aiohttp import web
+
+from certs.files import write_atomic
+from cluster.cluster_spec import MACHINE_AGENT, ClusterSpec
+from cluster.home import Home
+from control_plane.api.machines import Server
+from node.images.client import PullClient
+from node.images.concurrency import locked
+from node.images.engines import CHUNK_BYTES
+from node.images.errors import ImagesError
+from node.images.store import LOADED, Name, Store, directory
+from node.machine import image_server
+from node.runtime.process import decisions
+from store.component import logs
+
+INTERVAL_S = 2.0
+FILE = "copied-images.json"
+_FAILURES = (aiohttp.ClientError, OSError, ImagesError, msgspec.MsgspecError)
+
+log = logs.get("machines")
+
+
+class Version(msgspec.Struct, frozen=True, array_like=True):
+    """An image under a name, and when it got that name on the machine where it was loaded."""
+
+    id: str
+    at_s: float
+
+
+class _Seen(msgspec.Struct, frozen=True, array_like=True):
+    version: Version
+    named_at_s: float  # of this machine's record of the name
+
+
+class ImageCopies:
+    def __init__(self, home: Home, session: aiohttp.ClientSession, spec: Callable[[], ClusterSpec]) -> None:
+        self._home, self._session, self._spec = home, session, spec
+        self._store = Store(directory(), home.images)
+        self._unpacker = PullClient(self._store.root, is_offline=True)
+        self._copying = asyncio.Lock()
+        self._in_transit = ""  # the name that is being copied
+        self._seen: dict[str, _Seen] = {}
+        self._failed: dict[str, Version] = {}  # by name; it is tried again when `balsa image load` asks
+        with suppress(OSError, msgspec.MsgspecError):  # without it, more is copied
+            self._seen = msgspec.json.decode((home.root / FILE).read_bytes(), type=dict[str, _Seen])
+
+    async def run(self) -> None:
+        try:
+            while True:
+                await asyncio.gather(
+                    *map(self._copy_from, self._spec().other_servers()), return_exceptions=True
+                )
+                await asyncio.sleep(INTERVAL_S)
+        finally:
+            await self._unpacker.close()
+
+    async def names(self, _: web.Request) -> web.Response:
+        return web.json_response(body=msgspec.json.encode(self._own()))
+
+    async def archive(self, request: web.Request) -> web.StreamResponse:
+        name = self._store.name_of(request.match_info["name"])
+        if name is None or (members := image_server.members_of(self._store, name)) is None:
+            raise web.HTTPNotFound
+        return await image_server.send_archive(request, members)
+
+    async def copy_now(self, request: web.Request) -> web.Response:
+        """Copy what is new on the machine that asks."""
+        machine = (await request.json()).get("machine")
+        self._failed.clear()
+        try:
+            problems = [
+                problem
+                for each in self._spec().other_servers()
+                if each.name == machine
+                for problem in await self._copy_from(each)
+            ]
+        except _FAILURES as error:
+            problems = [str(error) or type(error).__name__]
+        return web.json_response(problems)
+
+    async def _copy_from(self, server: Server) -> list[str]:
+        """Return what could not be copied, in words. Raises `_FAILURES`."""
+        root, problems = f"{self._spec().url_of(server, MACHINE_AGENT)}/images", []
+        async with self._session.get(root) as answer:
+            theirs = msgspec.json.decode(await answer.read(), type=dict[str, Version])
+        async with self._copying:
+            self._own()
+            for name, version in theirs.items():
+                is_newer = name not in self._seen or self._seen[name].version.at_s < version.at_s
+                if is_newer and self._failed.get(name) != version:
+                    try:
+                        self._store.create()
+                        async with locked(
+                            self._store.lock_file, fcntl.LOCK_SH
+                        ):  # or the archive is tidied away
+                            await self._copy(f"{root}/{quote(name, safe='')}", name, version)
+                    except ImagesError as error:
+                        log.warning("cannot copy an image", image=name, machine=server.name, reason=error)
+                        self._failed[name] = version
+                        problems.append(f"{name}: {error}")
+        return problems
+
+    async def _copy(self, url: str, name: str, version: Version) -> None:
+        self._in_transit = name
+        file = self._store.spool()
+        try:
+            if self._store.is_packed(version.id) and self._store.packed_config(version.id).exists():
+                self._store.name(name, version.id, source=LOADED)
+            else:
+                async with self._session.get(url) as answer:
+                    with file.open("wb") as out:
+                        async for piece in answer.content.iter_chunked(CHUNK_BYTES):
+                            await asyncio.to_thread(out.write, piece)
+                await self._unpacker.load(name, file)
+            if (named := self._store.name_of(name)) is not None:
+                self._note({name: _Seen(version, named.at_s)})
+        finally:
+            self._in_transit = ""
+            file.unlink(missing_ok=True)
+        decisions.forget(self._home.images, name)
+        log.info("copied an image", image=name)
+
+    def _own(self) -> dict[str, Version]:
+        """List what this machine offers, and note what was loaded or pushed here."""
+        offered = [
+            each for each in self._store.names() if each.name != self._in_transit and self._can_offer(each)
+        ]
+        new = [
+            each
+            for each in offered
+            if each.name not in self._seen or self._seen[each.name].named_at_s != each.at_s
+        ]
+        self._note({each.name: _Seen(Version(each.id, self._after(each)), each.at_s) for each in new})
+        return {each.name: self._seen[each.name].version for each in offered}
+
+    def _after(self, name: Name) -> float:
+        """A load replaces what was seen before it, also if that came from a machine whose clock is ahead."""
+        before = self._seen.get(name.name)
+        return max(name.at_s, before.version.at_s + 0.001) if before else name.at_s
+
+    def _can_offer(self, name: Name) -> bool:
+        if name.source == LOADED:
+            return self._store.packed_config(name.id).exists()
+        return bool((self._store.document(name.id) or {}).get("blobs") and self._store.diff_ids(name.id))
+
+    def _note(self, seen: dict[str, _Seen]) -> None:
+        if seen:
+            self._seen |= seen
+            write_atomic(self._home.root / FILE, msgspec.json.encode(self._seen))

@@ -1,0 +1,200 @@
+"""Keeps one control-plane machine in step with the store's record.
+
+It copies the roster and the shared settings into the state directory, and has the supervisor restart what they
+change. It writes this machine's address into the record, applies the rules of `voters`, and stops the machine when
+the cluster has removed it. Every step looks at what is there, so any of them may be interrupted.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import dataclasses
+import sys
+import time
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+
+from certs.errors import CertsError
+from cluster import control, other_servers
+from cluster.client import ClusterClient
+from cluster.cluster_spec import STORE_PEERS, ClusterSpec, member_name
+from cluster.errors import REMOVED_SERVER, ClusterError
+from cluster.home import Home
+from cluster.lifecycle import shared, store_size
+from cluster.lifecycle.progress import Progress
+from cluster.machines import authors, server_api, voters
+from cluster.machines import servers as commands
+from cluster.machines.image_copies import ImageCopies
+from cluster.state import pki, roster, shared_settings, spec_file, store_record
+from cluster.state.store_record import Record
+from cluster.store_access import StoreAccess
+from cluster.supervisor import network
+from control_plane.api import machines, meta
+from control_plane.api.machines import Server
+from node.machine.servers import Servers
+from node.network.fabric import Mode
+from store.client import MemberInfo, StoreClient, StoreError
+from store.component import logs
+from store.component.blocking import in_thread
+from store.component.process import FatalError
+
+INTERVAL_S = 5.0  # between looks while all is as it should be
+BUSY_INTERVAL_S = 0.3
+_FAILURES = (StoreError, ClusterError, CertsError, OSError)
+
+log = logs.get("machines")
+
+
+class ServerAgent:
+    def __init__(self, directory: Path) -> None:
+        """Raises FatalError if the state cannot be read."""
+        self._home = Home(directory)
+        try:
+            self._spec = self._load()
+        except ClusterError as error:
+            raise FatalError(str(error)) from error
+        self.servers = Servers(self._spec.own_server().name, self._spec.servers)
+        self._own: Server | None = None
+        self._changed = asyncio.Event()
+        self._followed: object = None  # what the supervisor was last told of
+        self._without_node: set[str] = set()  # the UIDs of such machines at the last look
+
+    async def run(self) -> None:
+        async with (
+            StoreAccess.of(self._home, self._spec).client() as store,
+            server_api.session(self._home) as session,
+            asyncio.TaskGroup() as group,
+        ):
+            images = ImageCopies(self._home, session, lambda: self._spec)
+            group.create_task(server_api.serve(self._home, self._spec, images))
+            group.create_task(images.run())
+            group.create_task(authors.follow(self._home, session, lambda: self._spec))
+            group.create_task(self._watch(store))
+            group.create_task(self._keep_in_step(store))
+            group.create_task(self._keep_asking_others())
+
+    async def _watch(self, store: StoreClient) -> None:
+        while True:
+            with suppress(StoreError):
+                async for _ in store.watch(store_record.KEY, progress_notify=False):
+                    self._changed.set()
+            await asyncio.sleep(INTERVAL_S)
+
+    async def _keep_in_step(self, store: StoreClient) -> None:
+        problem, changed_at = "", time.monotonic()
+        while True:
+            self._changed.clear()
+            try:
+                is_done, problem = await self._step(store), ""
+            except _FAILURES as error:
+                if str(error) != problem:
+                    log.warning("trying again", reason=error)
+                is_done, problem = False, str(error)
+            # A member starts some seconds after its machine has entered the record, and no event tells of that.
+            is_busy = not is_done or time.monotonic() - changed_at < 3 * INTERVAL_S
+            with suppress(TimeoutError):
+                async with asyncio.timeout(BUSY_INTERVAL_S if is_busy else INTERVAL_S):
+                    await self._changed.wait()
+                changed_at = time.monotonic()
+
+    async def _step(self, store: StoreClient) -> bool:
+        """Take what steps are due, and report whether none is left. Raises `_FAILURES`."""
+        self._spec = self._load()
+        store.set_endpoints(self._spec.store_endpoints())
+        self._own = self._own or await in_thread(self._own_entry)  # another address restarts this process
+        record = await self._with_own_entry(store, self._own)
+        self._adopt(record)
+        if self._spec.is_removed:
+            await self._stop()
+            return True
+        await self._have_supervisor_follow()
+        if self._spec.etcd_servers:
+            return True
+        members = await store.members()
+        await self._update_peer_url(store, members)
+        if self._spec.counts["stores"] > 1 and len(voters.voting(self._spec.servers, members)) >= 3:
+            began = time.monotonic()
+            await asyncio.to_thread(
+                store_size.remove_last, self._home, self._spec, began, Progress(sys.stderr, began)
+            )
+            return False
+        return await voters.promote(store, self._spec.servers)
+
+    def _own_entry(self) -> Server:
+        how = control.call(self._home, {"op": "status"})["network_reason"]
+        return dataclasses.replace(self._spec.own_server(), is_relayed=how != network.HOW[Mode.ROOT])
+
+    async def _with_own_entry(self, store: StoreClient, own: Server) -> Record:
+        def changed(record: Record | None) -> Record:
+            local = roster.load(self._home)
+            if record is None or record.roster.epoch < local.epoch:  # the store was reset, or restored
+                return Record.of(self._home, local.with_server(own), shared_settings.of(self._spec))
+            return Record(record.roster.with_server(own), record.sealed) if record.roster.has(own) else record
+
+        return await store_record.change(store, changed)
+
+    def _adopt(self, record: Record) -> None:
+        """The roster is written last, so that an interrupted adoption is repeated."""
+        if (before := roster.load(self._home)) == record.roster:
+            self.servers.set(before.servers)
+            return
+        spec = dataclasses.replace(self._load(), servers=record.roster.servers)
+        if before.generation != record.roster.generation:
+            spec = shared_settings.adopted(self._home, spec, record.shared(self._home))
+            spec_file.write(self._home, spec)
+        pki.ensure(self._home, spec)
+        roster.write(self._home, record.roster)
+        log.info(
+            "adopted",
+            generation=record.roster.generation,
+            machines=",".join(each.name for each in spec.servers),
+        )
+        self._spec = spec
+        self.servers.set(spec.servers)
+
+    async def _have_supervisor_follow(self) -> None:
+        files = (self._home.roster, self._home.membership)
+        if (versions := [each.stat().st_mtime_ns for each in files if each.exists()]) != self._followed:
+            await in_thread(lambda: control.call(self._home, {"op": "follow"}))
+            self._followed = versions
+
+    async def _update_peer_url(self, store: StoreClient, members: list[MemberInfo]) -> None:
+        own = self._spec.own_server()
+        urls = [self._spec.url_of(own, STORE_PEERS)]
+        for each in members:
+            if each.name == member_name(own) and each.peer_urls != urls:
+                await store.member_update(each.id, urls)
+
+    async def _keep_asking_others(self) -> None:
+        """This needs no majority, which the machines that a recovery has left out may have among themselves."""
+        while True:
+            with suppress(*_FAILURES):
+                client = ClusterClient(self._home, self._spec)
+                if await in_thread(partial(shared.is_superseded, client)):
+                    await self._stop()
+                await in_thread(partial(self._remove_deleted, client))
+            await asyncio.sleep(INTERVAL_S)
+
+    def _remove_deleted(self, client: ClusterClient) -> None:
+        """Remove the machines that do not answer and whose Node was deleted, at two looks in a row."""
+        others = [each for each in client.spec.other_servers() if each.number]
+        nodes, _ = client.api(f"/api/v1/nodes?labelSelector={machines.JOINED}") if others else (None, "")
+        names = {meta.name_of(each) for each in nodes["items"]} if nodes else {each.name for each in others}
+        before, self._without_node = (
+            self._without_node,
+            {each.uid for each in others if each.name not in names},
+        )
+        for each in others:
+            if each.uid in before & self._without_node and not other_servers.is_alive(client, each):
+                commands.remove_lost(client, each, None)
+                log.info("removed a lost machine, whose Node was deleted", machine=each.name)
+
+    async def _stop(self) -> None:
+        log.error("stopping this machine", reason=REMOVED_SERVER)
+        await in_thread(lambda: control.call(self._home, {"op": "stop"}))
+
+    def _load(self) -> ClusterSpec:
+        if (spec := spec_file.load(self._home)) is None:
+            raise spec_file.lost(self._home)
+        return spec

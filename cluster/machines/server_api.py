@@ -1,0 +1,112 @@
+"""What a control-plane machine serves to the others. Only the store's CA is trusted, whose key no node has.
+
+GET  /status              the supervisor's status; see `other_servers.Report`
+GET  /roster              the machines as this one knows them
+POST /supervisor          a request about faults or signals
+GET  /images              the names of loaded and pushed images; /images/NAME is one as an archive
+POST /images              copy the others' new images now
+GET  /notes               a stream of the authors of this machine's requests
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from functools import partial
+from typing import Any
+
+import aiohttp
+import msgspec
+from aiohttp import web
+
+from certs import tls
+from cluster import client, control
+from cluster.cluster_spec import MACHINE_AGENT, ClusterSpec
+from cluster.components.machine_agent import FOR_SERVERS
+from cluster.errors import ClusterError, NoSuchProcess
+from cluster.home import Home
+from cluster.machines import authors
+from cluster.machines.image_copies import ImageCopies
+from cluster.state import roster
+from cluster.supervisor import rolling
+from store.component.blocking import in_thread
+from store.component.process import FatalError
+
+FORWARDED = ("status", "signal", "inject", "heal", "faults")
+CONNECT_TIMEOUT_S = 3.0
+_SHUTDOWN_S = 0.1
+
+
+def session(home: Home) -> aiohttp.ClientSession:
+    """Make a client for the other machines' agents."""
+    timeout = aiohttp.ClientTimeout(connect=CONNECT_TIMEOUT_S, sock_read=authors.SILENCE_S)
+    connector = aiohttp.TCPConnector(ssl=client.store_context(home))
+    return aiohttp.ClientSession(
+        connector=connector, timeout=timeout, raise_for_status=True, cookie_jar=aiohttp.DummyCookieJar()
+    )
+
+
+async def serve(home: Home, spec: ClusterSpec, images: ImageCopies) -> None:
+    """Serve until cancelled. Raises FatalError."""
+    application = web.Application(middlewares=[_explained], client_max_size=control.REQUEST_SIZE_LIMIT_BYTES)
+    application.add_routes(
+        [
+            web.get("/status", partial(_status, home, spec.own_server().uid)),
+            web.get("/roster", partial(_roster, home)),
+            web.post("/supervisor", partial(_supervisor, home)),
+            web.get("/images", images.names),
+            web.post("/images", images.copy_now),
+            web.get("/images/{name:.+}", images.archive),
+            web.get("/notes", partial(authors.send, home)),
+        ]
+    )
+    runner = web.AppRunner(
+        application, access_log=None, shutdown_timeout=_SHUTDOWN_S, handler_cancellation=True
+    )
+    stem, (address, port) = home.pki / FOR_SERVERS, spec.outside()
+    context = tls.server_context(f"{stem}.crt", f"{stem}.key", home.pki / "store-ca.crt")
+    await runner.setup()
+    try:
+        await web.TCPSite(runner, address, port + MACHINE_AGENT, ssl_context=context).start()
+        await asyncio.Event().wait()
+    except OSError as error:
+        raise FatalError(f"cannot listen at {address}:{port + MACHINE_AGENT}: {error.strerror}") from error
+    finally:
+        await runner.cleanup()
+
+
+@web.middleware
+async def _explained(
+    request: web.Request, handler: Callable[[web.Request], Awaitable[web.StreamResponse]]
+) -> web.StreamResponse:
+    try:
+        return await handler(request)
+    except ClusterError as error:
+        return web.Response(status=404 if isinstance(error, NoSuchProcess) else 409, text=str(error))
+
+
+async def _status(home: Home, uid: str, _: web.Request) -> web.Response:
+    def report() -> dict[str, Any]:
+        generation = roster.load(home).generation  # first: what is pending then follows from it
+        is_changing = bool(control.call(home, {"op": "pending"})["processes"]) or rolling.is_under_way(home)
+        status = control.call(home, {"op": "status"})
+        return {**status, "uid": uid, "generation": generation, "is_changing": is_changing}
+
+    return web.json_response(await in_thread(report))
+
+
+async def _roster(home: Home, _: web.Request) -> web.Response:
+    return web.json_response(body=msgspec.json.encode(roster.load(home)))
+
+
+async def _supervisor(home: Home, request: web.Request) -> web.Response:
+    try:
+        message = await request.json()
+    except ValueError:
+        message = None
+    if not isinstance(message, dict) or message.get("op") not in FORWARDED:
+        raise ClusterError(f"other machines may only ask for {', '.join(FORWARDED)}")
+    forwarded: Any = {
+        key: value for key, value in message.items() if key != "holder"
+    }  # a PID of another machine
+    return web.json_response(await in_thread(lambda: control.call(home, forwarded)))

@@ -1,0 +1,101 @@
+"""Which members of the store vote, when it has one on each control-plane machine.
+
+A new machine's member is a learner. Learners are promoted when that makes the number of voting machines odd: two
+voters tolerate no more loss than one, and have twice the chance of it. The first machine keeps all its members
+until three machines vote. Every agent applies these rules, and each step can be repeated.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Collection, Sequence
+from contextlib import suppress
+from urllib.parse import urlsplit
+
+from cluster.cluster_spec import member_name
+from cluster.errors import ClusterError
+from control_plane.api.machines import Server
+from store.client import MemberInfo, StoreClient, StoreError
+from store.component.overload import Deadline
+
+TIMEOUT_S = 60.0
+_POLL_S = 0.1
+
+
+def belongs(member: MemberInfo, server: Server) -> bool:
+    """Report whether a member is a machine's. One that has not started has only its URL to show."""
+    if member.name:
+        return (
+            member.name == member_name(server)
+            if server.number
+            else member.name.removeprefix("store-").isdigit()
+        )
+    own = (server.address,) if server.number else (server.address, "127.0.0.1")
+    return any(urlsplit(url).hostname in own for url in member.peer_urls)
+
+
+def voting(servers: Sequence[Server], members: Sequence[MemberInfo]) -> list[Server]:
+    voters = [each for each in members if each.name and not each.is_learner]
+    return [server for server in servers if any(belongs(each, server) for each in voters)]
+
+
+def to_promote(servers: Sequence[Server], members: Sequence[MemberInfo]) -> list[MemberInfo]:
+    """List the learners that should vote now."""
+    voters = voting(servers, members)
+    others = [each for each in servers if each not in voters]
+    learners = [each for each in members if each.name and any(belongs(each, server) for server in others)]
+    return learners[: len(learners) - (len(voters) + len(learners) + 1) % 2]
+
+
+def refusal(
+    leaving: Server, servers: Sequence[Server], members: Sequence[MemberInfo], alive: Collection[str]
+) -> str:
+    """Say why the store cannot do without a machine, or return "". `alive` names the machines that answer."""
+    staying = [each for each in servers if each.uid != leaving.uid]
+    voters = voting(staying, members) or staying[:1]
+    if len(silent := [each.name for each in voters if each.name not in alive]) * 2 >= len(voters):
+        return f"the store would have no majority without {leaving.name}, since {', '.join(silent)} does not answer"
+    return ""
+
+
+async def promote(client: StoreClient, servers: Sequence[Server]) -> bool:
+    """Promote what is due, and report whether that is done. Raises StoreError."""
+    due = to_promote(servers, await client.members())
+    if due and not await _all_answer(client, due):  # one alone would make the number even
+        return False
+    for each in due:
+        try:
+            await client.member_promote(each.id)
+        except StoreError:  # it has not caught up yet, or another agent was faster
+            return False
+    return True
+
+
+async def remove(client: StoreClient, leaving: Server, servers: Sequence[Server]) -> None:
+    """Take a machine's members out of the store, after another one has got a vote. Raises ClusterError."""
+    staying, deadline = [each for each in servers if each.uid != leaving.uid], Deadline(TIMEOUT_S)
+    while True:
+        try:
+            members = await client.members()
+            if not (own := [each for each in members if belongs(each, leaving)]):
+                return
+            if voting(staying, members):
+                await client.member_remove(max(own, key=lambda each: each.name).id)
+            else:
+                for each in (each for each in members if belongs(each, staying[0])):
+                    await client.member_promote(each.id)
+        except StoreError as error:  # also from a member that has just been removed
+            if deadline.has_passed():
+                raise ClusterError(
+                    f"the store does not let the member of {leaving.name} go: {error}"
+                ) from error
+        await asyncio.sleep(_POLL_S)
+
+
+async def _all_answer(client: StoreClient, learners: Sequence[MemberInfo]) -> bool:
+    with suppress(StoreError, ValueError):
+        for each in learners:
+            if each.client_urls[0] in client.endpoints:  # or else it is this machine's, on loopback
+                await client.status(each.client_urls[0])
+        return True
+    return False

@@ -1,0 +1,200 @@
+"""What control-plane machines share, and what guards it."""
+
+from __future__ import annotations
+
+import asyncio
+import base64
+import shutil
+import ssl
+from dataclasses import replace
+from pathlib import Path
+from types import SimpleNamespace
+
+import aiohttp
+import msgspec
+import pytest
+
+from certs import kubeconfig_merge, tls
+from certs.errors import CertsError
+from cluster import control, other_servers, settings
+from cluster.client import ClusterClient, store_context
+from cluster.cluster_spec import Identity
+from cluster.components import plan
+from cluster.errors import ClusterError, StateNewer
+from cluster.home import Home
+from cluster.lifecycle import changes, shared
+from cluster.lifecycle.changes import ChangeRequest
+from cluster.machines import invitation, keys, server_api
+from cluster.machines.image_copies import ImageCopies
+from cluster.saved import objects
+from cluster.snapshots import plan as restoring
+from cluster.state import pki, ports, roster, shared_settings, spec_file
+from cluster.state.roster import Roster
+from cluster.state.store_record import Record
+from control_plane.api.machines import Server
+from control_plane.apiserver.storage import codec
+from tests.waiting import eventually
+
+FIXTURES = Path(__file__).with_name("servers-format-1")
+SERVERS = (Server("m1", "192.0.2.1", 0, "a"), Server("m2", "192.0.2.2", 1, "b"))
+
+
+def machine(directory: Path, server: Server, **chosen):
+    (home := Home(directory / server.name)).create()
+    spec = spec_file.create(listen=f"{server.address}:6443", **chosen)
+    spec = replace(spec, machine=Identity(server.name, server.number, server.uid))
+    pki.ensure(home, spec)
+    roster.write(home, Roster(servers=SERVERS))
+    spec_file.write(home, spec)
+    return home, spec_file.load(home)
+
+
+@pytest.fixture
+def first(tmp_path):
+    (policy := tmp_path / "policy.yaml").write_text("the key of encryption at rest")
+    flags = {"apiserver": [f"--encryption-provider-config={policy}"], "node": ["--max-pods=5", "--pull=off"]}
+    return machine(tmp_path, SERVERS[0], flags=flags, tls_san="api.test", schedulers=3)
+
+
+def test_shared_settings_travel_with_their_files_and_the_rest_stays(first, tmp_path):
+    home, spec = machine(tmp_path, SERVERS[1], flags={"node": ["--max-pods=9"], "scheduler": ["--v=4"]})
+    adopted = shared_settings.adopted(home, spec, shared_settings.of(first[1]))
+    [copy] = home.pki.glob("*.shared")
+    assert (copy.read_text(), copy.stat().st_mode & 0o777) == ("the key of encryption at rest", 0o600)
+    assert adopted.flags == {
+        "apiserver": [f"--encryption-provider-config={copy}"],
+        "node": ["--max-pods=9", "--pull=off"],
+    }
+    assert (adopted.tls_san, adopted.listen, adopted.counts["schedulers"]) == ("api.test", spec.listen, 2)
+    assert shared_settings.adopted(*first, shared_settings.of(adopted)) == first[1]
+    shared_settings.remove_unused_copies(home, adopted)
+    assert copy.exists()
+    shared_settings.remove_unused_copies(home, spec)
+    assert not copy.exists()
+
+
+def test_the_store_holds_the_settings_sealed(first, tmp_path):
+    record = Record.of(first[0], Roster(servers=SERVERS), wanted := shared_settings.of(first[1]))
+    assert record.shared(first[0]) == wanted
+    assert b"api.test" not in record.sealed
+    with pytest.raises(ClusterError, match="another key"):
+        record.shared(machine(tmp_path, SERVERS[1])[0])
+
+
+def test_the_keys_are_for_one_token_and_one_line_and_end_with_the_token(first, monkeypatch):
+    applied, token = [], {"metadata": {"name": "bootstrap-token-abcdef", "uid": "u"}}
+    monkeypatch.setattr(invitation, "apply", lambda _, *made: applied.extend(made))
+    key = keys.offer(SimpleNamespace(home=first[0], spec=first[1], api=lambda _: (token, "")), "abcdef.x")
+    role, binding, secret = applied
+    assert [each["metadata"]["ownerReferences"][0]["uid"] for each in applied] == ["u"] * 3
+    assert [(each["resourceNames"], each["verbs"]) for each in role["rules"]] == [
+        (["balsa-keys-abcdef"], ["get"])
+    ]
+    assert [(each["kind"], each["name"]) for each in binding["subjects"]] == [
+        ("User", "system:bootstrap:abcdef")
+    ]
+    authority = (first[0].pki / "ca.key").read_bytes()
+    assert keys.opened(secret, key).files["ca.key"] == authority
+    assert base64.b64encode(authority) not in base64.b64decode(secret["data"]["keys"])
+    with pytest.raises(ClusterError, match="not the one that was printed"):
+        keys.opened(secret, "0" * 64)
+    stored = b"/registry/secrets/kube-system/balsa-keys-abcdef"
+    assert (objects.portable({stored: codec.encode(secret)}), restoring.is_kept(stored)) == ({}, True)
+
+
+@pytest.mark.parametrize("name", ["ca.crt", "store-ca.crt", "sa.key"])
+def test_one_of_several_machines_never_makes_a_new_key(first, name):
+    (first[0].pki / name).unlink()
+    with pytest.raises(CertsError, match="other control-plane machines have a copy"):
+        pki.ensure(*first)
+
+
+async def test_only_other_servers_are_heard_and_only_about_faults(first, monkeypatch):
+    home, heard, port = first[0], [], ports.free_ports(1)[0]
+    spec = replace(first[1], listen=f"127.0.0.1:{port - 3}")
+    pki.ensure(home, spec)
+    monkeypatch.setattr(control, "call", lambda _, request: heard.append(request) or {})
+
+    async def status_of(context: ssl.SSLContext, **request) -> int:
+        try:
+            async with aiohttp.ClientSession(connector=aiohttp.TCPConnector(ssl=context)) as session:
+                return (await session.post(f"https://127.0.0.1:{port}/supervisor", json=request)).status
+        except aiohttp.ClientError:
+            return 0
+
+    serving = asyncio.create_task(server_api.serve(home, spec, ImageCopies(home, None, lambda: spec)))
+    try:
+        await eventually(lambda: status_of(store_context(home), op="faults", holder=1))
+        assert await status_of(store_context(home), op="upgrade", argv=["sh"]) == 409
+        for leaf in ((), (home.pki / "node-1.crt", home.pki / "node-1.key")):
+            assert await status_of(tls.client_context(home.pki / "store-ca.crt", *leaf), op="heal") == 0
+    finally:
+        serving.cancel()
+        await asyncio.wait([serving])
+    assert heard == [{"op": "faults"}]
+
+
+@pytest.mark.parametrize(
+    ("theirs", "is_out"),
+    [
+        (Roster(epoch=2, servers=SERVERS[1:]), True),
+        (Roster(version=2, servers=(replace(SERVERS[0], uid="blank"), SERVERS[1])), True),
+        (Roster(version=2, servers=SERVERS), False),
+        (Roster(version=0, servers=SERVERS[1:]), False),  # it was off when this one joined
+    ],
+)
+def test_a_machine_stays_out_of_a_cluster_that_has_gone_on(first, monkeypatch, theirs, is_out):
+    monkeypatch.setattr(other_servers, "ask", lambda *_: msgspec.to_builtins(theirs))
+    assert (shared.is_superseded(ClusterClient(*first)), spec_file.load(first[0]).is_removed) == (
+        is_out,
+        is_out,
+    )
+
+
+@pytest.mark.parametrize(
+    ("number", "chosen", "message"),
+    [
+        (0, {"stores": 5}, "one member on each"),
+        (0, {"listen": "192.0.2.1:7443"}, "all control-plane machines listen at port 6443"),
+        (0, {"listen": None}, "all control-plane machines listen at port 6443"),
+        (1, {"nodes": 5}, "only the cluster's first machine"),
+    ],
+)
+def test_what_would_part_the_machines_is_refused(tmp_path, number, chosen, message):
+    with pytest.raises(ClusterError, match=message):
+        changes.apply(machine(tmp_path, SERVERS[number])[1], ChangeRequest(chosen))
+
+
+def test_no_process_restarts_when_machines_come_and_go(first):
+    home, spec = first
+    more = replace(spec, servers=(*SERVERS, Server("m3", "192.0.2.3", 2, "c")))
+    assert plan.preview(more, home) == plan.preview(replace(spec, servers=SERVERS[:1]), home)
+    assert "--leader-elect-identity=m1/scheduler-1" in [
+        flag for each in plan.preview(more, home) for flag in each.argv
+    ]
+
+
+def test_kubectl_gets_a_context_for_each_machine(first):
+    home, spec = first
+    pki.ensure(home, spec)
+    assert "server: https://192.0.2.2:6443" in (text := home.kubeconfig.read_text())
+    assert "192.0.2." not in kubeconfig_merge.remove(text, kubeconfig_merge.current_context(text))
+    pki.ensure(home, replace(spec, servers=SERVERS[:1]))
+    assert ("@m1" in home.kubeconfig.read_text(), "@m2" in home.kubeconfig.read_text()) == (True, False)
+
+
+@pytest.mark.parametrize("text", ["", "a b", "a,", "-a.test", "1.2.3", "é.test"])
+def test_a_name_that_no_certificate_takes_is_refused(text):
+    with pytest.raises(ValueError, match="neither a DNS name nor an IP address"):
+        settings.by_key()["tls_san"].parse(text)
+
+
+def test_the_files_of_format_1_open_and_newer_ones_are_refused(tmp_path):
+    shutil.copytree(FIXTURES, tmp_path / "home")
+    spec = spec_file.load(home := Home(tmp_path / "home"))
+    assert (spec.gateway(), [each.name for each in spec.other_servers()]) == ("172.30.0.233", ["m10", "m12"])
+    record = msgspec.json.decode((FIXTURES / "record.json").read_bytes(), type=Record)
+    assert record.roster == roster.load(home)
+    home.roster.write_text('{"format": 2}')
+    with pytest.raises(StateNewer):
+        spec_file.load(home)

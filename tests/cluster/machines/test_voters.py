@@ -1,0 +1,120 @@
+"""Who votes, who may leave, and how many machines the cluster could lose."""
+
+from __future__ import annotations
+
+import pytest
+
+from cluster import machine_status
+from cluster.cluster_spec import member_name
+from cluster.machine_status import SILENT, UP, Machine
+from cluster.machines import voters
+from control_plane.api.machines import Server
+from store.client import MemberInfo
+
+SERVERS = [Server(f"m{number}", f"192.0.2.{number + 1}", number, f"uid{number}") for number in range(5)]
+
+
+def members(roles: str) -> list[MemberInfo]:
+    """One for each machine: a voter, a learner, or a new one that has not started."""
+    return [
+        MemberInfo(
+            each.number,
+            member_name(each) if role != "n" else "",
+            [f"https://{each.address}:1"],
+            ["u"],
+            role != "v",
+        )
+        for each, role in zip(SERVERS, roles, strict=False)
+    ]
+
+
+@pytest.mark.parametrize(
+    ("roles", "promoted"),
+    [
+        ("v", []),
+        ("vl", []),
+        ("vln", []),
+        ("vll", [1, 2]),
+        ("vvl", [2]),
+        ("vvvl", []),
+        ("vvvll", [3, 4]),
+        ("vvll", [2]),
+    ],
+)
+def test_learners_are_promoted_to_an_odd_number_of_machines(roles, promoted):
+    assert [each.id for each in voters.to_promote(SERVERS[: len(roles)], members(roles))] == promoted
+
+
+def test_the_first_machines_three_members_count_as_one_machine():
+    spare = [MemberInfo(10 + n, f"store-{n}", ["https://127.0.0.1:1"], []) for n in (2, 3)]
+    assert voters.to_promote(SERVERS[:2], [*members("vl"), *spare]) == []
+
+
+@pytest.mark.parametrize(
+    ("roles", "alive", "silent"),
+    [
+        ("vvv", "12", ""),
+        ("vvv", "1", "m2"),
+        ("vl", "1", ""),
+        ("vl", "", "m1"),
+        ("vvvvv", "123", ""),
+        ("vvvvv", "12", "m3, m4"),
+    ],
+)
+def test_no_machine_leaves_if_the_others_have_no_majority(roles, alive, silent):
+    why = voters.refusal(SERVERS[0], SERVERS[: len(roles)], members(roles), {f"m{each}" for each in alive})
+    assert why == (silent and f"the store would have no majority without m0, since {silent} does not answer")
+
+
+class Store:
+    def __init__(self, roles):
+        self.there, self.steps = members(roles), []
+
+    async def members(self):
+        return self.there
+
+    async def member_promote(self, id):
+        self.steps.append(f"promote {id}")
+        self.there = members("vv")
+
+    async def member_remove(self, id):
+        self.steps.append(f"remove {id}")
+        self.there = [each for each in self.there if each.id != id]
+
+
+async def test_the_only_voter_hands_its_vote_on_before_it_leaves():
+    await voters.remove(store := Store("vl"), SERVERS[0], SERVERS[:2])
+    assert store.steps == ["promote 1", "remove 0"]
+
+
+def machine(number: int, kind: str) -> Machine:
+    """3: the first one with three members; v: a voter; l: a learner; x: a lost voter; e, E: on an etcd, or lost."""
+    store = {"3": "leader", "v": "follower", "l": "learner", "x": SILENT}.get(kind, "")
+    votes, is_up = {"3": 3, "v": 1, "x": 1}.get(kind, 0), kind not in "xE"
+    return Machine(
+        f"m{number}", "", UP if is_up else SILENT, store, votes, {"apiserver": 1} if is_up else {}, []
+    )
+
+
+@pytest.mark.parametrize(
+    ("kinds", "verdict"),
+    [
+        ("3", "tolerates no loss of a machine, which takes 3 of them"),
+        ("3l", "tolerates no loss of a machine, which takes 3 of them"),
+        ("vv", "tolerates no loss of a machine, which takes 3 of them"),
+        ("3vv", "tolerates no loss of a machine, which takes 3 of them"),
+        ("vvv", "survives the loss of any 1 machine"),
+        ("vvvl", "survives the loss of any 1 machine"),
+        ("vvvvv", "survives the loss of any 2 machines"),
+        ("vvvvx", "survives the loss of any 1 more machine"),
+        ("vvx", "tolerates no loss of a further machine; start or replace m2"),
+        ("vxx", "has lost too many machines"),
+        ("ee", "survives the loss of any 1 machine, as far as the etcd does"),
+        ("eE", "tolerates no loss of a further machine; start or replace m1"),
+    ],
+)
+def test_the_verdict_counts_votes_and_api_servers(kinds, verdict):
+    assert (
+        machine_status.verdict([machine(*each) for each in enumerate(kinds)])
+        == f"the control plane {verdict}"
+    )
