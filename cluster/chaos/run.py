@@ -14,7 +14,7 @@ from collections.abc import Callable, Collection, Iterable, Sequence
 from contextlib import AsyncExitStack, suppress
 
 from certs.kubeconfig import KubeConfig
-from cluster import control
+from cluster import other_servers
 from cluster.chaos import probes, steady, strikes
 from cluster.chaos.checks import OBJECT
 from cluster.chaos.outcome import Blow, Outcome, Record, Round
@@ -38,7 +38,7 @@ class Run:
         self._began = time.monotonic()
         self._outcome = Outcome(plan.seed, time.time())
         self._store = StoreCheck(ask, plan, self._outcome)
-        self._leases: list[int] = []  # of the present round
+        self._leases: list[tuple[str, int]] = []  # of the present round, each with its machine
         self._before = steady.Before()
         self._watching: list[asyncio.Task[None]] = []
         self._pods: dict[Entry, int] = {}  # how many that each pod-kill matches were ready at the start
@@ -98,10 +98,12 @@ class Run:
         try:
             before = await self._restarts()
             planned = [await self._aimed(each) for each in planned]
-            nodes = [name for each in planned for name in each.processes if name.startswith("node-")]
+            nodes = await asyncio.to_thread(steady.nodes_of, self._cluster, planned)
             self._before = steady.Before(nodes, await asyncio.to_thread(steady.pods_on, self._cluster, nodes))
             await asyncio.gather(*(self._strike(each, round_) for each in planned))
             struck = {name for fault in round_.blows for name in fault.struck}
+            if self._cluster.spec.own_server().name in struck:
+                struck |= before.keys()
             if why := await self._recover(round_, struck):
                 waited = f"{self._plan.recover_s:g} s after round {round_.number}"
                 self._outcome.violations.append(f"The cluster had not recovered {waited}: {why}.")
@@ -122,7 +124,8 @@ class Run:
 
     async def _strike(self, strike: Strike, round_: Round) -> None:
         await asyncio.sleep(strike.after_s)
-        lost = strike.processes if KINDS[strike.fault.kind].ends_pods else ()
+        ends_pods = KINDS[strike.fault.kind].ends_pods
+        lost = await asyncio.to_thread(steady.nodes_of, self._cluster, [strike]) if ends_pods else ()
         hosted = await asyncio.to_thread(steady.pods_on, self._cluster, lost) if lost else {}
         began: list[float] = []
         try:
@@ -137,7 +140,8 @@ class Run:
         except ClusterError as error:
             round_.remarks.append(f"{strike} was left out: {error}")
             return
-        self._leases.append(lease)
+        machine = min(strikes.place_of(self._cluster, each, strike.fault.kind)[0] for each in struck)
+        self._leases.append((machine, lease))
         (now_s,) = began
         killed = [f"{each} in {strike.entry.namespace}" for each in struck if strike.fault.kind == POD_KILL]
         stopped = [*killed, *hosted]
@@ -182,8 +186,12 @@ class Run:
         return {name: row["restarts"] for name, row in rows.items()}
 
     def _heal(self) -> None:
-        with suppress(ClusterError):  # the leases end with this process anyway
-            control.call(self._cluster.home, {"op": "heal", "ids": self._leases})
+        for machine in {"", *(each for each, _ in self._leases)}:
+            ids = [lease for each, lease in self._leases if each == machine]
+            with suppress(
+                ClusterError
+            ):  # the leases end with this process anyway, or elsewhere with their time
+                other_servers.call(self._cluster, machine, {"op": "heal", "ids": ids})
         self._leases.clear()
 
     def _clock(self) -> float:

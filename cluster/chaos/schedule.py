@@ -19,7 +19,7 @@ from cluster.chaos.words import BadPlan
 from cluster.components import COMPONENTS
 from cluster.control import SUPERVISOR
 from cluster.errors import NO_OWN_STORE
-from cluster.faults.kinds import KINDS, POD_KILL, Fault
+from cluster.faults.kinds import KINDS, MACHINE, POD_KILL, Fault
 
 PODS = "pods"
 USUAL = tuple(f"{name} {target}".strip() for name, kind in KINDS.items() for target in kind.usual)
@@ -120,14 +120,22 @@ class Schedule:
     def _broken_by(self, strike: Strike) -> list[str]:
         if strike.fault.kind == POD_KILL:
             return [PODS] * (strike.entry.count or 1)
-        return [self._processes[name] for name in strike.processes] or [strike.entry.target]
+        broken = [self._processes[name] for name in strike.processes] or [strike.entry.target]
+        # With one member on each machine, a machine and a member elsewhere could be a majority.
+        return [
+            *broken,
+            *(["store", MACHINE] if MACHINE in self._limits and {"store", MACHINE} & {*broken} else ()),
+        ]
 
 
 def _limits(plan: Plan, processes: Processes) -> dict[str, int]:
     """Unless the plan says otherwise, the store keeps its majority, and the others one process; but what has no
     process to spare can lose one."""
     sizes = Counter(processes.values())
-    usual = {name: max(1, (size - 1) // 2 if name == "store" else size - 1) for name, size in sizes.items()}
+    usual = {
+        name: max(1, (size - 1) // 2 if name in ("store", MACHINE) else size - 1)
+        for name, size in sizes.items()
+    }
     usual[PODS] = max((each.count or 1 for each in plan.entries if each.kind == POD_KILL), default=1)
     for name in plan.limits:
         words.choice("what is limited", name, list(usual))
@@ -142,6 +150,8 @@ def candidates(entry: Entry, processes: Processes) -> list[str]:
         entry.target.partition("-")[0],
     ):
         raise BadPlan(f"{entry.kind} cannot strike the store: {NO_OWN_STORE}")
+    if KINDS[entry.kind].component == MACHINE and not fitting:
+        raise BadPlan(f"{entry.kind} needs several control-plane machines; see `balsa token --control-plane`")
     if entry.leader:
         led = sorted({each for each in fitting.values() if each in COMPONENTS and COMPONENTS[each].leader})
         words.choice("the target of a fault with `leader`", entry.target, led)
@@ -161,7 +171,7 @@ def _can_strike(entry: Entry, component: str) -> bool:
     """The supervisor holds all other faults, so it can only be killed, and only by name."""
     if component == SUPERVISOR:
         return entry.kind == "kill" and entry.target == SUPERVISOR
-    return KINDS[entry.kind].component in ("", component)
+    return KINDS[entry.kind].component in (component, "" if component != MACHINE else MACHINE)
 
 
 def drawn(entry: Entry, processes: Sequence[str], rng: random.Random) -> Strike:

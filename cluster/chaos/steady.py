@@ -4,17 +4,23 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Collection, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
+from http import HTTPStatus
 
+from cluster import machine_status
 from cluster.chaos import checks, probes, strikes
 from cluster.chaos.checks import Check
 from cluster.chaos.outcome import API_NAME, UNREADABLE, Record
 from cluster.chaos.plan import Entry
-from cluster.client import ClusterClient
-from cluster.components import COMPONENTS
+from cluster.chaos.schedule import Strike
+from cluster.client import FAILURES, ClusterClient, get
+from cluster.components import not_back
+from cluster.components.node import JOINED
 from cluster.errors import ClusterError
 from control_plane.api import meta
 from control_plane.api.errors import StatusError
+from control_plane.api.machines import Server
 
 API = Check(checks.OBJECT, "namespace/default", API_NAME, {"jsonpath": "{.kind}"}, 0.25, 2.0, None)
 """What users of kubectl feel. It is shown, and has to recover, but may fail meanwhile."""
@@ -58,13 +64,51 @@ def unwell(ask: ClusterClient, struck: Collection[str]) -> str:
             return f"{name} has the fault {row['faults'][0]}"
         if row["state"] in ("paused", "restarting"):
             return f"{name} is {row['state']}"
-        if name in struck and (why := COMPONENTS[row["component"]].not_back(ask, name)):
+        if name in struck and (why := not_back(ask, name, row["component"])):
             return f"{name} is not back: {why}"
+    if ask.spec.other_servers() and (why := _unwell_machine(ask)):
+        return why
     nodes, why = ask.api("/api/v1/nodes?labelSelector=balsa.dev/hollow!=true")
     for node in nodes["items"] if nodes else ():
-        if meta.name_of(node) in rows and not meta.condition_is_true(node, "Ready"):
+        is_ours = meta.name_of(node) in rows or any(_runs(each, node) for each in ask.spec.servers)
+        if is_ours and not meta.condition_is_true(node, "Ready"):
             return f"{meta.name_of(node)} is not Ready"
     return why
+
+
+def _unwell_machine(client: ClusterClient) -> str:
+    for machine, server in zip(machine_status.survey(client), client.spec.servers, strict=False):
+        if machine.state != machine_status.UP:
+            return f"{machine.name} {machine.state}"
+        if machine.problems:
+            return f"on {machine.name}, {machine.problems[0]}"
+        if machine.store not in machine_status.WORKING:
+            return f"the store's member on {machine.name} {machine.store}"
+        with suppress(*FAILURES):
+            if get(f"{client.spec.url_of(server)}/readyz", client.api_context)[0] == HTTPStatus.OK:
+                continue
+        return f"the API server on {machine.name} is not ready"
+    return ""
+
+
+def _runs(server: Server, node: meta.Object) -> bool:
+    name = meta.name_of(node)
+    return name == server.name if server.number else name.startswith("node-") and name[5:].isdigit()
+
+
+def nodes_of(client: ClusterClient, planned: Sequence[Strike]) -> list[str]:
+    """List the nodes that these strikes hit, themselves or with their machines. It blocks."""
+    names = [name for each in planned for name in each.processes]
+    own = [name for name in names if name.startswith("node-")]
+    own += client.spec.node_names() if JOINED in names else []
+    if not (servers := [each for each in client.spec.servers if each.name in names]):
+        return own
+    found, _ = client.api("/api/v1/nodes?labelSelector=balsa.dev/hollow!=true")
+    return own + [
+        meta.name_of(each)
+        for each in (found or {}).get("items", ())
+        if any(_runs(server, each) for server in servers)
+    ]
 
 
 def unreplaced(ask: ClusterClient, at_start: Mapping[Entry, int]) -> str:

@@ -8,7 +8,7 @@ import time
 from collections.abc import Callable, Collection
 from typing import Any
 
-from cluster import control
+from cluster import control, other_servers
 from cluster.chaos import aim
 from cluster.chaos.plan import Entry
 from cluster.chaos.schedule import Strike
@@ -16,7 +16,7 @@ from cluster.chaos.words import BadPlan
 from cluster.client import FAILURES, ClusterClient
 from cluster.components import COMPONENTS
 from cluster.errors import ClusterError
-from cluster.faults.kinds import POD_KILL
+from cluster.faults.kinds import KINDS, MACHINE, POD_KILL
 from cluster.home import Home
 from control_plane.api import meta
 from control_plane.client import gvr
@@ -41,6 +41,18 @@ def victims(home: Home) -> dict[str, str]:
     return {**running, control.SUPERVISOR: control.SUPERVISOR}
 
 
+def all_victims(client: ClusterClient) -> dict[str, str]:
+    """As `victims`, with the control-plane machines if there are several."""
+    machines = client.spec.servers if client.spec.other_servers() else ()
+    return {**dict.fromkeys((each.name for each in machines), MACHINE), **victims(client.home)}
+
+
+def place_of(client: ClusterClient, victim: str, kind: str) -> tuple[str, str]:
+    """Return the other machine that a victim is on, or "", and its name there."""
+    machine, _, name = (victim, "", victim) if KINDS[kind].component == MACHINE else victim.rpartition("/")
+    return "" if machine == client.spec.own_server().name else machine, name
+
+
 def land(
     ask: ClusterClient,
     strike: Strike,
@@ -56,15 +68,21 @@ def land(
         begins()
         return 0, _kill_pods(ask, strike, names)
     names = list(aimed(ask, strike, spare).processes) or [_leader(ask, strike.entry.target, spare)]
-    request: control.Inject = {
-        "op": "inject",
-        "fault": dataclasses.asdict(strike.fault),
-        "processes": names,
-        "for_s": strike.for_s,
-        "holder": holder,
-    }
+    places: dict[str, list[str]] = {}
+    for machine, name in (place_of(ask, each, strike.fault.kind) for each in names):
+        places.setdefault(machine, []).append(name)
     begins()
-    return control.call(ask.home, request)["id"], names
+    fault, lease = dataclasses.asdict(strike.fault), 0
+    for machine, there in sorted(places.items(), reverse=True):  # this one last, since it may be cut off
+        request: control.Inject = {
+            "op": "inject",
+            "fault": fault,
+            "processes": there,
+            "for_s": strike.for_s,
+            "holder": holder,
+        }
+        lease = other_servers.call(ask, machine, request)["id"]
+    return lease, names
 
 
 def aimed(client: ClusterClient, strike: Strike, spare: Collection[str]) -> Strike:

@@ -14,7 +14,7 @@ from pathlib import Path
 import yaml
 
 from certs import yaml_text
-from cluster import control
+from cluster import control, other_servers
 from cluster.chaos import aim, report, schedule, strikes, words
 from cluster.chaos import plan as plans
 from cluster.chaos.outcome import EXIT_BAD_PLAN, EXIT_UNPROVEN, Outcome
@@ -25,8 +25,8 @@ from cluster.chaos.words import BadPlan
 from cluster.client import ClusterClient
 from cluster.commands.hints import as_typed
 from cluster.commands.parser import complain
-from cluster.errors import ClusterError
-from cluster.faults.kinds import KINDS, OPTIONS, POD_KILL
+from cluster.errors import ClusterError, Unavailable
+from cluster.faults.kinds import KINDS, MACHINE, OPTIONS, POD_KILL
 from cluster.report import files
 from cluster.state import spec_file
 from control_plane.client.gvr import SERVICES
@@ -39,7 +39,8 @@ _KINDS = "\n".join(
     for name, kind in KINDS.items()
 )
 EPILOG = f"""\
-a fault is 'KIND [TARGET] [leader] [count=N] [for=3s..10s] [OPTION]'; a target is a process, a component or all:
+a fault is 'KIND [TARGET] [leader] [count=N] [for=3s..10s] [OPTION]'; a target is a process, a component,
+all, or a control-plane machine:
 {_KINDS}
 
 examples:
@@ -121,7 +122,7 @@ def _run(args: Namespace) -> int:
             f"the report cannot be written to {wanted}; --report FILE names another place"
         ) from error
     client = ClusterClient(*spec_file.existing())
-    rounds = Schedule(plan, strikes.victims(client.home))
+    rounds = Schedule(plan, strikes.all_victims(client))
     if args.dry_run:
         return _preview(args, plan, rounds)
     if why := files.kept(wanted, path):
@@ -214,17 +215,19 @@ def _inject(args: Namespace) -> int:
     if not entry.target:
         raise BadPlan(f"name what {entry.kind} is to strike: a process, a component or all")
     client, rng = ClusterClient(*spec_file.existing()), random.SystemRandom()
-    names = [] if entry.kind == POD_KILL else schedule.candidates(entry, strikes.victims(client.home))
+    names = [] if entry.kind == POD_KILL else schedule.candidates(entry, strikes.all_victims(client))
     rng.shuffle(names)
     strike = schedule.drawn(entry, [] if entry.leader or entry.hosting else sorted(names[: entry.count]), rng)
     lease, struck = strikes.land(client, strike, args.holder)
-    lasting = f" for {strike.for_s:g} s; `balsa chaos heal {lease}` ends it sooner" if lease else ""
+    is_elsewhere = any(strikes.place_of(client, each, entry.kind)[0] for each in struck if lease)
+    remedy = "balsa chaos heal" if is_elsewhere else f"balsa chaos heal {lease}"
+    lasting = f" for {strike.for_s:g} s; `{remedy}` ends it sooner" if lease else ""
     _print(args, {"id": lease, "struck": struck}, [as_typed(f"{strike.fault} {', '.join(struck)}{lasting}")])
     return 0
 
 
 def _list(args: Namespace) -> int:
-    answer = control.call(spec_file.existing()[0], {"op": "faults"})
+    answer = _of_all_machines({"op": "faults"})
     lines = [f"{each['id']}: {_named(each)}, for {each['left_s']:.0f} s more" for each in answer["faults"]]
     _print(args, answer, lines or ["no fault is in force"])
     return 0
@@ -232,14 +235,31 @@ def _list(args: Namespace) -> int:
 
 def _heal(args: Namespace) -> int:
     request: control.Faults = {"op": "heal", "ids": args.ids} if args.ids else {"op": "heal"}
-    answer = control.call(spec_file.existing()[0], request)
+    answer = _of_all_machines(request)
     lines = [f"healed {_named(each)}" for each in answer["faults"]]
     _print(args, answer, lines or ["no such fault is in force" if args.ids else "no fault is in force"])
     return 0
 
 
+def _of_all_machines(request: control.Faults) -> dict[str, list[control.Lease]]:
+    """Send a request to each control-plane machine that answers. IDs mean the faults of this one."""
+    client = ClusterClient(*spec_file.existing())
+    found = control.call(client.home, request)["faults"]
+    for server in () if "ids" in request else client.spec.other_servers():
+        with suppress(Unavailable):
+            leases: list[control.Lease] = other_servers.call(client, server.name, request)["faults"]
+            found += [
+                {**each, "processes": [f"{server.name}/{name}" for name in each["processes"]]}
+                for each in leases
+            ]
+    return {"faults": found}
+
+
 def _named(lease: control.Lease) -> str:
-    return f"{lease['fault']} {', '.join(lease['processes'])}"
+    names = lease["processes"]
+    if lease["fault"].startswith(f"{MACHINE}-"):
+        names = [names[0].rpartition("/")[0] or "this machine"]
+    return f"{lease['fault']} {', '.join(names)}"
 
 
 def _print(args: Namespace, document: object, lines: list[str]) -> None:

@@ -15,6 +15,7 @@ MAX_LEASE_S = 24 * 3600.0
 MAX_DELAY_S = 60.0
 MAX_OFFSET_S = 3650 * 24 * 3600.0
 POD_KILL = "pod-kill"
+MACHINE = "machine"  # as a target of faults: all processes of a control-plane machine
 DIRECTIONS = ("both", "in", "out")
 DNS_MODES = ("fail", "silent")
 
@@ -51,6 +52,7 @@ class Kind:
     help: str = ""
     pauses: bool = False
     ends_pods: bool = False
+    reboots: bool = False  # what was paused is killed at the end
     hooks: Callable[[Fault], dict[str, Any]] = lambda _: {}
     usual: tuple[str, ...] = ("",)  # its targets in the default plan; "": any that fits
 
@@ -109,6 +111,19 @@ KINDS = {
         component="node",
         kills=True,
         ends_pods=True,
+        hooks=lambda _: {"deaf": True, "mute": True},
+    ),
+    "machine-loss": Kind(
+        help="a control-plane machine loses its power, with all its pods",
+        component=MACHINE,
+        pauses=True,  # a killed process would close its connections
+        ends_pods=True,
+        reboots=True,
+        hooks=lambda _: {"deaf": True, "mute": True},
+    ),
+    "machine-partition": Kind(
+        help="the processes and nodes of a control-plane machine are cut off",
+        component=MACHINE,
         hooks=lambda _: {"deaf": True, "mute": True},
     ),
     "dns": Kind(

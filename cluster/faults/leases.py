@@ -11,16 +11,18 @@ import itertools
 import os
 import time
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from pathlib import Path
 from typing import Any
 
 import msgspec
 
 from cluster import control
 from cluster.components.child import Child
+from cluster.components.plan import Process
 from cluster.errors import ClusterError, NoSuchProcess
 from cluster.faults.cable import Cable
-from cluster.faults.kinds import KINDS, MAX_LEASE_S, POD_KILL, Fault
+from cluster.faults.kinds import KINDS, MACHINE, MAX_LEASE_S, POD_KILL, Fault
 from cluster.home import Home
 from node import linux
 from node.runtime.leftovers import end_pods
@@ -95,7 +97,7 @@ class Leases:
         return [str(lease.fault) for lease in self._on(process)]
 
     def is_cut_off(self, process: str) -> bool:
-        return any(lease.fault.kind == "partition" for lease in self._on(process))
+        return any(lease.fault.kind.endswith("partition") for lease in self._on(process))
 
     def ids(self) -> list[int]:
         return list(self._held)
@@ -105,7 +107,7 @@ class Leases:
         for name in self._children():
             if (self._home.faults / name).exists() and not self._on(name):
                 if self._has_cables and self._children()[name].process.component == "node":
-                    self._cables.setdefault(name, Cable(self._home, name)).forget_state()
+                    self._cable(self._children()[name].process).forget_state()
                 self._heal(name)
 
     def due(self) -> list[float]:
@@ -121,6 +123,10 @@ class Leases:
                 self._end(lease)
 
     def _inject(self, asked: Injection) -> int:
+        if asked.fault.kind in KINDS and KINDS[asked.fault.kind].component == MACHINE:
+            asked = replace(
+                asked, processes=tuple(name for name, each in self._children().items() if each.pid)
+            )
         self._check(asked)
         try:
             holder = linux.pidfd_open(asked.holder) if asked.holder else None
@@ -148,18 +154,21 @@ class Leases:
             child = self._children().get(name)
             if child is None or not child.pid:
                 raise NoSuchProcess(f"{name} is not running")
-            if KINDS[kind].component not in ("", child.process.component):
+            if KINDS[kind].component not in ("", MACHINE, child.process.component):
                 raise ClusterError(f"{kind} is a fault of a {KINDS[kind].component}, and {name} is none")
             if any(lease.fault.kind == kind for lease in self._on(name)):
                 raise ClusterError(f"{name} has the fault {kind} already; `balsa chaos heal` ends it")
 
     def _strike(self, name: str, kind: str) -> None:
+        process = self._children()[name].process
+        if _takes_requests(process) and KINDS[kind].component == MACHINE:
+            return
         if KINDS[kind].pauses:
             self._signal(name, "SIGSTOP")
         elif KINDS[kind].kills:
             self._signal(name, "SIGKILL")
-        if KINDS[kind].ends_pods:
-            end_pods(self._home.nodes / name)
+        if KINDS[kind].ends_pods and process.component == "node":
+            end_pods(Path(_flag(process, "--root-dir") or self._home.nodes / name))
 
     def _end(self, lease: Lease) -> None:
         del self._held[lease.id]
@@ -171,7 +180,8 @@ class Leases:
                 continue
             child.due, child.delay_s = child.down_until, 0.0  # its crashes were not its own doing
             if KINDS[lease.fault.kind].pauses and child.pid:
-                self._signal(name, "SIGCONT")
+                reboots = KINDS[lease.fault.kind].reboots and not _takes_requests(child.process)
+                self._signal(name, "SIGKILL" if reboots else "SIGCONT")
         log.info("fault ends", id=lease.id, fault=str(lease.fault), processes=",".join(lease.processes))
 
     def _heal(self, name: str) -> None:
@@ -193,7 +203,7 @@ class Leases:
                 (each.ends_at for each in leases if KINDS[each.fault.kind].kills), default=0.0
             )
             if self._has_cables and child.process.component == "node":
-                self._cables.setdefault(name, Cable(self._home, name))
+                self._cable(child.process)
         self._home.faults.mkdir(mode=0o700, exist_ok=True)
         faults.tell(self._home.faults / name, child.pid if child else 0, hooks)
         if name in self._cables:
@@ -201,3 +211,17 @@ class Leases:
 
     def _on(self, process: str) -> list[Lease]:
         return [lease for lease in self._held.values() if process in lease.processes]
+
+    def _cable(self, node: Process) -> Cable:
+        return self._cables.setdefault(node.name, Cable(self._home, _flag(node, "--node-name") or node.name))
+
+
+def _takes_requests(process: Process) -> bool:
+    """Report whether this is the agent by which other machines end a fault. It is only cut off from the cluster."""
+    return bool(_flag(process, "--state-directory"))
+
+
+def _flag(process: Process, name: str) -> str:
+    return next(
+        (value for flag, _, value in (each.partition("=") for each in process.argv) if flag == name), ""
+    )

@@ -35,7 +35,11 @@ def test_the_seed_decides() -> None:
 
 
 def test_every_kind_comes_and_is_explained() -> None:
-    assert {each.fault.kind for [each] in rounds("--rounds 16")} == set(KINDS) - {"pod-kill"}
+    assert {each.fault.kind for [each] in rounds("--rounds 16")} == set(KINDS) - {
+        "pod-kill",
+        "machine-loss",
+        "machine-partition",
+    }
     assert [kind for kind in KINDS if f"\n  {kind} " not in EPILOG or f"| `{kind}` |" not in GUIDE] == []
 
 
@@ -105,3 +109,14 @@ def test_a_bad_file_gets_one_line(text: str, tmp_path: Path, capsys: pytest.Capt
     assert cli.main(["chaos", "--dry-run", "-f", str(tmp_path / "plan.yaml")]) == 2
     [line] = capsys.readouterr().err.splitlines()
     assert "plan.yaml: " in line
+
+
+def test_machines_take_only_their_own_faults_and_never_with_a_member_of_the_store() -> None:
+    processes = {**dict.fromkeys(("m1", "m2", "m3"), "machine"), "store-1": "store", "node": "node"}
+    line = "--rounds 50 --at-once 3 --fault machine-loss --fault 'kill store' --fault pause"
+    for strikes in Schedule(plan.of(settings(line)), processes):
+        hit = [(each.fault.kind, processes[name]) for each in strikes for name in each.processes]
+        assert all((kind == "machine-loss") == (component == "machine") for kind, component in hit)
+        assert sum(component != "node" for _, component in hit) <= 1
+    with pytest.raises(BadPlan, match="needs several control-plane machines"):
+        rounds("--fault machine-loss")
