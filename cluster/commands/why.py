@@ -10,13 +10,14 @@ import sys
 from argparse import ArgumentParser, Namespace
 from functools import partial
 
-from cluster import object_names
-from cluster.client import ApiClient
+from cluster import machine_status, object_names
+from cluster.client import ApiClient, ClusterClient
 from cluster.commands.hints import as_typed
 from cluster.log_view import attempts
 from cluster.past import history_text, source
 from cluster.past.source import Source
-from cluster.why import fetch, lookup, namespaces, other_kinds, render, target
+from cluster.state import spec_file
+from cluster.why import fetch, lookup, machines, namespaces, other_kinds, render, target
 from cluster.why.cause import Cause
 from cluster.why.world import World
 from node.network import listening
@@ -58,7 +59,9 @@ def run(args: Namespace) -> int:
 
 def _of_all(state: Source) -> tuple[Cause, World]:
     whole = _world(state, "")
-    return namespaces.explain_all(fetch.by_namespace(whole)), whole
+    spec = spec_file.load(state.home) if whole.is_present and state.home.roster.exists() else None
+    servers = machine_status.survey(ClusterClient(state.home, spec)) if spec and spec.machine else []
+    return namespaces.explain_all(fetch.by_namespace(whole), machines.explain(servers)), whole
 
 
 def _of_known_kind(state: Source, kind: str, name: str, namespace: str) -> tuple[Cause, World]:

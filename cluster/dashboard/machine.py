@@ -9,11 +9,12 @@ from __future__ import annotations
 import asyncio
 import time
 from collections import defaultdict
-from dataclasses import dataclass, field
+from contextlib import suppress
+from dataclasses import asdict, dataclass, field
 from threading import Thread
 from urllib.parse import urlsplit
 
-from cluster import control
+from cluster import control, machine_status
 from cluster.client import ClusterClient
 from cluster.cluster_spec import ClusterSpec, numbered
 from cluster.components import COMPONENTS
@@ -23,6 +24,7 @@ from cluster.dashboard.pulse import Pulse
 from cluster.errors import ClusterError
 from cluster.home import Home
 from cluster.log_view import process_logs
+from cluster.state import spec_file
 from cluster.store_access import StoreAccess
 from cluster.supervisor import process_table
 from store.client import StoreClient, StoreError
@@ -63,6 +65,7 @@ class Machine:
     memory: dict[str, int] = field(default_factory=dict)
     processor: dict[str, tuple[int, float, float]] = field(default_factory=dict)  # pid, when, time used
     pulse: Pulse = field(default_factory=Pulse)
+    servers: Row = field(default_factory=dict)  # the control-plane machines, if there can be several
 
     async def run(self) -> None:
         turn, incidents = 0, Incidents(self.pulse)
@@ -101,13 +104,16 @@ class Machine:
             self.board.load("processes", rows)
         self.board.replace("processes", rows)
         self.board.put("gauges", "machine", gauges, remember=turn % REMEMBERED == 0)
+        if self.servers:
+            self.board.put("gauges", "servers", self.servers, remember=turn % REMEMBERED == 0)
         self.board.say("processes", "live")
         self._record_incidents(rows, logs, incidents)
         if turn:  # the first look has nothing to compare CPU times with
             self._record_load(rows, gauges)
 
     async def _processes(self) -> list[control.ProcessStatus]:
-        """Ask the supervisor, and add the members of an existing etcd. Raises ClusterError."""
+        """Ask the supervisor, and add the members of an existing etcd, or of other machines. Raises
+        ClusterError."""
         status = await asyncio.to_thread(lambda: control.call(self.home, {"op": "status"}))
         members = [
             control.ProcessStatus(
@@ -115,14 +121,14 @@ class Machine:
                 state="running", pid=0, restarts=0, uptime_s=0, last_exit="",
             )
             for name, url in self._endpoints().items()
-            if self.spec.etcd_servers
+            if self.spec.etcd_servers or "/" in name
         ]  # fmt: skip
         return [*members, *status["processes"]]
 
     def _endpoints(self) -> dict[str, str]:
         """Return the URLs of the store's members by name. Those of an existing etcd are numbered as given."""
         urls = self.spec.store_endpoints()
-        return dict(zip(self.spec.store_names() or numbered("etcd", len(urls)), urls, strict=True))
+        return self.spec.store_members() or dict(zip(numbered("etcd", len(urls)), urls, strict=True))
 
     def _record_load(self, rows: dict[str, Row], gauges: dict[str, Row]) -> None:
         now_ms, cores = self.board.now_ms(), defaultdict[str, float](float)
@@ -210,4 +216,16 @@ class Machine:
     def _ask_leaders(self) -> None:
         client = ClusterClient(self.home, self.spec)
         asked = [each for each in COMPONENTS.values() if each.leader and each.name != STORE]
+        if self.spec.machine is not None:
+            self._ask_machines()
         self.leaders = {each.name: each.leader(client) for each in asked if each.leader}
+
+    def _ask_machines(self) -> None:
+        with suppress(ClusterError):  # the page shows that the cluster is gone
+            found = machine_status.survey(ClusterClient(self.home, spec_file.load(self.home) or self.spec))
+            self.servers = {
+                "machines": [{**asdict(each), "isWell": each.is_well} for each in found],
+                "own": self.spec.own_server().name,
+                "tolerated": machine_status.tolerated(found),
+                "verdict": machine_status.verdict(found),
+            }

@@ -64,8 +64,10 @@ class Mirror:
 
     def fill(self, takes: Callable[[Pod], bool]) -> None:
         """Fetch the runs that are not here yet."""
-        nodes, _ = self._cluster.api(f"/api/v1/nodes?labelSelector={machines.JOINED}")
-        joined = {meta.name_of(each): each for each in (nodes or {}).get("items", ())}
+        spec = self._cluster.spec
+        selector = "balsa.dev/hollow!=true" if spec.is_joined else machines.JOINED
+        nodes, _ = self._cluster.api(f"/api/v1/nodes?labelSelector={selector}")
+        joined = {meta.name_of(each) for each in (nodes or {}).get("items", ())} - set(spec.node_names())
         pods, _ = self._cluster.api(gvr.PODS.path()) if joined else (None, "")
         for pod in (each for each in (pods or {}).get("items", ()) if each["spec"].get("nodeName") in joined):
             names = meta.namespace_of(pod), meta.name_of(pod), meta.uid_of(pod)

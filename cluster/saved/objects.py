@@ -76,6 +76,11 @@ def joined_machines(values: Values) -> set[str]:
     return {meta.name_of(each) for each in nodes if machines.JOINED in meta.labels(each)}
 
 
+def first_machines_nodes(values: Values) -> set[str]:
+    names = (key.removeprefix(NODES).decode() for key in values if key.startswith(NODES))
+    return {each for each in names if re.fullmatch(machines.FIRST_MACHINE_NAMES, each)}
+
+
 def volumes_on(nodes: Set[str], values: Values) -> list[str]:
     """Describe the volumes whose data lie on these nodes, by their claims. Raises Unreadable."""
     volumes = (decoded(key, value) for key, value in values.items() if key.startswith(_VOLUMES))
@@ -114,7 +119,12 @@ def _portable(key: bytes, obj: Object) -> Object | None:
         if plan.MIRROR in (metadata.get("annotations") or {}):
             return None
         return obj if status.get("phase") in plan.ENDED else {**obj, "status": plan.fresh_status(obj)}
-    if key.startswith(SECRETS) and obj.get("type") in (TOKEN, BOOTSTRAP_TOKEN, machines.SIGNER):
+    if key.startswith(SECRETS) and obj.get("type") in (
+        TOKEN,
+        BOOTSTRAP_TOKEN,
+        machines.SIGNER,
+        machines.KEYS_TYPE,
+    ):
         return {**obj, "data": {}} if obj["type"] == TOKEN else None
     if key.startswith(_SIGNING_REQUESTS):
         return None if meta.nested(obj, "spec", "signerName", default="").startswith(_OWN_SIGNERS) else obj

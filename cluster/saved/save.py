@@ -9,6 +9,7 @@ import json
 import os
 import re
 import shutil
+from collections import Counter
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -17,6 +18,7 @@ from typing import BinaryIO
 from certs.files import remove_abandoned
 from cluster import health, settings
 from cluster.cluster_spec import ClusterSpec
+from cluster.components import COMPONENTS
 from cluster.errors import ClusterError
 from cluster.home import Home
 from cluster.lifecycle.progress import Progress
@@ -41,6 +43,7 @@ OF_THIS_MACHINE = (
     "proxy_mode",
     "listen",
     "mtu",
+    "tls_san",
     "ports",
     "mounts",
     *(each.key for each in settings.OF_ETCD),
@@ -81,10 +84,18 @@ def save(home: Home, spec: ClusterSpec, path: Path, progress: Progress) -> Summa
         ranges = {key: getattr(spec, key) for key in RANGES}
         parts = (file.add_objects(out, values), directories, records, images)
         file.finish(
-            out, Index(str(home.root), state.revision, _settings(spec), ranges, spec.node_shapes, *parts)
+            out,
+            Index(
+                str(home.root),
+                state.revision,
+                _settings(_of_one_machine(spec, state)),
+                ranges,
+                spec.node_shapes,
+                *parts,
+            ),
         )
     volumes = sum(not each.startswith("images/") for each in directories)
-    left_out = [*_of_other_machines(state), *_left_out(spec, wanted, images)]
+    left_out = [*_of_other_machines(spec, state), *_left_out(spec, wanted, images)]
     return Summary(len(values), objects.secrets(values), volumes, len(images), left_out)
 
 
@@ -139,7 +150,22 @@ def _settings(spec: ClusterSpec) -> dict[str, str]:
     return {each.name: text for each in known.values() if (text := str(each.get(spec))) != each.default}
 
 
-def _of_other_machines(state: State) -> Iterator[str]:
+def _of_one_machine(spec: ClusterSpec, state: State) -> ClusterSpec:
+    """A copy runs on one machine, so it gets the usual processes, and the first machine's nodes."""
+    if not (spec.is_joined or spec.other_servers()):
+        return spec
+    usual = {each.count.setting: each.count.default for each in COMPONENTS.values()}
+    if not spec.is_joined:
+        return spec.with_counts({"stores": usual["stores"]})
+    kinds = Counter(name.partition("-")[0] for name in objects.first_machines_nodes(state.values))
+    nodes = {"nodes": kinds["node"] or usual["nodes"], "hollow_nodes": kinds["hollow"]}
+    return spec.with_counts({**usual, **nodes, "ingress_controllers": spec.counts["ingress_controllers"]})
+
+
+def _of_other_machines(spec: ClusterSpec, state: State) -> Iterator[str]:
+    of_first = objects.first_machines_nodes(state.values) if spec.is_joined else set()
+    if volumes := objects.volumes_on(of_first, state.values):
+        yield f"the data of the volumes {', '.join(volumes)}; `balsa save` on the first machine has them"
     if names := objects.joined_machines(state.values):
         yield f"the joined machines {', '.join(sorted(names))}; a copy schedules their pods again"
     if volumes := objects.volumes_on(names, state.values):

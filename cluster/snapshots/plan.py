@@ -22,6 +22,7 @@ _OF_NODES = (b"leases/", b"events/", b"minions/", b"csinodes/", b"resourceslices
 _OF_MACHINES = (
     b"secrets/kube-system/balsa-machine-",
     b"secrets/kube-system/bootstrap-token-",
+    *(b"%s/kube-system/balsa-keys-" % each for each in (b"secrets", b"roles", b"rolebindings")),
     b"configmaps/kube-public/cluster-info",
     b"clusterroles/balsa:machines",
     b"clusterrolebindings/balsa:machines",

@@ -10,19 +10,20 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
+from functools import partial
 from typing import TypeVar
 
-from cluster import control, health
+from cluster import control, health, other_servers
 from cluster.client import ClusterClient
 from cluster.cluster_spec import ClusterSpec
-from cluster.errors import ClusterError, NoSuchProcess
+from cluster.errors import ClusterError, NoSuchProcess, Unavailable
 from cluster.home import Home
 from cluster.snapshots import plan as planning
 from cluster.snapshots.informers import Informers, News
 from cluster.snapshots.plan import PODS, ROOT, Plan
-from cluster.state import unfinished_restore
+from cluster.state import spec_file, unfinished_restore
 from control_plane.api import meta
 from control_plane.journal.notes import Note, NoteWriter
 from store.client.errors import StoreError
@@ -76,7 +77,7 @@ class States:
         that of its file, if it has one. Raises StoreError, OSError."""
         # A file may predate a move or a recovery of the store, so its revision does not tell what has changed.
         base = await self.take() if name else State(state.revision, {})
-        with _writers_suspended(self._home):
+        with _writers_suspended(self._home), _others_suspended(self._home):
             present, changed = await self._since(base)
             done = first = planning.make(state.values, present, changed, meta.now_rfc3339())
             if done.size:
@@ -180,22 +181,35 @@ def _batches(writes: Iterable[Write]) -> Iterator[list[Write]]:
 @contextmanager
 def _writers_suspended(home: Home) -> Iterator[None]:
     """Pause the processes that write while the block runs; those that a test has paused stay so."""
-    rows = control.call(home, {"op": "status"})["processes"]
+    with _suspended(control.call(home, {"op": "status"})["processes"], lambda each: control.call(home, each)):
+        yield
+
+
+@contextmanager
+def _others_suspended(home: Home) -> Iterator[None]:
+    """Do the same on the other control-plane machines."""
+    client = ClusterClient(home, (home.roster.exists() and spec_file.load(home)) or ClusterSpec())
+    with ExitStack() as stack:
+        for server, report in other_servers.reports(client, client.spec.other_servers()).items():
+            send = partial(other_servers.call, client, server.name)
+            stack.enter_context(_suspended(report["processes"] if report else [], send))
+        yield
+
+
+@contextmanager
+def _suspended(rows: list[control.ProcessStatus], send: Callable[[control.Signal], object]) -> Iterator[None]:
+    def signal(name: str, signal_name: str, for_s: float = 0.0) -> None:
+        with suppress(NoSuchProcess, Unavailable):  # it has just ended, and writes nothing either
+            send({"op": "signal", "process": name, "signal": signal_name, "for_s": for_s})
+
     running = [row["name"] for row in rows if (row["component"], row["state"]) == ("apiserver", "running")]
     try:
         for name in running:
-            _signal(home, name, "SIGSTOP", LONGEST_PAUSE_S)
+            signal(name, "SIGSTOP", LONGEST_PAUSE_S)
         yield
     finally:
         for name in running:
-            _signal(home, name, "SIGCONT")
-
-
-def _signal(home: Home, name: str, signal_name: str, for_s: float = 0.0) -> None:
-    try:
-        control.call(home, {"op": "signal", "process": name, "signal": signal_name, "for_s": for_s})
-    except NoSuchProcess:  # it has just ended, and writes nothing either
-        return
+            signal(name, "SIGCONT")
 
 
 def with_states(home: Home, spec: ClusterSpec, work: Callable[[States], Awaitable[T]]) -> T:

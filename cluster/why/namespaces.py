@@ -30,10 +30,10 @@ def explain(world: World, namespace: Obj) -> Cause:
     return Cause(about, "is active, and some objects in it have problems", because=grouped(problems))
 
 
-def explain_all(worlds: Sequence[World]) -> Cause:
+def explain_all(worlds: Sequence[World], of_machines: Sequence[Cause] = ()) -> Cause:
     """Explain all that is wrong in a cluster, from one world for each of its namespaces."""
     found = [nodes.trouble(world, each) for world in worlds[:1] for each in world.all("nodes")]
-    wrong = list(grouped([each for each in found if each is not None]))
+    wrong = [*of_machines, *grouped([each for each in found if each is not None])]
     for world in worlds:
         if (namespace := world.get("namespaces", world.namespace)) is not None:
             wrong += [each for each in [explain(world, namespace)] if not each.healthy]

@@ -97,6 +97,8 @@ def _agent(world: World, node: Obj) -> tuple[tuple[Cause, ...], str]:
             f"on the machine {address}: balsa status; balsa up. If it is gone: kubectl delete node {name}",
         )
     about, process = f"process/{name}", world.processes.get(name)
+    if process is None and "node" in world.processes:  # the process of a joined machine's node
+        return (), f"balsa status; on the first machine: balsa logs {name}"
     if process is None:
         return (), f"balsa status; balsa logs {name}"
     if process.state == "paused":

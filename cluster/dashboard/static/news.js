@@ -56,7 +56,9 @@ export function verdict(world, problems = []) {
   const processes = [...world.rows("processes").values()];
   const nodes = [...world.rows("nodes").values()];
   if (!processes.length) return { tone: "done", title: "Looking at the cluster …", steps: [] };
+  const machines = world.rows("gauges").get("servers")?.machines ?? [];
   const faults = [
+    ...machines.filter((each) => each.state !== "up").map((each) => `${each.name} ${each.state}`),
     ...processes.filter((row) => row.state !== "stopped" && stateText(row) !== "running").map((row) => `${row.name} is ${stateText(row)}`),
     ...nodes.filter((row) => row.tone === "bad").map((row) => `${row.name} is ${row.state}`),
   ];

@@ -7,6 +7,7 @@ import { latestNews, verdict } from "../news.js";
 import { Notice } from "../notice.js";
 import { Applications } from "../overview/applications.js";
 import { Charts } from "../overview/charts.js";
+import { Machines } from "../overview/machines.js";
 import { Members } from "../overview/members.js";
 import { Nodes } from "../overview/nodes.js";
 import { Parts } from "../overview/parts.js";
@@ -21,6 +22,7 @@ export class OverviewView {
     this.world = world;
     this.notice = new Notice();
     this.applications = new Applications({ world, go, learnt: () => this.tick() });
+    this.machines = new Machines(world);
     this.members = new Members({ world, open });
     this.parts = new Parts({ world, open });
     this.charts = new Charts(world);
@@ -29,7 +31,7 @@ export class OverviewView {
     const hint = element("p.muted.note", {}, "Measured while this page is open. For some load, run ", element("code", {}, "balsa bench"));
     this.node = element("div.view.page.overview", {},
       element("div.headline", {}, this.notice.node, element("div.card.stats", {}, this.counts)),
-      this.applications.node,
+      this.applications.node, this.machines.node,
       element("div.plane", {}, this.members.node, this.parts.node),
       this.charts.node, this.nodes.node);
     this.tools = [hint, this.charts.length];
@@ -65,6 +67,7 @@ export class OverviewView {
 
   #drawProcesses() {
     this.notice.show(latestNews(this.world) ?? verdict(this.world, this.applications.problems));
+    this.machines.draw();
     this.members.draw();
     this.parts.draw();
   }

@@ -1,0 +1,32 @@
+"""What is wrong with the control-plane machines. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from cluster import machine_status
+from cluster.machine_status import Machine
+from cluster.why.cause import Cause
+
+
+def explain(machines: Sequence[Machine]) -> list[Cause]:
+    facts = (machine_status.verdict(machines),) if machines else ()
+    return [
+        Cause(f"machine {each.name}", _says(each), facts, do=(_remedy(each),))
+        for each in machines
+        if not each.is_well
+    ]
+
+
+def _says(machine: Machine) -> str:
+    if machine.state != machine_status.UP:
+        return machine.state
+    return "runs no API server" if not machine.serves else f"has a member of the store that {machine.store}"
+
+
+def _remedy(machine: Machine) -> str:
+    if machine.state not in (machine_status.UP, machine_status.SILENT):
+        return "balsa chaos heal"
+    return (
+        f"on the machine {machine.address}: balsa status; balsa up. If it is gone: balsa leave {machine.name}"
+    )
