@@ -108,6 +108,10 @@ DRIVERS = {  # name: module or module:function, and what it measures
         "bench.cluster.machines",
         "`balsa join`, and a stream between two machines beside plain VXLAN",
     ),
+    "machine-loss": (
+        "bench.cluster.machine_loss",
+        "three control-plane machines, switched off in turn, beside kube-apiserver on etcd",
+    ),
     "many-machines": (
         "bench.cluster.machines:run_many",
         "20 machines with 10 pods each, which all reach all",

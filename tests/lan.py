@@ -6,8 +6,10 @@ import json
 import os
 import shlex
 import shutil
+import signal
 import subprocess
 import sys
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
@@ -34,6 +36,7 @@ class Namespace:
             "nsenter",
             f"--target={self.pid}",
             "--net",
+            "--uts",
             *(["--user", "--preserve-credentials"] if os.geteuid() else []),
         ]
 
@@ -49,7 +52,7 @@ class Namespace:
 
 class Host(Namespace):
     def __init__(self, switch: Namespace, directory: Path, number: int, rootless: bool) -> None:
-        super().__init__([*switch.enter, "unshare", "--net"])
+        super().__init__([*switch.enter, "unshare", "--net", "--uts"])
         self.name, self.address, self.port = f"m{number}", f"{NETWORK}.{number}", f"port{number}"
         self.directory, self.home = directory / self.name, directory / self.name / "home"
         self.directory.mkdir()
@@ -67,12 +70,17 @@ class Host(Namespace):
             "KUBECONFIG": str(self.home / "kubeconfig"),
         }
         switch.sh(f"ip link add {self.port} up master br0 type veth peer name eth0 netns {self.pid}")
+        self.sh(f"hostname {self.name}")
         self.sh(f"ip link set lo up; ip link set eth0 up; ip address add {self.address}/24 dev eth0")
 
     def close(self) -> None:
         if self._user is not None:
             self._user.close()
         super().close()
+
+    def pids(self) -> list[int]:
+        """List its processes. Pods end with the holder of their network, which is among them."""
+        return list(map(int, leftovers.of_cluster(self.home)))
 
     def start(self, *words: str, **options) -> subprocess.Popen:
         return subprocess.Popen(
@@ -114,7 +122,7 @@ class Lan:
             pytest.skip("ip, nft, nsenter, unshare and kubectl are needed")
         self._directory, self.hosts = directory, []
         self.switch = Namespace(
-            ["unshare", "--net", *(["--user", "--map-root-user"] if os.geteuid() else [])]
+            ["unshare", "--net", "--uts", *(["--user", "--map-root-user"] if os.geteuid() else [])]
         )
         self.switch.sh("ip link add br0 up type bridge")
 
@@ -135,3 +143,16 @@ class Lan:
     def plug(self, host: Host, is_in: bool) -> None:
         """Cut or restore a host's link. It notices nothing but silence."""
         self.switch.sh(f"ip link set {host.port} {'master br0' if is_in else 'nomaster'}")
+
+    def switch_off(self, host: Host) -> None:
+        """End all of a machine's processes without closing a connection."""
+        self.plug(host, False)
+        while pids := host.pids():
+            for number in (signal.SIGSTOP, signal.SIGKILL):  # or its standby would take over meanwhile
+                for pid in pids:
+                    with suppress(ProcessLookupError):
+                        os.kill(pid, number)
+
+    def switch_on(self, host: Host, *flags: str) -> str:
+        self.plug(host, True)
+        return host.balsa("up", *flags)

@@ -1,0 +1,148 @@
+"""Three control-plane machines, each switched off in turn under load, beside kube-apiserver on three etcd members.
+
+The machines are network namespaces on one bridge, and a fourth one writes to all three API servers. Each
+kube-apiserver knows all members, as Balsa's API servers do. "Off" ends all processes without closing a connection.
+"""
+
+from __future__ import annotations
+
+import json
+import statistics
+import subprocess
+import tempfile
+import time
+from collections.abc import Callable
+from contextlib import ExitStack
+from pathlib import Path
+from typing import Any
+
+from bench.former.kubernetes import apiserver_command
+from cluster.home import Home
+from tests import writers
+from tests.lan import Host, Lan
+from tests.waiting import until
+
+ROUNDS = 10  # for each machine
+OFF_S = 6.0
+LONG_OFF_S = 65.0  # once for each: longer than the grace period of nodes
+WAIT_S = 120
+
+
+def run() -> dict[str, Any]:
+    with tempfile.TemporaryDirectory() as directory, Lan(Path(directory)) as lan, ExitStack() as stack:
+        *servers, client = (lan.add() for _ in range(4))
+        servers[0].balsa("up", f"--listen={servers[0].address}", "--nodes=1")
+        client.join(servers[0].invitation())
+        invitation = servers[0].invitation("--control-plane")
+        for each in servers[1:]:
+            each.join(invitation)
+        ours = _measure(lan, servers, client, lambda host: host.balsa("up"), is_balsa=True)
+        for each in (client, *servers):
+            each.balsa("down", "--now")
+        for each in servers:
+            _start_kubernetes(each, servers, stack)
+        theirs = _measure(
+            lan, servers, client, lambda host: _start_kubernetes(host, servers, stack), is_balsa=False
+        )
+    ratios = {name: round(ours[name] / theirs[name], 2) for name in ours if name.endswith("(s)")}
+    return {"Balsa": ours, "kube-apiserver on etcd": theirs, "Balsa / kube-apiserver": ratios}
+
+
+def _measure(
+    lan: Lan, servers: list[Host], client: Host, start: Callable[[Host], object], is_balsa: bool
+) -> dict[str, Any]:
+    pauses_s, failed, acknowledged, not_ready = [], [], set(), set()
+    for number in range(ROUNDS):
+        for lost in servers:
+            _wait_until_ready(client, servers)
+            with writers.writing(
+                client, servers[0].home / "kubeconfig", list(map(_address, servers))
+            ) as requests:
+                off_at = time.monotonic()
+                lan.switch_off(lost)
+                time.sleep(LONG_OFF_S if is_balsa and not number else OFF_S)
+                other = next(each for each in servers if each is not lost)
+                not_ready |= (
+                    _not_ready(other) - {lost.name, "node-1" if lost is servers[0] else ""}
+                    if is_balsa
+                    else set()
+                )
+            surviving = [each for each in requests if each.server != _address(lost)]
+            pauses_s.append(_longest_pause_s(surviving, off_at))
+            failed += [each.error for each in surviving if each.error]
+            acknowledged |= {each.name for each in requests if not each.error}
+            lan.plug(lost, True)
+            start(lost)
+    _wait_until_ready(client, servers)
+    there = json.loads(_get(client, servers[0], writers.PATH))["items"]
+    return {
+        "machines switched off": len(pauses_s),
+        "acknowledged writes: all, lost": [
+            len(acknowledged),
+            len(acknowledged - {each["metadata"]["name"] for each in there}),
+        ],
+        "failed requests to surviving servers": len(failed),
+        "their errors": sorted({each[:160] for each in failed})[:3],
+        "other nodes that turned NotReady": sorted(not_ready),
+        "until writes go on, mean (s)": round(statistics.mean(pauses_s), 2),
+        "until writes go on, worst (s)": round(max(pauses_s), 2),
+    }
+
+
+def _longest_pause_s(requests: list[writers.Request], off_at: float) -> float:
+    """Return the longest time in which one of the surviving servers acknowledged no write, in the first seconds."""
+    pauses_s = []
+    for server in {each.server for each in requests}:
+        ends = sorted(each.ended_s for each in requests if each.server == server and not each.error)
+        times = [off_at, *(each for each in ends if each > off_at)]
+        pauses_s += [
+            after - before
+            for before, after in zip(times, [*times[1:], max(times[-1], off_at + OFF_S)], strict=True)
+            if before < off_at + OFF_S
+        ]
+    return max(pauses_s)
+
+
+def _not_ready(host: Host) -> set[str]:
+    nodes = host.get("nodes")["items"]
+    conditions = ((each["metadata"]["name"], one) for each in nodes for one in each["status"]["conditions"])
+    return {name for name, each in conditions if each["type"] == "Ready" and each["status"] != "True"}
+
+
+def _wait_until_ready(client: Host, servers: list[Host]) -> None:
+    for each in servers:
+        until(
+            lambda each=each: _get(client, each, "/readyz", check=False) == "ok", f"{each.name} ready", WAIT_S
+        )
+
+
+def _get(client: Host, server: Host, path: str, check: bool = True) -> str:
+    flags = (f"--kubeconfig={server.home}/kubeconfig", f"--server=https://{_address(server)}")
+    return client.kubectl(*flags, "get", "--raw", path, check=check)
+
+
+def _address(host: Host) -> str:
+    return f"{host.address}:6443"
+
+
+def _start_kubernetes(host: Host, servers: list[Host], stack: ExitStack) -> None:
+    """Start etcd and kube-apiserver with their default timeouts, on the certificates of the machine's Balsa."""
+    pki, client, peer = host.home / "pki", f"https://{host.address}:2379", f"https://{host.address}:2380"
+    files = (
+        f"cert-file={pki}/store-1.crt",
+        f"key-file={pki}/store-1.key",
+        f"trusted-ca-file={pki}/store-ca.crt",
+    )
+    etcd = [
+        *("etcd", f"--name={host.name}", f"--data-dir={host.directory}/etcd"),
+        *(f"--listen-peer-urls={peer}", f"--initial-advertise-peer-urls={peer}"),
+        *(f"--listen-client-urls={client}", f"--advertise-client-urls={client}"),
+        f"--initial-cluster={','.join(f'{each.name}=https://{each.address}:2380' for each in servers)}",
+        *(f"--{side}{each}" for side in ("", "peer-") for each in files),
+    ]
+    members = ",".join(f"https://{each.address}:2379" for each in servers)
+    apiserver = [*apiserver_command(Home(host.home), 6443, members), f"--bind-address={host.address}"]
+    for command in (etcd, apiserver):
+        process = host.start(*command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+        stack.callback(process.wait)
+        stack.callback(process.kill)

@@ -1,0 +1,248 @@
+"""The control plane on three machines, as docs/guides/high-availability.md has it. The third one is rootless.
+
+The tests of the first cluster follow one another: it grows, loses machines, and shrinks again.
+"""
+
+from __future__ import annotations
+
+import base64
+import json
+import subprocess
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+
+import pytest
+
+from tests import writers
+from tests.e2e.test_images import SHELL, files_of_shell
+from tests.e2e.test_machines import GET, SERVER, TIMEOUT_S, run
+from tests.lan import Host, Lan
+from tests.node.images.build import Image, layer
+from tests.node.images.test_engines import saved
+from tests.waiting import until
+
+SURVIVES = "survives the loss of any 1 machine"
+FIRST = ("--nodes=1", "--schedulers=1", "--controller-managers=1")
+KEY = base64.b64encode(bytes(32)).decode()
+ENCRYPTION = {
+    "apiVersion": "apiserver.config.k8s.io/v1",
+    "kind": "EncryptionConfiguration",
+    "resources": [
+        {"resources": ["secrets"], "providers": [{"aesgcm": {"keys": [{"name": "a", "secret": KEY}]}}]}
+    ],
+}
+
+
+@pytest.fixture(scope="module")
+def lan(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lan]:
+    with Lan(tmp_path_factory.mktemp("lan")) as made:
+        first, _, _, worker = made.add(), made.add(), made.add(rootless=True), made.add()
+        (file := first.directory / "encryption.json").write_text(json.dumps(ENCRYPTION))
+        first.balsa(
+            "up", *FIRST, f"--listen={first.address}", f"--flag=apiserver=--encryption-provider-config={file}"
+        )
+        worker.join(first.invitation())
+        yield made
+
+
+@contextmanager
+def no_request_fails(lan: Lan, *servers: Host) -> Iterator[None]:
+    """Write to these machines from the worker, and find every write on the first of them afterwards."""
+    addresses = [f"{each.address}:6443" for each in servers]
+    with writers.writing(lan.hosts[3], servers[0].home / "kubeconfig", addresses) as requests:
+        yield
+    assert [each for each in requests if each.error] == []
+    there = set(servers[0].kubectl("get", "configmaps", "-o", "jsonpath={.items[*].metadata.name}").split())
+    assert {each.name for each in requests} <= there
+
+
+def machines(host: Host) -> dict[str, str]:
+    """Return the role of each machine's member of the store; leaders and followers are voters."""
+    found = json.loads(host.balsa("status", "-o", "json", check=False))["machines"]
+    return {
+        each["name"]: "voter" if each["store"] in ("leader", "follower") else each["store"] for each in found
+    }
+
+
+def wait_until_whole(*hosts: Host) -> None:
+    for each in hosts:
+        until(
+            lambda each=each: each.balsa("status", check=False),
+            wanted=lambda text: SURVIVES in text,
+            timeout_s=TIMEOUT_S,
+        )
+
+
+def wait_for_pod(host: Host, name: str) -> None:
+    host.kubectl("wait", "--for=condition=Ready", f"pod/{name}", f"--timeout={TIMEOUT_S}s")
+
+
+def test_one_machine_grows_to_three_and_no_request_fails(lan: Lan) -> None:
+    first, second, third, _ = lan.hosts
+    first.kubectl("create", "secret", "generic", "password", "--from-literal=word=sesame")
+    with no_request_fails(lan, first):
+        invitation = first.invitation("--control-plane")
+        assert "tolerates no loss" in second.join(invitation)
+        assert machines(second) == {"m10": "voter", "m11": "learner"}
+        assert SURVIVES in third.join(invitation)
+    assert machines(first) == dict.fromkeys(("m10", "m11", "m12"), "voter")
+    assert sorted(each.name for each in (first.home / "store").iterdir()) == ["store-1"]
+    assert third.get("secret", "password")["data"] == {"word": base64.b64encode(b"sesame").decode()}
+    context = next(
+        each for each in second.kubectl("config", "get-contexts", "-o", "name").split() if "@m12" in each
+    )
+    assert "node-1" in second.kubectl(f"--context={context}", "get", "nodes")
+
+
+def test_only_the_whole_line_gives_the_keys(lan: Lan) -> None:
+    first, new = lan.hosts[0], lan.add()
+    invitation, of_node = first.invitation("--control-plane"), first.invitation()
+    key = invitation[-3:]
+    assert "admits no control-plane machine (403)" in new.join([*of_node, *key], check=False)
+    assert "is not the one that was printed" in new.join([*invitation[:-1], "0" * 64], check=False)
+    assert "m11 at 192.0.2.11 is running" in new.join(invitation, "--node-name=m11", check=False)
+    assert not new.home.exists()
+    token_id = invitation[3].partition(".")[0]
+    first.kubectl("delete", "secret", "-nkube-system", f"bootstrap-token-{token_id}")
+    until(lambda: f"balsa-keys-{token_id}" not in first.kubectl("get", "secrets,roles", "-nkube-system"))
+
+
+def test_a_setting_reaches_all_machines_and_history_knows_all_authors(lan: Lan) -> None:
+    first, second, third, _ = lan.hosts[:4]
+    with no_request_fails(lan, first, second, third):
+        second.balsa("up", "--tls-san=api.example.test")
+    for each in (first, third):
+        flags = (f"--server=https://{each.address}:6443", "--tls-server-name=api.example.test")
+        assert "node-1" in second.kubectl(*flags, "get", "nodes")
+    assert "only the cluster's first machine" in second.balsa("up", "--nodes=2", check=False)
+    third.kubectl("create", "serviceaccount", "far")
+    until(
+        lambda: (
+            "kubernetes-admin (kubectl): create" in first.balsa("history", "serviceaccount/far", check=False)
+        )
+    )
+
+
+def test_the_cluster_goes_on_without_its_first_machine(lan: Lan) -> None:
+    first, second, third, worker = lan.hosts[:4]
+    image = Image([layer(*files_of_shell())], {"Cmd": [SHELL, "-c", "echo alive"]})
+    (first.directory / "image.tar").write_bytes(saved("shop:dev", image))
+    assert "warning" not in first.balsa("image", "load", "image.tar")
+    run(second, "web", "m12", "--image=python:3", "--port=8080", "--expose", "--", "python3", "-c", SERVER)
+    with no_request_fails(lan, second, third):
+        lan.switch_off(first)
+        run(second, "shop", worker.name, "--image=shop:dev", "--restart=Never")
+        until(
+            lambda: second.kubectl("logs", "shop", check=False),
+            wanted=lambda text: text == "alive\n",
+            timeout_s=TIMEOUT_S,
+        )
+        placed = {
+            "spec": {
+                "nodeSelector": {"kubernetes.io/hostname": worker.name},
+                "terminationGracePeriodSeconds": 0,
+            }
+        }
+        third.kubectl(
+            "run", "client", "--image=python:3", f"--overrides={json.dumps(placed)}", "--", "sleep", "999"
+        )
+        wait_for_pod(third, "client")
+        fetch = ("exec", "client", "--", "python3", "-c", GET, "3", "http://web:8080")
+        until(lambda: third.kubectl(*fetch, check=False).startswith("web "), "the service")
+    assert "start or replace m10" in second.balsa("status")
+    assert "machine m10 does not answer" in second.balsa("why", check=False)
+    assert "NodeNotReady" not in second.kubectl("get", "events", "--field-selector=involvedObject.name=m13")
+    lan.switch_on(first)
+    wait_until_whole(first)
+
+
+def test_chaos_switches_a_machine_off_and_checks_the_stores_history(lan: Lan) -> None:
+    second = lan.hosts[1]
+    faults = ("--fault=machine-loss m10 for=2s", "--fault=machine-partition m12 for=2s")
+    output = second.balsa("chaos", *faults, "--rounds=2", "--rest=0s")
+    assert "Everything held" in output
+    assert "were found linearizable" in output
+
+
+def test_a_blank_machine_replaces_a_lost_one_which_then_stays_out(lan: Lan) -> None:
+    first, second, third, _, blank = lan.hosts
+    lan.switch_off(second)
+    with no_request_fails(lan, first, third):
+        assert SURVIVES in blank.join(third.invitation("--control-plane"), "--node-name=m11")
+    lan.plug(second, True)
+    assert "has removed this control-plane machine" in second.balsa("up", check=False)
+    assert "could not be told" not in second.balsa("leave")
+    wait_until_whole(first)
+
+
+def test_after_a_power_failure_all_come_back_one_with_another_address(lan: Lan) -> None:
+    first, _, third, _, blank = lan.hosts
+    for each in (first, third, blank):
+        lan.switch_off(each)
+    assert "goes on waiting for the others" in lan.switch_on(third)
+    blank.sh("ip address flush dev eth0; ip address add 192.0.2.99/24 dev eth0")
+    blank.address = "192.0.2.99"
+    assert "the cluster is ready" in lan.switch_on(blank, f"--listen={blank.address}")
+    lan.switch_on(first)
+    wait_until_whole(first, third)
+    wait_for_pod(blank, "web")
+    until(lambda: "datagram" not in blank.kubectl("logs", "web"), "the way to another machine's pod")
+
+
+def test_one_survivor_brings_the_cluster_back_and_the_others_rejoin(lan: Lan) -> None:
+    first, _, third, worker, survivor = lan.hosts
+    assert "the store has a leader" in survivor.balsa("up", "--cluster-reset", check=False)
+    before = survivor.get("serviceaccount", "far")["metadata"]["resourceVersion"]
+    for each in (first, third):
+        lan.switch_off(each)
+    assert "The store has no majority" in survivor.balsa("status", check=False)
+    survivor.balsa("up", "--cluster-reset")
+    assert "too old" in survivor.kubectl("get", "--raw", f"/api/v1/pods?watch=true&resourceVersion={before}")
+    run(survivor, "later", worker.name, "--image=python:3", "--", "sleep", "999")
+    wait_for_pod(survivor, "later")
+    invitation = survivor.invitation("--control-plane")
+    for each in (first, third):
+        lan.plug(each, True)
+        assert "has removed this control-plane machine" in each.balsa("up", check=False)
+        each.join(invitation, "--rejoin")
+    wait_until_whole(first)
+
+
+def test_three_machines_shrink_to_one_and_no_request_fails(lan: Lan) -> None:
+    first, _, third, _, other = lan.hosts
+    with no_request_fails(lan, first):
+        for each in (other, third):
+            assert "could not be told" not in each.balsa("leave")
+    assert machines(first) == {"m10": "voter"}
+    assert [each["metadata"]["name"] for each in first.get("nodes")["items"]] == ["m13", "node-1"]
+    assert "only control-plane machine" in first.balsa("leave", check=False)
+    first.balsa("up", "--stores=3")
+    first.balsa("down", "--now")
+
+
+def test_on_an_existing_etcd_two_machines_survive_the_loss_of_the_first(tmp_path) -> None:
+    with Lan(tmp_path) as lan, ExitStack() as stack:
+        first, second, database = lan.add(), lan.add(rootless=True), lan.add()
+        url = f"http://{database.address}:2379"
+        flags = (f"--listen-client-urls={url}", f"--advertise-client-urls={url}")
+        etcd = stack.enter_context(database.start("etcd", *flags, stderr=subprocess.DEVNULL))
+        stack.callback(etcd.kill)
+        until(
+            lambda: (
+                "is healthy" in first.run("etcdctl", f"--endpoints={url}", "endpoint", "health", check=False)
+            )
+        )
+        first.balsa(
+            "up",
+            *FIRST,
+            "--apiservers=1",
+            f"--listen={first.address}",
+            f"--etcd-servers={url}",
+            "--etcd-prefix=/shop",
+        )
+        assert f"{SURVIVES}, as far as the etcd does" in second.join(first.invitation("--control-plane"))
+        lan.switch_off(first)
+        second.balsa("leave", first.name)
+        second.kubectl("create", "deployment", "web", "--image=python:3", "--", "sleep", "999")
+        second.kubectl("rollout", "status", "deployment/web", f"--timeout={TIMEOUT_S}s")
+        assert "the joined machines m11" in second.balsa("save", "copy.balsa")
