@@ -17,8 +17,10 @@ from cluster.log_view import lines, remote
 from cluster.past import journals
 from cluster.saved import file, load, objects
 from cluster.snapshots import restore
+from cluster.state import shared_settings
 from cluster.supervisor import loop, watchdog
 from cluster.sweep import faults, injection, programs
+from control_plane.api import machines
 from node.network.links import MTU_BYTES
 from store.api.service import MAX_REQUEST_BYTES, QUOTA_BYTES
 from store.component.overload import MOST_SLOWDOWN
@@ -35,6 +37,8 @@ PROMISED = {
         sessions.SESSION_LIFETIME_S,
     ],
     "lines of a container on another machine": [remote.MAX_LINES],
+    "control-plane machines": [machines.MOST_SERVERS],
+    "files that the shared settings": [shared_settings.MAX_FILES_BYTES],
     "simulated nodes": [hollow_node.MAX_NODES],
     "a cluster file |": [reader.MAX_BYTES],
     "wait of a cluster file's manifest": [manifests.WAIT_S],
