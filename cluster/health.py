@@ -153,10 +153,13 @@ def _minority(home: Home, members: Mapping[str, str]) -> str:
     context = client.store_context(home)
 
     def health_of(name: str) -> int:
-        try:
-            return client.request("GET", f"{members[name]}/readyz", context, timeout_s=ETCD_TIMEOUT_S)[0]
-        except client.FAILURES:
-            return 0
+        """A member without a leader may take long to say so, and is not silent."""
+        status: int = 0
+        with suppress(*client.FAILURES):
+            client.request("GET", f"{members[name]}/livez", context, timeout_s=ETCD_TIMEOUT_S)
+            status = HTTPStatus.SERVICE_UNAVAILABLE
+            status = client.request("GET", f"{members[name]}/readyz", context, timeout_s=ETCD_TIMEOUT_S)[0]
+        return status
 
     silent = []
     for names in (list(members)[:1], list(members)[1:]):  # nearly always, this machine's member settles it

@@ -41,7 +41,7 @@ def _row(home: Home, meant: Home) -> dict[str, Any]:
     try:
         if spec := spec_file.load(home):
             context = kubeconfigs.context_name(home, spec)
-            row |= {"nodes": spec.counts["nodes"], "context": context, "server": spec.server()}
+            row |= {"nodes": len(spec.node_names()), "context": context, "server": spec.server()}
         problem = health.trouble(home)
     except NotRunning:
         return row | {"state": "starting" if home.is_running() else "stopped"}

@@ -27,7 +27,7 @@ from cluster.home import Home
 from cluster.lifecycle import shared, up
 from cluster.lifecycle.changes import ChangeRequest
 from cluster.lifecycle.progress import Progress
-from cluster.machines import discovery, join, keys, member, voters
+from cluster.machines import autostart, discovery, join, keys, member, voters
 from cluster.machines.keys import Handover
 from cluster.state import git, intents, joined, pki, ports, roster, shared_settings, spec_file, store_record
 from cluster.state.roster import Roster
@@ -102,6 +102,8 @@ def join_as_server(
     except (ClusterError, KeyboardInterrupt):
         if is_new:
             _give_up(home)
+        elif home.is_worker():
+            _delete_keys(home)
         raise
 
 
@@ -223,8 +225,21 @@ def _give_up(home: Home) -> None:
     with suppress(ClusterError):
         if (spec := spec_file.load(home)) is not None:
             leave(home, spec)
+    autostart.disable(home)
     with suppress(ClusterError):
         member.forget(home)
+
+
+def _delete_keys(home: Home) -> None:
+    """A node that has not become a server keeps only its own credentials."""
+    files = joined.Files(home)
+    for each in {home.kubeconfig, *home.pki.iterdir()} - {
+        files.kubeconfig,
+        files.ca,
+        files.certificate,
+        files.key,
+    }:
+        each.unlink(missing_ok=True)
 
 
 # ---- leaving
@@ -258,8 +273,7 @@ def remove_lost(client: ClusterClient, lost: Server, api: ApiClient | None) -> N
     """Remove a machine that does not answer, and with `api` its nodes. Raises ClusterError."""
     if other_servers.is_alive(client, lost):
         raise ClusterError(
-            f"the control-plane machine {lost.name} at {lost.address} is running; `balsa leave` there removes it, "
-            "and --node-name gives a new machine another name"
+            f"the control-plane machine {lost.name} at {lost.address} is running; `balsa leave` there removes it"
         )
     _remove_member(client, lost, _alive(client, [each for each in client.spec.servers if each != lost]))
     if api is not None:
