@@ -13,6 +13,7 @@ from contextlib import ExitStack, contextmanager
 
 import pytest
 
+from certs.ca import CertificateAuthority
 from tests import writers
 from tests.e2e.test_images import SHELL, files_of_shell
 from tests.e2e.test_machines import GET, SERVER, TIMEOUT_S, run
@@ -31,6 +32,22 @@ ENCRYPTION = {
         {"resources": ["secrets"], "providers": [{"aesgcm": {"keys": [{"name": "a", "secret": KEY}]}}]}
     ],
 }
+
+WEBHOOK = """
+import http.server, json, os, ssl
+class Deny(http.server.BaseHTTPRequestHandler):
+    def do_POST(self):
+        review = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+        uid = review.pop("request")["uid"]
+        review["response"] = {"uid": uid, "allowed": False, "status": {"message": "not today"}}
+        self.send_response(200), self.send_header("Content-Type", "application/json"), self.end_headers()
+        self.wfile.write(json.dumps(review).encode())
+open("/tmp/pem", "w").write(os.environ["PEM"])
+context, server = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), http.server.HTTPServer(("", 8443), Deny)
+context.load_cert_chain("/tmp/pem")
+server.socket = context.wrap_socket(server.socket, server_side=True)
+server.serve_forever()
+"""
 
 
 @pytest.fixture(scope="module")
@@ -75,6 +92,34 @@ def wait_until_whole(*hosts: Host) -> None:
 
 def wait_for_pod(host: Host, name: str) -> None:
     host.kubectl("wait", "--for=condition=Ready", f"pod/{name}", f"--timeout={TIMEOUT_S}s")
+
+
+def deny_quotas(host: Host, node: str) -> None:
+    """Install a webhook that runs in a pod on this node."""
+    pair = (authority := CertificateAuthority.create("webhook")).issue_server("deny", ["deny.default.svc"])
+    pem = f"--env=PEM={(pair.cert_pem + pair.key_pem).decode()}"
+    run(
+        host, "deny", node, "--image=python:3", "--port=8443", "--expose", pem, "--", "python3", "-c", WEBHOOK
+    )
+    service = {"namespace": "default", "name": "deny", "port": 8443}
+    webhook = {
+        "name": "deny.example.test",
+        "clientConfig": {"service": service, "caBundle": base64.b64encode(authority.cert_pem).decode()},
+        "rules": [
+            {
+                "apiGroups": [""],
+                "apiVersions": ["v1"],
+                "operations": ["CREATE"],
+                "resources": ["resourcequotas"],
+            }
+        ],
+        "sideEffects": "None",
+        "admissionReviewVersions": ["v1"],
+    }
+    kind = {"apiVersion": "admissionregistration.k8s.io/v1", "kind": "ValidatingWebhookConfiguration"}
+    host.kubectl(
+        "create", "-f-", stdin=json.dumps({**kind, "metadata": {"name": "deny"}, "webhooks": [webhook]})
+    )
 
 
 def test_one_machine_grows_to_three_and_no_request_fails(lan: Lan) -> None:
@@ -124,7 +169,7 @@ def test_a_setting_reaches_all_machines_and_history_knows_all_authors(lan: Lan) 
 
 
 def test_the_cluster_goes_on_without_its_first_machine(lan: Lan) -> None:
-    first, second, third, worker = lan.hosts[:4]
+    first, second, third, worker, blank = lan.hosts
     image = Image([layer(*files_of_shell())], {"Cmd": [SHELL, "-c", "echo alive"]})
     (first.directory / "image.tar").write_bytes(saved("shop:dev", image))
     assert "warning" not in first.balsa("image", "load", "image.tar")
@@ -149,6 +194,13 @@ def test_the_cluster_goes_on_without_its_first_machine(lan: Lan) -> None:
         wait_for_pod(third, "client")
         fetch = ("exec", "client", "--", "python3", "-c", GET, "3", "http://web:8080")
         until(lambda: third.kubectl(*fetch, check=False).startswith("web "), "the service")
+        deny_quotas(second, worker.name)
+        until(
+            lambda: third.kubectl("create", "quota", "q", "--dry-run=server", check=False),
+            wanted=lambda text: "not today" in text,
+        )
+        blank.join(second.invitation())
+        blank.balsa("leave")
     assert "start or replace m10" in second.balsa("status")
     assert "machine m10 does not answer" in second.balsa("why", check=False)
     assert "NodeNotReady" not in second.kubectl("get", "events", "--field-selector=involvedObject.name=m13")
@@ -186,7 +238,8 @@ def test_after_a_power_failure_all_come_back_one_with_another_address(lan: Lan) 
     lan.switch_on(first)
     wait_until_whole(first, third)
     wait_for_pod(blank, "web")
-    until(lambda: "datagram" not in blank.kubectl("logs", "web"), "the way to another machine's pod")
+    proxied = ("get", "--raw", "/api/v1/namespaces/default/services/web:8080/proxy/")
+    until(lambda: blank.kubectl(*proxied, check=False).startswith("web "), "another machine's pod")
 
 
 def test_one_survivor_brings_the_cluster_back_and_the_others_rejoin(lan: Lan) -> None:
