@@ -1,6 +1,7 @@
 """Clients that write to API servers from a machine of a `Lan`, and what became of their requests.
 
-As a program, this takes a kubeconfig and URLs, writes to each until its input ends, and prints the requests.
+As a program, this takes a kubeconfig, a timeout and addresses, writes to each until its input ends, and prints the
+requests.
 """
 
 from __future__ import annotations
@@ -35,11 +36,15 @@ class Request(NamedTuple):
 
 
 @contextmanager
-def writing(host, kubeconfig: Path, servers: list[str]) -> Iterator[list[Request]]:
+def writing(
+    host, kubeconfig: Path, servers: list[str], timeout_s: float = TIMEOUT_S
+) -> Iterator[list[Request]]:
     """Write ConfigMaps to each ADDRESS:PORT while the block runs. The list is filled afterwards."""
     requests: list[Request] = []
     pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
-    with host.start(sys.executable, "-c", _BOOT, str(kubeconfig), *servers, **pipes) as process:
+    with host.start(
+        sys.executable, "-c", _BOOT, str(kubeconfig), str(timeout_s), *servers, **pipes
+    ) as process:
         try:
             assert process.stdout.readline() == "writing\n"
             yield requests
@@ -50,16 +55,16 @@ def writing(host, kubeconfig: Path, servers: list[str]) -> Iterator[list[Request
 
 def main() -> None:
     context, requests, ended = KubeConfig.load(sys.argv[1]).ssl_context(), [], threading.Event()
-    begun = threading.Barrier(len(sys.argv[2:]) + 1)
+    begun = threading.Barrier(len(sys.argv[3:]) + 1)
 
     def write(server: str) -> None:
-        connection = http.client.HTTPSConnection(server, timeout=TIMEOUT_S, context=context)
+        connection = http.client.HTTPSConnection(server, timeout=float(sys.argv[2]), context=context)
         requests.append(_create(connection, server))
         begun.wait()
         while not ended.wait(PAUSE_S):
             requests.append(_create(connection, server))
 
-    threads = [threading.Thread(target=write, args=(each,), daemon=True) for each in sys.argv[2:]]
+    threads = [threading.Thread(target=write, args=(each,), daemon=True) for each in sys.argv[3:]]
     for each in threads:
         each.start()
     begun.wait()

@@ -1,7 +1,9 @@
 """Three control-plane machines, each switched off in turn under load, beside kube-apiserver on three etcd members.
 
-The machines are network namespaces on one bridge, and a fourth one writes to all three API servers. Each
-kube-apiserver knows all members, as Balsa's API servers do. "Off" ends all processes without closing a connection.
+The machines are network namespaces on one bridge, and a fourth one writes to all three API servers. "Off" ends all
+processes without closing a connection. Each kube-apiserver uses its machine's member alone, as with kubeadm: one
+that knows all of them keeps waiting for the lost one. One client of each server waits for its answers, and counts
+failures. Another gives up quickly, so that a request that was lost with the leader does not hide when writes go on.
 """
 
 from __future__ import annotations
@@ -13,6 +15,7 @@ import tempfile
 import time
 from collections.abc import Callable
 from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -23,7 +26,8 @@ from tests.lan import Host, Lan
 from tests.waiting import until
 
 ROUNDS = 10  # for each machine
-OFF_S = 6.0
+OFF_S = 9.0  # etcd gives a lost proposal up after 7 s
+QUICK_TIMEOUT_S = 0.2
 LONG_OFF_S = 65.0  # once for each: longer than the grace period of nodes
 WAIT_S = 120
 
@@ -55,9 +59,10 @@ def _measure(
     for number in range(ROUNDS):
         for lost in servers:
             _wait_until_ready(client, servers)
-            with writers.writing(
-                client, servers[0].home / "kubeconfig", list(map(_address, servers))
-            ) as requests:
+            writing = partial(
+                writers.writing, client, servers[0].home / "kubeconfig", list(map(_address, servers))
+            )
+            with writing() as requests, writing(QUICK_TIMEOUT_S) as probes:
                 off_at = time.monotonic()
                 lan.switch_off(lost)
                 time.sleep(LONG_OFF_S if is_balsa and not number else OFF_S)
@@ -68,9 +73,11 @@ def _measure(
                     else set()
                 )
             surviving = [each for each in requests if each.server != _address(lost)]
-            pauses_s.append(_longest_pause_s(surviving, off_at))
+            pauses_s.append(
+                _longest_pause_s([each for each in probes if each.server != _address(lost)], off_at)
+            )
             failed += [each.error for each in surviving if each.error]
-            acknowledged |= {each.name for each in requests if not each.error}
+            acknowledged |= {each.name for each in (*requests, *probes) if not each.error}
             lan.plug(lost, True)
             start(lost)
     _wait_until_ready(client, servers)
@@ -140,8 +147,7 @@ def _start_kubernetes(host: Host, servers: list[Host], stack: ExitStack) -> None
         f"--initial-cluster={','.join(f'{each.name}=https://{each.address}:2380' for each in servers)}",
         *(f"--{side}{each}" for side in ("", "peer-") for each in files),
     ]
-    members = ",".join(f"https://{each.address}:2379" for each in servers)
-    apiserver = [*apiserver_command(Home(host.home), 6443, members), f"--bind-address={host.address}"]
+    apiserver = [*apiserver_command(Home(host.home), 6443, client), f"--bind-address={host.address}"]
     for command in (etcd, apiserver):
         process = host.start(*command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
         stack.callback(process.wait)
