@@ -122,6 +122,7 @@ def _run(args: Namespace) -> int:
             f"the report cannot be written to {wanted}; --report FILE names another place"
         ) from error
     client = ClusterClient(*spec_file.existing())
+    plan = dataclasses.replace(plan, entries=[_by_name(each, client) for each in plan.entries])
     rounds = Schedule(plan, strikes.all_victims(client))
     if args.dry_run:
         return _preview(args, plan, rounds)
@@ -134,6 +135,12 @@ def _run(args: Namespace) -> int:
     lines += [f"report: {path}", f"replay: {outcome.replay}"]
     _print(args, {"status": outcome.status, "report": str(path), **dataclasses.asdict(outcome)}, lines)
     return outcome.status
+
+
+def _by_name(entry: plans.Entry, client: ClusterClient) -> plans.Entry:
+    """A machine can be named by its address too."""
+    names = {each.address: each.name for each in client.spec.servers}
+    return dataclasses.replace(entry, target=names.get(entry.target, entry.target))
 
 
 def _carry_out(args: Namespace, client: ClusterClient, plan: Plan, rounds: Schedule) -> Outcome:
@@ -215,6 +222,7 @@ def _inject(args: Namespace) -> int:
     if not entry.target:
         raise BadPlan(f"name what {entry.kind} is to strike: a process, a component or all")
     client, rng = ClusterClient(*spec_file.existing()), random.SystemRandom()
+    entry = _by_name(entry, client)
     names = [] if entry.kind == POD_KILL else schedule.candidates(entry, strikes.all_victims(client))
     rng.shuffle(names)
     strike = schedule.drawn(entry, [] if entry.leader or entry.hosting else sorted(names[: entry.count]), rng)

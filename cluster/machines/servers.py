@@ -47,6 +47,10 @@ _COUNTS = {  # the other machines stand in for a second process
 }
 
 
+class _Running(ClusterError):
+    """A machine that was taken for lost answers."""
+
+
 def open_up(home: Home, spec: ClusterSpec, progress: Progress) -> ClusterSpec:
     """Let other machines share the control plane of a first one, and return its specification. Raises
     ClusterError."""
@@ -150,7 +154,10 @@ def _replace_lost(client: ClusterClient, bootstrap: KubeConfig, progress: Progre
             is_own = each.name == own.name and (
                 client.home.membership.exists() if each.number else not own.number
             )
-            remove_lost(client, each, None if is_own else api)
+            try:
+                remove_lost(client, each, None if is_own else api)
+            except _Running as error:
+                raise ClusterError(f"{error}, and --node-name gives this machine another name") from None
             progress.done(f"{each.name} replaced")
     if own.number and not client.home.membership.exists():  # a recovery has left the Node behind
         node = api.find(f"/api/v1/nodes/{own.name}")
@@ -272,7 +279,7 @@ def leave(home: Home, spec: ClusterSpec) -> bool:
 def remove_lost(client: ClusterClient, lost: Server, api: ApiClient | None) -> None:
     """Remove a machine that does not answer, and with `api` its nodes. Raises ClusterError."""
     if other_servers.is_alive(client, lost):
-        raise ClusterError(
+        raise _Running(
             f"the control-plane machine {lost.name} at {lost.address} is running; `balsa leave` there removes it"
         )
     _remove_member(client, lost, _alive(client, [each for each in client.spec.servers if each != lost]))

@@ -210,7 +210,7 @@ def test_the_cluster_goes_on_without_its_first_machine(lan: Lan) -> None:
 
 def test_chaos_switches_a_machine_off_and_checks_the_stores_history(lan: Lan) -> None:
     second = lan.hosts[1]
-    faults = ("--fault=machine-loss m10 for=2s", "--fault=machine-partition m12 for=2s")
+    faults = ("--fault=machine-loss m10 for=2s", "--fault=machine-partition 192.0.2.12 for=2s")
     output = second.balsa("chaos", *faults, "--rounds=2", "--rest=0s")
     assert "Everything held" in output
     assert "were found linearizable" in output
