@@ -11,6 +11,7 @@ from __future__ import annotations
 import json
 import statistics
 import subprocess
+import sys
 import tempfile
 import time
 from collections.abc import Callable
@@ -48,17 +49,21 @@ def run() -> dict[str, Any]:
         theirs = _measure(
             lan, servers, client, lambda host: _start_kubernetes(host, servers, stack), is_balsa=False
         )
-    ratios = {name: round(ours[name] / theirs[name], 2) for name in ours if name.endswith("(s)")}
+    ratios = {
+        name: round(ours[name] / theirs[name], 2) for name in ours if name.endswith("(s)") and name in theirs
+    }
     return {"Balsa": ours, "kube-apiserver on etcd": theirs, "Balsa / kube-apiserver": ratios}
 
 
 def _measure(
     lan: Lan, servers: list[Host], client: Host, start: Callable[[Host], object], is_balsa: bool
 ) -> dict[str, Any]:
-    pauses_s, failed, acknowledged, not_ready = [], [], set(), set()
+    pauses_s: dict[str, list[float]] = {"the leader": [], "a follower": []}
+    failed, acknowledged, not_ready = [], set(), set()
     for number in range(ROUNDS):
         for lost in servers:
             _wait_until_ready(client, servers)
+            role = "the leader" if _leads(lost, 6444 if is_balsa else 2379) else "a follower"
             writing = partial(
                 writers.writing, client, servers[0].home / "kubeconfig", list(map(_address, servers))
             )
@@ -73,17 +78,18 @@ def _measure(
                     else set()
                 )
             surviving = [each for each in requests if each.server != _address(lost)]
-            pauses_s.append(
+            pauses_s[role].append(
                 _longest_pause_s([each for each in probes if each.server != _address(lost)], off_at)
             )
             failed += [each.error for each in surviving if each.error]
             acknowledged |= {each.name for each in (*requests, *probes) if not each.error}
+            print(f"{lost.name}, {role}: {pauses_s[role][-1]:.2f} s", file=sys.stderr, flush=True)
             lan.plug(lost, True)
             start(lost)
     _wait_until_ready(client, servers)
     there = json.loads(_get(client, servers[0], writers.PATH))["items"]
     return {
-        "machines switched off": len(pauses_s),
+        "machines switched off": {role: len(each) for role, each in pauses_s.items()},
         "acknowledged writes: all, lost": [
             len(acknowledged),
             len(acknowledged - {each["metadata"]["name"] for each in there}),
@@ -91,8 +97,12 @@ def _measure(
         "failed requests to surviving servers": len(failed),
         "their errors": sorted({each[:160] for each in failed})[:3],
         "other nodes that turned NotReady": sorted(not_ready),
-        "until writes go on, mean (s)": round(statistics.mean(pauses_s), 2),
-        "until writes go on, worst (s)": round(max(pauses_s), 2),
+        **{
+            f"until writes go on without {role}, {name} (s)": round(figure(each), 2)
+            for role, each in pauses_s.items()
+            for name, figure in (("median", statistics.median), ("worst", max))
+            if each
+        },
     }
 
 
@@ -108,6 +118,20 @@ def _longest_pause_s(requests: list[writers.Request], off_at: float) -> float:
             if before < off_at + OFF_S
         ]
     return max(pauses_s)
+
+
+def _leads(host: Host, port: int) -> bool:
+    pki = host.home / "pki"
+    files = (
+        f"--cacert={pki}/store-ca.crt",
+        f"--cert={pki}/store-client.crt",
+        f"--key={pki}/store-client.key",
+    )
+    found = host.run(
+        "etcdctl", f"--endpoints=https://{host.address}:{port}", *files, "endpoint", "status", "-wjson"
+    )
+    status = json.loads(found)[0]["Status"]
+    return bool(status.get("leader") == status["header"]["member_id"])
 
 
 def _not_ready(host: Host) -> set[str]:

@@ -11,6 +11,9 @@ from cluster.components.component import LOCAL, Component, Count, Leaf, Place, S
 from cluster.errors import ClusterError
 from store.component.exits import EXIT_REMOVED
 
+# Only this timeout tells of a leader whose machine is lost. On one machine, its closed connections do.
+ELECTION_TIMEOUT_MS = 600
+
 
 def _ports(process: str) -> tuple[str, str]:
     return f"{process}/client", f"{process}/peer"
@@ -45,6 +48,7 @@ def _flags(place: Place) -> tuple[str, ...]:
         f"--peer-key-file={home.pki / name}.key",
         f"--peer-trusted-ca-file={home.pki}/store-ca.crt",
         "--rejoin",
+        *([f"--election-timeout={ELECTION_TIMEOUT_MS}"] if _is_shared(spec, name) else []),
         *(["--stay-learner"] if spec.other_servers() else []),  # `machines.voters` promotes it
     )
 
