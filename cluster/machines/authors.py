@@ -15,7 +15,7 @@ from aiohttp import web
 
 from cluster.cluster_spec import MACHINE_AGENT, ClusterSpec
 from cluster.home import Home
-from control_plane.journal.notes import Note, NoteReader, NoteWriter
+from control_plane.journal.notes import COPY, Note, NoteReader, NoteWriter
 
 INTERVAL_S = 0.1
 SILENCE_S = 10.0  # and a machine is taken for lost
@@ -28,7 +28,7 @@ _encode, _decode = msgspec.json.Encoder().encode_lines, msgspec.json.Decoder(Not
 async def send(home: Home, request: web.Request) -> web.StreamResponse:
     """Stream the notes of this machine's API servers, one in each line, until the client has gone."""
     reader, response, sent_at = (
-        NoteReader(home.journal, without_own=True),
+        NoteReader(home.journal, without_copies=True),
         web.StreamResponse(),
         time.monotonic(),
     )
@@ -48,7 +48,7 @@ async def send(home: Home, request: web.Request) -> web.StreamResponse:
 async def follow(home: Home, session: aiohttp.ClientSession, spec: Callable[[], ClusterSpec]) -> None:
     """Write the notes of the other machines beside this one's, until cancelled."""
     streams: dict[str, asyncio.Task[None]] = {}
-    with closing(NoteWriter(home.journal)) as writer:
+    with closing(NoteWriter(home.journal, prefix=COPY)) as writer:
         async with asyncio.TaskGroup() as group:
             while True:
                 urls = [f"{spec().url_of(each, MACHINE_AGENT)}/notes" for each in spec().other_servers()]

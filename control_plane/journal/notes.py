@@ -18,6 +18,7 @@ import msgspec
 
 NOTES = "notes"  # their directory, in that of the journal
 SUFFIX = ".notes"
+COPY = "copy-"  # begins the name of a file with the notes of other machines
 MAX_FILE_BYTES = 1024 * 1024
 RENEW_S = 60.0  # a file is written to for so long
 KEEP_S = 3 * RENEW_S  # and removed when nobody has written to it for so long
@@ -41,7 +42,8 @@ _decode = msgspec.json.Decoder(Note).decode
 class NoteWriter:
     """Writes the notes of one process. What cannot be written is lost, and costs the request nothing."""
 
-    def __init__(self, journal: Path, now_s: Callable[[], float] = time.monotonic) -> None:
+    def __init__(self, journal: Path, now_s: Callable[[], float] = time.monotonic, prefix: str = "") -> None:
+        self._prefix = prefix
         self._directory = journal / NOTES
         self._now_s = now_s
         self._files = 0
@@ -66,16 +68,16 @@ class NoteWriter:
     def _renew(self) -> None:
         self.close()
         self._files += 1
-        path = self._directory / f"{os.getpid()}-{self._files}{SUFFIX}"
+        path = self._directory / f"{self._prefix}{os.getpid()}-{self._files}{SUFFIX}"
         self._file = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600)
         self._size, self._until_s = 0, self._now_s() + RENEW_S
 
 
 class NoteReader:
-    """Reads the notes of all other processes and, unless `without_own` is set, those of this one."""
+    """Reads the notes of all processes."""
 
-    def __init__(self, journal: Path, without_own: bool = False) -> None:
-        self._skipped = (f"{os.getpid()}-",) if without_own else ()
+    def __init__(self, journal: Path, without_copies: bool = False) -> None:
+        self._skipped = (COPY,) if without_copies else ()
         self._directory = journal / NOTES
         self._read: dict[str, tuple[int, bytes]] = {}  # by file: how far, and the beginning of a line
 

@@ -6,13 +6,16 @@ import asyncio
 import base64
 import shutil
 import ssl
+from contextlib import closing
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
 
 import aiohttp
 import msgspec
 import pytest
+from aiohttp.test_utils import RawTestServer
 
 from certs import kubeconfig_merge, tls
 from certs.errors import CertsError
@@ -24,7 +27,7 @@ from cluster.errors import ClusterError, StateNewer
 from cluster.home import Home
 from cluster.lifecycle import changes, shared
 from cluster.lifecycle.changes import ChangeRequest
-from cluster.machines import invitation, keys, server_api
+from cluster.machines import authors, invitation, keys, server_api
 from cluster.machines.image_copies import ImageCopies
 from cluster.saved import objects
 from cluster.snapshots import plan as restoring
@@ -33,6 +36,7 @@ from cluster.state.roster import Roster
 from cluster.state.store_record import Record
 from control_plane.api.machines import Server
 from control_plane.apiserver.storage import codec
+from control_plane.journal import notes
 from tests.waiting import eventually
 
 FIXTURES = Path(__file__).with_name("servers-format-1")
@@ -198,3 +202,21 @@ def test_the_files_of_format_1_open_and_newer_ones_are_refused(tmp_path):
     home.roster.write_text('{"format": 2}')
     with pytest.raises(StateNewer):
         spec_file.load(home)
+
+
+async def test_authors_reach_another_machine_and_go_no_further(first, tmp_path, monkeypatch):
+    """Copies that were sent on again would double with every restart."""
+    other, spec = machine(tmp_path, SERVERS[1])
+    for each in (first[0], other):
+        (each.journal / notes.NOTES).mkdir(parents=True)
+    for prefix, revision in (("", 7), (notes.COPY, 8)):
+        with closing(notes.NoteWriter(first[0].journal, prefix=prefix)) as writer:
+            writer.write(notes.Note(revision, 0, "alice", "create"))
+    async with RawTestServer(partial(authors.send, first[0])) as server, aiohttp.ClientSession() as session:
+        monkeypatch.setattr(type(spec), "url_of", lambda *_: f"http://127.0.0.1:{server.port}")
+        following = asyncio.create_task(authors.follow(other, session, lambda: spec))
+        copied = await eventually(lambda: list(notes.NoteReader(other.journal).read(0)))
+        following.cancel()
+        await asyncio.wait([following])
+    assert [each.revision for each in copied] == [7]
+    assert list(notes.NoteReader(other.journal, without_copies=True).read(0)) == []
