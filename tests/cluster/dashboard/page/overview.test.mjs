@@ -16,7 +16,7 @@ const ELECTION = { at: 1000, process: "store-1", cause: "was killed", terms: [2,
 function worldAt(now, incidents, { isLive = true, processes = [member("store-1")] } = {}) {
   const kinds = { incidents: incidents.entries(), processes: processes.map((row) => [row.name, row]), nodes: [], pods: [] };
   const rows = new Map(Object.entries(kinds).map(([kind, entries]) => [kind, new Map(entries)]));
-  return { isLive, about: { isOwner: true }, now: () => now, rows: (kind) => rows.get(kind) };
+  return { isLive, about: { isOwner: true }, now: () => now, rows: (kind) => rows.get(kind) ?? new Map() };
 }
 
 const words = ({ title, steps }) => [title, ...steps.map(([, text]) => text)];
