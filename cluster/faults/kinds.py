@@ -52,9 +52,9 @@ class Kind:
     help: str = ""
     pauses: bool = False
     ends_pods: bool = False
-    reboots: bool = False  # what was paused is killed at the end
     hooks: Callable[[Fault], dict[str, Any]] = lambda _: {}
     usual: tuple[str, ...] = ("",)  # its targets in the default plan; "": any that fits
+    reboots: bool = False  # what was paused is killed at the end
 
 
 OPTIONS = {  # as the help text shows them; a range is the default
