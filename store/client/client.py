@@ -239,6 +239,15 @@ class StoreClient:
         """Members have come or gone: ask these from now on. Watches go on where they are while they can."""
         self._transport.endpoints.replace(urls)
 
+    async def return_to_first(self, timeout_s: float) -> None:
+        """Use the first endpoint again after a failover, if it answers a linearizable read in time."""
+        endpoints = self._transport.endpoints
+        if (first := endpoints.all[0]) is not endpoints.preferred:
+            with suppress(StoreError):
+                answer = await self._transport.ask(first, "GET", "/readyz", b"", timeout_s)
+                if answer.status == 200 and first in endpoints.all:
+                    endpoints.prefer(first)
+
     async def sync(self) -> list[str]:
         """Take the client URLs of the cluster's started members for endpoints, as etcd's clients do."""
         urls = [url for member in await self.members() for url in member.client_urls]

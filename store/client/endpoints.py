@@ -250,10 +250,13 @@ class Endpoints:
         endpoint.is_down = False
         preferred = self.all[self._preferred]
         if preferred is not endpoint and preferred.avoid_until > asked_at and endpoint in self.all:
-            self._preferred = self.all.index(endpoint)
-            endpoint.avoid_until = 0.0
-            for moved in list(self.on_moved):
-                moved()
+            self.prefer(endpoint)
+
+    def prefer(self, endpoint: Endpoint) -> None:
+        self._preferred = self.all.index(endpoint)
+        endpoint.avoid_until = 0.0
+        for moved in list(self.on_moved):
+            moved()
 
     def replace(self, urls: Sequence[str]) -> None:
         """Other members from now on; those that stay keep their connections."""
