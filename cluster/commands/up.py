@@ -183,6 +183,8 @@ def run(args: Namespace) -> int:
             as_typed(f"this machine runs, and goes on waiting for the others. {error}")
         )
         return 0
+    if args.cluster_reset:
+        recovery.free_leases(home)
     if home.membership.exists():
         _await_own_node(home, Progress(sys.stdout, began))
     print(f"the cluster is ready after {time.monotonic() - began:.1f} s. Now type:")

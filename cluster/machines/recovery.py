@@ -10,11 +10,13 @@ from __future__ import annotations
 import dataclasses
 import os
 import shutil
+from contextlib import suppress
 
 import msgspec
 
+from certs.kubeconfig import KubeConfig
 from cluster import machine_status, stop
-from cluster.client import ClusterClient
+from cluster.client import ApiClient, ClusterClient, Refused
 from cluster.cluster_spec import SHARED_MEMBER, STORE_PEERS, ClusterSpec, member_name
 from cluster.errors import ClusterError
 from cluster.home import Home
@@ -26,6 +28,13 @@ from store.raft.membership import Membership
 
 REVISION_BUMP = 1_000_000_000  # more than the lost machines can have written that this one has not seen
 _PREVIOUS = ".before-reset"
+_LEASES = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases"
+_OF_CONTROL_PLANE = (
+    "kube-controller-manager",
+    "kube-scheduler",
+    "balsa-machine-admission",
+    "balsa-ingress-controller",
+)
 
 
 def reset(home: Home, progress: Progress) -> None:
@@ -43,6 +52,18 @@ def reset(home: Home, progress: Progress) -> None:
     progress.done("store reset")
     if lost := ", ".join(each.name for each in spec.other_servers()):
         progress.say(f"this machine goes on without {lost}; what only they had written is lost")
+
+
+def free_leases(home: Home) -> None:
+    """Delete the Leases of the lost machines' processes, in the cluster that runs again. A leader that was losing
+    the store may have made its Lease last a minute. Raises ClusterError."""
+    api, own = ApiClient(KubeConfig.load(home.admin)), roster.load(home).servers[0].name
+    for lease in api.send("GET", _LEASES)["items"]:
+        holder, name = lease["spec"].get("holderIdentity") or "", lease["metadata"]["name"]
+        if name in _OF_CONTROL_PLANE and own not in (holder, holder.partition("/")[0]):
+            with suppress(Refused):  # this machine has taken it meanwhile
+                unchanged = {"resourceVersion": lease["metadata"]["resourceVersion"]}
+                api.send("DELETE", f"{_LEASES}/{name}", {"preconditions": unchanged})
 
 
 def _checked(home: Home) -> ClusterSpec:

@@ -250,6 +250,8 @@ def test_one_survivor_brings_the_cluster_back_and_the_others_rejoin(lan: Lan) ->
         lan.switch_off(each)
     assert "The store has no majority" in survivor.balsa("status", check=False)
     survivor.balsa("up", "--cluster-reset")
+    assert "m10/controller" not in (leases := survivor.kubectl("get", "leases", "-nkube-system"))
+    assert "m12/controller" not in leases
     assert "too old" in survivor.kubectl("get", "--raw", f"/api/v1/pods?watch=true&resourceVersion={before}")
     run(survivor, "later", worker.name, "--image=python:3", "--", "sleep", "999")
     wait_for_pod(survivor, "later")
