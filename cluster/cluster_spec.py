@@ -101,7 +101,9 @@ class ClusterSpec:
 
     @property
     def is_removed(self) -> bool:
-        return self.machine is not None and self.other_servers() == list(self.servers) != []
+        """Whether the cluster's machines are known, and this one is not among them."""
+        uids = {each.uid for each in self.servers}
+        return self.machine is not None and bool(uids) and self.machine.uid not in uids
 
     def own_server(self) -> Server:
         """Describe this machine, with the address that it has now."""
@@ -208,6 +210,11 @@ class ClusterSpec:
 def member_name(server: Server) -> str:
     """Return the name that the store knows a machine's member by."""
     return f"{server.name}-store" if server.number else SHARED_MEMBER
+
+
+def is_member_of(name: str, server: Server) -> bool:
+    """Report whether the member with this name is a machine's. The first machine may still have several."""
+    return name == member_name(server) if server.number else name.removeprefix("store-").isdigit()
 
 
 def numbered(kind: str, count: int) -> list[str]:

@@ -12,7 +12,7 @@ import orjson
 
 from cluster import client, other_servers
 from cluster.client import ClusterClient
-from cluster.cluster_spec import SHARED_MEMBER, member_name
+from cluster.cluster_spec import SHARED_MEMBER, is_member_of
 from cluster.other_servers import Report
 from control_plane.api.machines import Server
 
@@ -121,12 +121,7 @@ def _role(status: Mapping[str, Any] | None) -> str:
 
 
 def _votes(server: Server, members: Sequence[Mapping[str, Any]]) -> int:
-    """The first machine may still have several members."""
-    names = [each.get("name", "") for each in members if not each.get("isLearner")]
-    return sum(
-        name == member_name(server) if server.number else name.removeprefix("store-").isdigit()
-        for name in names
-    )
+    return sum(is_member_of(each.get("name", ""), server) for each in members if not each.get("isLearner"))
 
 
 def _members(cluster: ClusterClient, url: str) -> list[dict[str, Any]]:

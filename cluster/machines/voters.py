@@ -12,7 +12,7 @@ from collections.abc import Collection, Sequence
 from contextlib import suppress
 from urllib.parse import urlsplit
 
-from cluster.cluster_spec import member_name
+from cluster.cluster_spec import is_member_of
 from cluster.errors import ClusterError
 from control_plane.api.machines import Server
 from store.client import MemberInfo, StoreClient, StoreError
@@ -25,11 +25,7 @@ _POLL_S = 0.1
 def belongs(member: MemberInfo, server: Server) -> bool:
     """Report whether a member is a machine's. One that has not started has only its URL to show."""
     if member.name:
-        return (
-            member.name == member_name(server)
-            if server.number
-            else member.name.removeprefix("store-").isdigit()
-        )
+        return is_member_of(member.name, server)
     own = (server.address,) if server.number else (server.address, "127.0.0.1")
     return any(urlsplit(url).hostname in own for url in member.peer_urls)
 
