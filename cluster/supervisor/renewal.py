@@ -104,10 +104,8 @@ class RenewingSupervisor(ReplaceableSupervisor):
         """Have a child restart the outdated processes, since waiting for each would block us."""
 
         def start(lifeline: int) -> int:
-            run, output = (
-                partial(rolling.replace_unasked, self.home, self._follows),
-                self.home.log_of(control.SUPERVISOR),
-            )
+            run = partial(rolling.replace_outdated, self.home, self._follows)
+            output = self.home.log_of(control.SUPERVISOR)
             return fork.start_function(run, output, [lifeline], title=_ROLLOUT, lifeline=lifeline)
 
         is_due = any(each.is_outdated and each.pid and not each.kill_at for each in self.children.values())

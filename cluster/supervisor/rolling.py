@@ -52,13 +52,9 @@ def replace_pending(client: ClusterClient, waiting: Waiting, only_outdated: bool
             yield f"{name} {outcome}"
 
 
-def replace_outdated(home: Home) -> int:
-    """Restart the outdated processes, and return an exit status. The output goes to the supervisor's log."""
-    return replace_unasked(home, all_pending=False)
-
-
-def replace_unasked(home: Home, all_pending: bool) -> int:
-    """As `replace_outdated`; with `all_pending`, also those whose settings have changed."""
+def replace_outdated(home: Home, all_pending: bool = False) -> int:
+    """Restart the outdated processes, and with `all_pending` also those whose settings have changed. Return an exit
+    status. The output goes to the supervisor's log."""
     try:
         while (spec := spec_file.load(home)) is not None:
             done = list(
