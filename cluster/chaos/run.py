@@ -188,9 +188,8 @@ class Run:
     def _heal(self) -> None:
         for machine in {"", *(each for each, _ in self._leases)}:
             ids = [lease for each, lease in self._leases if each == machine]
-            with suppress(
-                ClusterError
-            ):  # the leases end with this process anyway, or elsewhere with their time
+            # The leases end anyway: here with this process, and elsewhere with their time.
+            with suppress(ClusterError):
                 other_servers.call(self._cluster, machine, {"op": "heal", "ids": ids})
         self._leases.clear()
 

@@ -171,7 +171,9 @@ def _can_strike(entry: Entry, component: str) -> bool:
     """The supervisor holds all other faults, so it can only be killed, and only by name."""
     if component == SUPERVISOR:
         return entry.kind == "kill" and entry.target == SUPERVISOR
-    return KINDS[entry.kind].component in (component, "" if component != MACHINE else MACHINE)
+    if component == MACHINE:  # the faults that fit any process do not fit a machine
+        return KINDS[entry.kind].component == MACHINE
+    return KINDS[entry.kind].component in ("", component)
 
 
 def drawn(entry: Entry, processes: Sequence[str], rng: random.Random) -> Strike:

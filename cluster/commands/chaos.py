@@ -138,7 +138,7 @@ def _run(args: Namespace) -> int:
 
 
 def _by_name(entry: plans.Entry, client: ClusterClient) -> plans.Entry:
-    """A machine can be named by its address too."""
+    """Return the entry with the name of the machine whose address its target is, if it is one."""
     names = {each.address: each.name for each in client.spec.servers}
     return dataclasses.replace(entry, target=names.get(entry.target, entry.target))
 

@@ -29,9 +29,8 @@ async def _main(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
     if args.state_directory is None:
         await of_nodes.serve(args, lifecycle, Servers())
         return
-    from cluster.machines.server_agent import (
-        ServerAgent,
-    )  # it needs the store's client, and much of the launcher
+    # It needs the store's client, and much of the launcher.
+    from cluster.machines.server_agent import ServerAgent
 
     agent = ServerAgent(args.state_directory)
     await of_nodes.serve(args, lifecycle, agent.servers, agent.run)

@@ -42,11 +42,8 @@ from node.network.overlay import peers, probe
 from node.network.overlay.probe import Probe
 from store.component.overload import stretched
 
-ADMISSION_TIMEOUT_S, SMALL_TIMEOUT_S, LARGE_TIMEOUT_S = (
-    40.0,
-    4.0,
-    1.0,
-)  # the first outlasts a lost machine's Lease
+ADMISSION_TIMEOUT_S = 40.0  # it outlasts a lost machine's Lease
+SMALL_TIMEOUT_S, LARGE_TIMEOUT_S = 4.0, 1.0
 SIZE_TIMEOUT_S = 0.15  # of each size that is tried for the message
 KNOWN_RETRY_S = 0.02
 
