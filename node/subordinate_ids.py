@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from node import linux
+from node import forks, linux
 
 FILES = ("/etc/subuid", "/etc/subgid")
 HELPERS = ("newuidmap", "newgidmap")
@@ -107,16 +107,16 @@ def enter_user_namespace(extra_flags: int = 0) -> str:
 def run_inside(work: Callable[[], None]) -> str:
     """Call `work` in a child that is root of a namespace with our ranges; what went wrong, if anything did."""
     reader, writer = os.pipe()
-    pid = os.fork()
-    if pid == 0:
+
+    def child() -> None:
         try:
             if problem := enter_user_namespace():
                 raise OSError(problem)
             work()
         except BaseException as error:
             os.write(writer, (str(error) or type(error).__name__).encode()[:MAX_ANSWER_BYTES])
-        finally:
-            os._exit(0)
+
+    pid = forks.start(child)
     os.close(writer)
     return _answer(reader, pid)
 
@@ -128,16 +128,16 @@ class _Outside:
         parent = os.getpid()
         wait, self._go = os.pipe()
         self._answer, answer = os.pipe()
-        self._pid = os.fork()
-        if self._pid == 0:
+
+        def child() -> None:
             os.close(self._go)
             try:
                 if os.read(wait, 1):
                     os.write(answer, work(parent).encode()[:MAX_ANSWER_BYTES])
             except BaseException as error:
                 os.write(answer, (str(error) or type(error).__name__).encode()[:MAX_ANSWER_BYTES])
-            finally:
-                os._exit(0)
+
+        self._pid = forks.start(child)
         os.close(wait)
         os.close(answer)
 

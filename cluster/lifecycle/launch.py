@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 import os
 import signal
-import sys
 import time
 from collections.abc import Callable, Iterator
 from typing import NoReturn
@@ -14,6 +13,7 @@ from cluster.cluster_spec import ClusterSpec
 from cluster.home import Home
 from cluster.stop import stop as stop_cluster
 from cluster.supervisor import main
+from node import forks
 
 INTERRUPT_GRACE_S = 2.0
 ENDINGS = {signal.SIGINT, signal.SIGTERM, signal.SIGHUP}
@@ -25,25 +25,18 @@ def fork_supervisor(home: Home, spec: ClusterSpec, lock: int, exec_: bool) -> in
 
 def fork_detached(home: Home, lock: int, supervise: Callable[[], int]) -> int:
     """Fork a child in a session of its own that holds the lock and outlives this command."""
-    sys.stdout.flush()
-    pid = os.fork()
-    if pid == 0:
-        _become_supervisor(home, lock, supervise)
-    return pid
+    forks.flush()
+    return forks.start(lambda: _become_supervisor(home, lock, supervise))
 
 
-def _become_supervisor(home: Home, lock: int, supervise: Callable[[], int]) -> NoReturn:
-    status = 1
-    try:
-        os.setsid()
-        signal.signal(signal.SIGINT, signal.SIG_IGN)
-        for number in ENDINGS - {signal.SIGINT}:
-            signal.signal(number, signal.SIG_DFL)
-        signal.pthread_sigmask(signal.SIG_UNBLOCK, ENDINGS)
-        home.note_pid(lock)
-        status = supervise()
-    finally:
-        os._exit(status)
+def _become_supervisor(home: Home, lock: int, supervise: Callable[[], int]) -> int:
+    os.setsid()
+    signal.signal(signal.SIGINT, signal.SIG_IGN)
+    for number in ENDINGS - {signal.SIGINT}:
+        signal.signal(number, signal.SIG_DFL)
+    signal.pthread_sigmask(signal.SIG_UNBLOCK, ENDINGS)
+    home.note_pid(lock)
+    return supervise()
 
 
 class Launched:

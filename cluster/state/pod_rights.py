@@ -7,12 +7,11 @@ import contextlib
 import os
 import pickle
 import signal
-import sys
 from collections.abc import Callable
-from typing import NoReturn, TypeVar
+from typing import TypeVar
 
 from cluster.errors import ClusterError
-from node import linux, subordinate_ids
+from node import forks, linux, subordinate_ids
 
 T = TypeVar("T")
 
@@ -26,10 +25,9 @@ def enter() -> None:
 
 def call(work: Callable[[], T]) -> T:
     """Return or raise what `work` does in a child with those rights. The process must have one thread."""
-    sys.stdout.flush()
+    forks.flush()
     reader, writer = os.pipe()
-    if (pid := os.fork()) == 0:
-        _child(work, writer)
+    pid = forks.start(lambda: _child(work, writer))
     os.close(writer)
     try:
         with os.fdopen(reader, "rb") as pipe:
@@ -46,16 +44,13 @@ def call(work: Callable[[], T]) -> T:
     return result
 
 
-def _child(work: Callable[[], object], writer: int) -> NoReturn:
+def _child(work: Callable[[], object], writer: int) -> None:
     try:
-        try:
-            enter()
-            linux.prctl(linux.PR_SET_PDEATHSIG, signal.SIGKILL)
-            answer = pickle.dumps((work(), None))
-        except BaseException as error:
-            answer = pickle.dumps((None, error))
-        sys.stdout.flush()
-        with os.fdopen(writer, "wb") as pipe:
-            pipe.write(answer)
-    finally:
-        os._exit(0)
+        enter()
+        linux.prctl(linux.PR_SET_PDEATHSIG, signal.SIGKILL)
+        answer = pickle.dumps((work(), None))
+    except BaseException as error:
+        answer = pickle.dumps((None, error))
+    forks.flush()
+    with os.fdopen(writer, "wb") as pipe:
+        pipe.write(answer)

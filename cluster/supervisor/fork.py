@@ -13,7 +13,6 @@ import json
 import os
 import signal
 import sys
-import traceback
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from pathlib import Path
@@ -23,12 +22,12 @@ from certs import tls
 from cluster import components, source
 from cluster.errors import ClusterError
 from cluster.supervisor import heap
-from node import linux
+from node import forks, linux
 
 PR_SET_PDEATHSIG = 1
 PR_SET_NAME = 15
 PR_SET_CHILD_SUBREAPER = 36
-EXIT_CRASHED = 70
+EXIT_CRASHED = forks.EXIT_CRASHED
 INHERITED = Path("/dev/stderr")  # as a log; it cannot always be opened by that name
 CA_FILE_VARIABLE = "SSL_CERT_FILE"
 HANDLED = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGCHLD)  # by the supervisor
@@ -121,15 +120,12 @@ def start_function(
     A signal that comes before the child has handlers of its own waits: ours, which the child inherits, would take
     it and do nothing there.
     """
-    parent = os.getpid()
+    attach = partial(_attach, os.getpid(), outlives, lifeline)
     before = signal.pthread_sigmask(signal.SIG_BLOCK, HANDLED)
     try:
-        pid = os.fork()
-        if pid == 0:
-            _child(partial(_attach, parent, outlives, lifeline), title, log, inherit, run)
+        return forks.start(partial(_child, attach, title, log, inherit, run))
     finally:
         signal.pthread_sigmask(signal.SIG_SETMASK, before)
-    return pid
 
 
 def _attach(parent: int, outlives: bool, lifeline: int | None) -> None:
@@ -148,24 +144,17 @@ def _attach(parent: int, outlives: bool, lifeline: int | None) -> None:
 
 def _child(
     attach: Callable[[], None], title: str, log: Path, inherit: Sequence[int], run: Callable[[], int]
-) -> NoReturn:
-    """Run a component in the forked child, and never return."""
-    status = EXIT_CRASHED
+) -> int:
+    """Set the forked child up, run a component in it, and return the exit status."""
     try:
         attach()
         _libc.prctl(PR_SET_NAME, title.encode()[:15], 0, 0, 0)
         reset_signals()
         _redirect(log)
         close_others(inherit)
-        status = run()
-    except SystemExit as exit_:
-        status = exit_.code if isinstance(exit_.code, int) else 1
-    except BaseException:
-        traceback.print_exc()
+        return run()
     finally:
-        sys.stdout.flush()
-        sys.stderr.flush()
-        os._exit(status)
+        forks.flush()
 
 
 def _run(component: str, argv: list[str], inherit: Sequence[int], exec_: bool) -> int:
@@ -205,14 +194,14 @@ def call_in_child(work: Callable[[], Any]) -> Any:
 def begin_in_child(work: Callable[[], Any]) -> Callable[[], Any]:
     """As `call_in_child`, but return at once, with a function that waits for the result."""
     reader, writer = os.pipe()
-    pid = os.fork()
-    if pid == 0:
+
+    def child() -> None:
         try:
             os.write(writer, json.dumps({"result": work()}).encode())
         except Exception as error:
             os.write(writer, json.dumps({"error": str(error) or type(error).__name__}).encode())
-        finally:
-            os._exit(0)
+
+    pid = forks.start(child)
     os.close(writer)
     return partial(_result_of, pid, reader)
 

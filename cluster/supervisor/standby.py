@@ -20,7 +20,7 @@ from dataclasses import dataclass
 
 from cluster.supervisor import fork, process_table
 from cluster.supervisor.watchdog import LOOK_INTERVAL_S, Silence
-from node import linux
+from node import forks, linux
 
 _STOPPED_S = 2 * LOOK_INTERVAL_S  # commands wait for a paused supervisor, and it is quickly replaced
 _PIPE_BYTES = 65536
@@ -39,19 +39,22 @@ class Standby:
         Raises OSError, and then the previous one stays."""
         supervisor = os.getpid()
         reader, writer = os.pipe2(os.O_NONBLOCK | os.O_CLOEXEC)
+
+        def wait() -> None:
+            os.close(writer)
+            fork.reset_signals(closes_wakeup=True)
+            self.dismiss()
+            _stand_by(supervisor, reader)
+
         before = signal.pthread_sigmask(signal.SIG_BLOCK, fork.HANDLED)
         try:
-            pid = os.fork()
+            pid = forks.start_successor(wait)
         except OSError:
             os.close(reader)
             os.close(writer)
             signal.pthread_sigmask(signal.SIG_SETMASK, before)
             raise
         if pid == 0:
-            os.close(writer)
-            fork.reset_signals(closes_wakeup=True)
-            self.dismiss()
-            _stand_by(supervisor, reader)
             return True
         signal.pthread_sigmask(signal.SIG_SETMASK, before)
         os.close(reader)

@@ -27,7 +27,7 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from pathlib import Path
 
-from node import linux, subordinate_ids
+from node import forks, linux, subordinate_ids
 from node.network import addresses, links
 from node.network.addresses import FABRIC_ADDRESS
 from node.network.errors import HolderGone, NetworkError, NotPermitted
@@ -101,8 +101,8 @@ def _open_egress() -> None:
 def _try_in_child(new_user: bool, work: Callable[[], None] = _make_fabric) -> str:
     """What goes wrong when `work` is done in a new namespace; empty when nothing does."""
     reader, writer = os.pipe()
-    pid = os.fork()
-    if pid == 0:
+
+    def child() -> None:
         try:
             if new_user:
                 linux.enter_user_namespace()
@@ -110,8 +110,8 @@ def _try_in_child(new_user: bool, work: Callable[[], None] = _make_fabric) -> st
             work()
         except BaseException as error:
             os.write(writer, (str(error) or type(error).__name__).encode()[:1024])
-        finally:
-            os._exit(0)
+
+    pid = forks.start(child)
     os.close(writer)
     problem = os.read(reader, 2048).decode(errors="replace")
     os.close(reader)
@@ -211,9 +211,7 @@ def _await_end(handle: int, pid: int) -> None:
 def _start_holder(directory: Path, die_with_parent: bool) -> None:
     reader, writer = os.pipe()
     lifeline = _lifeline() if die_with_parent else None
-    pid = os.fork()
-    if pid == 0:
-        _become_holder(directory, writer, lifeline)
+    pid = forks.start(lambda: _become_holder(directory, writer, lifeline))
     os.close(writer)
     if lifeline is not None:
         os.close(lifeline)
@@ -232,7 +230,7 @@ def _lifeline() -> int:
     return reader
 
 
-def _become_holder(directory: Path, writer: int, lifeline: int | None) -> None:
+def _become_holder(directory: Path, writer: int, lifeline: int | None) -> int:
     try:
         os.setsid()
         os.chdir("/")
@@ -248,8 +246,7 @@ def _become_holder(directory: Path, writer: int, lifeline: int | None) -> None:
     except BaseException as error:
         with contextlib.suppress(OSError):
             os.write(3, str(error).encode()[:1000])
-    finally:
-        os._exit(1)
+    return 1
 
 
 def inside(directory: Path, node: str = "") -> str:

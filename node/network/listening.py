@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from control_plane.api.protocols import PROTOCOLS
+from node import forks
 from node.network import fabric
 from node.network.namespaces import HolderClient, run_in
 
@@ -29,12 +30,12 @@ def of_pods(directory: Path, addresses: Container[str]) -> dict[str, list[Listen
 
     A child looks, because an ordinary user cannot leave the cluster's user namespace again."""
     reader, writer = os.pipe()
-    if (pid := os.fork()) == 0:
-        try:
-            with os.fdopen(writer, "w") as pipe:
-                pipe.write(json.dumps(dict(_visit(directory, addresses))))
-        finally:
-            os._exit(0)
+
+    def child() -> None:
+        with contextlib.suppress(Exception), os.fdopen(writer, "w") as pipe:  # no answer means no pods
+            pipe.write(json.dumps(dict(_visit(directory, addresses))))
+
+    pid = forks.start(child)
     os.close(writer)
     with os.fdopen(reader) as pipe:
         found = json.loads(pipe.read() or "{}")

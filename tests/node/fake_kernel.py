@@ -72,6 +72,7 @@ class Kernel:
         self.settings: dict[str, Any] = {}
         self.bounding = set(ALL_CAPABILITIES)
         self.signals: dict[int, Any] = {}
+        self.blocked: set[int] = set()
         self.limits: dict[int, tuple[int, int]] = {}
         self.uid = self.gid = 0
         self.stdio: dict[int, int] = {}
@@ -190,7 +191,7 @@ class Kernel:
         }
         of_signal = {
             "signal": self.signals.__setitem__,
-            "pthread_sigmask": lambda *change: store("signal_mask", change),
+            "pthread_sigmask": self._mask,
             "set_wakeup_fd": lambda fd, **_: store("wakeup_fd", fd),
             "pause": partial(self._exit, None),
         }
@@ -256,6 +257,11 @@ class Kernel:
         self._ask("execve", path)
         self.program = path, argv, env
         raise Ended
+
+    def _mask(self, how: int, numbers: Any) -> set[int]:
+        before, named = self.blocked, set(numbers)
+        self.blocked = {signal.SIG_BLOCK: before | named, signal.SIG_UNBLOCK: before - named}.get(how, named)
+        return before
 
     def _exit(self, code: int | None) -> None:
         if self.program is None and self.exit_code is None:

@@ -22,7 +22,7 @@ import socket
 import sys
 import time
 
-from node import linux
+from node import forks, linux
 from node.runtime import inherited
 
 LOCK, PID, LOG = "keeper.lock", "keeper.pid", "containerd.log"
@@ -48,22 +48,22 @@ def main(program: str, directory: str, network: str, lifeline_pid: int) -> int:
     os.umask(0o022)
     inherited.reset()
     inherited.reset_signals()
-    pid = linux.fork_into(linux.CLONE_NEWPID | linux.CLONE_NEWNS)
-    if pid:
-        with open(f"{directory}/{PID}", "w") as file:
-            file.write(str(pid))
-        return 0
-    status = 1
+    pid = forks.start(lambda: _run(program, directory, lifeline), linux.CLONE_NEWPID | linux.CLONE_NEWNS)
+    with open(f"{directory}/{PID}", "w") as file:
+        file.write(str(pid))
+    return 0
+
+
+def _run(program: str, directory: str, lifeline: int) -> int:
     try:
         linux.prctl_name("balsa-ctrd")
         _cover_host(directory)
         _take_name(directory)
         _keep([program, "--config", f"{directory}/config.toml"], lifeline)
-        status = 0
     except BaseException as error:
         print(f"keeper: {type(error).__name__}: {error}", file=sys.stderr, flush=True)
-    finally:
-        os._exit(status)
+        return 1
+    return 0
 
 
 def _cover_host(directory: str) -> None:

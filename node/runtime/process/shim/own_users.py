@@ -8,9 +8,10 @@ overlays of such mounts 5.19, file systems in memory 6.3).
 
 from __future__ import annotations
 
+import contextlib
 import os
 
-from node import linux
+from node import forks, linux
 
 COUNT = 65_536  # users and groups, from 0 on
 
@@ -22,15 +23,15 @@ def make(first: int) -> int:
     """A descriptor of a user namespace whose root is user `first` of the machine."""
     wait, done = os.pipe()
     ready, made = os.pipe()
-    pid = os.fork()
-    if pid == 0:
-        try:
+
+    def child() -> None:
+        with contextlib.suppress(OSError):  # the parent says so when nothing comes
             os.close(done)
             linux.unshare(linux.CLONE_NEWUSER)
             os.write(made, b"+")
             os.read(wait, 1)
-        finally:
-            os._exit(0)
+
+    pid = forks.start(child)
     os.close(made)
     try:
         if not os.read(ready, 1):

@@ -6,7 +6,7 @@ import json
 import os
 from typing import Any
 
-from node import linux
+from node import forks, linux
 
 INITIAL_USER_NAMESPACE = "user:[4026531837]"  # PROC_USER_INIT_INO
 # What a container writes outlives no crash of the machine, so nothing of it needs to be synced (Linux 5.10).
@@ -37,8 +37,8 @@ def _try_mounts(directory: str, user_namespace: bool) -> dict[str, Any]:
     place = f"{directory}/{os.getpid()}"
     os.mkdir(place)
     reader, writer = os.pipe()
-    pid = linux.fork_into(linux.CLONE_NEWPID | linux.CLONE_NEWNS)
-    if pid == 0:
+
+    def child() -> None:
         try:
             linux.mount(None, "/", None, linux.MS_REC | linux.MS_PRIVATE)
             found = _overlays(place, ",userxattr" if user_namespace else "")
@@ -49,8 +49,8 @@ def _try_mounts(directory: str, user_namespace: bool) -> dict[str, Any]:
             os.write(writer, json.dumps(found).encode())
         except OSError as error:
             os.write(writer, json.dumps([error.errno, error.strerror]).encode())
-        finally:
-            os._exit(0)
+
+    pid = forks.start(child, linux.CLONE_NEWPID | linux.CLONE_NEWNS)
     os.close(writer)
     answer = json.loads(os.read(reader, 1024))
     os.close(reader)

@@ -12,7 +12,7 @@ import time
 from collections.abc import Iterable, Iterator
 from typing import Any
 
-from node import linux
+from node import forks, linux
 from node.runtime.process.shim import cgroups, launch, one_user
 from node.runtime.process.shim.container import Container
 from node.runtime.process.shim.launch import LaunchError
@@ -48,13 +48,11 @@ def start_container(container: Container, shm: str, pid_owner: int, users: int) 
 
     try:
         if not spec["isolated"]:
-            pid = _fork(child)
+            pid = forks.start(child)
         elif pid_owner or spec["host_pid"]:
             pid = _fork_inside(pid_owner, linux.CLONE_NEWNS, child, ("pid",))
         else:
-            pid = linux.fork_into(linux.CLONE_NEWNS | linux.CLONE_NEWPID)
-            if pid == 0:
-                child()
+            pid = forks.start(child, linux.CLONE_NEWNS | linux.CLONE_NEWPID)
     finally:
         for fd in (status, *stdio):
             if fd >= 0:
@@ -96,7 +94,7 @@ def start_exec(container: Container, request: dict[str, Any], stdio: launch.Stdi
         if spec["isolated"]:
             pid = _fork_inside(container.pid, 0, child, launch.NAMESPACES_OF_CONTAINER, spec)
         else:
-            pid = _fork(child)
+            pid = forks.start(child)
     finally:
         os.close(status)
         if console:
@@ -128,8 +126,8 @@ class Console:
 
 def start_pause() -> int:
     """The first process of a PID namespace shared by the pod's containers; it reaps what they leave."""
-    pid = linux.fork_into(linux.CLONE_NEWPID)
-    if pid == 0:
+
+    def pause() -> None:
         linux.prctl(linux.PR_SET_PDEATHSIG, signal.SIGKILL)
         linux.prctl_name("pause")
         signal.set_wakeup_fd(-1)
@@ -137,14 +135,8 @@ def start_pause() -> int:
         os.closerange(0, 1024)
         while True:
             signal.pause()
-    return pid
 
-
-def _fork(child: Any) -> int:
-    pid = os.fork()
-    if pid == 0:
-        child()
-    return pid
+    return forks.start(pause, linux.CLONE_NEWPID)
 
 
 def _fork_inside(
@@ -156,21 +148,18 @@ def _fork_inside(
     with CLONE_PARENT: what it forks is our child and not its own.
     """
     reader, writer = os.pipe()
-    helper = os.fork()
-    if helper == 0:
+
+    def helper() -> None:
         try:
             if spec is not None:
                 launch.join_cgroups(spec)
             if target:
                 launch.enter_namespaces(target, names)
-            pid = linux.fork_into(flags | CLONE_PARENT)
-            if pid == 0:
-                child()
-            os.write(writer, str(pid).encode())
+            os.write(writer, str(forks.start(child, flags | CLONE_PARENT)).encode())
         except BaseException as error:
             os.write(writer, f"{error}".encode()[:512])
-        finally:
-            os._exit(0)
+
+    forks.start(helper)
     os.close(writer)
     answer = os.read(reader, 1024).decode()
     os.close(reader)

@@ -17,9 +17,10 @@ import os
 import signal
 import socket
 import traceback
+from functools import partial
 from typing import Any
 
-from node import linux
+from node import forks, linux
 from node.runtime import inherited
 from node.runtime.process.shim import own_users, processes, server
 from node.runtime.process.shim.probe import probe
@@ -44,14 +45,15 @@ def main() -> None:
             return
         for fd in fds:
             os.set_inheritable(fd, False)
-        if fds and os.fork() == 0:
-            agent.close()
-            os._exit(_child(json.loads(message), fds))
+        if fds:
+            forks.start(partial(_child, agent, message, fds))
         for fd in fds:
             os.close(fd)
 
 
-def _child(request: dict[str, Any], fds: list[int]) -> int:
+def _child(agent: socket.socket, message: bytes, fds: list[int]) -> int:
+    agent.close()
+    request = json.loads(message)
     signal.signal(signal.SIGCHLD, signal.SIG_DFL)
     if "shim" in request:
         return _shim(request["shim"], fds[1], fds[0])

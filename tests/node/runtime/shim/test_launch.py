@@ -46,6 +46,7 @@ def become(kernel: Kernel, is_exec: bool = False, **changes: Any) -> launch.Stdi
 
 
 def test_a_program_starts_with_its_streams_and_the_default_signals(kernel: Kernel) -> None:
+    kernel.blocked = {signal.SIGTERM}
     stdio = become(kernel, uid=7, gid=8, cwd="/work/here")
     assert kernel.program == ("/bin/app", ["app", "--serve"], {"PATH": "/bin"})
     assert kernel.stdio == dict(enumerate(stdio))
@@ -56,7 +57,7 @@ def test_a_program_starts_with_its_streams_and_the_default_signals(kernel: Kerne
         True,
     )
     assert kernel.settings["death_signal"] == signal.SIGKILL
-    assert kernel.settings["signal_mask"] == (signal.SIG_SETMASK, ())
+    assert not kernel.blocked
     assert {kernel.signals[each] for each in (signal.SIGPIPE, signal.SIGINT, signal.SIGQUIT)} == {
         signal.SIG_DFL
     }
