@@ -23,6 +23,7 @@ bottom, each layer imports only those below it:
     client.py, control.py, stop.py          HTTPS to the components; the supervisor's control socket
     store_access.py     endpoints and credentials of the store, or of an existing etcd
     home.py, cluster_spec.py, errors.py     the paths, the specification and the errors that all share
+    role.py             what a machine is in its cluster
 """
 
 from balsa_compat import hook

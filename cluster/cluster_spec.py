@@ -8,6 +8,7 @@ from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from typing import NamedTuple
 
+from cluster.role import Role
 from control_plane.api.machines import Server
 
 
@@ -95,6 +96,12 @@ class ClusterSpec:
     epoch: int = 1  # likewise
 
     @property
+    def role(self) -> Role:
+        if self.machine is None:
+            return Role.STANDALONE
+        return Role.JOINED_SERVER if self.machine.number else Role.FIRST_SERVER
+
+    @property
     def is_joined(self) -> bool:
         """Whether this is a control-plane machine besides the first."""
         return self.machine is not None and self.machine.number > 0
@@ -130,7 +137,7 @@ class ClusterSpec:
 
     def node_names(self) -> list[str]:
         """List the real nodes of this machine."""
-        return [self.own_server().name] if self.is_joined else numbered("node", self.counts["nodes"])
+        return [self.own_server().name] if self.role.has_joined else numbered("node", self.counts["nodes"])
 
     def outside(self) -> tuple[str, int]:
         """Return the address and the port for other machines; an empty address where there are none."""

@@ -145,7 +145,7 @@ def store_statuses(home: Home, rows: Sequence[Row]) -> Iterator[tuple[str, dict[
 
 def _spread_members(home: Home) -> dict[str, str]:
     """Return the URLs of the store's members by name if they are on several machines, or else nothing."""
-    return control.call(home, {"op": "status"}).get("store_members", {}) if home.roster.exists() else {}
+    return control.call(home, {"op": "status"}).get("store_members", {}) if home.role().is_server else {}
 
 
 def _minority(home: Home, members: Mapping[str, str]) -> str:

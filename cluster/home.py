@@ -36,6 +36,7 @@ from pathlib import Path
 
 from certs.files import stop_inheritance
 from cluster.errors import AlreadyRunning, ClusterError, WrongDirectory
+from cluster.role import Role
 
 HOME_VARIABLE = "BALSA_HOME"
 NAME_VARIABLE = "BALSA_NAME"
@@ -94,6 +95,14 @@ class Home:
         self.roster = self.root / "servers.json"
         self.api_servers = self.root / "api-servers"
         self.store_members = self.root / "store-members"
+
+    def role(self) -> Role:
+        """Return what this machine is, by the files that it has. None of them is read, so they may be damaged."""
+        if self.membership.exists():
+            return Role.JOINED_SERVER if self.spec.exists() else Role.WORKER
+        if self.roster.exists():
+            return Role.FIRST_SERVER
+        return Role.STANDALONE if self.spec.exists() else Role.NONE
 
     def is_worker(self) -> bool:
         """Report whether this machine has joined a cluster as a node alone."""

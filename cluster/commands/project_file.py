@@ -42,9 +42,7 @@ def find() -> Path | None:
 
 def _has_cluster(home: Home) -> bool:
     return (
-        home.spec.exists()
-        or home.membership.exists()
-        or (home.stores.is_dir() and any(home.stores.iterdir()))
+        home.spec.exists() or home.role().has_joined or (home.stores.is_dir() and any(home.stores.iterdir()))
     )
 
 

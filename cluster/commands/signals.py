@@ -32,7 +32,7 @@ def _signaller(signal_name: str, past: str) -> Callable[[Namespace], int]:
             print(f"{past} {args.target} (pid {_signal_supervisor(home, signal_name)})")
             return 0
         rows = health.processes(home)
-        if "/" in args.target and spec.machine and not args.leader:
+        if "/" in args.target and spec.role.is_server and not args.leader:
             names = [args.target]
         elif args.leader and signal_name == "SIGCONT":
             names = targets.suspended(rows, args.target)

@@ -16,6 +16,7 @@ from cluster.components import COMPONENTS
 from cluster.errors import REMOVED_SERVER, ClusterError, Unavailable
 from cluster.home import Home
 from cluster.machine_status import Machine
+from cluster.role import Role
 from cluster.state import images, instances, spec_file, unfinished_restore
 from cluster.supervisor import process_table
 from control_plane.api import load_balancers, machines, meta
@@ -29,14 +30,14 @@ def arguments(parser: ArgumentParser) -> None:
 
 def run(args: Namespace) -> int:
     servers: list[Machine] = []
-    if (home := Home.find()).is_worker():
+    if (home := Home.find()).role() is Role.WORKER:
         spec, leading, (displaced, problem) = ClusterSpec(), dict[str, str](), _membership(home)
     else:
         home, spec = spec_file.existing()
         if spec.is_removed:
             raise ClusterError(REMOVED_SERVER)
         leading, displaced, problem = _ask(home, spec)
-        servers = machine_status.survey(ClusterClient(home, spec)) if spec.machine else []
+        servers = machine_status.survey(ClusterClient(home, spec)) if spec.role.is_server else []
         if spec.listen:
             displaced.append(f"other machines reach the cluster at {spec.listen}")
             displaced += [] if problem else _machines(ClusterClient(home, spec))

@@ -81,7 +81,7 @@ def _open_up(home: Home, spec: ClusterSpec) -> ClusterSpec:
     from cluster.machines import autostart, servers  # they take a while
 
     health.require(home)
-    is_new, progress = spec.machine is None, Progress(sys.stderr, time.monotonic())
+    is_new, progress = not spec.role.is_server, Progress(sys.stderr, time.monotonic())
     spec = servers.open_up(home, spec, progress)
     if is_new:
         progress.say(as_typed(f"# {autostart.enable(home)}"))

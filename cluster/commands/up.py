@@ -25,6 +25,7 @@ from cluster.home import HOME_VARIABLE, Home
 from cluster.lifecycle import changes, unfinished, up
 from cluster.lifecycle.changes import ChangeRequest
 from cluster.lifecycle.progress import Progress
+from cluster.role import Role
 from cluster.state import images, layout, project, spec_file
 from cluster.supervisor import owner
 from cluster.wording import counted
@@ -135,7 +136,7 @@ def run(args: Namespace) -> int:
     )
     if not args.dry_run:
         unfinished.clear(home, Progress(sys.stdout, began), from_saved=args.saved is not None)
-    if home.is_worker():
+    if home.role() is Role.WORKER:
         if (
             request != ChangeRequest({})
             or args.file
@@ -177,7 +178,7 @@ def run(args: Namespace) -> int:
     except Waiting as error:
         if (request.chosen.keys() - {"listen"}) or request.reset or contents.objects:
             raise Waiting(
-                f"{error} Type this command again then; the others do not know of it yet."
+                f"{error} Type this command again then; the others do not know of it, so it will not last."
             ) from error
         Progress(sys.stdout, began).warn(
             as_typed(f"this machine runs, and goes on waiting for the others. {error}")
@@ -185,7 +186,7 @@ def run(args: Namespace) -> int:
         return 0
     if args.cluster_reset:
         recovery.free_leases(home)
-    if home.membership.exists():
+    if home.role().has_joined:
         _await_own_node(home, Progress(sys.stdout, began))
     print(f"the cluster is ready after {time.monotonic() - began:.1f} s. Now type:")
     for line in advice(home):

@@ -59,8 +59,8 @@ def run(args: Namespace) -> int:
 
 def _of_all(state: Source) -> tuple[Cause, World]:
     whole = _world(state, "")
-    spec = spec_file.load(state.home) if whole.is_present and state.home.roster.exists() else None
-    servers = machine_status.survey(ClusterClient(state.home, spec)) if spec and spec.machine else []
+    spec = spec_file.load(state.home) if whole.is_present and state.home.role().is_server else None
+    servers = machine_status.survey(ClusterClient(state.home, spec)) if spec and spec.role.is_server else []
     return namespaces.explain_all(fetch.by_namespace(whole), machines.explain(servers)), whole
 
 

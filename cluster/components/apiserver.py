@@ -10,6 +10,7 @@ from cluster import control
 from cluster.client import FAILURES, REQUEST_TIMEOUT_S, ClusterClient
 from cluster.cluster_spec import ClusterSpec
 from cluster.components.component import LOCAL, Component, Count, Leaf, Place, Stage, StopPhase
+from cluster.role import Role
 from cluster.store_access import StoreAccess
 from control_plane.api import machines
 from node.network import addresses
@@ -49,7 +50,7 @@ def _flags(place: Place) -> tuple[str, ...]:
         f"--kubelet-client-key={pki}/apiserver-kubelet-client.key",
         f"--kubelet-certificate-authority={pki}/ca.crt",
         # The first machine's nodes have its loopback as their ExternalIP.
-        *(["--kubelet-preferred-address-types=InternalIP"] if spec.is_joined else []),
+        *(["--kubelet-preferred-address-types=InternalIP"] if spec.role is Role.JOINED_SERVER else []),
         f"--requestheader-client-ca-file={pki}/front-proxy-ca.crt",
         "--requestheader-allowed-names=front-proxy-client",
         f"--proxy-client-cert-file={pki}/front-proxy-client.crt",
@@ -66,7 +67,7 @@ def _flags(place: Place) -> tuple[str, ...]:
 def _store_flags(place: Place) -> list[str]:
     """The members of other machines are in a file, so that no API server restarts when they change."""
     access = StoreAccess.of(place.home, place.spec)
-    if place.spec.machine is None or place.spec.etcd_servers:
+    if not place.spec.role.is_server or place.spec.etcd_servers:
         return access.flags()
     return [
         *replace(access, servers=access.endpoints[0]).flags(),
@@ -81,7 +82,7 @@ def _leaves(spec: ClusterSpec) -> list[Leaf]:
         *LOCAL,
         *API_NAMES,
         spec.service_address(),
-        *([spec.gateway()] if spec.is_joined else own),
+        *([spec.gateway()] if spec.role is Role.JOINED_SERVER else own),
         *outside,
     )
     return [

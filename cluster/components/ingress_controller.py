@@ -40,7 +40,11 @@ def _flags(place: Place) -> tuple[str, ...]:
         f"--https-port={ports[f'{place.name}/https']}",
         f"--address={address(place.spec)}",
         *([f"--external-ip={place.spec.outside()[0]}"] if place.spec.listen else []),
-        *([f"--leader-elect-identity={place.spec.qualified(place.name)}"] if place.spec.machine else []),
+        *(
+            [f"--leader-elect-identity={place.spec.qualified(place.name)}"]
+            if place.spec.role.is_server
+            else []
+        ),
         f"--secure-port={place.port}",
         "--bind-address=127.0.0.1",
         f"--tls-cert-file={pki / NAME}.crt",

@@ -5,6 +5,7 @@ from __future__ import annotations
 from cluster.cluster_spec import ClusterSpec
 from cluster.components import node
 from cluster.components.component import LOCAL, Component, Count, Leaf, Place
+from cluster.role import Role
 
 NAME, COUNT = "machine-agent", "machine_agents"
 OF_VXLAN = "vxlan-agent"  # on a joined control-plane machine, the process that any joined machine has
@@ -32,8 +33,8 @@ def _flags(place: Place) -> tuple[str, ...]:
         f"--tls-cert-file={home.pki / NAME}.crt",
         f"--tls-private-key-file={home.pki / NAME}.key",
         f"--client-ca-file={home.pki}/ca.crt",
-        *([f"--state-directory={home.root}"] if spec.machine else []),
-        *(["--vxlan=false"] if spec.is_joined else []),
+        *([f"--state-directory={home.root}"] if spec.role.is_server else []),
+        *(["--vxlan=false"] if spec.role is Role.JOINED_SERVER else []),
     )
 
 
@@ -42,7 +43,7 @@ def _leaves(spec: ClusterSpec) -> list[Leaf]:
     names = (*LOCAL, spec.gateway())
     leaf = Leaf(NAME, "ca", f"balsa:{NAME}", ("system:masters",), names, kubeconfig=True)
     for_servers = (
-        [Leaf(FOR_SERVERS, "store-ca", FOR_SERVERS, sans=spec.outside()[:1])] if spec.machine else []
+        [Leaf(FOR_SERVERS, "store-ca", FOR_SERVERS, sans=spec.outside()[:1])] if spec.role.is_server else []
     )
     return [leaf, *for_servers] if spec.listen else []
 

@@ -54,7 +54,7 @@ def _flags(place: Place) -> tuple[str, ...]:
 
 
 def _is_shared(spec: ClusterSpec, process: str) -> bool:
-    return spec.machine is not None and process == SHARED_MEMBER
+    return spec.role.is_server and process == SHARED_MEMBER
 
 
 def _known_as(spec: ClusterSpec, process: str) -> str:

@@ -216,7 +216,7 @@ class Machine:
     def _ask_leaders(self) -> None:
         client = ClusterClient(self.home, self.spec)
         asked = [each for each in COMPONENTS.values() if each.leader and each.name != STORE]
-        if self.spec.machine is not None:
+        if self.spec.role.is_server:
             self._ask_machines()
         self.leaders = {each.name: each.leader(client) for each in asked if each.leader}
 

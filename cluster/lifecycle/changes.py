@@ -10,6 +10,7 @@ from cluster import settings
 from cluster.cluster_spec import ClusterSpec, NodeShape
 from cluster.errors import ClusterError
 from cluster.lifecycle.progress import Progress
+from cluster.role import Role
 
 _OF_FIRST_MACHINE = ("nodes", "hollow_nodes", "cloud_controller_managers", "zones", "ip_family")
 
@@ -45,14 +46,14 @@ def apply(spec: ClusterSpec, wish: ChangeRequest) -> ClusterSpec:
 
 
 def _refusal_of_server(spec: ClusterSpec, changed: ClusterSpec, setting: settings.Setting) -> str:
-    if spec.is_joined and setting.key in _OF_FIRST_MACHINE:
+    if spec.role is Role.JOINED_SERVER and setting.key in _OF_FIRST_MACHINE:
         return "only the cluster's first machine has this setting"
-    if setting.key == "stores" and (spec.other_servers() or spec.is_joined):
+    if setting.key == "stores" and (spec.other_servers() or spec.role is Role.JOINED_SERVER):
         return "the store has one member on each control-plane machine; `balsa join` adds one"
     if (
         setting.key == "listen"
         and changed.outside()[1] != spec.outside()[1]
-        and (spec.other_servers() or spec.is_joined)
+        and (spec.other_servers() or spec.role is Role.JOINED_SERVER)
     ):
         return f"all control-plane machines listen at port {spec.outside()[1]}"
     return ""

@@ -106,7 +106,7 @@ def _found_store(home: Home, spec: ClusterSpec, revision: int) -> None:
     """Create the members of an empty store whose first write comes after `revision`."""
     machine = etcd_restore.of_values({}, revision)
     peers = {name: [f"https://127.0.0.1:{spec.ports[f'{name}/peer']}"] for name in spec.store_names()}
-    if spec.machine is not None:
+    if spec.role.is_server:
         peers[SHARED_MEMBER] = [spec.url_of(spec.own_server(), STORE_PEERS)]
     for name in peers:
         snapshot_command.write_member(

@@ -45,6 +45,7 @@ from cluster.lifecycle import (
 )
 from cluster.lifecycle.changes import ChangeRequest
 from cluster.lifecycle.progress import Progress
+from cluster.role import Role
 from cluster.state import (
     catalog,
     git,
@@ -89,6 +90,26 @@ def up(
     upgrade.upgrade(home, began, progress, check=lambda: specification(home, wish))
     _renew_running(home, progress)
     _choose_store(home, wish, progress)
+    with _on_trial(home, wish):
+        return _start_or_join(home, wish, exec_, began, progress, meanwhile)
+
+
+def _on_trial(home: Home, request: ChangeRequest) -> contextlib.AbstractContextManager[None]:
+    if not home.roster.exists() or (stored := spec_file.load(home)) is None or not stored.other_servers():
+        return contextlib.nullcontext()
+    from cluster.lifecycle import shared
+
+    return shared.on_trial(home, stored, request)
+
+
+def _start_or_join(
+    home: Home,
+    wish: ChangeRequest,
+    exec_: bool,
+    began: float,
+    progress: Progress,
+    meanwhile: Callable[[], object],
+) -> dict[str, float]:
     try:
         lock = home.take_lock()
     except AlreadyRunning:
@@ -139,7 +160,7 @@ def _choose_store(home: Home, request: ChangeRequest, progress: Progress) -> Non
     from cluster.lifecycle import etcd, store_move  # most clusters need neither
 
     wanted = reconfigure.wanted(home, stored, request)
-    if request.move_data and (stored.other_servers() or stored.is_joined):
+    if request.move_data and (stored.other_servers() or stored.role is Role.JOINED_SERVER):
         raise ClusterError("--move-data needs the first machine as the only one of the control plane")
     if request.move_data:
         store_move.move(home, stored, wanted, progress)
@@ -325,7 +346,7 @@ def _finish(
     if stored is not None:
         spec = unfinished.finish_resize(home, spec, request, began, progress)
         reconfigure.settle(home, stored, spec, request, began, progress)
-    if spec.machine is not None and (request.chosen or request.reset):
+    if spec.role.is_server and (request.chosen or request.reset):
         from cluster.lifecycle import shared
 
         shared.share(home, spec, request, progress)
@@ -348,7 +369,7 @@ def _prepare(home: Home, spec: ClusterSpec) -> None:
         ) from error
     except OSError as error:
         raise _explain(home, error) from error
-    if spec.machine is not None:
+    if spec.role.is_server:
         from cluster.lifecycle import shared
 
         shared.prepare(home, spec)

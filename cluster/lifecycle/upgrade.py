@@ -16,6 +16,7 @@ from cluster.errors import ClusterError, NotRunning, StartFailed
 from cluster.home import Home
 from cluster.lifecycle import crash_loop, rollout
 from cluster.lifecycle.progress import Progress
+from cluster.role import Role
 from cluster.state import pki, spec_file
 from cluster.supervisor import main, record, rolling
 from store.component import logs
@@ -40,7 +41,7 @@ def upgrade(home: Home, began: float, progress: Progress, check: Callable[[], ob
     if source.is_same(status.get("code")):
         return
     check()
-    spec = None if home.is_worker() else spec_file.load(home)
+    spec = None if home.role() is Role.WORKER else spec_file.load(home)
     if "code" not in status:
         progress.say(
             "the cluster runs an earlier release of Balsa; restarting it, and its pods, with this one"
@@ -66,7 +67,7 @@ def resume(descriptor: int) -> int:
     logs.setup(2, "text")
     try:
         previous = record.read(descriptor)
-        if Home(Path(previous.home)).is_worker():
+        if Home(Path(previous.home)).role() is Role.WORKER:
             from cluster.supervisor import joined
 
             return joined.resume(previous)

@@ -19,6 +19,7 @@ from cluster.errors import ClusterError
 from cluster.home import Home
 from cluster.log_view.lines import Line
 from cluster.log_view.sources import Pod
+from cluster.role import Role
 from cluster.state import spec_file
 from control_plane.api import machines, meta
 from control_plane.client import gvr
@@ -65,7 +66,7 @@ class Mirror:
     def fill(self, takes: Callable[[Pod], bool]) -> None:
         """Fetch the runs that are not here yet."""
         spec = self._cluster.spec
-        selector = "balsa.dev/hollow!=true" if spec.is_joined else machines.JOINED
+        selector = "balsa.dev/hollow!=true" if spec.role is Role.JOINED_SERVER else machines.JOINED
         nodes, _ = self._cluster.api(f"/api/v1/nodes?labelSelector={selector}")
         joined = {meta.name_of(each) for each in (nodes or {}).get("items", ())} - set(spec.node_names())
         pods, _ = self._cluster.api(gvr.PODS.path()) if joined else (None, "")

@@ -70,7 +70,7 @@ def join(
     """Return when the node is Ready. Until `last_step` is done, the join counts as unfinished. Raises
     ClusterError."""
     unfinished.finish_deletion(home, progress)
-    if home.membership.exists() and intents.Join.read(home) is not None:
+    if home.role().has_joined and intents.Join.read(home) is not None:
         rejoin(home, wanted, progress, last_step, start)  # its node may have run since, and have volumes
         return
     allowed = check_machine(home)
@@ -175,7 +175,7 @@ def _whereabouts(way: Probe, allowed: fabric.Capabilities) -> dict[str, str]:
 
 def check_machine(home: Home) -> fabric.Capabilities:
     """Return what the kernel allows. Raises ClusterError unless a new machine can join here."""
-    if home.membership.exists():
+    if home.role().has_joined:
         own = joined.load(home)
         raise ClusterError(
             f"this machine has joined {own.first} already; `balsa up` starts it, `balsa leave` ends that. "

@@ -22,6 +22,7 @@ from cluster.components import COMPONENTS
 from cluster.errors import ClusterError
 from cluster.home import Home
 from cluster.lifecycle.progress import Progress
+from cluster.role import Role
 from cluster.saved import file, freeze, objects
 from cluster.saved.file import Image, ImageName, Index, Part
 from cluster.snapshots.restore import State, States, with_states
@@ -152,10 +153,10 @@ def _settings(spec: ClusterSpec) -> dict[str, str]:
 
 def _of_one_machine(spec: ClusterSpec, state: State) -> ClusterSpec:
     """A copy runs on one machine, so it gets the usual processes, and the first machine's nodes."""
-    if not (spec.is_joined or spec.other_servers()):
+    if not (spec.role is Role.JOINED_SERVER or spec.other_servers()):
         return spec
     usual = {each.count.setting: each.count.default for each in COMPONENTS.values()}
-    if not spec.is_joined:
+    if spec.role is not Role.JOINED_SERVER:
         return spec.with_counts({"stores": usual["stores"]})
     kinds = Counter(name.partition("-")[0] for name in objects.first_machines_nodes(state.values))
     nodes = {"nodes": kinds["node"] or usual["nodes"], "hollow_nodes": kinds["hollow"]}
@@ -163,7 +164,7 @@ def _of_one_machine(spec: ClusterSpec, state: State) -> ClusterSpec:
 
 
 def _of_other_machines(spec: ClusterSpec, state: State) -> Iterator[str]:
-    of_first = objects.first_machines_nodes(state.values) if spec.is_joined else set()
+    of_first = objects.first_machines_nodes(state.values) if spec.role is Role.JOINED_SERVER else set()
     if volumes := objects.volumes_on(of_first, state.values):
         yield f"the data of the volumes {', '.join(volumes)}; `balsa save` on the first machine has them"
     if names := objects.joined_machines(state.values):

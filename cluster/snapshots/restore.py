@@ -188,7 +188,7 @@ def _writers_suspended(home: Home) -> Iterator[None]:
 @contextmanager
 def _others_suspended(home: Home) -> Iterator[None]:
     """Do the same on the other control-plane machines."""
-    client = ClusterClient(home, (home.roster.exists() and spec_file.load(home)) or ClusterSpec())
+    client = ClusterClient(home, (home.role().is_server and spec_file.load(home)) or ClusterSpec())
     with ExitStack() as stack:
         for server, report in other_servers.reports(client, client.spec.other_servers()).items():
             send = partial(other_servers.call, client, server.name)

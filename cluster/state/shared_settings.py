@@ -19,6 +19,7 @@ from cluster.cluster_spec import ClusterSpec
 from cluster.components import cloud_controller_manager, machine_agent
 from cluster.errors import ClusterError
 from cluster.home import Home
+from cluster.role import Role
 
 MAX_FILES_BYTES = 256 * 1024  # together
 _FILE_FIELDS = ("etcd_cafile", "etcd_certfile", "etcd_keyfile", "etcd_password_file")
@@ -68,7 +69,7 @@ def adopted(home: Home, spec: ClusterSpec, shared: Shared) -> ClusterSpec:
     for component, previous in _flags(spec).items():
         if (wanted := flags.get(component, [])) != previous:
             spec = spec.without_flags(component, previous).with_flags(component, wanted)
-    if spec.is_joined:
+    if spec.role is Role.JOINED_SERVER:
         fields["load_balancer_range"] = shared.load_balancer_range
     return replace(spec.with_counts({_INGRESS: shared.ingress_controllers}), **fields)
 

@@ -17,6 +17,7 @@ from cluster.components import ingress_controller, plan
 from cluster.components.child import Child
 from cluster.errors import ClusterError
 from cluster.home import Home
+from cluster.role import Role
 from cluster.state import instances, joined, ports, spec_file
 from cluster.store_access import StoreAccess
 from cluster.supervisor import fork, scope, store_members
@@ -135,14 +136,17 @@ class _Made:
     def processes(self) -> list[plan.Process]:
         network = self._network
         self.facts["etcd"] = asdict(StoreAccess.of(self.home, self.spec)) if self.spec.etcd_servers else None
-        if self.spec.machine is not None:
+        if self.spec.role.is_server:
             self._note_servers(self.spec)
         spec = network.possible(self.numbers.applied(self.spec))
         node_flags = partial(network.node_flags, ip_family=spec.ip_family)
         own = plan.processes(
             spec, self.home, node_flags, network.advertise(self.spec), network.egress_flags()
         )
-        return [*own, *(joined.beside_control_plane(self.home, spec) if spec.is_joined else ())]
+        return [
+            *own,
+            *(joined.beside_control_plane(self.home, spec) if spec.role is Role.JOINED_SERVER else ()),
+        ]
 
     def _note_servers(self, spec: ClusterSpec) -> None:
         """Tell the API servers and `health` where the store's members are."""

@@ -167,7 +167,7 @@ async def load_archive(store: Store, home: Home, file: Path, name: str, *, quiet
 
 def _copy_to_other_machines(home: Home) -> None:
     """Return when the other control-plane machines have what was loaded."""
-    if not (home.roster.exists() and home.is_running()) or (spec := spec_file.load(home)) is None:
+    if not (home.role().is_server and home.is_running()) or (spec := spec_file.load(home)) is None:
         return
     client, body = ClusterClient(home, spec), {"machine": spec.own_server().name}
 

@@ -1,0 +1,23 @@
+"""What a machine is in its cluster. `Home.role` tells it from the files, `ClusterSpec.role` from the settings."""
+
+from __future__ import annotations
+
+from enum import Enum, auto
+
+
+class Role(Enum):
+    NONE = auto()  # its state directory has no cluster
+    STANDALONE = auto()  # the whole control plane, which no other machine may share yet
+    FIRST_SERVER = auto()  # the same machine from its first `balsa token --control-plane` on
+    JOINED_SERVER = auto()  # after `balsa join --control-plane`
+    WORKER = auto()  # after `balsa join`
+
+    @property
+    def is_server(self) -> bool:
+        """Whether the cluster has a list of control-plane machines that this one is, or was, on."""
+        return self in (Role.FIRST_SERVER, Role.JOINED_SERVER)
+
+    @property
+    def has_joined(self) -> bool:
+        """Whether `balsa join` has given it its node."""
+        return self in (Role.JOINED_SERVER, Role.WORKER)
