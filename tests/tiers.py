@@ -86,6 +86,7 @@ BY_PATH = {
     "sim/store/test_planted_defects.py": INTEGRATION,
     "conformance": E2E,
     "e2e": E2E,
+    "shortages": E2E,
     "examples": E2E,
     "compatibility": UPGRADE,
     "peers": PEERS,
