@@ -5,6 +5,7 @@ changes      apply the requested settings to the stored specification (pure)
 reconfigure  validate a change (`flag_check`) and carry it out: `rollout`, `store_size`, `node_removal`
 etcd         check an existing etcd, and mark the cluster's keys in it; `store_move` copies them to another store
 shared       what a start does besides on one of several control-plane machines
+settings_trial  how these machines change their shared settings, all or none (pure)
 declared     the objects that follow from the settings: labels and taints of nodes, the registry's announcement
 manifests    read and apply the manifests of a cluster file; `tools` runs kubectl and helm for them
 power        turn the machines of the local cloud off and on

@@ -1,30 +1,38 @@
 """What `balsa up` does besides on one of several control-plane machines: it does not start one that was removed,
-goes on waiting for a majority, and has the others take changed settings."""
+goes on waiting for a majority, and has all machines take changed settings, or none (`settings_trial`)."""
 
 from __future__ import annotations
 
+import os
 import time
-from collections.abc import Callable
-from contextlib import suppress
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager, suppress
 
 import msgspec
 
 from cluster import health, other_servers
 from cluster.client import ClusterClient
 from cluster.cluster_spec import MACHINE_AGENT, SERVER_PORTS, ClusterSpec
-from cluster.errors import REMOVED_SERVER, ClusterError, NotRunning
+from cluster.errors import REMOVED_SERVER, ClusterError, NoSuchProcess, NotRunning, Unavailable
 from cluster.home import Home
-from cluster.lifecycle import changes
+from cluster.lifecycle import changes, settings_trial
 from cluster.lifecycle.changes import ChangeRequest
 from cluster.lifecycle.progress import Progress
-from cluster.state import ports, roster, shared_settings, store_record
+from cluster.lifecycle.settings_trial import Commit, Offer, Participant, State, Undo, Verdict
+from cluster.state import ports, roster, shared_settings, spec_file, store_record, trial
+from cluster.state.intents import Trial
 from cluster.state.roster import Roster
+from cluster.state.shared_settings import Shared
 from cluster.state.store_record import Record
+from cluster.supervisor import process_table
 from control_plane.api.machines import Server
 from store.component.overload import Deadline
 
 MAJORITY_TIMEOUT_S = 6.0  # machines that are started together find each other in this time
-FOLLOW_TIMEOUT_S = 180.0
+FOLLOW_TIMEOUT_S = 180.0  # for each machine's restarts
+UNDER_WAY = "another change of the shared settings is under way"
+CHANGED_MEANWHILE = "another command has changed the shared settings meanwhile"
+_ASK_TIMEOUT_S = 8.0
 _POLL_S = 0.3
 
 
@@ -75,40 +83,164 @@ def missing_majority(home: Home, is_alive: Callable[[], bool], progress: Progres
     return why
 
 
-def share(home: Home, spec: ClusterSpec, request: ChangeRequest, progress: Progress) -> None:
-    """Make a request's change in the record, and wait until the machines that run have made it too. It is applied
-    to the record's settings, since those here may be from before a long time off. Raises ClusterError."""
+@contextmanager
+def on_trial(home: Home, stored: ClusterSpec, request: ChangeRequest) -> Iterator[None]:
+    """Note that the block may change this machine's shared settings before the others have them. Unless it gets as
+    far as to `share` them, they are undone, even if the command is killed. Raises ClusterError."""
+    found, generation = Trial.read(home), roster.load(home).generation
+    if found is not None and found.generation != generation:
+        found = None
+    if found is not None and not home.is_running():
+        trial.undo(home, trial.previous(found))  # they may keep the machine from starting
+        stored, found = spec_file.load(home) or stored, None
+    before = shared_settings.of(stored)
+    if shared_settings.of(changes.apply(stored, request)) == before:
+        yield
+        return
+    if found is not None and (found.holder is None or is_typed_now(found)):
+        raise ClusterError(f"{UNDER_WAY}; nothing was changed")
+    previous = found.previous if found else msgspec.to_builtins(before)
+    typed = Trial(command=_command(stored), generation=generation, previous=previous, holder=os.getpid())
+    typed.write(home)
+    try:
+        yield
+    finally:
+        with suppress(ClusterError, OSError):  # the end of this process says the same
+            if Trial.read(home) == typed:
+                msgspec.structs.replace(typed, holder=0).write(home)
 
+
+def is_typed_now(found: Trial) -> bool:
+    """Report whether a command that still runs on this machine holds a trial."""
+    return bool(found.holder) and process_table.state(found.holder or 0) not in ("", "Z", "X")
+
+
+def share(home: Home, spec: ClusterSpec, request: ChangeRequest, progress: Progress) -> None:
+    """Make a request's change on all machines that run and in the record, or on none. It is applied to the record's
+    settings, since those here may be from before a long time off. Raises ClusterError."""
+    first = Record.of(home, roster.load(home), shared_settings.of(spec))
+    record = store_record.run(home, spec, lambda store: store_record.change(store, lambda it: it or first))
+    before = record.shared(home)
+    after = shared_settings.of(changes.apply(shared_settings.adopted(home, spec, before), request))
+    if after == before:
+        return
+    offer = trial.Request(_command(spec), record.roster.generation, before, after)
+    client = ClusterClient(home, spec)
+    servers = _participants(client, progress)
+    try:
+        _try_in_turn(client, servers, offer, progress)
+        _commit(home, spec, offer, after)
+    except Unavailable as error:  # the commit may have been written, and then the machines keep the settings
+        raise ClusterError(
+            f"{error}. All machines have the same settings once it answers; type this command again then"
+        ) from error
+    except ClusterError as error:
+        progress.warn("the change failed; the previous settings are restored")
+        if late := _withdraw(client, servers, offer, progress):
+            raise ClusterError(f"{error}; the change is undone, and {late} will finish that alone") from error
+        raise ClusterError(f"{error}; the change was undone on all machines") from error
+    if spec.other_servers():
+        _await_followers(client, servers, offer.generation + 1, progress)
+
+
+def _command(spec: ClusterSpec) -> str:
+    return f"{spec.own_server().uid}/{os.getpid()}"
+
+
+def _participants(client: ClusterClient, progress: Progress) -> list[Server]:
+    """List the machines that try the settings, this one first. A single machine has tried them already."""
+    others = other_servers.reports(client, client.spec.other_servers())
+    for server in (each for each, report in others.items() if report is None):
+        progress.warn(f"{server.name} does not answer; it takes the cluster's settings when it is back")
+    running = [each for each, report in others.items() if report is not None]
+    return [client.spec.own_server(), *running] if running else []
+
+
+def _try_in_turn(
+    client: ClusterClient, servers: list[Server], offer: trial.Request, progress: Progress
+) -> None:
+    """Offer the settings to one machine after the other, until all have passed. Raises ClusterError."""
+    verdicts = dict.fromkeys(servers, Verdict())
+    heard_at: dict[Server, float] = {}
+    deadline = Deadline(FOLLOW_TIMEOUT_S)
+    while True:
+        now = time.monotonic()
+        standings = [Participant(it.name, verdicts[it], now - heard_at.get(it, now)) for it in servers]
+        match settings_trial.next_step(standings, is_overdue=deadline.has_passed()):
+            case Commit():
+                return
+            case Undo(machine, why):
+                raise ClusterError(f"{machine} does not take the settings: {why}")
+            case Offer(names):
+                asked = [each for each in servers if each.name in names]
+                for server in (each for each in asked if each not in heard_at):
+                    verdicts[server], heard_at[server] = Verdict(State.TRYING, "it does not answer"), now
+                    deadline = Deadline(FOLLOW_TIMEOUT_S)
+                progress.waiting(f"restarts on {names[-1]}")
+                for server, verdict in _ask(client, asked, offer).items():
+                    verdicts[server], heard_at[server] = verdict, time.monotonic()
+                time.sleep(_POLL_S)
+
+
+def _commit(home: Home, spec: ClusterSpec, offer: trial.Request, settings: Shared) -> None:
     def changed(record: Record | None) -> Record:
-        if record is None:
-            return Record.of(home, roster.load(home), shared_settings.of(spec))
-        before = record.shared(home)
-        after = shared_settings.of(changes.apply(shared_settings.adopted(home, spec, before), request))
-        if after == before:
+        if record is not None and record.shared(home) == settings:
             return record
+        if record is None or record.roster.generation != offer.generation:
+            raise ClusterError(CHANGED_MEANWHILE)
         return Record.of(
-            home, msgspec.structs.replace(record.roster, generation=record.roster.generation + 1), after
+            home, msgspec.structs.replace(record.roster, generation=offer.generation + 1), settings
         )
 
-    generation = store_record.run(
-        home, spec, lambda client: store_record.change(client, changed)
-    ).roster.generation
-    if spec.other_servers():
-        _await_followers(ClusterClient(home, spec), generation, progress)
+    store_record.run(home, spec, lambda store: store_record.change(store, changed))
 
 
-def _await_followers(client: ClusterClient, generation: int, progress: Progress) -> None:
-    deadline = Deadline(FOLLOW_TIMEOUT_S)
-    reports = other_servers.reports(client, client.spec.other_servers())
-    waited_for = {server for server, report in reports.items() if report is not None}
-    for server in reports.keys() - waited_for:
-        progress.warn(f"{server.name} does not answer; it takes the cluster's settings when it is back")
+def _withdraw(client: ClusterClient, servers: list[Server], offer: trial.Request, progress: Progress) -> str:
+    """Have the machines go back, and name those of which it is not known that they have."""
+    withdrawal, deadline = msgspec.structs.replace(offer, after=None), Deadline(FOLLOW_TIMEOUT_S)
+    heard_at = dict.fromkeys(servers, time.monotonic())
+    while heard_at and not deadline.has_passed():
+        if time.monotonic() - max(heard_at.values()) > settings_trial.SILENCE_S:
+            break
+        progress.waiting(f"restarts on {_names(heard_at)}")
+        for server, verdict in _ask(client, heard_at, withdrawal).items():
+            heard_at[server] = time.monotonic()
+            if verdict.state is State.PASSED:
+                del heard_at[server]
+        time.sleep(_POLL_S)
+    progress.clear()
+    return _names(heard_at)
+
+
+def _ask(client: ClusterClient, servers: Iterable[Server], request: trial.Request) -> dict[Server, Verdict]:
+    """Send a request to machines at once, and return the verdicts of those that answer."""
+
+    def verdict_of(server: Server) -> Verdict | None:
+        try:
+            body = msgspec.to_builtins(request)
+            return msgspec.convert(
+                other_servers.ask(client, server, trial.ROUTE, body, _ASK_TIMEOUT_S), Verdict
+            )
+        except Unavailable:
+            return None
+        except NoSuchProcess:  # an earlier release has no such route, and follows the record
+            return Verdict(State.PASSED)
+        except (ClusterError, msgspec.ValidationError) as error:
+            return Verdict(State.FAILED, str(error))
+
+    return {server: found for server, found in other_servers.together(verdict_of, list(servers)) if found}
+
+
+def _await_followers(
+    client: ClusterClient, servers: list[Server], generation: int, progress: Progress
+) -> None:
+    """Wait until the machines know of the commit. Those of an earlier release restart only now."""
+    deadline, waited_for = Deadline(FOLLOW_TIMEOUT_S), set(servers)
     while True:
-        for server, report in reports.items():
+        for server, report in other_servers.reports(client, waited_for).items():
             if report and report["generation"] >= generation and not report["is_changing"]:
                 waited_for.discard(server)
-        names = ", ".join(sorted(each.name for each in waited_for))
-        if not names:
+        if not (names := _names(waited_for)):
             progress.clear()
             return
         if deadline.has_passed():
@@ -117,4 +249,7 @@ def _await_followers(client: ClusterClient, generation: int, progress: Progress)
             )
         progress.waiting(f"restarts on {names}")
         time.sleep(_POLL_S)
-        reports = other_servers.reports(client, waited_for)
+
+
+def _names(servers: Iterable[Server]) -> str:
+    return ", ".join(sorted(each.name for each in servers))

@@ -15,6 +15,7 @@ keys           the hand-over of the cluster's keys
 voters         which members of the store vote
 recovery       going on after a lost majority
 server_agent   keeps a machine in step with the store's record
+settings_change  its part in a change of the shared settings
 server_api     what it serves to the others
 image_copies   copies of their images
 authors        copies of the authors of their requests

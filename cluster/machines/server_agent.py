@@ -23,7 +23,7 @@ from cluster.errors import REMOVED_SERVER, ClusterError
 from cluster.home import Home
 from cluster.lifecycle import shared, store_size
 from cluster.lifecycle.progress import Progress
-from cluster.machines import authors, server_api, voters
+from cluster.machines import authors, server_api, settings_change, voters
 from cluster.machines import servers as commands
 from cluster.machines.image_copies import ImageCopies
 from cluster.state import pki, roster, shared_settings, spec_file, store_record
@@ -67,7 +67,9 @@ class ServerAgent:
             asyncio.TaskGroup() as group,
         ):
             images = ImageCopies(self._home, session, lambda: self._spec)
-            group.create_task(server_api.serve(self._home, self._spec, images))
+            trials = settings_change.Trials(self._home)
+            group.create_task(server_api.serve(self._home, self._spec, images, trials))
+            group.create_task(trials.run(store))
             group.create_task(images.run())
             group.create_task(authors.follow(self._home, session, lambda: self._spec))
             group.create_task(self._watch(store))

@@ -3,6 +3,7 @@
 GET  /status              the supervisor's status; see `other_servers.Report`
 GET  /roster              the machines as this one knows them
 POST /supervisor          a request about faults or signals
+POST /settings            an offer of shared settings, or its withdrawal; see `settings_change`
 GET  /images              the names of loaded and pushed images; /images/NAME is one as an archive
 POST /images              copy the others' new images now
 GET  /notes               a stream of the authors of this machine's requests
@@ -27,7 +28,8 @@ from cluster.errors import ClusterError, NoSuchProcess
 from cluster.home import Home
 from cluster.machines import authors
 from cluster.machines.image_copies import ImageCopies
-from cluster.state import roster
+from cluster.machines.settings_change import Trials
+from cluster.state import roster, trial
 from cluster.supervisor import rolling
 from store.component.blocking import in_thread
 from store.component.process import FatalError
@@ -46,7 +48,7 @@ def session(home: Home) -> aiohttp.ClientSession:
     )
 
 
-async def serve(home: Home, spec: ClusterSpec, images: ImageCopies) -> None:
+async def serve(home: Home, spec: ClusterSpec, images: ImageCopies, trials: Trials | None = None) -> None:
     """Serve until cancelled. Raises FatalError."""
     application = web.Application(middlewares=[_explained], client_max_size=control.REQUEST_SIZE_LIMIT_BYTES)
     application.add_routes(
@@ -54,6 +56,7 @@ async def serve(home: Home, spec: ClusterSpec, images: ImageCopies) -> None:
             web.get("/status", partial(_status, home, spec.own_server().uid)),
             web.get("/roster", partial(_roster, home)),
             web.post("/supervisor", partial(_supervisor, home)),
+            web.post(trial.ROUTE, (trials or Trials(home)).handle),
             web.get("/images", images.names),
             web.post("/images", images.copy_now),
             web.get("/images/{name:.+}", images.archive),

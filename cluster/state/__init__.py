@@ -12,5 +12,6 @@ instances    which machines of the local cloud are stopped or deleted
 images       which images run this machine's programs
 pod_rights   work on files that belong to the users of pods
 intents      what a command was about to do, in case it is killed
+trial        the way back from shared settings that are on trial
 unfinished_restore  the mark of a `balsa restore` that was interrupted
 """

@@ -5,6 +5,7 @@ Each kind is one file in the state directory, which is there from before the fir
     unfinished-fill.json       `up --from` is unpacking; `up` refuses the cluster, and `up --from` starts over
     unfinished-resize.json     `up --stores` is adding or removing members; `up` goes on with it
     unfinished-settings.json   cluster.json and components.json are being replaced; it counts in their place
+    unfinished-trial.json      shared settings are on trial; they are undone unless all machines take them
     unfinished-join.json       `join` may have been admitted; `join` goes on, and `leave` undoes it
     unfinished-delete          files are being removed; `up`, `join`, `leave` and `down --delete` remove the rest
 
@@ -73,6 +74,15 @@ class Settings(_Intent):
     FILE = "unfinished-settings.json"
     cluster: dict[str, Any]
     components: dict[str, Any]
+
+
+class Trial(_Intent):
+    FILE = "unfinished-trial.json"
+    command: str
+    generation: int
+    previous: dict[str, Any]
+    holder: int | None = None  # the PID of a command on this machine that has offered nothing yet; 0: it has ended
+    restarted: list[str] | None = None  # by the settings, once these are written
 
 
 class Join(_Intent):

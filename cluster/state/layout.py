@@ -31,6 +31,7 @@ _CERTIFICATES = ("*.crt", "*.key", "*.pub", "*.kubeconfig", "*.shared")
 MADE: dict[str, tuple[str, ...]] = {
     intents.Settings.FILE: (),
     intents.Resize.FILE: (),
+    intents.Trial.FILE: (),
     "cluster.json": (),
     "cluster.json.good": (),
     "components.json": (),

@@ -1,0 +1,107 @@
+"""The decisions of a change of shared settings, which holds on all control-plane machines or on none. Pure.
+
+It is a two-phase commit, like a router's `commit confirmed`. The command offers the settings to one machine after
+the other. Each notes what it had, restarts what they change, and keeps them for as long as the command repeats the
+offer. When all have passed, the command writes them into the store's record, under the next generation. That write
+is the commit, and a machine that was off follows it when it is back.
+
+The way back needs neither the store, which the settings may have broken, nor the command, which may be killed.
+
+`next_step` is the command's decision, and `lifecycle.shared` its shell. `verdict` and `fate` are each machine's,
+and `machines.settings_change` is their shell.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from enum import StrEnum
+
+LEASE_S = 30.0  # a machine keeps the settings for so long after the last offer
+SILENCE_S = 20.0  # a machine's agent may be among what restarts
+
+
+class State(StrEnum):
+    UNASKED = "unasked"
+    TRYING = "trying"
+    PASSED = "passed"
+    FAILED = "failed"
+
+
+@dataclass(frozen=True, slots=True)
+class Verdict:
+    """`why`: what has failed, or what the machine waits for."""
+
+    state: State = State.UNASKED
+    why: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Participant:
+    """A machine that answered when the change began, with its last verdict and that verdict's age."""
+
+    name: str
+    verdict: Verdict = Verdict()
+    silent_s: float = 0.0
+
+
+@dataclass(frozen=True, slots=True)
+class Offer:
+    """Offer the settings to these machines. All but the last have passed, and are asked to keep them."""
+
+    machines: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class Commit:
+    """Write the settings into the record, unless its generation has changed meanwhile."""
+
+
+@dataclass(frozen=True, slots=True)
+class Undo:
+    """Withdraw the offer from all machines."""
+
+    machine: str
+    why: str
+
+
+def next_step(participants: Sequence[Participant], *, is_overdue: bool = False) -> Offer | Commit | Undo:
+    """Decide what the command does next. `is_overdue`: the machine whose turn it is has had its time."""
+    asked = [each for each in participants if each.verdict.state is not State.UNASKED]
+    for each in asked:
+        if each.verdict.state is State.FAILED:
+            return Undo(each.name, each.verdict.why)
+        if each.silent_s > SILENCE_S:
+            return Undo(each.name, f"it has not answered for {SILENCE_S:.0f} s")
+    turn = next((each for each in participants if each.verdict.state is not State.PASSED), None)
+    if turn is None:
+        return Commit()
+    if is_overdue:
+        return Undo(turn.name, f"it does not finish restarting: {turn.verdict.why}")
+    return Offer((*(each.name for each in asked if each is not turn), turn.name))
+
+
+def verdict(restarted: Iterable[Verdict]) -> Verdict:
+    """Sum up a machine's verdict from those on each process that the settings restart."""
+    ranks = (State.FAILED, State.TRYING, State.PASSED)
+    return min(restarted, key=lambda each: ranks.index(each.state), default=Verdict(State.PASSED))
+
+
+class Fate(StrEnum):
+    KEEP = "keep"
+    FORGET = "forget"  # the machine has adopted a later record, with these settings or with others
+    UNDO = "undo"
+
+
+def fate(*, is_superseded: bool, is_held: bool, is_typed_here: bool, store_answers: bool) -> Fate:
+    """Decide what becomes of the settings that a machine has on trial.
+
+    `is_superseded`: its generation is no longer the one at which the trial began. `is_held`: the command still
+    runs. What was typed on this machine, and offered to no other, stays while the store does not answer: it may be
+    the repair that a majority needs, and which is typed on one machine after the other.
+    """
+    if is_superseded:
+        return Fate.FORGET
+    if is_held or (is_typed_here and not store_answers):
+        return Fate.KEEP
+    return Fate.UNDO

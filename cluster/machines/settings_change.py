@@ -1,0 +1,177 @@
+"""A machine's part in a change of shared settings: it tries what is offered, says how that went, and goes back.
+
+The decisions are the pure functions of `cluster.lifecycle.settings_trial`, which describes the whole change. Files
+are written on the event loop, as the agent's adoption of the record writes them, so that the two never interleave.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from contextlib import suppress
+
+import msgspec
+from aiohttp import web
+
+from certs.errors import CertsError
+from cluster import control, health
+from cluster.client import ClusterClient
+from cluster.components import not_back
+from cluster.errors import ClusterError
+from cluster.home import Home
+from cluster.lifecycle import crash_loop, settings_trial, shared
+from cluster.lifecycle.settings_trial import Fate, State, Verdict
+from cluster.state import roster, spec_file, store_record, trial
+from cluster.state.intents import Trial
+from cluster.state.shared_settings import Shared
+from cluster.supervisor import rolling
+from store.client import StoreClient, StoreError
+from store.component import logs
+from store.component.blocking import in_thread
+
+_LOOK_INTERVAL_S = 2.0
+_FAILURES = (ClusterError, CertsError, OSError)
+
+log = logs.get("machines")
+
+
+class Trials:
+    def __init__(self, home: Home) -> None:
+        self._home = home
+        self._offered_at = time.monotonic()  # an agent that the settings have restarted waits a whole lease
+        self._one_request = asyncio.Lock()
+
+    async def handle(self, request: web.Request) -> web.Response:
+        """Serve an offer or its withdrawal."""
+        body = await request.clone(client_max_size=trial.MAX_REQUEST_BYTES).read()
+        try:
+            asked = msgspec.json.decode(body, type=trial.Request)
+        except (msgspec.MsgspecError, RecursionError) as error:
+            raise web.HTTPBadRequest(text=f"this is no offer of settings: {error}") from error
+        return web.json_response(body=msgspec.json.encode(await self.answer(asked)))
+
+    async def answer(self, request: trial.Request) -> Verdict:
+        """Carry out an offer or its withdrawal, and say how the machine stands."""
+        async with self._one_request:
+            try:
+                return await (self._try(request, request.after) if request.after else self._withdraw(request))
+            except _FAILURES as error:
+                return Verdict(State.FAILED, str(error))
+
+    async def run(self, store: StoreClient) -> None:
+        """End the trials that their command has left behind, until cancelled."""
+        while True:
+            try:
+                await self._look(store)
+            except _FAILURES as error:
+                log.warning("the settings on trial are not undone yet", reason=error)
+            await asyncio.sleep(_LOOK_INTERVAL_S)
+
+    async def _try(self, request: trial.Request, settings: Shared) -> Verdict:
+        generation, found = roster.load(self._home).generation, Trial.read(self._home)
+        if generation < request.generation:
+            return Verdict(State.TRYING, "it has not adopted the present settings yet")
+        if generation > request.generation:
+            return Verdict(State.FAILED, shared.CHANGED_MEANWHILE)
+        if found is not None and found.generation != generation:
+            found = None
+        if found is not None and found.command != request.command and self._is_held(found):
+            return Verdict(State.FAILED, shared.UNDER_WAY)
+        self._offered_at = time.monotonic()
+        if found is None or found.command != request.command or found.restarted is None:
+            found = await self._begin(request, settings)
+        return await in_thread(lambda: _judge(self._home, found.restarted or []))
+
+    async def _begin(self, request: trial.Request, settings: Shared) -> Trial:
+        begun = Trial(
+            command=request.command,
+            generation=request.generation,
+            previous=msgspec.to_builtins(request.before),
+        )
+        begun.write(self._home)
+        trial.adopt(self._home, settings)
+        begun.restarted = await in_thread(lambda: _to_restart(self._home))
+        begun.write(self._home)
+        log.info("trying settings", restarting=",".join(begun.restarted))
+        return begun
+
+    async def _withdraw(self, request: trial.Request) -> Verdict:
+        found = Trial.read(self._home)
+        if found is not None and found.command == request.command and not self._is_superseded(found):
+            trial.undo(self._home, request.before)
+            log.warning("the settings on trial were withdrawn")
+        is_changing = await in_thread(lambda: _follow(self._home))
+        return Verdict(State.TRYING if is_changing else State.PASSED)
+
+    async def _look(self, store: StoreClient) -> None:
+        if (found := Trial.read(self._home)) is None:
+            return
+        record = None
+        if found.holder is not None and not self._is_held(found):
+            with suppress(StoreError):
+                record = await store_record.read(store)
+        async with self._one_request:
+            if Trial.read(self._home) == found:
+                await self._settle(found, record)
+
+    async def _settle(self, found: Trial, record: store_record.Record | None) -> None:
+        match settings_trial.fate(
+            is_superseded=self._is_superseded(found),
+            is_held=self._is_held(found),
+            is_typed_here=found.holder is not None,
+            store_answers=record is not None,
+        ):
+            case Fate.FORGET:
+                Trial.clear(self._home)
+            case Fate.UNDO:
+                trial.undo(self._home, record.shared(self._home) if record else trial.previous(found))
+                log.warning("the settings on trial were undone: their command has ended")
+                await in_thread(lambda: _follow(self._home))
+
+    def _is_superseded(self, found: Trial) -> bool:
+        return found.generation != roster.load(self._home).generation
+
+    def _is_held(self, found: Trial) -> bool:
+        if found.holder is not None:
+            return shared.is_typed_now(found)
+        return time.monotonic() - self._offered_at < settings_trial.LEASE_S
+
+
+def _to_restart(home: Home) -> list[str]:
+    """List the processes by which the settings are judged. One that crashed before them says nothing of them."""
+    failing = crash_loop.failing(home)
+    return [name for name in control.call(home, {"op": "pending"})["processes"] if name not in failing]
+
+
+def _judge(home: Home, restarted: list[str]) -> Verdict:
+    """Give the verdict on the processes that the settings restart, and go on restarting unless one has failed."""
+    if (spec := spec_file.load(home)) is None:
+        raise spec_file.lost(home)
+    client, pending = ClusterClient(home, spec), control.call(home, {"op": "pending"})["processes"]
+    rows = {row["name"]: row for row in health.processes(home)}
+
+    def of_process(name: str) -> Verdict:
+        row = rows.get(name)
+        if name in pending or (row is not None and row["state"] == "stopping"):
+            return Verdict(State.TRYING, f"{name} waits for its turn")
+        if row is not None and health.has_crashed(row):
+            return Verdict(State.FAILED, f"{name} cannot start: {crash_loop.last_words(home, name)}")
+        return Verdict(State.PASSED)
+
+    found = settings_trial.verdict(map(of_process, restarted))
+    if found.state is State.FAILED:
+        return found
+    if _follow(home) and found.state is State.PASSED:
+        return Verdict(State.TRYING, "a process is starting")
+    for name in restarted if found.state is State.PASSED else ():
+        if name in rows and (why := not_back(client, name, rows[name]["component"])):
+            return Verdict(State.TRYING, f"{name} is not ready: {why}")
+    return found
+
+
+def _follow(home: Home) -> bool:
+    """Have the supervisor restart what differs from the specification, and report whether it is still at it."""
+    if control.call(home, {"op": "pending"})["processes"]:
+        control.call(home, {"op": "follow"})
+        return True
+    return rolling.is_under_way(home)
