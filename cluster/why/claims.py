@@ -4,16 +4,19 @@ from __future__ import annotations
 
 from cluster.why.cause import Cause
 from cluster.why.world import World, has_ended, phase, still_there
-from control_plane.api import meta, selectors
+from control_plane.api import lost_volumes, meta, selectors
 from control_plane.api.quantity import parse_or_zero
 from control_plane.api.support.storage import PROVISIONERS
 from control_plane.client.types import Obj
+from control_plane.controllers.volumes import local_path
 
 DEFAULT_CLASS = "storageclass.kubernetes.io/is-default-class"
 SELECTED_NODE = "volume.kubernetes.io/selected-node"
 PROTECTION = "kubernetes.io/pvc-protection"
 NO_PROVISIONER = "kubernetes.io/no-provisioner"
 MAX_VOLUMES_SHOWN = 5
+_BEFORE_MOUNTS = {"ContainerCreating", "PodInitializing"}
+_GIVE_UP = "or give the data up, and go on with an empty volume"
 
 
 def missing(name: str) -> Cause:
@@ -24,6 +27,8 @@ def explain(world: World, claim: Obj) -> Cause:
     about = f"persistentvolumeclaim/{meta.name_of(claim)}"
     if meta.is_deleting(claim):
         return _deleting(world, claim, about)
+    if lost := without_data(world, claim) or without_node(world, claim):
+        return lost
     if phase(claim) == "Bound":
         return Cause(about, f"is bound to {claim['spec'].get('volumeName')}", healthy=True)
     if phase(claim) == "Lost":
@@ -35,16 +40,81 @@ def explain(world: World, claim: Obj) -> Cause:
     return _pending(world, claim, about)
 
 
+def without_data(world: World, claim: Obj) -> Cause | None:
+    """Explain a bound claim whose data is gone, if a pod has run into that."""
+    name = claim["spec"].get("volumeName")
+    pods = [each for each in users(world, claim) if not has_ended(each)] if name else []
+    found = [each for pod in pods for each in _complaints(world, pod) if lost_volumes.GONE in each]
+    volume = world.get("persistentvolumes", name) if found else None
+    if volume is None or not (message := next((each for each in found if name in each), "")):
+        return None
+    if local_path.made(volume) and not lost_volumes.has_data(volume):  # it was given up just now
+        return None
+    give_up = _anew(claim, pods)
+    if lost_volumes.has_data(volume):
+        give_up = f"kubectl annotate pv {name} {lost_volumes.HAS_DATA}-"
+        if running := [each for each in pods if phase(each) == "Running"]:
+            give_up += f"; {_deletion(claim, running)}"
+    return Cause(
+        f"persistentvolumeclaim/{meta.name_of(claim)}",
+        f"has lost the data of its volume {name}",
+        (message[message.index(lost_volumes.GONE) :],),
+        do=("put the data back there, from a backup or from the previous machine", f"{_GIVE_UP}: {give_up}"),
+    )
+
+
+def without_node(world: World, claim: Obj) -> Cause | None:
+    """Explain a bound claim whose local volume lies on a node that the cluster has no more."""
+    is_bound = phase(claim) == "Bound" and world.knows("persistentvolumes")
+    volume = world.get("persistentvolumes", claim["spec"].get("volumeName", "")) if is_bound else None
+    if volume is None or not (host := local_path.made(volume) and local_path.hostname_of(volume)):
+        return None
+    hosts = world.once(_hostnames, lambda: _hostnames(world))
+    if host in hosts or not world.knows("nodes"):
+        return None
+    return Cause(
+        f"persistentvolumeclaim/{meta.name_of(claim)}",
+        f"has its data on {host}, which is no node of the cluster any more",
+        do=(f"add {host} again, with its volumes", f"{_GIVE_UP}: {_anew(claim, users(world, claim))}"),
+    )
+
+
+def _hostnames(world: World) -> set[str | None]:
+    return {meta.labels(each).get(local_path.HOSTNAME) for each in world.all("nodes")}
+
+
+def _anew(claim: Obj, pods: list[Obj]) -> str:
+    steps = [f"kubectl -n {meta.namespace_of(claim)} delete --wait=false pvc {meta.name_of(claim)}"]
+    steps += [_deletion(claim, pods)] if pods else []
+    return f"{'; '.join(steps)}  # a StatefulSet creates the claim again; otherwise do so yourself"
+
+
+def _deletion(claim: Obj, pods: list[Obj]) -> str:
+    return f"kubectl -n {meta.namespace_of(claim)} delete pod {' '.join(map(meta.name_of, pods))}"
+
+
+def _complaints(world: World, pod: Obj) -> list[str]:
+    """List what keeps a pod's containers waiting now. Events stay after the pod has started."""
+    status = pod.get("status") or {}
+    states = (*(status.get("initContainerStatuses") or ()), *(status.get("containerStatuses") or ()))
+    found = [meta.nested(each, "state", "waiting", "message", default="") for each in states]
+    reasons = {meta.nested(each, "state", "waiting", "reason") for each in states}
+    if reasons & _BEFORE_MOUNTS or (phase(pod) == "Pending" and not states):
+        found.append(world.last_message(pod, "FailedMount", "FailedAttachVolume"))
+    return found
+
+
 def users(world: World, claim: Obj) -> list[Obj]:
     """The pods that mount it."""
-    return list(world.having("pods", _mounted, meta.name_of(claim)))
+    return list(world.having("pods", mounted, meta.name_of(claim)))
 
 
-def _mounted(pod: Obj) -> list[str | None]:
-    return [
-        (each.get("persistentVolumeClaim") or {}).get("claimName")
-        for each in pod["spec"].get("volumes") or ()
-    ]
+def mounted(pod: Obj) -> list[str]:
+    """List the names of a pod's claims, with those that are made for it."""
+    volumes = pod["spec"].get("volumes") or ()
+    named = (meta.nested(each, "persistentVolumeClaim", "claimName") for each in volumes)
+    own = (f"{meta.name_of(pod)}-{each['name']}" for each in volumes if "ephemeral" in each)
+    return [*filter(None, named), *own]
 
 
 def _deleting(world: World, claim: Obj, about: str) -> Cause:

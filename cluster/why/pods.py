@@ -54,7 +54,7 @@ def _explain(world: World, pod: Obj) -> Cause:
         return _ended(pod)
     if not pod["spec"].get("nodeName"):
         return scheduling.explain(world, pod)
-    problem = _of_node(world, pod) or next(_of_containers(world, pod), None)
+    problem = _of_node(world, pod) or _of_lost_data(world, pod) or next(_of_containers(world, pod), None)
     return problem or _starting_or_ready(world, pod)
 
 
@@ -167,6 +167,19 @@ def _of_node(world: World, pod: Obj) -> Cause | None:
     if down is None or nodes.is_ready(node):
         return None
     return Cause(_about(pod), f"is on {name}, which is not ready", because=(down,))
+
+
+def _of_lost_data(world: World, pod: Obj) -> Cause | None:
+    if is_well(pod) or not world.knows("persistentvolumeclaims"):
+        return None
+    lost = tuple(filter(None, (claims.without_data(world, each) for each in _claims(world, pod))))
+    return Cause(_about(pod), "does not start without its data", because=lost) if lost else None
+
+
+def _claims(world: World, pod: Obj) -> Iterator[Obj]:
+    for name in claims.mounted(pod):
+        if (claim := world.get("persistentvolumeclaims", name)) is not None:
+            yield claim
 
 
 # ---- containers
@@ -300,13 +313,7 @@ def _doing(state: Obj) -> str:
 
 def _setting_up(world: World, pod: Obj) -> Cause:
     about, node = _about(pod), pod["spec"]["nodeName"]
-    because = tuple(
-        claims.explain(world, claim)
-        for volume in pod["spec"].get("volumes") or ()
-        if (name := (volume.get("persistentVolumeClaim") or {}).get("claimName"))
-        and (claim := world.get("persistentvolumeclaims", name)) is not None
-        and phase(claim) != "Bound"
-    )
+    because = tuple(claims.explain(world, each) for each in _claims(world, pod) if phase(each) != "Bound")
     if because:
         return Cause(about, "waits for its volumes", because=because)
     if message := world.last_message(pod, *SETUP_EVENTS):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from functools import partial
 
 from cluster.why import claims
@@ -56,21 +56,13 @@ def explain(world: World, pod: Obj) -> Cause:
 
 def _provisioning(world: World, pod: Obj) -> tuple[Cause, ...]:
     """Explain the claims for which the scheduler has chosen a node. It reports nothing while it waits for them."""
-    mounted = (world.get("persistentvolumeclaims", name) for name in _claim_names(pod))
+    mounted = (world.get("persistentvolumeclaims", name) for name in claims.mounted(pod))
     causes = (
         claims.explain(world, each)
         for each in mounted
         if each and claims.SELECTED_NODE in meta.annotations(each)
     )
     return tuple(each for each in causes if not each.healthy)
-
-
-def _claim_names(pod: Obj) -> Iterator[str]:
-    for volume in pod["spec"].get("volumes") or ():
-        if name := (volume.get("persistentVolumeClaim") or {}).get("claimName"):
-            yield name
-        elif volume.get("ephemeral"):
-            yield f"{meta.name_of(pod)}-{volume['name']}"
 
 
 def _group(world: World, pod: Obj, about: str) -> Cause | None:
@@ -258,4 +250,6 @@ def _claims_behind(world: World, pod: Obj, reason: str) -> list[Cause]:
             found.append(claims.missing(name))
         elif claim is not None and (claim.get("status") or {}).get("phase") != "Bound":
             found.append(claims.explain(world, claim))
+        elif claim is not None and (lost := claims.without_node(world, claim)):
+            found.append(lost)
     return found

@@ -301,6 +301,7 @@ class Agent:
             node=self._facts,
             host_ips=lambda: self._options.settings.node_ips,
             local_volumes=self._options.root / local_path.DIRECTORY,
+            local_directory=lambda volume: self._local_volumes.directory(volume),
             find=self._get,
             all_of=self._all_of,
             now_s=self._client.clock.wall,

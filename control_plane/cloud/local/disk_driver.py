@@ -204,7 +204,7 @@ class _Node:
         }
 
     async def _publish(self, asked: Fields) -> Fields:
-        disk = self._disks.get(asked.get("volume_id", ""))
+        disk = self._disks.with_data(asked.get("volume_id", ""))
         if disk.node != self._name:
             raise Refused("FAILED_PRECONDITION", f"disk {disk.id} is not attached to {self._name}")
         target = Path(_given(asked, "target_path"))

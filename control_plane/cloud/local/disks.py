@@ -19,6 +19,7 @@ from pathlib import Path
 import msgspec
 
 from certs.files import write_atomic
+from control_plane.api import lost_volumes
 from control_plane.cloud.local import tree_copy
 from control_plane.cloud.provider import CloudError
 
@@ -55,6 +56,12 @@ class Disks:
         except FileNotFoundError:
             raise NoDisk(f"there is no disk {disk}") from None
 
+    def with_data(self, disk: str) -> Disk:
+        """Return a disk that a pod is to use. Raises NoDisk."""
+        if not (self.data(disk).is_dir() and (self._place(disk) / RECORD).exists()):
+            raise NoDisk(f"{lost_volumes.GONE}: there is no disk {disk} in {self._directory}")
+        return self.get(disk)
+
     def data(self, disk: str) -> Path:
         return self._place(disk) / DATA
 
@@ -72,7 +79,7 @@ class Disks:
         """Create a disk with the data of another one. Blocks. Raises NoDisk, CloudError, OSError."""
         with suppress(NoDisk):
             return self.get(name)
-        draft = self.drafts.copy(self.data(self.get(source).id), name)
+        draft = self.drafts.copy(self.data(self.with_data(source).id), name)
         tree_copy.discard(self.data(name))  # of an attempt that ended before its record
         self._place(name).mkdir(exist_ok=True)
         draft.rename(self.data(name))
@@ -80,7 +87,7 @@ class Disks:
 
     def attach(self, disk: str, node: str) -> None:
         """Attach a disk to a node. Raises NoDisk, InUse."""
-        found = self.get(disk)
+        found = self.with_data(disk)
         if found.node not in ("", node):
             raise InUse(f"disk {disk} is attached to {found.node}")
         self._write(replace(found, node=node))

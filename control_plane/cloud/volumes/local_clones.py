@@ -10,7 +10,7 @@ import asyncio
 from collections.abc import Callable
 from pathlib import Path
 
-from control_plane.api import meta
+from control_plane.api import lost_volumes, meta
 from control_plane.api.errors import StatusError, is_already_exists
 from control_plane.api.meta import Object
 from control_plane.client.gvr import NODES, PERSISTENT_VOLUME_CLAIMS, PERSISTENT_VOLUMES, STORAGE_CLASSES
@@ -78,6 +78,10 @@ class LocalCloneController(Controller):
         data, target = self._data_of(original), self._data_of(volume)
         if data.is_dir() and not target.is_dir():  # a volume that was never mounted has no directory
             await self._copy(source, data, target)
+        if target.is_dir():
+            volume = lost_volumes.with_data(volume)
+        elif lost_volumes.has_data(original):
+            raise CloudError(f"cannot copy the claim {meta.name_of(source)}: {lost_volumes.GONE}")
         try:
             await self.client.create(PERSISTENT_VOLUMES, volume)
         except StatusError as error:

@@ -1,4 +1,4 @@
-"""local-path-provisioner: makes, grows and deletes the volumes of `balsa.dev/local-path`.
+"""local-path-provisioner: makes, marks, grows and deletes the volumes of `balsa.dev/local-path`.
 
 It keeps the contract of an external provisioner: the binder, ours or that of kube-controller-manager, names it on a
 claim that needs a volume, and binds what it makes. So it can run by itself beside a kube-controller-manager.
@@ -6,7 +6,7 @@ claim that needs a volume, and binds what it makes. So it can run by itself besi
 
 from __future__ import annotations
 
-from control_plane.api import meta
+from control_plane.api import lost_volumes, meta
 from control_plane.api.errors import StatusError, is_already_exists, missing_is_fine
 from control_plane.api.meta import Object
 from control_plane.client.gvr import NODES, PERSISTENT_VOLUME_CLAIMS, PERSISTENT_VOLUMES, STORAGE_CLASSES
@@ -41,7 +41,7 @@ class LocalPathProvisioner(Controller):
     async def reconcile(self, key: str) -> float | None:
         if "/" not in key:
             volume = self.volumes.get("", key)
-            return await self._end(volume) if volume is not None and local_path.made(volume) else None
+            return await self._keep(volume) if volume is not None and local_path.made(volume) else None
         claim = named(self.claims, key)
         if claim is None or meta.is_deleting(claim):
             return None
@@ -118,6 +118,21 @@ class LocalPathProvisioner(Controller):
         await self.client.update(PERSISTENT_VOLUME_CLAIMS, {**claim, "status": status}, "status")
         self.record(claim, NORMAL, "VolumeResizeSuccessful", "Resize volume succeeded")
 
+    # ---- a volume that is there
+
+    async def _keep(self, volume: Object) -> float | None:
+        """Note in a volume that its node holds it, so that this is known when the node is gone."""
+        node = self._node_of(volume)
+        is_held = node is not None and meta.name_of(volume) in local_path.held(node)
+        if is_held and not lost_volumes.has_data(volume):
+            await self.client.update(PERSISTENT_VOLUMES, lost_volumes.with_data(volume))
+            return None
+        return await self._end(volume)
+
+    def _node_of(self, volume: Object) -> Object | None:
+        hostname = local_path.hostname_of(volume)
+        return next(iter(self.nodes.by_index(_BY_HOSTNAME, hostname)), None) if hostname else None
+
     # ---- a volume that nobody needs any more
 
     async def _end(self, volume: Object) -> float | None:
@@ -131,9 +146,7 @@ class LocalPathProvisioner(Controller):
 
     async def _let_go(self, volume: Object) -> float | None:
         """Release a deleted volume whose data is gone, or is to stay."""
-        hostname = local_path.hostname_of(volume)
-        node = next(iter(self.nodes.by_index(_BY_HOSTNAME, hostname)), None) if hostname else None
-        wait_s = local_path.may_go_in_s(volume, node, self.context.now())
+        wait_s = local_path.may_go_in_s(volume, self._node_of(volume), self.context.now())
         if wait_s != 0:
             return wait_s
         others = [each for each in meta.finalizers(volume) if each != local_path.FINALIZER]
@@ -142,7 +155,7 @@ class LocalPathProvisioner(Controller):
         return None
 
     def _node_changed(self, old: Object, new: Object) -> None:
-        for name in set(local_path.held(old)) - set(local_path.held(new)):
+        for name in set(local_path.held(old)) ^ set(local_path.held(new)):
             self.queue.add(name)
 
     def _node_gone(self, _: Object) -> None:

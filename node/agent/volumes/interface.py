@@ -54,6 +54,7 @@ class Services:
     let_go: Callable[[Path], Awaitable[None]] = kept_by_nobody  # what is mounted there is about to go
     netns_path: Callable[[], str | None] = lambda: None  # of the node; None: it has the machine's network
     host_mounts: Sequence[HostMount] = ()
+    local_directory: Callable[[Obj], Awaitable[Path | None]] | None = None  # as LocalVolumes.directory
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,6 +81,7 @@ class Volume:
     is_block: bool = False  # `path` is a device, without a file system
     renew_at_s: float | None = None
     inner: Mapping[str, Volume] = field(default_factory=dict)  # what is mounted in it, by relative path
+    is_lasting: bool = False  # `path` has data that no runtime may replace by an empty directory
 
 
 class Plugin(Protocol):

@@ -1,21 +1,27 @@
 """Volumes of the built-in provisioner `balsa.dev/local-path`: directories `<root>/local-volumes/<name>` of a node.
 
-A directory is made when its volume is first mounted, and named in the Node's annotation `held-volumes`. When the
-volume is being deleted and its policy says Delete, the agent removes the directory and takes its name out of the
-annotation, on which the controller lets the volume go. Everything is read from the API and the disk at each look,
-so that a restart at any point changes nothing. What belongs to a volume that was retained is left alone.
+A directory is made when its volume is first mounted, and named in the Node's annotation `held-volumes` before any
+pod gets it. The provisioner then marks the volume as having data (`control_plane.api.lost_volumes`). From then on
+a directory that is missing is not made again: the pod would take the empty one for its data.
+
+When the volume is being deleted and its policy says Delete, the agent removes the directory and takes its name out
+of the annotation, on which the controller lets the volume go. Everything is read from the API and the disk at each
+look, so that a restart at any point changes nothing. What belongs to a volume that was retained is left alone.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Set
 from pathlib import Path
 
+from control_plane.api import lost_volumes, meta
 from control_plane.api.errors import StatusError
+from control_plane.api.support import storage
 from control_plane.client.clock import Clock
 from control_plane.client.errors import ConnectionFailed
 from node.agent.errors import VolumeError
+from node.agent.path_names import segment
 from node.agent.pod_spec import Obj
 from node.agent.volumes import cleanup
 from store.component import logs
@@ -26,23 +32,47 @@ ROOT_ANNOTATION = "balsa.dev/local-volumes"
 HELD_ANNOTATION = "balsa.dev/held-volumes"
 LOOK_INTERVAL_S = 2.0
 MODE = 0o777  # whatever user the pod runs as
+_PROVISIONED_BY = "pv.kubernetes.io/provisioned-by"
 
 log = logs.get("node.volumes")
 
 
 def own_directory(volume: Obj, root: Path | None) -> Path | None:
-    """The directory of a volume that lies below `root`, made if it is missing; None for any other volume."""
-    path = (volume["spec"].get("hostPath") or {}).get("path", "")
-    if root is None or not path or Path(path).parent != root or Path(path).name == "..":
-        return None
-    directory = Path(path)
-    if not directory.is_dir():
-        try:
-            directory.mkdir(parents=True, exist_ok=True)
-            directory.chmod(MODE)
-        except OSError as error:
-            raise VolumeError(f"cannot make {directory}: {error.strerror}") from error
+    """Return the directory of a volume that lies below `root`, and make it if the volume is new; None for any other
+    volume. Raises VolumeError."""
+    if (directory := _place(volume, root)) is None or directory.is_dir():
+        return directory
+    if lost_volumes.has_data(volume) or volume["spec"]["hostPath"].get("type") == "Directory":
+        raise gone(directory)
+    try:
+        directory.mkdir(parents=True, exist_ok=True)
+        directory.chmod(MODE)
+    except OSError as error:
+        raise VolumeError(f"cannot make {directory}: {error.strerror}") from error
     return directory
+
+
+def moved(volume: Obj, root: Path | None) -> Path | None:
+    """Return the place below `root` of a provisioned volume that names another one: the node's state directory was
+    moved or copied, or another machine has taken the node's name."""
+    if (
+        root is None
+        or not _is_provisioned(volume)
+        or "hostPath" not in volume["spec"]
+        or _place(volume, root)
+    ):
+        return None
+    return root / segment(meta.name_of(volume))
+
+
+def gone(directory: Path) -> VolumeError:
+    """Make the error for a directory that had data, and is missing."""
+    return VolumeError(f"{lost_volumes.GONE}: {directory} does not exist any more")
+
+
+def _place(volume: Obj, root: Path | None) -> Path | None:
+    path = Path((volume["spec"].get("hostPath") or {}).get("path", ""))
+    return path if path.parent == root and path.name not in ("", "..") else None
 
 
 def must_go(volume: Obj) -> bool:
@@ -70,6 +100,7 @@ class LocalVolumes:
         self._held = held
         self._report = report
         self._clock = clock
+        self._publishing = asyncio.Lock()
 
     async def run(self) -> None:
         while True:
@@ -79,14 +110,52 @@ class LocalVolumes:
                 log.warning("local volumes not cleaned up", reason=error)
             await self._clock.sleep(until_tick(LOOK_INTERVAL_S, self._clock.monotonic()))
 
+    async def directory(self, volume: Obj) -> Path | None:
+        """Do as `own_directory`, and return only when the API knows that the volume may have data. Raises
+        VolumeError."""
+        place, held = _place(volume, self._root), self._held()
+        if place is None or lost_volumes.has_data(volume):
+            return own_directory(volume, self._root)
+        if held is None:
+            raise VolumeError("the node cannot tell yet which volumes it has had")
+        if place.name in _names(held):
+            return own_directory(lost_volumes.with_data(volume), self._root)
+        own_directory(volume, self._root)
+        try:
+            await self._publish(set())
+        except (StatusError, ConnectionFailed) as error:
+            raise VolumeError(f"cannot report that the node has {place.name}: {error}") from error
+        return place
+
     async def look(self) -> None:
-        kept = []
-        for directory in sorted(self._root.iterdir()) if self._root.is_dir() else []:
-            volume = await self._volume(directory.name)
-            if volume is not None and must_go(volume):
-                await asyncio.to_thread(cleanup.remove, directory)
-            elif volume is not None:
-                kept.append(directory.name)
-        held = ",".join(kept)
-        if self._held() not in (held, None):
-            await self._report(held)
+        there, dropped = self._on_disk(), set()
+        for name in sorted(there | _names(self._held() or "")):
+            volume = await self._volume(name)
+            if volume is not None and must_go(volume) and name in there:
+                await asyncio.to_thread(cleanup.remove, self._root / name)
+            if volume is None or must_go(volume) or not (name in there or _awaits_mark(volume)):
+                dropped.add(name)
+        await self._publish(dropped)
+
+    async def _publish(self, dropped: Set[str]) -> None:
+        async with self._publishing:  # or an earlier list could replace a later one
+            if (held := self._held()) is None:
+                return
+            if (names := ",".join(sorted((self._on_disk() | _names(held)) - dropped))) != held:
+                await self._report(names)
+
+    def _on_disk(self) -> set[str]:
+        return {each.name for each in self._root.iterdir()} if self._root.is_dir() else set()
+
+
+def _names(held: str) -> set[str]:
+    return set(filter(None, held.split(",")))
+
+
+def _awaits_mark(volume: Obj) -> bool:
+    """Report whether the Node's annotation is still the only sign that a volume has had data."""
+    return _is_provisioned(volume) and not lost_volumes.has_data(volume)
+
+
+def _is_provisioned(volume: Obj) -> bool:
+    return meta.annotations(volume).get(_PROVISIONED_BY) == storage.LOCAL_PATH

@@ -15,7 +15,7 @@ from node.agent import env_file, metrics
 from node.agent.errors import MountError, NotAttached, VolumeError
 from node.agent.path_names import segment
 from node.agent.pod_spec import Obj, containers_by_role, uid
-from node.agent.volumes import cleanup, csi, nested, subpath
+from node.agent.volumes import cleanup, csi, local_path, nested, subpath
 from node.agent.volumes.interface import Request, Services, Volume
 from node.agent.volumes.registry import BY_DIRECTORY, PLUGINS
 from node.agent.volumes.usage import VolumeUsage
@@ -163,6 +163,8 @@ def _mounts(
     volume = ready.get(mount["name"])
     if volume is None:
         raise VolumeError(f'cannot find volume "{mount["name"]}" to mount into container')
+    if volume.is_lasting and not volume.path.exists():  # it was deleted under the pod
+        raise local_path.gone(volume.path)
     target, below = posixpath.join("/", mount["mountPath"]), Path(subpath.wanted(mount, env))
     if volume.image:
         return [Mount(target, subpath.wanted(mount, env), read_only=True, image=volume.image)]

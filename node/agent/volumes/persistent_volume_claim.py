@@ -7,7 +7,7 @@ import asyncio
 from dataclasses import replace
 from pathlib import Path
 
-from control_plane.api import placement
+from control_plane.api import lost_volumes, placement
 from control_plane.api.support import storage, table
 from node.agent.downward import NodeFacts
 from node.agent.errors import MountError, VolumeError
@@ -71,10 +71,25 @@ async def _mount(request: Request, claim_name: str, read_only: bool, owner: str 
         return await csi.publish(request, csi.of_persistent(volume, read_only))
     if volume["spec"].get("volumeMode") == "Block":
         return Volume(_device(volume), read_only, is_block=True)
-    own = local_path.own_directory(volume, request.services.local_volumes)
-    if own is not None:
-        return Volume(own, read_only, of_node=True)
+    if own := await _own_directory(volume, request.services):
+        return Volume(own, read_only, of_node=True, is_lasting=True)
     return await _of_node(request, volume, read_only)
+
+
+async def _own_directory(volume: Obj, services: Services) -> Path | None:
+    if (moved := local_path.moved(volume, services.local_volumes)) and not _is_in_use(
+        volume, moved, services
+    ):
+        volume = {**volume, "spec": {**volume["spec"], "hostPath": {"path": str(moved)}}}
+    if services.local_directory is None:
+        return local_path.own_directory(volume, services.local_volumes)
+    return await services.local_directory(volume)
+
+
+def _is_in_use(volume: Obj, moved: Path, services: Services) -> bool:
+    """Report whether pods have used the volume at the path that it names, as earlier releases let them."""
+    named = host_path.find(volume["spec"]["hostPath"]["path"], services)
+    return named.path.exists() and (named.of_node or not (moved.exists() or lost_volumes.has_data(volume)))
 
 
 def _check(volume: Obj, node: NodeFacts) -> None:
@@ -114,7 +129,7 @@ async def _of_node(request: Request, volume: Obj, read_only: bool) -> Volume:
             f'path "{spec["local"]["path"]}" is a device, and none is formatted; use volumeMode: Block'
         )
     await _use_local(request, found.path, read_only)
-    return replace(found, read_only=read_only)
+    return replace(found, read_only=read_only, is_lasting=True)
 
 
 async def _use_local(request: Request, path: Path, read_only: bool) -> None:

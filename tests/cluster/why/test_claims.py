@@ -6,7 +6,20 @@ from typing import Any
 
 import pytest
 
-from tests.cluster.why.build import CLAIMED, ago, check, claim, event, obj, pod, volume, why
+from tests.cluster.why.build import (
+    CLAIMED,
+    ago,
+    check,
+    claim,
+    containers,
+    event,
+    obj,
+    pending,
+    pod,
+    volume,
+    waiting,
+    why,
+)
 
 Objects = dict[str, list[dict[str, Any]]]
 
@@ -104,3 +117,51 @@ def test_a_pod_that_waits_for_provisioning_does_not_blame_the_scheduler(source: 
     check(
         cause, "provisioned | persistentvolumeclaim/p-v cannot be provisioned by csi.example no quota", "log"
     )
+
+
+GONE = (
+    'MountVolume.SetUp failed for volume "v" : the volume\'s data is gone: /n/pvc-1 does not exist any more'
+)
+BOUND = claim({"phase": "Bound"}, spec={"volumeName": "pvc-1"})
+MARKED = obj("pvc-1", annotations={"balsa.dev/has-data": "true"})
+RESTARTING = containers({"state": {"waiting": {"reason": "CreateContainerConfigError", "message": GONE}}})
+
+
+@pytest.mark.parametrize("target", ["pod/p", "pvc/data"])
+@pytest.mark.parametrize(
+    ("status", "its_volume", "step"),
+    [
+        (waiting("ContainerCreating"), MARKED, "kubectl annotate pv pvc-1 balsa.dev/has-data-"),
+        (RESTARTING, MARKED, "has-data-; kubectl -n default delete pod p"),
+        (waiting("ContainerCreating"), obj("pvc-1"), "pvc data; kubectl -n default delete pod p"),
+    ],
+    ids=["local volume", "deleted under the pod", "disk"],
+)
+def test_lost_data_can_be_given_up(target: str, status: Any, its_volume: Any, step: str) -> None:
+    user = pod(spec=CLAIMED, status=status)
+    events = [] if status is RESTARTING else [event(user, "FailedMount", GONE)]
+    cause = why(
+        target, pods=[user], persistentvolumeclaims=[BOUND], persistentvolumes=[its_volume], events=events
+    )
+    check(cause, "has lost the data of its volume pvc-1 the volume's data is gone: /n/pvc-1", step)
+
+
+def test_data_that_was_put_back_is_not_said_to_be_lost() -> None:
+    user = pod(spec=CLAIMED)
+    objects = {"persistentvolumes": [MARKED], "events": [event(user, "FailedMount", GONE)]}
+    check(why("pvc/data", pods=[user], persistentvolumeclaims=[BOUND], **objects), "is bound to", "")
+
+
+@pytest.mark.parametrize("target", ["pod/p", "pvc/data"])
+def test_a_volume_on_a_node_that_has_left_can_be_given_up(target: str) -> None:
+    here = {"matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "In", "values": ["m2"]}]}
+    local = obj(
+        "pvc-1",
+        spec={"nodeAffinity": {"required": {"nodeSelectorTerms": [here]}}},
+        annotations={"pv.kubernetes.io/provisioned-by": "balsa.dev/local-path"},
+    )
+    user = pending(
+        "0/1 nodes are available: 1 node(s) didn't match PersistentVolume's node affinity.", spec=CLAIMED
+    )
+    cause = why(target, pods=[user], persistentvolumeclaims=[BOUND], persistentvolumes=[local])
+    check(cause, "has its data on m2, which is no node", "delete --wait=false pvc data")

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from control_plane.api import lost_volumes
 from control_plane.client.gvr import NODES, PERSISTENT_VOLUME_CLAIMS, PERSISTENT_VOLUMES, STORAGE_CLASSES
 from control_plane.cloud.local import tree_copy
 from control_plane.cloud.local.tree_copy import Drafts
@@ -124,6 +125,7 @@ async def test_a_clone_has_its_data_before_its_volume_exists(loop: Stepper, tmp_
     assert ((copy / "file").read_text(), stat.S_IMODE(copy.stat().st_mode)) == ("seed", 0o777)
     assert (await loop.step(), loop.event_reasons) == (None, ["ProvisioningSucceeded"])
     assert loop.one(VOLUMES, "pvc-uid-web")["spec"]["hostPath"]["path"] == str(copy)
+    assert lost_volumes.has_data(loop.one(VOLUMES, "pvc-uid-web"))
     assert (await loop.step(), loop.writes) == (None, [])
 
 
@@ -156,3 +158,10 @@ async def test_a_source_that_goes_while_it_is_copied_leaves_no_partial_clone(
     assert (await loop.step(), loop.writes) == (5, [])
     assert "deleted while it was copied" in loop.events[0][2]
     assert [*(tmp_path / "n2").iterdir(), *(tmp_path / "drafts").iterdir()] == []
+
+
+async def test_a_source_whose_data_is_gone_gives_no_empty_clone(loop: Stepper, tmp_path: Path) -> None:
+    loop.edit(VOLUMES, "pvc-uid-seed", metadata={"annotations": {lost_volumes.HAS_DATA: "true"}})
+    tree_copy.discard(tmp_path / "n1/local-volumes/pvc-uid-seed")
+    assert (await loop.step(), loop.writes) == (5, [])
+    assert lost_volumes.GONE in loop.events[0][2]

@@ -24,7 +24,7 @@ from control_plane.client.gvr import (
 from control_plane.client.rpc import CallFailed, Connection
 from control_plane.cloud.local import mounts
 from control_plane.cloud.local.disk_driver import NAME, DiskDriver
-from control_plane.cloud.local.disks import Disks
+from control_plane.cloud.local.disks import Disks, NoDisk
 from control_plane.cloud.local.state import Fault, Faults, State, StateFile, save
 from control_plane.cloud.volumes import plan
 from control_plane.cloud.volumes.attacher import VolumeAttachmentController
@@ -272,6 +272,17 @@ def test_a_disk_goes_with_all_that_pods_have_left(tmp_path: Path) -> None:
     disks.delete("d")
     assert list(disks.all()) == []
     assert outside.stat().st_mode & 0o777 == 0o500
+
+
+def test_a_disk_whose_data_is_gone_is_neither_attached_nor_cloned_and_can_be_deleted(tmp_path: Path) -> None:
+    disks = Disks(tmp_path)
+    disks.create("d", GIB)
+    disks.data("d").rmdir()
+    for use in (lambda: disks.attach("d", "n1"), lambda: disks.clone("copy", GIB, "d")):
+        with pytest.raises(NoDisk, match="data is gone"):
+            use()
+    disks.delete("d")
+    assert list(disks.all()) == []
 
 
 def test_the_size_that_a_driver_gives_counts() -> None:

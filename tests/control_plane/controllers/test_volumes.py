@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 
+from control_plane.api import lost_volumes
 from control_plane.client.gvr import (
     NODES,
     PERSISTENT_VOLUME_CLAIMS,
@@ -256,6 +257,19 @@ async def test_dynamic_volume_waits_for_its_consumer_and_goes_with_its_claim() -
         hold(world, "n2", "")
         await world.clock.advance(20)
         assert world.phases() == ()
+
+
+async def test_a_volume_says_that_it_has_data_once_its_own_node_holds_it() -> None:
+    world = World()
+    async with loops(world):
+        world.api.create(STORAGE_CLASSES, STANDARD)
+        world.api.create(PERSISTENT_VOLUME_CLAIMS, claim(storageClassName=None))
+        world.pod("p", "n2", persistentVolumeClaim={"claimName": "c"})
+        await world.clock.advance(2)
+        for name, held, has_data in (("n1", "pvc-uid-c", False), ("n2", "pvc-uid-c", True), ("n2", "", True)):
+            hold(world, name, held)
+            await world.clock.advance(1)
+            assert lost_volumes.has_data(world.volume("pvc-uid-c")) is has_data
 
 
 async def test_the_provisioner_alone_beside_another_binder() -> None:

@@ -7,7 +7,10 @@ from typing import Any
 
 import pytest
 
+from control_plane.api import lost_volumes
 from control_plane.client.clock import SystemClock
+from control_plane.client.errors import ConnectionFailed
+from node.agent.errors import VolumeError
 from node.agent.volumes import local_path
 from node.agent.volumes.local_path import LocalVolumes
 
@@ -60,3 +63,66 @@ async def test_look(tmp_path: Path, known: dict[str, Any] | None, stays: bool, h
     await LocalVolumes(tmp_path, read, lambda: content[0], report, SystemClock()).look()
     assert directory.exists() is stays
     assert content == [held]
+
+
+class Node:
+    """One provisioned volume, and the Node's annotation. `refusal` is what a report raises."""
+
+    def __init__(self, root: Path) -> None:
+        self.directory, self.held, self.refusal = root / "v", "", None
+        self.volume = volume(str(self.directory), phase="Bound", deleting=False)
+        self.volume["metadata"]["annotations"] = {"pv.kubernetes.io/provisioned-by": "balsa.dev/local-path"}
+        self.volumes = LocalVolumes(root, self._read, lambda: self.held, self._report, SystemClock())
+
+    async def mount(self) -> Path | None:
+        return await self.volumes.directory(self.volume)
+
+    async def _read(self, _: str) -> dict[str, Any]:
+        return self.volume
+
+    async def _report(self, names: str) -> None:
+        if self.refusal:
+            raise self.refusal
+        self.held = names
+
+
+async def test_no_pod_gets_a_directory_of_which_the_api_does_not_know(tmp_path: Path) -> None:
+    node = Node(tmp_path)
+    node.held = None
+    with pytest.raises(VolumeError, match="cannot tell yet"):
+        await node.mount()
+    node.held, node.refusal = "", ConnectionFailed("no answer")
+    with pytest.raises(VolumeError, match="cannot report that the node has v"):
+        await node.mount()
+    node.refusal = None
+    assert (await node.mount(), node.held) == (node.directory, "v")
+    assert await node.mount() == node.directory
+
+
+async def test_a_directory_that_had_data_is_made_again_only_when_that_is_given_up(tmp_path: Path) -> None:
+    node = Node(tmp_path)
+    unmarked = node.volume
+    (await node.mount()).rmdir()
+    for known, held in ((unmarked, "v"), (lost_volumes.with_data(unmarked), "")):
+        node.volume = known
+        await node.volumes.look()
+        with pytest.raises(VolumeError, match=f"data is gone: {node.directory} does not exist"):
+            await node.mount()
+        assert (node.directory.exists(), node.held) == (False, held)
+    node.volume = unmarked
+    assert (await node.mount()).is_dir()
+
+
+async def test_a_volume_without_its_directory_can_be_deleted(tmp_path: Path) -> None:
+    node = Node(tmp_path)
+    (await node.mount()).rmdir()
+    node.volume["metadata"]["deletionTimestamp"], node.volume["status"] = "now", {"phase": "Released"}
+    await node.volumes.look()
+    assert node.held == ""
+
+
+def test_a_volume_that_names_retained_data_does_not_make_its_directory(tmp_path: Path) -> None:
+    retained = volume(f"{tmp_path}/pvc-1")
+    retained["spec"]["hostPath"]["type"] = "Directory"
+    with pytest.raises(VolumeError, match="data is gone"):
+        local_path.own_directory(retained, tmp_path)

@@ -43,6 +43,7 @@ class Cluster:
                 persistent_volume=self._persistent,
                 node=lambda: NodeFacts("node-1", {"cpu": "4", "memory": "1Gi"}),
                 host_ips=lambda: ("172.30.0.11",),
+                local_volumes=root / "local-volumes",
             ),
         )
 
@@ -236,6 +237,46 @@ async def test_claims_lead_to_their_volume(cluster: Cluster, tmp_path: Path) -> 
     cluster.claims["c"]["status"]["phase"] = "Pending"
     with pytest.raises(VolumeError, match="PVC c is not bound"):
         await cluster.mount({"persistentVolumeClaim": {"claimName": "c"}})
+
+
+@pytest.mark.parametrize(
+    ("there", "has_data", "mounted"),
+    [
+        pytest.param([], True, None, id="on a machine that replaces its node"),
+        pytest.param(["old"], True, None, id="beside the previous state directory"),
+        pytest.param(["local-volumes"], True, "local-volumes", id="moved"),
+        pytest.param(["local-volumes", "old"], False, "local-volumes", id="copied"),
+        pytest.param([], False, "local-volumes", id="never mounted"),
+        pytest.param(["old"], False, "old", id="used by an earlier release"),
+    ],
+)
+async def test_a_provisioned_volume_that_names_another_state_directory(
+    tmp_path: Path, there: list[str], has_data: bool, mounted: str | None
+) -> None:
+    cluster, source = Cluster(tmp_path), {"persistentVolumeClaim": {"claimName": "c"}}
+    cluster.claims["c"] = {"metadata": {}, "spec": {"volumeName": "pv"}, "status": {"phase": "Bound"}}
+    marks = {"pv.kubernetes.io/provisioned-by": "balsa.dev/local-path"}
+    marks |= {"balsa.dev/has-data": "true"} if has_data else {}
+    path = {"path": f"{tmp_path}/old/pv", "type": "DirectoryOrCreate"}
+    cluster.persistent["pv"] = {"metadata": {"name": "pv", "annotations": marks}, "spec": {"hostPath": path}}
+    for each in there:
+        (tmp_path / each / "pv").mkdir(parents=True)
+    if mounted:
+        assert await cluster.mount(source) == tmp_path / mounted / "pv"
+    else:
+        with pytest.raises(VolumeError, match=r"data is gone: .*/local-volumes/pv does not"):
+            await cluster.mount(source)
+
+
+async def test_a_container_does_not_restart_on_a_volume_that_was_deleted_under_it(tmp_path: Path) -> None:
+    cluster, source = Cluster(tmp_path), {"persistentVolumeClaim": {"claimName": "c"}}
+    cluster.claims["c"] = {"metadata": {}, "spec": {"volumeName": "pv"}, "status": {"phase": "Bound"}}
+    path = {"path": f"{tmp_path}/local-volumes/pv"}
+    cluster.persistent["pv"] = {"metadata": {"name": "pv"}, "spec": {"hostPath": path}}
+    (await cluster.mount(source)).rmdir()
+    pod = pod_with(source)
+    with pytest.raises(VolumeError, match="data is gone"):
+        cluster.manager.mounts(pod, pod["spec"]["containers"][0], {})
 
 
 @pytest.mark.parametrize(
