@@ -46,7 +46,7 @@ class Trials:
         body = await request.clone(client_max_size=trial.MAX_REQUEST_BYTES).read()
         try:
             asked = msgspec.json.decode(body, type=trial.Request)
-        except (msgspec.MsgspecError, RecursionError) as error:
+        except (msgspec.MsgspecError, ValueError, RecursionError) as error:
             raise web.HTTPBadRequest(text=f"this is no offer of settings: {error}") from error
         return web.json_response(body=msgspec.json.encode(await self.answer(asked)))
 
@@ -62,10 +62,22 @@ class Trials:
         """End the trials that their command has left behind, until cancelled."""
         while True:
             try:
-                await self._look(store)
+                await self.look(store)
             except _FAILURES as error:
                 log.warning("the settings on trial are not undone yet", reason=error)
             await asyncio.sleep(_LOOK_INTERVAL_S)
+
+    async def look(self, store: StoreClient) -> None:
+        """Decide the fate of the trial that this machine has, if any. Raises ClusterError, CertsError, OSError."""
+        if (found := Trial.read(self._home)) is None:
+            return
+        record = None
+        if found.holder is not None and not self._is_held(found):
+            with suppress(StoreError):
+                record = await store_record.read(store)
+        async with self._one_request:
+            if Trial.read(self._home) == found:
+                await self._settle(found, record)
 
     async def _try(self, request: trial.Request, settings: Shared) -> Verdict:
         generation, found = roster.load(self._home).generation, Trial.read(self._home)
@@ -102,17 +114,6 @@ class Trials:
             log.warning("the settings on trial were withdrawn")
         is_changing = await in_thread(lambda: _follow(self._home))
         return Verdict(State.TRYING if is_changing else State.PASSED)
-
-    async def _look(self, store: StoreClient) -> None:
-        if (found := Trial.read(self._home)) is None:
-            return
-        record = None
-        if found.holder is not None and not self._is_held(found):
-            with suppress(StoreError):
-                record = await store_record.read(store)
-        async with self._one_request:
-            if Trial.read(self._home) == found:
-                await self._settle(found, record)
 
     async def _settle(self, found: Trial, record: store_record.Record | None) -> None:
         match settings_trial.fate(
