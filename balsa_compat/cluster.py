@@ -15,6 +15,7 @@ from cluster.cluster_spec import ClusterSpec, NetworkMode, numbered
 from cluster.components import COMPONENTS
 from cluster.home import Home
 from cluster.lifecycle.changes import ChangeRequest
+from cluster.setting_kinds import stays_inside
 from cluster.state import spec_file
 
 WAITS_IN_VAIN = 2
@@ -128,3 +129,13 @@ def hollow_names(self: ClusterSpec) -> list[str]:
 
 def write(self: ClusterSpec, home: Home) -> None:
     spec_file.write(home, self)
+
+
+def _setting(own: str = "") -> Function:
+    """Make the adapter of a kind of setting. One that said nothing was saved, not shared, and trusted."""
+    then = f"self name help default {own} choices= metavar= bare= unavailable= refusal= group="
+    return took(then, is_saved=True, is_shared=False, reach=stays_inside)
+
+
+setting, component_flag = _setting(), _setting("components flag=")
+address_range, parsed_setting, processes_setting = map(_setting, ("prefixes", "convert", "count"))

@@ -107,6 +107,7 @@ MODULES = {
 }
 
 NAMES = {
+    "cluster.settings": {"MAX_PORT": "cluster.setting_kinds", "RESERVED_RANGES": "cluster.setting_kinds"},
     "cluster.chaos.settings": {"arguments": "cluster.commands.chaos", "EPILOG": "cluster.commands.chaos"},
     "cluster.client": {"Asker": "cluster.client:ClusterClient"},
     "cluster.sweep.sweep": {
@@ -152,7 +153,7 @@ NAMES = {
         "run_up": "cluster.commands.up:run",
         "down_arguments": "cluster.commands.down:arguments",
         "run_down": "cluster.commands.down:run",
-        "MAX_PORT": "cluster.settings",
+        "MAX_PORT": "cluster.setting_kinds",
     },
     "cluster.components.plan": {
         "service_address": "balsa_compat.cluster",
@@ -501,6 +502,20 @@ CALLS = {
     "cluster.cluster_spec": {"ClusterSpec.__init__": "balsa_compat.cluster:cluster_spec"},
     "cluster.commands": {"Command.__new__": "balsa_compat.cluster:command"},
     "cluster.lifecycle.up": {"up": "balsa_compat.cluster"},
+    "cluster.setting_kinds": {
+        **dict.fromkeys(
+            [f"{each}.__init__" for each in ("Setting", "Field", "Listen", "ApiPort", "RegistryPort")],
+            "balsa_compat.cluster:setting",
+        ),
+        **dict.fromkeys(
+            [f"{each}.__init__" for each in ("ComponentFlag", "FeatureGates", "Ports", "Mounts")],
+            "balsa_compat.cluster:component_flag",
+        ),
+        "AddressRange.__init__": "balsa_compat.cluster:address_range",
+        "Parsed.__init__": "balsa_compat.cluster:parsed_setting",
+        "Processes.__init__": "balsa_compat.cluster:processes_setting",
+    },
+    "cluster.settings": {"EtcdServers.__init__": "balsa_compat.cluster:setting"},
     "cluster.state.pki": {"leaves": "balsa_compat.cluster", "ensure": "balsa_compat.cluster"},
     "cluster.supervisor.loop": {"Supervisor.__init__": "balsa_compat.cluster:supervisor"},
     "cluster.supervisor.network": {"run_inside": "balsa_compat.cluster"},

@@ -2,177 +2,55 @@
 
 A declaration gives the setting its flag and help text, its place in the stored specification, `--reset`, the line
 that reports a change, and the change itself: the supervisor restarts every process whose flags differ afterwards.
-Its class says where the value is kept:
-
-    ComponentFlag  as a flag of some components; this is the kind for a new setting
-    Field          as a field of `ClusterSpec`, for what the launcher itself has to know
-    Processes      as the number of a component's processes; each component declares its own
-    ApiPort        among the ports
-    RegistryPort   among the ports, and as the number of registries
+It also decides what `balsa save` keeps, what all control-plane machines have alike, and what a balsa.yaml may set
+without a question. `setting_kinds` has the classes.
 """
 
 from __future__ import annotations
 
 import os
 import re
-from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass, replace
-from enum import StrEnum
 from ipaddress import IPv4Address, IPv4Network, ip_address
 from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
-from cluster.cluster_spec import Bounds, ClusterSpec, IpFamily, NetworkMode, numbered
-from cluster.components import COMPONENTS, machine_agent, registry
+from cluster.cluster_spec import ClusterSpec, IpFamily, NetworkMode, numbered
+from cluster.components import COMPONENTS, registry
 from cluster.components.component import Count
 from cluster.home import HOME_VARIABLE
-from control_plane.api import feature_gates
+from cluster.setting_kinds import (
+    OFF,
+    ON,
+    USUAL_API_PORT,
+    AddressRange,
+    ApiPort,
+    ComponentFlag,
+    FeatureGates,
+    Field,
+    Group,
+    Listen,
+    Mounts,
+    Parsed,
+    Ports,
+    Processes,
+    RegistryPort,
+    Setting,
+    parse_number,
+    reaches_out,
+    stays_inside,
+)
 from control_plane.apiserver.storage import prefix
 from control_plane.cloud.local.instances import ZONES
-from node.agent.volumes import host_mounts
 from node.images.interface import PullMode
 from node.network import port_mappings
 from node.network.egress.policy import Egress
-from node.network.port_mappings import PortMapping
 
-MAX_PORT = 65535
-USUAL_API_PORT = 6443
 MAX_NAME_LENGTH = 253
 _DNS_NAME = r"(\*\.)?([a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\.)*[a-z]([a-z0-9-]{0,61}[a-z0-9])?"
 MTUS = range(576, 65_486)
-ON, OFF = "on", "off"
-RESERVED_RANGES = ("0.0.0.0/8", "127.0.0.0/8", "169.254.0.0/16", "172.30.0.0/24", "224.0.0.0/3")
-
-
-class Group(StrEnum):
-    """The headings of `balsa up --help`, in their order."""
-
-    NODES = "nodes"
-    CONTROL_PLANE = "control plane"
-    NETWORKING = "networking"
-    CONTAINERS = "container runtime and images"
-    MACHINES = "several machines"
-    ETCD = "external etcd"
-
-
-@dataclass(frozen=True, kw_only=True)
-class Setting(ABC):
-    """`name` is its flag without the leading dashes. `default` is as the help text shows it.
-
-    `unavailable(value)` says why this machine cannot have a value, and `refusal(old, new)` why an existing cluster
-    cannot make a change; both return "" when there is no reason. `bare` is the value of the flag without one.
-    """
-
-    name: str
-    help: str
-    default: str
-    choices: Iterable[str] = ()
-    metavar: str = "VALUE"
-    bare: str = ""
-    unavailable: Callable[[Any], str] = lambda _: ""
-    refusal: Callable[[Any, Any], str] = lambda _old, _new: ""
-    group: Group = Group.CONTROL_PLANE
-
-    @property
-    def key(self) -> str:
-        return self.name.replace("-", "_")
-
-    @property
-    def is_list(self) -> bool:
-        """Whether it takes several values, with commas between them."""
-        return self.metavar.endswith(",...")
-
-    def parse(self, text: str) -> Any:
-        """Convert what was typed. Raises ValueError."""
-        if self.choices and text not in (known := [str(each) for each in self.choices]):
-            raise ValueError(f"invalid choice: {text!r} (choose from {', '.join(known)})")
-        return text
-
-    @abstractmethod
-    def get(self, spec: ClusterSpec) -> Any:
-        """Return the value that a cluster has."""
-
-    @abstractmethod
-    def put(self, spec: ClusterSpec, value: Any) -> ClusterSpec:
-        """Return the specification with this value; None stands for the default."""
-
-
-@dataclass(frozen=True, kw_only=True)
-class ComponentFlag(Setting):
-    components: tuple[str, ...]
-    flag: str = ""  # where the components call it otherwise
-
-    def get(self, spec: ClusterSpec) -> str:
-        given = (each.partition("=") for each in reversed(spec.flags.get(self.components[0], [])))
-        return next((value for name, _, value in given if name == self._flag()), self.default)
-
-    def put(self, spec: ClusterSpec, value: str | None) -> ClusterSpec:
-        for component in self.components:
-            spec = spec.without_flags(component, [self._flag()])
-            if value is not None:
-                spec = spec.with_flags(component, [f"{self._flag()}={value}"])
-        return spec
-
-    def _flag(self) -> str:
-        return self.flag or f"--{self.name}"
-
-
-@dataclass(frozen=True, kw_only=True)
-class FeatureGates(ComponentFlag):
-    def parse(self, text: str) -> str:
-        feature_gates.parse(text)
-        return text
-
-
-@dataclass(frozen=True, kw_only=True)
-class Ports(ComponentFlag):
-    def parse(self, text: str) -> str:
-        port_mappings.parse(text)
-        return text
-
-    def of(self, spec: ClusterSpec) -> list[PortMapping]:
-        return [] if (text := self.get(spec)) == self.default else port_mappings.parse(text)
-
-
-@dataclass(frozen=True, kw_only=True)
-class Mounts(ComponentFlag):
-    def parse(self, text: str) -> str:
-        return ",".join(map(str, host_mounts.parse(text, Path.cwd())))
-
-
-@dataclass(frozen=True, kw_only=True)
-class Field(Setting):
-    def get(self, spec: ClusterSpec) -> Any:
-        return getattr(spec, self.key)
-
-    def put(self, spec: ClusterSpec, value: Any) -> ClusterSpec:
-        return replace(spec, **{self.key: self.get(ClusterSpec()) if value is None else value})
-
-
-@dataclass(frozen=True, kw_only=True)
-class AddressRange(Field):
-    prefixes: range
-
-    def parse(self, text: str) -> str:
-        try:
-            network = IPv4Network(text)
-        except ValueError as error:
-            raise ValueError(f"{text!r} is not an IPv4 range such as {self.default}: {error}") from None
-        if network.prefixlen not in self.prefixes:
-            raise ValueError(f"{text!r} needs a prefix from /{self.prefixes[0]} to /{self.prefixes[-1]}")
-        if taken := next((each for each in RESERVED_RANGES if network.overlaps(IPv4Network(each))), None):
-            raise ValueError(f"{text!r} overlaps {taken}, which is reserved")
-        return str(network)
-
-
-@dataclass(frozen=True, kw_only=True)
-class Parsed(Field):
-    convert: Callable[[str], Any]
-
-    def parse(self, text: str) -> Any:
-        return self.convert(text)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -192,65 +70,6 @@ class EtcdServers(Field):
         """Without an etcd, its other settings go too."""
         usual = {} if value else {each.key: each.get(ClusterSpec()) for each in OF_ETCD}
         return super().put(replace(spec, **usual), value)
-
-
-@dataclass(frozen=True, kw_only=True)
-class Listen(Field):
-    def parse(self, text: str) -> str:
-        host, colon, port = text.partition(":")
-        try:
-            address = IPv4Address(host)
-        except ValueError:
-            raise ValueError(f"{text!r} is no IPv4 address such as 192.0.2.10") from None
-        if any(address in IPv4Network(each) for each in RESERVED_RANGES):
-            raise ValueError(f"{host} is no address at which other machines can reach this one")
-        return f"{address}:{_number(port, 1, MAX_PORT) if colon else USUAL_API_PORT}"
-
-    def put(self, spec: ClusterSpec, value: str | None) -> ClusterSpec:
-        alone = spec if value else replace(spec, machine=None, servers=())
-        return super().put(alone, value).with_counts({machine_agent.COUNT: int(bool(value))})
-
-
-@dataclass(frozen=True, kw_only=True)
-class Processes(Setting):
-    count: Count
-
-    def parse(self, text: str) -> int | Bounds:
-        return (_bounds if self.count.by_load else _number)(text, self.count.fewest, self.count.most)
-
-    def get(self, spec: ClusterSpec) -> Bounds:
-        return spec.bounds(self.key)
-
-    def put(self, spec: ClusterSpec, value: int | Bounds | None) -> ClusterSpec:
-        return spec.with_numbers({self.key: self.count.default if value is None else value})
-
-
-@dataclass(frozen=True, kw_only=True)
-class ApiPort(Setting):
-    def parse(self, text: str) -> int:
-        return _number(text, 1, MAX_PORT)
-
-    def get(self, spec: ClusterSpec) -> int | str:
-        return spec.ports.get("apiserver", self.default)
-
-    def put(self, spec: ClusterSpec, value: int | None) -> ClusterSpec:
-        """The default is no entry, until `spec_file.completed` finds a free port."""
-        others = {name: port for name, port in spec.ports.items() if name != "apiserver"}
-        return replace(spec, ports={"apiserver": value, **others} if value else others)
-
-
-@dataclass(frozen=True, kw_only=True)
-class RegistryPort(Setting):
-    def parse(self, text: str) -> int | str:
-        return text if text == OFF else _number(self.bare if text == ON else text, 1, MAX_PORT)
-
-    def get(self, spec: ClusterSpec) -> int | str:
-        return registry.port(spec) or OFF
-
-    def put(self, spec: ClusterSpec, value: int | str | None) -> ClusterSpec:
-        ports = {name: port for name, port in spec.ports.items() if name != registry.PROCESS}
-        ports |= {registry.PROCESS: value} if isinstance(value, int) else {}
-        return replace(spec, ports=ports).with_counts({registry.COUNT: int(isinstance(value, int))})
 
 
 def _range_refusal(old: str, _: str) -> str:
@@ -304,9 +123,24 @@ def _server_names(text: str) -> str:
     return ",".join(dict.fromkeys(names))
 
 
+def _opened_ports(_: str, text: str) -> list[str]:
+    return [
+        f"opens port {each.port} at {each.address}"
+        for each in port_mappings.parse(text)
+        if not each.is_loopback
+    ]
+
+
+def _metadata_service(_: str, egress: str) -> list[str]:
+    return ["lets pods reach a cloud's metadata service"] if egress == Egress.ALL else []
+
+
 def _etcd_file(name: str, meaning: str) -> Parsed:
     return Parsed(
         name=f"etcd-{name}",
+        is_saved=False,
+        is_shared=True,
+        reach=reaches_out,
         group=Group.ETCD,
         metavar="FILE",
         default="none",
@@ -316,9 +150,13 @@ def _etcd_file(name: str, meaning: str) -> Parsed:
 
 
 _COUNT_GROUPS = {"nodes": Group.NODES, "hollow-nodes": Group.NODES, "ingress-controllers": Group.NETWORKING}
+_SHARED_COUNTS = ("ingress-controllers",)  # every machine serves the ingress, or none
 OF_ETCD: list[Setting] = [
     EtcdServers(
         name="etcd-servers",
+        is_saved=False,
+        is_shared=True,
+        reach=reaches_out,
         group=Group.ETCD,
         metavar="URL,...",
         default="Balsa's own store",
@@ -327,10 +165,22 @@ OF_ETCD: list[Setting] = [
     _etcd_file("cafile", "CA of that etcd's certificates"),
     _etcd_file("certfile", "client certificate for that etcd"),
     _etcd_file("keyfile", "private key of that certificate"),
-    Field(name="etcd-user", group=Group.ETCD, metavar="NAME", default="none", help="user of that etcd"),
+    Field(
+        name="etcd-user",
+        is_saved=False,
+        is_shared=True,
+        reach=stays_inside,
+        group=Group.ETCD,
+        metavar="NAME",
+        default="none",
+        help="user of that etcd",
+    ),
     _etcd_file("password-file", "file with the password of that user"),
     Parsed(
         name="etcd-prefix",
+        is_saved=False,
+        is_shared=True,
+        reach=stays_inside,
         group=Group.ETCD,
         metavar="PREFIX",
         default=prefix.USUAL,
@@ -340,6 +190,9 @@ OF_ETCD: list[Setting] = [
 ]
 PORTS = Ports(
     name="ports",
+    is_saved=False,
+    is_shared=False,
+    reach=_opened_ports,
     group=Group.NETWORKING,
     components=("node",),
     flag="--published-ports",
@@ -349,6 +202,9 @@ PORTS = Ports(
 )
 MOUNTS = Mounts(
     name="mounts",
+    is_saved=False,
+    is_shared=False,
+    reach=reaches_out,
     group=Group.NODES,
     components=("node",),
     flag="--host-mounts",
@@ -359,9 +215,20 @@ MOUNTS = Mounts(
 SETTINGS: list[Setting] = [
     PORTS,
     MOUNTS,
-    ApiPort(name="port", metavar="PORT", default="a free port", help="port of the API server on 127.0.0.1"),
+    ApiPort(
+        name="port",
+        is_saved=False,
+        is_shared=False,
+        reach=stays_inside,
+        metavar="PORT",
+        default="a free port",
+        help="port of the API server on 127.0.0.1",
+    ),
     Field(
         name="network",
+        is_saved=False,
+        is_shared=False,
+        reach=stays_inside,
         group=Group.NETWORKING,
         choices=NetworkMode,
         default=NetworkMode.AUTO,
@@ -371,6 +238,9 @@ SETTINGS: list[Setting] = [
     ),
     Field(
         name="ip-family",
+        is_saved=True,
+        is_shared=False,
+        reach=stays_inside,
         group=Group.NETWORKING,
         choices=IpFamily,
         default=IpFamily.IPV4,
@@ -379,6 +249,9 @@ SETTINGS: list[Setting] = [
     ),
     AddressRange(
         name="cluster-cidr",
+        is_saved=True,
+        is_shared=True,
+        reach=stays_inside,
         group=Group.NETWORKING,
         metavar="CIDR",
         prefixes=range(8, 23),
@@ -388,6 +261,9 @@ SETTINGS: list[Setting] = [
     ),
     AddressRange(
         name="service-cidr",
+        is_saved=True,
+        is_shared=True,
+        reach=stays_inside,
         group=Group.NETWORKING,
         metavar="CIDR",
         prefixes=range(12, 28),
@@ -397,6 +273,9 @@ SETTINGS: list[Setting] = [
     ),
     RegistryPort(
         name="registry",
+        is_saved=False,
+        is_shared=False,
+        reach=stays_inside,
         group=Group.CONTAINERS,
         metavar="PORT",
         bare=str(registry.DEFAULT_PORT),
@@ -405,6 +284,9 @@ SETTINGS: list[Setting] = [
     ),
     ComponentFlag(
         name="runtime",
+        is_saved=False,
+        is_shared=False,
+        reach=stays_inside,
         group=Group.CONTAINERS,
         components=("node",),
         flag="--container-runtime",
@@ -415,6 +297,9 @@ SETTINGS: list[Setting] = [
     ),
     ComponentFlag(
         name="pull",
+        is_saved=True,
+        is_shared=True,
+        reach=stays_inside,
         group=Group.CONTAINERS,
         components=("node",),
         choices=PullMode,
@@ -424,6 +309,9 @@ SETTINGS: list[Setting] = [
     ),
     ComponentFlag(
         name="egress",
+        is_saved=True,
+        is_shared=True,
+        reach=_metadata_service,
         group=Group.NETWORKING,
         components=("node",),
         choices=Egress,
@@ -433,6 +321,9 @@ SETTINGS: list[Setting] = [
     ),
     ComponentFlag(
         name="proxy-mode",
+        is_saved=False,
+        is_shared=True,
+        reach=stays_inside,
         group=Group.NETWORKING,
         components=("node",),
         choices=("nftables", "userspace"),
@@ -442,6 +333,9 @@ SETTINGS: list[Setting] = [
     ),
     ComponentFlag(
         name="ingress-nginx",
+        is_saved=True,
+        is_shared=True,
+        reach=stays_inside,
         group=Group.NETWORKING,
         components=("controller-manager",),
         choices=(ON, OFF),
@@ -451,6 +345,9 @@ SETTINGS: list[Setting] = [
     ),
     ComponentFlag(
         name="zones",
+        is_saved=True,
+        is_shared=False,
+        reach=stays_inside,
         group=Group.NODES,
         components=("cloud-controller-manager",),
         metavar="ZONE,...",
@@ -459,6 +356,9 @@ SETTINGS: list[Setting] = [
     ),
     FeatureGates(
         name="feature-gates",
+        is_saved=True,
+        is_shared=True,
+        reach=stays_inside,
         components=("apiserver",),
         metavar="NAME=BOOL,...",
         default="those of Kubernetes",
@@ -466,6 +366,9 @@ SETTINGS: list[Setting] = [
     ),
     Listen(
         name="listen",
+        is_saved=False,
+        is_shared=False,
+        reach=reaches_out,
         group=Group.MACHINES,
         metavar="ADDRESS[:PORT]",
         default="127.0.0.1 alone",
@@ -473,6 +376,9 @@ SETTINGS: list[Setting] = [
     ),
     Parsed(
         name="tls-san",
+        is_saved=False,
+        is_shared=True,
+        reach=stays_inside,
         group=Group.MACHINES,
         metavar="NAME,...",
         default="none",
@@ -481,11 +387,14 @@ SETTINGS: list[Setting] = [
     ),
     Parsed(
         name="mtu",
+        is_saved=False,
+        is_shared=True,
+        reach=stays_inside,
         group=Group.MACHINES,
         metavar="BYTES",
         default=str(ClusterSpec().mtu),
         help="largest packet between pods of two machines: 50 bytes less than the network between them takes",
-        convert=lambda text: _number(text, MTUS[0], MTUS[-1]),
+        convert=lambda text: parse_number(text, MTUS[0], MTUS[-1]),
     ),
     *OF_ETCD,
 ]
@@ -497,32 +406,27 @@ def by_key() -> dict[str, Setting]:
     return {each.key: each for each in (*counts, *SETTINGS)}
 
 
+def risks(values: Mapping[str, Any]) -> list[str]:
+    """List how values, by the key of their setting, reach beyond the state directory."""
+    return [risk for key, each in by_key().items() for risk in each.risks(values.get(key))]
+
+
 def _processes(count: Count) -> Processes:
     text = count.help or f"number of {count.setting.replace('_', ' ')}"
     text += ", or two bounds such as 2..4 between which it follows the load" if count.by_load else ""
     name = count.setting.replace("_", "-")
     group = _COUNT_GROUPS.get(name, Group.CONTROL_PLANE)
-    return Processes(name=name, group=group, help=text, default=str(count.default), metavar="N", count=count)
-
-
-def _number(text: str, fewest: int, most: int) -> int:
-    if not (text.isascii() and text.isdigit() and fewest <= int(text) <= most):
-        raise ValueError(f"{text!r} is not a number from {fewest} to {most}")
-    return int(text)
-
-
-def _bounds(text: str, fewest: int, most: int) -> Bounds:
-    """Parse a number, or two with dots between them."""
-    lower, dots, upper = text.partition("..")
-    if not dots:
-        return Bounds(*[_number(text, fewest, most)] * 2)
-    try:
-        bounds = Bounds(_number(lower, fewest, most), _number(upper, fewest, most))
-    except ValueError:
-        raise ValueError(f"{text!r} is not two numbers from {fewest} to {most}, such as 2..4") from None
-    if bounds.fewest > bounds.most:
-        raise ValueError(f"{text!r} begins with the larger number; try {upper}..{lower}")
-    return bounds
+    return Processes(
+        name=name,
+        is_saved=True,
+        is_shared=name in _SHARED_COUNTS,
+        reach=stays_inside,
+        group=group,
+        help=text,
+        default=str(count.default),
+        metavar="N",
+        count=count,
+    )
 
 
 def apply(spec: ClusterSpec, chosen: Mapping[str, Any]) -> ClusterSpec:

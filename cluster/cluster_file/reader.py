@@ -14,6 +14,7 @@ from cluster.cluster_file.description import Build, Chart, Description
 from cluster.cluster_file.entries import BadFile, Entry
 from cluster.components import COMPONENTS
 from cluster.home import checked_name
+from cluster.setting_kinds import OFF, ON, Setting
 from control_plane.api import names
 from node.agent.volumes import host_mounts
 from node.images.errors import InvalidName
@@ -43,7 +44,7 @@ def read(file: Path) -> Description:
     is_of_kind = version is not None and version.text().startswith(kind.GROUPS)
     found = kind.read(top) if is_of_kind else _own(top, file.parent)
     if any(each.labels.get(_INGRESS_READY) == "true" for each in found.chosen.get("node_shapes", ())):
-        found.chosen.setdefault("ingress_nginx", settings.ON)
+        found.chosen.setdefault("ingress_nginx", ON)
     return found
 
 
@@ -79,7 +80,7 @@ def _own(top: Entry, directory: Path) -> Description:
     )
 
 
-def _setting(setting: settings.Setting, entry: Entry) -> Any:
+def _setting(setting: Setting, entry: Entry) -> Any:
     try:
         value = setting.parse(_as_flag(setting, entry))
     except ValueError as error:
@@ -89,12 +90,12 @@ def _setting(setting: settings.Setting, entry: Entry) -> Any:
     return value
 
 
-def _as_flag(setting: settings.Setting, entry: Entry) -> str:
+def _as_flag(setting: Setting, entry: Entry) -> str:
     """Spell a value as on the command line. Tools that rewrite YAML turn `off` into `false`."""
     if entry.is_scalar or not setting.is_list:
         meaning = yaml_text.resolve(entry.text())
-        is_switch = isinstance(meaning, bool) and settings.OFF in (*setting.choices, setting.default)
-        return (settings.ON if meaning else settings.OFF) if is_switch else entry.text()
+        is_switch = isinstance(meaning, bool) and OFF in (*setting.choices, setting.default)
+        return (ON if meaning else OFF) if is_switch else entry.text()
     if entry.is_mapping:
         return ",".join(f"{key}={each.text()}" for key, each in entry.pairs().items())
     return ",".join(each.text() for each in entry.items())

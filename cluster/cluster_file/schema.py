@@ -10,12 +10,13 @@ from cluster.cluster_file import nodes, reader
 from cluster.components import COMPONENTS
 from cluster.components.component import MAX_PROCESSES
 from cluster.home import NAME_PATTERN
+from cluster.setting_kinds import MAX_PORT, OFF, ON, ApiPort, FeatureGates, Processes, RegistryPort, Setting
 
 Schema = dict[str, Any]
 
 _TEXT: Schema = {"type": "string"}
 _SCALAR: Schema = {"type": ["string", "number", "boolean"]}  # it is read as it is typed
-_PORT: Schema = {"type": "integer", "minimum": 1, "maximum": settings.MAX_PORT}
+_PORT: Schema = {"type": "integer", "minimum": 1, "maximum": MAX_PORT}
 
 
 def text() -> str:
@@ -47,15 +48,15 @@ def schema() -> Schema:
     return head | _closed(properties)
 
 
-def _of_setting(setting: settings.Setting) -> Schema:
-    if isinstance(setting, settings.Processes):
+def _of_setting(setting: Setting) -> Schema:
+    if isinstance(setting, Processes):
         number = {"type": "integer", "minimum": setting.count.fewest, "maximum": setting.count.most}
         if setting.count.by_load:
             return {"anyOf": [number, {**_TEXT, "pattern": r"^[0-9]+\.\.[0-9]+$"}]}
         return {"anyOf": [number, _list(_node())]} if setting.name == "nodes" else number
-    if isinstance(setting, settings.RegistryPort):
-        return {"anyOf": [_PORT, {"enum": [settings.ON, settings.OFF, True, False]}]}
-    if isinstance(setting, settings.ApiPort):
+    if isinstance(setting, RegistryPort):
+        return {"anyOf": [_PORT, {"enum": [ON, OFF, True, False]}]}
+    if isinstance(setting, ApiPort):
         return _PORT
     if setting.name == "mtu":
         return {"type": "integer", "minimum": settings.MTUS[0], "maximum": settings.MTUS[-1]}
@@ -63,10 +64,10 @@ def _of_setting(setting: settings.Setting) -> Schema:
         return {
             "enum": [
                 *choices,
-                *(each == settings.ON for each in choices if each in (settings.ON, settings.OFF)),
+                *(each == ON for each in choices if each in (ON, OFF)),
             ]
         }
-    if isinstance(setting, settings.FeatureGates):
+    if isinstance(setting, FeatureGates):
         return {
             "anyOf": [_TEXT, _list(_TEXT), {"type": "object", "additionalProperties": {"type": "boolean"}}]
         }

@@ -8,14 +8,12 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Any
 
+from cluster import settings
 from cluster.cluster_file.description import Description
 from cluster.commands.hints import as_typed, home_assignment
 from cluster.errors import ClusterError
 from cluster.home import DEFAULT_NAME, HOME_VARIABLE, NAME_VARIABLE, Home
-from cluster.state import project
-from node.network import port_mappings
-
-_REACHING_OUT = ("mounts", "listen", "etcd_servers")  # settings
+from cluster.state import project, spec_file
 
 
 def find() -> Path | None:
@@ -58,10 +56,7 @@ def _home_of(file: Path) -> Home:
 def risks(described: Description, objects: Iterable[dict[str, Any]]) -> list[str]:
     """List how a file reaches beyond a cluster on loopback. Pure."""
     chosen = described.chosen
-    found = [f"sets {key.replace('_', '-')} to {chosen[key]}" for key in _REACHING_OUT if chosen.get(key)]
-    found += ["lets pods reach a cloud's metadata service"] if chosen.get("egress") == "all" else []
-    opened = (each for each in port_mappings.parse(chosen.get("ports", "")) if not each.is_loopback)
-    found += [f"opens port {each.port} at {each.address}" for each in opened]
+    found = settings.risks(chosen)
     found += [
         f"gives {name} the flag {flag}" for name, flags in chosen.get("flags", {}).items() for flag in flags
     ]
@@ -81,7 +76,11 @@ def _host_paths(value: Any) -> Iterator[str]:
 
 def confirm(home: Home, file: Path, found: list[str]) -> None:
     """Ask about the risks that were not accepted before. Raises ClusterError for a no, and without a terminal."""
-    if not (new := [each for each in found if each not in project.accepted(home)]):
+    if accepted := [
+        *project.accepted(home)
+    ]:  # so the state directory is the user's, and not the repository's
+        accepted += _in_effect(home)
+    if not (new := [each for each in found if each not in accepted]):
         return
     print(f"{file} reaches beyond the cluster. It", *(f"  {ascii(each)[1:-1]}" for each in new), sep="\n")
     try:
@@ -90,3 +89,9 @@ def confirm(home: Home, file: Path, found: list[str]) -> None:
         answer = ""
     if answer.strip().lower() not in ("y", "yes"):
         raise ClusterError(f"nothing was changed; to accept that without a question: balsa up -f {file}")
+
+
+def _in_effect(home: Home) -> list[str]:
+    """List the risks of the settings that the cluster has already, which this start does not add."""
+    spec = spec_file.load(home)
+    return settings.risks({key: each.get(spec) for key, each in settings.by_key().items()}) if spec else []

@@ -26,6 +26,7 @@ from cluster.lifecycle import changes, unfinished, up
 from cluster.lifecycle.changes import ChangeRequest
 from cluster.lifecycle.progress import Progress
 from cluster.role import Role
+from cluster.setting_kinds import Group, Setting
 from cluster.state import images, layout, project, spec_file
 from cluster.supervisor import owner
 from cluster.wording import counted
@@ -77,7 +78,7 @@ def arguments(parser: ArgumentParser) -> None:
 def settings_arguments(parser: ArgumentParser) -> None:
     """Add the flags that say what a cluster is made of."""
     start.arguments(parser.add_argument_group("cluster files"))
-    groups = {each: parser.add_argument_group(each) for each in settings.Group}
+    groups = {each: parser.add_argument_group(each) for each in Group}
     for setting in settings.by_key().values():
         optional: dict[str, Any] = {"nargs": "?", "const": setting.bare} if setting.bare else {}
         groups[setting.group].add_argument(
@@ -298,7 +299,7 @@ def _resettable(text: str) -> str:
     return key
 
 
-def _parse(setting: settings.Setting, text: str) -> Any:
+def _parse(setting: Setting, text: str) -> Any:
     try:
         return setting.parse(text)
     except ValueError as error:

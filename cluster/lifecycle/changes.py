@@ -11,6 +11,7 @@ from cluster.cluster_spec import ClusterSpec, NodeShape
 from cluster.errors import ClusterError
 from cluster.lifecycle.progress import Progress
 from cluster.role import Role
+from cluster.setting_kinds import Setting
 
 _OF_FIRST_MACHINE = ("nodes", "hollow_nodes", "cloud_controller_managers", "zones", "ip_family")
 
@@ -45,7 +46,7 @@ def apply(spec: ClusterSpec, wish: ChangeRequest) -> ClusterSpec:
     return changed
 
 
-def _refusal_of_server(spec: ClusterSpec, changed: ClusterSpec, setting: settings.Setting) -> str:
+def _refusal_of_server(spec: ClusterSpec, changed: ClusterSpec, setting: Setting) -> str:
     if spec.role is Role.JOINED_SERVER and setting.key in _OF_FIRST_MACHINE:
         return "only the cluster's first machine has this setting"
     if setting.key == "stores" and (spec.other_servers() or spec.role is Role.JOINED_SERVER):
@@ -85,7 +86,7 @@ def _shown(shape: NodeShape) -> str:
     return " ".join([*map("=".join, shape.labels.items()), *shape.taints]) or "none"
 
 
-def _changed_settings(before: ClusterSpec, after: ClusterSpec) -> Iterator[tuple[settings.Setting, Any, Any]]:
+def _changed_settings(before: ClusterSpec, after: ClusterSpec) -> Iterator[tuple[Setting, Any, Any]]:
     for setting in settings.by_key().values():
         if (old := setting.get(before)) != (new := setting.get(after)):
             yield setting, old, new

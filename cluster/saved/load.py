@@ -20,7 +20,7 @@ from cluster.lifecycle.changes import ChangeRequest
 from cluster.lifecycle.progress import Progress
 from cluster.saved import file, objects
 from cluster.saved.file import Image, Part, SavedCluster
-from cluster.saved.save import OF_THIS_MACHINE, RANGES
+from cluster.saved.save import RANGES, saved_settings
 from cluster.state import layout, pod_rights
 from control_plane.apiserver.storage import migration
 from node.images import archive, disk, unpack, unpacker
@@ -72,9 +72,7 @@ def _check_fit(saved: Mapping[str, Any], typed: Mapping[str, Any]) -> None:
 
 
 def _settings(saved: SavedCluster) -> dict[str, Any]:
-    known = {
-        each.name: each for key, each in settings.by_key().items() if key not in (*OF_THIS_MACHINE, *RANGES)
-    }
+    known = saved_settings()
     try:
         chosen = {known[name].key: known[name].parse(text) for name, text in saved.index.settings.items()}
     except (KeyError, ValueError) as error:
@@ -109,6 +107,9 @@ def _fill(saved: SavedCluster, home: Home, spec: ClusterSpec, progress: Progress
             ) from error
         raise
     progress.done("saved cluster unpacked")
+    in_effect = {key: each.get(spec) for key, each in settings.by_key().items() if each.is_saved}
+    for risk in settings.risks(in_effect):
+        progress.warn(f"this cluster {risk}")
 
 
 async def _unpack(saved: SavedCluster, home: Home, spec: ClusterSpec, store: Store) -> None:

@@ -17,6 +17,7 @@ from cluster.saved import checks
 from cluster.snapshots import plan
 from cluster.state import joined
 from control_plane.api import load_balancers, machines, meta
+from control_plane.api.support import storage
 from control_plane.apiserver.storage import codec
 
 LEFT_OUT = re.compile(
@@ -85,6 +86,14 @@ def volumes_on(nodes: Set[str], values: Values) -> list[str]:
     """Describe the volumes whose data lie on these nodes, by their claims. Raises Unreadable."""
     volumes = (decoded(key, value) for key, value in values.items() if key.startswith(_VOLUMES))
     return sorted(f"{_claim_of(each)} on {node}" for each in volumes for node in _nodes_of(each) & nodes)
+
+
+def disks(values: Values) -> list[str]:
+    """Describe the disks of the local cloud, by their claims. Raises Unreadable."""
+    volumes = (decoded(key, value) for key, value in values.items() if key.startswith(_VOLUMES))
+    return sorted(
+        _claim_of(each) for each in volumes if meta.nested(each, "spec", "csi", "driver") == storage.DISK
+    )
 
 
 def _claim_of(volume: Object) -> str:

@@ -25,6 +25,7 @@ from cluster.lifecycle.progress import Progress
 from cluster.role import Role
 from cluster.saved import file, freeze, objects
 from cluster.saved.file import Image, ImageName, Index, Part
+from cluster.setting_kinds import Setting
 from cluster.snapshots.restore import State, States, with_states
 from cluster.state import pod_rights
 from node.images import pack
@@ -35,21 +36,11 @@ from node.images.reference import normalise
 from node.images.store import Name, Store, directory
 from node.images.stream import CHUNK_BYTES
 
-# Settings that are not saved.
-OF_THIS_MACHINE = (
-    "port",
-    "registry",
-    "network",
-    "runtime",
-    "proxy_mode",
-    "listen",
-    "mtu",
-    "tls_san",
-    "ports",
-    "mounts",
-    *(each.key for each in settings.OF_ETCD),
-)
-RANGES = ("service_cidr", "cluster_cidr")
+OF_THIS_MACHINE = tuple(key for key, each in settings.by_key().items() if not each.is_saved)
+RANGES = (
+    "service_cidr",
+    "cluster_cidr",
+)  # saved apart from the other settings, since a copy may need its own
 DIRECTORIES = ("nodes/node-*/local-volumes/*", "nodes/node-*/host", "cloud/disks/*/data", "images/*/rootfs")
 RECORDS = ("cloud/disks/*/disk.json", "images/*/config.json")
 
@@ -147,8 +138,14 @@ def _portable(state: State) -> dict[bytes, bytes]:
 
 def _settings(spec: ClusterSpec) -> dict[str, str]:
     """Return the settings that differ from their defaults."""
-    known = {key: each for key, each in settings.by_key().items() if key not in (*OF_THIS_MACHINE, *RANGES)}
-    return {each.name: text for each in known.values() if (text := str(each.get(spec))) != each.default}
+    return {
+        name: text for name, each in saved_settings().items() if (text := str(each.get(spec))) != each.default
+    }
+
+
+def saved_settings() -> dict[str, Setting]:
+    """Return the settings that a file's index may have, by name."""
+    return {each.name: each for key, each in settings.by_key().items() if each.is_saved and key not in RANGES}
 
 
 def _of_one_machine(spec: ClusterSpec, state: State) -> ClusterSpec:
@@ -167,6 +164,8 @@ def _of_other_machines(spec: ClusterSpec, state: State) -> Iterator[str]:
     of_first = objects.first_machines_nodes(state.values) if spec.role is Role.JOINED_SERVER else set()
     if volumes := objects.volumes_on(of_first, state.values):
         yield f"the data of the volumes {', '.join(volumes)}; `balsa save` on the first machine has them"
+    if spec.role is Role.JOINED_SERVER and (disks := objects.disks(state.values)):
+        yield f"the data of the disks {', '.join(disks)}; `balsa save` on the first machine has them"
     if names := objects.joined_machines(state.values):
         yield f"the joined machines {', '.join(sorted(names))}; a copy schedules their pods again"
     if volumes := objects.volumes_on(names, state.values):

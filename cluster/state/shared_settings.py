@@ -15,18 +15,18 @@ from typing import Any
 import msgspec
 
 from certs.files import write_atomic
+from cluster import settings
 from cluster.cluster_spec import ClusterSpec
 from cluster.components import cloud_controller_manager, machine_agent
 from cluster.errors import ClusterError
 from cluster.home import Home
 from cluster.role import Role
+from cluster.setting_kinds import Field
 
 MAX_FILES_BYTES = 256 * 1024  # together
-_FILE_FIELDS = ("etcd_cafile", "etcd_certfile", "etcd_keyfile", "etcd_password_file")
-_FIELDS = (
-    *("token", "service_cidr", "cluster_cidr", "node_port_range", "mtu", "tls_san"),
-    *("etcd_servers", "etcd_user", "etcd_prefix", *_FILE_FIELDS),
-)
+_DECLARED = [each for each in settings.by_key().values() if each.is_shared and isinstance(each, Field)]
+_FILE_FIELDS = tuple(each.key for each in _DECLARED if each.metavar == "FILE")
+_FIELDS = ("token", "node_port_range", *(each.key for each in _DECLARED))  # no flag sets the first two
 _COMPONENTS = ("store", "apiserver", "scheduler", "controller-manager", "ingress-controller", "node")
 _INGRESS = "ingress_controllers"
 _READ_FROM_FILES = ("file", "-config", "-certificate", "-key", "-authority")  # the ends of such flags

@@ -10,7 +10,9 @@ from cluster.components import plan
 from cluster.home import Home
 from cluster.lifecycle import changes
 from cluster.lifecycle.changes import ChangeRequest
-from cluster.state import spec_file
+from cluster.saved import save
+from cluster.setting_kinds import ComponentFlag, stays_inside
+from cluster.state import shared_settings, spec_file
 
 CHANGED = {
     "nodes": "5",
@@ -51,8 +53,15 @@ def test_a_setting_is_stored_and_reset(home, capsys, key, text):
 
 
 def test_a_new_setting_needs_nothing_but_its_declaration(home, capsys, monkeypatch):
-    verbosity = settings.ComponentFlag(
-        name="verbosity", components=("scheduler", "node"), flag="--v", default="2", help="detail of logs"
+    verbosity = ComponentFlag(
+        name="verbosity",
+        components=("scheduler", "node"),
+        flag="--v",
+        default="2",
+        help="detail of logs",
+        is_saved=True,
+        is_shared=False,
+        reach=stays_inside,
     )
     monkeypatch.setattr(settings, "SETTINGS", [*settings.SETTINGS, verbosity])
     with pytest.raises(SystemExit):
@@ -64,6 +73,51 @@ def test_a_new_setting_needs_nothing_but_its_declaration(home, capsys, monkeypat
     pairs = zip(plan.preview(before, home), plan.preview(spec_file.load(home), home), strict=True)
     assert {new.component for old, new in pairs if old != new} == {"scheduler", "node"}
     assert dry_run(capsys, "--reset", "verbosity")[1][0] == "# verbosity: 5 → 2"
+
+
+# A value for each setting that is no number of processes, with what the setting says of itself.
+DECLARED = {
+    "ports": ("0.0.0.0:8080:80", "reaches"),
+    "mounts": ("/etc:/files", "reaches"),
+    "port": ("20001", ""),
+    "network": ("loopback", ""),
+    "ip-family": ("dual", "saved"),
+    "cluster-cidr": ("10.10.0.0/16", "saved shared"),
+    "service-cidr": ("10.20.0.0/16", "saved shared"),
+    "registry": ("5002", ""),
+    "runtime": ("containerd", ""),
+    "pull": ("off", "saved shared"),
+    "egress": ("all", "saved shared reaches"),
+    "proxy-mode": ("userspace", "shared"),
+    "ingress-nginx": ("on", "saved shared"),
+    "zones": ("a,b", "saved"),
+    "feature-gates": ("ContainerStopSignals=true", "saved shared"),
+    "listen": ("192.0.2.1", "reaches"),
+    "tls-san": ("api.test", "shared"),
+    "mtu": ("1300", "shared"),
+    "etcd-servers": ("http://127.0.0.1:2379", "shared reaches"),
+    "etcd-user": ("me", "shared"),
+    "etcd-prefix": ("/shop", "shared"),
+    **{f"etcd-{each}file": ("/no/file", "shared reaches") for each in ("ca", "cert", "key", "password-")},
+    "ingress-controllers": ("0", "saved shared"),
+}
+
+
+@pytest.mark.parametrize("setting", settings.by_key().values(), ids=lambda each: each.name)
+def test_a_setting_is_saved_adopted_and_asked_about_exactly_if_it_says_so(tmp_path, setting):
+    text, said = DECLARED.get(setting.name, ("5", "saved"))
+    before, value = spec_file.create(), setting.parse(text)
+    changed = setting.put(before, value)
+    assert setting.get(changed) != setting.get(before)
+    adopted = shared_settings.adopted(Home(tmp_path), before, shared_settings.of(changed))
+    found = {
+        "saved": setting.name in save.saved_settings() or setting.key in save.RANGES,
+        "shared": setting.get(adopted) == setting.get(changed),
+        "reaches": bool(settings.risks({setting.key: value})),
+    }
+    assert " ".join(name for name, holds in found.items() if holds) == said
+    assert (setting.is_saved, setting.is_shared) == (found["saved"], found["shared"])
+    assert setting.risks(setting.get(before)) == []
 
 
 def test_the_help_shows_the_flags_in_groups(capsys):

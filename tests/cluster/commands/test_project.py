@@ -99,6 +99,7 @@ def test_a_file_above_counts_only_if_it_is_yours(sim, shop, monkeypatch):
         ("mounts: [/etc:/files]", "sets mounts to /etc:/files"),
         ("ports: ['0.0.0.0:8080:80']", "opens port 8080 at 0.0.0.0"),
         ("listen: 192.0.2.1", "sets listen to 192.0.2.1:6443"),
+        ("etcd-password-file: /etc/shadow", "sets etcd-password-file to /etc/shadow"),
         ("egress: all", "lets pods reach a cloud's metadata service"),
         ("flags: {node: [--v=2]}", "gives node the flag --v=2"),
         ("manifests: [a.yaml]", "mounts /\\x1b of this machine into pods"),
@@ -115,6 +116,13 @@ def test_what_reaches_beyond_the_cluster_needs_a_yes(sim, shop, text, risk):
         "exit 1",
     ]
     assert sim.supervisor is None
+
+
+def test_what_the_cluster_has_already_needs_no_second_yes(sim, shop):
+    write(sim, "mounts: [./a:/a]")
+    assert "the cluster is ready" in shop(f"up -f balsa.yaml {TINY} --egress all")
+    write(sim, "mounts: [./a:/a]\negress: all")
+    assert "the cluster is ready" in shop(f"up {TINY}")
 
 
 def test_a_yes_is_given_once_for_each_thing(sim, shop, monkeypatch):

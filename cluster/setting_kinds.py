@@ -1,0 +1,263 @@
+"""What a setting of `balsa up` has to say about itself, and the kinds that there are. Pure.
+
+A setting's class says where the value is kept:
+
+    ComponentFlag  as a flag of some components; this is the kind for a new setting
+    Field          as a field of `ClusterSpec`, for what the launcher itself has to know
+    Processes      as the number of a component's processes; each component declares its own
+    ApiPort        among the ports
+    RegistryPort   among the ports, and as the number of registries
+"""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass, replace
+from enum import StrEnum
+from ipaddress import IPv4Address, IPv4Network
+from pathlib import Path
+from typing import Any
+
+from cluster.cluster_spec import Bounds, ClusterSpec
+from cluster.components import machine_agent, registry
+from cluster.components.component import Count
+from control_plane.api import feature_gates
+from node.agent.volumes import host_mounts
+from node.network import port_mappings
+from node.network.port_mappings import PortMapping
+
+MAX_PORT = 65535
+USUAL_API_PORT = 6443
+ON, OFF = "on", "off"
+RESERVED_RANGES = ("0.0.0.0/8", "127.0.0.0/8", "169.254.0.0/16", "172.30.0.0/24", "224.0.0.0/3")
+
+
+class Group(StrEnum):
+    """The headings of `balsa up --help`, in their order."""
+
+    NODES = "nodes"
+    CONTROL_PLANE = "control plane"
+    NETWORKING = "networking"
+    CONTAINERS = "container runtime and images"
+    MACHINES = "several machines"
+    ETCD = "external etcd"
+
+
+@dataclass(frozen=True, kw_only=True)
+class Setting(ABC):
+    """`name` is its flag without the leading dashes. `default` is as the help text shows it.
+
+    `unavailable(value)` says why this machine cannot have a value, and `refusal(old, new)` why an existing cluster
+    cannot make a change; both return "" when there is no reason. `bare` is the value of the flag without one.
+
+    Three things have no default, since a wrong guess does harm. `is_saved`: `balsa save` keeps it, and `up --from`
+    takes it from a file. `is_shared`: all control-plane machines have the same value. `reach(name, value)` lists
+    how a value reaches beyond the state directory and the loopback interface, which a user is asked about.
+    """
+
+    name: str
+    help: str
+    default: str
+    is_saved: bool
+    is_shared: bool
+    reach: Callable[[str, Any], Iterable[str]]
+    choices: Iterable[str] = ()
+    metavar: str = "VALUE"
+    bare: str = ""
+    unavailable: Callable[[Any], str] = lambda _: ""
+    refusal: Callable[[Any, Any], str] = lambda _old, _new: ""
+    group: Group = Group.CONTROL_PLANE
+
+    @property
+    def key(self) -> str:
+        return self.name.replace("-", "_")
+
+    @property
+    def is_list(self) -> bool:
+        """Whether it takes several values, with commas between them."""
+        return self.metavar.endswith(",...")
+
+    def risks(self, value: Any) -> list[str]:
+        """List how a value reaches beyond the state directory, as predicates such as "opens port 80"."""
+        return list(self.reach(self.name, value)) if value and value != self.default else []
+
+    def parse(self, text: str) -> Any:
+        """Convert what was typed. Raises ValueError."""
+        if self.choices and text not in (known := [str(each) for each in self.choices]):
+            raise ValueError(f"invalid choice: {text!r} (choose from {', '.join(known)})")
+        return text
+
+    @abstractmethod
+    def get(self, spec: ClusterSpec) -> Any:
+        """Return the value that a cluster has."""
+
+    @abstractmethod
+    def put(self, spec: ClusterSpec, value: Any) -> ClusterSpec:
+        """Return the specification with this value; None stands for the default."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class ComponentFlag(Setting):
+    components: tuple[str, ...]
+    flag: str = ""  # where the components call it otherwise
+
+    def get(self, spec: ClusterSpec) -> str:
+        given = (each.partition("=") for each in reversed(spec.flags.get(self.components[0], [])))
+        return next((value for name, _, value in given if name == self._flag()), self.default)
+
+    def put(self, spec: ClusterSpec, value: str | None) -> ClusterSpec:
+        for component in self.components:
+            spec = spec.without_flags(component, [self._flag()])
+            if value is not None:
+                spec = spec.with_flags(component, [f"{self._flag()}={value}"])
+        return spec
+
+    def _flag(self) -> str:
+        return self.flag or f"--{self.name}"
+
+
+@dataclass(frozen=True, kw_only=True)
+class FeatureGates(ComponentFlag):
+    def parse(self, text: str) -> str:
+        feature_gates.parse(text)
+        return text
+
+
+@dataclass(frozen=True, kw_only=True)
+class Ports(ComponentFlag):
+    def parse(self, text: str) -> str:
+        port_mappings.parse(text)
+        return text
+
+    def of(self, spec: ClusterSpec) -> list[PortMapping]:
+        return [] if (text := self.get(spec)) == self.default else port_mappings.parse(text)
+
+
+@dataclass(frozen=True, kw_only=True)
+class Mounts(ComponentFlag):
+    def parse(self, text: str) -> str:
+        return ",".join(map(str, host_mounts.parse(text, Path.cwd())))
+
+
+@dataclass(frozen=True, kw_only=True)
+class Field(Setting):
+    def get(self, spec: ClusterSpec) -> Any:
+        return getattr(spec, self.key)
+
+    def put(self, spec: ClusterSpec, value: Any) -> ClusterSpec:
+        return replace(spec, **{self.key: self.get(ClusterSpec()) if value is None else value})
+
+
+@dataclass(frozen=True, kw_only=True)
+class AddressRange(Field):
+    prefixes: range
+
+    def parse(self, text: str) -> str:
+        try:
+            network = IPv4Network(text)
+        except ValueError as error:
+            raise ValueError(f"{text!r} is not an IPv4 range such as {self.default}: {error}") from None
+        if network.prefixlen not in self.prefixes:
+            raise ValueError(f"{text!r} needs a prefix from /{self.prefixes[0]} to /{self.prefixes[-1]}")
+        if taken := next((each for each in RESERVED_RANGES if network.overlaps(IPv4Network(each))), None):
+            raise ValueError(f"{text!r} overlaps {taken}, which is reserved")
+        return str(network)
+
+
+@dataclass(frozen=True, kw_only=True)
+class Parsed(Field):
+    convert: Callable[[str], Any]
+
+    def parse(self, text: str) -> Any:
+        return self.convert(text)
+
+
+@dataclass(frozen=True, kw_only=True)
+class Listen(Field):
+    def parse(self, text: str) -> str:
+        host, colon, port = text.partition(":")
+        try:
+            address = IPv4Address(host)
+        except ValueError:
+            raise ValueError(f"{text!r} is no IPv4 address such as 192.0.2.10") from None
+        if any(address in IPv4Network(each) for each in RESERVED_RANGES):
+            raise ValueError(f"{host} is no address at which other machines can reach this one")
+        return f"{address}:{parse_number(port, 1, MAX_PORT) if colon else USUAL_API_PORT}"
+
+    def put(self, spec: ClusterSpec, value: str | None) -> ClusterSpec:
+        alone = spec if value else replace(spec, machine=None, servers=())
+        return super().put(alone, value).with_counts({machine_agent.COUNT: int(bool(value))})
+
+
+@dataclass(frozen=True, kw_only=True)
+class Processes(Setting):
+    count: Count
+
+    def parse(self, text: str) -> int | Bounds:
+        return (_bounds if self.count.by_load else parse_number)(text, self.count.fewest, self.count.most)
+
+    def get(self, spec: ClusterSpec) -> Bounds:
+        return spec.bounds(self.key)
+
+    def put(self, spec: ClusterSpec, value: int | Bounds | None) -> ClusterSpec:
+        return spec.with_numbers({self.key: self.count.default if value is None else value})
+
+
+@dataclass(frozen=True, kw_only=True)
+class ApiPort(Setting):
+    def parse(self, text: str) -> int:
+        return parse_number(text, 1, MAX_PORT)
+
+    def get(self, spec: ClusterSpec) -> int | str:
+        return spec.ports.get("apiserver", self.default)
+
+    def put(self, spec: ClusterSpec, value: int | None) -> ClusterSpec:
+        """The default is no entry, until `spec_file.completed` finds a free port."""
+        others = {name: port for name, port in spec.ports.items() if name != "apiserver"}
+        return replace(spec, ports={"apiserver": value, **others} if value else others)
+
+
+@dataclass(frozen=True, kw_only=True)
+class RegistryPort(Setting):
+    def parse(self, text: str) -> int | str:
+        return text if text == OFF else parse_number(self.bare if text == ON else text, 1, MAX_PORT)
+
+    def get(self, spec: ClusterSpec) -> int | str:
+        return registry.port(spec) or OFF
+
+    def put(self, spec: ClusterSpec, value: int | str | None) -> ClusterSpec:
+        ports = {name: port for name, port in spec.ports.items() if name != registry.PROCESS}
+        ports |= {registry.PROCESS: value} if isinstance(value, int) else {}
+        return replace(spec, ports=ports).with_counts({registry.COUNT: int(isinstance(value, int))})
+
+
+def stays_inside(_name: str, _value: Any) -> Iterable[str]:
+    """Give the `reach` of a setting that touches nothing outside the cluster."""
+    return ()
+
+
+def reaches_out(name: str, value: Any) -> Iterable[str]:
+    """Give the `reach` of a setting whose every value names a file or an address outside."""
+    return (f"sets {name} to {value}",)
+
+
+def parse_number(text: str, fewest: int, most: int) -> int:
+    """Parse a number within bounds. Raises ValueError."""
+    if not (text.isascii() and text.isdigit() and fewest <= int(text) <= most):
+        raise ValueError(f"{text!r} is not a number from {fewest} to {most}")
+    return int(text)
+
+
+def _bounds(text: str, fewest: int, most: int) -> Bounds:
+    """Parse a number, or two with dots between them."""
+    lower, dots, upper = text.partition("..")
+    if not dots:
+        return Bounds(*[parse_number(text, fewest, most)] * 2)
+    try:
+        bounds = Bounds(parse_number(lower, fewest, most), parse_number(upper, fewest, most))
+    except ValueError:
+        raise ValueError(f"{text!r} is not two numbers from {fewest} to {most}, such as 2..4") from None
+    if bounds.fewest > bounds.most:
+        raise ValueError(f"{text!r} begins with the larger number; try {upper}..{lower}")
+    return bounds
