@@ -29,4 +29,4 @@ settings.register_profile(
 )
 settings.load_profile("untimed")
 
-pytest_plugins = ["tests.tiers", "tests.skips", "tests.tls_shutdown"]
+pytest_plugins = ["tests.tiers", "tests.skips", "tests.tls_shutdown", "tests.secret_files"]

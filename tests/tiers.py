@@ -17,13 +17,14 @@ from __future__ import annotations
 import gc
 import inspect
 import re
-import sys
 from collections.abc import Callable, Iterator
 from functools import cache
 from pathlib import Path
 from types import CodeType, ModuleType
 
 import pytest
+
+from tests import audit
 
 # Those of `make test-all`.
 QUICK, INTEGRATION, E2E, UPGRADE = TIERS = ("quick", "integration", "e2e", "upgrade")
@@ -131,7 +132,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    sys.addaudithook(_note_programs)
+    audit.listen("subprocess.Popen", _note_program)
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
@@ -254,7 +255,5 @@ def _fixture_modules(item: pytest.Item) -> set[str]:
     return {each.__module__ for each in _fixtures(item)}
 
 
-def _note_programs(event: str, arguments: tuple) -> None:
-    if event == "subprocess.Popen":
-        words = arguments[1]
-        _started.append(" ".join(map(str, words)) if isinstance(words, list | tuple) else str(words))
+def _note_program(_: str, words: object, *__: object) -> None:
+    _started.append(" ".join(map(str, words)) if isinstance(words, list | tuple) else str(words))

@@ -115,6 +115,7 @@ def _prepare_extras(
     extras: Extras, args: argparse.Namespace, directory: Path
 ) -> tuple[Path, dict[str, list[str]]]:
     """Return the API server's file of tokens, and the flags of each component. Raises StartFailed."""
+    from certs.files import write_atomic
     from certs.kubeconfig import KubeConfig
     from control_plane.apiserver import serving_certificate
     from store.component.process import FatalError
@@ -125,7 +126,7 @@ def _prepare_extras(
     except (FatalError, OSError) as error:
         raise StartFailed(str(error)) from error
     token, tokens, kubeconfig = secrets.token_hex(32), directory / "tokens.csv", directory / "kubeconfig"
-    tokens.write_text(f"{token},balsa:envtest,balsa:envtest,system:masters\n{given}")
+    write_atomic(tokens, f"{token},balsa:envtest,balsa:envtest,system:masters\n{given}".encode())
     host = WILDCARDS.get(args.bind_address, args.bind_address)
     server = f"https://{f'[{host}]' if ':' in host else host}:{args.secure_port}"
     KubeConfig(server, certificate.read_bytes(), token=token).write(kubeconfig)

@@ -19,6 +19,7 @@ import orjson
 
 from certs import durability
 from certs.errors import CertsError
+from certs.files import PRIVATE_MODE
 from store.api import credentials, etcd_restore, flags, recovery, snapshot_file
 from store.api.etcd_buckets import EtcdView
 from store.api.machine import StoreMachine
@@ -118,6 +119,8 @@ def _parser() -> argparse.ArgumentParser:
 def _save(args: argparse.Namespace) -> None:
     aside = args.file.with_name(args.file.name + ".part")
     try:
+        aside.unlink(missing_ok=True)
+        aside.touch(mode=PRIVATE_MODE)  # it will hold every Secret
         with aside.open("wb") as file:
             for blob in _salvage(args) if args.data_dir is not None else _download(args):
                 file.write(blob)

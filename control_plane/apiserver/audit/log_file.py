@@ -62,6 +62,7 @@ class LogFile:
         aside = self._aside(now_s)
         self._path.rename(aside)
         if self._options.compress:
+            Path(f"{aside}.gz").touch(mode=0o600)
             with aside.open("rb") as plain, gzip.open(f"{aside}.gz", "wb") as packed:
                 shutil.copyfileobj(plain, packed)
             aside.unlink()

@@ -188,3 +188,12 @@ def test_a_file_is_filled_to_its_last_byte(tmp_path: Path, last: int, files: int
         file.write(b"x" * size)
     file.close()
     assert len([*tmp_path.iterdir()]) == files
+
+
+def test_a_compressed_file_is_as_private_as_the_log(tmp_path: Path) -> None:
+    file = LogFile(FileOptions(str(tmp_path / "audit.log"), compress=True), lambda: 0.0)
+    file.write(b"the body of a Secret")
+    file.rotate()
+    file.close()
+    modes = {each.suffix: each.stat().st_mode & 0o777 for each in tmp_path.iterdir()}
+    assert modes == {".log": 0o600, ".gz": 0o600}

@@ -1,0 +1,20 @@
+"""One audit hook for all plugins of the suite. Python calls each hook for every event, even for `id()`."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable
+
+_listeners: dict[str, Callable[..., None]] = {}
+
+
+def listen(event: str, listener: Callable[..., None]) -> None:
+    """Call `listener` with the arguments of each such event, until the process ends. An event has one listener."""
+    if not _listeners:
+        sys.addaudithook(_dispatch)
+    _listeners[event] = listener
+
+
+def _dispatch(event: str, arguments: tuple) -> None:
+    if event in _listeners:
+        _listeners[event](*arguments)
