@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import os
+import tempfile
 from contextlib import suppress
 from pathlib import Path
 
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
+
+from certs import durability
 
 KEY_BYTES = 32
 NONCE_BYTES = 12
@@ -25,11 +28,8 @@ class Seal:
     def load(cls, path: Path, *, create: bool = False) -> Seal:
         """`create` it, if there is none. Of several that create it at once one wins. Raises NoKey."""
         try:
-            if create:
-                with suppress(FileExistsError):
-                    descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
-                    with os.fdopen(descriptor, "wb") as file:
-                        file.write(os.urandom(KEY_BYTES))
+            if create and not path.exists():
+                _create_key(path)
             key = path.read_bytes()
         except OSError as error:
             raise NoKey(f"cannot read the journal's key {path}: {error.strerror}") from error
@@ -47,3 +47,13 @@ class Seal:
             return self._cipher.decrypt(sealed[:NONCE_BYTES], sealed[NONCE_BYTES:], name.encode())
         except (InvalidTag, ValueError) as error:
             raise NoKey(f"{name} was sealed with another key") from error
+
+
+def _create_key(path: Path) -> None:
+    """Give a new key its name only when it is whole, or a full disk would leave an empty one for good."""
+    with tempfile.NamedTemporaryFile(dir=path.parent, prefix=f".{path.name}-") as draft:
+        draft.write(os.urandom(KEY_BYTES))
+        draft.flush()
+        durability.sync(draft.fileno())
+        with suppress(FileExistsError):
+            os.link(draft.name, path)

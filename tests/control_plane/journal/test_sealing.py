@@ -1,0 +1,37 @@
+"""The journal's key is made once and whole, and what it seals opens only under the same key and name."""
+
+import resource
+
+import pytest
+
+from control_plane.journal.sealing import NoKey, Seal
+
+
+def test_a_key_is_made_once_and_opens_only_what_it_has_sealed(tmp_path):
+    sealed = Seal.load(tmp_path / "a.key", create=True).close(b"value", "secrets/a")
+    same, other = (Seal.load(tmp_path / each, create=True) for each in ("a.key", "b.key"))
+    assert same.open(sealed, "secrets/a") == b"value"
+    for seal, name in ((same, "secrets/b"), (other, "secrets/a")):
+        with pytest.raises(NoKey, match="sealed with another key"):
+            seal.open(sealed, name)
+    assert sorted(each.name for each in tmp_path.iterdir()) == ["a.key", "b.key"]
+
+
+def test_a_key_that_is_missing_or_cut_short_is_not_replaced(tmp_path):
+    with pytest.raises(NoKey, match="No such file"):
+        Seal.load(tmp_path / "a.key")
+    (tmp_path / "a.key").write_bytes(bytes(16))
+    with pytest.raises(NoKey, match="is not a key of 32 bytes"):
+        Seal.load(tmp_path / "a.key", create=True)
+
+
+def test_a_key_that_could_not_be_written_is_made_the_next_time(tmp_path):
+    limits = resource.getrlimit(resource.RLIMIT_FSIZE)
+    resource.setrlimit(resource.RLIMIT_FSIZE, (8, limits[1]))
+    try:
+        with pytest.raises(NoKey, match="File too large"):
+            Seal.load(tmp_path / "a.key", create=True)
+    finally:
+        resource.setrlimit(resource.RLIMIT_FSIZE, limits)
+    Seal.load(tmp_path / "a.key", create=True)
+    assert [each.stat().st_size for each in tmp_path.iterdir()] == [32]
