@@ -100,7 +100,8 @@ class Layers:
                 remove_tree(each)
 
     def sweep(self, wanted: Iterable[str]) -> int:
-        """Remove all others; return how many bytes that frees."""
+        """Remove all others; return how many bytes that frees. Nobody may be unpacking now."""
+        self.tidy()
         kept, freed = {EMPTY, *wanted}, 0
         for each in self.directory.iterdir():
             if each.is_dir() and each.name not in kept:

@@ -1,0 +1,78 @@
+"""Several processes share the unpacked layers, and none takes away what another one is adding."""
+
+import fcntl
+import os
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from node import linux
+from node.images.errors import Damaged, InUse
+from node.images.layers import Info, Layers, hex_of, remove_tree
+
+
+@pytest.fixture
+def layers(tmp_path):
+    made = Layers(tmp_path / "layers")
+    made.create()
+    return made
+
+
+def unpacked(layers, diff_id, content):
+    (place := layers.place_for(diff_id)).joinpath("file").write_text(content)
+    return place
+
+
+def test_of_two_that_unpack_a_layer_at_once_the_first_one_counts(layers):
+    for place in [unpacked(layers, "sha256:a", each) for each in ("first", "second")]:
+        layers.keep(place, "sha256:a", Info())
+    assert [each.read_text() for each in layers.directory.glob("*/file")] == ["first"]
+
+
+def test_a_layer_that_cannot_be_put_in_place_is_an_error(layers):
+    (layers.directory / "a").touch()
+    with pytest.raises(NotADirectoryError):
+        layers.keep(unpacked(layers, "sha256:a", ""), "sha256:a", Info())
+
+
+def test_tidying_removes_only_what_is_half_unpacked(layers):
+    layers.keep(unpacked(layers, "sha256:a", "whole"), "sha256:a", Info())
+    unpacked(layers, "sha256:b", "half")
+    (draft := layers.directory / f".c.json.{os.getpid()}").touch()
+    layers.tidy()
+    assert ([each.read_text() for each in layers.directory.glob("*/file")], draft.exists()) == (
+        ["whole"],
+        True,
+    )
+
+
+def test_without_root_closed_directories_are_opened_and_links_are_not_followed(tmp_path, monkeypatch):
+    (tmp_path / "layer/closed/inner").mkdir(parents=True)
+    (tmp_path / "outside").mkdir(mode=0o500)
+    (tmp_path / "layer/link").symlink_to(tmp_path / "outside")
+    (tmp_path / "layer/closed").chmod(0)
+    monkeypatch.setattr(os, "geteuid", lambda: 1000)
+    with ThreadPoolExecutor(1, initializer=linux.set_capabilities, initargs=(0, 0, 0)) as thread:
+        thread.submit(remove_tree, tmp_path / "layer").result()
+    assert {each.name: each.stat().st_mode & 0o777 for each in tmp_path.iterdir()} == {"outside": 0o500}
+
+
+@pytest.mark.parametrize("digest", ["sha256:..", "sha256:a/../../b"])
+def test_no_digest_names_a_place_outside_its_own_directory(digest):
+    with pytest.raises(Damaged, match="is no digest"):
+        hex_of(digest)
+
+
+def test_nothing_is_removed_or_tidied_while_another_process_adds_an_image(store):
+    store.layers.keep(unpacked(store.layers, "sha256:a", ""), "sha256:a", Info())
+    store.save("sha256:1", {}, ["sha256:a"], 0)
+    half = store.layers.place_for("sha256:b")
+    with store.lock_file.open("a") as adding:
+        fcntl.flock(adding, fcntl.LOCK_SH)
+        store.tidy()
+        with pytest.raises(InUse, match="another image is being pulled"):
+            store.remove_unused("sha256:1")
+    assert (half.exists(), store.is_whole("sha256:1")) == (True, True)
+    store.remove_unused("sha256:1")
+    store.rearrange("sha256:1")
+    assert (half.exists(), store.is_whole("sha256:1"), store.ids()) == (False, False, [])
