@@ -112,6 +112,14 @@ def test_an_operator_that_misses_a_deletion(sweep):
     ]
 
 
+def test_a_stale_run_goes_on_to_its_restart_although_its_first_step_was_right(sweep):
+    """On a view from before the second ConfigMap, the operator deletes the Secrets of that one."""
+    steps = "--scenario 'create shop' 'create inn'"
+    found, document = trials(sweep("operator", f"{steps} --only stale --retry-timeout 1s -o json"))
+    assert sorted(found) == ["stale@1: differs", "stale@3: same"]
+    assert [each["step"] for each in document["findings"]] == ["create inn"]
+
+
 def test_each_new_difference_waits_for_a_late_retry_and_names_the_write(sweep):
     _, document = trials(sweep("operator gives-up", f"{CREATE} --only 500,429@1 --retry-timeout 4s -o json"))
     assert [each["seconds"] > 4 for each in document["trials"]] == [True, False, False]

@@ -8,6 +8,7 @@ from collections.abc import AsyncIterator
 import pytest
 from aiohttp import web
 
+from certs.kubeconfig import KubeConfig
 from control_plane.client import failover
 from control_plane.client.errors import ConnectionFailed
 from control_plane.client.transport import HttpTransport, TokenSource
@@ -16,21 +17,23 @@ from tests.waiting import eventually
 
 class Server:
     def __init__(self) -> None:
-        self.status, self.looks, self.url = 200, 0, ""
+        self.status, self.looks, self.url = 200, 0, ""  # with the status 0 it is silent
+        self.first_statuses: list[int] = []
 
     async def answer(self, request: web.Request) -> web.StreamResponse:
         self.looks += request.path == "/readyz"
         if request.path == "/watch":
             await web.StreamResponse().prepare(request)
-        if request.path != "/readyz" or not self.status:
+        status = (
+            self.first_statuses.pop(0) if self.first_statuses and request.path == "/readyz" else self.status
+        )
+        if request.path != "/readyz" or not status:
             await asyncio.Event().wait()
-        return web.Response(status=self.status)
+        return web.json_response(self.url, status=status)
 
 
 @pytest.fixture
-async def servers(monkeypatch) -> AsyncIterator[list[Server]]:
-    for name, value in {"INTERVAL_S": 0.01, "_PAUSE_S": 0.0, "READY_TIMEOUT_S": 0.2}.items():
-        monkeypatch.setattr(failover, name, value)
+async def servers(virtual_time) -> AsyncIterator[list[Server]]:
     made, runners = [Server() for _ in range(3)], []
     for each in made:
         runners.append(runner := web.ServerRunner(web.Server(each.answer, handler_cancellation=True)))
@@ -76,4 +79,51 @@ async def test_it_stays_while_no_other_is_ready_and_leaves_one_that_is_no_longer
     del listed[0]
     servers[0].status = servers[1].status = 200
     await eventually(lambda: transport.server == servers[1].url)
+    assert (await transport.request("GET", "/readyz", {}, None, 10)).json() == servers[1].url
     await transport.close()
+
+
+async def test_it_stays_with_a_server_that_fails_only_once(servers):
+    """The others are asked only together with the second try, so a probe of theirs shows that there was one."""
+    servers[0].first_statuses = [200, 0, 200, 500, 200]
+    transport = transport_to(servers)
+    watching = asyncio.create_task(watch(transport))
+    await eventually(lambda: servers[0].looks > 6 or transport.server != servers[0].url)
+    assert (transport.server, watching.done(), servers[1].looks) == (servers[0].url, False, 2)
+    watching.cancel()
+    await transport.close()
+
+
+async def test_a_request_that_fails_does_not_move_it_from_a_server_that_is_ready(servers):
+    transport = transport_to(servers)
+    with pytest.raises(ConnectionFailed):
+        await transport.request("GET", "/slow", {}, None, 0.01)
+    probes = servers[0].looks
+    await eventually(lambda: servers[0].looks > probes + 2 or transport.server != servers[0].url)
+    assert transport.server == servers[0].url
+    await transport.close()
+
+
+async def test_a_single_server_is_never_probed(servers):
+    transport = transport_to(servers[:1])
+    for _ in range(3):
+        with pytest.raises(ConnectionFailed):
+            await transport.request("GET", "/slow", {}, None, 0.01)
+    assert servers[0].looks == 0
+    await transport.close()
+
+
+@pytest.mark.parametrize(
+    ("content", "expected"),
+    [
+        (b"https://a\nhttps://b\n", ["https://a", "https://b"]),
+        (b"\n", ["https://first"]),
+        (b"\xff", ["https://first"]),
+        (None, ["https://first"]),
+    ],
+    ids=["listed", "empty", "damaged", "missing"],
+)
+def test_without_a_list_it_takes_the_server_of_the_kubeconfig(tmp_path, content, expected):
+    if content is not None:
+        (tmp_path / "servers").write_bytes(content)
+    assert failover.servers(tmp_path / "servers", KubeConfig("https://first", b"")) == expected
