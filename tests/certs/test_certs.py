@@ -9,10 +9,10 @@ from pathlib import Path
 import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
-from cryptography.hazmat.primitives.asymmetric import ec, rsa
+from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 
 from certs import serviceaccount
-from certs.ca import CLIENT, CertificateAuthority, KeyPair, public_pem
+from certs.ca import CLIENT, CertificateAuthority, KeyPair, key_hash, new_request, private_pem, public_pem
 from certs.errors import BadRequest, Unreadable
 from certs.kubeconfig import KubeConfig
 from certs.tls import Reloader, client_context, server_context
@@ -182,3 +182,61 @@ def test_files_without_keys(tmp_path: Path, content: bytes) -> None:
         serviceaccount.load_public_keys(tmp_path / "sa.key")
     with pytest.raises(Unreadable, match="does not hold a private RSA or ECDSA key"):
         serviceaccount.load_private_key(tmp_path / "sa.key")
+
+
+def test_an_authority_with_a_key_of_another_kind_is_refused(pki: Path) -> None:
+    (pki / "ca.key").write_bytes(private_pem(ed25519.Ed25519PrivateKey.generate()))
+    with pytest.raises(Unreadable, match="does not hold an ECDSA key"):
+        CertificateAuthority.load(pki / "ca.crt", pki / "ca.key")
+
+
+def test_a_request_proves_that_its_sender_has_the_key() -> None:
+    request = x509.load_pem_x509_csr(new_request("ann")[0]).public_bytes(serialization.Encoding.DER)
+    renamed = x509.load_der_x509_csr(request.replace(b"ann", b"eve")).public_bytes(serialization.Encoding.PEM)
+    authority = CertificateAuthority.create("ca")
+    with pytest.raises(BadRequest, match="signature does not match"):
+        authority.sign_request(renamed, [CLIENT])
+    with pytest.raises(BadRequest, match="signature does not match"):
+        authority.sign_server(renamed, "server", ["localhost"])
+
+
+@pytest.mark.parametrize("usages", [[], [CLIENT]], ids=["none", "client"])
+def test_a_signed_request_has_the_usages_given_and_can_sign_nothing(usages: list) -> None:
+    signed = CertificateAuthority.create("ca").sign_request(new_request("ann")[0], usages)
+    found = {type(each.value): each.value for each in x509.load_pem_x509_certificate(signed).extensions}
+    assert list(found.get(x509.ExtendedKeyUsage, [])) == usages
+    assert (found[x509.BasicConstraints].ca, found[x509.KeyUsage].key_cert_sign) == (False, False)
+
+
+def test_a_renewed_authority_keeps_its_pin_and_what_it_has_signed(pki: Path) -> None:
+    old = CertificateAuthority.load(pki / "ca.crt", pki / "ca.key")
+    new = old.renewed()
+    leaf = x509.load_pem_x509_certificate((pki / "c.crt").read_bytes())
+    leaf.verify_directly_issued_by(x509.load_pem_x509_certificate(new.cert_pem))
+    assert new.cert_pem != old.cert_pem
+    assert key_hash(new.cert_pem) == key_hash(old.cert_pem) != key_hash((pki / "other.crt").read_bytes())
+
+
+def test_a_kubeconfig_by_hand_with_files_beside_it_and_several_contexts(tmp_path: Path) -> None:
+    (tmp_path / "ca.pem").write_bytes(b"the authority")
+    (tmp_path / "config").write_text("""
+        clusters: [{name: c, cluster: {server: "https://a", certificate-authority: ca.pem}}]
+        users: [{name: u, user: {token: t}}]
+        contexts: [{name: known, context: {cluster: c, user: u}}, {name: anonymous, context: {cluster: c}}]
+        current-context: known
+    """)
+    assert KubeConfig.load(tmp_path / "config") == KubeConfig("https://a", b"the authority", token="t")
+    assert KubeConfig.load(tmp_path / "config", "anonymous") == KubeConfig("https://a", b"the authority")
+    with pytest.raises(Unreadable, match="has no context 'other'; it has known, anonymous"):
+        KubeConfig.load(tmp_path / "config", "other")
+
+
+def test_a_kubeconfig_with_a_token_is_read_as_it_was_written(tmp_path: Path) -> None:
+    (config := KubeConfig("https://a", b"ca", token="t", namespace="shop")).write(tmp_path / "config")
+    assert KubeConfig.load(tmp_path / "config") == config
+
+
+@pytest.mark.parametrize(("insecure", "verify_mode"), [(False, ssl.CERT_REQUIRED), (True, ssl.CERT_NONE)])
+def test_a_kubeconfig_verifies_its_server_unless_it_says_otherwise(pki: Path, insecure, verify_mode) -> None:
+    context = KubeConfig("https://a", (pki / "ca.crt").read_bytes(), insecure=insecure).ssl_context()
+    assert (context.verify_mode, context.check_hostname) == (verify_mode, not insecure)

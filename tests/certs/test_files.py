@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
-from certs.files import write_atomic
+from certs.files import PUBLIC_MODE, remove_abandoned, stop_inheritance, write_atomic
 from node import linux
 
 
@@ -30,3 +31,35 @@ def test_a_disk_that_gets_full_leaves_the_old_file(small_disk: Path) -> None:
     assert list(small_disk.iterdir()) == [path]
     write_atomic(path, b"new", 0o640)
     assert (path.read_bytes(), path.stat().st_mode & 0o777) == (b"new", 0o640)
+
+
+@pytest.mark.parametrize("umask", [0, 0o077])
+def test_a_file_is_private_unless_a_mode_is_given(tmp_path: Path, umask: int) -> None:
+    before = os.umask(umask)
+    try:
+        write_atomic(tmp_path / "new/secret", b"x")
+        write_atomic(tmp_path / "new/public", b"x", PUBLIC_MODE)
+    finally:
+        os.umask(before)
+    modes = [(tmp_path / each).stat().st_mode & 0o777 for each in ("new", "new/secret", "new/public")]
+    assert modes == [0o700, 0o600, 0o644]
+
+
+@pytest.mark.parametrize(("name", "removed"), [("", {"a", "b.json"}), ("b.json", {"b.json"})])
+def test_only_the_drafts_of_processes_that_have_ended_are_removed(tmp_path: Path, name, removed) -> None:
+    ended = 2**22 + 1  # above every PID
+    drafts = {final: f".{final}.{ended}" for final in ("a", "b.json")}
+    others = {f".a.{os.getpid()}", f".{ended}", f"a.{ended}", ".a.old"}
+    for each in (*drafts.values(), *others):
+        (tmp_path / each).touch()
+    remove_abandoned(tmp_path, name)
+    assert {each.name for each in tmp_path.iterdir()} == others | {
+        drafts[each] for each in drafts.keys() - removed
+    }
+
+
+@pytest.mark.parametrize("mode", [0o2750, 0o750])
+def test_a_directory_passes_on_no_group(tmp_path: Path, mode: int) -> None:
+    tmp_path.chmod(mode)
+    stop_inheritance(tmp_path)
+    assert tmp_path.stat().st_mode & 0o7777 == 0o750

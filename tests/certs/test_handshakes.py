@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import _ssl
 import asyncio
+import ctypes.util
 import ssl
 import sys
 from pathlib import Path
@@ -10,10 +12,13 @@ from pathlib import Path
 import pytest
 from cryptography import x509
 
+from certs import openssl
 from certs.client_certificates import shown_by_client
 from certs.errors import Unreadable
+from certs.key_exchange import choose_curves
 from certs.tls import ask_clients, client_context, client_context_of, server_context, trust_bundle
 from tests.certs.hierarchy import Issued, issue
+from tests.tables import awaited
 
 HERE = (x509.DNSName("localhost"),)
 ROOT = issue("root", ca=True)
@@ -198,3 +203,33 @@ async def test_a_root_is_not_sent_but_a_trusted_intermediate_is(
     client = client_context(ca, USER.write(tmp_path / "ann.pem"))
     trust_bundle(client, MIDDLE.pem)
     assert (await shown(trusting, client))[:2] == (USER.der, MIDDLE.der)
+
+
+@pytest.mark.parametrize("missing", ["the library", "its functions"])
+async def test_where_python_hides_its_openssl_the_handshake_itself_refuses_strangers(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, missing: str
+) -> None:
+    monkeypatch.setattr(openssl, "_library", openssl._library.__wrapped__)  # without its cache
+    if missing == "the library":
+        monkeypatch.delattr(_ssl, "__file__", raising=False)
+    else:
+        monkeypatch.setattr(_ssl, "__file__", ctypes.util.find_library("m"), raising=False)
+    (tmp_path / "ca.crt").write_bytes(ROOT.pem)
+    server = server_context(pem := SERVER.write(tmp_path / "server.pem", MIDDLE), pem)
+    assert not ask_clients(server, [tmp_path / "ca.crt"])
+    assert (await shown(server, USER.context(tmp_path / "user.pem", ROOT.pem, MIDDLE)))[0] == USER.der
+    with pytest.raises(OSError):
+        await shown(server, STRANGER.context(tmp_path / "stranger.pem", ROOT.pem))
+
+
+@pytest.mark.parametrize(("version", "is_limited"), [((3, 0), True), ((3, 5), False)])
+async def test_curves_are_chosen_only_for_an_older_openssl(
+    tmp_path, monkeypatch, version, is_limited
+) -> None:
+    monkeypatch.setattr(openssl, "_library", openssl._library.__wrapped__)
+    monkeypatch.setattr(ssl, "OPENSSL_VERSION_INFO", version)
+    server = server_context(pem := SERVER.write(tmp_path / "server.pem", MIDDLE), pem)
+    choose_curves(server, b"P-256")
+    (client := client_context_of(ROOT.pem)).set_ecdh_curve("secp384r1")
+    is_refused = await awaited(OSError, shown(server, client)) != ()
+    assert is_refused == (is_limited and openssl.of(server) is not None)

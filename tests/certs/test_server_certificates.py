@@ -5,6 +5,7 @@ from __future__ import annotations
 import ipaddress
 import ssl
 from contextlib import suppress
+from types import SimpleNamespace
 
 import pytest
 from cryptography import x509
@@ -86,3 +87,17 @@ def test_no_use_of_the_context_goes_unverified(tmp_path) -> None:
         connect(tmp_path, leaf("other"), begin=lambda client: client.write(b"secret"))
     context = context_for(ROOT.pem)
     assert (context.verify_mode, context.check_hostname) == (ssl.CERT_REQUIRED, True)
+
+
+def test_without_an_authority_it_trusts_those_of_the_machine_alone(tmp_path) -> None:
+    with pytest.raises(ssl.SSLCertVerificationError, match="unable to get local issuer"):
+        connect(tmp_path, leaf(), SimpleNamespace(pem=b""))
+
+
+def test_a_verified_server_gets_data(tmp_path) -> None:
+    def send_twice(client):
+        sent.extend(client.write(b"data") for _ in range(2))
+
+    sent = []
+    connect(tmp_path, leaf(), begin=send_twice)
+    assert sent == [4, 4]

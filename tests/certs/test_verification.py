@@ -13,6 +13,7 @@ from certs.errors import Untrusted
 from certs.verification import MAX_SIGNATURES, ClientAuthorities
 from tests.certs.hierarchy import CLIENT, SERVER, Issued, issue
 
+URI = x509.UniformResourceIdentifier
 ROOT = issue("root", ca=True)
 MIDDLE = issue("middle", ROOT, ca=True)
 LOWER = issue("lower", MIDDLE, ca=True)
@@ -127,6 +128,11 @@ NETWORK = x509.IPAddress(ipaddress.ip_network("10.0.0.0/8"))
         (None, x509.DNSName("corp.example"), "", x509.DNSName("*.corp.example"), False),
         (x509.RFC822Name("corp.example"), None, "", x509.RFC822Name("ann@corp.example"), True),
         (x509.RFC822Name("corp.example"), None, "", x509.RFC822Name("ann@a.corp.example"), False),
+        (x509.RFC822Name("ann@corp.example"), None, "", x509.RFC822Name("Ann@corp.example"), True),
+        (x509.RFC822Name("ann@corp.example"), None, "", x509.RFC822Name("joann@corp.example"), False),
+        (URI(".corp.example"), None, "", URI("spiffe://a.corp.example/ann"), True),
+        (URI("corp.example"), None, "", URI("spiffe://a.corp.example/ann"), False),
+        (URI("corp.example"), None, "", URI("spiffe://other.example/corp.example"), False),
         (NETWORK, None, "", x509.IPAddress(ipaddress.ip_address("10.1.2.3")), True),
         (NETWORK, None, "", x509.IPAddress(ipaddress.ip_address("11.1.2.3")), False),
         (TENANT, None, "Tenant", None, True),

@@ -6,13 +6,16 @@ import pytest
 
 from control_plane.api.errors import StatusError
 from control_plane.apiserver.admission.chain import AdmissionChain, UnknownPlugin, build_admission
-from control_plane.apiserver.admission.interface import AdmissionRequest, Kind
+from control_plane.apiserver.admission.interface import AdmissionRequest, Kind, Operation
 from control_plane.apiserver.admission.plugin import Plugin
+from control_plane.apiserver.admission.plugins.rbac_escalation import RBACEscalation
 from control_plane.apiserver.authn.user import UserInfo
 from control_plane.apiserver.authz.build import build_authorizer
-from control_plane.apiserver.authz.rbac import GROUP
+from control_plane.apiserver.authz.escalation import EscalationCheck
+from control_plane.apiserver.authz.rbac import GROUP, RBACAuthorizer
 from tests.control_plane.apiserver.admission.helpers import dependencies, request
 from tests.control_plane.apiserver.authn.fakes import FakeReader, obj
+from tests.tables import awaited
 
 OFF = {
     "AlwaysPullImages",
@@ -103,3 +106,45 @@ async def test_nobody_gives_what_they_do_not_have() -> None:
     with pytest.raises(StatusError, match="attempting to grant RBAC permissions not currently held"):
         await chain.validate(request(f"roles.{GROUP}", role))
     await chain.validate(request(f"roles.{GROUP}", role, user=UserInfo("root", groups=("system:masters",))))
+
+
+class Reinvoked(Plugin):
+    name = "Reinvoked"
+
+    async def mutate(self, request: AdmissionRequest) -> None:
+        request.object["rounds"].append(request.reinvocation.running)
+        request.reinvocation.wanted = request.object["wants"]
+
+
+@pytest.mark.parametrize(("wants", "rounds"), [(False, [False]), (True, [False, True])])
+async def test_plugins_mutate_a_second_time_on_request_and_never_a_third(wants: bool, rounds: list) -> None:
+    asked = request("pods", {"wants": wants, "rounds": []})
+    await AdmissionChain([Reinvoked()]).mutate(asked)
+    assert asked.object["rounds"] == rounds
+
+
+ALL = {"rules": [{"apiGroups": ["*"], "resources": ["*"], "verbs": ["*"]}]}
+ADMIN = {"roleRef": {"kind": "ClusterRole", "name": "admin"}}
+
+
+@pytest.mark.parametrize(
+    ("resource", "made", "operation", "is_refused"),
+    [
+        *((f"{each}.{GROUP}", ALL, Operation.CREATE, True) for each in ("roles", "clusterroles")),
+        *(
+            (f"{each}.{GROUP}", ADMIN, Operation.CREATE, True)
+            for each in ("rolebindings", "clusterrolebindings")
+        ),
+        (f"roles.{GROUP}", ALL, Operation.UPDATE, True),
+        (f"roles.{GROUP}", ALL, Operation.DELETE, False),
+        ("roles.example.com", ALL, Operation.CREATE, False),
+        (f"others.{GROUP}", ALL, Operation.CREATE, False),
+    ],
+)
+async def test_nobody_writes_rights_that_they_lack(resource, made, operation, is_refused) -> None:
+    reader = FakeReader()
+    reader.add("clusterroles", obj("admin", **ALL), group=GROUP)
+    rbac = RBACAuthorizer(reader)
+    plugin = RBACEscalation(dependencies(reader, escalation=EscalationCheck(rbac, rbac, reader)))
+    asked = request(resource, obj("r", "ns", **made), operation, old=obj("r", "ns"))
+    assert ("not currently held" in str(await awaited(StatusError, plugin.validate(asked)))) == is_refused

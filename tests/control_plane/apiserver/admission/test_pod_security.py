@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 
 from control_plane.api.errors import StatusError
+from control_plane.apiserver.admission.plugins import pod_security
 from control_plane.apiserver.admission.plugins.pod_security import PodSecurity, Policy, policies_of
 from control_plane.apiserver.admission.pod_security_standards.levels import applicable, describe, evaluate
 from tests.control_plane.apiserver.admission.helpers import UPDATE, dependencies, request
@@ -231,3 +232,36 @@ def test_policies() -> None:
     policies, problems = policies_of(namespace(enforce="x", audit="y")["metadata"]["labels"])
     assert len(problems) == 2
     assert (policies["enforce"].level, policies["audit"].level) == ("restricted", "privileged")
+
+
+ENFORCE = "pod-security.kubernetes.io/enforce"
+
+
+async def test_a_level_that_cannot_be_read_is_enforced_as_the_strictest() -> None:
+    reader = FakeReader(namespaces=[obj("ns", metadata={"labels": {ENFORCE: "basline"}})])
+    asked = request("pods", obj("p", "ns", spec=one()))
+    with pytest.raises(StatusError, match='violates PodSecurity "restricted:latest"'):
+        await PodSecurity(dependencies(reader)).validate(asked)
+    assert asked.annotations["pod-security.kubernetes.io/error"].startswith("Failed to parse policy: ")
+
+
+@pytest.mark.parametrize(
+    ("specs", "expected"),
+    [
+        ([one()], []),
+        ([one(), one({"privileged": True})], ["existing pods in namespace", "p1: privileged"]),
+        (
+            [one(), one(), one({"privileged": True})],
+            ["new PodSecurity enforce level only checked against the first 2"],
+        ),
+    ],
+    ids=["none violates", "one does", "too many"],
+)
+async def test_a_stricter_level_warns_of_the_pods_that_it_has_checked(monkeypatch, specs, expected) -> None:
+    monkeypatch.setattr(pod_security, "MAX_PODS_CHECKED", 2)
+    reader = FakeReader(pods=[obj(f"p{number}", "ns", spec=each) for number, each in enumerate(specs)])
+    asked = request(
+        "namespaces", obj("ns", metadata={"labels": {ENFORCE: "baseline"}}), UPDATE, old=obj("ns")
+    )
+    await PodSecurity(dependencies(reader)).validate(asked)
+    assert [each[: len(start)] for each, start in zip(asked.warnings, expected, strict=True)] == expected

@@ -126,6 +126,22 @@ class TestServiceAccount:
         with pytest.raises(StatusError, match=message):
             await admit(self.plugin(), mirror)
 
+    async def test_a_mirror_pod_with_other_volumes_needs_no_account_and_gets_no_token(self) -> None:
+        volumes = [{"name": "v", "projected": {"sources": [{"configMap": {"name": "c"}}]}}]
+        mirror = pod(volumes=list(volumes))
+        mirror["metadata"]["annotations"] = {"kubernetes.io/config.mirror": "x"}
+        await admit(self.plugin(), mirror)
+        assert (mirror["spec"]["volumes"], mirror["spec"].get("serviceAccountName")) == (volumes, None)
+
+    async def test_an_account_limited_to_its_pull_secrets(self) -> None:
+        limits = {"annotations": {"kubernetes.io/enforce-mountable-secrets": "true"}}
+        account = obj(
+            "default", "ns", metadata=limits, secrets=[{"name": "b"}], imagePullSecrets=[{"name": "a"}]
+        )
+        await admit(self.plugin(account), pod(imagePullSecrets=[{"name": "a"}]))
+        with pytest.raises(StatusError, match=r'imagePullSecrets\[1\].name="b" is not allowed'):
+            await admit(self.plugin(account), pod(imagePullSecrets=[{"name": "a"}, {"name": "b"}]))
+
     async def test_an_account_limited_to_its_secrets(self) -> None:
         limits = {"annotations": {"kubernetes.io/enforce-mountable-secrets": "true"}}
         plugin = self.plugin(obj("default", "ns", metadata=limits, secrets=[{"name": "mine"}]))

@@ -94,3 +94,16 @@ def test_any_object_survives(fields: dict[str, Any], metadata: dict[str, Any], r
     raw = codec.with_revision(codec.encode(obj), revision)
     kept = {key: value for key, value in metadata.items() if key not in ("resourceVersion", "selfLink")}
     assert orjson.loads(raw) == {**obj, "metadata": {**kept, "resourceVersion": str(revision)}}
+
+
+@pytest.mark.parametrize(
+    "raw",
+    [
+        b'{"apiVersion":"apps/v1","kind":"Set","metadata":{}}',
+        b'{"kind":"Set","apiVersion":"apps/v1","metadata":{}}',
+        b'{"spec":{"kind":"Other","metadata":{}},"kind":"Set","apiVersion":"apps/v1"}',
+    ],
+    ids=["ours", "that of kube-apiserver", "with another kind inside"],
+)
+def test_the_kind_is_found_in_any_order_of_fields(raw: bytes) -> None:
+    assert codec.kind_of(raw) == ("apps/v1", "Set")

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from control_plane.apiserver.storage.compactor import KEY, Compactor, Seen
+from control_plane.apiserver.storage.compactor import KEY, Compactor, Horizon, Seen
 from store.client.errors import Compacted
 from store.client.types import Compare, KeyValue, Operation, PutResponse, RangeResponse, TxnResponse
 from tests.control_plane.apiserver.local import Local
@@ -80,3 +80,15 @@ def test_a_list_can_be_continued_for_an_interval(tmp_path: Path, changes: bool) 
         assert (answer.status, answer.body["reason"]) == (410, "Expired")
         rest = api.get(f"{PATH}?continue={answer.body['metadata']['continue']}")["items"]
         assert [each["metadata"]["name"] for each in rest][:1] == ["b"]
+
+
+def test_the_horizon_only_rises_and_ignores_what_is_no_revision(tmp_path: Path) -> None:
+    horizon, seen = Horizon(), []
+    with Local(tmp_path) as api:
+        following = api.begin(horizon.follow(api.store))
+        for value in (b"2", b"soon", b"1", b"3"):
+            api.run(api.store.put(KEY, value))
+            api.wait(0.1)
+            seen.append(horizon.revision)
+        following.cancel()
+    assert seen == [2, 2, 2, 3]

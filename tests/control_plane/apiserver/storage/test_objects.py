@@ -109,3 +109,8 @@ async def test_events_share_leases(store: FakeStore) -> None:
     assert await leases.lease() == 2
     now_s = 61.0
     assert await leases.lease() == 3
+
+
+async def test_events_without_a_time_to_live_get_no_lease() -> None:
+    store = FakeStore()
+    assert (await EventLeases(store, ttl_s=0).lease(), store.leases) == (0, 0)

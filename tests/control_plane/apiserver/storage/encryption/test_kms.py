@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable, Iterator
 from concurrent import futures
 from pathlib import Path
@@ -205,3 +206,26 @@ async def test_the_plugins_messages(plugin: Plugin, tmp_path: Path) -> None:
     )
     with pytest.raises(KmsFailed, match="Decrypt: Exception calling application: 'lost'"):
         await service.decrypt("uid", Sealed(sealed.source, "lost", {}))
+
+
+@pytest.mark.parametrize(
+    ("status", "sealed", "why"),
+    [
+        (("v2", "tired", "k"), Sealed(b"s", "k"), "unexpected healthz status: tired"),
+        (("v1", "ok", "k"), Sealed(b"s", "k"), "expected KMSv2 API version v2, got v1"),
+        (("v2", "ok", "k"), Sealed(b"s", "other"), "another key than its status names"),
+        (("v2", "ok", "k"), Sealed(b"", "k"), "the encrypted seed has 0 bytes"),
+        (("v2", "ok", "k"), Sealed(bytes(1025), "k"), "the encrypted seed has 1025 bytes"),
+        (("v2", "ok", ""), Sealed(b"s", ""), "the keyID is empty"),
+        (("v2", "ok", "k"), Sealed(b"s", "k", {"a": bytes(32 * 1024)}), "the annotations are too long"),
+    ],
+    ids=lambda each: each if isinstance(each, str) else "",
+)
+async def test_nothing_is_encrypted_with_what_a_faulty_service_answers(status, sealed, why) -> None:
+    service = FakeService()
+    service.status, service.encrypt = lambda: asyncio.sleep(0, status), lambda *_: asyncio.sleep(0, sealed)
+    kms = provider(service, [0.0])
+    assert [await kms.refresh() for _ in range(2)] == [RETRY_S] * 2
+    assert why in kms.check()
+    with pytest.raises(Unavailable):
+        kms.encrypt(VALUE, PATH)
