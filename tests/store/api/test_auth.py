@@ -172,3 +172,25 @@ async def test_a_client_logs_in_and_again_when_its_token_has_expired(tls: TlsFil
         async with cluster.client(login=Login("alice", "wrong")) as guesser:
             with pytest.raises(StoreError, match="authentication failed"):
                 await guesser.range(b"k")
+
+
+async def test_what_a_user_may_ask_of_the_table_of_users(tls: TlsFiles, tmp_path: Path) -> None:
+    async with running_cluster(tmp_path, tls) as cluster:
+        gateway = Gateway(cluster.urls[0], tls)
+        await _prepare(gateway)
+        root, alice = await gateway.token("root", "pw"), await gateway.token("alice", "a")
+        for path, body, token, why in (
+            ("user/get", {"name": "alice"}, alice, ""),
+            ("user/get", {"name": "root"}, alice, "permission denied"),
+            ("role/get", {"role": "r"}, alice, ""),
+            ("role/get", {"role": "root"}, alice, "permission denied"),
+            ("role/list", {}, alice, "permission denied"),
+            ("role/grant", {"name": "r"}, root, "permission not given"),
+            ("user/add", {"name": "", "password": "x"}, root, "user name is empty"),
+            ("user/add", {"name": "bob", "options": {"no_password": True}}, root, ""),
+            ("authenticate", {"name": "bob", "password": ""}, "", "password was given for no password user"),
+            ("authenticate", {"name": "alice", "password": "a" * 5000}, "", "authentication failed"),
+            ("authenticate", {"name": "alice", "password": "pw"}, "", "authentication failed"),
+        ):
+            message = (await gateway.post(f"/v3/auth/{path}", body, token)).get("message", "")
+            assert (why in message, bool(message)) == (True, bool(why)), (path, body)

@@ -22,6 +22,8 @@ CASES: dict[str, tuple[list[Chunk], str]] = {
     ),
     "a change of the future": ([HEADER, Log([Record(b"k", b"", 6, 6, 1)]), End(1, 0)], "beyond its own"),
     "the deletion of nothing": ([HEADER, Log([Record(b"k", b"", 0, 4, 0)]), End(1, 0)], "never was"),
+    "a later format": ([Header(2, 5, 3, 0, 4), End(0, 0)], "has format 2"),
+    "another hash": ([HEADER, Log([NEW]), End(1, 0)], "hash does not match"),
     "no end": ([HEADER, Log([NEW])], "ends too early"),
 }
 

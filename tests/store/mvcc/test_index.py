@@ -48,3 +48,16 @@ def test_it_is_taken_apart_in_steps() -> None:
         steps += 1
     assert steps == 4
     assert b"1" not in index
+
+
+def test_a_key_is_unknown_before_it_was_written_and_another_one_always() -> None:
+    index = KeyIndex()
+    index.insert(record := Record(b"k", b"v", 5, 5, 1))
+    assert index.compact(b"k", 4) == index.compact(b"other", 9) == 0
+    for key, known in ((b"k", [record]), (b"other", [])):
+        assert (index.at(key, 4), index.at(key, 5)) == (None, next(iter(known), None))
+        assert index.since(key, 1, 10) == known
+        assert (list(index.known_keys(key, b"")), index.count_live(key, b"")) == (
+            [key] if known else [],
+            len(known),
+        )

@@ -3,6 +3,7 @@
 import errno
 import fcntl
 import os
+from contextlib import closing
 
 import pytest
 from hypothesis import HealthCheck, example, given, settings
@@ -87,3 +88,19 @@ def test_the_disk_is_synced_after_the_last_write(tmp_path, monkeypatch):
     file.sync()
     file.close()
     assert seen == [b"onetwo"]
+
+
+def test_a_record_across_blocks_is_written_whole(file_system, tmp_path):
+    file = OsDisk().create(tmp_path / "0.wal", RESERVED_BYTES)
+    file.write(record := os.urandom(9 * BLOCK_BYTES + 1))
+    file.sync()
+    file.close()
+    assert (tmp_path / "0.wal").read_bytes().startswith(record)
+
+
+def test_a_write_that_the_disk_fails_is_not_tried_again(tmp_path, monkeypatch):
+    with closing(OsDisk().create(tmp_path / "0.wal", RESERVED_BYTES)) as file, monkeypatch.context() as patch:
+        patch.setattr(os, "pwrite", failing(errno.EIO))
+        file.write(b"record")
+        with pytest.raises(OSError, match="Input/output error"):
+            file.sync()

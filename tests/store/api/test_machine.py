@@ -1,0 +1,121 @@
+"""What a member makes of a command when it applies it, which may be long after it was checked and proposed."""
+
+import pytest
+
+from store.api import commands as c
+from store.api.leases import LeaseKeeper
+from store.api.machine import StoreMachine
+from store.auth import errors
+from store.auth import messages as auth
+from store.mvcc import errors as kv_errors
+from store.mvcc.messages import DeleteRangeRequest, PutRequest, RangeRequest
+from store.mvcc.snapshot import Damaged
+from store.raft.codec import LATEST_VERSION
+
+OWN, FOREIGN = 1, 2  # leases
+
+
+def new_machine():
+    return StoreMachine(LeaseKeeper(lambda: 0.0))
+
+
+def apply(machine, *commands):
+    return machine.apply(0, [c.encode(each) for each in commands])[-1]
+
+
+def keys(machine):
+    return [each.key for each in machine.store.range(RangeRequest(b"\0", b"\0")).kvs]
+
+
+@pytest.fixture
+def machine():
+    made = new_machine()
+    apply(made, c.LeaseGrant(OWN, 60), PutRequest(b"own", b"", OWN))
+    apply(made, c.LeaseGrant(FOREIGN, 60), PutRequest(b"foreign", b"", FOREIGN))
+    return made
+
+
+@pytest.fixture
+def guarded(machine):
+    """Authentication is on, and Ann may write the key `own`."""
+    apply(
+        machine,
+        *(auth.UserAdd("root", b""), auth.UserGrantRole("root", "root"), auth.UserAdd("ann", b"")),
+        *(auth.RoleAdd("r"), auth.RoleGrantPermission("r", auth.Permission("READWRITE", b"own"))),
+        *(auth.UserGrantRole("ann", "r"), auth.Enable()),
+    )
+    return machine
+
+
+def by(machine, user, command):
+    return auth.As(user, machine.auth.revision, c.encode(command))
+
+
+@pytest.mark.parametrize(
+    ("command", "is_allowed"),
+    [
+        (DeleteRangeRequest(b"own"), True),
+        (DeleteRangeRequest(b"foreign"), False),
+        (c.LeaseRevoke(OWN), True),
+        (c.LeaseRevoke(FOREIGN), False),
+        (auth.UserGrantRole("ann", "root"), False),
+        (auth.Disable(), False),
+    ],
+    ids=repr,
+)
+@pytest.mark.parametrize("restored", [False, True], ids=["as applied", "from a snapshot"])
+def test_a_user_needs_the_right_to_all_that_a_command_changes(guarded, command, is_allowed, restored):
+    machine = new_machine() if restored else guarded
+    if restored:
+        machine.restore(guarded.snapshot().chunks())
+    result = apply(machine, by(machine, "ann", command))
+    assert isinstance(result, errors.PermissionDenied) != is_allowed
+    assert keys(machine) == ([b"foreign"] if is_allowed else [b"foreign", b"own"])
+    assert (machine.auth.enabled, machine.auth.is_root("ann")) == (True, False)
+
+
+@pytest.mark.parametrize("command", [PutRequest(b"new"), c.LeaseRevoke(OWN), auth.Disable()], ids=repr)
+def test_a_command_that_was_proposed_before_authentication_began_is_refused(guarded, command):
+    assert isinstance(apply(guarded, command), errors.UserEmpty)
+    assert (keys(guarded), guarded.auth.enabled) == ([b"foreign", b"own"], True)
+
+
+def test_a_command_that_was_checked_under_earlier_rights_is_refused_unless_authentication_has_ended(guarded):
+    late = by(guarded, "ann", DeleteRangeRequest(b"own"))
+    assert isinstance(apply(guarded, by(guarded, "root", auth.RoleAdd("new")), late), errors.OldRevision)
+    assert keys(guarded) == [b"foreign", b"own"]
+    apply(guarded, by(guarded, "root", auth.Disable()), late)
+    assert keys(guarded) == [b"foreign"]
+
+
+def test_a_lease_expires_in_nobodys_name_unless_it_was_renewed_meanwhile(guarded):
+    apply(guarded, c.LeaseRenew(OWN), c.LeaseExpire(OWN, renewals=0), c.LeaseExpire(FOREIGN, renewals=0))
+    assert keys(guarded) == [b"own"]
+
+
+def test_a_checkpoint_outlives_a_snapshot_and_passes_over_leases_that_are_gone(machine):
+    apply(machine, c.LeaseCheckpoint([(99, 5), (OWN, 7)]))
+    (restored := new_machine()).restore(machine.snapshot().chunks())
+    assert restored.leases.find(OWN).remaining_s == 7
+
+
+def test_a_corrupt_store_changes_no_key_until_the_alarm_is_cleared(machine):
+    refusal = apply(machine, c.SetAlarm(1, "CORRUPT", active=True), DeleteRangeRequest(b"own"))
+    assert (isinstance(refusal, kv_errors.RequestError), keys(machine)) == (True, [b"foreign", b"own"])
+    apply(machine, c.SetAlarm(0, "NONE", active=False), DeleteRangeRequest(b"own"))
+    assert keys(machine) == [b"foreign"]
+
+
+def test_a_member_stops_at_a_version_that_it_cannot_read(machine):
+    with pytest.raises(c.UnknownCommand, match="this member is older"):
+        apply(machine, c.SetVersion(LATEST_VERSION + 1))
+
+
+@pytest.mark.parametrize(
+    ("chunks", "why"),
+    [([b"?"], "unknown kind"), ([b"U\xc1"], "cannot be read"), ([], "ends too early")],
+)
+def test_a_damaged_snapshot_leaves_the_state_as_it_was(machine, chunks, why):
+    with pytest.raises(Damaged, match=why):
+        machine.restore(chunks)
+    assert keys(machine) == [b"foreign", b"own"]
