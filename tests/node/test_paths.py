@@ -41,7 +41,8 @@ def make_links(root: Path, links: dict[str, str]) -> None:
 @pytest.mark.parametrize("name", ["", ".", "..", "a/b", "/", "a\0", None, 1])
 def test_what_is_no_name_of_a_file(name) -> None:
     assert not path_names.is_segment(name)
-    assert all(map(path_names.is_segment, ["a", "...", "..a", ".a"]))
+    assert outcome(VolumeError, path_names.segment, name) == f"{name!r} cannot be the name of a file"
+    assert all(path_names.segment(each) == each for each in ("a", "...", "..a", ".a"))
 
 
 @pytest.mark.parametrize(

@@ -22,3 +22,25 @@ def test_directories_that_nobody_may_enter_go_too(tmp_path: Path) -> None:
     with ThreadPoolExecutor(1) as thread:
         thread.submit(remove_without_capabilities).result()
     assert not root.exists()
+
+
+def test_a_link_goes_and_what_it_leads_to_stays(tmp_path: Path) -> None:
+    (tmp_path / "outside").mkdir()
+    (tmp_path / "outside/file").touch()
+    (tmp_path / "volume").mkdir()
+    for link in ("link", "volume/link"):
+        (tmp_path / link).symlink_to(tmp_path / "outside")
+    for name in ("link", "volume", "absent"):
+        remove(tmp_path / name)
+    assert sorted(each.name for each in tmp_path.rglob("*")) == ["file", "outside"]
+
+
+def test_the_entries_of_a_read_only_directory_go_too(tmp_path: Path) -> None:
+    (tmp_path / "volume/read-only/directory").mkdir(parents=True)
+    (tmp_path / "volume/other").mkdir()
+    (tmp_path / "volume/other/file").touch()
+    for each in (tmp_path / "volume").iterdir():
+        each.chmod(0o500)
+    with ThreadPoolExecutor(1, initializer=linux.set_capabilities, initargs=(0, 0, 0)) as thread:
+        thread.submit(remove, tmp_path / "volume").result()
+    assert list(tmp_path.iterdir()) == []

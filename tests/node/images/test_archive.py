@@ -13,9 +13,11 @@ import pytest
 
 from node.images import archive
 from node.images.errors import ImagesError
+from node.images.manifest import MAX_INDEX_DEPTH
 from node.images.store import Store
-from tests.node.images.build import Image, layer
+from tests.node.images.build import Image, digest, layer
 from tests.node.images.test_engines import saved
+from tests.tables import outcome
 
 IMAGE = Image([layer(("a", b"one")), layer(("b", b"two"))], {"Cmd": ["/a"]})
 TAG = "org.opencontainers.image.ref.name"
@@ -103,3 +105,48 @@ async def test_an_archive_on_standard_input(store: Store, tmp_path: Path) -> Non
     with file.open("rb") as opened:
         (loaded,) = await archive.load(store, Path(f"/proc/self/fd/{opened.fileno()}"))
     assert loaded.names == ("docker.io/library/shop:dev",)
+
+
+def with_links(links: dict[str, str], kind: bytes = tarfile.SYMTYPE) -> bytes:
+    """An archive of `docker save` whose second layer lies in `data`, behind these links."""
+    entry = {"Config": "config", "RepoTags": ["shop"], "Layers": ["first", "dir/second"]}
+    files = {"manifest.json": json.dumps([entry]).encode(), "config": IMAGE.blobs[IMAGE.id]}
+    files |= {"first": IMAGE.layers[0], "data": IMAGE.layers[1]}
+    return layer(*files.items(), *((name, {"type": kind, "linkname": to}) for name, to in links.items()))
+
+
+def behind_indexes(count: int) -> bytes:
+    files, entry = (
+        {f"blobs/{name.replace(':', '/')}": data for name, data in IMAGE.blobs.items()},
+        IMAGE.describe(IMAGE.digest),
+    )
+    for _ in range(count):
+        index = json.dumps(
+            {"manifests": [entry | {"platform": {"os": "linux", "architecture": IMAGE.processor}}]}
+        ).encode()
+        files[f"blobs/{digest(index).replace(':', '/')}"], entry = (
+            index,
+            {"digest": digest(index), "size": len(index)},
+        )
+    return tar(files | {"index.json": json.dumps({"manifests": [entry]}).encode()})
+
+
+@pytest.mark.parametrize(
+    ("data", "refusal"),
+    [
+        pytest.param(with_links({"dir/second": "../data"}), "", id="a symbolic link"),
+        pytest.param(with_links({"dir/second": "data"}, tarfile.LNKTYPE), "", id="a hard link"),
+        pytest.param(with_links({"dir/second": "second"}), "the archive has no dir/second", id="a loop"),
+        pytest.param(with_links({"dir/second": __file__}), "the archive has no dir/second", id="a file of the host"),
+        pytest.param(behind_indexes(1), "", id="an index of platforms"),
+        pytest.param(behind_indexes(MAX_INDEX_DEPTH), "refers to other indexes only", id="too many indexes"),
+        pytest.param(tar({"big": bytes(2000)})[:1024], "unexpected end of data", id="cut short"),
+        pytest.param(layout(), "the archive has no images", id="no images"),
+    ],
+)  # fmt: skip
+def test_links_and_indexes_lead_only_to_parts_of_the_archive(
+    tmp_path: Path, data: bytes, refusal: str
+) -> None:
+    (file := tmp_path / "images.tar").write_bytes(data)
+    found = outcome(ImagesError, lambda: archive.Archive(file).runnable())
+    assert refusal in found if refusal else found.config == IMAGE.blobs[IMAGE.id]

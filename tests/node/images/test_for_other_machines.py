@@ -2,18 +2,22 @@
 
 from __future__ import annotations
 
+import json
 import socket
+from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
 
 import aiohttp
+import pytest
 
 from control_plane.api import machines
 from node.images import archive
 from node.images.engines import Finder
+from node.images.errors import ImagesError
 from node.images.reference import normalise
 from node.images.store import Store
-from node.machine.image_server import ImageServer
+from node.machine.image_server import ImageServer, members_of
 from tests.node.images.build import Image, layer
 from tests.node.images.test_engines import saved
 from tests.node.images.test_own_registry import client  # noqa: F401
@@ -50,3 +54,18 @@ async def test_pushed_and_built_images_go_to_machines_alone(store: Store, client
         assert (await get("unknown/json"))[0] == 404
     finally:
         await runner.cleanup()
+
+
+async def test_a_loaded_image_is_handed_out_as_it_was_loaded(store: Store, tmp_path: Path) -> None:
+    image = Image([layer(("file", b"loaded"))])
+    (tmp_path / "archive").write_bytes(saved(name := normalise("shop"), image))
+    await archive.load(store, tmp_path / "archive")
+    members = members_of(store, store.name_of(name))
+    assert members["config"] == image.blobs[image.id]
+    assert set(json.loads(members["manifest.json"])[0]["Layers"]) < set(members)
+    assert members_of(store, replace(store.name_of(name), source="pulled")) is None, (
+        "each machine pulls its own"
+    )
+    store.packed_config(image.id).unlink()
+    with pytest.raises(ImagesError, match="load it again"):
+        members_of(store, store.name_of(name))

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import base64
+from dataclasses import replace
 
 import pytest
 from cryptography import x509
 
 from certs import ca
-from control_plane.api import machines, meta
-from control_plane.client.gvr import CERTIFICATE_SIGNING_REQUESTS, NODES
+from control_plane.api import errors, machines, meta
+from control_plane.client.gvr import CERTIFICATE_SIGNING_REQUESTS, NODES, PODS, SECRETS
 from node.machine import nodes
 from node.machine.enrolment import Enrolment
 from node.machine.nodes import Settings
@@ -115,3 +116,88 @@ def test_a_servers_fabric_is_reached_through_that_machine_and_no_namesake():
         "192.0.2.2": "172.30.0.233/32",
         "192.0.2.9": "10.244.99.0/24",
     }
+
+
+def enrolment_of(api, servers=()):
+    settings = Settings(CIDR, 1450, False, (), tuple(servers))
+    return Enrolment(api.client(), ca.CertificateAuthority.create("ca"), settings, "192.0.2.10", 3)
+
+
+def joining(api, name="new", address="192.0.2.12", user="t", group=machines.BOOTSTRAPPERS):
+    annotations = {
+        machines.REQUESTED_NAME: name,
+        machines.REQUESTED_PROTOCOL: machines.PROTOCOL,
+        machines.ADDRESS: address,
+    }
+    spec = {
+        "username": user,
+        "groups": [group],
+        "request": base64.b64encode(ca.new_request(name)[0]).decode(),
+    }
+    metadata = {"name": "r", "annotations": annotations}
+    return api.create(CERTIFICATE_SIGNING_REQUESTS, {"metadata": metadata, "spec": spec})
+
+
+@pytest.mark.parametrize(
+    ("asked", "reason"),
+    [
+        ({"address": "192.0.2.10"}, "this is the cluster's first machine"),
+        ({"address": "192.0.2.1"}, "this is the cluster's first machine"),
+        ({"name": "first"}, "first is the name of the cluster's first machine"),
+        (
+            {"name": "gone", "user": "system:node:gone", "group": machines.GROUP},
+            "the machine gone was removed",
+        ),
+    ],
+)
+async def test_nobody_takes_the_place_of_the_first_machine_or_of_a_removed_one(asked, reason) -> None:
+    api = FakeApi()
+    await enrolment_of(api, [machines.Server("first", "192.0.2.1")]).answer(joining(api, **asked))
+    assert reason in meta.condition(api.get(CERTIFICATE_SIGNING_REQUESTS, "r"), "Denied")["message"]
+    assert api.list(NODES) == api.list(SECRETS) == []
+
+
+async def test_a_cluster_without_a_free_range_admits_nobody() -> None:
+    api = FakeApi()
+    await replace(enrolment_of(api), local_nodes=255).answer(joining(api))
+    assert "has no room" in meta.condition(api.get(CERTIFICATE_SIGNING_REQUESTS, "r"), "Denied")["message"]
+
+
+@pytest.mark.parametrize("failing", ["/secrets", "/approval", "/status"])
+async def test_an_admission_that_fails_half_way_is_finished_with_the_same_node(failing) -> None:
+    api = FakeApi()
+    enrolment, request = enrolment_of(api), joining(api)
+    api.fail_next(lambda _, target: failing in target, lambda: errors.StatusError(500, "InternalError", "no"))
+    with pytest.raises(errors.StatusError):
+        await enrolment.answer(request)
+    for _ in range(2):
+        await enrolment.answer(request := api.get(CERTIFICATE_SIGNING_REQUESTS, "r"))
+    (admitted,), (secret,) = api.list(NODES), api.list(SECRETS)
+    assert base64.b64decode(secret["data"]["credential"]).split()[0].decode() == meta.uid_of(admitted)
+    assert api.get(CERTIFICATE_SIGNING_REQUESTS, "r") == request, "the second answer changes nothing"
+    assert request["status"]["certificate"]
+
+
+async def test_a_name_that_the_api_refuses_is_denied() -> None:
+    api = FakeApi()
+    api.fail_next(
+        lambda method, _: method == "POST", lambda: errors.StatusError(422, "Invalid", "no such name")
+    )
+    await enrolment_of(api).answer(joining(api, "No Name"))
+    assert meta.condition(api.get(CERTIFICATE_SIGNING_REQUESTS, "r"), "Denied")["message"] == "no such name"
+
+
+async def test_a_machine_that_leaves_takes_only_its_own_pods_along() -> None:
+    api = FakeApi()
+    enrolment, leaving = enrolment_of(api), node("leaves", "10.244.100.0/24", "192.0.2.11")
+    leaving["metadata"]["annotations"][machines.LEAVING] = "true"
+    for each in (leaving, node("stays", "10.244.99.0/24", "192.0.2.12")):
+        api.create(NODES, each)
+        name = meta.name_of(each)
+        api.create(PODS, {"metadata": {"name": name, "namespace": "default"}, "spec": {"nodeName": name}})
+    for _ in range(2):
+        for each in api.list(NODES):
+            await enrolment.look_after(each)
+    assert [meta.name_of(each) for each in (*api.list(NODES), *api.list(PODS))] == ["stays", "stays"]
+    assert Settings.of(api.get(NODES, "stays")) == enrolment.settings
+    assert len(api.requests("PATCH", "stays")) == 1

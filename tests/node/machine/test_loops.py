@@ -22,6 +22,7 @@ from node.machine import main, membership
 from node.machine.enrolment import Denied
 from node.machine.membership import Membership
 from node.machine.nodes import Settings
+from node.machine.servers import Servers
 from tests.control_plane.fakeapi import FakeApi
 from tests.node.machine.test_enrolment import CIDR, node
 from tests.tables import Clock, awaited, outcome
@@ -158,3 +159,35 @@ async def test_the_nodes_certificate_is_renewed_until_it_is_valid(
     (tmp_path / "crt").write_text("damaged")
     await asyncio.sleep(130)
     assert asked == [0, 40, 160]
+
+
+async def test_only_one_machine_admits_at_a_time_and_another_follows_it(world: Any) -> None:
+    async def admit(name: str) -> None:
+        admitting.append(name)
+        try:
+            await asyncio.Future()
+        finally:
+            admitting.remove(name)
+
+    admitting: list[str] = []
+    first = asyncio.create_task(main._while_leading(world.client, "m1", [lambda: admit("m1")]))
+    await asyncio.sleep(1)
+    world.run(main._while_leading(world.api.client(), "m2", [lambda: admit("m2")]))
+    await asyncio.sleep(60)
+    assert admitting == ["m1"]
+    first.cancel()
+    await asyncio.sleep(60)
+    assert admitting == ["m2"]
+
+
+async def test_work_follows_the_list_of_control_plane_machines_when_it_changes(world: Any) -> None:
+    async def work() -> None:
+        seen.append(len(servers.known))
+
+    servers, seen = Servers("m1"), []
+    world.run(main._Follower(world.informers.informer(NODES), work, servers)())
+    for known in [(machines.Server("m1", "192.0.2.1"),)] * 2 + [()]:
+        await asyncio.sleep(1)
+        servers.set(known)
+    await asyncio.sleep(1)
+    assert seen == [0, 1, 0]
