@@ -211,3 +211,17 @@ def test_a_job_is_suspended_and_resumed(api) -> None:
     ):
         job = changed(api, f"{jobs}/j", {"spec": {"suspend": suspend}})
         assert (condition(job, "Suspended"), job["status"].get("active", 0)) == (expected, active)
+
+
+def test_a_class_of_volume_attributes_stays_while_a_claim_names_it(api) -> None:
+    classes, claims = "/apis/storage.k8s.io/v1/volumeattributesclasses", f"{DEFAULT}/persistentvolumeclaims"
+    spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
+    api.create(classes, samples.named("fast") | {"driverName": "a.test", "parameters": {"iops": "9"}})
+    api.create(claims, samples.named("data") | {"spec": spec | {"volumeAttributesClassName": "fast"}})
+    statuses = []
+    for path in (f"{classes}/fast", f"{claims}/data"):
+        api.wait(1)
+        api.request("DELETE", path)
+        api.wait(1)
+        statuses.append(api.request("GET", f"{classes}/fast").status)
+    assert statuses == [200, 404]

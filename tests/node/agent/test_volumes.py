@@ -377,3 +377,15 @@ def test_a_sub_path_follows_forty_links(tmp_path: Path, links: int, is_followed:
         (tmp_path / str(number)).symlink_to(str(number + 1))
     found = outcome(VolumeError, subpath._without_links, tmp_path, tmp_path, "0")
     assert found == (Path("40") if is_followed else "subPath '0' is outside of its volume")
+
+
+async def test_an_image_volume_is_read_only_and_left_to_the_runtime(cluster: Cluster) -> None:
+    await cluster.manager.set_up(pod := pod_with({"image": {"reference": "models:1"}}))
+    (mount,) = cluster.manager.mounts(pod, pod["spec"]["containers"][0], {})
+    assert (mount.image, mount.read_only) == ("models:1", True)
+
+
+@pytest.mark.parametrize("chosen", [{"name": "roots"}, {"signerName": "a.test/b", "labelSelector": {}}])
+async def test_a_trust_bundle_that_is_missing_fails_the_mount(cluster: Cluster, chosen: Obj) -> None:
+    with pytest.raises(VolumeError, match="(?i)ClusterTrustBundle"):
+        await cluster.mount({"projected": {"sources": [{"clusterTrustBundle": chosen | {"path": "ca"}}]}})

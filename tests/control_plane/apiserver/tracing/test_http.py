@@ -19,6 +19,7 @@ from control_plane.apiserver.routes import request_info
 from control_plane.apiserver.tracing.configuration import BadTracing, TracingConfiguration, parse
 from control_plane.apiserver.tracing.export import span_name
 from tests.control_plane.apiserver.harness import Harness
+from tests.control_plane.apiserver.local import Local
 from tests.control_plane.apiserver.webhook_server import WebhookServer
 from tests.waiting import until
 
@@ -170,3 +171,18 @@ def test_configuration() -> None:
 def test_bad_configuration(document: Object) -> None:
     with pytest.raises(BadTracing):
         parse(document)
+
+
+def test_only_an_administrators_trace_goes_on_in_the_server(tmp_path: Path, collector: Collector) -> None:
+    document = {"apiVersion": "apiserver.config.k8s.io/v1beta1", "kind": "TracingConfiguration"}
+    (tmp_path / "tracing.yaml").write_text(
+        yaml.safe_dump(document | {"endpoint": f"127.0.0.1:{collector.port}"})
+    )
+    traces = {"jane": "2" * 32, "admin": "3" * 32}
+    with Local(tmp_path, f"--tracing-config-file={tmp_path}/tracing.yaml") as api:
+        for user, trace in traces.items():
+            headers = {"traceparent": f"00-{trace}-{PARENT}-01"}
+            api.request("POST", "/api/v1/namespaces", {"metadata": {"name": user}}, headers, user)
+    spans = until(lambda: collector.of(traces["admin"]))
+    assert (spans["POST /api/v1/namespaces"].parent_span_id.hex(), "etcd create" in spans) == (PARENT, True)
+    assert not collector.of(traces["jane"])
