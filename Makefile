@@ -9,7 +9,7 @@ ARGS ?=
 # Where this is set, as in many containers, each command would compile a thousand files again.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: help up down status check test test-integration test-e2e test-upgrade test-all test-peers test-machines
+.PHONY: help up down status check test coverage test-integration test-e2e test-upgrade test-all test-peers test-machines
 .PHONY: sim chaos interruptions gallery fuzz mutants pictures format bench clean
 
 help: ## list the targets
@@ -69,6 +69,9 @@ CHOSEN = $(filter -k% -m% tests%,$(ARGS))
 
 test: .venv/.dev ## run the quick tests, which need only Python (chosen ones of any tier: ARGS="-k name")
 	@$(BIN)/pytest $(if $(CHOSEN),,--tier=quick) $(PARALLEL) $(ARGS)
+
+coverage: .venv/.dev ## run the quick tests, and fail on code that they leave out (some files: ARGS=certs/ca.py)
+	@$(BIN)/python -m tests.reach $(if $(filter-out -%,$(ARGS)),,$(PARALLEL)) $(ARGS)
 
 test-integration: .venv/.dev ## run the tests with real stores, API servers, containers and registries
 	@$(BIN)/pytest --tier=integration $(PARALLEL) $(ARGS)

@@ -23,6 +23,7 @@ from contextlib import suppress
 from functools import cache
 from pathlib import Path
 
+from tests.reach import calls
 from tests.waiting import eventually
 
 ROOT = Path(__file__).parents[1]
@@ -97,6 +98,7 @@ def _server(module: str) -> socket.socket:
 
 
 def _serve(module: str) -> None:
+    calls.begin_if_asked()
     main = importlib.import_module(module).main
     gc.freeze()
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)

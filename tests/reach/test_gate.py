@@ -1,0 +1,124 @@
+"""The gate fails a file that tests only import, a guard with branches left out, and an exception that is not needed."""
+
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests.reach import guards, verdict
+from tests.reach.verdict import Reach
+
+ROOT = Path(__file__).parents[2]
+MAX_EXCEPTIONS = 11  # with the files that are no guards; lower it when one goes, and never raise it
+
+
+@pytest.mark.parametrize(
+    ("reach", "shortfall"),
+    [
+        (Reach("a.py"), ""),
+        (Reach("a.py", is_imported=False), "no quick test imports it"),
+        (Reach("a.py", called=["f"], uncalled=["g"]), ""),
+        (
+            Reach("a.py", called=["f"], uncalled=["g", "h"]),
+            "1 of 3 functions called (not g, h); 50 % are needed",
+        ),
+        (Reach("a.py", branches={3: (2, 0)}), ""),
+        (Reach("a.py", is_guard=True, branches={3: (8, 8), 7: (2, 1)}), ""),
+        (
+            Reach("a.py", is_guard=True, branches={3: (7, 7), 7: (2, 1)}),
+            "8 of 9 branches taken (not all at lines 7); a guard needs 90 %",
+        ),
+    ],
+)
+def test_the_rules(reach, shortfall):
+    assert reach.shortfall() == shortfall
+
+
+def test_an_exception_covers_one_file_or_one_folder_while_that_needs_it():
+    reached = [Reach(each, is_imported=False) for each in ("a/b.py", "a/b.py.py", "c/d/e.py")] + [
+        Reach("f.py")
+    ]
+    exceptions = ["a/b.py", "c/", "f.py", "gone.py"]
+    assert verdict.problems(reached, exceptions) == ["a/b.py.py: no quick test imports it"]
+    assert [each.partition(":")[0] for each in verdict.unneeded(reached, exceptions)] == ["f.py", "gone.py"]
+
+
+def test_an_exception_needs_a_reason():
+    assert verdict.parse_exceptions("# a comment\n\na.py  it needs root\n") == {"a.py": "it needs root"}
+    with pytest.raises(ValueError):
+        verdict.parse_exceptions("a.py\n")
+
+
+def test_the_exceptions_only_shrink():
+    exceptions = verdict.parse_exceptions((ROOT / "tests/reach/exceptions.txt").read_text())
+    count = len(exceptions) + len(guards.NO_GUARDS)
+    assert count == MAX_EXCEPTIONS, "a new file gets no exception; if one has gone, lower MAX_EXCEPTIONS"
+
+
+def test_the_table_of_guards_names_only_what_exists():
+    """A guard that is renamed would be none any more."""
+    named = {*guards.GUARDS, *guards.NO_GUARDS, *(each for tests in guards.GUARDS.values() for each in tests)}
+    assert [each for each in named if not any(ROOT.glob(f"{each}*"))] == []
+
+
+BRANCHING = '''
+def sign(number):
+    """Return 1 or -1."""
+    if number < 0:  # pragma: no cover
+        return -1
+    return 1
+'''
+PROJECT = {
+    "certs/half_tested.py": BRANCHING,
+    "certs/tested.py": BRANCHING,
+    "node/called_at_import.py": "def build(): return 1\ndef unused(): return 2\nTABLE = build()",
+    "node/called_in_a_fork.py": BRANCHING,
+    "node/data.py": "def build(): return 1\nTABLE = build()",
+    "node/forgotten.py": "LIMIT = 1",
+    "node/half_tested.py": BRANCHING,
+    "node/only_imported.py": BRANCHING,
+    "tests/reach/exceptions.txt": "certs/tested.py  it once needed root",
+    "tests/conftest.py": "def pytest_addoption(parser): parser.addoption('--tier')",
+    "tests/certs/test_it.py": """
+import os
+import certs.half_tested, certs.tested, node.called_in_a_fork, node.half_tested
+
+def test_everything_can_be_imported():
+    import node.called_at_import, node.data, node.only_imported
+
+def test_signs():
+    assert certs.tested.sign.__doc__ == "Return 1 or -1."
+    assert certs.half_tested.sign(1) == node.half_tested.sign(1) == certs.tested.sign(1) == -certs.tested.sign(-1)
+
+def test_in_a_fork():
+    if not (pid := os.fork()):
+        os._exit(node.called_in_a_fork.sign(1))
+    assert os.waitpid(pid, 0)[1] == 1 << 8
+""",
+}
+
+
+def test_the_whole_gate_on_a_small_project(tmp_path):
+    own = {f"tests/reach/{each.name}": each.read_text() for each in Path(__file__).parent.glob("*.py")}
+    packages = {f"{each}/__init__.py": "" for each in (*guards.PACKAGES, "tests")}
+    for name, text in (own | packages | PROJECT).items():
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / name).write_text(text)
+    command = [sys.executable, "-m", "tests.reach", "--disable-plugin-autoload", "--ignore=tests/reach", "-q"]
+    environment = {"PATH": os.environ["PATH"]}
+    done = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True, check=False)
+    failed = [
+        each[7:] for each in done.stdout.splitlines() if each.startswith("FAILED") and "__init__" not in each
+    ]
+    assert (failed, done.returncode) == (
+        [
+            "certs/half_tested.py: 1 of 2 branches taken (not all at lines 4); a guard needs 90 %",
+            "node/called_at_import.py: 0 of 1 functions called (not unused); 50 % are needed",
+            "node/forgotten.py: no quick test imports it",
+            "node/only_imported.py: 0 of 1 functions called (not sign); 50 % are needed",
+            "certs/tested.py: it needs no exception; remove it, and lower MAX_EXCEPTIONS",
+        ],
+        1,
+    ), done.stdout + done.stderr
