@@ -2,8 +2,8 @@
 
     python -m tests.reach [FILE_OR_FOLDER…] [tests/…] [OPTIONS OF PYTEST]
 
-With files or folders of the source, it runs only the tests that are named, or else those files' own, and prints what
-they reach of each file.
+With files or folders of the source, it runs only the tests that are named, or else those files' own, and prints
+what they reach of each file.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The plugin that `make coverage` gives to pytest. It begins to record when it is imported, before any source is."""
+"""The plugin that `make coverage` gives to pytest. It records from its import on, before any source."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The gate fails a file that tests only import, a guard with branches left out, and an exception that is not needed."""
+"""The gate fails a file that is only imported, a guard with branches left out, and a needless exception."""
 
 import os
 import subprocess

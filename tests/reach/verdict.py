@@ -1,7 +1,7 @@
 """The rules of `make coverage`. Pure.
 
-The quick tier imports each source file and calls at least half of its functions. In a guard it also takes 90 % of the
-branches. A function that runs only at import builds a table, and counts neither way.
+The quick tier imports each source file and calls at least half of its functions. In a guard it also takes 90 % of
+the branches. A function that runs only at import builds a table, and counts neither way.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ LEAST_BRANCHES_PERCENT = 90
 
 @dataclass(frozen=True)
 class Reach:
-    """What the tests have reached of one file. `branches`: by line, how many ways lead on, and how many were taken."""
+    """What the tests have reached of one file. `branches`: by line, how many there are and were taken."""
 
     file: str
     is_guard: bool = False

@@ -387,5 +387,5 @@ async def test_an_image_volume_is_read_only_and_left_to_the_runtime(cluster: Clu
 
 @pytest.mark.parametrize("chosen", [{"name": "roots"}, {"signerName": "a.test/b", "labelSelector": {}}])
 async def test_a_trust_bundle_that_is_missing_fails_the_mount(cluster: Cluster, chosen: Obj) -> None:
-    with pytest.raises(VolumeError, match="(?i)ClusterTrustBundle"):
+    with pytest.raises(VolumeError, match=r"(?i)ClusterTrustBundle"):
         await cluster.mount({"projected": {"sources": [{"clusterTrustBundle": chosen | {"path": "ca"}}]}})

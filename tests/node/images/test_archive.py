@@ -137,7 +137,7 @@ def behind_indexes(count: int) -> bytes:
         pytest.param(with_links({"dir/second": "../data"}), "", id="a symbolic link"),
         pytest.param(with_links({"dir/second": "data"}, tarfile.LNKTYPE), "", id="a hard link"),
         pytest.param(with_links({"dir/second": "second"}), "the archive has no dir/second", id="a loop"),
-        pytest.param(with_links({"dir/second": __file__}), "the archive has no dir/second", id="a file of the host"),
+        pytest.param(with_links({"dir/second": __file__}), "the archive has no dir/second", id="the host's file"),
         pytest.param(behind_indexes(1), "", id="an index of platforms"),
         pytest.param(behind_indexes(MAX_INDEX_DEPTH), "refers to other indexes only", id="too many indexes"),
         pytest.param(tar({"big": bytes(2000)})[:1024], "unexpected end of data", id="cut short"),
