@@ -20,7 +20,7 @@ import pytest
 from tests import audit
 
 ROOT = f"{Path(__file__).parents[1]}/"
-SECRET_NAME = re.compile(r"\.key$|kubeconfig$|^tokens?\b|\.(db|wal|snap)$")
+SECRET_NAME = re.compile(r"(\.(key|db|wal|snap)|kubeconfig|/tokens?(\.\w+)?|/snapshots/[^/]+)$")
 # The last is the magic number of bbolt, the format of the store's snapshots.
 SECRET_CONTENT = re.compile(
     rb"""PRIVATE KEY-----|\b(client-key-data|token)["']?: *["']?\w|\xed\xda\x0c\xed"""
@@ -71,7 +71,7 @@ def _is_exposed(path: Path) -> bool:
         return False
     with path.open("rb") as file:
         content = file.read(_READ_BYTES)
-    return bool(content and (SECRET_NAME.search(path.name) or SECRET_CONTENT.search(content)))
+    return bool(content and (SECRET_NAME.search(str(path)) or SECRET_CONTENT.search(content)))
 
 
 def _may_others_read(path: str | os.PathLike) -> bool:

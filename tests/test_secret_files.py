@@ -20,6 +20,7 @@ KEY = b"-----BEGIN EC PRIVATE KEY-----\n"
         ("joined.json", b'{"token":"abc.def"}', PUBLIC_MODE, True),
         ("joined.json", b'{"token":""}', PUBLIC_MODE, False),
         ("tokens.csv", b"abc,admin,admin", PUBLIC_MODE, True),
+        ("snapshots/before", b"every Secret", PUBLIC_MODE, True),
         ("backup.db", b"every Secret", PUBLIC_MODE, True),
     ],
 )

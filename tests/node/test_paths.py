@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import io
+import os
 import tarfile
 from pathlib import Path
 
@@ -264,3 +265,10 @@ def test_a_layer_has_a_bounded_number_of_files(root: Path, monkeypatch) -> None:
     with pytest.raises(Damaged, match="more than 2 files"):
         unpack(io.BytesIO(layer(*((each, b"") for each in "abcd"))), str(root))
     assert sorted(each.name for each in root.iterdir()) == ["a", "b"]
+
+
+@pytest.mark.parametrize("name", [".wh...", ".wh..", ".wh."])
+def test_a_whiteout_marks_neither_its_own_directory_nor_the_one_above(root: Path, name: str) -> None:
+    before = [os.listxattr(each) for each in (root.parent, root)]
+    unpack(io.BytesIO(layer((name, b""))), str(root))
+    assert ([os.listxattr(each) for each in (root.parent, root)], list(root.iterdir())) == (before, [])

@@ -39,7 +39,7 @@ node/images/tar.py tree.py unpack.py layers.py archive.py stream.py store.py cre
 store/raft/ → store/raft/ store/test_lost_data.py test_membership.py store/api/test_status_command.py
 store/mvcc/ store/bbolt/ → store/mvcc/ store/bbolt/ store/api/test_blackbox.py
 store/api/machine.py sessions.py named_writes.py → store/api/test_
-store/api/join.py rejoin.py recovery.py snapshot_ etcd_restore.py → store/api/test_ store/test_lost_data.py
+store/api/join.py rejoin.py recovery.py snapshot_ etcd_restore.py → store/api/test_ store/test_lost_ test_rejoin_
 store/client/failover.py fence.py → store/client/
 control_plane/apiserver/storage/ → control_plane/apiserver/storage/
 

@@ -161,6 +161,13 @@ def test_the_next_change_comes_while_the_operator_is_down(sweep):
     assert found == ["kill@2: same", "down@2: differs"]
 
 
+def test_a_run_does_not_end_early_while_its_operator_is_down(sweep):
+    """The first step is right already when the operator goes down after its last write."""
+    steps = "--scenario 'create shop' 'delete shop' 'create inn'"
+    found, _ = trials(sweep("operator needs-events", f"{steps} --only down --retry-timeout 1s -o json"))
+    assert "down@2: differs" in found
+
+
 def test_an_annotation_may_tell_that_a_step_was_missed(sweep):
     found, _ = trials(
         sweep("operator notes", f"{CREATE} 'create depot' --only down@1 --retry-timeout 1s -o json")

@@ -19,6 +19,7 @@ class Server:
     def __init__(self) -> None:
         self.status, self.looks, self.url = 200, 0, ""  # with the status 0 it is silent
         self.first_statuses: list[int] = []
+        self.delay_s = 0.0
 
     async def answer(self, request: web.Request) -> web.StreamResponse:
         self.looks += request.path == "/readyz"
@@ -29,6 +30,7 @@ class Server:
         )
         if request.path != "/readyz" or not status:
             await asyncio.Event().wait()
+        await asyncio.sleep(self.delay_s)
         return web.json_response(self.url, status=status)
 
 
@@ -91,6 +93,15 @@ async def test_it_stays_with_a_server_that_fails_only_once(servers):
     await eventually(lambda: servers[0].looks > 6 or transport.server != servers[0].url)
     assert (transport.server, watching.done(), servers[1].looks) == (servers[0].url, False, 2)
     watching.cancel()
+    await transport.close()
+
+
+@pytest.mark.parametrize(("delay_s", "server"), [(0.9, 0), (1.1, 1)])
+async def test_a_server_has_a_second_to_say_that_it_is_ready(servers, delay_s, server):
+    servers[0].delay_s, transport = delay_s, transport_to(servers)
+    await transport.request("GET", "/readyz", {}, None, 10)
+    await asyncio.sleep(30)
+    assert transport.server == servers[server].url
     await transport.close()
 
 

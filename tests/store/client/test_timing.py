@@ -89,6 +89,15 @@ async def test_the_attempts_of_a_call(name: str) -> None:
     assert (await store.call(kind), store.attempts) == (outcome, attempts)
 
 
+async def test_a_call_stays_with_a_slow_member_while_that_serves_other_calls() -> None:
+    store = Store((1.0, "a"), (0, "b"))
+    call, member = asyncio.create_task(store.call("named")), store.endpoints.all[0]
+    while not call.done():
+        await asyncio.sleep(0.1)
+        store.failover.served(member, now_s(), now_s(), now_s())
+    assert (call.result(), len(store.attempts)) == (("a", 1.0), 1)
+
+
 @pytest.mark.parametrize("kind", ["read", "named", "write"])
 async def test_a_call_without_a_quorum_ends_with_its_timeout(kind: str) -> None:
     store = Store(NO_LEADER, NO_LEADER)

@@ -106,6 +106,7 @@ async def test_a_service_that_is_away() -> None:
     assert kms.check() == "kmsv2 provider kms1: down"
     assert kms.decrypt(kms.encrypt(VALUE, PATH), PATH) == VALUE, "the seed is good for a while"
     now[0] += SEED_TTL_S + 1
+    await kms.refresh()  # asking in vain does not prolong it
     with pytest.raises(Unavailable):
         kms.encrypt(VALUE, PATH)
     with pytest.raises(Unavailable):
