@@ -213,7 +213,8 @@ def _ids(item: pytest.Item) -> tuple[str, str]:
 
 @cache
 def _by_path(path: Path) -> str | None:
-    return next((tier for each, tier in BY_PATH.items() if path.is_relative_to(HERE / each)), None)
+    below = f"{path}/".removeprefix(f"{HERE}/")  # as text: pathlib would take seconds for all files
+    return next((tier for each, tier in BY_PATH.items() if below.startswith(f"{each}/")), None)
 
 
 @cache
