@@ -189,8 +189,9 @@ class Wal:
             self.synced_commit = self._commit
             self._write_mark(self._next_mark(self._batch - 1))
             if self._segments[-1].size_bytes >= self._segment_bytes:
-                self._file.close()
+                full = self._file
                 self._begin_segment(self._segments[-1].number + 1)
+                full.close()  # only now: if the disk has no room for the next, `close` closes this one
         except OSError as error:
             raise DiskFailed(f"cannot write the log in {self._directory}: {error}") from error
 

@@ -283,3 +283,15 @@ def test_on_a_real_disk(tmp_path: Path) -> None:
     wal, state = Wal.open(OsDisk(), tmp_path / "wal", SEGMENT_BYTES)
     wal.close()
     assert state.entries[-1] == entry(99)
+
+
+def test_a_segment_that_cannot_be_made_leaves_the_descriptors_of_others_alone(tmp_path: Path) -> None:
+    wal = Wal.create(OsDisk(), tmp_path / "wal", b"whose", FIRST, SEGMENT_BYTES)
+    (tmp_path / "wal" / f"{1:016x}.tmp").mkdir()
+    wal.append(entry(2, size=SEGMENT_BYTES))
+    with pytest.raises(DiskFailed):
+        wal.sync()
+    with (tmp_path / "another").open("wb", buffering=0) as another:  # it gets the lowest free number
+        wal.close()
+        another.write(b"mine")
+    assert (tmp_path / "another").read_bytes() == b"mine"
