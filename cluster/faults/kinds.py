@@ -6,7 +6,6 @@ fault that acts inside a process also needs its hook in `store/component/faults.
 
 from __future__ import annotations
 
-import errno
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
@@ -97,9 +96,9 @@ KINDS = {
         hooks=lambda fault: {"sync_delay_s": fault.delay_s},
     ),
     "full-disk": Kind(
-        help="every write of a store member fails",
+        help="the kernel refuses every write of a store member, to its log too",
         component="store",
-        hooks=lambda _: {"disk_error": errno.ENOSPC},
+        hooks=lambda _: {"full_disk": True},
     ),
     "clock": Kind(
         help="its wall clock jumps",

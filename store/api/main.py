@@ -195,8 +195,8 @@ async def _until_failed(engine: RaftNode, args: argparse.Namespace) -> None:
     if isinstance(failure, Forgotten):
         raise failure
     if what_to_do := advice_after(failure, flags.data_dir(args)):
-        raise FatalError(f"{failure}. {what_to_do}")
-    raise fatal(failure)
+        raise FatalError(f"{failure}. {what_to_do}") from failure
+    raise fatal(failure) from failure
 
 
 def _contexts(args: argparse.Namespace) -> tuple[ssl.SSLContext | None, list[Reloader]]:

@@ -12,6 +12,7 @@ from __future__ import annotations
 import asyncio
 import json
 import os
+import resource
 import signal
 import time
 from pathlib import Path
@@ -24,7 +25,7 @@ CUT_INTERVAL_S = 0.05
 
 class Faults:
     """`deaf`: nothing arrives. `mute`: nothing leaves. `delay_s`: what arrives is so late. `dns`: "fail" or
-    "silent"."""
+    "silent". `full_disk`: the kernel refuses every write to a file."""
 
     def __init__(
         self,
@@ -35,6 +36,7 @@ class Faults:
         disk_error: int = 0,
         clock_ahead_s: float = 0.0,
         dns: str = "",
+        full_disk: bool = False,
     ) -> None:
         self.deaf = deaf
         self.mute = mute
@@ -43,6 +45,7 @@ class Faults:
         self.disk_error = disk_error
         self.clock_ahead_s = clock_ahead_s
         self.dns = dns
+        self.full_disk = full_disk
         self.network = deaf or mute or delay_s > 0
 
 
@@ -74,7 +77,16 @@ def _read(path: Path) -> None:
         wanted = json.loads(path.read_bytes())
     except FileNotFoundError:
         wanted = {}
-    obey(Faults(**wanted))
+    if (faults := Faults(**wanted)).full_disk != now.full_disk:
+        _limit_files(faults.full_disk)
+    obey(faults)
+
+
+def _limit_files(is_full: bool) -> None:
+    """With a size limit of 0, every write to a regular file fails with EFBIG, whichever code makes it. Any user may
+    set that, and it fills no disk that others need."""
+    hard = resource.getrlimit(resource.RLIMIT_FSIZE)[1]
+    resource.setrlimit(resource.RLIMIT_FSIZE, (0 if is_full else hard, hard))
 
 
 def obey(wanted: Faults) -> None:

@@ -11,7 +11,7 @@ from __future__ import annotations
 import logging
 import sys
 import time
-from typing import Any
+from typing import Any, TextIO
 
 import orjson
 
@@ -54,7 +54,7 @@ def get(name: str) -> Logger:
 
 def setup(verbosity: int, form: str) -> None:
     """Send every logger of the process to stderr in one form."""
-    handler = logging.StreamHandler(sys.stderr)
+    handler = _Handler(sys.stderr)
     handler.setFormatter(_Json() if form == "json" else _Text())
     root = logging.getLogger()
     root.handlers[:] = [handler]
@@ -62,6 +62,27 @@ def setup(verbosity: int, form: str) -> None:
     for name, level in (("", ours), ("asyncio", logging.WARNING), ("pysyncobj", logging.WARNING)):
         if logging.getLogger(name).level != level:  # setting it writes to every logger, which forks share
             logging.getLogger(name).setLevel(level)
+
+
+class _Handler(logging.StreamHandler):  # type: ignore[type-arg]  # generic only for the type checker
+    """Drops the lines that a full disk or a closed pipe refuses, and says how many with the next one that fits."""
+
+    def __init__(self, stream: TextIO) -> None:
+        super().__init__(stream)
+        self._failures = 0
+
+    def emit(self, record: logging.LogRecord) -> None:
+        before = self._failures
+        super().emit(record)
+        if before and self._failures == before:
+            self._failures = 0
+            get("logs").warning("the log could not be written; lines may be missing", lines=before)
+
+    def handleError(self, record: logging.LogRecord) -> None:
+        if isinstance(sys.exception(), OSError):
+            self._failures += 1
+        else:
+            super().handleError(record)
 
 
 def _timestamp(created: float) -> str:

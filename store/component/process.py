@@ -3,7 +3,8 @@
 `run` is called in a freshly forked or executed process and returns its exit status:
 0 after a clean stop, 1 when `main` failed (the reason is the last log line) unless the error names another, 2 for
 bad flags. SIGTERM and SIGINT set `lifecycle.stopping`; `main` then has the grace period to return, after which it
-is cancelled. A second signal ends the process at once.
+is cancelled. A second signal ends the process at once. A supervised process that has run out of something ends with
+the status that `shortage` has for it.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ from typing import Any
 
 import uvloop
 
-from store.component import faults, logs, time_slices, watchdog
+from store.component import faults, logs, shortage, time_slices, watchdog
 from store.component.flags import Parser
 from store.component.trimming import Trimmer
 
@@ -72,16 +73,22 @@ def run(
     log = logs.get(component)
     allow_open_files()
     gc.set_threshold(*COLLECT_AFTER)
+    is_supervised = watchdog.VARIABLE in os.environ
     try:
         uvloop.run(_supervised(args, main, works_in_batches))
     except FatalError as error:
         log.error("cannot go on", reason=error)
-        return error.status
-    except Exception:
+        return _status_after(error, error.status, is_supervised)
+    except Exception as error:
         log.exception("failed")
-        return 1
+        return _status_after(error, 1, is_supervised)
     log.info("stopped")
     return 0
+
+
+def _status_after(error: Exception, usual: int, is_supervised: bool) -> int:
+    kind = shortage.behind(error) if is_supervised and usual == 1 else None
+    return usual if kind is None else shortage.EXIT_STATUSES[kind]
 
 
 def allow_open_files() -> None:

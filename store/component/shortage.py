@@ -1,0 +1,54 @@
+"""What a process can run out of, and how it tells its supervisor.
+
+A process on a full disk cannot write into its log why it ends. So it ends with an exit status of its own for each
+shortage, which needs no file, no descriptor and no memory. Only the standard library is used here.
+"""
+
+from __future__ import annotations
+
+import errno
+from enum import StrEnum
+
+
+class Shortage(StrEnum):
+    DISK = "out of disk space"
+    READ_ONLY = "read-only disk"
+    DESCRIPTORS = "out of file descriptors"
+    PIDS = "out of PIDs"
+    MEMORY = "out of memory"
+
+
+EXIT_STATUSES = {
+    Shortage.DISK: 80,
+    Shortage.READ_ONLY: 81,
+    Shortage.DESCRIPTORS: 82,
+    Shortage.PIDS: 83,
+    Shortage.MEMORY: 84,
+}
+_BY_ERRNO: dict[int | None, Shortage] = {
+    **dict.fromkeys((errno.ENOSPC, errno.EDQUOT, errno.EFBIG), Shortage.DISK),
+    errno.EROFS: Shortage.READ_ONLY,
+    **dict.fromkeys((errno.EMFILE, errno.ENFILE), Shortage.DESCRIPTORS),
+    errno.EAGAIN: Shortage.PIDS,  # from fork(2); a socket's EAGAIN never gets past the event loop
+    errno.ENOMEM: Shortage.MEMORY,
+}
+_NO_THREAD = "can't start new thread"  # Python has no errno for it
+
+
+def behind(error: BaseException | None) -> Shortage | None:
+    """Return the shortage that an error or one of its causes reports, if any."""
+    if error is None:
+        return None
+    if isinstance(error, MemoryError):
+        return Shortage.MEMORY
+    if isinstance(error, RuntimeError) and str(error) == _NO_THREAD:
+        return Shortage.PIDS
+    if isinstance(error, OSError) and error.errno in _BY_ERRNO:
+        return _BY_ERRNO[error.errno]
+    causes = error.exceptions if isinstance(error, BaseExceptionGroup) else (error.__cause__,)
+    return next(filter(None, map(behind, causes)), None)
+
+
+def of_exit_status(status: int) -> Shortage | None:
+    """Return the shortage that a supervised process reports with this exit status, if any."""
+    return next((kind for kind, each in EXIT_STATUSES.items() if each == status), None)
