@@ -163,6 +163,7 @@ class ProcessStatus(ProcessPlan):
     outdated: NotRequired[bool]
     faults: NotRequired[list[str]]  # likewise, with `cut_off`
     cut_off: NotRequired[bool]
+    shortage: NotRequired[str]  # a value of `Shortage`, if that caused the last exit
 
 
 class Scaling(TypedDict):
@@ -283,10 +284,13 @@ def listen(home: Home) -> socket.socket:
 def serve_one(listener: socket.socket, handle: _Handler) -> None:
     """Accept a connection, answer its request. A slow or silent client costs about a second.
 
-    The file descriptors in an answer's "descriptors" are sent along with it."""
+    The file descriptors in an answer's "descriptors" are sent along with it. Raises OSError."""
     try:
         connection, _ = listener.accept()
-    except OSError:
+    except (
+        BlockingIOError,
+        ConnectionError,
+    ):  # any other error leaves it waiting, and the caller has to pause
         return
     with connection:
         timeout_s = stretched(REQUEST_TIMEOUT_S)

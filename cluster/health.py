@@ -25,11 +25,12 @@ from typing import Any, TypeVar
 import orjson
 
 from certs.errors import CertsError
-from cluster import client, control, other_servers
+from cluster import client, control, other_servers, shortages
 from cluster.errors import ClusterError, NotRunning, Unavailable
 from cluster.home import Home
 from cluster.store_access import StoreAccess
 from store.component.overload import Deadline
+from store.component.shortage import Shortage
 
 LOOK_INTERVAL_S = 0.3  # what is over by the next look is no trouble: a restart, the pause of a restore
 ELECTION_S = 2.0  # for so long the store may be without a leader, and for longer on a busy machine
@@ -82,8 +83,11 @@ def guarded(home: Home, work: Callable[[], T], *, api: bool = True) -> T:
         except BaseException as error:
             outcomes.put((None, error))
 
-    for function in (work, lambda: _watch(home, api, ended)):
-        threading.Thread(target=report, args=(function,), daemon=True).start()
+    try:
+        for function in (lambda: _watch(home, api, ended), work):
+            threading.Thread(target=report, args=(function,), daemon=True).start()
+    except RuntimeError:  # the host has no PID left for a thread
+        report(work)
     try:
         result, error = outcomes.get()
     finally:
@@ -236,6 +240,11 @@ def diagnose(rows: Sequence[Row], *, api: bool = True) -> str:
     return ""
 
 
+def short_of_something(rows: Sequence[Row]) -> str:
+    """Name the processes that are down because they have run out of something, or return ""."""
+    return _absent([row for row in rows if row.get("shortage") and absence(row) == DOWN])
+
+
 def leaderless(rows: Sequence[Row], statuses: Mapping[str, Mapping[str, Any]]) -> str:
     """Say so if too many members know of no leader for the others to be a majority, or return ""."""
     members = _members(rows)
@@ -266,6 +275,8 @@ def _absent(rows: Sequence[Row]) -> str:
 def _remedy(row: Row) -> str:
     if row.get("faults"):
         return "`balsa chaos heal` ends that"
+    if absence(row) == DOWN and row.get("shortage") in tuple(Shortage):
+        return shortages.describe(Shortage(row["shortage"]))
     if absence(row) == DOWN:
         return f"`balsa logs {row['component']}` may say why"
     return f"`balsa resume {row['component']}` ends that"

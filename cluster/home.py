@@ -18,6 +18,7 @@ A named cluster has the same files in `~/.local/share/balsa/clusters/NAME`.
 .balsa/owner               the process with which a cluster ends that is not to stay
 .balsa/machine.json        on a machine that has joined a cluster; with cluster.json if it runs the control plane
 .balsa/servers.json        the control-plane machines, once there can be several
+.balsa/set-aside/          data and keys of its earlier memberships, which no command deletes
 .balsa/api-servers         their URLs, for a joined node; store-members has those for the API servers
 .balsa/project.json        the balsa.yaml that the cluster was made from
 .balsa/.gitignore          keeps git away from all this
@@ -28,6 +29,7 @@ What is added here is added to `state.layout.MADE` too: `balsa down --delete` re
 
 from __future__ import annotations
 
+import errno
 import fcntl
 import os
 import re
@@ -93,6 +95,7 @@ class Home:
         self.project = self.root / "project.json"
         self.membership = self.root / "machine.json"
         self.roster = self.root / "servers.json"
+        self.set_aside = self.root / "set-aside"
         self.api_servers = self.root / "api-servers"
         self.store_members = self.root / "store-members"
 
@@ -199,8 +202,8 @@ class Home:
         """Whether this is the directory in which `lock` was taken: it may have been removed, or recreated."""
         try:
             return os.path.samestat(os.fstat(lock), self.lock.stat())
-        except OSError:
-            return False
+        except OSError as error:  # a kernel without memory, or a disk that fails, says nothing about that
+            return error.errno in (errno.ENOMEM, errno.EIO)
 
     def is_running(self) -> bool:
         """Raises WrongDirectory for one that belongs to another user."""

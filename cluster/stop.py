@@ -26,7 +26,7 @@ def stop(home: Home, now: bool = False) -> bool:
     """Stop the cluster, and say whether there was anything to stop. `now`: kill containers instead of stopping them
     gracefully. Returns when the last process is gone. Raises ClusterError."""
     if not home.is_running():
-        return False
+        return end_homeless(home)
     signal_supervisor(home, signal.SIGCONT)
     pid = home.supervisor_pid()
     try:
@@ -39,6 +39,38 @@ def stop(home: Home, now: bool = False) -> bool:
             raise ClusterError(f"the supervisor (pid {pid}) does not stop; see {home.log_of('supervisor')}")
         time.sleep(POLL_INTERVAL_S)
     return True
+
+
+def end_homeless(home: Home) -> bool:
+    """End the cluster whose state directory was deleted while it ran, and report whether there was one. It would
+    notice within seconds, but until then its processes write to the paths of the next cluster."""
+    found = homeless(home)
+    deadline = Deadline(TIMEOUT_S)
+    while (left := homeless(home)) and not deadline.has_passed():
+        for pid in left:  # the second signal makes a supervisor hurry
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(pid, signal.SIGTERM)
+        time.sleep(POLL_INTERVAL_S)
+    return bool(found)
+
+
+def homeless(home: Home) -> list[int]:
+    """List the standby and the supervisor of a cluster that ran in this directory before it was deleted."""
+    lock, found = f"{home.lock.resolve()} (deleted)", []
+    for pid in filter(str.isdigit, os.listdir("/proc")):  # noqa: PTH208 - this is quicker
+        with contextlib.suppress(OSError):
+            name, _, rest = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")
+            if name.endswith((b"(standby", b"(supervisor")):
+                found += [each for each in (int(pid), int(rest.split()[1])) if lock in _open_files(each)]
+    return found
+
+
+def _open_files(pid: int) -> set[str]:
+    names = set()
+    for descriptor in Path(f"/proc/{pid}/fd").glob("*"):
+        with contextlib.suppress(OSError):
+            names.add(str(descriptor.readlink()))
+    return names
 
 
 def signal_supervisor(home: Home, number: signal.Signals) -> None:

@@ -6,9 +6,10 @@ import argparse
 import sys
 import textwrap
 from collections.abc import Iterator
+from contextlib import suppress
 
 from certs.errors import CertsError
-from cluster import commands, control, source
+from cluster import commands, control, shortages, source
 from cluster.commands import env, implied, selection, suggestions
 from cluster.commands.hints import as_typed
 from cluster.components import AT_FIRST_USE, COMPONENTS, load
@@ -16,6 +17,7 @@ from cluster.errors import EXIT_INTERRUPTED, ClusterError, Interrupted, NotRunni
 from cluster.home import HOME_VARIABLE, NAME_VARIABLE, Home, checked_name
 from cluster.lifecycle.progress import error_line
 from cluster.state import catalog, git
+from store.component import shortage
 
 DISTRIBUTIONS = ("balsa-cluster", "balsa")
 # These replace or end the running cluster, or are not about it.
@@ -48,21 +50,38 @@ def run(words: list[str]) -> int:
         status: int = args.run(args)
         sys.stdout.flush()
     except NotRunning as error:
-        complain(f"{error}{_other_clusters()}")
-        return 1
-    except ClusterError as error:
+        return _fail(f"{error}{_other_clusters()}", error)
+    except Interrupted as error:
         complain(str(error))
-        return EXIT_INTERRUPTED if isinstance(error, Interrupted) else 1
+        return EXIT_INTERRUPTED
+    except ClusterError as error:
+        return _fail(str(error), error)
     except CertsError as error:
-        complain(f"{error}; `balsa kubeconfig` creates missing certificates again")
-        return 1
+        return _fail(f"{error}; `balsa kubeconfig` creates missing certificates again", error)
     except BrokenPipeError:  # the reader of our output has seen enough
         sys.stderr.close()
         return 0
     except OSError as error:  # a disk that is full or read-only, a file of another user
-        complain(f"{error.strerror or error}: {error.filename}" if error.filename else str(error))
-        return 1
+        return _fail(f"{error.strerror or error}: {error.filename}" if error.filename else str(error), error)
+    except (MemoryError, RuntimeError) as error:
+        if shortage.behind(error) is None:
+            raise
+        return _fail(str(error) or "the command cannot go on", error)
     return status
+
+
+def _fail(text: str, error: Exception) -> int:
+    """Print why a command has failed, and what the host has run out of. Return the exit status."""
+    notes: list[str] = []
+    with suppress(ClusterError):
+        notes = [each for each in shortages.measure(Home.find()) if each.partition(";")[0] not in text]
+    kind = shortage.behind(error)
+    if kind is not None and not notes and shortages.REMEDIES[kind] not in text:
+        notes = [shortages.describe(kind)]
+    complain(text)
+    for each in notes:
+        print(f"note: {each}", file=sys.stderr)
+    return 1
 
 
 def _hide_from_git(command: str) -> None:

@@ -7,7 +7,7 @@ from argparse import ArgumentParser, Namespace
 from dataclasses import asdict
 from typing import Any
 
-from cluster import control, health, machine_status
+from cluster import control, health, machine_status, shortages
 from cluster.client import ClusterClient
 from cluster.cluster_spec import ClusterSpec, IpFamily
 from cluster.commands import targets
@@ -60,6 +60,7 @@ def run(args: Namespace) -> int:
             "unfinished_restore": mixture,
             "taken_ports": [each._asdict() for each in taken],
             "trouble": problem,
+            "shortages": shortages.measure(home),
             "etcd": members,
             **(
                 {
@@ -81,6 +82,8 @@ def run(args: Namespace) -> int:
         *_ingress(status, spec),
         images.situation(home),
         mixture,
+        # With a problem, these follow its message.
+        *(() if problem else (health.short_of_something(status["processes"]), *shortages.measure(home))),
     ]
     _print_processes(status["processes"], leaders, memory)
     if servers:

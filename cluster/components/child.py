@@ -7,6 +7,7 @@ from enum import StrEnum
 from typing import NamedTuple
 
 from cluster.components.plan import Process
+from store.component.shortage import Shortage
 
 
 class State(StrEnum):
@@ -45,3 +46,4 @@ class Child:
     is_outdated: bool = False  # it runs with earlier code or certificates
     is_executed: bool = False  # it runs the code that was on the disk at its start, not the supervisor's
     is_hung: bool = False  # it is being killed for that
+    shortage: Shortage | None = None  # the cause of its last exit, or why it could not be started

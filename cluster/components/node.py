@@ -24,6 +24,7 @@ PREFIX_OF_NODE = {4: 24, 6: 64}  # by IP version
 IMAGE_GC_HIGH_PERCENT, IMAGE_GC_LOW_PERCENT = 97, 95  # kubelet's 85 and 80, for the same reason
 THRESHOLDS = (
     f"--eviction-hard={EVICTION_HARD}",
+    "--eviction-pressure-transition-period=30s",  # with kubelet's 5m, who has freed the disk would wait that long
     f"--image-gc-high-threshold={IMAGE_GC_HIGH_PERCENT}",
     f"--image-gc-low-threshold={IMAGE_GC_LOW_PERCENT}",
 )

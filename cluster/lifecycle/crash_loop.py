@@ -9,6 +9,7 @@ from collections import defaultdict
 from cluster import control, health
 from cluster.errors import ClusterError
 from cluster.home import Home
+from cluster.state import spec_file
 
 RESTARTS = 3  # a process that ended so often is not coming up by itself
 MAX_WORDS = 600
@@ -26,10 +27,16 @@ def failing(home: Home) -> dict[str, str]:
 
 
 def hopeless(home: Home) -> str:
-    """Say why the cluster cannot become ready: all processes of a component crash. Return "" while it still can."""
+    """Say why the cluster cannot become ready: all processes of a component crash, or one keeps running out of
+    something. Return "" while it still can."""
+    processes = rows(home)
+    if short := health.short_of_something(list(filter(_fails, processes))):
+        return short
     by_component: dict[str, list[health.Row]] = defaultdict(list)
-    for row in rows(home):
+    for row in processes:
         by_component[row["component"]].append(row)
+    if any(map(_fails, by_component.get("store", ()))) and _has_other_members(home):
+        del by_component["store"]
     for alike in by_component.values():
         if all(map(_fails, alike)):
             first = alike[0]["name"]
@@ -38,9 +45,15 @@ def hopeless(home: Home) -> str:
     return ""
 
 
+def _has_other_members(home: Home) -> bool:
+    return (spec := spec_file.load(home)) is not None and bool(spec.other_servers())
+
+
 def last_words(home: Home, process: str) -> str:
     """Return the last error reason in a process's log, or else its last line that is no routine message: the
-    process may have been restarted since."""
+    process may have been restarted since. One that has run out of something may have logged nothing."""
+    if short := next((row.get("shortage") for row in rows(home) if row["name"] == process), ""):
+        return short
     try:
         with home.log_of(process).open("rb") as file:
             file.seek(max(0, file.seek(0, 2) - TAIL_BYTES))

@@ -67,12 +67,14 @@ class Progress(MovingLine):
                 self.waiting(name if isinstance(name, str) else name())
 
         thread = threading.Thread(target=move, daemon=True)
-        thread.start()
+        with suppress(RuntimeError):  # the host has no PID left for it, and the line stands still
+            thread.start()
         try:
             yield
         finally:
             ended.set()
-            thread.join()
+            if thread.is_alive():
+                thread.join()
             self.clear()
 
     def reached(self, name: str, seconds: float) -> None:

@@ -17,7 +17,7 @@ import time
 from collections.abc import Callable, Iterator
 
 from certs.errors import CertsError
-from cluster import control, health, settings, stop
+from cluster import control, health, settings, shortages, stop
 from cluster.cluster_spec import ClusterSpec, IpFamily
 from cluster.components import plan
 from cluster.errors import (
@@ -85,13 +85,17 @@ def up(
     wants done while the processes start. Raises ClusterError."""
     began = progress.began_s if progress else time.monotonic()
     progress = progress or Progress(sys.stdout, began)
+    if not home.is_running():
+        stop.end_homeless(home)
     _check_directory(home)
-    instances.restore(home)
-    upgrade.upgrade(home, began, progress, check=lambda: specification(home, wish))
-    _renew_running(home, progress)
-    _choose_store(home, wish, progress)
-    with _on_trial(home, wish):
-        return _start_or_join(home, wish, exec_, began, progress, meanwhile)
+    # A start from a saved cluster that fails deletes the directory itself.
+    with contextlib.nullcontext() if wish.fill else shortages.noticing_deletion(home):
+        instances.restore(home)
+        upgrade.upgrade(home, began, progress, check=lambda: specification(home, wish))
+        _renew_running(home, progress)
+        _choose_store(home, wish, progress)
+        with _on_trial(home, wish):
+            return _start_or_join(home, wish, exec_, began, progress, meanwhile)
 
 
 def _on_trial(home: Home, request: ChangeRequest) -> contextlib.AbstractContextManager[None]:
@@ -307,7 +311,15 @@ def _require_majority(
         from cluster.lifecycle import shared
 
         if why := shared.missing_majority(home, is_alive, progress):
+            _warn_of_crashes(home, progress)
             raise Waiting(why)
+
+
+def _warn_of_crashes(home: Home, progress: Progress) -> None:
+    for process, words in crash_loop.failing(home).items():
+        progress.warn(f"{process} does not start: {words}")
+    for each in shortages.measure(home):
+        progress.warn(each)
 
 
 @contextlib.contextmanager
@@ -331,8 +343,7 @@ def _finish(
 ) -> None:
     """Do what can be done only in a cluster that is ready."""
     spec_file.keep_copy(home, spec)
-    for process, words in crash_loop.failing(home).items():
-        progress.warn(f"{process} does not start: {words}")
+    _warn_of_crashes(home, progress)
     if spec.ip_family != IpFamily.IPV4 and (why := control.call(home, {"op": "status"}).get("without_ipv6")):
         progress.warn(f"the cluster has IPv4 only: {why}")
     if mixture := unfinished_restore.warning(home):

@@ -11,7 +11,7 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
-from cluster import control, source, stop
+from cluster import control, shortages, source, stop
 from cluster.errors import ClusterError, NotRunning, StartFailed
 from cluster.home import Home
 from cluster.lifecycle import crash_loop, rollout
@@ -41,6 +41,10 @@ def upgrade(home: Home, began: float, progress: Progress, check: Callable[[], ob
     if source.is_same(status.get("code")):
         return
     check()
+    if shortages.is_disk_short(home):  # a process that runs on such a disk may not be able to start on it
+        raise ClusterError(
+            "the cluster runs other code, and is not upgraded on this disk; nothing was changed"
+        )
     spec = None if home.role() is Role.WORKER else spec_file.load(home)
     if "code" not in status:
         progress.say(

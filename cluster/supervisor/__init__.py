@@ -5,6 +5,7 @@ loop           its event loop: restarts with backoff, the control socket, rollin
 succession     how it is replaced itself: by its `standby` when it is killed, by new code with its `record`
 requests       check what comes through the control socket
 listeners      sockets that it holds for nodes and the ingress controller
+reserves       spare descriptors, budgets and the limit on processes, for a host that runs out of something
 watchdog       find the processes that hang
 rolling        replace processes one at a time, as its client; `restart_lock` makes machines take turns
 spawn          start a process that any supervisor can hold

@@ -14,6 +14,7 @@ import os
 import signal
 import sys
 from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import Any, NoReturn
@@ -21,8 +22,9 @@ from typing import Any, NoReturn
 from certs import tls
 from cluster import components, source
 from cluster.errors import ClusterError
-from cluster.supervisor import heap
+from cluster.supervisor import heap, reserves
 from node import forks, linux
+from store.component import shortage
 
 PR_SET_PDEATHSIG = 1
 PR_SET_NAME = 15
@@ -150,9 +152,16 @@ def _child(
         attach()
         _libc.prctl(PR_SET_NAME, title.encode()[:15], 0, 0, 0)
         reset_signals()
+        reserves.yield_memory_first()
+        close_others([*inherit, *reserves.claim_slot()])
         _redirect(log)
-        close_others(inherit)
         return run()
+    except Exception as error:
+        if (kind := shortage.behind(error)) is None:
+            raise
+        with suppress(OSError):
+            print(f"cannot start: {error}", file=sys.stderr)
+        return shortage.EXIT_STATUSES[kind]
     finally:
         forks.flush()
 
@@ -179,11 +188,19 @@ def reset_signals(closes_wakeup: bool = False) -> None:
 
 
 def _redirect(log: Path) -> None:
-    null = os.open(os.devnull, os.O_RDONLY)
-    out = os.dup(2) if log == INHERITED else os.open(log, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600)
-    os.dup2(null, 0)
+    """Point the standard streams at the log. A process whose log cannot be opened runs without one."""
+    null = os.open(os.devnull, os.O_RDWR)
+    try:
+        out = os.dup(2) if log == INHERITED else os.open(log, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600)
+    except OSError:
+        out = os.dup(null)
+    for number in (0, 1, 2):
+        os.dup2(null, number)
+    forks.flush()  # what the parent could not write belongs in no log of ours
     os.dup2(out, 1)
     os.dup2(out, 2)
+    os.close(null)
+    os.close(out)
 
 
 def call_in_child(work: Callable[[], Any]) -> Any:
@@ -201,8 +218,13 @@ def begin_in_child(work: Callable[[], Any]) -> Callable[[], Any]:
         except Exception as error:
             os.write(writer, json.dumps({"error": str(error) or type(error).__name__}).encode())
 
-    pid = forks.start(child)
-    os.close(writer)
+    try:
+        pid = forks.start(child)
+    except OSError:
+        os.close(reader)
+        raise
+    finally:
+        os.close(writer)
     return partial(_result_of, pid, reader)
 
 

@@ -4,8 +4,9 @@ It is one thread around one selector, with neither an event loop nor a lock, so 
 A process that dies is started again at once the first time, then after a delay that doubles from
 `RESTART_DELAY_S` to `RESTART_DELAY_LIMIT_S`; one that has run for `STABLE_S` starts with no delay again. One that
 ends for good, as its exit status says, is left alone; one that must not be started now waits until it may.
-One that hangs is killed. It holds the listening sockets, so that a connection waits in the kernel while a process
-is being replaced. It can be killed itself: succession.py says how another takes over.
+One that hangs is killed, and one that the kernel cannot start counts as having ended. The supervisor holds the
+listening sockets, so that a connection waits in the kernel while a process is being replaced. It can be killed
+itself: succession.py says how another takes over.
 
 A cluster that changes is changed process by process: whoever changes it writes down what it is to be, asks which
 processes differ from that (`pending`) and names them one after another (`change`).
@@ -16,6 +17,7 @@ from __future__ import annotations
 import contextlib
 import os
 import selectors
+import shutil
 import signal
 import socket
 import time
@@ -24,7 +26,7 @@ from dataclasses import dataclass, field
 from itertools import groupby
 from typing import Any, cast
 
-from cluster import control, source
+from cluster import control, shortages, source
 from cluster.components import AT_FIRST_USE, COMPONENTS
 from cluster.components.child import Child, State
 from cluster.components.component import StopPhase
@@ -32,16 +34,17 @@ from cluster.components.plan import Process
 from cluster.errors import ClusterError, NoSuchProcess
 from cluster.faults.leases import Leases
 from cluster.home import Home
-from cluster.supervisor import autoscale, fork, process_table, requests, spawn, watchdog
+from cluster.supervisor import autoscale, fork, process_table, requests, reserves, spawn, watchdog
 from cluster.supervisor.autoscale import Numbers
 from cluster.supervisor.listeners import Listeners
 from cluster.supervisor.owner import Owner
 from cluster.supervisor.watchdog import Watchdog
 from node import linux
 from node.runtime.process import decisions
-from store.component import logs
+from store.component import logs, shortage
 from store.component.overload import stretched
 from store.component.process import allow_open_files
+from store.component.shortage import Shortage
 from store.component.ticks import until_tick
 
 RESTART_DELAY_S = 0.1
@@ -51,6 +54,11 @@ STOP_GRACE_S = 10.0
 HOUSEKEEPING_S = 30.0
 LOG_SIZE_LIMIT_BYTES = 16 * 1024 * 1024
 _ERROR_DELAY_S = 0.5  # after a turn of the loop that has failed
+_SPARE_PROCESSES = 32  # beside those of the plan: standbys and helpers
+_DISK_TRIES, _DISK_RETRY_S = (
+    3,
+    60.0,
+)  # after so many restarts on a disk that is still short, one in each interval
 _STARTED_FIRST = ("store", "apiserver", "node")
 _ALONE_PARTING = 0.25  # of the usual time, for a process whose clients have nobody else to go to
 
@@ -84,12 +92,25 @@ class Supervisor:
     helpers: list[Child] = field(default_factory=list)  # they are not restarted
     _watchdog: Watchdog = field(init=False, default_factory=Watchdog)
     _freezers: list[int] = field(init=False, default_factory=list)  # pidfds of commands that stop processes
+    _spare: reserves.SpareDescriptors = field(init=False, default_factory=reserves.SpareDescriptors)
+    _oom_kills: reserves.OomKills = field(init=False, default_factory=reserves.OomKills)
     _check_at: float = field(init=False, default=0.0)
     _tidy_at: float = field(init=False, default=0.0)
 
     def run(self) -> None:
         """Supervise until a signal or the control socket says to stop."""
-        self._begin()
+        with reserves.limiting_processes(lambda: len(self.children) + _SPARE_PROCESSES):
+            self._begin()
+            with contextlib.closing(self._spare):
+                self._supervise()
+            self._stop_all()
+        assert self.listener is not None
+        self.listener.close()
+        if self.is_at_home():
+            with contextlib.suppress(OSError):  # on a read-only disk; the next start removes it
+                self.home.control.unlink()
+
+    def _supervise(self) -> None:
         while not self.stopping:
             try:
                 self._turn()
@@ -97,11 +118,7 @@ class Supervisor:
                 log.exception("unexpected error")
                 self._show_life()
                 time.sleep(_ERROR_DELAY_S)
-        self._stop_all()
-        assert self.listener is not None
-        self.listener.close()
-        if self.is_at_home():
-            self.home.control.unlink(missing_ok=True)
+                allow_open_files()  # below the number of its descriptors, poll(2) fails
 
     def _begin(self) -> None:
         """Start the processes, or adopt those of the code that ran before an upgrade."""
@@ -139,11 +156,14 @@ class Supervisor:
         if now >= self._check_at:
             self._check_at = now + until_tick(watchdog.LOOK_INTERVAL_S, now)
             self._check(now)
+        if self.stopping:
+            return
         if now >= self._tidy_at:
             self._tidy_at = now + HOUSEKEEPING_S
             self._tidy()
         self._follow_load(now)
         self._checkpoint()
+        self._spare.hold()
         self._wait(self._next_due() - time.monotonic())
         self._serve()
         self._look_for_owner()
@@ -161,6 +181,11 @@ class Supervisor:
     def _check(self, now: float) -> None:
         """Kill the processes that hang, and restart those whose network is lost."""
         self._show_life()
+        if not self.is_at_home():  # at once, or our processes would write into the next cluster there
+            log.error("the state directory is gone: stopping", directory=self.home.root)
+            self.stopping, self.hurried, self.is_graceful = True, True, False
+            return
+        self._oom_kills.sample()
         self.listeners.tidy(self.children, now)
         for ended in [each for each in self._freezers if linux.has_ended(each)]:
             self._freezers.remove(ended)
@@ -231,7 +256,13 @@ class Supervisor:
         passed = [self.sockets[name].fileno() for name in process.listen if name in self.sockets]
         argv = [*process.argv, *(f"--listen-fd={descriptor}" for descriptor in passed)]
         child.is_executed = self._needs_exec(child)
-        child.pid, child.handles = spawn.component(self.home, process, argv, passed, child.is_executed)
+        try:
+            child.pid, child.handles = spawn.component(self.home, process, argv, passed, child.is_executed)
+        except OSError as error:
+            child.shortage, child.has_crashed = shortage.behind(error), True
+            child.last_exit = f"not started ({child.shortage or error.strerror})"
+            self._restart_later(child, is_stable=False)
+            return
         self.selector.register(child.handles.pidfd, selectors.EVENT_READ)
         child.state, child.started_at, child.is_outdated = State.RUNNING, time.monotonic(), False
 
@@ -265,13 +296,25 @@ class Supervisor:
                 self._signal(child.process.name, "SIGCONT")
 
     def _restart(self, child: Child, now: float) -> None:
+        if self._waits_for_disk(child, now):
+            child.due = now + watchdog.LOOK_INTERVAL_S
+            return
         if why := self.objection(child.process):
             child.due = now + RESTART_DELAY_LIMIT_S
             log.error("not started again", process=child.process.name, reason=why)
             return
         child.restarts += 1
-        child.due = now + RESTART_DELAY_LIMIT_S  # if the machine has no process to give
+        child.due = now + RESTART_DELAY_LIMIT_S  # if the start fails in a way that nobody has foreseen
         self._start(child)
+
+    def _waits_for_disk(self, child: Child, now: float) -> bool:
+        """Report whether a restart would be in vain. A store member reads all its data before its first write."""
+        return (
+            child.shortage in (Shortage.DISK, Shortage.READ_ONLY)
+            and child.restarts >= _DISK_TRIES
+            and now - child.started_at < _DISK_RETRY_S
+            and shortages.is_disk_short(self.home)
+        )
 
     def _next_due(self) -> float:
         due = [child.due for child in self.children.values() if child.state is State.RESTARTING]
@@ -304,8 +347,10 @@ class Supervisor:
         """`status`: the wait status, if it is known."""
         was_killed = 0 < child.killed_pid == child.pid
         status = signal.SIGKILL if was_killed and status is None else status
+        child.shortage = None if was_killed else self._shortage_of(status)
         child.last_exit = "hung" if child.is_hung else _describe(status)
-        child.has_crashed, child.is_hung = _is_crash(status), False
+        child.last_exit += f" ({child.shortage})" if child.shortage else ""
+        child.has_crashed, child.is_hung = _is_crash(status) or child.shortage is not None, False
         self._let_go(child)
         if self.stopping:
             child.state = State.STOPPED
@@ -317,10 +362,20 @@ class Supervisor:
             child.state, child.last_exit = State.STOPPED, f"{child.last_exit} ({meaning})"
             log.warning("process ended for good", process=child.process.name, how=child.last_exit)
             return
-        now = time.monotonic()
-        stable = now - child.started_at >= STABLE_S or child.restarts == 0 or was_killed
-        child.delay_s = 0.0 if stable else min(max(child.delay_s * 2, RESTART_DELAY_S), RESTART_DELAY_LIMIT_S)
-        child.state, child.due = State.RESTARTING, max(now + child.delay_s, child.down_until)
+        ran_s = time.monotonic() - child.started_at
+        self._restart_later(child, is_stable=ran_s >= STABLE_S or child.restarts == 0 or was_killed)
+
+    def _shortage_of(self, status: int | None) -> Shortage | None:
+        """Return what a process has run out of, by its wait status."""
+        code = None if status is None else os.waitstatus_to_exitcode(status)
+        if code in (None, -signal.SIGKILL) and self._oom_kills.are_recent():
+            return Shortage.MEMORY
+        return shortage.of_exit_status(code or 0)
+
+    def _restart_later(self, child: Child, is_stable: bool) -> None:
+        backoff_s = min(max(child.delay_s * 2, RESTART_DELAY_S), RESTART_DELAY_LIMIT_S)
+        child.delay_s = 0.0 if is_stable else backoff_s
+        child.state, child.due = State.RESTARTING, max(time.monotonic() + child.delay_s, child.down_until)
         log.warning(
             "process ended", process=child.process.name, how=child.last_exit, restart_in_s=child.delay_s
         )
@@ -329,7 +384,11 @@ class Supervisor:
 
     def _serve(self) -> None:
         assert self.listener is not None
-        control.serve_one(self.listener, self._answer)
+        try:
+            control.serve_one(self.listener, self._answer)
+        except OSError:  # no descriptor is left for the connection
+            self._spare.close()
+            control.serve_one(self.listener, self._answer)
 
     def _answer(self, request: control.Message) -> Mapping[str, Any]:
         """Handle a request. A successor knows what it has changed before the client hears of it."""
@@ -398,6 +457,7 @@ class Supervisor:
             "outdated": child.is_outdated and bool(child.pid),
             "faults": leases.of(process.name) if leases is not None else [],
             "cut_off": leases is not None and leases.is_cut_off(process.name),
+            "shortage": child.shortage or "",
         }
 
     def _leases(self) -> Leases:
@@ -531,8 +591,11 @@ class Supervisor:
         self._checkpoint()
         assert self.listener is not None
         self.selector.unregister(self.listener)
-        for phase in StopPhase:
-            self._stop([child for child in self.children.values() if child.process.stop_phase is phase])
+        try:
+            for phase in StopPhase:
+                self._stop([child for child in self.children.values() if child.process.stop_phase is phase])
+        except Exception:  # a successor would fail in the same way, and so would each after it
+            log.exception("cannot stop in order; killing all processes")
         for child in (*self.children.values(), *self.helpers):
             if child.handles is not None:
                 _kill(child, signal.SIGKILL)
@@ -555,16 +618,13 @@ class Supervisor:
             self._wait(0.05)
         for child in children:
             if child.pid:
-                log.warning("did not stop in time", process=child.process.name)
+                if not self.hurried:
+                    log.warning("did not stop in time", process=child.process.name)
                 _kill(child, signal.SIGKILL)
 
     # Housekeeping
 
     def _tidy(self) -> None:
-        if not self.is_at_home():
-            log.error("the state directory is gone: stopping", directory=self.home.root)
-            self.stopping = True
-            return
         for child in self.children.values():
             _bound_log(self.home, child.process.name)
         _bound_log(self.home, "supervisor")
@@ -591,12 +651,15 @@ def _is_settled(child: Child, now: float) -> bool:
 
 
 def _bound_log(home: Home, name: str) -> None:
-    """Keep the last part of a log that has grown too long. Writers append, so they go on at the new end."""
+    """Empty a log that has grown too long, and keep a copy if the disk has room for one. Writers append, so they go
+    on at the new end."""
     path = home.log_of(name)
     try:
         if path.stat().st_size > LOG_SIZE_LIMIT_BYTES:
-            path.with_suffix(".log.1").write_bytes(path.read_bytes())
-            os.truncate(path, 0)
+            try:
+                shutil.copyfile(path, path.with_suffix(".log.1"))
+            finally:
+                os.truncate(path, 0)
     except OSError as error:
         log.warning("cannot rotate a log", path=path, error=error)
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import socket
-import sys
 from contextlib import suppress
 from dataclasses import asdict
 from functools import partial
@@ -12,6 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from certs.files import write_atomic
+from cluster import shortages
 from cluster.cluster_spec import ClusterSpec, NetworkMode
 from cluster.components import ingress_controller, plan
 from cluster.components.child import Child
@@ -26,8 +26,9 @@ from cluster.supervisor.network import ClusterNetwork
 from cluster.supervisor.owner import Owner, delete_if_orphaned
 from cluster.supervisor.record import Record
 from cluster.supervisor.renewal import Renewal, RenewingSupervisor
+from node import forks
 from node.network.fabric import Fabric
-from store.component import logs
+from store.component import logs, shortage
 
 log = logs.get("supervisor")
 
@@ -46,10 +47,10 @@ def main(home: Home, spec: ClusterSpec, lock: int, exec_: bool) -> int:
         log.info("systemd scope", unit=unit)
         _supervisor(_Made(home, spec, network), exec_, lock, owner).run()
     except ClusterError as error:
-        log.error("cannot start", reason=error)
+        log.error("cannot start", reason=_reason(error))
         return 1
-    except Exception:
-        log.exception("supervisor failed")
+    except Exception as error:
+        log.exception("supervisor failed", reason=_reason(error))
         return 1
     finally:
         if network is not None and home.is_still(lock):
@@ -79,6 +80,11 @@ def resume(previous: Record) -> int:
         network.destroy()
         delete_if_orphaned(home, owner, previous.lock)
     return 0
+
+
+def _reason(error: Exception) -> str:
+    kind = shortage.behind(error)
+    return f"{error}: {shortages.describe(kind)}" if kind else str(error) or type(error).__name__
 
 
 def _supervisor(made: _Made, exec_: bool, lock: int, owner: Owner | None) -> RenewingSupervisor:
@@ -193,8 +199,7 @@ def detach(home: Home, lock: int) -> None:
     """Let go of the terminal and of everything but the lock."""
     out = os.open(home.log_of("supervisor"), os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600)
     null = os.open(os.devnull, os.O_RDONLY)
-    sys.stdout.flush()
-    sys.stderr.flush()
+    forks.flush()
     os.dup2(null, 0)
     os.dup2(out, 1)
     os.dup2(out, 2)

@@ -100,11 +100,19 @@ def wait(client: ClusterClient, name: str, waiting: Waiting) -> str:
                 raise Crashed(name)
             if not (missing := not_back(client, name, row["component"])):
                 return "started"
+            if cause := _lasting_shortage(client.home):
+                raise StartFailed(f"{name} is not ready. {cause}")
             if deadline.has_passed():
                 raise StartFailed(f"{name} is not ready after {TIMEOUT_S:.0f} s: {missing}")
         waiting(name)
         time.sleep(POLL_INTERVAL_S)
     return "ended"
+
+
+def _lasting_shortage(home: Home) -> str:
+    """Say why the cluster cannot answer if its processes keep running out of something, or else return ""."""
+    rows = health.processes(home)
+    return health.diagnose(rows) if any(row.get("shortage") and row["restarts"] > 1 for row in rows) else ""
 
 
 def _among_machines(client: ClusterClient, row: Row | None, waiting: Waiting) -> AbstractContextManager[None]:
@@ -139,7 +147,7 @@ def _await_replicas(client: ClusterClient, name: str, waiting: Waiting) -> None:
     """A replica may be under a fault, or be left half-way by a command that was killed."""
     deadline = Deadline(TIMEOUT_S)
     while why := next(filter(None, _unwell(client, _needed_first(health.processes(client.home), name))), ""):
-        if deadline.has_passed():
+        if deadline.has_passed() or _lasting_shortage(client.home):
             raise ClusterError(f"{name} is not restarted while {why}")
         waiting(name)
         time.sleep(POLL_INTERVAL_S)

@@ -18,7 +18,7 @@ import signal
 from contextlib import suppress
 from dataclasses import dataclass
 
-from cluster.supervisor import fork, process_table
+from cluster.supervisor import fork, process_table, reserves
 from cluster.supervisor.watchdog import LOOK_INTERVAL_S, Silence
 from node import forks, linux
 
@@ -44,6 +44,7 @@ class Standby:
             os.close(writer)
             fork.reset_signals(closes_wakeup=True)
             self.dismiss()
+            reserves.claim_slot()
             _stand_by(supervisor, reader)
 
         before = signal.pthread_sigmask(signal.SIG_BLOCK, fork.HANDLED)

@@ -16,10 +16,15 @@ from cluster import control
 from cluster.errors import ClusterError
 from cluster.supervisor import fork, record
 from cluster.supervisor.loop import Supervisor
+from cluster.supervisor.reserves import Budget
 from cluster.supervisor.standby import Standby
 from store.component import logs
 
 _CLAIMS_DELAY_S = 0.2
+_LOST_STANDBYS, _LOST_STANDBY_INTERVAL_S = (
+    8,
+    2.0,
+)  # so many are replaced at once, and then one in each interval
 
 log = logs.get("supervisor")
 
@@ -33,6 +38,7 @@ class ReplaceableSupervisor(Supervisor):
         self._standby = Standby()
         self._known_to_standby: tuple[object, object] = (None, None)
         self._claims_due_at = 0.0
+        self._standby_budget = Budget(_LOST_STANDBYS, _LOST_STANDBY_INTERVAL_S)
         self._afterwards: Callable[[], None] | None = None  # when the answer is sent
 
     def adopt(self, previous: record.Record) -> None:
@@ -48,10 +54,16 @@ class ReplaceableSupervisor(Supervisor):
     def _checkpoint(self) -> None:
         """Fork a new standby if ours is out of date. In the standby, this returns when it has taken over."""
         while self._lock >= 0 and self._needs_new_standby():
+            if not self._standby_budget.has_token(now := time.monotonic()):
+                self._claims_due_at = 0.0
+                return
+            if not self._standby.is_well():  # before the fork, so that a successor inherits the debt
+                self._standby_budget.spend(now)
             try:
                 takes_over = self._standby.renew()
             except OSError as error:
                 log.error("cannot start a standby", reason=error)
+                self._standby_budget.spend(now)
                 self._claims_due_at = 0.0
                 return
             self._known_to_standby, self._claims_due_at = (self._state(), self._claims()), 0.0

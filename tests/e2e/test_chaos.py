@@ -208,7 +208,7 @@ def test_a_disk_stays_full_over_restarts(site: Site) -> None:
     before = site.process("store-1")["restarts"]
     with site.fault("full-disk store-1"):
         until(lambda: site.writes() and site.process("store-1")["restarts"] >= before + 2, "it ends twice")
-    assert "No space left" in site.home.log_of("store-1").read_text()
+    assert site.process("store-1")["last_exit"] == "exit 80 (out of disk space)"
 
 
 def test_a_clock_jumps_and_comes_back(site: Site) -> None:

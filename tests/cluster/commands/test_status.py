@@ -64,6 +64,7 @@ def test_for_programs(sim):
             "outdated": False,
             "faults": [],
             "cut_off": False,
+            "shortage": "",
             "leader": True,
             "memory_bytes": 1572864,
         },
@@ -80,6 +81,7 @@ def test_for_programs(sim):
             "outdated": False,
             "faults": [],
             "cut_off": False,
+            "shortage": "",
             "leader": False,
             "memory_bytes": 1572864,
         },
@@ -98,6 +100,7 @@ def test_for_programs(sim):
         "unfinished_restore": "",
         "taken_ports": [],
         "trouble": "",
+        "shortages": [],
     }
 
 

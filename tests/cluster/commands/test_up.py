@@ -4,7 +4,6 @@ import errno
 import os
 import signal
 from pathlib import Path
-from types import SimpleNamespace
 
 import pytest
 
@@ -210,7 +209,8 @@ def test_a_store_without_a_leader(sim):
 @pytest.mark.parametrize(("free_blocks", "is_full"), [(255, True), (256, False)])
 @pytest.mark.parametrize("failure", ["crashing", "never_ready"])
 def test_a_full_disk_is_named_as_the_cause(sim, monkeypatch, failure, free_blocks, is_full):
-    monkeypatch.setattr(os, "statvfs", lambda _: SimpleNamespace(f_bavail=free_blocks, f_frsize=4096))
+    disk = os.statvfs_result((4096, 4096, 10**6, free_blocks, free_blocks, 10**6, 1000, 1000, 0, 255))
+    monkeypatch.setattr(os, "statvfs", lambda _: disk)
     getattr(sim.processes, failure).update({"store": "it fails"})
     assert ("the disk of HOME is full; free some space" in sim.balsa(f"up {TINY}")) == is_full
 
@@ -219,7 +219,11 @@ def test_a_full_disk_is_named_as_the_cause(sim, monkeypatch, failure, free_block
     ("number", "message"),
     [
         (errno.ENOSPC, "the disk of HOME is full; free some space and try again"),
-        (errno.EROFS, "cannot write to HOME: Read-only file system"),
+        (
+            errno.EROFS,
+            "cannot write to HOME: Read-only file system\n"
+            "2> note: read-only disk; make the file system writable again",
+        ),
     ],
 )
 def test_certificates_that_cannot_be_written(sim, monkeypatch, number, message):

@@ -28,7 +28,7 @@ from cluster.components.plan import Process
 from cluster.home import Home
 from cluster.lifecycle import launch, upgrade
 from cluster.state import images, spec_file
-from cluster.supervisor import fork, joined, main, process_table, record, scope, spawn
+from cluster.supervisor import fork, joined, main, process_table, record, reserves, scope, spawn
 from cluster.supervisor.loop import Supervisor
 from cluster.supervisor.standby import Standby
 from node import linux
@@ -248,6 +248,7 @@ class SimulatedCluster(Servers, Network):
         patch.setattr(hints, "program", lambda: "balsa")
         patch.setattr(up_command, "_kubectl", lambda: Finding("kubectl", "is 1.36"))
         patch.setattr(inherited, "lasting", list)
+        patch.setattr(reserves, "_oom_counter", lambda: self.directory / "memory.events")
         patch.setattr(images, "is_offline", lambda: False)
         patch.setattr(source, "identify", lambda: {"stamp": self.code, "digest": self.code})
         patch.setattr(source, "is_same", lambda known: known == source.identify())

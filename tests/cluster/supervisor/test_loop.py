@@ -214,8 +214,8 @@ def test_it_stops_when_its_directory_is_gone(cluster):
     cluster.home.lock.unlink()
     cluster.clock.sleep(25)
     assert cluster.log() == text("""
-        30.00 ERROR the state directory is gone: stopping directory=HOME
-        32.75 INFO stopped
+        10.00 ERROR the state directory is gone: stopping directory=HOME
+        10.00 INFO stopped
     """)
     assert cluster.home.network.exists(), "it may be another cluster's by now"
 
