@@ -10,7 +10,7 @@ ARGS ?=
 unexport PYTHONDONTWRITEBYTECODE
 
 .PHONY: help up down status check test coverage test-integration test-e2e test-upgrade test-all test-peers test-machines
-.PHONY: sim chaos interruptions gallery fuzz mutants pictures format bench clean
+.PHONY: sim chaos interruptions shortages gallery fuzz mutants pictures format bench clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / {printf "  make %-17s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -104,6 +104,9 @@ chaos: .venv/.dev ## kill and disturb a real store under load, and check its ans
 
 interruptions: .venv/.dev ## kill each command at each of its steps, and check the next one (ARGS="-k move_data")
 	@BALSA_TEST_EVERY_STEP=1 $(BIN)/python -m pytest -s --timeout=0 tests/cluster/state/test_intents.py tests/e2e/test_killed_commands.py $(ARGS)
+
+shortages: .venv/.dev ## take disk space, PIDs, memory and more from real clusters; needs root (ARGS="-k inodes")
+	@BALSA_TEST_EVERY_SHORTAGE=1 $(BIN)/python -m pytest -n $(WORKERS) tests/shortages $(ARGS)
 
 gallery: .venv/.dev ## sweep the example operators, each with its bug (the repaired ones: ARGS="--twins 1")
 	@$(BIN)/python -m tests.examples.operators.gallery $(ARGS)
