@@ -94,6 +94,7 @@ class Supervisor:
     _freezers: list[int] = field(init=False, default_factory=list)  # pidfds of commands that stop processes
     _spare: reserves.SpareDescriptors = field(init=False, default_factory=reserves.SpareDescriptors)
     _oom_kills: reserves.OomKills = field(init=False, default_factory=reserves.OomKills)
+    _wakeup_writer: int = field(init=False, default=-1)
     _check_at: float = field(init=False, default=0.0)
     _tidy_at: float = field(init=False, default=0.0)
 
@@ -236,13 +237,18 @@ class Supervisor:
         reader, writer = socket.socketpair()
         reader.setblocking(False)
         writer.setblocking(False)
-        signal.set_wakeup_fd(writer.detach(), warn_on_full_buffer=False)
+        self._wakeup_writer = writer.detach()
         self.selector.register(reader, selectors.EVENT_READ)
+        self._handle_signals()
+        return reader
+
+    def _handle_signals(self) -> None:
+        """Install the handlers. This opens nothing, so a standby can take over when no descriptor is left."""
+        signal.set_wakeup_fd(self._wakeup_writer, warn_on_full_buffer=False)
         signal.signal(signal.SIGCHLD, lambda *_: None)
         for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
             signal.signal(number, self._on_stop_signal)
         signal.pthread_sigmask(signal.SIG_UNBLOCK, fork.HANDLED)
-        return reader
 
     def _on_stop_signal(self, *_: object) -> None:
         """Begin the shutdown; a second signal skips the grace period."""

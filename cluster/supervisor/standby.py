@@ -42,7 +42,7 @@ class Standby:
 
         def wait() -> None:
             os.close(writer)
-            fork.reset_signals(closes_wakeup=True)
+            fork.reset_signals()
             self.dismiss()
             reserves.claim_slot()
             _stand_by(supervisor, reader)

@@ -101,9 +101,7 @@ class ReplaceableSupervisor(Supervisor):
         )
 
     def _take_over(self) -> None:
-        self.selector.unregister(self.wakeup)
-        self.wakeup.close()
-        self.wakeup = self._listen_for_signals()
+        self._handle_signals()
         self._afterwards = None
         fork.become_subreaper()
         with contextlib.suppress(OSError):  # such as a full disk

@@ -100,6 +100,12 @@ def test_standbys_that_die_at_once_are_replaced_within_a_budget(cluster, monkeyp
     assert 30 <= cluster.standbys - before <= 40
 
 
+def test_a_standby_takes_over_without_a_new_descriptor(cluster, monkeypatch):
+    monkeypatch.setattr(socket, "socketpair", failing_with(errno.EMFILE))
+    cluster.balsa("kill supervisor")
+    assert "replaced once" in cluster.balsa("status")
+
+
 def test_a_shutdown_that_fails_still_ends_every_process(cluster, monkeypatch):
     monkeypatch.setattr(type(cluster.supervisor), "_stop", failing_with(errno.EINVAL))
     assert "stopped the cluster" in cluster.balsa("down")
