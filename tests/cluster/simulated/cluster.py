@@ -188,6 +188,8 @@ class SimulatedCluster(Servers, Network):
                 *supervisor.sockets.values(),
             ):
                 each and each.close()
+            if supervisor._wakeup_writer >= 0:
+                os.close(supervisor._wakeup_writer)
             for child in supervisor.children.values() if self.supervisor is supervisor else ():
                 for descriptor in child.handles or ():
                     os.close(descriptor)
@@ -293,9 +295,7 @@ class SimulatedCluster(Servers, Network):
         with_own_lock(joined)
         in_supervisor(selectors.PollSelector, "select", self._select)
         in_supervisor(signal, "signal", self._handlers.__setitem__)
-        in_supervisor(
-            signal, "set_wakeup_fd", lambda descriptor, **_: self._its_own.callback(os.close, descriptor)
-        )
+        in_supervisor(signal, "set_wakeup_fd", lambda *_, **__: None)
         patch.setattr(control, "_read_line", read_line)
         patch.setattr(Supervisor, "run", lambda supervisor: self._run(supervisor, real_run))
         patch.setattr(launch, "fork_detached", self._fork_detached)
