@@ -16,10 +16,14 @@ from cluster.supervisor import fork, scope
 KEPT_VARIABLES = ("BALSA_OFFLINE", "BALSA_IMAGES", "BALSA_ENGINES", "HOME", "PATH", "XDG_DATA_HOME")
 TIMEOUT_S = 30.0
 BY_HAND = "after a reboot, `balsa up` in this directory starts the node again"
+# `up` fails while the machine has no address yet, and for good once the cluster has removed it.
 UNIT = """\
 [Unit]
 Description=Balsa node
+Wants=network-online.target
 After=network-online.target
+StartLimitIntervalSec=1h
+StartLimitBurst=20
 
 [Service]
 Type=oneshot
@@ -27,6 +31,8 @@ RemainAfterExit=yes
 Environment={environment}
 ExecStart={command} up
 ExecStop={command} down
+Restart=on-failure
+RestartSec=15
 
 [Install]
 WantedBy={target}

@@ -107,3 +107,8 @@ def test_systemd_itself_executes_nothing_in_a_home_directory(monkeypatch: pytest
     lines = autostart.unit(Home(Path("/a")), {}).splitlines()
     commands = [each.partition("=")[2].split()[:2] for each in lines if each.startswith("Exec")]
     assert commands == [['"/usr/bin/env"', '"/root/.local/bin/python"']] * 2
+
+
+def test_the_unit_waits_for_the_network_and_tries_again_within_a_bound() -> None:
+    lines = set(autostart.unit(Home(Path("/a")), {}).splitlines())
+    assert {"Wants=network-online.target", "Restart=on-failure", "StartLimitBurst=20"} <= lines
