@@ -25,6 +25,7 @@ from store.component.overload import stretched
 
 ANSWER_TIMEOUT_S = 3.0
 LEFT_OUT_S = 10.0
+_LOOKUP_TIMEOUT_S = 10.0  # a machine that loses its power meanwhile closes no connection
 _FAILURES = (aiohttp.ClientError, TimeoutError, OSError)
 
 
@@ -86,7 +87,10 @@ class ImageProxy:
 
     async def _status(self, gateway: str, path: str) -> int:
         try:
-            async with await self._get(gateway, path) as answer:
+            async with (
+                asyncio.timeout(stretched(_LOOKUP_TIMEOUT_S)),
+                await self._get(gateway, path) as answer,
+            ):
                 return answer.status
         except _FAILURES:
             self._silent_at[gateway] = time.monotonic()
