@@ -130,6 +130,11 @@ class Store:
         """Whether it can be unpacked once more."""
         return all(self.packed_layer(each).exists() for each in self.diff_ids(image_id))
 
+    def is_only_copy(self, image_id: str) -> bool:
+        """Report whether an image was loaded or pushed under one of its names, so that no pull brings it back."""
+        is_pushed = bool((self.document(image_id) or {}).get("blobs"))
+        return any(each.id == image_id and (is_pushed or each.source == LOADED) for each in self.names())
+
     def name_of(self, name: str) -> Name | None:
         found = (_read_name(folder / _file_name(name)) for folder in (self._names, *self._own_names))
         return max(filter(None, found), key=lambda each: each.at_s, default=None)
@@ -223,7 +228,11 @@ class Store:
         with self._alone() as is_alone:
             if not is_alone:
                 raise InUse("another image is being pulled or loaded; try again when that is done")
-            if image_id in uses.in_use(self.root):
+            try:
+                used = uses.in_use(self.root)
+            except OSError as error:
+                raise InUse(f"whether containers need it is not known: {error}") from error
+            if image_id in used:
                 raise InUse("containers still need it, or did half a minute ago")
             self.remove(image_id)
             return self._sweep()
@@ -261,11 +270,16 @@ class Store:
             return self._sweep() if is_alone else 0
 
     def _sweep(self) -> int:
-        documents = list(filter(None, map(self.document, self.ids())))
+        try:
+            files = [each for each in self._images.iterdir() if each.suffix == ".json"]
+            read = [_decoded(each.read_bytes()) for each in files]
+        except OSError:  # any layer may belong to the image that cannot be read
+            return 0
+        documents = list(filter(None, read))
         wanted = {layer for each in documents for layer in each["layers"]}
         freed = self.layers.sweep(wanted)
         wanted |= {
-            *map(hex_of, self.ids()),
+            *(each.stem for each in files),
             *(PUSHED + blob for each in documents for blob in each.get("blobs", ())),
         }
         for each in _children(self._packed):
@@ -312,8 +326,15 @@ def _children(folder: Path) -> list[Path]:
 def _read(file: Path) -> dict[str, Any] | None:
     """What is damaged is as good as gone: the next pull writes it again."""
     try:
-        document = json.loads(file.read_bytes())
-    except (OSError, ValueError):
+        return _decoded(file.read_bytes())
+    except OSError:
+        return None
+
+
+def _decoded(data: bytes) -> dict[str, Any] | None:
+    try:
+        document = json.loads(data)
+    except ValueError:
         return None
     return document if isinstance(document, dict) else None
 

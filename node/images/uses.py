@@ -10,6 +10,7 @@ from __future__ import annotations
 import hashlib
 import json
 from collections.abc import Iterable
+from contextlib import suppress
 from pathlib import Path
 
 from certs.files import write_atomic
@@ -21,7 +22,9 @@ class Uses:
     def __init__(self, store: Path, owner: Path) -> None:
         self._owner = str(owner.absolute())
         self._file = store / FOLDER / f"{hashlib.sha256(self._owner.encode()).hexdigest()}.json"
-        self._images = frozenset(_read(self._file)[1])
+        self._images: frozenset[str] = frozenset()
+        with suppress(OSError):
+            self._images = frozenset(_read(self._file)[1])
 
     def add(self, image_id: str) -> None:
         """Before a container is made of it."""
@@ -38,6 +41,7 @@ class Uses:
 
 
 def in_use(store: Path) -> set[str]:
+    """Return the IDs of the images in use. Raises OSError if that cannot be told."""
     found: set[str] = set()
     for file in (store / FOLDER).glob("*.json"):
         directory, images = _read(file)
@@ -52,5 +56,5 @@ def _read(file: Path) -> tuple[str, list[str]]:
     try:
         document = json.loads(file.read_bytes())
         return str(document["directory"]), list(document["images"])
-    except (OSError, ValueError, KeyError, TypeError):
+    except (FileNotFoundError, ValueError, KeyError, TypeError):
         return "", []

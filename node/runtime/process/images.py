@@ -250,8 +250,8 @@ class ImageStore:
         return [] if self._store is None else await asyncio.to_thread(self._store.held)
 
     async def remove(self, image_id: str) -> int:
-        """How many bytes that frees; what is in use stays."""
-        if self._store is None:
+        """How many bytes that frees; what is in use stays, and so does what cannot be pulled again."""
+        if self._store is None or await asyncio.to_thread(self._store.is_only_copy, image_id):
             return 0
         try:
             return await asyncio.to_thread(self._store.remove_unused, image_id)

@@ -81,6 +81,7 @@ async def test_a_page_of_tags_links_to_the_next(client):
 
 async def test_its_blobs_go_with_it(client, store):
     await client.push(IMAGE)
+    assert store.is_only_copy(IMAGE.id)
     store.remove_unused(IMAGE.id)
     assert await client.ask("GET", "/v2/team/shop/manifests/dev") == (404, "MANIFEST_UNKNOWN")
     assert await client.ask("GET", f"/v2/team/shop/blobs/{IMAGE.packed_layers[0]}") == (404, "BLOB_UNKNOWN")

@@ -5,7 +5,7 @@ from __future__ import annotations
 import fcntl
 import json
 from collections.abc import AsyncIterator, Callable
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, suppress
 from pathlib import Path
 
 import pytest
@@ -20,6 +20,7 @@ from node.runtime.process import decisions
 from node.runtime.process.images import ImageStore
 from tests.node.images.build import Image, layer
 from tests.node.images.registry import Registry
+from tests.node.images.test_packed import load
 
 Node = Callable[..., ImageStore]
 IMAGE = Image([layer(("a", b"x"))])
@@ -170,3 +171,22 @@ async def test_nothing_is_removed_while_an_image_is_added(
         with pytest.raises(InUse, match="being pulled"):
             store.remove_unused(IMAGE.id)
     assert store.held() != []
+
+
+async def test_garbage_collection_spares_what_cannot_be_pulled_again(
+    node: Node, store: Store, tmp_path: Path
+) -> None:
+    await load(store, tmp_path, IMAGE, "shop:dev")
+    assert (await node().remove(IMAGE.id), store.is_whole(IMAGE.id)) == (0, True)
+
+
+@pytest.mark.parametrize("folder", [uses.FOLDER, "images"])
+async def test_a_record_that_cannot_be_read_keeps_all_layers(
+    store: Store, tmp_path: Path, folder: str
+) -> None:
+    await load(store, tmp_path, IMAGE, "shop:dev")
+    layers = sorted(store.layers.directory.iterdir())
+    (store.root / folder / f"{'0' * 64}.json").mkdir(parents=True)
+    with suppress(InUse):
+        store.remove_unused(IMAGE.id)
+    assert sorted(store.layers.directory.iterdir()) == layers
