@@ -13,6 +13,7 @@ from store.component.exits import EXIT_REMOVED
 
 # Only this timeout tells of a leader whose machine is lost. On one machine, its closed connections do.
 ELECTION_TIMEOUT_MS = 600
+_CRASHES = 3  # after so many, `balsa up` names the reason
 
 
 def _ports(process: str) -> tuple[str, str]:
@@ -76,9 +77,18 @@ def _ready(client: ClusterClient) -> Stage:
             answer, reason = client.store(f"{client.spec.store_members()[name]}/health")
             if answer and str(answer.get("health")) == "true":
                 return ""
+        if client.spec.other_servers() and _keeps_crashing(client) and other_servers.store_leader(client):
+            return ""  # the machine's other processes use the other members
         return reason or "no leader is elected yet"
 
     return Stage("store has a leader", missing)
+
+
+def _keeps_crashing(client: ClusterClient) -> bool:
+    with suppress(ClusterError):
+        rows = (row for row in health.processes(client.home) if row["name"] == SHARED_MEMBER)
+        return any(row["restarts"] >= _CRASHES and health.has_crashed(row) for row in rows)
+    return False
 
 
 def _not_back(client: ClusterClient, process: str) -> str:

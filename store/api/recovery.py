@@ -85,8 +85,8 @@ def _replay(remains: offline.Remains, machine: StoreMachine) -> tuple[Membership
 def advice(data_dir: Path) -> str:
     """What to do about a damaged directory."""
     return (
-        f"If most other members work, remove this one from the cluster, delete {data_dir} and "
-        "add it again. If it is the last one, save its data with `balsa store snapshot save "
+        f"If most other members work, move {data_dir} away: with --rejoin, which `balsa up` sets, this one then "
+        "gets all data from them. If it is the last one, save its data with `balsa store snapshot save "
         f"FILE --data-dir {data_dir} --up-to-damage` and restore them; "
         "docs/guides/store-recovery.md describes how"
     )

@@ -1,0 +1,48 @@
+"""One of several control-plane machines starts without its member of the store, if that cannot start."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import replace
+from types import SimpleNamespace
+
+import pytest
+
+from cluster import other_servers
+from cluster.cluster_spec import Identity
+from cluster.errors import Unavailable
+from cluster.state import pki, roster, spec_file
+from cluster.state.roster import Roster
+from control_plane.api.machines import Server
+from tests.cluster.simulated.cluster import SMALL
+
+OTHER_MEMBERS_PORT = 6444
+SERVERS = tuple(Server(f"m{each}", f"192.0.2.{each + 1}", each, str(each)) for each in range(3))
+
+
+@pytest.mark.parametrize(
+    ("status", "outcome"),
+    [({"leader": "2", "header": {"member_id": "2"}}, "the cluster is ready"), (None, "goes on waiting")],
+    ids=["the others have a majority", "the others are off"],
+)
+def test_the_node_runs_and_the_damage_is_named(sim, monkeypatch, status, outcome) -> None:
+    def unanswered(*_):
+        raise Unavailable("no agent")
+
+    sim.up(f"{SMALL} --nodes 1 --listen 192.0.2.1")
+    sim.balsa("down")
+    roster.write(sim.home, Roster(servers=SERVERS))
+    spec_file.write(sim.home, replace(sim.spec, machine=Identity("m0", 0, "0")))
+    monkeypatch.setattr(pki, "ensure", lambda *_: None)
+    monkeypatch.setattr("cluster.lifecycle.shared.check_ports", lambda _: None)
+    monkeypatch.setattr(other_servers, "ask", unanswered)
+    monkeypatch.setattr(other_servers, "together", lambda work, items: [(it, work(it)) for it in items])
+    at_port = sim.at_port
+    answer = SimpleNamespace(status=200, body=json.dumps(status).encode())
+    sim.at_port = lambda port, *rest: (
+        answer if status and port == OTHER_MEMBERS_PORT else at_port(port, *rest)
+    )
+    sim.processes.crashing["store"] = "its log is corrupt"
+    output = sim.balsa("up")
+    assert (outcome in output, "store-1 does not start: its log is corrupt" in output) == (True, True), output
+    assert "node-1" in sim.processes.names()
