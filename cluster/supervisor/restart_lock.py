@@ -1,7 +1,7 @@
 """One control-plane machine at a time restarts a member of the store or an API server.
 
 The lock is a key under a lease of the store, so it is free again soon after its holder has lost its power. A store
-that does not answer has nothing left to protect, and the restart may be what repairs it.
+without a leader has nothing left to protect, and the restart may be what repairs it; one that is only slow has.
 """
 
 from __future__ import annotations
@@ -33,8 +33,11 @@ def held(client: ClusterClient, process: str, waiting: Callable[[str], object]) 
     taken, done = threading.Event(), threading.Event()
 
     def hold() -> None:
-        with suppress(Unavailable):
-            store_record.run(client.home, client.spec, lambda store: _hold(store, taken, done))
+        while not done.is_set():
+            with suppress(Unavailable):
+                store_record.run(client.home, client.spec, lambda store: _hold(store, taken, done))
+            if taken.is_set() or done.wait(_POLL_S) or not other_servers.store_leader(client):
+                return
 
     holder, deadline = threading.Thread(target=hold, daemon=True), Deadline(TIMEOUT_S)
     holder.start()
