@@ -26,6 +26,7 @@ FABRIC_ADDRESS = "172.30.0.1"
 PARTING_S = (
     2.0  # clients that ask more often than this are told to go elsewhere; the others find out by themselves
 )
+_FIRST_TIMEOUT_S = 1.0
 _UP = re.compile(r"^Up: (\d+) hr (\d+) min (\d+) sec", re.MULTILINE)
 
 
@@ -98,9 +99,9 @@ def _not_back(client: ClusterClient, process: str) -> str:
     rows = control.call(client.home, {"op": "status"})["processes"]
     uptime_s = next(row["uptime_s"] for row in rows if row["name"] == process)
     port = client.spec.ports["apiserver"]
-    connection = http.client.HTTPSConnection(
-        "127.0.0.1", port, timeout=stretched(REQUEST_TIMEOUT_S), context=client.api_context
-    )
+    # The supervisor holds the socket, so a connection waits for a process that has crashed at its start.
+    timeout_s = min(stretched(REQUEST_TIMEOUT_S), _FIRST_TIMEOUT_S + uptime_s)
+    connection = http.client.HTTPSConnection("127.0.0.1", port, timeout=timeout_s, context=client.api_context)
     try:
         connection.request("GET", "/statusz")
         up = _UP.search(connection.getresponse().read().decode())

@@ -8,8 +8,10 @@ from __future__ import annotations
 import contextlib
 import dataclasses
 import http.client
+import os
 import time
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 
 from cluster.client import ClusterClient
@@ -20,7 +22,7 @@ from cluster.lifecycle import rollout
 from cluster.lifecycle.progress import Progress
 from cluster.state import spec_file
 from node.agent.errors import VolumeError
-from node.agent.volumes import cleanup
+from node.agent.volumes import cleanup, local_path
 from node.runtime.leftovers import end_pods
 from store.component.overload import Deadline
 
@@ -29,6 +31,8 @@ VOLUME_TIMEOUT_S = 20.0
 POLL_INTERVAL_S = 0.2
 HOSTNAME = "kubernetes.io/hostname"
 TOO_MANY_REQUESTS = 429  # a disruption budget allows no eviction now
+_HOST = "host"  # in a node's directory: the files of its hostPath volumes
+_REMOVED = "node-removed"  # among the nodes' directories
 Object = dict[str, Any]
 
 
@@ -46,7 +50,7 @@ def remove(
                 spec = dataclasses.replace(spec, counts={**spec.counts, "nodes": number - 1})
                 spec_file.write(home, spec)
                 rollout.roll(home, spec, began, progress)
-            _forget(home, client, name)
+            _forget(home, client, name, delete_volumes, progress)
             progress.reached(f"{name} removed", time.monotonic() - began)
     except (OSError, VolumeError, http.client.HTTPException) as error:
         raise ClusterError(f"{name} was not removed: {error}; repeat the command to continue") from error
@@ -112,9 +116,7 @@ def _delete_volumes(client: ClusterClient, node: str) -> None:
     volumes = [each for each in _items(client, "/api/v1/persistentvolumes") if _hostname(each) == node]
     for volume in volumes:
         if claim := volume["spec"].get("claimRef"):
-            client.change(
-                "DELETE", f"/api/v1/namespaces/{claim['namespace']}/persistentvolumeclaims/{claim['name']}"
-            )
+            _delete_claim(client, claim, volume["metadata"]["name"])
         client.change("DELETE", f"/api/v1/persistentvolumes/{volume['metadata']['name']}")
     deadline = Deadline(VOLUME_TIMEOUT_S)
     while not deadline.has_passed():
@@ -123,13 +125,22 @@ def _delete_volumes(client: ClusterClient, node: str) -> None:
         time.sleep(POLL_INTERVAL_S)
 
 
+def _delete_claim(client: ClusterClient, reference: Object, volume: str) -> None:
+    """Delete a volume's claim. A retained volume names one that is gone, whose successor has data elsewhere."""
+    path = f"/api/v1/namespaces/{reference['namespace']}/persistentvolumeclaims"
+    for claim in _items(client, path):
+        if claim["spec"].get("volumeName") == volume:
+            metadata = claim["metadata"]
+            client.change("DELETE", f"{path}/{metadata['name']}", {"preconditions": {"uid": metadata["uid"]}})
+
+
 def _hostname(volume: Object) -> str:
     terms = volume["spec"].get("nodeAffinity", {}).get("required", {}).get("nodeSelectorTerms", [])
     found = [each for term in terms for each in term.get("matchExpressions", []) if each["key"] == HOSTNAME]
     return str(found[0]["values"][0]) if found else ""
 
 
-def _forget(home: Home, client: ClusterClient, name: str) -> None:
+def _forget(home: Home, client: ClusterClient, name: str, delete_volumes: bool, progress: Progress) -> None:
     """Remove the pods, objects and files of a node whose agent has ended. The Node goes first, or a DaemonSet would
     replace its pod."""
     end_pods(home.nodes / name)
@@ -137,10 +148,33 @@ def _forget(home: Home, client: ClusterClient, name: str) -> None:
     for pod in _items(client, f"/api/v1/pods?fieldSelector=spec.nodeName%3D{name}"):
         path = f"/api/v1/namespaces/{pod['metadata']['namespace']}/pods/{pod['metadata']['name']}"
         client.change("DELETE", f"{path}?gracePeriodSeconds=0")
+    if kept := _keep_data(home, name, (_HOST,) if delete_volumes else (_HOST, local_path.DIRECTORY)):
+        progress.warn(f"what pods wrote on {name} is kept in {kept}, until another {name} leaves data there")
     cleanup.remove(home.nodes / name)
     for ending in ("crt", "key", "kubeconfig"):
         with contextlib.suppress(FileNotFoundError):
             (home.pki / f"{name}.{ending}").unlink()
+
+
+def _keep_data(home: Home, name: str, folders: tuple[str, ...]) -> Path | None:
+    """Move aside those of a node's folders that have data, and return where. A node may have got volumes since the
+    command looked for them."""
+    found = [each for folder in folders if _has_files(each := home.nodes / name / folder)]
+    kept = home.nodes / _REMOVED / name
+    for each in found:
+        cleanup.remove(kept / each.name)
+        kept.mkdir(mode=0o700, parents=True, exist_ok=True)
+        each.rename(kept / each.name)
+    return kept if found else None
+
+
+def _has_files(directory: Path) -> bool:
+    """Report whether a tree has a file that is not empty, or may have: pods close their folders."""
+    closed: list[OSError] = []
+    for folder, _, names in os.walk(directory, onerror=closed.append) if directory.is_dir() else ():
+        if any(Path(folder, each).lstat().st_size for each in names):
+            return True
+    return bool(closed)
 
 
 def _items(client: ClusterClient, path: str) -> list[Object]:

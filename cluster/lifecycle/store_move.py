@@ -1,7 +1,7 @@
 """`balsa up --move-data`: copy a stopped cluster's keys between Balsa's own store and an existing etcd.
 
-The source is only read, and the specification names the target once all is there. So a move that is interrupted
-leaves the cluster where it was.
+The source keeps its keys, and the specification names the target once all is there. So a move that is interrupted
+leaves the cluster where it was. An etcd is overwritten only if no object was written there since the last move.
 
 Clients outlive a move, and resume their watches from a revision of the source. So the target's revision is raised
 above the source's before the first key is copied. Balsa's own store begins there. An etcd has no call for this,
@@ -13,10 +13,9 @@ from __future__ import annotations
 
 import asyncio
 import os
-import shutil
 import signal
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
 
 from cluster import stop
@@ -54,7 +53,7 @@ def move(home: Home, before: ClusterSpec, wanted: ClusterSpec, progress: Progres
         stack.callback(os.close, home.take_lock())
         pki.ensure(home, after)
         if not after.etcd_servers:
-            _set_aside(home, after)
+            _set_aside(home, after, progress)
             _found_store(home, after, etcd.ask(StoreAccess.of(home, before), _revision))
         for spec in (before, after):
             stack.enter_context(_members(home, spec))
@@ -63,6 +62,8 @@ def move(home: Home, before: ClusterSpec, wanted: ClusterSpec, progress: Progres
                 count, behind = asyncio.run(_copy(StoreAccess.of(home, before), StoreAccess.of(home, after)))
         except StoreError as error:
             raise ClusterError(f"the move failed, and the cluster stays where it was: {error}") from error
+        for name in after.store_names():
+            store_members.unmark(home.stores / name)
         spec_file.write(home, after)
     progress.done(f"{count:,} keys moved to {after.etcd_servers or 'the store in ' + str(home.stores)}")
     if behind:
@@ -84,7 +85,7 @@ def _check(home: Home, before: ClusterSpec, after: ClusterSpec) -> None:
         raise ClusterError("--move-data: the cluster is in this store already; nothing was changed")
     if after.etcd_servers:
         target = StoreAccess.of(home, after)
-        etcd.ask(target, lambda client: etcd.claim(client, home, after, may_take=True, for_move=True))
+        etcd.ask(target, lambda client: _claim_target(client, home, after))
 
 
 def _place(home: Home, spec: ClusterSpec) -> tuple[int, str] | None:
@@ -94,12 +95,32 @@ def _place(home: Home, spec: ClusterSpec) -> tuple[int, str] | None:
     return etcd.ask(StoreAccess.of(home, spec), lambda client: client.status()).cluster_id, spec.etcd_prefix
 
 
-def _set_aside(home: Home, spec: ClusterSpec) -> None:
+async def _claim_target(client: StoreClient, home: Home, spec: ClusterSpec) -> None:
+    """Take the etcd's prefix, unless the copy would delete writes there. Raises ClusterError, StoreError."""
+    await etcd.claim(client, home, spec, may_take=True, for_move=True)
+    marks = await client.txn(success=[Op.range(etcd.MARK), Op.range(etcd.MOVING)])
+    (mark,), moving = (each.kvs for each in marks.responses)  # type: ignore[union-attr]
+    newer = await client.range(
+        keys.ROOT, END, limit=1, keys_only=True, min_mod_revision=mark.mod_revision + 1
+    )
+    if newer.kvs and not moving:
+        raise ClusterError(
+            f"the prefix {spec.etcd_prefix} of the etcd at {spec.etcd_servers} holds this cluster already, perhaps "
+            "in a later state than the store that it would be moved from; nothing was changed. If those objects "
+            f"are not needed, this deletes them: {etcd.removal(spec)}"
+        )
+
+
+async def _renew_mark(client: StoreClient) -> None:
+    """Write an etcd's mark again: all keys that are older have a copy in another store. Raises StoreError."""
+    for mark in (await client.range(etcd.MARK)).kvs:
+        await client.put(etcd.MARK, mark.value)
+
+
+def _set_aside(home: Home, spec: ClusterSpec, progress: Progress) -> None:
     """Keep what the members had when the cluster left them, until the next move."""
-    for directory in (home.stores / name for name in spec.store_names()):
-        if directory.exists():
-            shutil.rmtree(previous := directory.with_suffix(".former"), ignore_errors=True)
-            directory.rename(previous)
+    if kept := list(filter(None, (store_members.clear(home.stores / name) for name in spec.store_names()))):
+        progress.say(f"the store's earlier data are kept until the next move: {' '.join(map(str, kept))}")
 
 
 def _found_store(home: Home, spec: ClusterSpec, revision: int) -> None:
@@ -112,6 +133,7 @@ def _found_store(home: Home, spec: ClusterSpec, revision: int) -> None:
         snapshot_command.write_member(
             home.stores / name, machine, Membership.initial(peers, spec.store_token())
         )
+        store_members.mark_as_spare(home.stores / name)  # until the move is done
 
 
 @contextmanager
@@ -142,7 +164,10 @@ async def _copy(source: StoreAccess, target: StoreAccess) -> tuple[int, int]:
             count += await _write(old, new, page.kvs, leases)
             start, more = page.kvs[-1].key + b"\0" if page.kvs else END, page.more
         await _write(old, new, marker.kvs, leases)  # last: API servers read no history before it
+        await _renew_mark(new)
         await new.delete_range(etcd.MOVING)
+        with suppress(StoreError):  # a full etcd takes no write, and is a reason to move
+            await _renew_mark(old)
         return count, behind
 
 

@@ -23,8 +23,7 @@ from cluster.home import Home
 from cluster.lifecycle import rollout
 from cluster.lifecycle.progress import Progress
 from cluster.state import intents, pki, ports, spec_file
-from node.agent.errors import VolumeError
-from node.agent.volumes import cleanup
+from cluster.supervisor import store_members
 from store.component.overload import Deadline
 
 TIMEOUT_S = 60.0
@@ -53,7 +52,7 @@ def _resize(home: Home, spec: ClusterSpec, count: int, began: float, progress: P
     while spec.counts["stores"] > count:
         spec = remove_last(home, spec, began, progress)
     rollout.roll(home, spec, began, progress)
-    _delete(home, f"store-{count + 1}")  # if its removal was interrupted
+    _delete(home, f"store-{count + 1}", progress)  # if its removal was interrupted
     return spec
 
 
@@ -65,7 +64,7 @@ def _add(home: Home, spec: ClusterSpec, began: float, progress: Progress) -> Clu
     )
     for listener in ("client", "peer"):
         ports.check_free(larger.ports[f"{name}/{listener}"], name)
-    _delete(home, name)  # of a previous member of this name
+    _delete(home, name, progress)  # of a previous member of this name
     pki.ensure(home, larger)  # first: a member that the specification names may be started at any time
     spec_file.write(home, larger)
     try:
@@ -106,11 +105,13 @@ def remove_last(home: Home, spec: ClusterSpec, began: float, progress: Progress)
     number = spec.counts["stores"]
     name = f"store-{number}"
     client = ClusterClient(home, spec)
-    _delete(home, f"store-{number + 1}")  # if its removal was interrupted
+    _delete(home, f"store-{number + 1}", progress)  # if its removal was interrupted
     peer_url = f"https://127.0.0.1:{spec.ports[f'{name}/peer']}"
     for member in _members(client, name):
         if peer_url in member.get("peerURLs", []):
             _ask(client, name, "member/remove", {"ID": member["ID"]})
+    with contextlib.suppress(OSError):  # then it is kept
+        store_members.mark_as_spare(home.stores / name)
     smaller = dataclasses.replace(
         spec,
         counts={**spec.counts, "stores": number - 1},
@@ -119,16 +120,21 @@ def remove_last(home: Home, spec: ClusterSpec, began: float, progress: Progress)
     spec_file.write(home, smaller)
     control.call(home, {"op": "change", "process": name})
     rollout.wait(home, ClusterClient(home, smaller), name, progress)
-    _delete(home, name)
+    _delete(home, name, progress)
     progress.reached(f"{name} left the store", time.monotonic() - began)
     return smaller
 
 
-def _delete(home: Home, name: str) -> None:
+def _delete(home: Home, name: str, progress: Progress) -> None:
+    """Remove the files of a member that the store does not have. Data that no removal has left may be what a
+    recovery has kept."""
     try:
-        cleanup.remove(home.stores / name)
-    except VolumeError as error:
-        raise ClusterError(str(error)) from error
+        if kept := store_members.clear(home.stores / name):
+            progress.warn(
+                f"the data of a previous {name} is kept in {kept}, until the next such data replaces it"
+            )
+    except OSError as error:
+        raise ClusterError(f"cannot remove {error.filename}: {error.strerror}") from error
     for ending in ("crt", "key"):
         (home.pki / f"{name}.{ending}").unlink(missing_ok=True)
 

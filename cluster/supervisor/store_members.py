@@ -8,10 +8,14 @@ again would be another cluster, an empty one. Then none of those is started, and
 from __future__ import annotations
 
 import shlex
+import shutil
 from pathlib import Path
 
 from cluster.cluster_spec import ClusterSpec
 from cluster.home import Home
+from cluster.state import intents
+
+_SPARE = "spare"  # a file in a member's directory
 
 
 def loss(home: Home, spec: ClusterSpec) -> str:
@@ -40,6 +44,31 @@ def loss(home: Home, spec: ClusterSpec) -> str:
         f"the store needs the data of most of its {len(names)} members. Nothing was changed. "
         f"Restore the missing data, or {left}"
     )
+
+
+def mark_as_spare(directory: Path) -> None:
+    """Note that a member's directory has nothing that the cluster lacks. Raises OSError."""
+    if directory.is_dir():
+        (directory / _SPARE).touch()
+
+
+def unmark(directory: Path) -> None:
+    """Take back `mark_as_spare`, for good. Raises OSError."""
+    (directory / _SPARE).unlink(missing_ok=True)
+    intents.sync_directory(directory)
+
+
+def clear(directory: Path) -> Path | None:
+    """Free the directory of a member that does not run, and return where its data went, if it had any that is not
+    known to be spare. That place holds one such directory for each member. Raises OSError."""
+    if not directory.exists():
+        return None
+    if (directory / _SPARE).exists() or not _has_data(directory):
+        shutil.rmtree(directory / "member", ignore_errors=True)  # before the mark
+        shutil.rmtree(directory)
+        return None
+    shutil.rmtree(kept := directory.with_suffix(".former"), ignore_errors=True)
+    return directory.rename(kept)
 
 
 def _has_data(directory: Path) -> bool:

@@ -8,6 +8,7 @@ import pytest
 from cluster import health
 from cluster.commands.doctor import checks
 from cluster.lifecycle import store_move
+from cluster.state import spec_file
 from cluster.store_access import StoreAccess
 from cluster.supervisor import fork
 from store.client import StoreClient
@@ -133,8 +134,9 @@ def test_a_move_there_and_back(sim, stores, monkeypatch):
     stores.own.put({"/registry/pods/default/stale": ""})
     monkeypatch.setattr(store_move, "MAX_RAISE", 0)
     assert sim.balsa("up --move-data --reset etcd-servers").partition("starting")[0] == (
+        "the store's earlier data are kept until the next move: HOME/store/store-1.former\n"
         "  ✓ 5 keys moved to the store in HOME/store   0.3 s\n"
-        "  ! the etcd's revision is 3 below the previous one, so resourceVersions have fallen; "
+        "  ! the etcd's revision is 4 below the previous one, so resourceVersions have fallen; "
         "clients list again when they reconnect, but restart any that is suspended or cut off for "
         "long\n"
         "the previous data stay in the etcd; this deletes them: etcdctl del --prefix /registry/; "
@@ -142,6 +144,33 @@ def test_a_move_there_and_back(sim, stores, monkeypatch):
     )
     assert stores.own.values() == OBJECTS | {"/registry/pods/default/0": "changed", "/other": ""}
     assert names_in(sim.home.stores) == ["store-1", "store-1.former"]
+    assert names_in(sim.home.stores / "store-1") == ["member"]
+    assert "5 keys moved to http" in sim.balsa(f"up --move-data {ETCD}")
+
+
+def test_an_earlier_copy_of_the_state_does_not_overwrite_the_etcd(sim, stores):
+    sim.up(f"{SMALL} --nodes 0")
+    stores.own.put(OBJECTS)
+    earlier = sim.spec
+    for is_used, answer in (
+        (False, "5 keys moved"),
+        (True, "5 keys moved"),
+        (False, "holds this cluster already"),
+    ):
+        assert answer in sim.balsa(f"up --move-data {ETCD}")
+        stores.etcd.put({"/registry/pods/default/new": "only here"} if is_used else {})
+        sim.balsa("down")
+        spec_file.write(sim.home, earlier)
+    assert "/registry/pods/default/new" in stores.etcd.values()
+
+
+def test_a_move_that_is_repeated_keeps_the_stores_earlier_data(sim, stores):
+    sim.up(f"{SMALL.removeprefix('--stores 1')} --nodes 0 {ETCD}")
+    (sim.home.stores / "store-1/member/wal/earlier").mkdir(parents=True)
+    stores.etcd.refusals[b"/registry/"] = StoreError("no leader")
+    for _ in range(2):
+        assert "the move failed" in sim.balsa("up --move-data --reset etcd-servers")
+    assert names_in(sim.home.stores / "store-1.former/member/wal") == ["earlier"]
 
 
 def test_a_move_that_fails_leaves_the_cluster_where_it_was(sim, stores):

@@ -1,11 +1,15 @@
 """`balsa up` with other settings, or with other code, on a cluster that runs."""
 
+from types import SimpleNamespace
+
 import pytest
 
+from cluster.components import apiserver
 from cluster.errors import ClusterError
 from cluster.lifecycle import declared, reconfigure
 from cluster.state import intents
 from cluster.supervisor import record
+from store.component import overload
 from tests.cluster.simulated.cluster import SMALL
 from tests.cluster.simulated.servers import gvr
 from tests.tables import text
@@ -206,6 +210,24 @@ def test_nodes_are_emptied_and_removed_the_last_first(sim):
     ]
 
 
+def test_a_failed_change_does_not_wait_for_an_api_server_that_has_crashed(sim, monkeypatch):
+    """Its socket stays open, so a request to it ends only with its timeout."""
+    sim.up(TINY)
+    connect, timeouts = apiserver.http.client.HTTPSConnection, []
+
+    def connection(*address, timeout, **options):
+        timeouts.append(timeout)
+        return connect(*address, **options)
+
+    monkeypatch.setattr(
+        apiserver, "http", SimpleNamespace(client=SimpleNamespace(HTTPSConnection=connection))
+    )
+    monkeypatch.setattr(overload, "slowdown", lambda: overload.MOST_SLOWDOWN)
+    sim.processes.crashing["apiserver"] = "bad flag"
+    assert "cannot start: bad flag" in sim.balsa("up --flag apiserver=--event-ttl=2h")
+    assert 0 < max(timeouts) < 2
+
+
 def test_a_node_with_local_volumes(sim):
     sim.up(f"{SMALL} --nodes 2")
     (sim.home.nodes / "node-2" / reconfigure.LOCAL_VOLUMES / "data").mkdir(parents=True)
@@ -213,7 +235,9 @@ def test_a_node_with_local_volumes(sim):
     local_volume(sim, "before", "node-1")
     local_volume(sim, "after", "node-3")
     sim.put("persistentvolumes", "nfs", spec={})
-    sim.put("persistentvolumeclaims", "claim")
+    local_volume(sim, "retained", "node-2", claimRef={"namespace": "default", "name": "anew"})
+    sim.put("persistentvolumeclaims", "claim", spec={"volumeName": "data"})
+    sim.put("persistentvolumeclaims", "anew", spec={"volumeName": "before"})
     assert sim.balsa("up --nodes 1") == (
         "2> balsa: node-2 holds the data of local volumes (data); nothing was changed. "
         "--delete-volumes deletes them with the node, and the claims that they are bound to\n"
@@ -226,8 +250,23 @@ def test_a_node_with_local_volumes(sim):
     """)
     assert (sim.names("persistentvolumes"), sim.names("persistentvolumeclaims")) == (
         ["after", "before", "nfs"],
-        [],
+        ["anew"],
     )
+
+
+@pytest.mark.parametrize(("flag", "kept"), [("", ["host", "local-volumes"]), ("--delete-volumes", ["host"])])
+def test_data_on_a_node_that_nobody_has_given_up_is_kept(sim, flag, kept):
+    def write(folder):
+        (sim.home.nodes / "node-2" / folder / "db").mkdir(parents=True)
+        (sim.home.nodes / "node-2" / folder / "db/rows").write_text(folder)
+
+    sim.up(f"{SMALL} --nodes 3")
+    (sim.home.nodes / "node-3/host/empty").mkdir(parents=True)
+    write("host")
+    sim.clock.after(0.2, lambda: write("local-volumes"))  # after the command has looked for volumes
+    assert "on node-2 is kept in HOME/nodes/node-removed/node-2," in sim.balsa(f"up --nodes 1 {flag}")
+    assert [each.read_text() for each in sorted(sim.home.nodes.glob("node-removed/*/*/db/rows"))] == kept
+    assert not any(sim.home.nodes.glob("**/node-3"))
 
 
 def test_a_removal_that_fails_can_be_repeated(sim):

@@ -23,7 +23,7 @@ class Store:
         spec_file.write(home, spec_file.create(stores=count))
         self.members = [self._member(name) for name in spec_file.load(home).store_names()]
         for each in self.members:
-            (home.stores / each["name"]).mkdir(parents=True, exist_ok=True)
+            (home.stores / each["name"] / "member/wal/0").mkdir(parents=True, exist_ok=True)
 
     def _member(self, name: str) -> dict:
         return {
@@ -109,3 +109,11 @@ def test_a_store_without_a_majority_loses_no_member(make) -> None:
         None,
     )
     assert len(list(store.home.stores.iterdir())) == 3
+
+
+@pytest.mark.parametrize("count", [1, 2])
+def test_data_that_a_recovery_has_left_is_kept(make, count: int) -> None:
+    store = make(1)
+    (store.home.stores / "store-2/member/wal/only-copy").mkdir(parents=True)
+    store.resize(count)
+    assert (store.home.stores / "store-2.former/member/wal/only-copy").exists()
