@@ -27,6 +27,12 @@ def write_atomic(path: Path, data: bytes, mode: int = PRIVATE_MODE) -> None:
         raise
 
 
+def keep_as_previous(path: Path) -> Path:
+    """Rename a file that is about to be replaced, from `shop.db` to `shop.previous.db`, and return that path. An
+    earlier file of that name is replaced. Raises OSError."""
+    return path.replace(path.with_name(f"{path.stem}.previous{path.suffix}"))
+
+
 def remove_abandoned(directory: Path, name: str = "") -> None:
     """Remove the temporary files that killed processes have left, of one file or of all. Raises OSError."""
     for each in directory.glob(".*"):

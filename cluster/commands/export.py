@@ -16,6 +16,7 @@ from typing import Any
 import orjson
 
 from certs.errors import CertsError
+from certs.files import keep_as_previous
 from certs.kubeconfig import KubeConfig
 from cluster import health
 from cluster.client import ApiClient, Refused
@@ -26,7 +27,7 @@ from cluster.lifecycle import crash_loop
 from cluster.lifecycle.progress import Progress
 from cluster.log_view.sources import EXPORTED_PODS, EXPORTED_PROCESSES
 from cluster.past import journals, server
-from cluster.state import spec_file
+from cluster.state import layout, spec_file
 from control_plane.api import meta
 
 POD_LOGS = ("logs/pods", "logs/ended")
@@ -57,12 +58,20 @@ def run(args: Namespace) -> int:
 
 def export(home: Home, directory: Path) -> str:
     """Write or replace the export, and return why objects are missing, or "". Raises ClusterError."""
+    if layout.holds_cluster(Home(directory)) and not directory.samefile(home.root):
+        raise ClusterError(
+            f"{directory} holds another cluster, whose journal this would replace; name another one"
+        )
+    written: set[Path] = set()
     try:
         directory.mkdir(parents=True, exist_ok=True)
         _remove_previous(directory)
         with (directory / CONTENTS).open("w", buffering=1) as contents:
 
             def note(path: Path) -> Path:
+                if path not in written and path.is_file():
+                    print(f"{path} was there already, and is now {keep_as_previous(path)}", file=sys.stderr)
+                written.add(path)
                 print(path.relative_to(directory), file=contents)
                 return path
 

@@ -34,6 +34,10 @@ def run(args: Namespace) -> int:
         progress.clear()
     content = ", ".join(counted(getattr(summary, f"{each}s"), each) for each in ("object", "volume", "image"))
     print(f"saved {content} in {args.file} ({args.file.stat().st_size / 2**20:.1f} MiB)")
+    if summary.previous:
+        progress.warn(
+            f"the file that had this name is no earlier state of this cluster, and is now {summary.previous}"
+        )
     if summary.secrets:
         progress.warn(f"the file holds {counted(summary.secrets, 'Secret')}, and nothing in it is encrypted")
     for each in summary.left_out:

@@ -2,6 +2,8 @@
 
     .balsa/snapshots/NAME      key and value of each object (`snapshot_file`); for the cluster's owner only, as
     the store is
+    .balsa/snapshots/NAME~     the snapshot that NAME has replaced
+    .balsa/snapshots/@before   the state that the last restore has replaced
 
 `--listen` is for test suites, which restore more often than a program can start. Each line of standard input is
 `snapshot NAME` or `restore NAME SECONDS`, and is answered by a line of JSON: {"objects": 3}, how many were recorded
@@ -28,13 +30,14 @@ from cluster.home import Home
 from cluster.lifecycle.progress import Progress
 from cluster.snapshots import DEFAULT_NAME, snapshot_file
 from cluster.snapshots.plan import Plan
-from cluster.snapshots.restore import State, States, with_states
+from cluster.snapshots.restore import Keep, State, States, with_states
 from cluster.state import spec_file, unfinished_restore
 from cluster.wording import counted
 from store.client.errors import StoreError
 from store.component.flags import parse_duration
 
 MAX_IN_MEMORY = 16
+_BEFORE = "@before"
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,99}")
 
 
@@ -82,24 +85,45 @@ def run_snapshot(args: Namespace) -> int:
     if mixture := unfinished_restore.warning(home):
         print(as_typed(f"warning: {mixture}"), file=sys.stderr)
     state = health.guarded(home, lambda: with_states(home, spec, States.take), api=False)
-    write_atomic(home.snapshots / _checked(args.name), snapshot_file.encode(state))
+    path = home.snapshots / _checked(args.name)
+    if replaces := path.exists() and unfinished_restore.snapshot(home) != f"{args.name}~":
+        write_atomic(path.with_name(f"{path.name}~"), path.read_bytes())
+    write_atomic(path, snapshot_file.encode(state))
     words = "balsa restore" if args.name == DEFAULT_NAME else f"balsa restore {args.name}"
     print(f"recorded the state of {counted(len(state.values), 'object')}; `{words}` brings it back")
+    if replaces:
+        print(f"the previous snapshot of that name is now {args.name}~")
     return 0
 
 
 def run_restore(args: Namespace) -> int:
     home, spec = spec_file.existing()
-    state = _load(home, _checked(args.name))
+    if args.name != _BEFORE:
+        _checked(args.name.removesuffix("~"))
+    state = _load(home, args.name)
     health.require(home)  # once only: a restore pauses the API servers itself
+    # The state that an interrupted restore has left is a mixture, and the one before it is kept already.
+    keeps = args.name != _BEFORE and not unfinished_restore.warning(home)
+
+    def keep(present: State) -> None:
+        write_atomic(home.snapshots / _BEFORE, snapshot_file.encode(present))
+
     with Progress(sys.stdout, time.monotonic()).during("restoring"):
-        plan = with_states(home, spec, lambda states: _restore(states, state, args.timeout, args.name))
+        plan = with_states(
+            home,
+            spec,
+            lambda states: _restore(states, state, args.timeout, args.name, keep if keeps else None),
+        )
     print(f"brought back {counted(plan.size, 'object')}; {len(state.values)} are as they were")
+    if keeps and plan.size:
+        print(as_typed(f"until the next restore, `balsa restore {_BEFORE}` undoes this one"))
     return 0
 
 
-async def _restore(states: States, state: State, timeout_s: float, name: str = "") -> Plan:
-    plan = await states.restore(state, name)
+async def _restore(
+    states: States, state: State, timeout_s: float, name: str = "", keep: Keep | None = None
+) -> Plan:
+    plan = await states.restore(state, name, keep)
     if timeout_s:
         await states.wait_for_pods(state, plan, timeout_s)
     return plan

@@ -15,7 +15,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import BinaryIO
 
-from certs.files import remove_abandoned
+from certs.files import keep_as_previous, remove_abandoned
 from cluster import health, settings
 from cluster.cluster_spec import ClusterSpec
 from cluster.components import COMPONENTS
@@ -47,13 +47,15 @@ RECORDS = ("cloud/disks/*/disk.json", "images/*/config.json")
 
 @dataclass(slots=True)
 class Summary:
-    """`left_out`: what the cluster has and the file has not, in words."""
+    """`left_out`: what the cluster has and the file has not, in words. `previous`: where the file that had its
+    name is kept."""
 
     objects: int
     secrets: int
     volumes: int
     images: int
     left_out: list[str] = field(default_factory=list)
+    previous: Path | None = None
 
 
 def save(home: Home, spec: ClusterSpec, path: Path, progress: Progress) -> Summary:
@@ -86,9 +88,19 @@ def save(home: Home, spec: ClusterSpec, path: Path, progress: Progress) -> Summa
                 *parts,
             ),
         )
+        previous = keep_as_previous(path) if _is_of_other_cluster(path, home, state.revision) else None
     volumes = sum(not each.startswith("images/") for each in directories)
     left_out = [*_of_other_machines(spec, state), *_left_out(spec, wanted, images)]
-    return Summary(len(values), objects.secrets(values), volumes, len(images), left_out)
+    return Summary(len(values), objects.secrets(values), volumes, len(images), left_out, previous)
+
+
+def _is_of_other_cluster(path: Path, home: Home, revision: int) -> bool:
+    """Report whether a file may be something else than an earlier state of this cluster."""
+    try:
+        index = file.read(path).index
+    except file.BadFile:
+        return path.exists()
+    return index.home != str(home.root) or index.revision > revision
 
 
 @contextlib.contextmanager

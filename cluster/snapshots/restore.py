@@ -47,6 +47,9 @@ class State:
     values: Mapping[bytes, bytes]
 
 
+Keep = Callable[[State], None]
+
+
 class States:
     """Takes and restores the states of one cluster."""
 
@@ -72,11 +75,14 @@ class States:
         kvs, revision = await self._all(0)
         return State(revision, {each.key: each.value for each in kvs if not each.lease})
 
-    async def restore(self, state: State, name: str = "") -> Plan:
+    async def restore(self, state: State, name: str = "", keep: Keep | None = None) -> Plan:
         """Write the state back, wait until the cluster's loops have seen it, and return the first plan. `name` is
-        that of its file, if it has one. Raises StoreError, OSError."""
+        that of its file, if it has one; then `keep` gets the present state before that changes. Raises
+        StoreError, OSError."""
         # A file may predate a move or a recovery of the store, so its revision does not tell what has changed.
         base = await self.take() if name else State(state.revision, {})
+        if keep is not None and planning.make(state.values, base.values.keys(), base.values, "").size:
+            keep(base)
         with _writers_suspended(self._home), _others_suspended(self._home):
             present, changed = await self._since(base)
             done = first = planning.make(state.values, present, changed, meta.now_rfc3339())

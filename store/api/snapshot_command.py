@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import argparse
 import http.client
+import shutil
 import sys
 from binascii import a2b_base64
 from collections.abc import Iterator
@@ -19,7 +20,7 @@ import orjson
 
 from certs import durability
 from certs.errors import CertsError
-from certs.files import PRIVATE_MODE
+from certs.files import PRIVATE_MODE, keep_as_previous
 from store.api import credentials, etcd_restore, flags, recovery, snapshot_file
 from store.api.etcd_buckets import EtcdView
 from store.api.machine import StoreMachine
@@ -127,10 +128,23 @@ def _save(args: argparse.Namespace) -> None:
             file.flush()
             durability.sync(file.fileno())
         snapshot_file.check(aside)
+        if _may_be_better(args.file, aside):
+            print(f"The previous file may hold more than this one, and is now {keep_as_previous(args.file)}")
         aside.replace(args.file)
     finally:
         aside.unlink(missing_ok=True)
     print(f"Snapshot saved at {args.file}")
+
+
+def _may_be_better(old: Path, new: Path) -> bool:
+    """Report whether a file is something else than an earlier snapshot: after a loss, the store that is saved may
+    be an empty one."""
+    if not (old.is_file() and old.stat().st_size):
+        return False
+    try:
+        return snapshot_file.load(old).store.revision > snapshot_file.load(new).store.revision
+    except (BadSnapshot, OSError):
+        return True
 
 
 def _salvage(args: argparse.Namespace) -> Iterator[bytes]:
@@ -177,7 +191,12 @@ def _restore(args: argparse.Namespace) -> None:
         raise FatalError(f"{directory} exists already")
     args.listen_peer_urls = args.initial_advertise_peer_urls
     membership = Membership.initial(flags.initial_cluster(args), args.initial_cluster_token)
-    write_member(directory, machine, membership)
+    # A member would take a directory that is half written for an empty one, and begin an empty store.
+    draft = directory.with_name(f".{directory.name}.part")
+    shutil.rmtree(draft, ignore_errors=True)
+    write_member(draft, machine, membership)
+    draft.rename(directory)
+    OsDisk().sync_dir(directory.parent)
     print(f"Restored member {args.name} to {directory}")
 
 

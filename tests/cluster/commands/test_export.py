@@ -4,8 +4,12 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
+
 from cluster.commands.export import export
+from cluster.errors import ClusterError
 from cluster.home import Home
+from tests.cluster.state.test_layout import stopped_cluster
 
 
 def test_nothing_of_a_former_export_stays_and_nothing_else_goes(tmp_path: Path) -> None:
@@ -18,3 +22,13 @@ def test_nothing_of_a_former_export_stays_and_nothing_else_goes(tmp_path: Path) 
     home.log_of("store-3").unlink()
     export(home, directory)
     assert sorted(each.name for each in (directory / "components").iterdir()) == ["mine.log", "store-1.log"]
+
+
+def test_a_file_of_the_user_is_not_overwritten_nor_the_journal_of_another_cluster(tmp_path: Path) -> None:
+    (home := Home(tmp_path / "home")).create()
+    (tmp_path / "processes.json").write_text("mine")
+    for _ in range(2):
+        export(home, tmp_path)
+    assert (tmp_path / "processes.previous.json").read_text() == "mine"
+    with pytest.raises(ClusterError, match="holds another cluster"):
+        export(home, stopped_cluster(tmp_path / "other").root)

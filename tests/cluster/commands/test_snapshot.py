@@ -45,7 +45,10 @@ def test_snapshots_by_name(sim, store):
         exit 1
     """)
     store.put(config_map("b"))
-    assert sim.balsa("restore clean") == "brought back 1 object; 1 are as they were\n"
+    assert sim.balsa("restore clean") == text("""
+        brought back 1 object; 1 are as they were
+        until the next restore, `balsa restore @before` undoes this one
+    """)
     assert store.values() == config_map("a")
     assert [each[2] for each in sim.processes.signals] == ["SIGSTOP", "SIGCONT"]
     store.refusals[b"/registry/"] = StoreError("no leader")
@@ -53,6 +56,20 @@ def test_snapshots_by_name(sim, store):
         2> balsa: the store does not answer: no leader
         exit 1
     """)
+
+
+def test_a_restore_and_a_snapshot_that_were_not_meant_can_be_undone(sim, store):
+    sim.balsa("snapshot")
+    store.put(config_map("b"))
+    sim.session("restore", "restore", "restore @before", "restore @before")
+    assert store.values() == config_map("a") | config_map("b")
+    assert sim.balsa("snapshot").endswith("the previous snapshot of that name is now default~\n")
+    sim.balsa("restore default~")
+    assert store.values() == config_map("a")
+    store.put(config_map("mixture"))
+    unfinished_restore.mark(sim.home, "default~")
+    sim.session("snapshot", "restore default~", "restore @before")
+    assert store.values() == config_map("a") | config_map("b")
 
 
 def test_a_mixture_is_not_recorded_over_its_source(sim, store):

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import asyncio
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
 from store.api import etcd_restore, main, snapshot_command
 from store.client.errors import Compacted
 from store.client.watch import Watch
+from store.raft.membership import Membership
 from tests.store.members import Cluster, ready, running_cluster
 from tests.store.tls_files import TlsFiles
 
@@ -136,3 +138,34 @@ async def test_a_damaged_file_is_refused(
 async def test_without_credentials(capsys: pytest.CaptureFixture[str], tmp_path: Path) -> None:
     assert snapshot_command.main(["save", str(tmp_path / "f"), "--cacert", "/none"]) == 1
     assert "error: " in capsys.readouterr().err
+
+
+def test_only_an_earlier_snapshot_is_overwritten(tmp_path: Path) -> None:
+    def saved(revision: int) -> bytes:
+        machine, members = etcd_restore.of_values({}, revision), {"m": ["https://127.0.0.1:1"]}
+        directory = tmp_path / str(revision)
+        snapshot_command.write_member(directory, machine, Membership.initial(members, "token"))
+        assert snapshot_command.main(["save", str(file), "--data-dir", str(directory)]) == 0
+        return file.read_bytes()
+
+    file, previous = tmp_path / "backup.db", tmp_path / "backup.previous.db"
+    file.write_text("notes")
+    saved(100)
+    latest = saved(200)
+    assert (previous.read_text(), file.stat().st_mode & 0o777) == ("notes", 0o600)
+    saved(1)
+    assert previous.read_bytes() == latest
+
+
+def test_a_restore_that_fails_leaves_no_directory_that_a_member_would_take(
+    tmp_path: Path, monkeypatch
+) -> None:
+    machine, members = etcd_restore.of_values({}, 1), {"m": ["https://127.0.0.1:1"]}
+    snapshot_command.write_member(tmp_path / "old", machine, Membership.initial(members, "token"))
+    snapshot_command.main(["save", str(tmp_path / "file"), "--data-dir", str(tmp_path / "old")])
+    restore = ["restore", str(tmp_path / "file"), "--data-dir", str(tmp_path / "new")]
+    with monkeypatch.context() as patch:
+        patch.setattr(type(machine), "snapshot", Mock(side_effect=OSError("no space")))
+        assert (snapshot_command.main(restore), (tmp_path / "new").exists()) == (1, False)
+    assert snapshot_command.main(restore) == 0
+    assert sorted(each.name for each in tmp_path.iterdir()) == ["file", "new", "old"]
