@@ -12,7 +12,7 @@ from cluster.commands import bench, kubeconfig
 from cluster.components import component, hollow_node
 from cluster.dashboard import past, sessions
 from cluster.faults import cable, kinds, slow_cable
-from cluster.lifecycle import crash_loop, manifests, up
+from cluster.lifecycle import crash_loop, manifests, settings_trial, shared, up
 from cluster.log_view import lines, remote
 from cluster.past import journals
 from cluster.saved import file, load, objects
@@ -39,6 +39,11 @@ PROMISED = {
     "lines of a container on another machine": [remote.MAX_LINES],
     "control-plane machines": [machines.MOST_SERVERS],
     "files that the shared settings": [shared_settings.MAX_FILES_BYTES],
+    "a machine's trial of shared settings": [
+        shared.FOLLOW_TIMEOUT_S,
+        settings_trial.SILENCE_S,
+        settings_trial.LEASE_S,
+    ],
     "simulated nodes": [hollow_node.MAX_NODES],
     "a cluster file |": [reader.MAX_BYTES],
     "wait of a cluster file's manifest": [manifests.WAIT_S],
