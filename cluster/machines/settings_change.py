@@ -92,7 +92,7 @@ class Trials:
         self._offered_at = time.monotonic()
         if found is None or found.command != request.command or found.restarted is None:
             found = await self._begin(request, settings)
-        return await in_thread(lambda: _judge(self._home, found.restarted or []))
+        return await in_thread(lambda: _evaluate(self._home, found.restarted or []))
 
     async def _begin(self, request: trial.Request, settings: Shared) -> Trial:
         begun = Trial(
@@ -139,12 +139,12 @@ class Trials:
 
 
 def _to_restart(home: Home) -> list[str]:
-    """List the processes by which the settings are judged. One that crashed before them says nothing of them."""
+    """List the processes by which the settings are evaluated. One that crashed before them says nothing of them."""
     failing = crash_loop.failing(home)
     return [name for name in control.call(home, {"op": "pending"})["processes"] if name not in failing]
 
 
-def _judge(home: Home, restarted: list[str]) -> Verdict:
+def _evaluate(home: Home, restarted: list[str]) -> Verdict:
     """Give the verdict on the processes that the settings restart, and go on restarting unless one has failed."""
     if (spec := spec_file.load(home)) is None:
         raise spec_file.lost(home)

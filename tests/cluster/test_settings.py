@@ -105,7 +105,7 @@ DECLARED = {
 
 @pytest.mark.parametrize("setting", settings.by_key().values(), ids=lambda each: each.name)
 def test_a_setting_is_saved_adopted_and_asked_about_exactly_if_it_says_so(tmp_path, setting):
-    text, said = DECLARED.get(setting.name, ("5", "saved"))
+    text, expected = DECLARED.get(setting.name, ("5", "saved"))
     before, value = spec_file.create(), setting.parse(text)
     changed = setting.put(before, value)
     assert setting.get(changed) != setting.get(before)
@@ -115,7 +115,7 @@ def test_a_setting_is_saved_adopted_and_asked_about_exactly_if_it_says_so(tmp_pa
         "shared": setting.get(adopted) == setting.get(changed),
         "reaches": bool(settings.risks({setting.key: value})),
     }
-    assert " ".join(name for name, holds in found.items() if holds) == said
+    assert " ".join(name for name, holds in found.items() if holds) == expected
     assert (setting.is_saved, setting.is_shared) == (found["saved"], found["shared"])
     assert setting.risks(setting.get(before)) == []
 

@@ -80,7 +80,7 @@ class Machine:
             self.has_run.append(self.running)
         is_down = self.is_broken or self.suffers("crash")
         row = {"name": PROCESS, "component": "apiserver", "state": "running", "pid": 0}
-        return {"processes": [{**row, "crashed": is_down, "restarts": 5 * is_down}]}
+        return {"processes": [{**row, "crashed": is_down, "restarts": 5 if is_down else 0}]}
 
     def agent(self, path: str, body: Any) -> Any:
         if self.is_off or self.suffers("silence"):
